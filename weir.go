@@ -77,7 +77,7 @@ func (p Pipeline) Run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// Plan a run on one node. Prune lets roles omit the fields that no later step reads.
+	// Plan a run on one node (Place is where the plan runs). Prune lets roles omit the fields that no later step reads.
 	localPlan := plan.New((*pipefile.File)(f), plan.RunMode{Place: plan.SingleNode, Machine: assemble.ThisMachine(), Memory: runMemoryBytes, Prune: true})
 	if err := localPlan.CheckResponseCache(localPlan.Roles()...); err != nil {
 		return &stream.ConfigError{Err: err}
@@ -109,7 +109,7 @@ func (p Pipeline) Node(cfg Config, roles ...string) (*node.Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	// With Keep, a sink renames the file of an earlier run instead of replacing it.
+	// With Keep, a sink keeps the output file of an earlier run under another name, instead of replacing it.
 	clusterPlan := plan.New((*pipefile.File)(f), plan.RunMode{Machine: assemble.ThisMachine(), DataDir: cfg.DataDir != "", Keep: true})
 	if len(roles) == 0 {
 		roles = clusterPlan.GoRoles()
@@ -126,10 +126,11 @@ func (p Pipeline) Node(cfg Config, roles ...string) (*node.Node, error) {
 	}
 	cfg.ID, cfg.DeadLetters = cmp.Or(cfg.ID, storedID, node.NewID(f.Pipeline.Name)), true
 	definition := f.Pipeline
-	// Store a digest of the plan with the pipeline (Basis). It records what positions, state and output depend on.
+	// Basis is a digest of the settings that stored positions, state and output depend on. It is stored with the pipeline, so
+	// that a later edit can be checked against it.
 	definition.Basis = clusterPlan.Fingerprint().Encode()
 	cfg.Pipelines = append(slices.Clone(cfg.Pipelines), definition)
-	// These roles use the cluster's definition of the pipeline, even where it differs from the file.
+	// An adopting role uses the cluster's definition of the pipeline, even where it differs from the file.
 	return p.buildNode(clusterPlan, cfg, roles, assemble.BuildAdoptingRole)
 }
 

@@ -2,7 +2,8 @@ package main
 
 import "slices"
 
-// This file defines the everyday benchmark jobs that DuckDB can do with a single SQL query.
+// This file defines the benchmark jobs that DuckDB can do with a single SQL query. A benchmark job is one data
+// processing task on which weir and other tools are timed. It is unrelated to the jobs that users submit to a cluster.
 
 // defaultMaxRatio is the highest acceptable ratio of weir's wall time to DuckDB's, for a job that sets no stricter one.
 const defaultMaxRatio = 2
@@ -12,8 +13,8 @@ const defaultMaxRatio = 2
 type queryJob struct {
 	name     string
 	setup    string // shell commands that prepare the input, whose line count is $N; not measured
-	tap      string // YAML of the tap
-	parse    string // YAML of a parse step between the tap and step; empty for none
+	tap      string // YAML of the tap that reads the input
+	parse    string // YAML of a step that parses each line before the processing step; empty for none
 	step     string // YAML of the processing step
 	sql      string
 	maxRatio float64 // highest acceptable ratio of weir's wall time to DuckDB's; 0 means defaultMaxRatio

@@ -15,8 +15,8 @@ const wideColumns = 60
 // orderTags are the values from which an order's tags are chosen.
 var orderTags = []string{"new", "gift", "sale", "bulk", "express", "return", "b2b", "app"}
 
-// writeOrder writes one line of orders.jsonl: a nested document with an array of strings and an array of objects. The
-// contents are derived from r, so they are the same in every run.
+// writeOrder writes one line of the benchmark input orders.jsonl: a nested document with an array of strings and an
+// array of objects. The contents are derived from r, a synthetic HTTP request, so they are the same in every run.
 func writeOrder(w io.Writer, r webRequest) {
 	rng := rand.New(rand.NewPCG(2, uint64(r.id)))
 	var labels, items []string

@@ -28,11 +28,11 @@ type benchJob struct {
 type tool struct {
 	name, program, command string // name labels the table row, and program must be on PATH
 	// target is a limit on weir's wall time, or 0 for none. On the job's first tool, which is weir, it is in seconds. On
-	// any other tool, it is a multiple of that tool's wall time.
+	// any other tool it is a ratio: 0.5 means that weir may take at most half as long as that tool.
 	target float64
 }
 
-// weirRunTool runs the job's weir.yaml in one process, and has no time limit.
+// weirRunTool runs the job's weir.yaml in one process, and has no target for its wall time.
 var weirRunTool = tool{"weir run", "weir", "weir run weir.yaml", 0}
 
 // pipelineFiles returns a value for benchJob.files that holds a weir.yaml with the given graph and roles.

@@ -20,7 +20,8 @@ import (
 	"weir/bench/internal/driver"
 )
 
-// benchRunner holds the flags and the state of one invocation of the benchmark.
+// benchRunner holds the flags and the state of one invocation of the benchmark. A job here is one task, such as a
+// filter or an aggregation, that each tool performs. It is unrelated to the jobs that are submitted to a cluster.
 type benchRunner struct {
 	lines, runs           int // lines in each input file, and runs of each tool
 	jobFilter, toolFilter driver.NameFilter
@@ -28,7 +29,7 @@ type benchRunner struct {
 
 	workDir       string // holds the input files; all commands run here
 	table         driver.Table
-	duckDBSummary ratioSummary
+	duckDBSummary ratioSummary // summarizes the ratios of weir's wall time to DuckDB's, over all jobs
 }
 
 func main() {

@@ -87,7 +87,7 @@ func digestFile(path string, asJSON bool) (d resultDigest, err error) {
 // targetMeanRatio is the highest acceptable geometric mean of the ratios in a ratioSummary.
 const targetMeanRatio = 0.8
 
-// ratioSummary accumulates the ratio of weir's wall time to DuckDB's over several jobs.
+// ratioSummary accumulates the ratio of weir's wall time to DuckDB's over several benchmark tasks, here called jobs.
 type ratioSummary struct {
 	jobCount   int
 	logSum     float64 // sum of the ratios' logarithms, for the geometric mean

@@ -26,8 +26,8 @@ http {
 }
 `
 
-// startNginx starts the HTTP server that the benchmark's endpoint jobs call. It picks a free port on loopback, sets
-// $ENDPOINTS to the server's base URL, and returns once nginx accepts connections. The server runs until stop is
+// startNginx starts the HTTP server for the benchmarks that call an HTTP endpoint. It picks a free port on loopback,
+// sets $ENDPOINTS to the server's base URL, and returns once nginx accepts connections. The server runs until stop is
 // called.
 func startNginx(ctx context.Context, dir string) (stop func(), err error) {
 	portProbe, err := net.Listen("tcp", "127.0.0.1:0")

@@ -2,11 +2,13 @@ package main
 
 import "maps"
 
-// This file defines the benchmark jobs in which weir calls a user's program or HTTP endpoint. Each is compared with a
-// baseline that does the same work in a plain loop, which shows weir's overhead. The dedupe jobs are here too.
+// This file defines the benchmark jobs in which weir calls a user's program or HTTP endpoint. A job here is one task
+// that several tools perform, so that their wall times can be compared. One tool is a baseline that does the same work
+// in a plain loop, which shows weir's overhead. The jobs for the dedupe step are here too.
 
 const (
-	// createDocuments copies a fifth of the $N input lines for the program jobs, and a tenth for the endpoint jobs.
+	// createDocuments is a shell command that copies a fifth of the input for the program jobs, and a tenth for the
+	// endpoint jobs. The shell variable N is the number of lines in the input.
 	createDocuments = `head -n $(((N + 4) / 5)) in.jsonl >docs.jsonl; head -n $(((N + 9) / 10)) in.jsonl >calls.jsonl`
 
 	// These Python programs do the same work in each of weir's three protocols: one line per document, a count followed
@@ -34,8 +36,9 @@ for line in sys.stdin:
 	createBatchedInput = `awk '{ l[++n] = $0 } n == 256 { f() } END { if (n) f() }
 		function f(i) { print n; for (i = 1; i <= n; i++) print l[i]; n = 0 }' docs.jsonl >docs.batches`
 
-	// The next three commands convert the baseline's output, out.alone, into what weir writes, so that the two can be
-	// compared. They do nothing after a run of another tool.
+	// A job's result is expected in the file "out", but the baseline, which is the program alone, writes out.alone. The
+	// next three commands convert out.alone into what weir writes, so that the two can be compared. They do nothing after
+	// a run of another tool.
 	renameBaselineOutput = `[ ! -e out.alone ] || mv out.alone out`
 	extractFrameBodies   = `[ ! -e out.alone ] || jq -r .body out.alone >out`
 	mergeBaselineOutput  = `[ ! -e out.alone ] || paste docs.jsonl out.alone | sed 's/}\t{/,/' >out`
@@ -59,10 +62,10 @@ type programJob struct {
 	edges            string  // YAML edges section of the pipeline file, if any
 	sinkOptions      string  // further YAML options of the sink, with a leading comma
 	baselineInput    string  // the file that the baseline reads; empty means docs.jsonl
-	setup            string  // appended to benchJob.setup
-	afterRun         string  // becomes benchJob.afterRun
+	setup            string  // shell commands that prepare the input, after createDocuments; not measured
+	afterRun         string  // shell command that follows each run of a tool; not measured
 	benthosProcessor string  // the equivalent Benthos processor; empty if there is none
-	weirTool         tool    // the zero value means weirRunTool
+	weirTool         tool    // how weir is started; the zero value means weirRunTool, which is "weir run"
 	maxRatio         float64 // highest acceptable ratio of weir's wall time to the baseline's
 }
 
@@ -79,7 +82,8 @@ func (p programJob) toJob() benchJob {
 	if p.weirTool == (tool{}) {
 		p.weirTool = weirRunTool
 	}
-	// A tool is one competitor: its label in the table, the program that it needs, its command, and the target ratio.
+	// A tool is one competitor. Its fields are its label in the result table, the program that it needs, its command, and
+	// the highest acceptable ratio of weir's wall time to its own (0 for no limit).
 	tools := []tool{p.weirTool, {"the program alone", "python3", "cat " + p.baselineInput + " | python3 worker.py | cat >out.alone", p.maxRatio}}
 	if p.benthosProcessor != "" {
 		tools = append(tools, benthosTool)
@@ -132,7 +136,8 @@ var programJobs = []programJob{{
 }}
 
 // endpointJob returns a job that posts each document to the given HTTP paths, and merges the responses into it. The
-// baseline is the program in bench/loop. Benthos gets as many threads as that program has goroutines.
+// paths are on a local nginx, whose base URL is $ENDPOINTS. The baseline is the Go program in bench/loop. Benthos gets
+// as many threads as that program has goroutines.
 func endpointJob(name, graph, roles string, maxRatio float64, paths ...string) benchJob {
 	files := pipelineFiles(graph, "\n  in: {tap: {file: calls.jsonl}}\n  out: {sink: {file: out}}"+roles)
 	loop, branches := "loop", ""
@@ -151,6 +156,7 @@ func endpointJob(name, graph, roles string, maxRatio float64, paths ...string) b
 // shell arithmetic expression for the number of distinct keys.
 func dedupeJob(name, keyCount string) benchJob {
 	return benchJob{
+		// excludeFromMean keeps the job out of the benchmark's summary, the mean of weir's time relative to DuckDB's.
 		name: name, isJSON: true, requiredProgram: "duckdb", excludeFromMean: true,
 		files: pipelineFiles("in -> first -> out", `
   in:    {tap: {file: events.jsonl}}

@@ -6,6 +6,7 @@ import (
 )
 
 // These aliases let callers use the replicated state machine without importing package state, which documents them.
+// Their names are part of weir's public API and cannot change, so a comment gives the usual term where it differs.
 type (
 	Checkpoint      = state.Checkpoint
 	Claim           = state.Claim
@@ -19,11 +20,11 @@ type (
 	JobFence        = state.JobFence // the most recent rejection of a job
 	JobResult       = state.JobResult
 	JobState        = state.JobState
-	JobStep         = state.JobStep // a record of a job that a role has processed
+	JobStep         = state.JobStep // states that a role has processed a record of a job
 	Jobs            = state.Jobs
 	Leaving         = state.Leaving // the roles and edges of a pipeline that are draining before their removal
 	News            = state.News    // a job update
-	Opening         = state.Opening // a record that a sink has opened and truncated a file
+	Opening         = state.Opening // states that a sink has opened and truncated a file
 	Pipeline        = state.Pipeline
 	Processor       = state.Processor // a registered HTTP worker
 	Refusal         = state.Refusal   // the state machine's rejection of a command
@@ -38,7 +39,7 @@ type (
 
 // Constants of package state.
 const (
-	AnswersName    = state.AnswersName    // name of the pseudo-pipeline that holds the response cache
+	AnswersName    = state.AnswersName    // name under which the response cache is stored as if it were a pipeline
 	CheckpointsMax = state.CheckpointsMax // maximum number of checkpoints in one command
 	ErrBusy        = state.ErrBusy        // the State has no space for a job or its result
 	JobAccepted    = state.JobAccepted
@@ -53,24 +54,24 @@ const (
 	NoRoom         = state.NoRoom         // failure reason of a job whose outcome did not fit into the State
 	RulesNow       = state.RulesNow       // feature version that a cluster adopts as soon as all nodes support it
 	RulesQueue     = state.RulesQueue     // feature version that adds shards, ejections, job backlogs and schedules
-	ShardBind      = state.ShardBind      // record the store that a shard's first owner has created
+	ShardBind      = state.ShardBind      // record the ID of the key-value store that a shard's first owner has created
 	ShardCopied    = state.ShardCopied    // the candidate has caught up, and replaces the backup
 	ShardCopy      = state.ShardCopy      // make a node the candidate
 	ShardDrop      = state.ShardDrop      // remove a failed backup or candidate
 	ShardLost      = state.ShardLost      // remove a replica; the backup succeeds a removed owner
-	ShardPlace     = state.ShardPlace     // choose the owner of a shard that has no store yet
+	ShardPlace     = state.ShardPlace     // choose the first owner of a shard that has no key-value store yet
 	ShardSwap      = state.ShardSwap      // swap the owner and the backup
-	Vacant         = state.Vacant         // placeholder successor of a restored claim that no node has taken over yet
+	Vacant         = state.Vacant         // as a claim's successor: after a restore from a backup, no node has taken over yet
 )
 
 // Command constructors and helper functions of package state.
 var (
 	Admit       = state.Admit // adds nodes to the roster
 	Apply       = state.Apply // creates or updates a pipeline
-	Begin       = state.Begin // stores the position after the first record of a generation
+	Begin       = state.Begin // stores the position at which the first record of a generation ends
 	Checkpoints = state.Checkpoints
 	Claims      = state.Claims      // assigns partitions to nodes
-	Continue    = state.Continue    // like Reset, but also sets the read history
+	Continue    = state.Continue    // restarts a partition as Reset does, and also sets its read history
 	Create      = state.Create      // creates a pipeline unless it exists
 	Eject       = state.Eject       // ejects an unhealthy node from a role
 	Evict       = state.Evict       // removes nodes from the roster

@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// StagedSuffix is appended to the path of a Store to name a staged backup: a file that the node restores when it
-	// starts.
+	// StagedSuffix is appended to the path of a Store, the file of a node's Raft log, to name a staged backup: a file that
+	// the node restores when it starts.
 	StagedSuffix = ".restore"
 	// restoreTermGap is the number of raft terms that a restored log skips. The gap keeps the voters of the empty log
 	// that is being replaced from deposing the new leader.
@@ -72,7 +72,7 @@ func DecodeBackup(backup io.Reader) (s *State, warnings []string, err error) {
 	if s, err = state.Decode(backup, nil); err != nil {
 		return nil, nil, err
 	}
-	// Move each partition to a new generation, so that sinks do not drop its next records as duplicates.
+	// Move each partition to a new, random generation, so that sinks do not drop its next records as duplicates.
 	s, warnings = state.Restored(s, 1+rand.Uint64N(math.MaxUint64))
 	return s, warnings, nil
 }
@@ -80,8 +80,9 @@ func DecodeBackup(backup io.Reader) (s *State, warnings []string, err error) {
 // Restore starts a new log from a State returned by ReadBackup, and returns once that log has a leader.
 //
 // A node that has no log yet creates a cluster as Init does, and may fail with ErrInitialised. It first checks that no
-// seed and no node at extraAddrs (host:port) has a cluster. A node that already has a log replaces it as Recover does,
-// but only if the cluster is empty. Otherwise Restore returns ErrNotEmpty.
+// node at its configured seed addresses or at extraAddrs (host:port) has a cluster. A node that already has a log
+// replaces it with one in which it is the only voter, but only if the cluster is empty. Otherwise Restore returns
+// ErrNotEmpty.
 func (c *Consensus) Restore(ctx context.Context, backup *State, extraAddrs ...string) error {
 	if c.restoring.Swap(true) {
 		return ErrNotEmpty
@@ -139,6 +140,7 @@ func (c *Consensus) restoreStagedBackup(ctx context.Context, backup *State) erro
 	}
 	err := c.Restore(ctx, backup)
 	for errors.Is(err, ErrInitialised) || errors.Is(err, ErrNoLeader) { // The node is joining a cluster, which may be empty.
+		// Wait for the next change of the State, and then try again.
 		if _, err = c.Wait(ctx, c.State().Index); err == nil {
 			err = c.Restore(ctx, backup)
 		}

@@ -23,13 +23,14 @@ const (
 	silentPeerTimeout = 3 * time.Second
 	// firstElectionGrace is how long the initial voters may take to elect a leader before Form reports the delay.
 	firstElectionGrace = 10 * time.Second
-	// paxosInitNonce keeps Init, which creates a single-node cluster, from racing with Form. A node that is creating a
-	// cluster advertises a nonce in watchFrame.Making, and Init yields to any higher nonce. A node whose ballots may be
-	// creating a cluster therefore advertises the highest possible one.
+	// paxosInitNonce keeps Init, which creates a single-node cluster, from racing with Form, which creates one from several
+	// nodes. A node that is creating a cluster tells its peers a nonzero number, its nonce, in the field Making of its
+	// responses. Init yields to any higher nonce, so a node that must not be overtaken reports the highest possible one.
 	paxosInitNonce = math.MaxUint64
 )
 
-// keyPromise is the key in bucketNode under which the node's paxosPromise is stored.
+// keyPromise is the key in bucketNode under which the node's paxosPromise, its state as a Paxos acceptor, is stored.
+// Stored data and messages between nodes call the promise a pledge.
 var keyPromise = []byte("pledge")
 
 // formationState is this node's state in the Paxos instance that Form runs.
@@ -151,10 +152,12 @@ func (t ballotTally) succeeded(expect int) bool {
 
 // broadcastBallot sends a ballot to this node and, concurrently, to all addresses, and tallies the responses.
 func (c *Consensus) broadcastBallot(ctx context.Context, b paxosBallot, addrs []string) (t ballotTally) {
-	// Ballots travel as one-off queries of the watch protocol, by which observers normally follow the log.
+	// A ballot is sent as a single request of the watch protocol, by which observers normally follow the log. Each node
+	// responds with one watchFrame.
 	req := newWatchRequest(c.State())
 	// Brief requests the peer's status only. An older release ignores the ballot, and then reports whether it has a log.
 	req.Brief = true
+	// Paxos messages of all phases have the same type. An empty ballot only queries the peer's promise.
 	req.Ballot = &b
 	frames := make([]watchFrame, len(addrs))
 	errs := make([]error, len(addrs))

@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// seedQueryTimeout is how long a seed may take to respond. It covers a handshake, a hello message and one frame on
-	// a slow network.
+	// seedQueryTimeout is how long a seed, a configured address of a peer, may take to respond. It covers the handshake
+	// and one exchange of messages on a slow network.
 	seedQueryTimeout = time.Second
 	// initRetryDelay is the pause before the seeds are queried again, while another node may be creating the cluster.
 	initRetryDelay = 50 * time.Millisecond
@@ -121,7 +121,8 @@ func (c *Consensus) checkNoCluster() error {
 	if s := c.State(); s.LogID != 0 {
 		return fmt.Errorf("%w: this node belongs to log %016x", ErrInitialised, s.LogID)
 	}
-	// A Paxos ballot that arrived before Init advertised its nonce may still be being stored, so wait for it.
+	// A Paxos ballot that arrived before Init advertised its nonce may still be on its way to disk. c.formation is this
+	// node's Paxos state, and taking its lock waits for that write. acquire returns the function that unlocks.
 	defer c.formation.writeLock.acquire()()
 	if c.formation.hasAccepted() {
 		return fmt.Errorf("%w: the nodes with --expect make it at this moment", ErrInitialised)

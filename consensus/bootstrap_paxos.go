@@ -22,9 +22,9 @@ type paxosBallot struct {
 // paxosPromise is an acceptor's state: what it has promised and accepted. It is persisted before another node can rely
 // on it.
 type paxosPromise struct {
-	// Server is the raft server ID that the node will use if it is chosen as an initial voter.
+	// Server identifies this node in raft, should it be chosen as an initial voter.
 	Server Server `json:"server"`
-	// Disk reports that the node has a persistent store.
+	// Disk reports that the node stores its raft state on disk, so that the state survives a restart.
 	Disk bool `json:"disk,omitempty"`
 	// Promised is the lowest ballot number that the node still accepts.
 	Promised uint64 `json:"promised,omitempty"`
@@ -60,7 +60,8 @@ func nextBallotNumber(promises []paxosPromise) uint64 {
 
 // votersToPropose returns the value for the accept phase, given the promises of the prepare phase. If any acceptor has
 // accepted voters, those of the highest ballot may already be chosen, and must be proposed again. Otherwise the
-// function picks an odd number of nodes, at most maxVoters, and prefers those with a store.
+// function picks an odd number of nodes, and prefers those with a disk. The number exceeds neither maxVoters, which is
+// the configured limit, nor VotersMax, which is the limit for any cluster.
 func votersToPropose(promises []paxosPromise, maxVoters int) []Server {
 	latest := slices.MaxFunc(promises, func(a, b paxosPromise) int { return cmp.Compare(a.Accepted.Number, b.Accepted.Number) })
 	if len(latest.Accepted.Voters) > 0 {

@@ -72,8 +72,8 @@ var (
 const (
 	// voterCheckInterval is how often raftLoop calls maintainVoter if nothing else wakes it.
 	voterCheckInterval = 250 * time.Millisecond
-	// unusedVoterTimeout is how long a raft server keeps running while it is not a voter and no leader contacts it. The
-	// orchestrator, which would promote it, runs several rounds in this time.
+	// unusedVoterTimeout is how long a raft server keeps running while it is not a voter and no leader contacts it. That
+	// gives the orchestrator several chances to promote it.
 	unusedVoterTimeout = 10 * time.Second
 	// leaderEntryRetryDelay is how long a new leader waits for its first entry to commit before it proposes it again.
 	leaderEntryRetryDelay = time.Second
@@ -94,10 +94,10 @@ type Config struct {
 	// Slack returns the extra time to add to timeouts while the machine is overloaded, so that this process is scheduled
 	// late. Nil means zero.
 	Slack func() time.Duration
-	// Others returns the live peers that have a log. The node also watches those that are missing from its roster. May be
-	// nil.
+	// Others returns the live peers that have a Raft log. The node may open watch streams to them even if they are missing
+	// from its roster. May be nil.
 	Others func() []topology.NodeID
-	// FirstRelease returns the legacy nodes: those in a State's roster that run release 0.1.0. May be nil.
+	// FirstRelease returns the nodes in a State's roster that still run weir's first release, 0.1.0. May be nil.
 	FirstRelease func(context.Context, *State) []topology.NodeID
 	// Progress returns a counter that advances while the leader's other work, the orchestrator, makes progress. If the
 	// counter stalls, the leader steps down. Nil disables this check.
@@ -138,26 +138,29 @@ type Consensus struct {
 	recoverRequests  chan recoverRequest      // asks raftLoop to start a new log
 	fatalErr         chan error               // capacity 1; the reason why the node must stop
 	commandCommitted chan struct{}            // capacity 1; wakes commitBroadcastLoop
-	initNonce        atomic.Uint64            // random bid in the race between nodes that run Init concurrently; 0 outside Init
+	initNonce        atomic.Uint64            // random number that decides which node creates the cluster if several run Init; 0 outside Init
 	restoring        atomic.Bool              // true while Restore runs
 	incomingStates   atomic.Int32             // number of States that are being received
 
 	lastSave  saveTracker
 	formation *formationState // this node's part in agreeing on the initial voters; see Form
 
-	mu                sync.Mutex
-	state             *State
-	stateReplacedAt   time.Time     // when state was last replaced
-	movedIndex        uint64        // State.Index at the last change other than a checkpoint; see Moved
-	changedIndex      uint64        // State.Index at the last change other than a checkpoint or a job; see Changed
-	repairUnsaved     bool          // state had diverged and was replaced by the leader's, which has not been saved yet
+	mu              sync.Mutex
+	state           *State
+	stateReplacedAt time.Time // when state was last replaced
+	// Changes to the State are signaled at two levels, so that frequent ones wake fewer goroutines. "Moved" covers every
+	// change except to checkpoints. "Changed" also leaves out changes to jobs. movedIndex and changedIndex are State.Index
+	// at the last change of each level.
+	movedIndex        uint64
+	changedIndex      uint64
+	repairUnsaved     bool          // the local State had diverged, and the leader's copy that replaced it is not yet on disk
 	history           entryHistory  // recent entries, for sending to observers
 	awaitedJobs       state.Awaited // the jobs whose results local clients are waiting for
-	changed           chan struct{} // closed and replaced when state changes in more than checkpoints and jobs
-	moved             chan struct{} // closed and replaced when state changes in more than checkpoints
+	changed           chan struct{} // closed and replaced whenever changedIndex advances
+	moved             chan struct{} // closed and replaced whenever movedIndex advances
 	voter             *voter        // nil unless raft is running
 	lastStepDown      stepDownNotice
-	lastLeaderContact time.Time // excludes contacts of the running raft server; zero if there was none
+	lastLeaderContact time.Time // zero if there was none; a running raft server tracks its own contacts, which Age adds
 }
 
 // New validates the config and loads the saved State. Nothing else happens until Run is called.
@@ -275,7 +278,7 @@ func (c *Consensus) raftLoop(ctx context.Context, willRestore bool) (err error) 
 				v.campaignAgain()
 			}
 		case <-c.Changed():
-		case <-idleEnded: // Raft leaves idle mode, in which it sends fewer messages, and needs its normal timeouts again.
+		case <-idleEnded: // Raft was sending fewer messages while the log was idle, and needs its normal timeouts again.
 		case <-time.After(c.tickInterval(voterCheckInterval, c.isRaftIdle())):
 		}
 		now := time.Now()
@@ -315,8 +318,8 @@ func (c *Consensus) handleStartRequest(ctx context.Context) raftResponse {
 	if err := errors.Join(c.maintainVoter(time.Now()), c.startVoter(ctx, false)); err != nil {
 		return raftResponse{Err: err.Error()}
 	}
-	// A node that is about to shut down calls HasVote to see whether it must hand over a vote first. Because this check
-	// comes after raft has started, either that node sees that it is a voter, or the leader's request is rejected.
+	// Before a node shuts down, it sets Config.Leaving and calls HasVote, to see whether another node must replace it as a
+	// voter. This check comes after raft has started, so either HasVote reports true, or the leader's request is rejected.
 	if c.isLeaving != nil && c.isLeaving() && !c.State().Votes(c.id) {
 		return raftResponse{Err: "it is leaving"}
 	}
@@ -349,7 +352,8 @@ func (c *Consensus) stopRaft() error {
 		contact = time.Now()
 	}
 	c.mu.Lock()
-	// Preserve the last contact for Age. The node is not yet watching a peer that would report on the leader.
+	// Preserve the time of the last contact with a leader, which Age reports. The node is not yet watching a peer that
+	// would tell it about the leader.
 	if contact.After(c.lastLeaderContact) {
 		c.lastLeaderContact = contact
 	}
@@ -371,6 +375,7 @@ func (c *Consensus) maintainVoter(now time.Time) error {
 		return err
 	}
 	switch {
+	// A recovery from quorum loss has started a new log, in which this server has no part.
 	case v.isSuperseded(s):
 		c.log.Warn("the cluster was recovered without this node's vote: the node follows the new log", "server", v.id, "voters", s.Voters)
 		return c.discardVoter("the log began anew")

@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// maxFrameBytes is the maximum size of a message between nodes. It is enough for maxAppendEntries entries of the
-	// maximum size in base64, or for a State without its job backlogs.
+	// maxFrameBytes is the maximum size of a message between nodes. It is enough for a full Raft AppendEntries request,
+	// with entries of the maximum size in base64, or for a snapshot of the replicated state without its job backlogs.
 	maxFrameBytes = 16 << 20
 )
 

@@ -16,7 +16,7 @@ type Hooks struct {
 	Wraps
 }
 
-// Wraps are interceptors between a node and its log, with which a test can inject faults. Each may be nil.
+// Wraps holds interceptors with which a test can inject faults into a node's use of the Raft log. Each may be nil.
 type Wraps struct {
 	// Propose is called instead of Consensus.Propose. next is the real implementation.
 	Propose func(ctx context.Context, c Command, next func(context.Context, Command) error) error

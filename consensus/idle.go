@@ -21,7 +21,7 @@ const (
 	// idleDelay is how long the log must be unchanged before idle mode starts. An active tap appends a checkpoint every
 	// second.
 	idleDelay = 2 * time.Second
-	// idleTickInterval is the interval of watch heartbeats, and of the periodic checks of a voter, in idle mode.
+	// idleTickInterval is the interval of the heartbeats to observers, and of a voter's periodic checks, in idle mode.
 	idleTickInterval = time.Second
 	// idleLogCheckInterval is how often an idle voter checks whether a recovery has replaced its log. It is longer than
 	// the usual newerLogCheckInterval, because an idle log has no new entries that could be lost.
@@ -54,7 +54,7 @@ func (c *Consensus) isLogIdle() bool {
 // also requires that the machine, the network and the disks are not busy.
 func (c *Consensus) isRaftIdle() bool {
 	v := c.currentVoter()
-	// c.slack() is nonzero while this machine is overloaded.
+	// slack is the extra time that is added to timeouts while this machine is overloaded, so 0 means that it is not.
 	return c.isLogIdle() && (v == nil || c.slack() == 0 && v.transport.allowsIdle() && !v.isWaitingForDisk())
 }
 
@@ -62,10 +62,12 @@ func (c *Consensus) isRaftIdle() bool {
 // Unlike heartbeats, commit index updates queue behind writes. An idle leader would then hear from no majority in time,
 // and raft would depose it.
 func (v *voter) isWaitingForDisk() bool {
-	if own := v.writeLatency.stats(); own.inProgress > 0 || own.lowEstimate >= health.SlowWriteThreshold {
+	// lowEstimate is a lower bound on how long writes to the local disk currently take.
+	if ownWrites := v.writeLatency.stats(); ownWrites.inProgress > 0 || ownWrites.lowEstimate >= health.SlowWriteThreshold {
 		return true
 	}
 	v.transport.mu.Lock()
+	// Each meter measures the latency of one follower's writes.
 	meters := slices.Collect(maps.Values(v.transport.followerMeters))
 	v.transport.mu.Unlock()
 	return slices.ContainsFunc(meters, func(m *latencyMeter) bool { return m.stats().inProgress > 0 })

@@ -26,7 +26,7 @@ const (
 	proposeDialTimeout = 500 * time.Millisecond
 	// proposeCallTimeout is how long a node may take to handle a forwarded proposal.
 	proposeCallTimeout = time.Second
-	// deposedLeaderGrace replaces proposeCallTimeout if another node is elected during the call.
+	// deposedLeaderGrace is how long a forwarded proposal may run before the election of another node cancels it.
 	deposedLeaderGrace = 100 * time.Millisecond
 	// minProposeBackoff and maxProposeBackoff bound the pause between two attempts of ProposeUntil.
 	minProposeBackoff = 100 * time.Millisecond
@@ -82,7 +82,7 @@ func (c *Consensus) proposeWithRetry(ctx context.Context, cmd Command) error {
 		if !errors.Is(err, ErrNoLeader) {
 			return fmt.Errorf("propose %s: %w", cmd.Kind, err)
 		}
-		c.hooks.reportRareBranch("a proposal waits for a leader")
+		c.hooks.reportRareBranch("a proposal waits for a leader") // coverage for the simulator
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("propose %s: %w", cmd.Kind, err)
@@ -96,7 +96,8 @@ func (c *Consensus) proposeWithRetry(ctx context.Context, cmd Command) error {
 // or until ctx is done.
 func (c *Consensus) ProposeUntil(ctx context.Context, cmd Command, done func(*State) bool) error {
 	for backoff := (wait.Backoff{Min: minProposeBackoff, Max: maxProposeBackoff}); ; {
-		changed := c.Moved() // signals every change to the State except checkpoints
+		// Moved is like Changed, but ignores changes to the State that only advance checkpoints.
+		changed := c.Moved()
 		if done(c.State()) {
 			return nil
 		}
@@ -198,7 +199,7 @@ func (c *Consensus) cancelOnNewLeader(ctx context.Context, target topology.NodeI
 // proposeLocally appends an encoded command to the log and waits until it is applied. It returns ErrNotLeader unless
 // this node is the leader.
 func (c *Consensus) proposeLocally(encoded []byte) error {
-	v := c.currentVoter()
+	v := c.currentVoter() // this node's Raft instance; nil on an observer
 	if v == nil || !c.IsLeader() {
 		return ErrNotLeader
 	}
@@ -208,6 +209,7 @@ func (c *Consensus) proposeLocally(encoded []byte) error {
 		if rejection, _ := f.Response().(error); rejection != nil {
 			return Refusal(rejection.Error())
 		}
+		// Have the commit broadcast promptly, because a client may be waiting to see it on another node.
 		if needsCommitBroadcast(encoded) {
 			wait.Notify(c.commandCommitted)
 		}

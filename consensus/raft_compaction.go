@@ -17,7 +17,7 @@ const (
 	// and to apply.
 	entryOverheadBytes = 2 << 10
 	// maxLogBytes is the total cost of new entries that justifies a snapshot however few they are. It also caps the
-	// cost of the defaultTrailingEntries that are retained after a snapshot.
+	// cost of the trailing entries, which raft retains after a snapshot for voters that lag slightly.
 	maxLogBytes = 16 << 20
 	// A snapshot is delayed until the log has grown by 1/snapshotGrowthDivisor of the size of the backlogs. After a
 	// snapshot, entries worth 1/trailingDivisor of that size are retained.

@@ -12,15 +12,16 @@ import (
 // raftFSM adapts the pure state machine of package state to raft.FSM. It applies committed entries on a voter, and
 // publishes each resulting State to the rest of the node. Raft calls it from a single goroutine.
 type raftFSM struct {
-	applyLock chanMutex // guards state and lastIndex
+	// applyLock guards state and lastIndex. Its acquire method locks it, and returns the function that unlocks it.
+	applyLock chanMutex
 	state     *State
 	// lastIndex is the index of the last entry that raft delivered. state can be ahead of it: a node whose State has
 	// diverged replaces it with a copy of the leader's, which may include later entries.
 	lastIndex uint64
 	growth    logGrowth // entries applied since the last snapshot
 
-	// publish makes a State the node's current one. It also takes the entry that produced the State, or nil for a
-	// snapshot, and a peer's election history, which is always nil here.
+	// publish makes a State the node's current one. Its second argument is the entry that produced the State, or nil for
+	// a snapshot. The third is a list of past elections received from another node, and is always nil in this file.
 	publish func(*State, *state.Entry, []Election)
 	onFatal func(error) // stops the node if an entry cannot be applied
 }
@@ -97,6 +98,7 @@ func (f *raftFSM) Restore(r io.ReadCloser) error {
 // fsmSnapshot implements raft.FSMSnapshot. States are immutable, so Persist passes a pointer instead of writing bytes.
 type fsmSnapshot struct{ state *State }
 
+// Persist hands the State to the sink, which always comes from this package's own snapshot store.
 func (s fsmSnapshot) Persist(sink raft.SnapshotSink) error {
 	sink.(*snapshotSink).state = s.state
 	return nil // raft closes the sink

@@ -14,8 +14,8 @@ import (
 	"weir/topology"
 )
 
-// HandleRaft serves a StreamRaft stream, the receiving side of raftTransport. It handles the RPCs of another voter one
-// at a time until the stream ends, and then closes the stream.
+// HandleRaft serves a stream on which another voter sends Raft RPCs to this node. It handles the RPCs one at a time
+// until the stream ends, and then closes the stream.
 func (c *Consensus) HandleRaft(ctx context.Context, from topology.NodeID, conn net.Conn) {
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
@@ -53,15 +53,17 @@ func (c *Consensus) receiveSnapshot(ctx context.Context, from topology.NodeID, c
 	if size < 0 || size > state.EncodedBytesLimit() {
 		return resp, fmt.Errorf("%d bytes is the most", state.EncodedBytesLimit())
 	}
-	v := c.currentVoter()
+	server := c.currentVoter() // this node's raft server; nil if none is running
 	// If dispatchRequest is going to reject the request, skip the State without decoding it.
-	if v == nil || v.id != req.To || nodeOfServer(raft.ServerID(req.sender())) != from || req.validate() != nil {
+	if server == nil || server.id != req.To || nodeOfServer(raft.ServerID(req.sender())) != from || req.validate() != nil {
 		_, err = io.CopyN(io.Discard, transferConn{conn: conn}, size)
 	} else {
+		// Tell catchUp, which tracks this server's progress in catching up with the leader, that a long transfer is running.
 		if size > largeBacklogBytes {
-			v.catchUp.beginSnapshot()
-			defer func() { v.catchUp.endSnapshot(resp.Snapshot != nil && resp.Snapshot.Success) }()
+			server.catchUp.beginSnapshot()
+			defer func() { server.catchUp.endSnapshot(resp.Snapshot != nil && resp.Snapshot.Success) }()
 		}
+		// transferConn extends the connection's deadline before each read.
 		if req.state, err = c.receiveState(transferConn{conn: conn}, size); err == nil {
 			// Write the State's large job backlog to its file now, so that raft can store the snapshot quickly.
 			defer c.store.releaseBacklogFile(req.state)
@@ -83,7 +85,8 @@ func (c *Consensus) dispatchRequest(ctx context.Context, from topology.NodeID, r
 	if req.Start {
 		return c.serveStart(ctx, from, req.Began)
 	}
-	// A leader that may step down asks for a test write (TestDisk), or announces its reason (Resigns).
+	// An unhealthy leader sends these two requests. With TestDisk, it asks this node to test its disk before the leader
+	// decides whether to step down. Resigns announces that it is stepping down, and holds the reason.
 	if req.TestDisk || req.Resigns != "" {
 		return c.serveStepDownRequest(from, req)
 	}
@@ -93,11 +96,11 @@ func (c *Consensus) dispatchRequest(ctx context.Context, from topology.NodeID, r
 	if err := req.validate(); err != nil {
 		return raftResponse{Err: err.Error()}
 	}
-	v := c.currentVoter()
+	server := c.currentVoter()
 	switch {
-	case v != nil:
-		return v.serve(req)
-	case c.Server() == Server(req.To):
+	case server != nil:
+		return server.serve(req)
+	case c.Server() == Server(req.To): // The request is addressed to this node's raft server ID.
 		return raftResponse{Err: errNotRunning.Error()} // The node is starting or stopping.
 	}
 	return raftResponse{Err: errUnknownServer.Error()}

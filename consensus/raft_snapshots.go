@@ -20,7 +20,7 @@ import (
 // therefore just a pointer to a State. Raft never copies any bytes: snapshotSink and snapshotReader carry the pointer,
 // and their Write and Read methods fail.
 type snapshotStore struct {
-	store *Store // nil if the node has no data directory
+	store *Store // the node's on-disk Raft storage; nil if the node has no data directory
 	logs  raft.LogStore
 
 	saveMu   sync.Mutex // serializes setLatest: raft finishes local and received snapshots on different goroutines
@@ -150,6 +150,7 @@ func (r *snapshotReader) Close() error             { return nil }
 
 // send writes the encoded snapshot to w.
 func (r *snapshotReader) send(encoded *state.Encoded, w io.Writer) error {
+	// A snapshot with many waiting jobs is slow to transfer, and the log must not be compacted past it meanwhile.
 	if hasLargeBacklog(r.state) {
 		w = pinningWriter{w, r}
 	}

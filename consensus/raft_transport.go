@@ -30,6 +30,7 @@ const (
 	maxPooledStreams = 3
 )
 
+// In these messages, a node's "vote" is its Raft server: its identity as a voter, together with its log on disk.
 var (
 	errClosed        = errors.New("this node has stopped")
 	errUnknownServer = errors.New("this node does not have that vote")
@@ -46,11 +47,13 @@ type raftRequest struct {
 	PreVote  *raft.RequestPreVoteRequest  `json:"pre_vote,omitempty"`
 	Timeout  *raft.TimeoutNowRequest      `json:"timeout,omitempty"`
 	Snapshot *raft.InstallSnapshotRequest `json:"snapshot,omitempty"` // the encoded State follows the frame
-	Start    bool                         `json:"stand,omitempty"`    // asks the node to start raft
-	Began    uint64                       `json:"began,omitempty"`    // with Start: the caller's first log index after the last recovery, or 0
+	Start    bool                         `json:"stand,omitempty"`    // asks a node that is to become a voter to start its Raft server
+	// Began accompanies Start, and must equal the receiver's value. It identifies the caller's log by its first index
+	// after the last recovery from quorum loss, and is 0 if there was no recovery.
+	Began uint64 `json:"began,omitempty"`
 
-	// TestDisk asks the node to respond after a test write. A leader that suspects its own health sends this request and
-	// the next one. Releases before 0.4.0 respond to both with an error.
+	// TestDisk asks the node to respond after a test write to its disk. A leader that suspects its own health sends
+	// TestDisk, and announces with Resigns that it steps down. Releases before 0.4.0 respond to both with an error.
 	TestDisk bool   `json:"test_disk,omitempty"`
 	Resigns  string `json:"resigns,omitempty"` // the reason why the leader is about to step down
 
@@ -70,22 +73,24 @@ type raftResponse struct {
 	Behind   bool                          `json:"behind,omitempty"`  // for Start: the node is catching up from a large snapshot
 }
 
-// raftTransport implements raft.Transport on top of the streams of a Net. It keeps a small pool of streams to each
-// server. A stream carries one RPC at a time, so a heartbeat never queues behind entries.
+// raftTransport implements raft.Transport on top of the streams that a Net opens to other nodes. It keeps a small pool
+// of streams to each server. A stream carries one RPC at a time, so a heartbeat never queues behind entries.
 //
 // The addresses that raft sees are simply server IDs, and Net resolves them to nodes. The raft configuration therefore
 // stays valid when network addresses change.
+//
+// The transport also helps to decide on idle mode, in which a leader whose log is unchanged sends almost no
+// heartbeats. Its method markBusy rules out idle mode for a given duration.
 type raftTransport struct {
 	net   Net
 	id    raft.ServerID
-	slack func() time.Duration // Config.Slack: extra time for timeouts while this machine is overloaded
+	slack func() time.Duration // returns the extra time to add to timeouts while this machine is overloaded
 
 	// probation tracks a newly promoted voter, which the leader removes again if it fails before the promotion commits.
 	probation voterProbation
 	raft      atomic.Pointer[raft.Raft] // the raft instance that uses this transport; nil until it has started
 
-	// idleEnded is signaled when RPC activity ends idle mode, in which a leader whose log is unchanged sends almost no
-	// heartbeats (see idle.go). It has capacity 1.
+	// idleEnded is signaled when RPC activity ends idle mode. It has capacity 1.
 	idleEnded chan struct{}
 
 	incoming   chan raft.RPC   // RPCs for the local raft server
@@ -109,7 +114,7 @@ type raftTransport struct {
 // responseInfo describes the last response from a server.
 type responseInfo struct {
 	receivedAt time.Time
-	storeLost  bool // the node no longer has that server's store
+	storeLost  bool // the node does not have the server that was called, as after losing its disk
 }
 
 // If the transport did not implement WithPreVote, raft would silently disable pre-vote.
@@ -232,6 +237,7 @@ func (t *raftTransport) timeoutNowRequest() *raft.TimeoutNowRequest {
 func (t *raftTransport) InstallSnapshot(
 	id raft.ServerID, _ raft.ServerAddress, in *raft.InstallSnapshotRequest, out *raft.InstallSnapshotResponse, data io.Reader,
 ) error {
+	// data does not hold encoded bytes. It wraps the snapshot's State in memory, which is encoded here.
 	snap, err := unwrapSnapshot(data)
 	if err != nil {
 		return err
@@ -385,7 +391,8 @@ func (t *raftTransport) serve(req raftRequest) raftResponse {
 	case req.Timeout != nil:
 		rpc.Command = req.Timeout
 	case req.Snapshot != nil:
-		req.Snapshot.Size = 0 // The State is passed in snapshotStore.incoming, not as bytes.
+		// The decoded State reaches the snapshot store directly, so raft is given no bytes to read.
+		req.Snapshot.Size = 0
 		rpc.Command, rpc.Reader = req.Snapshot, bytes.NewReader(nil)
 	default:
 		return raftResponse{Err: "unknown call: run a newer program"}

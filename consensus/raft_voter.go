@@ -49,7 +49,7 @@ type voter struct {
 	appendLock chanMutex // held while an incoming RPC modifies the log
 	startedAt  time.Time
 
-	compaction compactionPolicy // the base policy, before it is scaled to the size of the job backlogs
+	compaction compactionPolicy // when to snapshot and truncate the log, before that is scaled to the size of the job backlogs
 	catchUp    catchUpTracker   // whether this server is catching up from a large snapshot
 
 	writeLatency *latencyMeter // of the local log
@@ -57,14 +57,18 @@ type voter struct {
 	stopOnce     sync.Once
 
 	timeout      time.Duration // raft's current heartbeat and election timeout
-	wasVoter     bool          // the server has been listed as a voter at some point
+	wasVoter     bool          // raft's configuration has listed this server as a voter, not only as a learner, at some point
 	proposedAt   time.Time     // when proposeLeaderEntry was last called
 	proposedTerm uint64        // the term of that entry
 }
 
-// newVoter starts raft. If the storage has a log, raft resumes it. Otherwise, if the nodes started with --expect have
-// chosen this one as an initial voter (see Form), a log is bootstrapped with those voters. Otherwise, with bootstrap, a
-// log is bootstrapped with this node alone. In all other cases raft starts empty and waits for a leader's entries.
+// newVoter starts raft. The first of these cases that applies determines its log:
+//
+//  1. The storage has a log, which raft resumes.
+//  2. The nodes that were started with --expect, to form a cluster together, have chosen this one as an initial voter.
+//     A log is bootstrapped with all the initial voters.
+//  3. bootstrap is set. A log is bootstrapped with this node alone.
+//  4. Otherwise raft starts empty, and waits for a leader's entries.
 func (c *Consensus) newVoter(ctx context.Context, st raftStorage, bootstrap bool) (*voter, error) {
 	initial := c.initialVoters()
 	if !slices.Contains(initial, Server(st.id)) {
@@ -83,6 +87,7 @@ func (c *Consensus) newVoter(ctx context.Context, st raftStorage, bootstrap bool
 		return nil, fmt.Errorf("start raft as %s: %w", st.id, err)
 	}
 	bootstrap = initial != nil && !hasState
+	// c.slack is the extra time that timeouts need while this machine is overloaded.
 	conf, trans := raftConfig(st.id, c.log), newRaftTransport(ctx, c.net, st.id, c.slack)
 	if bootstrap {
 		var servers raft.Configuration
@@ -114,7 +119,8 @@ func (c *Consensus) newVoter(ctx context.Context, st raftStorage, bootstrap bool
 }
 
 // proposeLeaderEntry proposes the first entry of a new leader, which records the leader in the State. It includes a
-// random log ID, which takes effect only if the log has none yet. maintainVoter calls it again if the entry is lost.
+// random log ID, which takes effect only if the log has none yet. The ID distinguishes this log from any that a recovery
+// starts later. If the entry is lost, proposeLeaderEntry is called again.
 func (c *Consensus) proposeLeaderEntry(v *voter) error {
 	var logID [8]byte
 	rand.Read(logID[:])
@@ -136,13 +142,13 @@ func (v *voter) campaign() {
 	}
 }
 
-// setTimeouts extends a follower's timeouts by slack, the extra time needed while this machine is overloaded. On a
-// leader the timeouts only determine the heartbeat rate. There they are extended only in idle mode, which saves CPU
-// while the log is unchanged (see idle.go).
-func (v *voter) setTimeouts(slack time.Duration, idle bool) error {
+// setTimeouts extends a follower's timeouts by overloadDelay, the extra time needed while this machine is overloaded.
+// On a leader the timeouts only determine the heartbeat rate. There they are extended only in idle mode, in which a
+// leader whose log is unchanged saves CPU by sending almost no heartbeats.
+func (v *voter) setTimeouts(overloadDelay time.Duration, idle bool) error {
 	timeout := electionTimeout
 	if !v.isRaftLeader() {
-		timeout += slack.Truncate(timeoutGranularity)
+		timeout += overloadDelay.Truncate(timeoutGranularity)
 	} else if idle {
 		timeout = idleHeartbeatTimeout
 	}
@@ -178,7 +184,7 @@ type raftStorage struct {
 	snaps  *snapshotStore
 }
 
-// newMemoryStorage returns the storage for a node that has no Store. snap may be nil.
+// newMemoryStorage returns the storage for a node that has no Store, which is the storage on disk. snap may be nil.
 func newMemoryStorage(id raft.ServerID, snap *savedSnapshot) raftStorage {
 	memory := memoryLogStore{raft.NewInmemStore()}
 	return raftStorage{id, memory, memory, newSnapshotStore(nil, memory, snap)}
@@ -236,7 +242,7 @@ func (s *Store) raftStorage(id raft.ServerID, latest *savedSnapshot) raftStorage
 // tryTransferLeadership hands leadership to another voter, if this one is the leader and another can take over.
 func (v *voter) tryTransferLeadership() {
 	if v.raft.State() == raft.Leader {
-		// Reset the timeouts to normal (no slack, not idle), because raft waits one election timeout for the new leader.
+		// Reset the timeouts to normal (not overloaded, not idle), because raft waits one election timeout for the new leader.
 		_ = v.setTimeouts(0, false)
 		v.raft.LeadershipTransfer().Error() // If this fails, the others hold a normal election.
 	}
@@ -284,6 +290,7 @@ func (v *voter) serveSnapshot(req raftRequest) raftResponse {
 	if check.Append != nil && check.Append.Success {
 		return raftResponse{Snapshot: &raft.InstallSnapshotResponse{Term: s.Term, Success: true}}
 	}
+	// req.state is the snapshot's content. Leave it with the snapshot store for as long as raft is installing it.
 	v.snaps.incoming.Store(req.state)
 	defer v.snaps.incoming.Store(nil)
 	return v.transport.serve(req)

@@ -81,8 +81,10 @@ func (c *Consensus) Newest() (*State, error) {
 // later.
 func (c *Consensus) NewestOf(ctx context.Context, id topology.NodeID) (*State, error) {
 	s := c.State()
+	// A watch request normally subscribes to a node's stream of log entries. Its field Ask selects a query with a single
+	// response instead.
 	r := newWatchRequest(s)
-	r.Ask = queryNewest // Request a single response instead of a stream of entries.
+	r.Ask = queryNewest
 	// The timeout includes StoreTime, an estimate of the time that the job backlogs take to write.
 	resp, err := c.queryPeer(ctx, watchTarget{id: id}, r, snapshotAckTimeout+StoreTime(s))
 	if err == nil && resp.State == nil {
@@ -91,6 +93,7 @@ func (c *Consensus) NewestOf(ctx context.Context, id topology.NodeID) (*State, e
 	return resp.State, err
 }
 
+// handleNewestQuery returns the response to another node's call of NewestOf.
 func (c *Consensus) handleNewestQuery() watchFrame {
 	s, err := c.Newest()
 	if err != nil {
@@ -131,7 +134,8 @@ func (c *Consensus) startNewLog(ctx context.Context, states ...*State) error {
 // handleRecoverRequest is the part of Recover that runs on raftLoop's goroutine. It replaces the local raft server with
 // a new one whose log starts with a snapshot of s.
 func (c *Consensus) handleRecoverRequest(ctx context.Context, s *State) error {
-	c.lastSave.writer.Wait() // A background save would overwrite s.
+	// Wait for the goroutine that saves the State to disk in the background, since its save would overwrite s.
+	c.lastSave.writer.Wait()
 	if err := c.stopRaft(); err != nil {
 		return err
 	}
@@ -162,16 +166,18 @@ func (v *voter) isSuperseded(s *State) bool {
 	return last > 0 && last < s.Began
 }
 
-// checkForNewerLog adopts the State of peer if it belongs to a log that was started by a later recovery.
+// checkForNewerLog adopts the State of peer if it belongs to a log that was started by a later recovery. It first
+// requests only the peer's status, which has the index at which its log began. If that is higher than this node's, it
+// requests the State itself.
 func (c *Consensus) checkForNewerLog(ctx context.Context, peer watchTarget) {
 	queryCtx, cancel := context.WithTimeout(ctx, newerLogCheckTimeout)
 	defer cancel()
-	f, err := c.fetchStatus(queryCtx, peer)
-	if s := c.State(); err == nil && f.Began > s.Began {
-		f, err = c.queryPeer(ctx, peer, newWatchRequest(s), stateQueryTimeout)
+	resp, err := c.fetchStatus(queryCtx, peer)
+	if s := c.State(); err == nil && resp.Began > s.Began {
+		resp, err = c.queryPeer(ctx, peer, newWatchRequest(s), stateQueryTimeout)
 	}
-	if err == nil && f.State != nil && f.State.Began > c.State().Began {
-		err = c.applyFrame(&f, time.Now())
+	if err == nil && resp.State != nil && resp.State.Began > c.State().Began {
+		err = c.applyFrame(&resp, time.Now())
 	}
 	if err != nil {
 		c.log.Debug("check for a newer log failed", "peer", peer.id, "addr", peer.addr, "err", err)

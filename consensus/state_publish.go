@@ -6,11 +6,11 @@ import (
 	"weir/consensus/state"
 )
 
-// publish makes next the node's current State, unless it is not newer, and wakes the goroutines that wait for changes.
+// publish makes next the node's current State if next is newer, and wakes the goroutines that wait for changes.
 // States come from the raft FSM, or from a watch: a stream of committed entries from another node.
 //
-// e is the entry that produced next, or nil if next is a complete State from a snapshot or another node. elections is
-// the election history of the node that sent it, if any.
+// e is the entry that produced next, or nil if next is a complete State from a snapshot or another node. elections
+// lists the recent leader elections as the sending node knows them, if there is such a node.
 func (c *Consensus) publish(next *State, e *state.Entry, elections []Election) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -21,14 +21,20 @@ func (c *Consensus) publish(next *State, e *state.Entry, elections []Election) {
 
 // publishLocked is like publish, but replaces the State unconditionally. The caller holds c.mu.
 //
-// Waiters choose between two channels, so that frequent changes wake fewer goroutines. c.moved is closed on every
-// change except a checkpoint. c.changed is not closed for changes to jobs either.
+// Waiters choose between two channels, so that frequent changes wake fewer goroutines. Each channel is closed and
+// replaced to signal a change, and has a field with the log index of its last signal:
+//
+//   - c.moved signals every change, including job updates, except for new checkpoints of taps.
+//   - c.changed signals only the rare changes: those to something other than checkpoints and jobs.
 func (c *Consensus) publishLocked(next *State, e *state.Entry, elections []Election) {
 	s := *next
-	// Extend the election history, which each node keeps outside the log.
+	// Extend the list of recent elections, which each node keeps outside the log. If the previous leader stepped down
+	// voluntarily, its reason is recorded with the election that followed.
 	s.Recent = recentElections(&s, c.state, elections, c.lastStepDown.electionReason(&s), time.Now().UnixMilli())
 	c.state, c.stateReplacedAt = &s, time.Now()
+	// c.history holds the recent log entries, for sending to observers.
 	c.history.backlogBytes = s.BacklogBytes()
+	// Keep the garbage collector from doubling the memory that the backlog of jobs occupies.
 	limitHeapForBacklog(c.history.backlogBytes)
 	switch {
 	case e == nil:
@@ -37,7 +43,7 @@ func (c *Consensus) publishLocked(next *State, e *state.Entry, elections []Elect
 		return
 	default:
 		c.awaitedJobs.Take(e) // Retain the results of ended jobs that local clients are waiting for.
-		c.history.add(e)      // for sending to observers
+		c.history.add(e)
 	}
 	c.movedIndex = s.Index
 	close(c.moved)

@@ -29,23 +29,24 @@ const (
 	stateQueryTimeout = watchWriteTimeout
 )
 
-// The kinds of query. Setting watchRequest.Ask to one of them requests a single response, instead of the stream of
-// entries by which an observer follows the log.
+// The kinds of query. A watchRequest normally subscribes an observer to the committed entries, which arrive in
+// watchFrames. If its field Ask is one of these kinds, it is a query instead, and the response is a single frame.
 const (
 	queryHashes = "hashes"
 	queryState  = "state"
-	queryNewest = "newest" // Any node responds to this query. Only the leader responds to the other two.
+	queryNewest = "newest" // the newest State that the peer has; any node responds to this, and only the leader to the other two
 )
 
 var errNotComparable = errors.New("it does not lead, has another index, or runs an older program")
 
-// handleLeaderQuery responds to queryHashes and queryState. It includes a hash only if the part of the State that the
-// hash covers has not changed since the requester's index.
+// handleLeaderQuery responds to queryHashes and queryState. There are two hashes: JobsHash covers the jobs, and Hash
+// the rest of the State. The response includes a hash only if the part that it covers has not changed since the
+// requester's index.
 func (c *Consensus) handleLeaderQuery(r watchRequest) watchFrame {
 	isLeader := c.IsLeader()
 	c.mu.Lock()
-	// movedIndex is the index of the last change other than a checkpoint. changedIndex also disregards changes to jobs.
-	s, changedIndex, movedIndex := c.state, c.changedIndex, c.movedIndex
+	// Both are log indexes, and both disregard checkpoints. lastNonJobChange also disregards changes to jobs.
+	s, lastNonJobChange, lastChange := c.state, c.changedIndex, c.movedIndex
 	c.mu.Unlock()
 	f := watchFrame{LogID: s.LogID, Index: s.Index}
 	switch {
@@ -53,9 +54,9 @@ func (c *Consensus) handleLeaderQuery(r watchRequest) watchFrame {
 	case !isLeader || r.LogID != s.LogID || r.Rules < s.Rules || r.Index > s.Index:
 	case r.Ask == queryState:
 		f.State, f.Recent = s, s.Recent // Recent, the election history, is not encoded with the State.
-	case r.Index >= movedIndex:
+	case r.Index >= lastChange:
 		f.Hash, f.JobsHash = s.Hash(), state.JobsHash(s)
-	case r.Index >= changedIndex:
+	case r.Index >= lastNonJobChange:
 		f.Hash = s.Hash()
 	}
 	return f
@@ -65,6 +66,7 @@ func (c *Consensus) handleLeaderQuery(r watchRequest) watchFrame {
 func (c *Consensus) queryLeader(ctx context.Context, s *State, query string) (watchFrame, error) {
 	r := newWatchRequest(s)
 	r.Ask = query
+	// slack is extra time for timeouts while this machine is overloaded.
 	return c.queryPeer(ctx, watchTarget{id: s.Leader}, r, stateQueryTimeout+c.slack())
 }
 
@@ -94,13 +96,13 @@ func (c *Consensus) stateCheckLoop(ctx context.Context) {
 // checkState compares this node's State with the leader's if it has changed since last, and repairs it if they differ.
 func (c *Consensus) checkState(ctx context.Context, last *stateCheck) error {
 	c.mu.Lock()
-	s, movedIndex := c.state, c.movedIndex
+	s, lastChange := c.state, c.movedIndex // the index of the last change other than a checkpoint
 	c.mu.Unlock()
 	if s == last.state.Value() || s.Leader == c.id || s.Leader == "" || !c.Quorum() {
 		return nil
 	}
 	hash := s.Hash()
-	if hash == last.hash && (movedIndex == last.lastChangeIndex || time.Since(last.checkedAt) < jobsCheckInterval) {
+	if hash == last.hash && (lastChange == last.lastChangeIndex || time.Since(last.checkedAt) < jobsCheckInterval) {
 		return nil
 	}
 	resp, err := c.queryLeader(ctx, s, queryHashes)
@@ -112,11 +114,11 @@ func (c *Consensus) checkState(ctx context.Context, last *stateCheck) error {
 	case resp.Hash != hash || resp.JobsHash != "" && resp.JobsHash != state.JobsHash(s):
 		return c.repairState(ctx, last)
 	case resp.JobsHash == "":
-		s, movedIndex = nil, 0 // The jobs have yet to be compared.
+		s, lastChange = nil, 0 // Only the jobs were not compared. Forget these two values, so that a later call compares them.
 	}
 	last.state = weak.Make(s)
 	last.hash = hash
-	last.lastChangeIndex = movedIndex
+	last.lastChangeIndex = lastChange
 	last.checkedAt = time.Now()
 	return nil
 }

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// minSaveInterval is the minimum time between two writes of the State to the store. StoreTime, the estimated time to
-// write the State's job backlogs, is added to it.
+// minSaveInterval is the minimum time between two writes of the State to disk. It is extended by StoreTime(s), which
+// estimates how long it takes to write the job backlogs of the State s.
 const minSaveInterval = time.Second
 
 // saveTracker describes the last State that was saved. It is owned by raftLoop.
@@ -22,19 +22,20 @@ type saveTracker struct {
 	inProgress atomic.Bool
 }
 
-// maybeSave writes the current State to the store if a save is due. The saved State lets a restarted node know its
-// cluster and its peers immediately, before there is a leader.
+// maybeSave writes the current State to the store on disk if a save is due. The saved State lets a restarted node know
+// its cluster and its peers immediately, before there is a leader.
 //
 // Changes that affect only checkpoints are not saved, and on a voter neither are those that affect only jobs. Saves are
-// rate-limited, unless the log ID or a shard has changed, or a diverged State was repaired. A large State is written in
-// the background.
+// rate-limited, with three exceptions: the log ID has changed, as it does after a recovery; a shard has changed; or this
+// node's State differed from the leader's and was repaired by copying that. A large State is written in the background.
 func (c *Consensus) maybeSave(now time.Time) error {
 	last := &c.lastSave
 	if c.store == nil || last.inProgress.Load() {
 		return nil
 	}
 	c.mu.Lock()
-	// index is that of the last change worth saving. movedIndex disregards checkpoints, and changedIndex also jobs.
+	// index is the log index of the last change worth saving. c.movedIndex is that of the last change other than a
+	// checkpoint, and c.changedIndex that of the last change other than a checkpoint or a job.
 	s, index, repaired := c.state, c.movedIndex, c.repairUnsaved
 	if c.voter != nil {
 		index = c.changedIndex // A voter's raft log has the jobs, which change often and can amount to megabytes.

@@ -77,8 +77,8 @@ func (c *Consensus) receiveState(from transferConn, size int64) (*State, error) 
 func (c *Consensus) Receiving() bool { return c.incomingStates.Load() > 0 }
 
 // sendWatchFrame writes a frame to a watch stream, by which an observer follows the log. If the frame's State could
-// exceed the frame size limit, the State is streamed after the frame instead. That applies if it has backlogs, or if
-// its feature version (Rules) is newer than RulesQueue, the version that introduced backlogs.
+// exceed the frame size limit, the State is streamed after the frame instead. That applies if the State has backlogs,
+// or if its feature version, the field Rules, is newer than the version that introduced backlogs, RulesQueue.
 func sendWatchFrame(conn net.Conn, f watchFrame) error {
 	if err := conn.SetWriteDeadline(time.Now().Add(watchWriteTimeout)); err != nil {
 		return err

@@ -94,8 +94,9 @@ func (c *Consensus) collectLeaderStats(v *voter, stalled time.Duration) health.L
 	for _, server := range s.Servers {
 		id := raft.ServerID(server)
 		resp := v.transport.lastResponse(id)
-		latency, passed := diskTests[id]
-		if id == v.id || resp.storeLost || time.Since(resp.receivedAt) > rpcTimeout || isHung && !passed {
+		latency, diskTestPassed := diskTests[id]
+		// Only a follower that has responded recently, and still has its Raft log on disk, can be the successor.
+		if id == v.id || resp.storeLost || time.Since(resp.receivedAt) > rpcTimeout || isHung && !diskTestPassed {
 			continue
 		}
 		stats.Followers = append(stats.Followers, health.FollowerStats{

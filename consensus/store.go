@@ -26,7 +26,7 @@ const (
 
 // The bbolt buckets and their keys. Every value carries a checksum (see store_checksum.go).
 var (
-	bucketSum    = []byte("sum")    // the storeDigest of all values in the other buckets
+	bucketSum    = []byte("sum")    // a digest of all values in the other buckets
 	bucketLog    = []byte("log")    // raft.Log entries, keyed by big-endian index
 	bucketStable = []byte("stable") // raft's StableStore
 	bucketNode   = []byte("node")
@@ -71,18 +71,19 @@ func (e *StoreError) ExitCode() int {
 type Store struct {
 	db         *bbolt.DB
 	path       string
-	onFailure  func(error)                                // StoreConfig.Broken
-	wrapCommit func(path string, next func() error) error // StoreConfig.Commit
+	onFailure  func(error)                                // StoreConfig.Broken; called once, with the first error
+	wrapCommit func(path string, next func() error) error // optional; runs each write transaction by calling next
 
 	failed chan struct{} // closed on the first error
 
 	// writeMu is held during a write, so that storeWriteTimeout does not include the wait for other writes. An election
 	// causes several concurrent writes.
 	writeMu       sync.Mutex
-	reservedBytes int64 // how much disk space is allocated to the file; see reserveSpace
+	reservedBytes int64 // how much disk space has been preallocated for the file
 
-	// fileLock is held while backlog files, which hold large job queues outside bbolt, are written or removed. It
-	// guards the next two fields, and is acquired before writeMu.
+	// A large backlog of waiting jobs is stored outside bbolt, in a backlog file to which the stored State refers by hash.
+	// fileLock is held while such files are written or removed. It guards the next two fields, and is acquired before
+	// writeMu.
 	fileLock     chanMutex
 	mayHaveFiles bool   // false only if no backlog file exists
 	preparedHash string // hash of a backlog file that no stored value refers to yet

@@ -73,6 +73,9 @@ func verifyAndRewrite(c StoreConfig) (*bbolt.DB, error) {
 	return db, nil
 }
 
+// createBuckets initializes an empty store. bucketLog holds the raft log, bucketStable raft's term and vote, and
+// bucketNode the node's own values, such as the format version. bucketSum holds the store's digest: the number of
+// values in the other buckets, and the sum of their checksums.
 func createBuckets(tx *bbolt.Tx) error {
 	for _, bucket := range [][]byte{bucketSum, bucketLog, bucketStable, bucketNode} {
 		if _, err := tx.CreateBucket(bucket); err != nil {

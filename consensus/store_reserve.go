@@ -10,8 +10,8 @@ import (
 
 const (
 	// minReserveBytes is the minimum disk space that a store keeps allocated beyond its last page. It is enough for a few
-	// hundred checkpoints. A write that runs out of space terminates the process, which loses whatever responses to its
-	// roles' calls it has buffered in memory.
+	// hundred checkpoints. The reserve matters because a write that runs out of space terminates the process. Any results
+	// of expensive calls that the node's roles still hold in memory are then lost.
 	minReserveBytes = 256 << 10
 	// voterFileBytes is the minimum total allocation for a voter's store. Pipelines keep running while the voter's
 	// disk is full, so the file must hold all checkpoints between two snapshots. After a snapshot, their pages are
@@ -29,7 +29,7 @@ func (s *Store) reserveSpace() {
 	err := s.db.View(func(tx *bbolt.Tx) error {
 		size = tx.Size()
 		first, _ := tx.Bucket(bucketLog).Cursor().First()
-		isVoter = first != nil
+		isVoter = first != nil // Only a voter stores log entries.
 		return nil
 	})
 	if isVoter && s.reservedBytes < voterFileBytes && freeDiskBytes(s.path) >= freeSpaceFactor*voterFileBytes && platform.Preallocate(s.path, voterFileBytes) {

@@ -21,7 +21,7 @@ import (
 
 // A Store holds two States: the one that the node saves periodically, and raft's snapshot. Each is stored in two parts:
 //
-//   - The head, which is JSON, is a bbolt value.
+//   - The head is everything except the backlogs. It is encoded as JSON, and stored as a bbolt value.
 //   - The backlogs, the queues of waiting jobs, are a second value if they are small. If they are large, they go into a
 //     separate file that is named after their hash, and a value holds that hash.
 //
@@ -76,7 +76,7 @@ func (s *Store) decodeState(v storedState, base *State) (*State, error) {
 		}
 		defer f.Close()
 		if info, err := f.Stat(); err == nil {
-			limitHeapForBacklog(info.Size())
+			limitHeapForBacklog(info.Size()) // keeps the garbage collector from doubling the memory that the backlogs take
 		}
 		backlogs = f
 	}
@@ -168,8 +168,9 @@ func (snap *savedSnapshot) put(tx *bbolt.Tx, v storedState) error {
 	return errors.Join(err, putValue(tx, bucketNode, keySnapshotMeta, data), v.put(tx, keySnapshot))
 }
 
-// updateWithState is like update, for a transaction that stores a State. It encodes next and passes the values to f.
-// Large backlogs are written to their file beforehand, so that they do not block appends to the log.
+// updateWithState runs f in a bbolt write transaction, and passes it the encoded values of next to store. op names the
+// operation in errors. Large backlogs are written to their file beforehand, so that they do not block appends to the
+// log.
 func (s *Store) updateWithState(op string, next *State, f func(*bbolt.Tx, storedState) error) error {
 	encoded, err := state.Encode(next)
 	if err != nil {

@@ -27,8 +27,10 @@ const (
 )
 
 var (
+	// errFailedProbation means that a new voter failed before its promotion was committed.
 	errFailedProbation = errors.New("it failed before its vote was committed")
-	errCatchingUp      = errors.New("it is still getting the backlog of jobs")
+	// errCatchingUp means that a prospective voter is still receiving a large snapshot.
+	errCatchingUp = errors.New("it is still getting the backlog of jobs")
 )
 
 // AddVoters promotes nodes to voters. Only the leader can call it. It works in three phases:
@@ -39,9 +41,10 @@ var (
 //
 // A node that dies before the last phase therefore cannot cost the quorum, even in a new cluster with a single voter.
 //
-// prevIndex is the State.ConfigIndex on which the caller based its decision. If it is out of date, nothing changes. On
-// success, State lists the new voters. On error, failed is the node at fault, if any. A node that is still receiving a
-// large snapshot is not reported as failed, because a replacement would have to start that transfer from scratch.
+// prevIndex is the log index of the last membership change (State.ConfigIndex) that the caller knew when it decided. If
+// it is out of date, nothing changes. On success, State lists the new voters. On error, failed is the node at fault, if
+// any. A node that is still receiving a large snapshot, which can hold many waiting jobs, is not reported as failed,
+// because a replacement would have to start that transfer from scratch.
 func (c *Consensus) AddVoters(ctx context.Context, nodes []topology.NodeID, prevIndex uint64) (failed topology.NodeID, err error) {
 	if failed, err = c.addVoters(ctx, nodes, prevIndex); errors.Is(err, errCatchingUp) {
 		failed = ""
@@ -63,7 +66,8 @@ func (c *Consensus) addVoters(ctx context.Context, nodes []topology.NodeID, prev
 			return n, fmt.Errorf("add voter %s: it votes as %s", n, ids[i])
 		}
 	}
-	// Servers that are about to be promoted get a shorter heartbeat timeout, so that a failure is noticed in time.
+	// Servers that are about to be promoted get a shorter heartbeat timeout, so that a failure is noticed in time. The
+	// comment of promote explains their probation.
 	v.transport.probation.setPromoting(ids)
 	defer v.transport.probation.setPromoting(nil)
 	if prevIndex, err = c.removeStaleLearners(ctx, v, ids, prevIndex); err != nil {
@@ -109,6 +113,7 @@ func (c *Consensus) promote(ctx context.Context, v *voter, id raft.ServerID, pre
 		// always does with a single voter.
 		_ = v.awaitFuture(v.raft.Barrier(0))
 	}
+	// End the probation. That fails if the server has failed in the meantime.
 	if !v.transport.probation.tryPass() {
 		// The leader has acked entries on the server's behalf, so no other change may come next. The removal therefore
 		// has no timeout, and fails only if the term ends.
@@ -142,7 +147,7 @@ func (c *Consensus) awaitConfig(ctx context.Context, v *voter, f raft.IndexFutur
 	if err := v.awaitFuture(f); err != nil {
 		return 0, err
 	}
-	_, err := c.Wait(ctx, f.Index()-1)
+	_, err := c.Wait(ctx, f.Index()-1) // Wait returns once the State's index is greater than its argument.
 	return f.Index(), err
 }
 

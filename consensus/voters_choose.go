@@ -58,7 +58,8 @@ func SpreadVoters(
 ) Change {
 	return nextVoterChange(s, self, nodeLiveness{alive, left, storeLost, unresponsive}, target, func(size int) []topology.NodeID {
 		ranked := rankCandidates(s, alive, true)
-		// Compare two selections: one that retains the current voters (s.Votes), and one that is free to replace them.
+		// Compare two selections: one that retains the current voters, and one that is free to replace them. s.Votes reports
+		// whether a node is a voter.
 		keepingVoters := spreadOverLocations(s, ranked, locations, size, s.Votes)
 		fromScratch := spreadOverLocations(s, ranked, locations, size, func(topology.NodeID) bool { return false })
 		size = min(size, len(ranked))
@@ -145,9 +146,9 @@ func hasQuorumWithout(s *State, id topology.NodeID, unresponsive map[topology.No
 // rankCandidates returns the live nodes that may vote, best first. Nodes with a data directory come first, because they
 // keep their raft state across a restart. Ties are broken by the lower voterCost, and then in favor of current voters.
 //
-// With preferVoters, these two criteria swap places, and a voter that is the only node of a role costs more. Such
-// voters are thus the first to lose their vote. That matters when the orchestrator adds a voter in order to move the
-// leadership off such a node: the surplus vote is then taken from one of them, not from the new voter.
+// With preferVoters, being a voter counts before the cost, and a voter that is the only node of some role gets a higher
+// cost, so that it is the first to lose its vote. This serves the orchestrator when it adds a voter in order to move the
+// leadership off such a node. There is then one voter too many, and the new voter must not be the one that is removed.
 func rankCandidates(s *State, alive map[topology.NodeID]bool, preferVoters bool) []topology.NodeID {
 	var list []topology.NodeID
 	cost, hasDisk := make(map[topology.NodeID]int), make(map[topology.NodeID]bool)

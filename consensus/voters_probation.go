@@ -60,9 +60,9 @@ func (p *voterProbation) tryPass() bool {
 // clear ends the probation unconditionally.
 func (p *voterProbation) clear() { p.start("", 0) }
 
-// appendTimeoutFor returns the timeout for an AppendEntries RPC whose timeout would otherwise be normal. It returns 0
-// if the server has failed its probation and must not be called.
-func (p *voterProbation) appendTimeoutFor(id raft.ServerID, req *raft.AppendEntriesRequest, normal, slack time.Duration) time.Duration {
+// appendTimeoutFor returns the timeout for an AppendEntries RPC, or 0 if the server has failed its probation and must
+// not be called. extraWait is the additional time that is allowed while this machine is overloaded.
+func (p *voterProbation) appendTimeoutFor(id raft.ServerID, req *raft.AppendEntriesRequest, defaultTimeout, extraWait time.Duration) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	onProbation := id == p.id && req.Term == p.term
@@ -72,9 +72,9 @@ func (p *voterProbation) appendTimeoutFor(id raft.ServerID, req *raft.AppendEntr
 	case isHeartbeat(req) && (onProbation || slices.Contains(p.promoting, id)):
 		return promotionHeartbeatTimeout
 	case onProbation:
-		return rpcTimeout + slack
+		return rpcTimeout + extraWait
 	}
-	return normal
+	return defaultTimeout
 }
 
 // ackOnBehalf is called after a failed RPC, and reports whether the leader should ack it on the server's behalf. That

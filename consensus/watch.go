@@ -16,8 +16,9 @@ import (
 )
 
 const (
-	// watchHeartbeatInterval is how often a watched node sends a frame if there are no new entries. In idle mode, which
-	// begins when the log has been unchanged for a while, the longer idleTickInterval applies.
+	// watchHeartbeatInterval is how often a watched node, one that streams the log to an observer (see watchRequest), sends
+	// a frame if there are no new entries. In idle mode, which begins when the log has been unchanged for a while, the
+	// longer idleTickInterval applies.
 	watchHeartbeatInterval = 200 * time.Millisecond
 	// watchReadTimeout is how long an observer waits for a frame before it tries another node: four heartbeats.
 	watchReadTimeout = 800 * time.Millisecond
@@ -61,7 +62,7 @@ type watchRequest struct {
 	LogID   uint64 `json:"log_id"`
 	Index   uint64 `json:"index"`
 	Rules   int    `json:"rules,omitempty"` // the newest feature version that the observer supports
-	Ask     string `json:"ask,omitempty"`   // kind of query: queryHashes, queryState or queryNewest
+	Ask     string `json:"ask,omitempty"`   // names the one-off query: queryHashes, queryState or queryNewest
 	Rests   bool   `json:"rests,omitempty"` // the observer accepts the less frequent heartbeats of idle mode
 	Brief   bool   `json:"brief,omitempty"` // status only: send neither entries nor the State
 
@@ -75,15 +76,17 @@ func newWatchRequest(s *State) watchRequest {
 
 // watchFrame is a message from the watched node: its status, plus any new entries.
 type watchFrame struct {
-	Err     string         `json:"err,omitempty"`    // why the watch is rejected
-	Server  Server         `json:"server,omitempty"` // the sender's raft server ID, if any
-	LogID   uint64         `json:"log_id,omitempty"`
-	Index   uint64         `json:"index,omitempty"`  // index of the sender's State
-	AgeMS   int64          `json:"age_ms,omitempty"` // time since the sender's last contact with a leader; negative if never
-	Making  uint64         `json:"making,omitempty"` // nonzero while the sender is creating a cluster; the highest value wins a race
-	State   *State         `json:"state,omitempty"`  // set if the sender no longer has all missing entries
+	Err    string `json:"err,omitempty"`    // why the watch is rejected
+	Server Server `json:"server,omitempty"` // the sender's raft server ID, if any
+	LogID  uint64 `json:"log_id,omitempty"`
+	Index  uint64 `json:"index,omitempty"`  // index of the sender's State
+	AgeMS  int64  `json:"age_ms,omitempty"` // time since the sender's last contact with a leader; negative if never
+	// Making is nonzero while the sender is creating a new cluster. Its value is a nonce: if several nodes try to create a
+	// cluster at the same time, the others yield to the one with the highest nonce.
+	Making  uint64         `json:"making,omitempty"`
+	State   *State         `json:"state,omitempty"` // set if the sender no longer has all missing entries
 	Entries []*state.Entry `json:"entries,omitempty"`
-	Recent  []Election     `json:"recent,omitempty"` // election history; sent with State or Entries
+	Recent  []Election     `json:"recent,omitempty"` // the recent leader elections; sent with State or Entries
 	Rests   bool           `json:"rests,omitempty"`  // idle mode: the next heartbeat may take idleTickInterval
 
 	Began      uint64 `json:"began,omitempty"`       // first log index after the sender's last recovery; 0 if none
@@ -93,13 +96,15 @@ type watchFrame struct {
 	Hash     string `json:"hash,omitempty"` // response to queryHashes: the hash of the leader's State
 	JobsHash string `json:"jobs_hash,omitempty"`
 
-	// The remaining fields are the response to a ballot, if the sender is running Form.
-	Expect  int           `json:"expect,omitempty"`  // the sender's --expect
+	// The remaining fields are the response to a Paxos ballot. They are set if the sender is itself trying to agree on the
+	// first voters, which Consensus.Form does.
+	Expect  int           `json:"expect,omitempty"`  // how many nodes the sender expects to take part, from its flag --expect
 	Pledge  *paxosPromise `json:"pledge,omitempty"`  // the sender's Paxos promise: its state as an acceptor
 	Granted bool          `json:"granted,omitempty"` // the sender has granted the ballot
 }
 
-// watchTarget identifies a node to watch, either by its ID or, for a seed, by its address.
+// watchTarget identifies a node to watch. A seed, which is a node named by --join, is known only by its address. Any
+// other node is identified by its ID.
 type watchTarget struct {
 	id   topology.NodeID
 	addr string
@@ -141,7 +146,7 @@ func (c *Consensus) serveWatch(ctx context.Context, conn net.Conn) error {
 	}
 	defer setCatchingUp(false)
 	for sentIndex := r.Index; ; {
-		changed := c.Moved() // signals every change to the State except checkpoints
+		changed := c.Moved() // closed on the next change to the State, unless only checkpoints change
 		f := c.nextWatchFrame(r, sentIndex)
 		// Only voters slow their heartbeats. Along a chain of observers, the pauses would add up to quorumTimeout, and the
 		// last one would conclude that there is no leader.
@@ -186,7 +191,7 @@ func (c *Consensus) nextWatchFrame(r watchRequest, index uint64) watchFrame {
 	case s.LogID == 0:
 		f.Making = c.initNonce.Load()
 		if c.formation.hasAccepted() {
-			f.Making = paxosInitNonce
+			f.Making = paxosInitNonce // the highest nonce, because the Paxos ballots may already be creating a cluster
 		}
 		return f
 	case r.Rules < s.Rules:
@@ -218,11 +223,12 @@ func (c *Consensus) Probe(ctx context.Context, n topology.NodeID) error {
 	return nil
 }
 
-// CanVote reports whether a voter responds to a probe and still has its raft server. It may have restarted without its
-// store.
+// CanVote reports whether a voter responds to a probe and still takes part in raft. It does not if it has restarted
+// without its raft state.
 func (c *Consensus) CanVote(ctx context.Context, n topology.NodeID) bool {
 	f, err := c.fetchStatus(ctx, watchTarget{id: n})
 	server, isVoter := c.State().Server(n)
+	// A voter that has lost its raft state no longer reports the raft server ID that the State lists for it.
 	return err == nil && isVoter && f.Server == server
 }
 
@@ -309,10 +315,10 @@ func (c *Consensus) isReplicating() bool {
 	return v != nil && (v.isRaftLeader() || time.Since(v.raft.LastContact()) < replicationTimeout+c.slack())
 }
 
-// leaderToWatch returns the leader if this node is a follower that should also watch it, and "" otherwise. That applies
-// while the follower has a slow disk or is catching up. Raft applies only the entries that it has stored, so this
-// node's roles and observers would lag. Only the leader will do, since any other node might itself be watching this
-// one.
+// leaderToWatch returns the leader if this node is a raft follower that should also watch it, and "" otherwise. A
+// follower watches while it has a slow disk or is catching up. Raft applies only the entries that it has stored, so
+// without the watch, this node's roles and observers would lag. The follower must watch the leader, because any other
+// node might itself be watching this one.
 func (c *Consensus) leaderToWatch() topology.NodeID {
 	v := c.currentVoter()
 	// WriteTime is the latency of this node's writes to the raft log.
@@ -415,6 +421,7 @@ func (c *Consensus) readTrailingState(conn net.Conn, f *watchFrame) (err error) 
 		return nil
 	}
 	checkAbort := func() error {
+		// A higher Began means that the sender's log is from a later recovery, so its State is still needed.
 		if f.StateBytes > maxFrameBytes && c.isReplicating() && f.Began <= c.State().Began {
 			return errRaftTookOver
 		}

@@ -25,7 +25,7 @@ type entryHistory struct {
 	entries   []*state.Entry
 	bytes     int // total size of entries
 
-	backlogBytes int64 // State.BacklogBytes
+	backlogBytes int64 // total size of the waiting jobs, copied from State.BacklogBytes
 	catchingUp   int   // observers that are receiving a large State, or the entries committed meanwhile
 }
 
@@ -38,7 +38,7 @@ func (h *entryHistory) add(e *state.Entry) {
 	h.bytes += e.Size()
 	extra := h.backlogBytes
 	if h.catchingUp == 0 {
-		extra /= trailingDivisor // the same fraction that a voter retains of its raft log after a snapshot
+		extra /= trailingDivisor // a sixteenth, the same fraction that a voter retains of its raft log after a snapshot
 	}
 	// entryOverheadBytes, the assumed minimum cost of an entry, converts the extra bytes to a number of entries.
 	for int64(len(h.entries)) > maxHistoryEntries+extra/entryOverheadBytes || int64(h.bytes) > maxHistoryBytes+extra {

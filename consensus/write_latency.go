@@ -99,7 +99,7 @@ type meteredLogStore struct {
 func (l meteredLogStore) StoreLogs(logs []*raft.Log) error {
 	l.meter.startWrite()
 	defer l.meter.finishWrite()
-	l.hooks.delayDisk()
+	l.hooks.delayDisk() // lets a test simulate a slow disk
 	return l.LogStore.StoreLogs(logs)
 }
 

@@ -37,7 +37,8 @@ func (d *memberlistDelegate) NodeMeta(int) []byte {
 	return b
 }
 
-// NotifyAlive rejects members that have invalid metadata, or that belong to another cluster, as shown by their log ID.
+// NotifyAlive rejects members that have invalid metadata, or that belong to another cluster. The LogID in the metadata
+// identifies a cluster's Raft log, and is 0 if the member has none yet.
 func (d *memberlistDelegate) NotifyAlive(n *memberlist.Node) error {
 	id := nodeIDFromName(n.Name)
 	if id == "" || len(id) > maxIDBytes || strings.Contains(n.Name, "/") {

@@ -39,8 +39,9 @@ const (
 	maxMembers = 4096
 	// maxIDBytes is the maximum length of a node ID.
 	maxIDBytes = 64
-	// deadRetention is how long a member that vanished without leaving is retried. Most network failures are repaired by
-	// then. Seeds, the configured addresses of peers, are retried forever, and so are the nodes in the roster.
+	// deadRetention is how long this node tries to reconnect to a member that vanished without leaving. Most network
+	// failures are repaired by then. It never stops trying the nodes in the roster and the seeds, which are the configured
+	// addresses of peers.
 	deadRetention = time.Hour
 	// leftRetention is how long a member that has left remains in Members.
 	leftRetention = 10 * time.Minute
@@ -55,14 +56,14 @@ const (
 	// itself after a partition. With 5 s, the two sides merge after 1 s in a cluster of 10 nodes, and after 60 s with
 	// 200 nodes.
 	rejoinInterval = 5 * time.Second
-	// resyncPeriod is how long after a membership change every rejoin round also fetches the full member list from a
+	// resyncPeriod is how long after a membership change every call of rejoin also fetches the full member list from a
 	// peer, to repair lost broadcasts. At other times memberlist does so every pushPullInterval, which it scales up
 	// above 32 members.
 	resyncPeriod     = 3 * rejoinInterval
 	pushPullInterval = 30 * time.Second
-	// maxRejoinsPerRound is the number of unreachable nodes that are tried in one round.
+	// maxRejoinsPerRound is the number of unreachable nodes that one call of rejoin tries.
 	maxRejoinsPerRound = 3
-	// leaveStepTimeout limits each of the two steps of leave.
+	// leaveStepTimeout limits each of the two steps of leaving the cluster: gossiping a flag, and memberlist's Leave.
 	leaveStepTimeout = 500 * time.Millisecond
 	// seedLookupTimeout limits the DNS lookup of the seeds.
 	seedLookupTimeout = time.Second
@@ -100,7 +101,9 @@ type Member struct {
 	State   State
 	Since   time.Time // when it entered State, by this node's clock
 
-	rolesPending bool // Roles and Tags did not fit into its metadata, and have not arrived yet (see overflow.go)
+	// rolesPending means that Roles and Tags are not known yet. They were too large for the small metadata that memberlist
+	// gossips for each node, and must be fetched from the member itself.
+	rolesPending bool
 }
 
 // Net carries gossip between nodes. Packets may be lost, whereas streams are ordered and reliable.
@@ -143,7 +146,8 @@ type Gossip struct {
 	clusterEnding func() bool
 	selfChanged   chan struct{} // capacity 1; wakes Run to broadcast new metadata
 	rolesNeeded   chan struct{} // capacity 1; wakes Run to fetch a member's roles and tags
-	overflowRoles []byte        // this node's encoded roles and tags; nil if they fit into its metadata
+	// oversizedRolesAndTags encodes this node's roles and tags if they are too large for its metadata, and is nil otherwise.
+	oversizedRolesAndTags []byte
 
 	timersStartedAt atomic.Pointer[time.Time] // when memberlist started its timers; nil before that
 
@@ -166,7 +170,7 @@ func New(c Config) (*Gossip, error) {
 	if err != nil {
 		return nil, fmt.Errorf("gossip config: Self.Addr %q: want ip:port: %w", c.Self.Addr, err)
 	}
-	lists, err := encodeOverflowLists(c.Self)
+	oversized, err := encodeOverflowLists(c.Self)
 	if err != nil {
 		return nil, fmt.Errorf("gossip config: Self: %w", err)
 	}
@@ -179,16 +183,16 @@ func New(c Config) (*Gossip, error) {
 		c.ClusterEnds = func() bool { return false }
 	}
 	return &Gossip{
-		clusterEnding: c.ClusterEnds,
-		seeds:         c.Seeds,
-		log:           c.Log,
-		transport:     newTransport(c.Net, cipher, addr),
-		selfChanged:   make(chan struct{}, 1),
-		rolesNeeded:   make(chan struct{}, 1),
-		overflowRoles: lists,
-		self:          c.Self,
-		members:       make(map[topology.NodeID]Member),
-		changed:       make(chan struct{}),
+		clusterEnding:         c.ClusterEnds,
+		seeds:                 c.Seeds,
+		log:                   c.Log,
+		transport:             newTransport(c.Net, cipher, addr),
+		selfChanged:           make(chan struct{}, 1),
+		rolesNeeded:           make(chan struct{}, 1),
+		oversizedRolesAndTags: oversized,
+		self:                  c.Self,
+		members:               make(map[topology.NodeID]Member),
+		changed:               make(chan struct{}),
 	}, nil
 }
 

@@ -11,13 +11,15 @@ import (
 
 // The metadata that a member gossips about itself is encoded as follows:
 //
-//	format version (1 byte) | flags (1 byte) | log ID (8 bytes) | boot (uvarint) | info | roles | tags
+//	format version (1 byte) | flags (1 byte) | log ID (8 bytes) | boot number (uvarint) | info | roles | tags
 //
-// A string is its length as a uvarint, followed by its bytes. roles and tags are lists: a uvarint count, followed by
-// the strings. info is the string "VERSION ZONE HOST", without trailing empty parts. Zone and host share this string
-// because older releases ignore its contents, but would reject a new field.
+// The log ID identifies the Raft log that the member has. A string is its length as a uvarint, followed by its bytes.
+// roles and tags are lists: a uvarint count, followed by the strings. info is the string "VERSION ZONE HOST", without
+// trailing empty parts, where VERSION is the member's release of weir. Zone and host share this string because older
+// releases ignore its contents, but would reject a new field.
 //
-// Format version 1 has no tags. In version 3 both lists are empty, because they would not fit (see overflow.go).
+// Format version 1 has no tags. Version 3, the overflow format, is for a member whose roles and tags do not fit. Both
+// lists are then empty, and are sent separately.
 const (
 	metaVersion = 2
 	// metaVersionOverflow is used only when necessary, because older nodes reject a member that uses it.
@@ -27,7 +29,7 @@ const (
 
 	flagVoter   = 1 << 0
 	flagLeaving = 1 << 1
-	flagDisk    = 1 << 2
+	flagDisk    = 1 << 2 // the member has a data directory
 	// featureVersionShift is the position of Member.Rules, the feature version, in the upper five bits of the flags.
 	featureVersionShift = 3
 )

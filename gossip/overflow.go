@@ -34,8 +34,9 @@ func encodeOverflowLists(m Member) ([]byte, error) {
 	return b, nil
 }
 
-// LocalState returns this node's overflow lists, if any.
-func (d *memberlistDelegate) LocalState(bool) []byte { return d.g.overflowRoles }
+// LocalState returns this node's encoded roles and tags if they overflow its metadata, and otherwise nil. memberlist
+// calls it for each push/pull exchange.
+func (d *memberlistDelegate) LocalState(bool) []byte { return d.g.oversizedRolesAndTags }
 
 // MergeRemoteState stores the roles and tags of the peer in a push/pull exchange. memberlist has already reported that
 // member by the time it calls this.

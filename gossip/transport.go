@@ -28,8 +28,9 @@ const (
 
 var errStreamTooLong = fmt.Errorf("the stream has more than %d bytes", maxStreamBytes)
 
-// memberlistTransport implements memberlist's transport on top of a Net, so that gossip shares the node's UDP port and
-// QUIC connections. It encrypts packets, and bounds the resources that peers can consume.
+// memberlistTransport implements the transport of hashicorp/memberlist on top of a Net, the node's network endpoint, so
+// that gossip shares the node's UDP port and QUIC connections. It encrypts packets, and bounds the resources that peers
+// can consume.
 type memberlistTransport struct {
 	net        Net
 	keyring    atomic.Pointer[keyring]
@@ -177,8 +178,8 @@ func (t *memberlistTransport) StreamCh() <-chan net.Conn           { return t.st
 // Shutdown does nothing. Gossip.Run closes the transport after memberlist has shut down.
 func (t *memberlistTransport) Shutdown() error { return nil }
 
-// limitedStream fails a stream that exceeds maxStreamBytes or starts with a compressed message. Close may be called
-// concurrently, but Read may not.
+// limitedStream fails a stream that exceeds maxStreamBytes. It also fails one that starts with a compressed message,
+// because weir never compresses gossip. Close may be called concurrently, but Read may not.
 type limitedStream struct {
 	net.Conn
 	remaining int  // bytes that may still be read

@@ -34,15 +34,16 @@ type AssembleOptions struct {
 	Prune bool
 
 	// Together promises contiguous output: the caller's sinks never interleave the records of different sources, as is
-	// true of the sink of weir mapreduce. A role in `mode: whole` then passes on its result byte for byte, even if it runs
-	// on several nodes.
+	// true of the sink of weir mapreduce. A role in `mode: whole` can then pass on its program's output byte for byte, even
+	// if it runs on several nodes.
 	Together bool
 
 	// Spread is the block sizing for a run on a cluster: a tap sizes its blocks to suit the cluster's workers. It is for
 	// runs that are never resumed, and may be nil.
 	Spread *tap.Spread
 
-	// Whole lets the simulator change the settings of a role in `mode: whole`, such as its disk. It may be nil.
+	// Whole is a hook with which the simulator changes the settings of a role in `mode: whole`, such as its disk. It may be
+	// nil.
 	Whole interface{ Adapt(*whole.Config) }
 }
 
@@ -56,9 +57,9 @@ func Assemble(f *spec.File, role string, opt AssembleOptions) (Role, error) {
 	return assemble.BuildRole(opt.buildPlan(f), role, opt.buildEnv())
 }
 
-// Adopting is like [Assemble], but the role uses the definition of the pipeline that the cluster has stored, even where
-// f differs: see spec.File.Adopt. The node may rebuild such a role, and does so for each run of a schedule, so changes
-// that the caller makes to the returned Role do not persist.
+// Adopting is like [Assemble], but the role adopts the settings that the cluster has stored for the pipeline, even where
+// f differs. The node may rebuild such a role, and does so for each run of a schedule, so changes that the caller makes
+// to the returned Role do not persist.
 func Adopting(f *spec.File, role string, opt AssembleOptions) (Role, error) {
 	return assemble.BuildAdoptingRole(opt.buildPlan(f), role, opt.buildEnv())
 }

@@ -95,8 +95,8 @@ type Config struct {
 	// fails its pipeline.
 	DeadLetters bool
 
-	// Caller is the data directory of the temporary node with which weir run --join --data-dir joins a cluster. That
-	// command sets it in place of DataDir. Other programs leave it unset.
+	// Caller is the data directory of the temporary node with which weir run --join --data-dir joins a cluster, as a
+	// client that submits its pipeline. That command sets it in place of DataDir. Other programs leave it unset.
 	Caller callerdir.Dir
 	// AnswersDir is the directory of the response cache for the slow roles of one run. Several nodes on one machine may
 	// share it. Only weir's own subcommands set it.
@@ -108,10 +108,10 @@ type Config struct {
 	// FixedSecret makes the cluster reject a secret rotation, because whatever starts this node and its peers manages
 	// the secret.
 	FixedSecret bool
-	// Expected is the number of nodes for each role, by role name, among the nodes that start together with this one. It is
-	// unrelated to Expect, and delays only the taps. If a program gets its input by key, taps wait for all its nodes: a
-	// late node would take over keys, but not the state that the program holds for them. For the nodes of other programs,
-	// taps wait briefly.
+	// Expected gives the number of nodes for each role, by role name, among the nodes that start together with this one. It
+	// is unrelated to Expect, and only delays the taps. Taps wait for all expected nodes of a program that gets its input
+	// by key, because a late node would take over keys without the state that the program holds for them. They wait only
+	// briefly for the nodes of other programs.
 	Expected map[string]int
 	// Together is the size of the group of nodes that start together, including this one, or 0 if unknown. The leader adds
 	// them to the roster as soon as all of them are present.
@@ -150,7 +150,8 @@ func (c Config) validate() error {
 				kinds++
 			}
 		}
-		// A stateful role has either both a tap and a sink, or only Shard, the function that opens it over a shard's store.
+		// A stateful role sets either both Sink and Tap, for its input and its output, or only Shard, the function that opens
+		// the role on a shard's store.
 		isStateful := r.Handler == nil && (kinds == 2 || kinds == 0 && r.Shard != nil)
 		if kinds != 1 && !isStateful {
 			return fmt.Errorf("role %s: want exactly one of Handler, Tap and Sink, got %d", r.Name, kinds)

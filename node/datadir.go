@@ -51,7 +51,7 @@ type dataDir struct {
 	noSync      bool
 	lock        *os.File         // nil if path is empty
 	raftStore   *consensus.Store // nil if path is empty
-	deadLetters *dead.Store      // nil if path is empty, unless Config.Caller has a directory
+	deadLetters *dead.Store      // nil if path is empty, except on the temporary node of weir run --join with a data directory
 	secrets     *secretrotation.Store
 	nodeIdentity
 }
@@ -62,7 +62,7 @@ type nodeIdentity struct {
 	Version int             `json:"version"`
 	ID      topology.NodeID `json:"id"`
 	Seed    []byte          `json:"seed"`    // seed of the node's ed25519 key
-	Cluster string          `json:"cluster"` // the cluster's name when the node first started
+	Cluster string          `json:"cluster"` // the cluster's name, which derives from its secret, when the node first started
 	Boot    uint64          `json:"boot"`    // incarnation number; starts at Config.firstBoot and grows with each start
 }
 
@@ -79,8 +79,8 @@ func (e *DirError) Unwrap() error { return e.Err }
 // ExitCode returns the exit code for the process.
 func (e *DirError) ExitCode() int { return e.Code }
 
-// KeptID returns the node ID that is stored in a data directory. It returns "" if dir is empty or has not been used by
-// a node yet.
+// KeptID returns the node ID that an earlier start has stored in a data directory. It returns "" if dir is "" or has not
+// been used by a node yet.
 func KeptID(dir string) (topology.NodeID, error) {
 	if dir == "" {
 		return "", nil
@@ -214,14 +214,15 @@ func (d *dataDir) openDeadLetters() (err error) {
 	return nil
 }
 
-// openCallerDeadLetters opens the dead letters of a caller, the temporary node of weir run --join. They are stored
-// under the pipeline's name in the file, so that they outlive the name that the cluster uses for this one run.
+// openCallerDeadLetters opens the dead letters of a caller, the temporary node of weir run --join. The cluster knows the
+// pipeline by a different name in each run. The dead letters must outlive the run, so they are stored under the name
+// that the pipeline file gives.
 func openCallerDeadLetters(dir callerdir.Dir) (*dead.Store, error) {
 	d := &dataDir{path: dir.Path}
 	if err := d.openDeadLetters(); err != nil {
 		return nil, err
 	}
-	// Show the entries stored under the name in the pipeline file (Pipeline) under the name of this run (Pass).
+	// Make the entries that are stored under dir.Pipeline appear under dir.Pass, the pipeline's name in this run.
 	d.deadLetters.Alias(dir.Pipeline, dir.Pass)
 	return d.deadLetters, nil
 }

@@ -18,9 +18,10 @@ import (
 // off. A halted role finishes the calls in flight and starts no new ones (see stream/slowrole_halt.go). The records
 // that it has not started are never acked, so they go to another node or are read again by the next run.
 //
-// A leaving node halts its own slow roles, and those of all nodes if the run ends with it. It works in rounds:
+// A leaving node halts its own slow roles. If its departure ends the pipeline's run, it halts those of all nodes. It
+// repeats these three steps, which make up one round:
 //
-//  1. It repeats the halt request, which expires unless it is renewed, and collects the status of each node involved.
+//  1. It sends the halt request again, which expires unless it is renewed, and collects the status of each node involved.
 //  2. A quiesce.HaltDetector decides from these whether only unstarted records remain.
 //  3. It tells the runner which roles are blocked by a halted role, so that the drain does not wait for them.
 
@@ -47,7 +48,8 @@ type haltCoordinator struct {
 }
 
 func (n *Node) newHaltCoordinator(pipeline string, runEnds bool) *haltCoordinator {
-	// A detector reports completion only after it has seen no activity for the period Still.
+	// Still is how long a detector must see no activity before it reports completion. extraWait lengthens such periods
+	// while the machine is overloaded.
 	return &haltCoordinator{
 		Node: n, request: quiesce.Halt{Pipeline: pipeline, Ends: runEnds},
 		clusterDetector: quiesce.HaltDetector{Still: clusterIdlePeriod + n.slack.extraWait()}, localDetector: quiesce.HaltDetector{Still: localIdlePeriod},
@@ -61,18 +63,18 @@ func (h *haltCoordinator) runRound(ctx context.Context) (hasCalls, done bool) {
 	s := h.consensus.State()
 	p, _ := s.Pipeline(h.request.Pipeline)
 	definition := p.Whole()                // includes the roles that an update has removed but that are still draining
-	h.request.Roles = h.runner.Haltable(p) // the roles whose records can all be sent again
+	h.request.Roles = h.runner.Haltable(p) // the roles that may be halted, because their records can all be sent again
 	if len(h.request.Roles) == 0 {
 		return false, false
 	}
 	ownStatus, _ := h.runner.Halt(ctx, h.request) // never fails
-	// Evaluate this node alone first. Its own status is always present, so the round counts as complete.
+	// Evaluate this node alone first. The argument true says that no status is missing.
 	local := h.localDetector.Observe(map[topology.NodeID]quiesce.Halted{h.self.ID: ownStatus}, true, time.Now())
-	// The result says whether any role has halted (Begun), whether sinks should flush their buffers (Stores), and how long
-	// the longest call took (Longest).
+	// The result has three parts. Begun says whether any role has halted. Stores says whether sinks should flush their
+	// buffers. Longest is the duration of the longest call.
 	result := quiesce.HaltResult{Begun: local.Begun, Stores: local.Stores, Longest: local.Longest}
-	// Other nodes matter only if records originate on this node or its command runs the pipeline, and only once the whole
-	// run is ending or a role has halted here.
+	// Other nodes matter only if this node reads input for the pipeline, or is its Owner, the node of the command that
+	// runs it. Even then, they matter only once the run is ending or a role has halted here.
 	if (h.runner.Reads(p.Name) || p.Owner == h.self.ID) && (h.request.Ends || local.Begun) {
 		remote := h.request
 		if !remote.Ends {
@@ -85,9 +87,10 @@ func (h *haltCoordinator) runRound(ctx context.Context) (hasCalls, done bool) {
 	}
 	h.request.Begun = result.Begun
 	h.request.Stores = result.Stores
-	// Held lists the halted roles that no record will pass. They block themselves and the roles upstream of them.
+	// Held lists the halted roles that will let no further record through. These and all roles upstream of them are blocked.
 	blocked := quiesce.BlockedRoles(definition, result.Held)
-	// Of the roles that are held on this node, count only those that keep their queue instead of returning it to senders.
+	// A halted role either returns its queued records to their senders or keeps them. Holding lists the roles that keep
+	// them, and only those block anything on this node.
 	heldLocally := slices.DeleteFunc(local.Held, func(role string) bool { return !slices.Contains(ownStatus.Holding, role) })
 	// The drain skips sources that are blocked anywhere in the cluster, and other roles only if they are blocked here.
 	h.runner.Block(p.Name, blocked, quiesce.BlockedRoles(definition, heldLocally), result.Longest)
@@ -142,9 +145,9 @@ func (n *Node) haltAllPipelines(ctx context.Context, runEnds bool) (finish func(
 	}
 }
 
-// Halt halts the slow roles of a pipeline that exists only for the command that runs this node, and whose taps have
-// stopped. It returns nil once only records that these roles have not started remain, and the checkpoints are saved.
-// If no role is slow, it returns only when ctx is done.
+// Halt halts the slow roles of a one-off pipeline, which lives only as long as the command that runs this node. Its taps
+// must have stopped. Halt returns nil once the checkpoints are saved, and the only records left are those that the slow
+// roles have not started. If no role is slow, it returns only when ctx is done.
 func (n *Node) Halt(ctx context.Context, pipeline string) error {
 	h := n.newHaltCoordinator(pipeline, true)
 	for {

@@ -24,12 +24,13 @@ type Hooks struct {
 	Log     consensus.Wraps                           // wrappers for the Raft layer; each may be nil
 	// Commit wraps each write to the Raft store's file, which it performs by calling next. It may be nil.
 	Commit func(path string, next func() error) error
-	// StateDisk, if set, is called before each write to the shard store. While it returns syscall.ENOSPC the disk is
-	// full, and while it returns syscall.EAGAIN the write hangs.
+	// StateDisk, if set, injects disk faults into the store of the shards, and is called before each write to it. While it
+	// returns syscall.ENOSPC the disk is full, and while it returns syscall.EAGAIN the write hangs.
 	StateDisk func() error
 }
 
-// StateSeen is a digest of a consensus.State, with which the simulator compares the states of different nodes.
+// StateSeen is a summary of the consensus.State that one node has observed. The simulator compares those of different
+// nodes.
 type StateSeen struct {
 	Index, Epoch, LogID, Term uint64
 	Leader                    topology.NodeID
@@ -87,7 +88,7 @@ func (h *Hooks) consensusHooks() *consensus.Hooks {
 	if h == nil {
 		return nil
 	}
-	// Reached reports rarely taken branches. ForgetVotes plants the bug: a voter may vote twice in one term.
+	// Reached reports rarely taken branches. ForgetVotes implements BugTwoLeaders, by letting a voter vote twice in one term.
 	return &consensus.Hooks{Elected: h.Elected, Reached: h.Reached, ForgetVotes: h.Bug == BugTwoLeaders, Wraps: h.Log}
 }
 

@@ -27,7 +27,7 @@ const (
 type DuplicateError struct {
 	ID   topology.NodeID
 	Addr string // address of the other node; "" if that node is no longer running
-	// Kept means that the ID was loaded from a data directory that has been part of the cluster.
+	// Kept means that the ID is not new: it was loaded from a data directory that has been part of the cluster.
 	Kept    bool
 	Evicted bool // the cluster evicted the node while it was unreachable
 }
@@ -61,6 +61,7 @@ func (n *Node) checkForDuplicate(ctx context.Context) error {
 			return &DuplicateError{ID: n.self.ID, Addr: addr, Kept: !n.startedWithoutLog}
 		}
 	}
+	// Fail if the cluster has declared this incarnation lost, or has seen a later one.
 	if err := n.checkIncarnation(n.consensus.State()); err != nil {
 		return err
 	}
@@ -81,7 +82,7 @@ func (n *Node) duplicateRespondsAt(ctx context.Context, addr string) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, duplicateProbeTimeout)
 	defer cancel()
-	// Dial addr and identify the node there.
+	// Resolve dials addr and identifies the node there. mux is the node's QUIC transport.
 	_, err := n.mux.Resolve(ctx, addr)
 	return errors.Is(err, mux.ErrSameID)
 }

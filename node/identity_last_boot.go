@@ -9,10 +9,10 @@ import (
 	"weir/topology"
 )
 
-// Each incarnation of a node has a boot number, and the leader does not admit an incarnation while its gossip knows
-// one with the same ID and a higher number, even a dead one. The rejected node cannot find that out by itself: the
-// Raft log has no trace of a node that died, and gossip does not report dead members to a new one. So a node that is
-// not admitted queries the leader, rather than waiting forever.
+// Each incarnation of a node has a boot number, which grows with each start. The leader does not add a node to the
+// roster while gossip remembers an incarnation with the same ID and a higher number, even a dead one. The rejected node
+// cannot find that out by itself: the Raft log has no trace of a node that died, and gossip does not report dead
+// members to a new one. So a node that is not admitted to the roster queries the leader, rather than waiting forever.
 
 // lastBootCall is the name of the peer call that returns the last boot number of a node that is no longer running.
 const lastBootCall = "last-boot"
@@ -41,9 +41,12 @@ func (n *Node) watchForNewerBoot(ctx context.Context) error {
 		switch boot := n.queryLastBoot(ctx); {
 		case boot <= n.self.Boot:
 		case n.startedWithoutLog:
+			// The node started without a Raft log, so it has no outdated state. It exits, and its next start uses a higher boot
+			// number.
 			return n.restartAboveBoot(boot)
 		default:
-			// This node's data directory (Kept) is older than an incarnation that the cluster has seen.
+			// The node started from an existing data directory, which is what Kept means. That directory is older than an
+			// incarnation that the cluster has seen.
 			return &DuplicateError{ID: n.self.ID, Kept: true}
 		}
 	}

@@ -26,8 +26,9 @@ import (
 // handshake and a transfer of the cluster state on a slow network.
 const idCheckTimeout = 2 * time.Second
 
-// mayReuseID reports whether another node may have had this node's ID before. That is never so for generated IDs, for
-// the temporary nodes of commands (topology.TagCaller), or for nodes that start as a group (Together), as under weir up.
+// mayReuseID reports whether another node may have had this node's ID before. That is never so for a generated ID. Nor is
+// it for the temporary node of a CLI command, which has the tag TagCaller, or for nodes that are all started together,
+// as under weir up, where Config.Together is not 0.
 func (c Config) mayReuseID() bool {
 	return c.ID != "" && len(c.Join) > 0 && c.Together == 0 && !slices.Contains(c.Tags, topology.TagCaller)
 }
@@ -40,8 +41,9 @@ func (c Config) firstBoot() uint64 {
 	return uint64(max(1, time.Now().UnixMilli()))
 }
 
-// checkIDAvailable returns an error if this node has no Raft log yet and its ID is in use. If no seed responds, the
-// check passes, and watchForDuplicate decides later. It also sets n.startedWithoutLog.
+// checkIDAvailable returns an error if this node has no Raft log yet and its ID is in use. If no seed (--join address)
+// responds, the check passes, and a duplicate can only be detected later, while the node runs. It also sets
+// n.startedWithoutLog.
 func (n *Node) checkIDAvailable(ctx context.Context) error {
 	n.startedWithoutLog = n.consensus.State().LogID == 0 // a log ID of 0 means no Raft log
 	if !n.startedWithoutLog || !n.cfg.mayReuseID() {
@@ -145,7 +147,8 @@ func (n *Node) checkIncarnation(s *consensus.State) error {
 	case n.startedWithoutLog:
 		return n.restartAboveBoot(latest)
 	}
-	// The ID comes from a data directory (Kept) that the cluster has moved past, such as an old copy.
+	// The node's data directory has an outdated boot number, for example because it is an old copy. Kept tells the error
+	// that the ID was stored in a data directory.
 	return &DuplicateError{ID: n.self.ID, Kept: true}
 }
 
@@ -153,7 +156,7 @@ func (n *Node) checkIncarnation(s *consensus.State) error {
 // node, a service manager must not restart it. An ephemeral node is evicted automatically, so its exit code allows a
 // restart.
 func (n *Node) evictedError() error {
-	err := &DuplicateError{ID: n.self.ID, Kept: n.cfg.DataDir != "", Evicted: true}
+	err := &DuplicateError{ID: n.self.ID, Kept: n.cfg.DataDir != "", Evicted: true} // Kept: the ID is stored in a data directory
 	if n.cfg.Ephemeral {
 		return exitcode.Wrap(exitcode.Busy, err)
 	}

@@ -12,15 +12,15 @@ const idleModeDelay = 2 * time.Second
 //
 // Heartbeats exist to detect a dead peer quickly, so that its records can be redelivered. A node that holds no records
 // has nothing to redeliver. If an idle node does send a record to a dead peer, the record stays unacked in memory, so
-// the next call of observe ends idle mode and heartbeats resume. An idleTracker is safe for concurrent use.
+// the next call of update ends idle mode and heartbeats resume. An idleTracker is safe for concurrent use.
 type idleTracker struct {
 	mu         sync.Mutex
-	lastBusyAt time.Time     // the last time that observe found records
+	lastBusyAt time.Time     // the last time that update was told of records
 	idleEnded  chan struct{} // closed when idle mode ends; nil while the node is not idle
 }
 
-// observe records whether the node currently holds records, and reports whether it is in idle mode.
-func (t *idleTracker) observe(now time.Time, hasRecords bool) bool {
+// update stores whether the node currently holds records, and reports whether it is in idle mode.
+func (t *idleTracker) update(now time.Time, hasRecords bool) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {

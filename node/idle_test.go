@@ -8,14 +8,14 @@ import (
 func TestIdleTracker(t *testing.T) {
 	var r idleTracker
 	now := time.Now()
-	if r.observe(now, false) || r.observe(now.Add(idleModeDelay/2), true) || r.observe(now.Add(idleModeDelay), false) || r.idleEndedChan() != nil {
+	if r.update(now, false) || r.update(now.Add(idleModeDelay/2), true) || r.update(now.Add(idleModeDelay), false) || r.idleEndedChan() != nil {
 		t.Error("the node rests too early")
 	}
-	if !r.observe(now.Add(2*idleModeDelay), false) {
+	if !r.update(now.Add(2*idleModeDelay), false) {
 		t.Fatal("the node does not rest")
 	}
 	over := r.idleEndedChan()
-	if r.observe(now.Add(time.Hour), true) || r.idleEndedChan() != nil {
+	if r.update(now.Add(time.Hour), true) || r.idleEndedChan() != nil {
 		t.Error("the node rests with records")
 	}
 	select {

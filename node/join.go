@@ -28,8 +28,8 @@ const (
 	// raftLogTimeout is how long the Raft log may take to arrive from a seed that responds: one second on a busy machine,
 	// plus a margin of one second.
 	raftLogTimeout = 2 * time.Second
-	// groupStartLogTimeout is the same for nodes that start together (Config.Together). Their seed is known to be
-	// correct, so only a busy machine can delay them.
+	// groupStartLogTimeout replaces raftLogTimeout for nodes that are started as a group (Config.Together). Their seed is
+	// known to be correct, so only a busy machine can delay them.
 	groupStartLogTimeout = 15 * time.Second
 	// leaderWarningDelay is how long a cluster may be leaderless before the node logs a warning: several elections.
 	leaderWarningDelay = 3 * time.Second
@@ -53,7 +53,8 @@ func (e *JoinError) ExitCode() int { return 69 }
 
 // monitorJoin explains to the user why a starting node is not in a cluster yet. Gossip and consensus do the actual
 // joining, through the seeds (the --join addresses). Meanwhile monitorJoin probes the seeds, and logs each new reason
-// once and then every minute. With --expect, it also runs the bootstrap loop.
+// once and then every minute. With --expect N, which lets N nodes create a new cluster together, it also runs the loop
+// that attempts this.
 //
 // If Config.JoinWait is set, the reasons are not logged, and the last one is returned as a *JoinError after that time.
 func (n *Node) monitorJoin(ctx context.Context) error {
@@ -191,6 +192,7 @@ func (n *Node) probeSeed(ctx context.Context, seed string) string {
 	case errors.Is(err, mux.ErrNoAnswer) && udpErr != nil:
 		err = udpErr
 	case errors.Is(err, mux.ErrNoAnswer) && links.TooNarrow(seed): // the path's MTU is too small for QUIC
+		// PathHint returns a message that explains the MTU problem.
 		return links.PathHint(seed)
 	}
 	return explainDialError(err)

@@ -14,12 +14,13 @@ import (
 )
 
 const (
-	// maxExpectedNodes is the upper limit of Config.Expect, since every waiting node contacts all the others.
+	// maxExpectedNodes is the upper limit of Config.Expect (--expect), the number of nodes that must be present before they
+	// create a cluster. It is limited because every waiting node contacts all the others.
 	maxExpectedNodes = 1000
 	// minBootstrapDelay is the shortest delay between two attempts to bootstrap the cluster. Overlapping attempts make
 	// each other fail, so a random jitter is added, whose range grows by this amount for each other node.
 	minBootstrapDelay = 100 * time.Millisecond
-	// seedLookupTimeout bounds the DNS lookups of seeds while the node is running.
+	// seedLookupTimeout bounds the DNS lookups of seeds, the --join addresses, while the node is running.
 	seedLookupTimeout = 2 * time.Second
 	// defaultVoters is the default of Config.Voters.
 	defaultVoters = 3
@@ -55,6 +56,7 @@ func (n *Node) runBootstrap(ctx context.Context) {
 func (n *Node) candidateAddrs(ctx context.Context) []string {
 	addrs := resolveSeeds(ctx, n.cfg.Join)
 	for _, m := range n.gossip.Members() {
+		// shouldIgnoreLogOf excludes ephemeral nodes, which may be left over from a cluster whose voters no longer exist.
 		if m.State == gossip.StateAlive && !n.shouldIgnoreLogOf(m) {
 			addrs = append(addrs, m.Addr)
 		}

@@ -41,7 +41,7 @@ func (n *Node) watchForReplacement(ctx context.Context) error {
 	// Align the checks with gossip's timers, so that they cause no additional wake-ups.
 	for wait.Sleep(ctx, n.gossip.UntilTick(replacementCheckInterval)) == nil {
 		s := n.consensus.State()
-		leaderless := s.LogID != 0 && !n.consensus.Quorum() // the node has a Raft log, but no recent contact with a leader
+		leaderless := s.LogID != 0 && !n.consensus.Quorum() // LogID is 0 without a Raft log. Quorum reports recent contact with a leader.
 		var reason error
 		if leaderless && wasLeaderless {
 			if addr := n.findOtherCluster(ctx, s); addr != "" && !n.consensus.Quorum() {
@@ -72,8 +72,9 @@ func (n *Node) clusterReplacedError() error {
 	return nil
 }
 
-// findOtherCluster returns the address of a seed, or of a voter in s, whose Raft log has a different ID than s. It
-// returns "" if there is none, or if a majority of the voters still has this node's log and can elect a leader.
+// findOtherCluster returns the address of a node whose Raft log has a different ID than s. It tries the seeds, which are
+// the addresses from --join, and the voters in s. It returns "" if there is no such node, or if a majority of the voters
+// still has this node's log and can elect a leader.
 func (n *Node) findOtherCluster(ctx context.Context, s *consensus.State) string {
 	addrs := resolveSeeds(ctx, n.cfg.Join)
 	for _, id := range s.Voters {

@@ -40,21 +40,22 @@ func (n *Node) requestLeave() {
 //  1. Stop the taps, and halt slow roles so that they only finish the calls that they have started.
 //  2. Drain the records in flight, for as long as that makes progress. Other nodes resend or reread whatever is left.
 //  3. Hand the dead letters over to another node.
-//  4. Give up the vote without costing the cluster its quorum, and save the checkpoints.
+//  4. Stop being a Raft voter without costing the cluster its quorum (the vote handoff), and save the checkpoints.
 //  5. Transfer leadership, if this node is the leader.
 func (n *Node) drainAndLeave(ctx context.Context, stopRoles func()) {
 	// StopReading stops the taps, and returns true only for its first call. If requestLeave came first, as after
 	// weir drain, this node leaves alone. Otherwise Run's context was canceled, usually by a signal.
 	stoppedBySignal := n.runner.StopReading()
-	// A signal to nodes that were started as a group (Together) ends the whole run.
+	// Together is positive if this node was started as one of a group. A signal to such nodes ends the whole run.
 	finishHalt := n.haltAllPipelines(ctx, stoppedBySignal && n.cfg.Together > 0)
 	err := n.runner.Drain(ctx)
 	finishHalt()
 	if err != nil {
 		n.log.Warn("leave with records in flight", "err", err)
 	}
-	// Hand the dead letters over to another node. Skip that if the entire cluster may be stopping, since its data
-	// directories then stay together. Config.Drained is set only if all nodes can be stopped as a group.
+	// Hand the dead letters over to another node. Skip that if the entire cluster may be stopping, since all its data
+	// directories then remain available to the next start. The callback Config.Drained is set only if all nodes can be
+	// stopped as a group.
 	if n.cfg.Drained == nil || !stoppedBySignal {
 		n.deadLetters.Leave(ctx)
 	}
@@ -69,9 +70,9 @@ func (n *Node) drainAndLeave(ctx context.Context, stopRoles func()) {
 	n.transferLeadership(ctx)
 }
 
-// leaveTogether finishes drainAndLeave when the entire cluster may be stopping (see Config.Drained). It starts the
-// usual handoff after a grace period, but abandons it as soon as all nodes have drained. From then on no node needs a
-// vote or a leader, and none is left to take them over.
+// leaveTogether finishes drainAndLeave when the entire cluster may be stopping. After a grace period it starts to hand
+// off this node's vote and leadership, but abandons that as soon as all nodes have drained. From then on no node needs
+// a vote or a leader, and none is left to take them over.
 func (n *Node) leaveTogether(ctx context.Context, drained bool, stopRoles func()) {
 	if drained {
 		n.runner.SaveCheckpoints(ctx)
@@ -108,14 +109,15 @@ func (n *Node) isClusterStopping() bool {
 // When several voters leave concurrently, the Raft log orders their withdrawals, and the later one waits. The majority
 // is therefore counted only after the withdrawal: an earlier state might miss another voter's departure.
 func (n *Node) handOffVote(ctx context.Context) {
-	timeout := voteHandoffTimeout + n.slack.extraWait() // longer while the machine is overloaded
+	timeout := voteHandoffTimeout + n.slack.extraWait() // slack extends timeouts while the machine is overloaded
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for withdrawn := false; !n.isClusterStopping(); {
 		changed := n.consensus.Changed()
 		s := n.consensus.State()
 		others := n.liveRosterPeers(s)
-		// Stop if this node does not run Raft, if it is alone, or if the others no longer need its vote after the withdrawal.
+		// Stop if this node does not run Raft (HasVote), or if it is alone. After the withdrawal, also stop if the state no
+		// longer lists it as a voter (Votes), or if the others have a majority without it.
 		if !n.consensus.HasVote() || len(others) == 0 || withdrawn && (!s.Votes(n.self.ID) || n.hasLiveMajority(ctx, s, others)) {
 			return
 		}

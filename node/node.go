@@ -76,8 +76,8 @@ type Node struct {
 	gossip        *gossip.Gossip
 	consensus     *consensus.Consensus
 	peers         *peers.Peers
-	shards        *shardhost.Host     // this node's replicas of keyed state
-	responseCache *cachestore.Service // the response cache of slow roles
+	shards        *shardhost.Host     // hosts this node's shard replicas
+	responseCache *cachestore.Service // stores response caches and output journals
 	runner        *runner.Runner
 	deadLetters   *letters.Letters
 	shipping      *shipManager
@@ -90,8 +90,8 @@ type Node struct {
 	startedWithoutLog bool                            // set before the components start, and constant afterwards
 	ownsSocket        atomic.Bool                     // this node has created its Unix socket file
 	leaveRequested    chan struct{}                   // closed to make Run leave the cluster
-	allDrained        atomic.Pointer[<-chan struct{}] // the result of Config.Drained, once that has been called
-	replacedErr       atomic.Pointer[error]           // the latest result of watchForReplacement
+	allDrained        atomic.Pointer[<-chan struct{}] // what Config.Drained returned, once it has been called
+	replacedErr       atomic.Pointer[error]           // set by watchForReplacement if another cluster has replaced this node's
 }
 
 // New validates cfg, opens the data directory and binds the UDP socket. It starts no goroutines.
@@ -145,7 +145,8 @@ func NewID(role string) topology.NodeID {
 	return topology.NodeID(name[:min(len(name), maxIDBytes-len(random))] + random)
 }
 
-// withCompanionRoles returns roles plus the roles that accompany them (Role.With), each of which is added only once.
+// withCompanionRoles returns roles plus their companions. Role.With lists the companions of a role, which a node that
+// serves the role must serve too. Each is added only once.
 func withCompanionRoles(roles []Role) []Role {
 	all := slices.Clone(roles)
 	for _, r := range roles {
@@ -169,8 +170,9 @@ func roleNames(roles []Role) (names []string) {
 // are passed as closures, which read the field of n only when they are called.
 func (n *Node) buildComponents() error {
 	var err error
-	// The mux carries all traffic over the one UDP socket. Reached reports rare branches to the simulator, Slack extends
-	// timeouts under load, and Doubts names peers that may miss fewer heartbeats before they count as dead.
+	// The mux carries all traffic over the one UDP socket. Reached tells the simulator that a rarely taken code path has run.
+	// Slack, here and below, returns the extra time to add to timeouts while the machine is overloaded. Doubts selects the
+	// peers that count as dead after fewer missed heartbeats.
 	n.mux, err = mux.New(mux.Config{
 		Conn: n.conn, Secret: n.cfg.Secret, ID: n.self.ID, Boot: n.self.Boot, Key: n.dir.privateKey(), Log: n.log,
 		LogID: func() uint64 { return n.consensus.State().LogID },
@@ -181,7 +183,8 @@ func (n *Node) buildComponents() error {
 		return err
 	}
 	// Others lists the live nodes that have a Raft log, and FirstRelease those that run weir 0.1.0. Progress is a watchdog
-	// counter: a leader whose orchestrator stalls steps down. ClusterEnds reports that all nodes are shutting down.
+	// counter: a leader whose orchestrator stalls steps down. ClusterEnds reports that all nodes are shutting down. UntilTick
+	// aligns the timers of Raft with those of gossip, so that they share wake-ups.
 	n.consensus, err = consensus.New(consensus.Config{
 		ID: n.self.ID, Bootstrap: len(n.cfg.Join) == 0, Seeds: n.cfg.Join, Net: consensusTransport{n}, Store: n.dir.raftStore, Log: n.log,
 		Hooks: n.cfg.Hooks.consensusHooks(), Slack: n.slack.extraWait, Others: n.membersWithRaftLog, FirstRelease: n.newFirstReleaseFinder(),
@@ -213,13 +216,16 @@ func (n *Node) buildComponents() error {
 	n.runner = runner.New(n.withRemoteExec(runner.Config{
 		// Process builds roles for registered HTTP workers, Stores hosts shards, and AskLoads polls peers for free capacity.
 		Process: n.buildProcessorRole, Stores: n.shards, Answers: n.responseCache, AskLoads: n.queryJobCapacity,
-		// Older and Upgraded detect nodes of earlier releases during a rolling upgrade.
+		// Older and Upgraded detect nodes of releases before 0.4.0 during a rolling upgrade. Expected is the number of nodes, by
+		// role, that start together with this one.
 		Older: n.isOlderThanV040, Upgraded: n.allSupportV040, Expected: n.cfg.Expected, DataDir: cmp.Or(n.cfg.DataDir, n.cfg.Caller.Path),
-		// Caller is set on the temporary node of weir run --join. Its Pass is the pipeline's name for this run, and
-		// DeadOfCaller stores that pipeline's dead letters.
+		// Caller is set on the temporary node that weir run --join starts. Caller.Pass is the name that the pipeline has in that
+		// run, and DeadOfCaller stores its dead letters. KnowNewestRules reports whether all nodes support the newest feature
+		// version.
 		PositionsFile: n.cfg.Caller.PositionsFile(), OwnPipeline: n.cfg.Caller.Pass, KnowNewestRules: n.allSupportNewestFeatures,
 		DeadOfCaller: func(ctx context.Context, l stream.Letter) error { return n.deadLetters.Write(ctx, l) },
-		Self:         n.self, Owner: n.cfg.partitionOwner(n.self.ID), Roles: n.cfg.Roles, Consensus: n.consensus, Budget: n.budget, Slack: n.slack.extraWait,
+		// Owner is the prefix of the partitions that only this node can read, such as local files.
+		Self: n.self, Owner: n.cfg.partitionOwner(n.self.ID), Roles: n.cfg.Roles, Consensus: n.consensus, Budget: n.budget, Slack: n.slack.extraWait,
 		Links: links.New(links.Config{
 			Resting: n.idle.idleEndedChan, // suspends heartbeats in idle mode
 			Self:    n.self, Mux: n.mux, AddrOf: n.peerAddr, State: n.consensus.State, Members: n.gossip.Members, Hooks: n.cfg.Hooks.streamHooks(), Log: n.log,
@@ -238,10 +244,11 @@ func (n *Node) buildComponents() error {
 		OwnPipeline: n.cfg.Caller.Pass, Boot: n.self.Boot, Ephemeral: n.cfg.Ephemeral,
 	})
 	n.Admin = admin.New(admin.Config{
+		// ClusterNow returns the cluster's current name, and Logbook buffers recent log lines for weir logs.
 		Self: n.self, ClusterNow: n.mux.ClusterID, Consensus: n.consensus, Gossip: n.gossip, Peers: n.peers, Runner: n.runner, Letters: n.deadLetters,
 		Budget: n.budget, Logbook: n.cfg.Logbook, Leave: n.requestLeave, Log: n.log,
 		Version: Version, DataDir: n.cfg.DataDir, Simulated: n.isSimulated(), Paths: n.mux.Paths, Slack: n.slack.extraWait,
-		// Expects: the node bootstraps through --expect. Supervised: weir run or weir up started it.
+		// Expects is true if the node forms its cluster through --expect. Supervised is true if weir run or weir up started it.
 		Expects: n.cfg.Expect > 0 && !n.cfg.Ephemeral, Supervised: n.cfg.FixedSecret,
 		Voters: cmp.Or(n.cfg.Voters, defaultVoters), ClusterReplaced: n.clusterReplacedError,
 	})
@@ -249,14 +256,16 @@ func (n *Node) buildComponents() error {
 	n.orchestrator = orchestrator.New(orchestrator.Config{
 		// Consensus serves as both the Raft log (Ledger) and the API for changing voters (Electorate).
 		Self: n.self.ID, Voters: n.cfg.Voters, Members: n.gossip, Ledger: n.consensus, Electorate: n.consensus,
+		// Places returns the zone and machine of each node. Together is the number of nodes that are launched at the same time.
 		Reports: n.Reports, Places: n.voterLocations, Slack: n.slack.extraWait, Log: n.log,
 		Together: n.cfg.Together, MembersChanged: n.gossip.Changed,
 	})
 	return n.buildRotator()
 }
 
-// withRemoteExec lets the runner execute programs that other nodes send, if Config.AllowExec is set. Exec builds roles
-// from shell commands in the Raft log, and Receive fetches shipped roles. They are the only path to such programs.
+// withRemoteExec lets the runner execute programs that other nodes send, if Config.AllowExec is set. It sets the only two
+// callbacks that can run such programs: Exec builds roles from shell commands in the Raft log, and Receive fetches
+// shipped roles.
 func (n *Node) withRemoteExec(cfg runner.Config) runner.Config {
 	if n.cfg.AllowExec {
 		cfg.Exec, cfg.Receive = n.buildCommandRole, n.shipping.prepareRole
@@ -342,7 +351,7 @@ func (n *Node) Run(ctx context.Context) (err error) {
 		}
 	}
 	if netCtx.Err() == nil { // the node was not killed
-		// Wait for calls in flight whose responses only this node could store.
+		// The response cache waits for the calls in flight whose responses only this node could store.
 		n.responseCache.Linger(workCtx)
 	}
 	n.ownsSocket.Store(false) // the API removes its socket as it stops, and another node may reuse the path
@@ -360,7 +369,7 @@ func (n *Node) Run(ctx context.Context) (err error) {
 }
 
 // updateIdle samples whether the node holds any records, and reports whether it is in idle mode.
-func (n *Node) updateIdle() bool { return n.idle.observe(time.Now(), !n.budget.Empty()) }
+func (n *Node) updateIdle() bool { return n.idle.update(time.Now(), !n.budget.Empty()) }
 
 // startComponents starts in g everything that runs until ctx is done, except the roles and the API. initial is the
 // cluster state with which the node started.
@@ -501,7 +510,7 @@ func (n *Node) createPipelines(ctx context.Context) error {
 	for _, p := range n.cfg.Pipelines {
 		logged, _ := n.consensus.State().Pipeline(p.Name)
 		// A pipeline that was created by an older release has no stored plan (Basis). Once there is a leader, propose the same
-		// file again, which adds one.
+		// file again, which adds one. Moved signals changes to the state.
 		if logged.Basis == "" && p.Basis != "" && wait.Until(ctx, n.consensus.Moved, n.consensus.Quorum) == nil {
 			_ = n.consensus.Propose(ctx, consensus.Create(p)) // the next start or apply retries
 		}

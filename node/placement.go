@@ -17,6 +17,7 @@ func (n *Node) isSimulated() bool {
 
 // hostName returns the name of the node's machine, or "" if it has none.
 func (n *Node) hostName() string {
+	// Under the simulator, Hooks has the name of the simulated machine.
 	if n.cfg.Hooks != nil {
 		return n.cfg.Hooks.Machine
 	}
@@ -31,8 +32,9 @@ func (n *Node) hostName() string {
 // the voters.
 //
 // It returns nil while a node of a release before 0.4.0 could become leader. All those releases report the version
-// 0.1.0. Such a leader would move the votes back, and the old and the new leader could undo each other's changes
-// forever. The temporary nodes of commands (topology.TagCaller) never lead, and do not count.
+// 0.1.0. Such a leader would undo the choice of voters, and the old and the new leader could undo each other's changes
+// forever. A command that runs a pipeline joins as a temporary node, tagged topology.TagCaller. Such a node never
+// leads, and does not count.
 func (n *Node) voterLocations() map[topology.NodeID]topology.Place {
 	members := n.gossip.Members()
 	for _, m := range members {

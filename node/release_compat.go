@@ -17,8 +17,8 @@ import (
 )
 
 // During a rolling upgrade, a cluster mixes releases, and a node must not use features that its peers lack. The
-// functions in this file find out which releases the peers run. Newer nodes announce a feature version (Rules)
-// through gossip.
+// functions in this file find out which releases the peers run. Newer nodes announce their feature version through
+// gossip, in the field Rules. orchestrator.AllKnow reports whether all nodes support a given feature version.
 //
 // The first release, 0.1.0, is harder to detect. It has the same protocol versions as 0.2.0, but encodes records
 // differently and supports fewer commands. The version string in gossip does not help, because all releases before
@@ -122,7 +122,8 @@ func (n *Node) waitForFeatureSupport(ctx context.Context, p topology.Pipeline) e
 		self, _ := s.Node(n.self.ID)
 		_, exists := s.Pipeline(p.Name)
 		switch err := orchestrator.CheckRelease(p, s, members); {
-		case self.Boot != n.self.Boot: // Not admitted yet: the state saved on disk may be missing nodes.
+		// The roster does not list this incarnation yet, so s may be the state saved on disk, which can lack nodes.
+		case self.Boot != n.self.Boot:
 			waitingSince = time.Now()
 		case err == nil || exists:
 			return nil

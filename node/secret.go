@@ -46,9 +46,11 @@ func (n *Node) Rotate(ctx context.Context, secret []byte) (api.Rotation, error) 
 // there is no peer that could confirm it.
 func (n *Node) buildRotator() (err error) {
 	if n.dir.secrets.IsUnknownSecret() && len(n.secretCheckAddrs()) == 0 {
+		// The error says that the data directory belongs to another cluster.
 		return n.dir.wrongClusterError(n.cfg.Secret, "")
 	}
-	// Fixed forbids rotations. Log is the Raft log, and Slack extends timeouts while the machine is overloaded.
+	// Fixed forbids rotations. Log is the Raft log, whereas Slog is the logger. Slack extends timeouts while the machine is
+	// overloaded.
 	n.rotator, err = secretrotation.New(secretrotation.Config{
 		Self: n.self.ID, Fixed: n.cfg.FixedSecret, Store: n.dir.secrets,
 		Mux: n.mux, Gossip: n.gossip, Log: n.consensus, Peers: n.peers, Slack: n.slack.extraWait, Slog: n.log,
@@ -98,7 +100,7 @@ func (n *Node) verifySecret(ctx context.Context) error {
 	group.Wait()
 	switch {
 	case len(confirmed) > 0:
-	case len(n.mux.LockedOut()) > 0: // a peer rejected the secret as one that a rotation has replaced
+	case len(n.mux.LockedOut()) > 0: // LockedOut is a channel that gets a value when a peer rejects the secret as replaced by a rotation.
 		return &OldSecretError{}
 	default:
 		return n.dir.wrongClusterError(n.cfg.Secret, "; if this secret comes from weir cluster rotate, start the node while another one runs")
@@ -127,7 +129,8 @@ func (n *Node) watchForRetiredSecret(ctx context.Context) error {
 }
 
 // statelessResetSecret returns the secret from which QUIC stateless reset tokens are derived, or nil without a data
-// directory. The node's key seed is used, because it survives restarts and rotations, and no other node has it.
+// directory. It uses the random seed of the node's private key, because that survives restarts and rotations, and no
+// other node has it.
 func (d *dataDir) statelessResetSecret() []byte {
 	if d.path == "" {
 		return nil

@@ -13,7 +13,8 @@ import (
 // divided into shards, and a node hosts a shard either as its owner or as its backup.
 func (n *Node) newShardHost() *shardhost.Host {
 	cfg := shardhost.Config{
-		// Ledger is the Raft log here. AskFlow lets a windowed aggregate find out how far the taps of all nodes have read.
+		// Ledger is the Raft log here. AskFlow polls all nodes for how far their taps have read, which a windowed aggregate
+		// needs in order to tell an idle partition from a delayed one.
 		Self: n.self, NoSync: n.dir.noSync, Ledger: n.consensus, Hooks: n.cfg.Hooks.streamHooks(), Log: n.log, AskFlow: n.queryTapProgress,
 		Dial: func(ctx context.Context, id topology.NodeID) (net.Conn, error) {
 			return n.mux.Open(ctx, id, n.peerAddr(id), mux.KindReplica)

@@ -26,16 +26,16 @@ import (
 	"weir/topology"
 )
 
-// Shipping lets a command such as weir run --join execute a pipeline file on nodes that have AllowExec but not the
-// file. Each role's definition (its Spec) travels in the Raft log. The files that the roles need travel from node to
-// node as a bundle, which is identified by its hash. The values of the file's variables are requested from the
-// pipeline's Owner, which is the command's own node.
+// Shipping lets a command such as weir run --join execute a pipeline file on nodes that do not have the file, provided
+// that they permit it (Config.AllowExec). Each role's definition (its Spec) travels in the Raft log. The files that the
+// roles need travel from node to node as a bundle, which is identified by its hash. The values of the file's variables
+// are requested from the pipeline's Owner, which is the command's own node.
 //
 // The command takes these steps:
 //
-//	s, err := node.Pack(f)  // sets Spec and Bundle in f.Pipeline
-//	n, err := node.New(cfg) // with the roles that have no Spec
-//	defer n.Offer(s)()      // before the pipeline is applied
+//	s, err := node.Pack(f)     // sets Spec and Bundle in f.Pipeline
+//	n, err := node.New(cfg)    // with the roles that have no Spec
+//	defer n.Offer(s)()         // before the pipeline is applied
 //	f.Pipeline.Owner = n.ID()
 //	n.Apply(ctx, api.Revision{Pipeline: f.Pipeline})
 //
@@ -82,7 +82,8 @@ func (n *Node) Offer(s *Shipment) (withdraw func()) {
 	if s.bundle != nil {
 		withdrawFiles = sh.store.Offer(s.bundle)
 	}
-	// The cluster's name for a run may have a suffix. Index the shipment by the pipeline's name without it.
+	// The cluster's name for a run may have a suffix, as in "etl~7". FirstPass strips it, so that the shipment is found
+	// under the pipeline's base name.
 	name := topology.FirstPass(s.file.Pipeline.Name)
 	sh.offers.Store(name, s.file)
 	return func() {
@@ -133,7 +134,7 @@ func newShipManager(n *Node) *shipManager {
 // prepareRole is the runner's callback for a shipped role r. It fetches what the role needs, and checks that the role
 // can start. It returns a factory for the role, and a function that releases the role's working directory.
 func (sh *shipManager) prepareRole(ctx context.Context, p topology.Pipeline, r topology.Role) (runner.Maker, func(), error) {
-	if cmdchain.IsPipeSpec(r.Spec) {
+	if cmdchain.IsPipeSpec(r.Spec) { // The role runs the commands of weir pipe, and has no pipeline file.
 		return sh.preparePipeRole(ctx, p, r)
 	}
 	rolePlan, release, err := sh.loadShippedPlan(ctx, p, r)
@@ -141,8 +142,8 @@ func (sh *shipManager) prepareRole(ctx context.Context, p topology.Pipeline, r t
 		return nil, nil, err
 	}
 	env := assemble.Env{Node: sh.self.ID, Log: sh.warnings.loggerFor(sh.Node, p)}
-	// Only a pipeline without an owner is long-running. A command's run leaves no input on disk, and its programs never
-	// change. WholeRun is the function that runs the program of a whole-input role.
+	// A pipeline without an Owner is long-running, so its roles keep their input in the data directory, and their programs
+	// may be updated. Neither applies to a command's run. WholeRun is the function that runs a whole-input role's program.
 	if p.Owner == "" {
 		env.DataDir, env.WholeRun = sh.cfg.DataDir, sh.latestProgramRunner(p, r)
 	}
@@ -188,8 +189,8 @@ func (sh *shipManager) loadShippedPlan(ctx context.Context, p topology.Pipeline,
 		release()
 		return nil, nil, err
 	}
-	// A role without Settings comes from a pipeline that one of weir's own commands built in Go. The sinks of such
-	// pipelines keep the records of each source contiguous, which Together declares.
+	// A role without Settings comes from a pipeline that one of weir's own commands built in Go. Together tells the planner
+	// that the sinks write the records of each source contiguously, as the sinks of such pipelines do.
 	mode := plan.RunMode{Machine: assemble.ThisMachine(), DataDir: p.Owner == "" && sh.cfg.DataDir != "", Together: r.Settings == nil}
 	return plan.New(f, mode), release, nil
 }
@@ -273,6 +274,7 @@ func (sh *shipManager) resolveVariables(ctx context.Context, p topology.Pipeline
 	}
 	ctx, cancel := context.WithTimeout(ctx, variablesTimeout)
 	defer cancel()
+	// AskOne is an RPC to the owner. api.Place names the pipeline and the role.
 	fromOwner, err := peers.AskOne[map[string][]byte](ctx, sh.peers, p.Owner, "ship/variables", api.Place{Pipeline: p.Name, Role: role})
 	if err != nil {
 		return nil, fmt.Errorf("get the values of its variables: %w", err)

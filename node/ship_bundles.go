@@ -17,10 +17,11 @@ import (
 )
 
 // A long-running pipeline outlives the command that applied it, so the cluster itself must store the pipeline's
-// bundle: the files that its roles need, identified by a hash.
+// bundle: the files that its roles need, identified by a hash. The shipManager does that on each node.
 //
 //  1. The client uploads the bundle to one node.
-//  2. That node has all other nodes with AllowExec fetch a copy, before the pipeline is applied.
+//  2. Before the pipeline is applied, that node has all other nodes with AllowExec fetch a copy. AllowExec is the
+//     setting that lets a node run shipped programs, and such a node has the tag topology.TagExec.
 //  3. Each node pins the bundle against cache eviction for as long as a pipeline refers to it.
 //
 // A node without AllowExec fetches nothing. It stores and serves what was uploaded to it, but never unpacks it.
@@ -109,9 +110,8 @@ func (sh *shipManager) handlePinRequest(ctx context.Context, hash string) (struc
 	return struct{}{}, err
 }
 
-// pinBundles protects the bundles of all long-running pipelines from cache eviction until ctx is done. A pipeline is
-// long-running if no command's node is its Owner. A node with AllowExec also fetches missing bundles, even for roles
-// that it does not serve. Each bundle has its own goroutine.
+// pinBundles protects the bundles of all long-running pipelines from cache eviction until ctx is done. A node with
+// AllowExec also fetches missing bundles, even for roles that it does not serve. Each bundle has its own goroutine.
 func (sh *shipManager) pinBundles(ctx context.Context) error {
 	var group sync.WaitGroup
 	defer group.Wait()
@@ -119,6 +119,7 @@ func (sh *shipManager) pinBundles(ctx context.Context) error {
 	return wait.Until(ctx, sh.consensus.Changed, func() bool {
 		wanted := make(map[string]bool)
 		for _, p := range sh.consensus.State().Pipelines {
+			// A pipeline with an Owner belongs to the temporary node of a command such as weir run, and is not long-running.
 			if p.Owner != "" {
 				continue
 			}
@@ -148,6 +149,7 @@ func (sh *shipManager) pinBundles(ctx context.Context) error {
 // pinBundle pins one bundle until ctx is done, and retries with backoff while the bundle is unavailable. Failures are
 // not logged here, because a role that needs the bundle reports why it is missing.
 func (sh *shipManager) pinBundle(ctx context.Context, hash string) {
+	// localStore and store are the same cache, but only store fetches missing files from peers.
 	store := sh.localStore
 	if sh.cfg.AllowExec {
 		store = sh.store

@@ -12,7 +12,7 @@ import (
 	"weir/topology"
 )
 
-// preparePipeRole is the variant of prepareRole for `weir pipe --join`, which ships a chain of shell commands to the
+// preparePipeRole prepares this node to run a role of `weir pipe --join`, which ships a chain of shell commands to the
 // cluster instead of a pipeline file. It fetches the files that the commands need. It returns a factory for the role,
 // and a function that releases the role's working directory.
 func (sh *shipManager) preparePipeRole(ctx context.Context, p topology.Pipeline, r topology.Role) (runner.Maker, func(), error) {
@@ -30,14 +30,16 @@ func (sh *shipManager) preparePipeRole(ctx context.Context, p topology.Pipeline,
 
 // buildPipeRole builds the role that runs the commands of `weir pipe` on each block, with dir as working directory.
 func (sh *shipManager) buildPipeRole(p topology.Pipeline, r topology.Role, dir string) (Role, error) {
-	chain, err := cmdchain.ParsePipeSpec(r.Spec)
+	chain, err := cmdchain.ParsePipeSpec(r.Spec) // r.Spec is the role's definition in the Raft log.
 	if err != nil {
 		return Role{}, err
 	}
+	// NewSteps makes each shell command runnable. These are not the built-in steps of a pipeline file.
 	commands, err := chain.NewSteps(worker.Config{Dir: dir, Pipeline: p.Name, Node: string(sh.self.ID), Log: sh.warnings.loggerFor(sh.Node, p)})
 	// Run the requested number of processes, or else one for each CPU.
 	numProcesses := min(cmp.Or(max(chain.Procs, 0), platform.AvailableCPUs()), pipefile.MaxCapacity)
 	return Role{
+		// Capacity is how many records are processed concurrently, here one for each process.
 		Name: p.Name + "/" + r.Name, Capacity: numProcesses, Procs: numProcesses,
 		// Spans means that a JSON value may span lines, so a block may end within a value. RecordMax limits a record's size.
 		Handler: &cmdchain.Handler{Commands: commands, Spans: chain.Spans, RecordMax: p.RecordMax},

@@ -70,9 +70,9 @@ type warningsResponse struct {
 	Next  int           `json:"next"`
 }
 
-// loggerFor returns the logger for the shipped roles of p. If p has an Owner, the node of the command that runs it, the
-// logger also copies warnings to the pipeline's buffer. As a side effect, loggerFor discards the buffers of pipelines
-// that no longer exist.
+// loggerFor returns the logger for the shipped roles of p. p.Owner is set if a command such as weir run --join runs the
+// pipeline, and names that command's node. In that case the logger also copies warnings to the pipeline's buffer. As a
+// side effect, loggerFor discards the buffers of pipelines that no longer exist.
 func (w *warningStore) loggerFor(n *Node, p topology.Pipeline) *slog.Logger {
 	if p.Owner == "" {
 		return n.log
@@ -93,7 +93,8 @@ func (w *warningStore) loggerFor(n *Node, p topology.Pipeline) *slog.Logger {
 	return slog.New(slog.NewMultiHandler(n.log.Handler(), warningHandler{buffer: w.buffers[p.Name]}))
 }
 
-// callHandler returns the RPC handler that responds to LogWarnings with a single response. self is this node's ID.
+// callHandler returns the RPC handler (a peers.Answer) for the requests of LogWarnings. peers.Once builds a handler that
+// sends a single response. self is this node's ID.
 func (w *warningStore) callHandler(self topology.NodeID) peers.Answer {
 	return peers.Once(func(_ context.Context, req warningsRequest) (warningsResponse, error) {
 		w.mu.Lock()
@@ -139,6 +140,7 @@ func (b *warningBuffer) readFrom(seq int) warningsResponse {
 // with an Owner, and writes them to this node's log. They include the stderr of programs. Pass the same cursors map,
 // initially empty, to every call for one pipeline: each line is then logged exactly once.
 func (n *Node) LogWarnings(ctx context.Context, pipeline string, nodes []topology.NodeID, cursors map[topology.NodeID]int) {
+	// AskAll makes the RPC to all nodes concurrently. extraWait extends the timeout if this machine is overloaded.
 	responses, _ := peers.AskAll[warningsResponse](ctx, n.peers, nodes, "ship/warnings",
 		warningsRequest{pipeline, cursors}, warningsTimeout+n.slack.extraWait())
 	log := n.cfg.Log.Handler()

@@ -28,6 +28,7 @@ func (g gossipTransport) Open(ctx context.Context, id topology.NodeID, addr stri
 }
 
 func (c consensusTransport) Open(ctx context.Context, id topology.NodeID, addr string, s consensus.Stream) (net.Conn, error) {
+	// Besides Raft's own RPCs, consensus has a stream on which an observer watches the log, and one that forwards proposals.
 	kinds := map[consensus.Stream]mux.Kind{
 		consensus.StreamRaft: mux.KindRaft, consensus.StreamWatch: mux.KindWatch, consensus.StreamPropose: mux.KindPropose,
 	}
@@ -68,8 +69,8 @@ func (n *Node) registerHandlers() {
 	n.mux.Handle(mux.KindRaft, withPeerID(n.consensus.HandleRaft))
 	n.mux.Handle(mux.KindWatch, withPeerID(n.consensus.HandleWatch))
 	n.mux.Handle(mux.KindPropose, withPeerID(n.consensus.HandlePropose))
-	// Collect the RPC handlers by call name, starting with the admin component's. peers.Once adapts a function to a
-	// handler with a single response.
+	// Collect the RPC handlers by call name. The Answers methods return such handlers; n.Answers has those for
+	// administration. peers.Once adapts a function to a handler with a single response.
 	handlers := n.Answers()
 	maps.Copy(handlers, n.processors.Answers())
 	maps.Copy(handlers, n.rotator.PeerHandlers())

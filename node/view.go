@@ -18,16 +18,16 @@ type View struct {
 	Epoch  uint64
 	Quorum bool // this node has had recent contact with a leader
 	Voters []topology.NodeID
-	// Stands reports whether this node runs Raft: it is a voter, or is about to become one.
+	// Stands is true if this node takes part in Raft elections: it is a voter, or is about to become one.
 	Stands   bool
 	Roster   []topology.NodeID
-	Rotation string // the phase of the last secret rotation; "" if there has been none
+	Rotation string // the phase of the last rotation of the cluster's secret; "" if there has been none
 	// Held is the size, in bytes, of the unacked records on this node.
 	Held int64
 
 	Shards []consensus.Shard // which nodes hold the keyed state, for all pipelines
 
-	Schedules map[string]api.Schedule // keyed by pipeline name
+	Schedules map[string]api.Schedule // the status of each pipeline's cron schedule, by pipeline name
 }
 
 // View returns what this node currently knows.

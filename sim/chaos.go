@@ -12,7 +12,8 @@ import (
 )
 
 // This file generates random scenarios for "weir sim --chaos". The result is ordinary scenario text (see Scenario), so
-// a user can read, edit and rerun a seed that has found a bug. All functions are pure.
+// a user can read, edit and rerun a seed that has found a bug. All functions are pure. In this file, "a seed" also means
+// the scenario that is generated from it.
 //
 // A scenario has statements that set up the cluster, and steps, which inject a fault at a given time. The default graph
 // is source -> work -> sink. draw.Hash and draw.Mix are hash functions, which derive independent choices from one seed.
@@ -37,8 +38,8 @@ type chaosProfile struct {
 	maxReordered   float64       // percent of packets
 	hasPauses      bool          // one seed in pauseOdds pauses a role or the pipeline
 	badRecordScale float64       // fraction of records that can never be handled, relative to LevelHigh
-	// hasSevereFaults adds tap restarts, power cuts, full disks, replaced inputs, and the steps of generateOperatorSteps
-	// and generateDegradations.
+	// hasSevereFaults adds tap restarts, power cuts, full disks, replaced inputs, slow or broken machines, and actions of an
+	// administrator, such as a cluster recovery.
 	hasSevereFaults bool
 }
 
@@ -129,13 +130,13 @@ func Chaos(level Level, seed uint64, nodes int) (string, error) {
 		fmt.Fprintf(b, "at %v pause%s for %v\n", at, roles, randomMillis(r, 500, int(profile.maxDuration/time.Millisecond)))
 	}
 	if profile.hasSevereFaults {
-		operatorSteps := generateOperatorSteps(seed, c, hasPause)
-		b.WriteString(operatorSteps)
-		b.WriteString(generateDegradations(seed, c))
-		b.WriteString(generateEphemeral(seed, "work", chaosLength))
+		adminSteps := generateAdminSteps(seed, c, hasPause)
+		b.WriteString(adminSteps)
+		b.WriteString(generateDegradations(seed, c))                // machines that slow down, fail every record or power off
+		b.WriteString(generateEphemeral(seed, "work", chaosLength)) // ephemeral nodes, one of which is destroyed with its disk
 		// A "reinstall" step erases a node's disk. A replay of dead letters would legitimately miss those on that disk, so a
 		// seed has only one of the two steps.
-		if c.hasDisks && !strings.Contains(operatorSteps, verbReplay) {
+		if c.hasDisks && !strings.Contains(adminSteps, verbReplay) {
 			b.WriteString(generateReinstall(seed, chaosLength, "voter", "leader", "worker"))
 		}
 	}
@@ -281,7 +282,7 @@ var storageFaults = []string{
 }
 
 // durableNodeFaults are the fault templates for nodes with disks. A cluster without disks would either not survive
-// them, or not notice them.
+// them, or not notice them. "move" restarts a node at a different address.
 var durableNodeFaults = []string{
 	"kill all for LASTS",
 	"kill voter for LASTS",
@@ -313,7 +314,7 @@ func randomMicros(r *rand.Rand, limit time.Duration) time.Duration {
 	return time.Duration(r.IntN(int(limit/time.Microsecond)+1)) * time.Microsecond
 }
 
-// Each of these operator steps appears in one of this many seeds that can have it.
+// The odds of the steps in generateAdminSteps, among the seeds that can have them.
 const (
 	rerunOdds    = 4
 	recoveryOdds = 3
@@ -324,10 +325,10 @@ const (
 // input. The step is early, so that the second run starts at about the same time as the faults.
 const firstRerunAt = 3 * time.Second
 
-// generateOperatorSteps returns the steps that involve data directories: reruns, a cluster recovery, replays of dead
-// letters, and full disks under a whole-input role. They use their own random source, so the other steps of the seed do
-// not depend on them.
-func generateOperatorSteps(seed uint64, c generatedCluster, hasPause bool) string {
+// generateAdminSteps returns the steps that involve data directories. Most are actions of an administrator: reruns, a
+// cluster recovery, and replays of dead letters. The others fill the disks of a whole-input role. These steps use their
+// own random source, so the other steps of the seed do not depend on them.
+func generateAdminSteps(seed uint64, c generatedCluster, hasPause bool) string {
 	if !c.hasDisks {
 		return ""
 	}
@@ -338,8 +339,9 @@ func generateOperatorSteps(seed uint64, c generatedCluster, hasPause bool) strin
 	if r.IntN(rerunOdds) == 0 {
 		fmt.Fprintf(b, "at %v rerun\nat %v rerun\n", firstRerunAt, timeBefore(chaosLength))
 	}
-	// A recovery from quorum loss continues from the Raft log of one lagging node, and so may lose the end of a pause or a
-	// graph change ("omit"). A real operator would repeat the command; here the combination is avoided.
+	// A recovery from quorum loss continues from the Raft log of one lagging node. It may therefore lose the command that
+	// ends a pause, or an "omit" step, which removes a role from the graph. A real administrator would repeat the command;
+	// here the combination is avoided.
 	if r.IntN(recoveryOdds) == 0 && !hasPause && !strings.Contains(c.graphText, verbOmit) {
 		logLag := randomMillis(r, 0, 8000)
 		duration := logLag + randomMillis(r, 8000, 12000)

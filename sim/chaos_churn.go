@@ -9,12 +9,16 @@ import (
 	"weir/sim/draw"
 )
 
-// This file generates the rare events that a long-lived cluster meets, for random scenarios: machines that disappear,
-// are reinstalled or degrade, failing disks under stateful roles, and recoveries from quorum loss. Each kind of event
-// has its own random source, derived from the seed and a hash of its name, so the other steps of a seed do not depend
-// on it. All functions return text in the scenario language (see Scenario), and are pure.
+// This file generates churn for random scenarios. Churn means the rare events that a long-lived cluster meets: machines
+// that disappear, are reinstalled or degrade, failing disks under stateful roles, and recoveries from quorum loss.
+//
+// A seed determines one scenario. Each kind of event has its own random source, derived from the seed and a hash of the
+// kind's name, so it does not affect the scenario's other steps. The generate functions are pure, and return lines of
+// the scenario language, such as "at 7s reinstall random leader for 2s". In that language, a "verb" is the keyword of an
+// action, and "random X" picks one node of the class X. The constants chaosLength and statefulLength are the durations
+// of ordinary and of stateful random scenarios.
 
-// churnOdds says that each kind of event appears in one of this many seeds that can have it.
+// churnOdds sets how often each kind of event occurs: in one of every churnOdds scenarios that can have it.
 const churnOdds = 3
 
 // churnRand returns the random source for one kind of event, and whether the seed has that event.
@@ -23,7 +27,8 @@ func churnRand(seed uint64, kind string) (r *rand.Rand, hasEvent bool) {
 	return r, r.IntN(churnOdds) == 0
 }
 
-// randomFaultTime returns a random start time for a fault, after the warm-up and at least chaosCooldown before end.
+// randomFaultTime returns a random start time for a fault. It leaves the first chaosWarmup of the scenario and the last
+// chaosCooldown before end free.
 func randomFaultTime(r *rand.Rand, end time.Duration) time.Duration {
 	return randomMillis(r, int(chaosWarmup.Milliseconds()), int((end - chaosCooldown).Milliseconds()))
 }
@@ -55,6 +60,7 @@ func generateStateChurn(seed uint64, nodes int) string {
 	// The reinstall hits the node with the primary replica of a shard (its owner), the node with its backup, or the leader.
 	text := generateReinstall(seed, statefulLength, classOwner, classBackup, "leader") + generateOwnerDiskFault(seed) + generateStateRecovery(seed)
 	if nodes > 1 {
+		// Make the last node, such as node-3, ephemeral.
 		text += generateEphemeral(seed, nodeName(sharedNodePrefix, nodes), statefulLength)
 	}
 	return text
@@ -83,7 +89,8 @@ func generateStateRecovery(seed uint64) string {
 }
 
 const (
-	// degradationOdds says that each kind of degradation appears in one of this many seeds that can have it.
+	// degradationOdds sets how often each kind of degradation occurs: in one of every degradationOdds scenarios that can
+	// have it.
 	degradationOdds = 3
 	// maxDegradationTime is the longest degradation. It is twice the time after which a write is considered hung.
 	maxDegradationTime = 20 * time.Second
@@ -104,6 +111,7 @@ func generateDegradations(seed uint64, c generatedCluster) string {
 			continue
 		}
 		if strings.HasPrefix(fault, verbLose) {
+			// Distribute the nodes over three machines, so that there is a machine to power off.
 			b.WriteString("machines 3\n")
 		}
 		duration := randomMillis(r, 2000, int(maxDegradationTime.Milliseconds()))

@@ -12,9 +12,12 @@ import (
 // This file generates graphs with forks, merges and ordered roles for random scenarios (see Chaos). A fork copies each
 // record to several branches, and a merge joins their outputs again. An ordered role receives records in the order in
 // which their tap read them. All functions are pure.
+//
+// The output is text in the scenario language, such as "role work takes 5ms fails 0.5%", where "takes" gives the time per
+// record. Every graph has a tap named "source", a first worker named "work", and a sink named "sink".
 
 const (
-	// complexGraphOdds says that one of this many seeds has merges, ordered roles, or both.
+	// complexGraphOdds makes one in every three seeds have merges, ordered roles, or both.
 	complexGraphOdds = 3
 	// maxGeneratedRoles limits the size of a graph, because each role costs run time. It allows three nested merges.
 	maxGeneratedRoles = 11
@@ -29,7 +32,7 @@ type graphGenerator struct {
 	nameCounter   int      // workers and merges so far; numbers their names
 	graphParts    []string // parts of the graph statement, such as "a -> b"
 	roleLines     []string // the statements that configure the roles
-	omitSteps     []string // the "omit" steps, which remove an optional role from the graph for a while
+	omitSteps     []string // the scenario's "omit" actions, each of which removes an optional role from the graph for a while
 	allowOptional bool     // branches may have roles that are removed from time to time
 }
 
@@ -37,7 +40,8 @@ type graphGenerator struct {
 // returns the options for "sink". The graph fits on the given number of nodes. Most seeds keep the default graph, and
 // both results are then empty.
 func generateGraph(seed uint64, nodes int, hasDisks, hasKeys bool) (text, sinkOptions string) {
-	// Hashing the seed with a label makes this choice independent of the seed's other choices.
+	// Hashing the seed with a label makes this choice independent of the seed's other choices. Package draw provides
+	// deterministic hashes for random choices.
 	if draw.Mix(seed, draw.Hash("graph"))%complexGraphOdds != 0 {
 		return "", ""
 	}
@@ -79,7 +83,7 @@ func (g *graphGenerator) addMerges(from string) string {
 				branchEnds = append(branchEnds, extra)
 			}
 			first := g.maybeAddOptional(from, 8)
-			// This branch's worker was reserved above, and addWorker subtracts it again.
+			// Return the role that was reserved above for this branch's worker, because addWorker deducts it itself.
 			g.rolesLeft++
 			branchEnds = append(branchEnds, g.maybeAddOptional(g.addMerges(g.addWorker(first)), 8))
 		}

@@ -19,11 +19,13 @@ import (
 // reference run, which has no faults.
 
 const (
-	// statefulLength is long enough for about ten faults, and keeps the cost of a seed at a few CPU seconds.
+	// statefulLength is the duration of a run in virtual time. It allows about ten faults, and keeps the cost of a seed at
+	// a few CPU seconds.
 	statefulLength = 22 * time.Second
 	// statefulRate is in lines per second. Each tap then sends a block of a few lines five times a second.
 	statefulRate = 60
-	// wipesPerRun is how many nodes a seed at LevelHigh destroys together with their disks, if the cluster can afford it.
+	// wipesPerRun is how many nodes a run at the highest fault level destroys together with their disks, if the cluster can
+	// afford it.
 	wipesPerRun = 3
 	// firstEventTime is the event time of the first input lines, in seconds since 1970.
 	firstEventTime = 1_700_000_000
@@ -31,8 +33,10 @@ const (
 	aggregateFunctions = "{hits: count, ms: sum(.ms), users: distinct(.user), p95: 'quantile(0.95; .ms)', slowest: 'top(2; .ms; .id)', ids: collect(.id)}"
 )
 
-// statefulFaults are the fault templates for a cluster in which every node serves every role. "owner" and "backup" are
-// the nodes with the primary and the second replica of a shard. expandFault replaces LASTS by a duration.
+// statefulFaults are the templates of scenario lines for a cluster in which every node serves every role. Each names a
+// fault and the class of nodes that it hits. "owner" and "backup" are the nodes with the primary and the second replica
+// of a shard, and "rest" means all other nodes. "cut" breaks the network in the direction of the arrow, and "full" fills
+// a disk. LASTS is replaced by a random duration, and PERCENT by a random percentage.
 var statefulFaults = []string{
 	"kill random owner for LASTS",
 	"kill random backup for LASTS",
@@ -66,13 +70,14 @@ var statefulFaults = []string{
 // and roles of a scenario. The pipeline has a windowed aggregate over unbounded input, and often also a dedupe step and
 // a sharded aggregate.
 func StatefulShape(ctx context.Context, seed uint64) (Shape, error) {
-	r := rand.New(rand.NewPCG(seed, draw.Hash("pipeline")))
+	r := rand.New(rand.NewPCG(seed, draw.Hash("pipeline"))) // Package draw has the simulator's deterministic hashes.
 	text := generatePipeline(r)
 	f, err := spec.Parse("stateful.yaml", []byte(text), nil)
 	if err != nil {
 		return Shape{}, fmt.Errorf("the pipeline of seed %d: %w", seed, err)
 	}
-	// With Exact, only data loss can excuse a difference from the reference run.
+	// Samples is the input of each tap. Exact requires the output to equal that of the reference run, unless a fault has
+	// destroyed data.
 	opt := simmodel.Options{Samples: make(map[string][]simmodel.Sample), Exact: true}
 	for _, name := range f.Pipeline.Graph.Roles() {
 		if f.Roles[name].Tap != nil {
@@ -83,7 +88,7 @@ func StatefulShape(ctx context.Context, seed uint64) (Shape, error) {
 	if err != nil {
 		return Shape{}, fmt.Errorf("the pipeline of seed %d: %w", seed, err)
 	}
-	// The pipeline's own steps run, rather than synthetic workers.
+	// With RealShape, the pipeline's own steps run, rather than synthetic workers. shape.Real then describes that pipeline.
 	shape := RealShape(p)
 	shape.generatedYAML = text
 	shape.About = []string{"real: the steps that each seed draws", "modelled: taps that resume, and a sink that drops duplicates"}
@@ -145,15 +150,16 @@ func generateEvents(r *rand.Rand, tap string) (text []byte) {
 	return text
 }
 
-// ChaosFor is like Chaos, but generates a scenario that fits the given shape. If the shape has real roles whose state
-// is replicated, LevelHigh also destroys nodes together with their disks.
+// ChaosFor returns the text of a random fault scenario that fits the given shape. level sets how severe the faults are.
+// If the shape runs weir's real steps and their state is replicated, LevelHigh also destroys nodes together with their
+// disks.
 func ChaosFor(level Level, seed uint64, shape Shape) (string, error) {
 	text, err := Chaos(level, seed, shape.Nodes)
 	if err != nil {
 		return "", err
 	}
 	r, profile := rand.New(rand.NewPCG(seed, draw.Hash("state"))), chaosProfiles[level]
-	// Rewrite the scenario, which assumes its own graph, for the roles of shape.
+	// Chaos generates a scenario for a graph of its own. Fit rewrites it for the roles of shape.
 	text, length := Fit(text, shape), chaosLength
 	nodes := 0
 	if shape.generatedYAML != "" {
@@ -169,7 +175,7 @@ func ChaosFor(level Level, seed uint64, shape Shape) (string, error) {
 		text += generateWipes(r, length)
 	}
 	if profile.hasSevereFaults && shape.generatedYAML != "" {
-		text += generateStateChurn(seed, nodes)
+		text += generateStateChurn(seed, nodes) // Add faults such as a reinstalled node, a failing disk and a recovery.
 	}
 	return text, nil
 }

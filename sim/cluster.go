@@ -42,7 +42,7 @@ type simCluster struct {
 	seed         uint64
 	net          *fault.Network
 	workload     *load.Workload // generates synthetic records, and the roles that handle them
-	modelRun     *simmodel.Run  // creates a pipeline file's real roles in place of workload; nil if the work is synthetic
+	modelRun     *simmodel.Run  // creates the real roles of a user's pipeline file, which replace workload; nil if the work is synthetic
 	history      *check.History
 	log          *slog.Logger
 	secret       []byte                      // the secret that a new node is given
@@ -90,7 +90,7 @@ type member struct {
 type incarnation struct {
 	id           topology.NodeID
 	node         *node.Node
-	port         *fault.Port
+	port         *fault.Port     // the node's socket on the simulated network
 	mount        *fault.Mount    // the process's access to the member's disk; revoked when it is killed
 	ctx          context.Context // for API calls to the node; canceled by stop
 	stop         context.CancelCauseFunc
@@ -121,7 +121,7 @@ func newSimCluster(s *Scenario, cfg Config, net *fault.Network, work *load.Workl
 // secretFromSeed derives a cluster secret by hashing a seed.
 func secretFromSeed(seed uint64) (secret []byte) {
 	for i := range uint64(4) { // 32 bytes
-		secret = binary.LittleEndian.AppendUint64(secret, draw.Mix(seed, i))
+		secret = binary.LittleEndian.AppendUint64(secret, draw.Mix(seed, i)) // Mix hashes two numbers into one
 	}
 	return secret
 }

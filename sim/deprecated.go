@@ -11,12 +11,12 @@ import (
 type (
 	Event     = check.Event
 	EventKind = check.EventKind
-	Expect    = check.Expect
+	Expect    = check.Expect // the expectations against which a run is checked
 	History   = check.History
-	Life      = check.Life   // one lifetime of a link, from its opening to its close
-	LifeID    = check.LifeID // identifies such a lifetime
-	LinkSeen  = check.LinkSeen
-	StateSeen = check.StateSeen
+	Life      = check.Life      // one lifetime of a link, from its opening to its close
+	LifeID    = check.LifeID    // identifies such a lifetime
+	LinkSeen  = check.LinkSeen  // a summary of one link in a node's layout
+	StateSeen = check.StateSeen // a summary of the replicated state that a node has applied
 	Violation = check.Violation
 )
 

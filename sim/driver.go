@@ -15,8 +15,12 @@ import (
 	"weir/sim/load"
 )
 
-// scenarioDriver executes the steps of a scenario against a simCluster. A step has a start time, a verb such as "kill",
-// and groups of target nodes; the verb constants describe each one. A member is a node across all its restarts.
+// scenarioDriver executes the steps of a scenario against a simCluster. A step is one line of the scenario's script. It
+// has a start time, a verb such as "kill", and groups of targets, as in "partition a b | c". A target is a word that
+// selects nodes: a node's name, a role, or a class such as "leader" or "sink".
+//
+// Here, a member is a simulated node across all its restarts, and has nothing to do with gossip. Its field current is
+// the running incarnation, or nil while the node is down.
 //
 // The driver is a single-threaded event loop over a queue of timed tasks. Starting a step injects its fault, and queues
 // a task that undoes the fault. Periodic work, such as sampling or retrying an API call, queues itself again until
@@ -54,8 +58,8 @@ func (d *scenarioDriver) runAt(at time.Duration, do func() error) {
 	d.tasks = slices.Insert(d.tasks, i, timedTask{at, do})
 }
 
-// runTasks runs the queued tasks until none is left, one fails, or ctx is done. While it waits for the next task, it
-// kills the nodes that a record of the workload crashes.
+// runTasks runs the queued tasks until none is left, one fails, or ctx is done. The workload may contain poison records
+// that crash the node which handles them. While runTasks waits for the next task, it kills those nodes.
 func (d *scenarioDriver) runTasks(ctx context.Context) error {
 	for len(d.tasks) > 0 {
 		next := d.tasks[len(d.tasks)-1]
@@ -100,7 +104,8 @@ func (d *scenarioDriver) queueScenario() {
 			continue
 		}
 		d.runAt(at, func() error { return d.cluster.startNode(m) })
-		// Stagger the starts by a fraction of maxStartInterval that is derived from the seed.
+		// Stagger the starts by a fraction of maxStartInterval that is derived from the seed. draw.Mix and draw.Hash combine
+		// values into a hash, and draw.Unit maps that hash to [0, 1).
 		at += time.Duration(draw.Unit(draw.Mix(d.cluster.seed, draw.Hash(m.name))) * float64(maxStartInterval))
 	}
 	for i, st := range d.scenario.steps {
@@ -116,6 +121,7 @@ func (d *scenarioDriver) startStep(i int, st scenarioStep) error {
 		targets = groups[0]
 	}
 	if len(targets) == 0 && st.action.groups != nil {
+		// A random wipe or reinstall that finds no node is tried again later.
 		if !d.postponeWipe(i, st) {
 			d.addToTimeline(st, ": there is no such node now", true)
 		}
@@ -136,9 +142,11 @@ func (d *scenarioDriver) startStep(i int, st scenarioStep) error {
 	case verbLose: // a power cut for all nodes on the targets' machines
 		groups[0] = d.cluster.colocatedMembers(targets)
 		undo, end = d.stopNodes(st, groups[0], end)
+	// The nodes and their disks are lost for good, and fresh nodes replace them.
 	case verbWipe, verbReinstall:
 		undo, end = d.startWipe(st, targets)
-	case verbExpect: // Nothing to inject: the checks get the expectation from the scenario.
+	// An "expect" step only states a required throughput, which the checks read from the scenario.
+	case verbExpect:
 		undo = func() error { return nil }
 	case verbAdd:
 		d.addNodes(st)
@@ -150,14 +158,17 @@ func (d *scenarioDriver) startStep(i int, st scenarioStep) error {
 		}
 	case verbFreeze, verbStall, verbSlow, verbBusy, verbFull, verbBreak, verbLag:
 		undo = d.degradeNodes(st, targets)
+	// Apply a version of the pipeline that lacks a role.
 	case verbOmit:
 		undo = d.startOmit(st)
 	case verbPause:
 		undo = d.startPause(st)
 	case verbRecover:
 		undo = d.startRecovery(st, targets[0])
+	// Rotate the cluster's secret.
 	case verbRotate:
 		d.startRotation(i, st)
+	// Replay the dead letters.
 	case verbReplay:
 		d.startReplay(i)
 	default:
@@ -233,6 +244,7 @@ func (d *scenarioDriver) restartMembers(members []*member) {
 // restartMember starts a member's node, unless another step has already started it or is keeping it down.
 func (d *scenarioDriver) restartMember(m *member) error {
 	d.lastFaultEndAt = d.net.Now()
+	// startBlockers counts the steps in progress that keep the member down. startPending defers the start until they end.
 	if m.startPending = m.startBlockers > 0; m.startPending || m.current != nil {
 		return nil
 	}
@@ -274,8 +286,10 @@ func (d *scenarioDriver) startNetworkFault(st scenarioStep, groups [][]*member) 
 			groupNames[i] = memberNames(group)
 		}
 		f, scope = fault.NewPartition(groupNames), fault.Scope{}
+	// Drop all packets in the scope.
 	case verbCut:
 		f = fault.Cut{}
+	// In this fault and the next two, Share is the fraction of packets that is affected.
 	case verbLoss:
 		f = fault.Loss{Share: a.fraction}
 		if a.burst > 0 {
@@ -301,21 +315,22 @@ func (d *scenarioDriver) startNetworkFault(st scenarioStep, groups [][]*member) 
 	}
 }
 
-// resolveGroups returns the members that step i targets, with one list for each group of targets. No member is in more
-// than one group by name or class.
+// resolveGroups returns the members that step i targets, with one list for each group of targets. A member that several
+// groups select goes only into the first. The target "rest" is the exception: it adds all unselected members to each
+// group that has it.
 func (d *scenarioDriver) resolveGroups(i int, st scenarioStep) (groups [][]*member) {
 	var rest []int // indexes of the groups with the target "rest": all members that no target selects
-	named := make(map[*member]bool)
+	selected := make(map[*member]bool)
 	for k, g := range st.action.groups {
 		var group []*member
 		for j, t := range g {
-			if t.word == "rest" {
+			if t.selector == "rest" {
 				rest = append(rest, k)
 				continue
 			}
 			for _, m := range d.resolveTarget(st, t, draw.Mix(draw.Mix(d.cluster.seed, uint64(i)), uint64(j))) {
-				if !named[m] {
-					named[m] = true
+				if !selected[m] {
+					selected[m] = true
 					group = append(group, m)
 				}
 			}
@@ -324,7 +339,7 @@ func (d *scenarioDriver) resolveGroups(i int, st scenarioStep) (groups [][]*memb
 	}
 	for _, k := range rest {
 		for _, m := range d.cluster.members {
-			if !named[m] && !m.wiped {
+			if !selected[m] && !m.wiped {
 				groups[k] = append(groups[k], m)
 			}
 		}
@@ -342,8 +357,8 @@ func (d *scenarioDriver) resolveTarget(st scenarioStep, t stepTarget, random uin
 	leader, _ := d.cluster.leader()
 	voters, _ := d.cluster.voters()
 	for _, m := range d.cluster.members {
-		matches := m.name == t.word || slices.Contains(m.roles, t.word)
-		switch t.word {
+		matches := m.name == t.selector || slices.Contains(m.roles, t.selector)
+		switch t.selector {
 		case "leader":
 			matches = m == leader
 		case "voter":
@@ -351,11 +366,11 @@ func (d *scenarioDriver) resolveTarget(st scenarioStep, t stepTarget, random uin
 		case "follower":
 			matches = m != leader && slices.Contains(voters, m)
 		default:
-			matches = matches || slices.Contains(d.scenario.staticNodes(stepTarget{word: t.word}), m.name) || d.scenario.isReplacementInClass(m, t.word)
+			matches = matches || slices.Contains(d.scenario.staticNodes(stepTarget{selector: t.selector}), m.name) || d.scenario.isReplacementInClass(m, t.selector)
 		}
 		// The target is the "owner" or the "backup" of a shard.
 		if t.isReplica {
-			matches = d.cluster.isReplica(m, t.word)
+			matches = d.cluster.isReplica(m, t.selector)
 		}
 		if !matches || m.wiped || needsNode && m.current == nil || t.random && stopsNode && !d.cluster.canStopSafely(m) {
 			continue
@@ -400,7 +415,7 @@ func memberNames(members []*member) []string {
 func formatChosenNodes(st scenarioStep, groups [][]*member) string {
 	var chosen []string
 	for i, g := range st.action.groups {
-		if slices.ContainsFunc(g, func(t stepTarget) bool { return t.random || t.isReplica || slices.Contains(raftClasses, t.word) }) {
+		if slices.ContainsFunc(g, func(t stepTarget) bool { return t.random || t.isReplica || slices.Contains(raftClasses, t.selector) }) {
 			chosen = append(chosen, strings.Join(memberNames(groups[i]), " "))
 		}
 	}
@@ -410,8 +425,8 @@ func formatChosenNodes(st scenarioStep, groups [][]*member) string {
 	return fmt.Sprintf(" (%s)", strings.Join(chosen, " | "))
 }
 
-// degradeNodes injects a fault that leaves the nodes running: it freezes them, fills or slows their disks, or applies
-// applyWorkFault to their roles.
+// degradeNodes injects a fault that leaves the nodes running: it freezes them, fills or slows their disks, or makes
+// their roles stall, slow down or fail.
 func (d *scenarioDriver) degradeNodes(st scenarioStep, members []*member) (undo func() error) {
 	targets := make([]*incarnation, len(members))
 	var restores []func()
@@ -455,7 +470,8 @@ func (d *scenarioDriver) degradeNodes(st scenarioStep, members []*member) (undo 
 }
 
 // applyWorkFault stalls, slows down or breaks one role of a node, or makes it ask for its records to be retried later.
-// Faults may overlap, so faults counts them: 1 adds one, and -1 removes it.
+// faults holds the faults that are active in that role. They may overlap, so they are counted: the argument 1 adds one,
+// and -1 removes it.
 func applyWorkFault(faults *load.Pace, a stepAction) (restore func()) {
 	switch a.verb {
 	case verbStall:

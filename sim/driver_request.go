@@ -11,13 +11,14 @@ import (
 	"weir/sim/draw"
 )
 
-// requestPollInterval is how often the driver checks for the response to an API call, and retries a failed call.
+// requestPollInterval is how often the driver, which executes a scenario's steps, checks for the response to an API
+// call, and retries a failed call.
 const requestPollInterval = 100 * time.Millisecond
 
 // adminCommand is an API call that a scenario step makes on behalf of an operator, such as a pause or a graph change.
 type adminCommand struct {
 	call      func(*node.Node) error
-	target    *member // the member to call; nil selects any running one
+	target    *member // the simulated node to call; nil selects any running one
 	onSuccess func()  // called by the driver after the call has succeeded; may be nil
 }
 
@@ -65,7 +66,7 @@ func (d *scenarioDriver) pollRequest(r *pendingRequest) {
 	if r.response == nil && len(up) > 0 {
 		r.calls++
 		r.sent, r.response = r.latest, make(chan error, 1) // buffered, because the response may never be received
-		// Pick a node pseudo-randomly, by hashing the seed, the subject and the number of the call.
+		// Pick a node pseudo-randomly. Package draw hashes the seed, the subject and the number of the call.
 		m := up[draw.Mix(draw.Mix(d.cluster.seed, draw.Hash(r.subject)), r.calls)%uint64(len(up))]
 		call, response, n := r.sent.call, r.response, m.current.node
 		m.goroutines.Go(func() { response <- call(n) }) // bounded by the node's API timeout; joined by simCluster.close
@@ -73,8 +74,9 @@ func (d *scenarioDriver) pollRequest(r *pendingRequest) {
 	d.runAt(d.net.Now()+requestPollInterval, func() error { d.pollRequest(r); return nil })
 }
 
-// startPause executes a "pause" step, for some roles or for the whole pipeline. The checks that run afterwards expect no
-// progress from this request until undo requests the resume. The cluster must then resume in time.
+// startPause executes a "pause" step, for some roles or for the whole pipeline. The returned undo requests the resume.
+// Both requests are recorded in the history, so that the checkers require no progress between them, and require that
+// the cluster resumes in time afterwards.
 func (d *scenarioDriver) startPause(st scenarioStep) (undo func() error) {
 	roles := st.action.roles
 	if len(roles) == 0 {
@@ -100,6 +102,7 @@ func (d *scenarioDriver) requestPause(role string, paused bool) {
 	if paused {
 		c.onSuccess = func() { d.cluster.history.Add(check.Event{Kind: check.EventPaused, Text: role}) }
 	}
+	// maybePaused is set from the request to pause the pipeline until a resume has succeeded.
 	if role == "" && paused {
 		d.maybePaused = true
 	} else if role == "" {

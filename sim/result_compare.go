@@ -15,7 +15,8 @@ func Difference(a, b *Result) (deterministic, incidental string) {
 	}
 	fa, fb := a.Timeline.Faults, b.Timeline.Faults
 	for i := range min(len(fa), len(fb)) {
-		// From is a fault's start time, and Step is its text in the scenario. Text also names the nodes that it hit.
+		// From is a fault's start time. Step is the text of the scenario's instruction for the fault, and Text is that
+		// instruction with the nodes that it actually hit.
 		if fa[i].From != fb[i].From || fa[i].Step != fb[i].Step {
 			deterministic = fmt.Sprintf("fault %d: %s at %v, then %s at %v", i+1, fa[i].Step, fa[i].From, fb[i].Step, fb[i].From)
 			break

@@ -45,10 +45,10 @@ type Config struct {
 	Realtime bool         // run on the real clock instead of in virtual time
 	Log      *slog.Logger // receives the nodes' logs; nil discards them
 
-	// Progress, if set, is called a few times per second of real time with the simulated time so far. It is never
-	// called after Run has returned. A scenario with real roles starts with a reference run without faults, during
-	// which undisturbed is true.
-	Progress func(simulated time.Duration, undisturbed bool)
+	// Progress, if set, is called a few times per second of real time with the simulated time so far. It is never called
+	// after Run has returned. A scenario that runs the real roles of a user's pipeline file starts with a reference run
+	// without faults, during which isReference is true.
+	Progress func(simulated time.Duration, isReference bool)
 
 	// injectBug is set by tests. It edits each node's config before the node starts, to inject a bug that the checks must
 	// find.
@@ -137,7 +137,8 @@ func (r *simRun) runWithWatchdog() {
 // unless Config.Realtime is set.
 func (r *simRun) run() error {
 	s := &r.cfg.Scenario
-	// Start the reference run at a different date, which exposes steps whose output depends on the clock.
+	// The reference run is the one that has no Reference to compare with. Start it at a different date, which exposes
+	// pipeline steps whose output depends on the clock.
 	if r.real != nil && r.real.cfg.Reference == nil {
 		time.Sleep(referenceClockOffset)
 	}
@@ -157,6 +158,7 @@ func (r *simRun) run() error {
 	acked := work.Acked
 	if r.real != nil {
 		r.real.cfg.History = history
+		// modelRun provides the user's pipeline and its roles for this run, in place of the synthetic workload.
 		r.real.modelRun = s.Real.NewRun(r.real.cfg)
 		c.modelRun = r.real.modelRun
 		c.pipeline = c.modelRun.Pipeline()
@@ -251,8 +253,8 @@ func (d *scenarioDriver) sampleProgress(acked func() uint64) error {
 }
 
 // pollUntilSettled finishes the run once it has settled, or else once the ack deadline has passed. A run has settled if
-// all records have been acked, and no node has held any, for check.DeliveryMax. During that wait the links become idle,
-// so that the checks can compare the states of their two ends.
+// all records have been acked and no node has retained any for check.DeliveryMax, the longest time that a frame takes
+// across a link. During that wait the links become idle, so that the checks can compare the states of their two ends.
 func (r *simRun) pollUntilSettled(d *scenarioDriver, work *load.Workload) error {
 	now := d.net.Now()
 	busy := d.activeReplays.Load() > 0 || d.rerunPending || d.schedule.hasUnfinishedRun(d.scenario.Length)
@@ -281,6 +283,7 @@ func (r *simRun) finishResult(d *scenarioDriver, h *check.History) {
 			f.To = res.Virtual
 		}
 	}
+	// Record the unacked records that nodes still retain.
 	for _, e := range d.cluster.heldRecordEvents() {
 		h.Add(e)
 	}

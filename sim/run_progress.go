@@ -15,7 +15,8 @@ func (r *simRun) reportProgress() (stop func()) {
 	if r.cfg.Progress == nil {
 		return func() {}
 	}
-	// A run with a pipeline file's real roles is preceded by a reference run without faults, which has no Reference itself.
+	// r.real is set if the simulation runs the roles of a user's pipeline file, and not synthetic work. A reference run
+	// then comes first, and cfg.Reference passes its output to the later runs. So only the reference run has none.
 	isReferenceRun := r.real != nil && r.real.cfg.Reference == nil
 	done := make(chan struct{})
 	var reporter sync.WaitGroup

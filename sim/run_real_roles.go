@@ -21,9 +21,9 @@ import (
 const (
 	// statusPollInterval is how often a run checks whether its pipeline has finished.
 	statusPollInterval = 500 * time.Millisecond
-	// stubCheckAt is when the reference run has read a short sample. Stubs, which pass their input on unchanged, replace
-	// the roles that would reach outside the simulation. The run is aborted at this time if they have caused all input to
-	// be rejected.
+	// stubCheckAt is the virtual time at which the reference run checks its stubs, having read a little input. A stub
+	// replaces a role that would reach outside the simulation, and passes its input on unchanged. If later roles reject all
+	// of that unchanged input, the run is aborted.
 	stubCheckAt = 2 * time.Second
 	// referenceClockOffset is how much later in virtual time the reference run starts. Every field of its date and
 	// time differs from the other run's, which exposes a step that reads any of them.
@@ -55,15 +55,16 @@ func (r *Result) Verdict() string {
 // realRoles is the additional state of a run with real roles. In the reference run, cfg.Reference is nil.
 type realRoles struct {
 	cfg      simmodel.Config
-	modelRun *simmodel.Run
-	endState simmodel.Ending
+	modelRun *simmodel.Run   // the simulated input, and the lines that each sink has received
+	endState simmodel.Ending // how the run ended, which determines the differences that are allowed
 }
 
 // runWithRealRoles implements Run for a scenario with real roles. It performs the reference run first, unless one with
-// the same load is cached.
+// the same load (input rate, duration and nodes) is cached.
 func runWithRealRoles(cfg Config) *Result {
 	s := &cfg.Scenario
 	start := time.Now()
+	// RealTime runs the calls to the user's programs outside virtual time, which stands still during each call.
 	modelCfg := simmodel.Config{Roles: s.Roles, RealTime: simmodel.NewRealTime()}
 	modelCfg.Load = simmodel.Load{Rate: s.Rate, Length: s.Length, Nodes: make(map[string][]string)}
 	for _, r := range s.Roles {
@@ -74,6 +75,7 @@ func runWithRealRoles(cfg Config) *Result {
 	programs.Go(func() { modelCfg.RealTime.Run(ctx) }) // stopped by cancel
 	defer programs.Wait()
 	defer cancel()
+	// s.Real is the user's pipeline, which caches its reference runs.
 	reference, err := s.Real.Reference(modelCfg.Load, func() (*simmodel.Run, error) {
 		ref := &realRoles{cfg: modelCfg}
 		if err := runSimulation(Config{Scenario: s.referenceScenario(), Log: cfg.Log, Progress: cfg.Progress}, ref).Err; err != nil {
@@ -87,7 +89,7 @@ func runWithRealRoles(cfg Config) *Result {
 	}
 	modelCfg.Reference = reference
 	res := runSimulation(cfg, &realRoles{cfg: modelCfg})
-	res.Real = time.Since(start)
+	res.Real = time.Since(start) // the wall-clock duration
 	return res
 }
 
@@ -97,9 +99,10 @@ func (r *simRun) executeReal(ctx context.Context, d *scenarioDriver) error {
 	defer c.close()
 	d.runAt(d.scenario.Length+statusPollInterval, func() error { return r.pollUntilEnded(ctx, d) })
 	if r.real.cfg.Reference == nil {
-		// Miscast returns an error if the stubs have turned the entire sample into dead letters.
+		// Miscast is the check of the stubs. It returns an error if all input so far has become dead letters after a stub.
 		d.runAt(min(stubCheckAt, d.scenario.Length), c.modelRun.Miscast)
 	}
+	// Run the scenario's script, and check that any rotation of the cluster's secret has completed.
 	err := errors.Join(d.runTasks(ctx), c.checkRotationDone())
 	r.finishResult(d, c.history)
 	if err != nil {
@@ -117,10 +120,12 @@ func (r *simRun) pollUntilEnded(ctx context.Context, d *scenarioDriver) error {
 	r.real.endState = simmodel.Ending{Leaderless: !hasLeader, Shards: c.shards(), Anew: c.dataRoot == "" && len(c.members) == 1 && c.bootstrap.startCount > 1}
 	// Rewound: a recovery from quorum loss has rolled the Raft log back to before a change of a shard.
 	r.real.endState.Rewound = d.lostShardChange
+	// Split: the pipeline has failed after a split brain, in which old voters returned after a recovery.
 	r.real.endState.Split = p.State == "failed" && c.hadSplitBrain()
 	if p.State != "finished" {
 		r.real.endState.Stuck = cmp.Or(p.Reason, "its records do not move")
 	}
+	// The cluster is idle if no rotation of its secret is under way, no node holds unacked records, and all faults are over.
 	idle := c.checkRotationDone() == nil && len(c.heldRecordEvents()) == 0 && now > d.lastFaultEndAt
 	// Drained means that all input is read and acked, and Stuck that nothing has progressed for too long.
 	d.finished = p.State == "finished" && idle && c.modelRun.Drained() || p.State == "failed" || c.modelRun.Stuck(now-max(d.lastFaultEndAt, d.scenario.Length))

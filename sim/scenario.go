@@ -83,7 +83,7 @@ type Scenario struct {
 	About string
 
 	Graph  topology.Graph
-	Roles  []load.Role // in the order of the graph
+	Roles  []load.Role // the simulated behavior of each role, in the order of the graph
 	Bare   int         // number of nodes without a role
 	Rate   int         // records per second, of all taps together
 	Length time.Duration
@@ -96,7 +96,7 @@ type Scenario struct {
 	Schedule string // a cron expression; empty if the pipeline has no schedule
 	Machines int    // number of machines that the nodes share; 0 if each has its own
 
-	Real *simmodel.Pipeline // the user's pipeline, if its real roles run; nil if the work is synthetic
+	Real *simmodel.Pipeline // the user's pipeline, if its own roles run; nil if the simulator generates the work
 
 	steps        []scenarioStep // sorted by start time
 	placement    []nodeSpec     // the roles of each node; nil if each has at most one role and is named after it
@@ -171,7 +171,7 @@ type Shape struct {
 	Real  *simmodel.Pipeline // the pipeline whose real roles run on sample input; nil if the work is synthetic
 	About []string           // lines for a report that say which roles are real and which are modelled
 
-	generatedYAML string // the pipeline file, if StatefulShape has generated it
+	generatedYAML string // the text of the pipeline file, if the simulator has generated it instead of reading the user's
 }
 
 // ParseScenario parses and validates the text of a scenario. name appears in errors, which are of type *ScenarioError.
@@ -264,6 +264,7 @@ var setupKeywords = []string{
 
 // parseStatement parses a statement about the cluster or its load. It defers the statements that name nodes.
 func (p *scenarioParser) parseStatement(words []string, shape Shape) (err error) {
+	// Some statements, such as size and keys, only apply to work that the simulator generates.
 	if word := findSyntheticWord(words); word != "" && shape.Real != nil {
 		return fmt.Errorf("%s is for synthetic work, and this pipeline runs its own roles on its own input: leave it out", word)
 	}
@@ -369,7 +370,7 @@ func (p *scenarioParser) buildCluster(shape Shape) error {
 // instead.
 func (p *scenarioParser) assignNodeCounts() {
 	if p.shareRoles {
-		p.s.spreadRoles(cmp.Or(p.nodes, defaultFailureNodes))
+		p.s.spreadRoles(cmp.Or(p.nodes, defaultFailureNodes)) // place several roles on each node
 		return
 	}
 	explicitNodes, unsizedRoles := 0, 0

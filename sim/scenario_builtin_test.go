@@ -59,7 +59,7 @@ func TestOrchestratorMeansLeader(t *testing.T) {
 			t.Errorf("%s: %+v, want %+v", step, got, want)
 		}
 	}
-	if got := parse("graph in -> orchestrator -> out\nat 5s stall orchestrator").groups[0][0].word; got != "orchestrator" {
+	if got := parse("graph in -> orchestrator -> out\nat 5s stall orchestrator").groups[0][0].selector; got != "orchestrator" {
 		t.Errorf("a role called orchestrator is taken for %s", got)
 	}
 	want, _ := FindBuiltin("leader-dies")

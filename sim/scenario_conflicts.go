@@ -12,29 +12,32 @@ import (
 
 // This file finds scenario steps that conflict with earlier ones, such as freezing a node that is dead. The parser
 // rejects them, so that the user gets an error with a line number instead of a misleading run. All functions are pure.
+//
+// A step is one timed line of a scenario, not a built-in role. It has a verb, such as kill, and targets, which select the
+// nodes that it acts on.
 
 // staticNodes returns the names of the nodes that a target always selects. A target's word names a node, a role, or a
 // class of nodes such as "sink". The result is empty if the selection is only known at run time: by chance, by the Raft
 // state (the leader, or a replica of a shard), or as the "rest" that the step's other targets leave.
 func (s *Scenario) staticNodes(t stepTarget) (names []string) {
-	if t.random || t.isReplica || t.word == "rest" || slices.Contains(raftClasses, t.word) {
+	if t.random || t.isReplica || t.selector == "rest" || slices.Contains(raftClasses, t.selector) {
 		return nil
 	}
-	if names = s.nodeNames(t.word); names != nil {
+	if names = s.nodeNames(t.selector); names != nil {
 		return names
 	}
-	switch t.word {
+	switch t.selector {
 	case "all":
 		return s.allNames()
 	case "tap", "sink", "worker":
 		for _, r := range s.Roles {
-			if classOf(r.Kind) == t.word {
+			if classOf(r.Kind) == t.selector {
 				names = append(names, s.nodeNames(r.Name)...)
 			}
 		}
 		return names
 	}
-	return []string{t.word}
+	return []string{t.selector}
 }
 
 // outage is the period in which a step keeps a node down.
@@ -73,9 +76,10 @@ func (s *Scenario) checkConflicts(mayLoseRoles bool) error {
 		if !slices.Contains(nodeRemovalVerbs, st.action.verb) && !slices.Contains(degradationVerbs, st.action.verb) {
 			continue
 		}
+		// The targets come in groups. Only a network fault has several, one for each side.
 		for _, t := range st.action.groups[0] {
 			for _, name := range s.staticNodes(t) {
-				if name != t.word && outages[name].isActiveAt(st.at) {
+				if name != t.selector && outages[name].isActiveAt(st.at) {
 					continue // a class or a role selects only the nodes that are running
 				}
 				if err := recordOutage(st, name, outages, nodesLeft); err != nil {
@@ -119,6 +123,8 @@ func recordOutage(st *scenarioStep, name string, outages map[string]outage, node
 // the whole network, or to one of the same roles.
 func (s *Scenario) checkOverlappingSetting(i int) error {
 	st := &s.steps[i]
+	// Without targets, a step changes a setting: it pauses roles, removes a role from the graph (omit), or degrades the
+	// whole network.
 	if st.action.verb != verbPause && st.action.verb != verbOmit && !slices.Contains(networkVerbs, st.action.verb) || st.action.groups != nil {
 		return nil
 	}

@@ -11,8 +11,8 @@ import (
 
 const keywordEphemeral = "ephemeral"
 
-// parseEphemeral parses the arguments of "ephemeral NODES". Each word is a node, a role, or one of the classes worker,
-// tap and sink.
+// parseEphemeral parses the arguments of "ephemeral NODES". Each word is a node, a role, or a class of roles. The classes
+// are tap, sink, and worker, which stands for the roles that process records in between.
 func (p *scenarioParser) parseEphemeral(words []string) error {
 	if len(words) == 0 {
 		return errors.New("want: ephemeral NODES, as in: ephemeral work")
@@ -32,7 +32,7 @@ func (p *scenarioParser) parseEphemeral(words []string) error {
 }
 
 // bootstrapNode returns the name of the node whose first start creates the cluster. It prefers a node without a role,
-// as operators do.
+// as the administrator of a real cluster would.
 func (s *Scenario) bootstrapNode() string {
 	names := s.allNames()
 	if last := names[len(names)-1]; len(s.rolesOf(last)) == 0 {

@@ -15,7 +15,9 @@ import (
 // This file adapts scenarios, which are written for their own graph, to the graph of a user's pipeline file. All
 // functions are pure.
 
-// Fit rewrites the text of a scenario for the graph of shape, which may not have the roles that the text names.
+// Fit rewrites the text of a scenario for the graph of shape, which may not have the roles that the text names. A Shape
+// holds the graph and roles that override a scenario's own. A scenario's text has statements that set up the cluster,
+// such as "graph" and "role", a description in "about", and timed steps, each with a verb such as "add" or "pause".
 //
 // Every role belongs to a class: tap, worker or sink. In a step, a role is replaced by its class. Where a single role
 // is needed (in a node name, an "add" step or a "role" statement), the first role of that class in shape is used. Lines
@@ -40,6 +42,7 @@ func Fit(text string, shape Shape) string {
 			b.WriteString(line)
 			continue
 		}
+		// An "omit" step removes a role from the graph.
 		if words[0] == "graph" || words[0] == "nodes" || slices.Contains(words, verbOmit) ||
 			words[0] == "role" && slices.ContainsFunc(words, isStructuralOption) {
 			continue // shape determines the graph, the nodes, and which roles merge, keep order or need their whole input
@@ -63,7 +66,7 @@ func Fit(text string, shape Shape) string {
 			case name == "" && (needsRole || words[i-1] == "pause"):
 				words[0] = "# no " + class + " in this graph: " + words[0]
 			case name == "" && nodeSuffix != "":
-				words[i] = "random " + class // the timeline will report that there is no such node
+				words[i] = "random " + class // the run will report that there is no such node
 			case needsRole || nodeSuffix != "":
 				words[i] = name + nodeSuffix
 			default:
@@ -78,14 +81,14 @@ func Fit(text string, shape Shape) string {
 		}
 		b.WriteString(strings.Join(words, " ") + "\n")
 	}
-	if shape.Real != nil {
+	if shape.Real != nil { // The user's real steps run instead of simulated workers.
 		return adaptToRealRoles(b.String(), shape.Real)
 	}
 	return b.String()
 }
 
-// isStructuralOption reports whether a role option makes the role wait for several records: for its whole input, for
-// the parts of a merge, or for earlier records.
+// isStructuralOption reports whether an option of a "role" statement makes the role wait for several records: for its
+// whole input (mode), for the parts of a merge (merges), or for earlier records, to keep their order (keeps).
 func isStructuralOption(word string) bool {
 	return word == "mode" || word == "merges" || word == "keeps"
 }
@@ -113,7 +116,8 @@ func roleClasses(text string) map[string]string {
 	return classes
 }
 
-// classOf returns the class for a kind of role: tap, worker or sink.
+// classOf returns the class for a kind of role: tap, worker or sink. KindGo is a handler written in Go, which is what a
+// simulated worker is.
 func classOf(kind topology.Kind) string {
 	if kind == topology.KindGo || kind == topology.KindWhole {
 		return "worker"

@@ -12,7 +12,7 @@ import (
 
 // parseLossy parses the arguments of "lossy newest EDGES" or "lossy oldest EDGES".
 func (p *scenarioParser) parseLossy(words []string, shape Shape) error {
-	// shape has roles if a user's pipeline file overrides the scenario's graph.
+	// shape holds overrides for the scenario. It has roles if a user's pipeline file replaces the scenario's graph.
 	if len(shape.Roles) > 0 {
 		return nil // the pipeline file determines the lossy edges
 	}

@@ -14,8 +14,9 @@ import (
 )
 
 // This file decides which nodes a scenario has, and which roles each one serves. By default every node has one role
-// and is named after it, as in work-1. Otherwise Scenario.placement lists the nodes, either because the text has "node"
-// statements, or because there are so few nodes that they must share the roles. All functions are pure.
+// and is named after it, as in work-1. Otherwise Scenario.placement lists the nodes, either because the scenario's script
+// has "node" statements, or because there are so few nodes that they must share the roles. A node without any role is
+// called bare. All functions are pure.
 
 // nodeSpec describes a node that may serve several roles.
 type nodeSpec struct {
@@ -49,10 +50,11 @@ func (p *scenarioParser) parseNode(words []string) error {
 	return nil
 }
 
-// checkPlacement validates the "node" statements against the graph and the requested number of nodes. It also adds the
-// requested nodes without a role.
+// checkPlacement validates the "node" statements against the graph and the requested number of nodes (p.nodes). It also
+// adds the requested number of nodes without a role (p.bare).
 func (p *scenarioParser) checkPlacement() error {
 	roles := p.s.Graph.Roles()
+	// A node must not be named like a role, a class of nodes such as "sink", or a keyword of the script.
 	reserved := slices.Concat(roles, nodeClasses, []string{"random", "for", "on", "behind"})
 	for _, n := range p.s.placement {
 		p.line = n.line
@@ -91,7 +93,7 @@ func (s *Scenario) spreadRoles(nodes int) {
 		}
 		count := min(cmp.Or(r.Nodes, nodes), nodes)
 		isAggregate := slices.ContainsFunc(s.Roles, func(total load.Role) bool { return s.aggregateCombinedBy(total) == r.Name })
-		if r.Kind == topology.KindGo && !isAggregate {
+		if r.Kind == topology.KindGo && !isAggregate { // a stateless worker
 			count = nodes
 		}
 		for range count {
@@ -129,7 +131,7 @@ func (s *Scenario) countPlacedNodes() error {
 		if r.Nodes == 0 {
 			return fmt.Errorf("no node serves role %s: add it to the roles of one", r.Name)
 		}
-		tagged += min(r.Tagged, 1) // a tagged role runs only on nodes that have its tag
+		tagged += min(r.Tagged, 1) // Tagged is nonzero if the role runs only on nodes that have its tag
 	}
 	if tagged > 1 {
 		return errors.New("where nodes share roles, only one role can be tagged")
@@ -217,7 +219,7 @@ func (s *Scenario) rolesDisabledBy(lost ...string) (roles []string) {
 	for _, r := range s.Roles {
 		left := slices.DeleteFunc(s.nodeNames(r.Name), func(name string) bool { return slices.Contains(lost, name) })
 		toleratedLosses := 0
-		if s.Real != nil && s.Real.Copied(r.Name) { // the role's state is replicated
+		if s.Real != nil && s.Real.Copied(r.Name) { // the role is a real one from the user's pipeline, and its state is replicated
 			toleratedLosses = 1
 		}
 		if len(left) == 0 || r.Kind == topology.KindWhole && len(left)+toleratedLosses < r.Nodes {
@@ -227,18 +229,18 @@ func (s *Scenario) rolesDisabledBy(lost ...string) (roles []string) {
 	return roles
 }
 
-// affectedRoles returns the roles of the named node that a step stalls, slows or breaks. These are the roles that the
-// step's targets name, or all of the node's roles if the targets name none.
+// affectedRoles returns the roles of the named node that st, a fault in the scenario's script, stalls, slows or breaks.
+// These are the roles that the fault's targets name, or all of the node's roles if the targets name none.
 func (s *Scenario) affectedRoles(st scenarioStep, name string) (roles []string) {
 	all := s.rolesOf(name)
-	for _, t := range st.action.groups[0] {
-		if t.word == name {
+	for _, t := range st.action.groups[0] { // only network faults have further groups of targets
+		if t.selector == name {
 			return all
 		}
-		isRole := slices.Contains(s.Graph.Roles(), t.word)
+		isRole := slices.Contains(s.Graph.Roles(), t.selector)
 		for _, role := range all {
 			// A target may also name a class of roles: tap, worker or sink.
-			named := role == t.word || !isRole && classOf(findRole(s.Roles, role).Kind) == t.word
+			named := role == t.selector || !isRole && classOf(findRole(s.Roles, role).Kind) == t.selector
 			if named && !slices.Contains(roles, role) {
 				roles = append(roles, role)
 			}

@@ -13,20 +13,25 @@ import (
 )
 
 // This file adapts scenarios to runs with real roles, in which the nodes execute the steps of a user's pipeline file on
-// sample input instead of synthetic work. All functions are pure.
+// sample input. By default, a scenario's roles are synthetic: stand-ins that pass on generated records.
+//
+// A scenario is a text with one statement per line, such as "rate 100" or "role work nodes 2". A statement that starts
+// with a time ("at", "every", "from" or "until", and a value) continues with an action, whose first word is its verb.
+// All functions are pure.
 
 var (
-	// realRoleOptions are the role options that a scenario may set for a real role. The pipeline file sets the rest.
+	// realRoleOptions are the role options that a scenario may set for a real role; "takes" is its service time. The
+	// pipeline file sets the rest.
 	realRoleOptions = []string{"nodes", "capacity", "takes"}
-	// syntheticKeywords are the first words of the statements and steps that need synthetic records.
+	// syntheticKeywords are the first words of the statements and actions that work only with synthetic roles.
 	syntheticKeywords = []string{"size", "keys", "lossy", keywordSchedule, verbOmit, verbRerun, verbReplay, verbReplace}
 )
 
-// RealShape returns the Shape (the graph and roles that override a scenario's own) for simulating a pipeline with its
-// real roles. An aggregate is a single role, as it is in the pipeline file.
+// RealShape returns the Shape for simulating a pipeline with its real roles. A Shape is a graph and roles that override
+// a scenario's own. The graph is the one written in the pipeline file, so an aggregate counts as a single role.
 func RealShape(p *simmodel.Pipeline) Shape {
-	// checkRole demands a key count if a whole-input role has several nodes. The value is otherwise unused, and lint has
-	// checked the real keys.
+	// About is a description for the report. Keys, the number of distinct synthetic keys, is set only because scenario
+	// validation demands it if a whole-input role has several nodes. Lint has checked the real keys.
 	s := Shape{Real: p, About: p.Describe(), Keys: defaultKeys}
 	filePlan := simmodel.PlanOf(p.File)
 	s.Graph, _ = filePlan.DeclaredGraph()
@@ -70,8 +75,8 @@ func findSyntheticWord(words []string) string {
 	return ""
 }
 
-// adaptToRealRoles removes everything that needs synthetic work from a scenario text, whose role names Fit has already
-// translated. It also limits the rate to what the pipeline can handle, and gives the nodes disks.
+// adaptToRealRoles removes everything that needs synthetic roles from a scenario text, which must already use the
+// pipeline's role names. It also limits the rate to what the pipeline can handle, and gives the nodes disks.
 func adaptToRealRoles(text string, p *simmodel.Pipeline) string {
 	var b strings.Builder
 	for line := range strings.Lines(text) {

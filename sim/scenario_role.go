@@ -74,7 +74,9 @@ func setRoleOption(r *load.Role, option, value string) (err error) {
 		if r.Gather = topology.GatherOrder; value != string(r.Gather) {
 			err = unknownWordError("value of keeps", value, string(r.Gather))
 		}
-	case "partitions", "shared", "live": // a tap's partitions: per node, shared by all nodes, or per node and not rereadable
+	// These three give the number of a tap's partitions. With "partitions", each node has that many of its own. With
+	// "shared", all nodes divide them among themselves. "live" is like "partitions", but the input cannot be read again.
+	case "partitions", "shared", "live":
 		r.Partitions, err = parseInt(value, 1, 64)
 		r.Shared, r.Live = option == "shared", option == "live"
 	case "takeover": // how long a shared partition waits for its failed node
@@ -122,7 +124,7 @@ func checkRole(r *load.Role, s *Scenario) error {
 		return fail("takeover needs shared partitions, such as shared 3")
 	case r.Kind == topology.KindSink && (r.Fails > 0 || r.Hangs > 0 || r.Kills > 0 || r.Deadline > 0 || r.Pairs+r.Drops > 0):
 		return fail("a sink cannot fail, hang, kill, drop records, make pairs or have a deadline: only poisons is allowed")
-	case r.Expands > 0 && r.Kind != topology.KindGo: // KindGo is a worker, which handles single records
+	case r.Expands > 0 && r.Kind != topology.KindGo: // KindGo is an ordinary role, whose handler processes single records
 		return fail("only a role that handles single records expands them")
 	case r.Varies > 0 && r.Kind != topology.KindGo:
 		return fail("only a role that handles single records varies their cost")

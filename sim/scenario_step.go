@@ -41,7 +41,7 @@ const (
 	verbLose      = "lose"      // lose NODES: crash all nodes on the same machines
 	verbWipe      = "wipe"      // wipe NODES: lose nodes and disks for good; fresh nodes join after "for"
 	verbReinstall = "reinstall" // reinstall NODES: like wipe, but the fresh nodes have the old names
-	verbExpect    = "expect"    // expect 95% within 2s: this part of the rate must be read and acked in time
+	verbExpect    = "expect"    // expect 95% within 2s: this fraction of the input rate must be read and acked in time
 	verbAdd       = "add"       // add COUNT ROLE: start more nodes; ROLE is "bare" for nodes without a role
 	verbPartition = "partition" // partition NODES | NODES: drop all packets between the groups
 	verbCut       = "cut"       // cut NODES -> NODES: drop packets in this direction, or in both with <->
@@ -69,7 +69,7 @@ type stepAction struct {
 	victims       [][]stepTarget // rotate: the nodes to kill
 	bidirectional bool           // the network fault applies in both directions
 
-	fraction      float64       // of packets; for expect, of the rate
+	fraction      float64       // of packets; for expect, of the taps' input rate
 	burst         float64       // loss: packets that are lost together; 0 makes losses independent
 	delay, jitter time.Duration // delay also holds the time of lag, reorder, expect and recover
 	bytes         int           // mtu: the packet size; bandwidth: bytes per second
@@ -83,13 +83,13 @@ type stepAction struct {
 // stepTarget selects nodes for a step. The driver resolves it when the step starts.
 type stepTarget struct {
 	random    bool   // select only one of the matching nodes
-	word      string // a node, a role, or a class of nodes
-	isReplica bool   // word selects the "owner" or "backup" replicas of shards, and no role or node has that name
+	selector  string // the name of a node, a role, or a class of nodes
+	isReplica bool   // selector is "owner" or "backup", and means those replicas of shards, not a role or node
 }
 
 var (
 	// nodeClasses are the keywords that select several nodes, as the name of a role does. "rest" is all nodes that the
-	// step's other targets leave.
+	// step's other targets do not select, and bareName is the nodes without a role.
 	nodeClasses = append([]string{"all", "rest", "worker", "tap", "sink", bareName}, raftClasses...)
 	// raftClasses are the classes whose members depend on the current Raft state.
 	raftClasses = []string{"leader", "follower", "voter"}
@@ -107,7 +107,7 @@ const (
 	maxBurst            = 10_000
 	minRepeatInterval   = 10 * time.Millisecond
 	restartDelay        = 200 * time.Millisecond // the time that a supervisor needs to restart a process
-	maxBootSpread       = 2 * time.Second        // between the starts of machines that are powered on together
+	maxBootSpread       = 2 * time.Second        // the longest time between the starts of machines that are powered on together
 	minBandwidth        = 10 << 10               // bytes per second; less cannot carry the heartbeats
 )
 
@@ -301,7 +301,7 @@ func (p *scenarioParser) parsePause(words []string) (roles []string, err error) 
 	switch {
 	case len(roles) > 0 && len(words) == 1:
 		return roles, nil
-	case len(words) > 1, word == leaderSynonym, p.checkTargetExists(stepTarget{word: word}) == nil:
+	case len(words) > 1, word == leaderSynonym, p.checkTargetExists(stepTarget{selector: word}) == nil:
 		return nil, fmt.Errorf("pause %s: want one role, or none for the whole pipeline; use freeze to stop nodes", strings.Join(words, " "))
 	}
 	return nil, unknownWordError("role", word, p.s.Graph.Roles()...)
@@ -380,24 +380,24 @@ func (p *scenarioParser) parseGroups(words []string, sep string, minGroups int) 
 	groups = [][]stepTarget{nil}
 	for i := 0; i < len(words); i++ {
 		last := len(groups) - 1
-		t := stepTarget{word: words[i]}
+		t := stepTarget{selector: words[i]}
 		switch {
-		case t.word == sep:
+		case t.selector == sep:
 			groups = append(groups, nil)
 			continue
-		case t.word == "random":
+		case t.selector == "random":
 			if i++; i == len(words) {
 				return nil, errors.New("random needs a role or a class of nodes after it")
 			}
-			t = stepTarget{random: true, word: words[i]}
+			t = stepTarget{random: true, selector: words[i]}
 		}
-		t.word = p.s.resolveNodeName(t.word)
-		if t.word == leaderSynonym && p.checkTargetExists(t) != nil { // A role or a node may have that name.
-			t.word = "leader"
+		t.selector = p.s.resolveNodeName(t.selector)
+		if t.selector == leaderSynonym && p.checkTargetExists(t) != nil { // A role or a node may have that name.
+			t.selector = "leader"
 		}
 		err := p.checkTargetExists(t)
 		// Shards exist only if the real roles of a pipeline file run (Real), and not with synthetic work.
-		t.isReplica = err != nil && p.s.Real != nil && (t.word == classOwner || t.word == classBackup)
+		t.isReplica = err != nil && p.s.Real != nil && (t.selector == classOwner || t.selector == classBackup)
 		if err != nil && !t.isReplica {
 			return nil, err
 		}
@@ -415,10 +415,10 @@ func (p *scenarioParser) parseGroups(words []string, sep string, minGroups int) 
 // checkTargetExists checks that a target is a known node, role or class. Nodes that an earlier line adds are known.
 func (p *scenarioParser) checkTargetExists(t stepTarget) error {
 	names := slices.Concat(p.knownNodeNames(), p.s.Graph.Roles(), nodeClasses)
-	if slices.Contains(names, t.word) {
+	if slices.Contains(names, t.selector) {
 		return nil
 	}
-	return unknownWordError("node", t.word, names...)
+	return unknownWordError("node", t.selector, names...)
 }
 
 // knownNodeNames returns the names of all initial nodes, and of those that the "add" steps parsed so far create.

@@ -47,6 +47,7 @@ func (s *Scenario) checkSchedule() error {
 		return nil
 	}
 	for _, st := range s.steps {
+		// The verb is the statement's keyword. These two run the pipeline again by hand, and recover from a lost quorum.
 		if st.action.verb == verbRerun || st.action.verb == verbRecover {
 			return &ScenarioError{s.Name, st.line, st.action.verb + " cannot be simulated with a schedule: leave one of them out"}
 		}
@@ -61,12 +62,12 @@ func (s *Scenario) checkSchedule() error {
 	return nil
 }
 
-// scheduleChecker verifies that a pipeline with a cron schedule runs when it should: once for each due time that it
-// does not miss, never overlapping, without undue delay, and to completion. In this file, a run is one such execution
-// of the pipeline within a simulation.
+// scheduleChecker verifies that a pipeline with a cron schedule runs when it should: at most once for each time at which
+// it is due, never overlapping, without undue delay, and to completion. If several due times have passed, only the
+// latest gets a run. In this file, a run is one such execution of the pipeline within a simulation.
 //
-// The checker sees periodic samples of the nodes' views, and computes the due times independently of the cluster. A
-// nil *scheduleChecker stands for a scenario without a schedule, and checks nothing.
+// The checker periodically gets each node's view, a snapshot of what the node knows about the cluster. It computes the
+// due times independently. A nil *scheduleChecker stands for a scenario without a schedule, and checks nothing.
 type scheduleChecker struct {
 	times       cron.Schedule
 	undelivered func(before time.Time) string // names a partition with an unacked record from before that time, or returns ""

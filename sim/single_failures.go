@@ -38,25 +38,26 @@ type Failure struct {
 	Text string // the text from which ParseScenario produces Scenario
 }
 
-// Failures returns a scenario for each single failure of a pipeline file's cluster. text, which may be empty, is a
-// scenario that describes the nodes and the load; its steps are ignored. Unless it assigns roles to nodes, the nodes
-// share the roles.
+// Failures returns a scenario for each single failure of a pipeline file's cluster. shape supplies the file's graph and
+// roles. text, which may be empty, is a scenario that describes the nodes and the load. Its steps, the statements that
+// inject faults, are ignored. Unless it assigns roles to nodes, the nodes share the roles.
 func Failures(name, text string, shape Shape) ([]Failure, error) {
 	if len(text) > maxScenarioBytes {
 		return nil, &ScenarioError{Name: name, Text: fmt.Sprintf("the text has more than %d bytes", maxScenarioBytes)}
 	}
-	ignored := append([]string{"about", "length", "at", "every"}, allVerbs...)
+	ignored := append([]string{"about", "length", "at", "every"}, allVerbs...) // allVerbs lists the actions of steps, such as kill.
 	text = filterStatements(text, func(word string) bool { return !slices.Contains(ignored, word) })
 	// The last argument makes each node serve several roles, as in a small real cluster.
 	s, err := parseScenario(name, text, shape, true)
 	switch {
 	case err != nil:
 		return nil, err
-	case s.Real == nil: // no pipeline file supplies real roles
+	case s.Real == nil: // Real is the user's pipeline, as opposed to a synthetic workload.
 		return nil, &ScenarioError{Name: name, Text: "single failures need a pipeline file"}
 	case len(s.placement) > maxFailureNodes:
 		return nil, &ScenarioError{Name: name, Text: fmt.Sprintf("nodes %d: single failures are tried on at most %d", len(s.placement), maxFailureNodes)}
 	}
+	// Drop the statements that declare nodes and their disks, which are rebuilt below. "bare" declares nodes without a role.
 	rest := filterStatements(text, func(word string) bool { return !slices.Contains([]string{"node", "nodes", "bare", "disks"}, word) })
 	// Placement lists each node with its roles.
 	cluster := strings.TrimSpace(s.Placement() + strings.TrimSpace(rest))

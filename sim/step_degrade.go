@@ -38,8 +38,9 @@ func (p *scenarioParser) parseExpect(a *stepAction, words []string) error {
 	return cmp.Or(percentErr, timeErr)
 }
 
-// throughputRequirements converts the "expect" steps for the checks that follow the run. Each check.Flow demands that a
-// number of records be read between From and To, and each be acked within a time limit.
+// throughputRequirements converts the scenario's "expect" steps into requirements that are checked after the run. Each
+// is a check.Flow, which demands that a number of records be read between From and To, and each be acked within a time
+// limit.
 func (s *Scenario) throughputRequirements() (flows []check.Flow) {
 	for _, st := range s.steps {
 		if st.action.verb == verbExpect {
@@ -51,7 +52,8 @@ func (s *Scenario) throughputRequirements() (flows []check.Flow) {
 	return flows
 }
 
-// colocatedMembers returns all running members (simulated nodes) on the machines of the given members.
+// colocatedMembers returns all running members that share a machine with one of the given members. In the simulator, a
+// member is one simulated node, across its restarts.
 func (c *simCluster) colocatedMembers(members []*member) []*member {
 	return slices.DeleteFunc(c.runningMembers(), func(m *member) bool {
 		return !slices.ContainsFunc(members, func(other *member) bool { return other.machine == m.machine })
@@ -62,6 +64,7 @@ func (c *simCluster) colocatedMembers(members []*member) []*member {
 func (c *simCluster) hasHealthyPeer(m *member, roles []string) bool {
 	for _, role := range roles {
 		isHealthyPeer := func(other *member) bool {
+			// current is the node's running incarnation. workFaults has a fault injector for each role that the node serves.
 			faults := other.current.workFaults[role]
 			return other != m && faults != nil && !faults.Broken()
 		}

@@ -13,8 +13,9 @@ import (
 	"weir/topology"
 )
 
-// parseOmit parses the argument of the scenario step "omit ROLE", and marks the role as optional. The step tests graph
-// changes under load: it removes a role from a branch of a merge, and restores it when the step ends.
+// parseOmit parses the argument of "omit ROLE", a line (step) of a scenario script. The step tests graph changes under
+// load: it removes a role from a branch of a merge, and restores it when the step ends. parseOmit marks the role as
+// optional, which means that the graph must be valid both with and without it.
 func (p *scenarioParser) parseOmit(words []string) ([]string, error) {
 	if len(words) != 1 {
 		return nil, errors.New("want: omit ROLE")
@@ -27,9 +28,11 @@ func (p *scenarioParser) parseOmit(words []string) ([]string, error) {
 	r := &s.Roles[i]
 	switch {
 	// The role must not itself merge or order records (Gather), and must lie in a branch that leads to a merge.
+	// validationWorkload builds the scenario's pipeline only for such checks, and never runs it.
 	case r.Gather != "" || len(s.Graph.In(name)) != 1 || len(s.Graph.Out(name)) != 1 || s.validationWorkload().Pipeline().MergeOf(name) == "":
 		return nil, fmt.Errorf("omit %s: want a role in a branch of a merge, with one role before it and one behind it", name)
-	// These are the fractions of records that never succeed, or that yield two outputs or none.
+	// The role must emit exactly one output for each record. These fields are the fractions of records for which it always
+	// fails (Poisons), blocks (Hangs), crashes its node (Kills), emits two outputs (Pairs), or emits none (Drops).
 	case r.Poisons+r.Hangs+r.Kills+r.Pairs+r.Drops > 0:
 		return nil, fmt.Errorf("omit %s: the role must give one record for each: take away poisons, hangs, kills, pairs and drops", name)
 	}
@@ -40,8 +43,8 @@ func (p *scenarioParser) parseOmit(words []string) ([]string, error) {
 	return words, nil
 }
 
-// startOmit requests a change to a graph without the step's role. The run's history records this as a fault, which lasts
-// until undo requests the role back.
+// startOmit asks the cluster to switch to a graph without the step's role. The run's history records this as a fault,
+// which lasts until undo asks for the role to be restored.
 func (d *scenarioDriver) startOmit(st scenarioStep) (undo func() error) {
 	change := func(kind check.EventKind, omitted bool) {
 		d.cluster.history.Add(check.Event{Kind: kind, Text: st.text})
@@ -58,6 +61,7 @@ func (d *scenarioDriver) startOmit(st scenarioStep) (undo func() error) {
 
 // applyPipeline replaces the running pipeline through the node n, as "weir apply" does.
 func applyPipeline(n *node.Node, p topology.Pipeline) error {
+	// As in "weir plan", preview the change first. The preview has the pipeline version that Apply must name.
 	plan, err := n.Plan(context.Background(), api.Revision{Pipeline: p})
 	if err == nil {
 		_, err = n.Apply(context.Background(), api.Revision{Pipeline: p, Version: plan.Version})

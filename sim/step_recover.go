@@ -12,7 +12,8 @@ import (
 	"weir/sim/fault"
 )
 
-// parseRecover parses the arguments of the scenario step "recover NODE [behind TIME]".
+// parseRecover parses the arguments of the scenario step "recover NODE [behind TIME]". A step is one action in a
+// scenario's script. NODE is the survivor that starts the new log, and TIME is how long it is cut off beforehand.
 func (p *scenarioParser) parseRecover(a *stepAction, words []string) (err error) {
 	if n := len(words); n > 2 && words[n-2] == "behind" {
 		if a.delay, err = parseDuration(words[n-1]); err != nil {
@@ -23,8 +24,10 @@ func (p *scenarioParser) parseRecover(a *stepAction, words []string) (err error)
 	if a.groups, err = p.parseGroups(words, "|", 1); err != nil {
 		return err
 	}
+	// The target must be a single node. Reject lists of targets, and words that stand for several nodes, unless "random"
+	// picks one of them.
 	if t := a.groups[0][0]; len(a.groups) > 1 || len(a.groups[0]) > 1 || len(p.s.staticNodes(t)) > 1 ||
-		!t.random && slices.Contains([]string{"voter", "follower", "rest"}, t.word) {
+		!t.random && slices.Contains([]string{"voter", "follower", "rest"}, t.selector) {
 		return errors.New("recover takes one node, as in: recover random follower behind 5s")
 	}
 	return nil
@@ -40,6 +43,9 @@ func (p *scenarioParser) parseRecover(a *stepAction, words []string) (err error)
 //
 // undo heals the partition and, if the step has a duration, restarts the killed voters. If they have disks, they return
 // with their old log.
+//
+// In the simulator, a member is a node across all its restarts. Its field current is its running process, if any, and
+// latest is its most recently started one, which may have stopped.
 func (d *scenarioDriver) startRecovery(st scenarioStep, survivor *member) (undo func() error) {
 	c := d.cluster
 	c.history.Add(check.Event{Kind: check.EventFaultBegin, Text: st.text})
@@ -52,9 +58,10 @@ func (d *scenarioDriver) startRecovery(st scenarioStep, survivor *member) (undo 
 			return nil
 		}
 		lost = c.possibleVoters(survivor)
+		// Record whether the recovery will roll back a change of a shard's replicas.
 		d.lostShardChange = d.lostShardChange || c.missesShardChange(survivor)
 		for _, m := range lost {
-			c.forceStop(m)
+			c.forceStop(m) // kills an earlier process of the member that is still draining
 			// Keep the voter down until undo, which restarts it if startPending is set.
 			if m.startBlockers++; m.current != nil {
 				m.startPending = true
@@ -89,7 +96,7 @@ func (d *scenarioDriver) startRecovery(st scenarioStep, survivor *member) (undo 
 }
 
 // missesShardChange reports whether any node has seen a newer change of a shard's replicas than survivor has. Each change
-// raises the shard's epoch. A member's latest is its most recently started process, which may have stopped.
+// raises the shard's epoch.
 func (c *simCluster) missesShardChange(survivor *member) bool {
 	newestEpoch := func(m *member) (epoch uint64) {
 		for _, sh := range m.latest.node.View().Shards {
@@ -140,12 +147,12 @@ func (c *simCluster) hadSplitBrain() bool {
 // possibleVoters returns the members, other than except, that any running node considers to be voters. If all nodes are
 // down, it uses their last views.
 func (c *simCluster) possibleVoters(except *member) (voters []*member) {
-	observers := c.runningMembers()
-	if len(observers) == 0 {
-		observers = slices.DeleteFunc(slices.Clone(c.members), func(m *member) bool { return m.latest == nil })
+	viewers := c.runningMembers()
+	if len(viewers) == 0 {
+		viewers = slices.DeleteFunc(slices.Clone(c.members), func(m *member) bool { return m.latest == nil })
 	}
-	for _, observer := range observers {
-		ids := observer.latest.node.View().Voters
+	for _, viewer := range viewers {
+		ids := viewer.latest.node.View().Voters
 		for _, m := range c.members {
 			if m != except && m.latest != nil && slices.Contains(ids, m.latest.id) && !slices.Contains(voters, m) {
 				voters = append(voters, m)

@@ -26,18 +26,21 @@ func (p *scenarioParser) validateReplay(words []string) error {
 	return nil
 }
 
-// startReplay executes step i, a "replay" step. It asks a random running node, once, to send all dead letters to their
-// roles again, as "weir dead replay --all" does. The run does not end until the node has responded or exited.
+// startReplay executes step i of the scenario, which is a "replay". It asks a random running node, once, to send all dead
+// letters to their roles again, as "weir dead replay --all" does. The run does not end until the node has responded or
+// exited.
 //
-// The checks that follow the run need three scans of the dead-letter stores, because dead letters may be added at any
-// time. The scan before the request finds what the replay must deliver. The scans at its start and at its end find what
-// it may deliver.
+// Dead letters may be added at any time, so the dead-letter stores are scanned three times for the checkers. What is
+// found before the request is recorded in the history must be replayed. What is found just after that, or when the replay
+// ends, may be replayed.
 func (d *scenarioDriver) startReplay(i int) {
-	up, h := d.cluster.runningMembers(), d.cluster.history
-	if len(up) == 0 {
+	running, h := d.cluster.runningMembers(), d.cluster.history
+	if len(running) == 0 {
 		return
 	}
-	m := up[draw.Mix(d.cluster.seed, uint64(i))%uint64(len(up))]
+	// Pick a node deterministically from the seed. In this package, a member is a simulated machine, and current is the node
+	// process that runs on it.
+	m := running[draw.Mix(d.cluster.seed, uint64(i))%uint64(len(running))]
 	process := m.current
 	d.cluster.scanDeadLetters()
 	h.Add(check.Event{Kind: check.EventReplayAsked, Node: process.id, N: uint64(i)})

@@ -29,42 +29,45 @@ func (s *Scenario) hasRerun() bool {
 	return slices.ContainsFunc(s.steps, func(st scenarioStep) bool { return st.action.verb == verbRerun })
 }
 
-// startRerun executes step i, a "rerun" step, which simulates a user who runs a finished pipeline again over input that
-// has grown. It ends the input of the current run. Once no record has been unacked for check.DeliveryMax, it calls
-// restartPipeline.
+// startRerun executes step i of the scenario, a "rerun" step. That simulates a user who runs a finished pipeline again
+// over input that has grown. startRerun ends the input of the current run, and waits until all records are acked. Once
+// that has held for check.DeliveryMax, the longest time that a frame takes to cross a link, it calls restartPipeline.
 func (d *scenarioDriver) startRerun(i int, st scenarioStep) {
 	if d.rerunPending {
+		// The timeline is the list of steps in the run's report. The text is appended to the step's entry, and true marks a
+		// step that has no duration.
 		d.addToTimeline(st, ": the last run has not ended yet", true)
 		return
 	}
 	d.rerunPending = true
 	d.cluster.workload.EndInput()
-	row, unackedAt := d.addToTimeline(st, "", false), d.net.Now()
+	timelineRow, lastBusyAt := d.addToTimeline(st, "", false), d.net.Now()
 	var poll func() error
 	poll = func() error {
 		now := d.net.Now()
 		if !d.cluster.workload.Settled() || d.activeReplays.Load() > 0 { // some records are unread or unacked, or dead letters are being replayed
-			unackedAt = now
+			lastBusyAt = now
 		}
 		switch {
 		case d.finished:
-		case now-unackedAt > check.DeliveryMax:
-			// A hash of the seed decides whether the nodes shut down gracefully or are killed.
-			d.restartPipeline(row, draw.Mix(d.cluster.seed, uint64(i))%2 == 0)
+		case now-lastBusyAt > check.DeliveryMax:
+			// A hash of the seed and the step's index decides whether the nodes shut down gracefully or are killed.
+			d.restartPipeline(timelineRow, draw.Mix(d.cluster.seed, uint64(i))%2 == 0)
 		default:
 			d.runAt(now+settlePollInterval, poll)
 		}
 		return nil
 	}
-	d.runAt(unackedAt, poll)
+	d.runAt(lastBusyAt, poll)
 }
 
-// restartPipeline drains or kills all nodes, appends to the inputs, and starts the nodes again. row is the index of the
-// step in the timeline.
-func (d *scenarioDriver) restartPipeline(row int, graceful bool) {
+// restartPipeline drains or kills all nodes, appends to the inputs, and starts the nodes again. timelineRow is the
+// index of the step in the timeline, where its end time is recorded. Here, a member is the simulator's record of a
+// node, whether or not that node is running.
+func (d *scenarioDriver) restartPipeline(timelineRow int, graceful bool) {
 	c, delay := d.cluster, restartDelay
-	members := c.runningMembers()
-	for _, m := range members {
+	toRestart := c.runningMembers()
+	for _, m := range toRestart {
 		if graceful {
 			c.drain(m)
 			delay = shutdownTimeout
@@ -73,7 +76,8 @@ func (d *scenarioDriver) restartPipeline(row int, graceful bool) {
 		}
 	}
 	allMembers := slices.Clone(c.members)
-	// Keep other steps from starting a node before the inputs have grown. A blocked start sets startPending instead.
+	// Keep other steps from starting a node before the inputs have grown. A step that tries to sets the node's startPending
+	// instead, and the node is then started with the others.
 	for _, m := range allMembers {
 		m.startBlockers++
 	}
@@ -81,13 +85,13 @@ func (d *scenarioDriver) restartPipeline(row int, graceful bool) {
 	d.runAt(d.net.Now()+delay, func() error {
 		for _, m := range allMembers {
 			c.forceStop(m)
-			if m.startBlockers--; m.startPending && !slices.Contains(members, m) {
-				members = append(members, m)
+			if m.startBlockers--; m.startPending && !slices.Contains(toRestart, m) {
+				toRestart = append(toRestart, m)
 			}
 		}
 		c.workload.Append()
-		d.rerunPending, d.timeline.Faults[row].To = false, d.net.Now()
-		d.restartMembers(members)
+		d.rerunPending, d.timeline.Faults[timelineRow].To = false, d.net.Now()
+		d.restartMembers(toRestart)
 		return nil
 	})
 }

@@ -23,6 +23,7 @@ func (p *scenarioParser) parseRotate(a *stepAction, words []string) (err error) 
 	case words[0] != verbKill:
 		return errors.New("want: rotate, or rotate kill NODES")
 	}
+	// NODES is parsed as a single group of nodes. "|" is what separates groups in other steps.
 	a.victims, err = p.parseGroups(words[1:], "|", 1)
 	return err
 }
@@ -32,12 +33,13 @@ func (p *scenarioParser) parseRotate(a *stepAction, words []string) (err error) 
 // most messages are sent in the first milliseconds.
 func (d *scenarioDriver) startRotation(i int, st scenarioStep) {
 	c := d.cluster
-	random := draw.Mix(draw.Mix(c.seed, draw.Hash(verbRotate)), uint64(i))
+	random := draw.Mix(draw.Mix(c.seed, draw.Hash(verbRotate)), uint64(i)) // a hash of the seed and the step, so that the run is reproducible
 	secret, isFirstRotation := secretFromSeed(random), c.targetSecret == nil
 	c.targetSecret = secret
 	d.submitCommand(verbRotate, adminCommand{call: func(n *node.Node) error {
 		r, err := n.Rotate(context.Background(), secret)
-		// In the phase "spread", the new secret is still being distributed. Retry until a second node has it.
+		// "spread" is the rotation's phase in which the new secret is distributed, and r.Nodes lists the nodes that have it.
+		// The error makes the driver retry until a second node has it.
 		if err == nil && r.Phase == "spread" && len(r.Nodes) < 2 {
 			return errors.New("the secret may die with its only node")
 		}

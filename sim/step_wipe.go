@@ -14,8 +14,13 @@ import (
 )
 
 // This file implements the scenario steps "wipe" and "reinstall", which destroy a node together with its disk and start
-// a fresh one: under a new name for a wipe, and under the old name for a reinstall. It also implements the targets that
-// select the replicas of a stateful role's shards. A member is a simulated node across all its restarts.
+// a fresh one: under a new name for a wipe, and under the old name for a reinstall.
+//
+// A step names the nodes that it acts on by a target. A target may be a class, a word such as "all" or "sink" that stands
+// for a set of nodes. This file also implements the classes for the replicas of a stateful role's shards.
+//
+// A member is a simulated node across all its restarts. Its field current is the running incarnation, or nil, and latest
+// is the one that was started last.
 
 const (
 	// defaultReplaceDelay is the default time from a wipe until the fresh node starts.
@@ -26,16 +31,16 @@ const (
 	maxVoterRemovalDelay = 3 * time.Second
 )
 
-// These targets select the nodes that hold the primary or the backup replica of a shard. A role or a node with the same
+// These classes select the nodes that hold the primary or the backup replica of a shard. A role or a node with the same
 // name takes precedence.
 const (
 	classOwner  = "owner"
 	classBackup = "backup"
 )
 
-// parseWipe parses the arguments of "wipe NODES" and "reinstall NODES". Without the real roles of a pipeline file
-// (Scenario.Real), the work is synthetic, and its checks cannot tell which records are legitimately lost with a disk.
-// The target must then be random, so that the run can choose a node whose loss is harmless.
+// parseWipe parses the arguments of "wipe NODES" and "reinstall NODES". Scenario.Real is set if the scenario runs the
+// roles of a user's pipeline file. Otherwise the work is synthetic, and its checks cannot tell which records are
+// legitimately lost with a disk. The target must then be random, so that the run can choose a node whose loss is harmless.
 func (p *scenarioParser) parseWipe(a *stepAction, words []string) (err error) {
 	a.groups, err = p.parseGroups(words, "|", 1)
 	isFixed := func(t stepTarget) bool { return !t.random }
@@ -69,7 +74,8 @@ func (d *scenarioDriver) startWipe(st scenarioStep, members []*member) (replace 
 			if name == m.name {
 				fresh.dirName = m.dirName + "+" // a new, empty data directory
 			}
-			if draw.Mix(d.cluster.seed, draw.Hash(fresh.dirName))%2 == 0 { // Half of the time, only the disk was replaced.
+			// A hash of the seed and the directory name acts as a coin toss. Half of the time, only the disk was replaced.
+			if draw.Mix(d.cluster.seed, draw.Hash(fresh.dirName))%2 == 0 {
 				fresh.addr = m.addr
 				fresh.machine = m.machine
 			}

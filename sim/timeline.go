@@ -35,8 +35,8 @@ type Election struct {
 
 // Span is the period of one fault. From and To are equal if the fault had no duration.
 type Span struct {
-	Step     string // the step's text in the scenario
-	Text     string // the label in the chart: the step with the nodes that it hit
+	Step     string // the scenario's instruction that caused the fault, as written
+	Text     string // the label in the chart: that instruction, with the nodes that it hit
 	From, To time.Duration
 }
 
@@ -73,7 +73,7 @@ func (t *Timeline) Write(w io.Writer, width int) error {
 	return err
 }
 
-// columnValues returns, for each column of the chart, the acked records per second and the peak of the held bytes.
+// columnValues returns, for each column of the chart, the acked records per second and the peak of Sample.Held.
 func (t *Timeline) columnValues(a timeAxis) (rates, held []float64) {
 	rates, held = make([]float64, a.width), make([]float64, a.width)
 	seconds := make([]float64, a.width)

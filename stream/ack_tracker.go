@@ -25,13 +25,14 @@ type ackTracker struct {
 // outstanding returns the number of unacked outputs, plus one if the handler has not returned.
 func (t *ackTracker) outstanding() int32 { return atomic.LoadInt32(&t.refs) }
 
-// ackOwner is the origin of tracked inputs: a Receiver, a Source or an assemblyGroup.
+// ackOwner is the origin of tracked inputs: the Receiver of a link, the Source of a tap's partition, or an
+// assemblyGroup, which holds the parts that an assembling role combines into one input.
 type ackOwner interface {
 	// ack is called when all outputs of the inputs [lo, hi) are acked. Any goroutine may call it, with no lock of this
 	// package held.
 	ack(lo, hi uint64)
-	// fence is called when an output was rejected because another node has taken over its source with a newer claim.
-	// A Source then stops reading. The caller may hold locks.
+	// fence is called when an output was rejected because another node has taken over the tap's partition with a newer
+	// claim. A Source then stops reading. The caller may hold locks.
 	fence()
 	// isCancelled reports whether nobody awaits the ack of an input any more. The caller may hold locks.
 	isCancelled(seq uint64) bool
@@ -137,8 +138,9 @@ func (t *ackTracker) inboundLink() (*Receiver, uint64) {
 	return t.slab.owner.(*Receiver), t.seq
 }
 
-// stopRun sends n as a nack that stops the pipeline's run, to the sender of the tracked record. For a record
-// built from a group, it goes to the senders of all parts, because some of their links may have closed.
+// stopRun sends n to the sender of the tracked record, as a nack that stops the whole pipeline. For a record built from
+// a group, n goes to the senders of all parts and of their redelivered duplicates, because some of their links may have
+// closed.
 func (t *ackTracker) stopRun(n wire.Nack) {
 	g, ok := t.slab.owner.(*assemblyGroup)
 	if !ok {

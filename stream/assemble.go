@@ -23,8 +23,10 @@ type Gather struct {
 }
 
 const (
-	// minGroupsBeforeGC is the number of groups from which creating another one can trigger the eviction of acked
-	// groups.
+	// Records that belong together, such as the parts of one fork, form a group. These constants control when the groups
+	// that are acked are removed from memory.
+	//
+	// minGroupsBeforeGC is the number of groups from which creating another one can trigger that eviction.
 	minGroupsBeforeGC = 1024
 	// maxRetainedGroups is how many groups a merge with a Timeout retains before it also evicts acked groups above
 	// the low-water mark. That many groups take about 12 MiB.
@@ -43,12 +45,13 @@ func maxAmplifiedBytes(b *Budget) int { return int(min(b.limit/4, math.MaxInt/2)
 type assemblerOutput interface {
 	// canDeliverNow reports whether a record may go directly into the batch that is being filled.
 	canDeliverNow(r *wire.Record) bool
-	// deliverNow delivers a record that canDeliverNow has accepted. rb holds its body, and group holds its merged
-	// parts. Either may be nil.
+	// deliverNow delivers a record that canDeliverNow has accepted. t is its ack tracker, which acks the record once all its
+	// outputs are acked. rb is the received batch that holds its body, and group holds its merged parts. Either of those
+	// two may be nil.
 	deliverNow(r *wire.Record, t *ackTracker, rb *receivedBatch, group *assemblyGroup)
 	// queueForHandler queues a record until a handler is free.
 	queueForHandler(qr queuedRecord)
-	// requestTick requests a call of assembler.tick after an eighth of the Timeout.
+	// requestTick requests a call of assembler.tick, which advances the timeout clock, after an eighth of the Timeout.
 	requestTick()
 }
 
@@ -75,8 +78,9 @@ type assembler struct {
 	groupsAfterGC int              // len(groups) after the last eviction
 	freeGroups    []*assemblyGroup // evicted groups, for reuse
 	lastGCAt      time.Time        // time of the last periodic eviction
-	// cursors has the reorder buffer of each source generation, in an ordered role. A cursor keeps early records in
-	// a ring buffer, which it takes over from lastRingOwner if that one is empty.
+	// cursors has an ordered role's reorder buffer for each generation of each source. A cursor knows the next sequence
+	// number to deliver, and keeps records that arrive early in a ring buffer. It takes over the ring of lastRingOwner if
+	// that ring is empty.
 	cursors       map[generationID]*orderCursor
 	lastCursor    *orderCursor // cursor of the most recent record
 	lastRingOwner *orderCursor // the cursor that most recently got a ring
@@ -101,7 +105,8 @@ func newAssembler(cfg *InletConfig, marks lowWaterMarks, out assemblerOutput) *a
 // add consumes the next record of rb, which is already decoded in rb.rec. The record is delivered to a handler
 // once all records that it must wait for have arrived.
 func (a *assembler) add(rb *receivedBatch) {
-	// Lanes let the keys of one slot run concurrently. An assembling role has none, whatever the peer sent.
+	// A lane is a finer hash bucket within a slot, and different lanes are handled concurrently. An assembling role uses no
+	// lanes, whatever the peer sent.
 	rb.rec.Lane = 0
 	if a.Order {
 		rb.rec.Keyed, rb.rec.Slot = true, 0 // a single slot makes the records run one at a time
@@ -135,7 +140,7 @@ func (a *assembler) findOrCreateGroup(id groupID) *assemblyGroup {
 		group, a.freeGroups = a.freeGroups[n-1], a.freeGroups[:n-1]
 		a.groups[id] = group
 	default:
-		group = &assemblyGroup{slabs: &a.budget.slabs}
+		group = &assemblyGroup{slabs: &a.budget.slabs} // slabs is the pool from which ack trackers are allocated
 		a.groups[id] = group
 	}
 	return group
@@ -153,7 +158,7 @@ func (a *assembler) evictAckedGroups() {
 			group.ackWithoutDelivery()
 		}
 		switch {
-		case !group.reusable.Load():
+		case !group.reusable.Load(): // something still refers to the group
 		case !belowMark && (group.timedOut || a.Timeout > 0 && len(a.groups) <= maxRetainedGroups):
 			group.parts, group.dataParts = nil, nil // drop the references to their buffers
 		default:
@@ -167,10 +172,10 @@ func (a *assembler) evictAckedGroups() {
 	a.groupsAfterGC = len(a.groups)
 }
 
-// isMarkEvicted reports whether the low-water mark of a generation seems to have been evicted: it has none, and
-// its source already has the maximum of maxMarksPerSource marks, one for each generation. That is common,
-// because every put command that sends records into a pipeline starts a generation. The result is also true for
-// a generation that is too new to have a mark.
+// isMarkEvicted reports whether the low-water mark of a generation seems to have been evicted: it has none, and its
+// source already has the maximum of maxMarksPerSource marks, one for each generation. That is common, because every run
+// of weir put, which sends records into a pipeline, starts a generation. The result is also true for a generation that
+// is too new to have a mark.
 func (a *assembler) isMarkEvicted(id generationID) bool {
 	return a.lowWater.find(id) == nil && len(a.lowWater[id.source]) == maxMarksPerSource
 }
@@ -205,7 +210,7 @@ func (a *assembler) recordLowWater(m wire.LowWater, now time.Time) bool {
 		// Storing m will evict another generation's mark, the only evidence that its forks are acked. Use it first.
 		a.evictAckedGroups()
 	}
-	if !a.lowWater.record(m) {
+	if !a.lowWater.raise(m) {
 		return false
 	}
 	if a.Order {
@@ -244,10 +249,11 @@ func (a *assembler) dropOrphans() {
 			group.abandoned.Store(true)
 			delete(a.groups, id) // a redelivered part starts a new group
 			if !group.delivered {
-				group.seal()
+				group.seal() // accept no more parts
 				group.releaseBuffers()
 			}
-		// Parts that a conflicting part has replaced may fit again, if the replacement was an orphan.
+		// A part is replaced when a duplicate or a part from another attempt arrives. If that newer part was an orphan, the
+		// replaced one may fit again.
 		case len(group.replacedParts) > 0:
 			group.restoreReplaced()
 			a.deliverIfComplete(id, group)

@@ -21,10 +21,15 @@ type Noter interface {
 	Notes(part int) (notes [][]byte, direct bool)
 }
 
-// An annotation is stored in the output's sequence path (assemble_path.go), after the element for the output's
-// index. A path is a list of varint elements, whose low two bits give their type. Annotations use the type of
-// digests, which are hashes that tell the attempts of a record apart. Nodes that do not support annotations
-// therefore forward them, and records with different annotations are treated as coming from different attempts.
+// An annotation is stored in the output's sequence path, which is a list of elements:
+//
+//   - Each role adds the index of the output among the outputs of its input record.
+//   - A fork adds a marker with its ID, and the index of the copy that it sends along each branch.
+//   - A digest is a hash that tells the attempts of a record apart.
+//
+// Indices and digests are varints, whose low two bits give their type. An annotation follows the output's index, as
+// digest elements with annotationFlag set. Nodes that do not support annotations therefore forward them, and records
+// with different annotations are treated as coming from different attempts.
 const (
 	annotationBytesPerElem     = 7                                   // payload bytes in one element
 	annotationFlag             = 1 << (8*annotationBytesPerElem + 2) // the bit above the payload, which no digest has
@@ -55,7 +60,8 @@ func (p sequencePath) annotationCapacity() (bytes int, forked bool) {
 			continue
 		}
 		var elem uint64
-		if elem, rest = rest.next(); isAnnotation(elem) || isForkSize(elem) { // the line counts of a fork use the same space
+		// Fork size elements, which hold a fork's line counts, are charged to the same space as annotations.
+		if elem, rest = rest.next(); isAnnotation(elem) || isForkSize(elem) {
 			used += encodedAnnotationElemBytes
 		}
 	}
@@ -98,6 +104,7 @@ func (e *recordEmitter) EmitNoted(ctx context.Context, o Out, note []byte) error
 		// If no edge starts at the output's port, the output may become a dead letter instead of an error.
 		return e.storeUnrouted(&o, err)
 	}
+	// Upstream of a merge, outputs are retained until the handler returns. e.ordinal is then the index of this one.
 	if err := e.deferOutput(&o); err != nil {
 		return err
 	}
@@ -109,6 +116,7 @@ func (e *recordEmitter) EmitNoted(ctx context.Context, o Out, note []byte) error
 }
 
 func (e *recordEmitter) Notes(part int) ([][]byte, bool) {
+	// e.group holds the parts that a merge has assembled into this record.
 	if e.group == nil || part >= len(e.group.dataParts) {
 		return nil, false
 	}

@@ -12,9 +12,12 @@ import (
 // moment, only some of the acks may arrive. The other records are then redelivered to the role's next node, where they
 // would wait forever for those that were acked.
 //
-// Senders resolve this. They track which outputs are acked together. If one is acked while another stays parked
-// (handled, but waiting for other records), the sender follows the parked record with a "done" tombstone, which tells
-// the receiver that its group needs no more parts.
+// Senders resolve this. They track which outputs are acked together. A record is parked if the assembling role has
+// received it and holds it until others arrive. If one output is acked while another stays parked, the sender follows
+// the parked record with a "done" tombstone, which tells the receiver that its group needs no more parts.
+//
+// A role may feed several assembling roles, which ack independently. An edge group is a set of edges that lead to the
+// same assembling roles. The outputs of one input, called siblings, have one ackGroup for each edge group.
 
 // ackGroup is a set of outputs of one input that a downstream role acks together. Protected by Outlet.mu.
 type ackGroup struct {
@@ -23,7 +26,7 @@ type ackGroup struct {
 	// outer is set for a fork whose input has several outputs. It is the group of all those outputs, which a role after
 	// the merge acks together.
 	outer   *ackGroup
-	outputs *siblingSet // set only in the outermost group, and may be nil there too
+	outputs *siblingSet // all outputs of the input; set only in the outermost group, and may be nil there too
 }
 
 // markAcked records that one output of the group is acked. g may be nil.
@@ -36,13 +39,13 @@ func (g *ackGroup) markAcked() {
 // hasAckedOutput reports whether an output of the group, or of its outer group, is acked. g may be nil.
 func (g *ackGroup) hasAckedOutput() bool { return g != nil && (g.acked || g.outer.hasAckedOutput()) }
 
-// siblingsIfAnyAcked returns the set of all outputs of the group's input, if they go to several edge groups and
-// those of at least one edge group are acked. Otherwise it returns nil. An edge group is a set of edges that
-// lead to the same assembling roles. g may be nil.
+// siblingsIfAnyAcked returns the set of all outputs of the group's input, if they go to several edge groups and those of
+// at least one edge group are acked. Otherwise it returns nil. g may be nil.
 func (g *ackGroup) siblingsIfAnyAcked() *siblingSet {
 	if g != nil && g.outer != nil {
 		g = g.outer
 	}
+	// parentPath, the sequence path of the input, is set only if there are several edge groups.
 	if g != nil && g.outputs != nil && g.outputs.parentPath != nil {
 		for _, group := range g.outputs.ackGroups {
 			if group.acked {
@@ -58,17 +61,18 @@ func (g *ackGroup) siblingsIfAnyAcked() *siblingSet {
 // usually the record's own ack is about to arrive.
 func (s *Sender) scanParked() {
 	s.scansSinceAck++
-	// Wake the writer for a CANCEL frame that is due or whose last list was cut short, or to finish a drain.
+	// Wake the link's writer to finish a drain, or to send a CANCEL frame, which lists the records that the sender has
+	// withdrawn. Such a frame is also due if the last one could not hold the entire list.
 	if s.cancelDue = s.cancelDue || s.cancelTruncated; s.cancelDue || s.draining {
 		wait.Notify(s.wakeWriter)
 	}
 	slotHasUnhandledOrphans := s.slotsWithUnhandledOrphans()
 	for seq := s.window.base; seq < s.window.next; seq++ {
 		switch entry := s.window.entryAt(seq); {
-		case !entry.sequenced || !entry.handled:
-		// Keep an orphan while its slot has unhandled ones, or a new owner could get a key's records with a gap.
+		case !entry.sequenced || !entry.handled: // not parked: it has no sequence path, or the receiver's handler has not returned yet
+		// Keep an orphan while its slot has unhandled ones, or the slot's next owner could get a key's records with a gap.
 		case entry.tracker.isOrphan() && slotHasUnhandledOrphans[entry.slot]:
-		case entry.tracker.isOrphan() && !s.outlet.cfg.Hooks.Has(BugOrphans):
+		case entry.tracker.isOrphan() && !s.outlet.cfg.Hooks.Has(BugOrphans): // BugOrphans is a planted bug.
 			// Sometimes reports to the simulator that a rare branch was reached.
 			s.outlet.cfg.Hooks.Sometimes("a sender drops an orphan")
 			s.cancelRecord(seq)
@@ -87,6 +91,8 @@ func (s *Sender) scanParked() {
 // another output of the same input or, if this role is an ordered role too, another descendant of the same source
 // record.
 func (s *Sender) isGroupAcked(entry *windowEntry) bool {
+	// The tracker counts the unacked outputs of the entry's input. If this role has assembled that input itself, the
+	// tracker belongs to an assemblyGroup.
 	group, inGroup := entry.tracker.slab.owner.(*assemblyGroup)
 	// sequencing.For names the downstream assembling roles that wait for this role's outputs.
 	return entry.ackGroup.hasAckedOutput() || inGroup && s.edge.sequencing.For != "" && group.partlyAcked.Load()
@@ -95,18 +101,21 @@ func (s *Sender) isGroupAcked(entry *windowEntry) bool {
 // sendDoneTombstone queues a tombstone with the same position as a parked record, to report that its group is acked.
 func (e *outboundEdge) sendDoneTombstone(entry *windowEntry, seq uint64) {
 	var r wire.Record
-	// Trail is the sequence path. Its tombstone kind grows by tombstoneForkLevel for each fork that it has to skip.
+	// Trail is the sequence path, which also stores the kind of a tombstone. tombstoneForkLevel is added to the kind for each
+	// fork that the tombstone passes, and subtracted at the matching merge, so the remainder is the actual kind.
 	if entry.buffer.decodeRecord(seq, &r); sequencePath(r.Trail).tombstoneKind()%tombstoneForkLevel == tombstoneDone {
 		return // otherwise done tombstones would multiply while the downstream role is away
 	}
 	e.outlet.cfg.Hooks.Sometimes("a sender says that a group is done with")
 	r.Key, r.Header, r.At, r.Body, r.Attempt, r.Suspect = nil, nil, "", nil, 1, false // a tombstone has no payload
 	tombstone := byte(tombstoneDone)
-	if g := entry.ackGroup; g != nil && g.isFork && !g.acked { // only a role after the merge is done
+	// If only a role after the merge has acked, raise the level, so that the tombstone passes through the merge.
+	if g := entry.ackGroup; g != nil && g.isFork && !g.acked {
 		tombstone += tombstoneForkLevel
 	}
 	r.Trail = sequencePath(r.Trail).withKind(tombstone)
 	e.trackNewRecord(&r, entry.tracker)
+	// Queue the tombstone like any record that is not assigned to a link yet.
 	u := e.outlet.newUnassigned(&r, ackParent{tracker: entry.tracker})
 	if e.keyed != nil {
 		e.keyed.insertQueued(len(e.keyed.slots[r.Slot].queue), u)
@@ -119,8 +128,8 @@ func (e *outboundEdge) sendDoneTombstone(entry *windowEntry, seq uint64) {
 // groups. The delay doubles for each repetition.
 const crossGroupDoneDelay = 8 * time.Second
 
-// sendDoneToOtherGroups sends a done tombstone to each edge group (a set of edges that lead to the same assembling
-// roles) that has already acked outputs of a parked record's input.
+// sendDoneToOtherGroups sends a done tombstone to each edge group that has already acked outputs of a parked record's
+// input.
 //
 // The input itself is not acked, because this record is parked. The upstream senders therefore cannot find out that
 // those groups are finished. That can deadlock, because the record that this one waits for may itself be waiting in one
@@ -139,7 +148,8 @@ func (se *sequencedEdges) sendDoneToOtherGroups(siblings *siblingSet, entry *win
 		pos: outputPosition{parentPath: siblings.parentPath, noOutput: true, tombstoneKind: tombstoneDone, last: true}}
 	item.rec = wire.Record{Source: r.Source, Gen: r.Gen, Claim: r.Claim, Seq: r.Seq, Path: r.Path, Attempt: 1}
 	tombstones := slices.DeleteFunc(se.buildCopies(&item), func(c edgeCopy) bool {
-		unreachable := len(c.edge.senders) == 0 && c.edge.plain.bestSender(0) == nil // if the role splits, another edge may take it
+		// With `send: split`, another edge may take the tombstone of an edge that has no links.
+		unreachable := len(c.edge.senders) == 0 && c.edge.plain.bestSender(0) == nil
 		return unreachable || !siblings.ackGroups[c.edge.sequencing.For].hasAckedOutput()
 	})
 	if trySendCopies(tombstones, &item) == nil {

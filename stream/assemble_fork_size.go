@@ -8,19 +8,20 @@ import (
 )
 
 // forkSize is the number of lines that a block had at its fork, and the number of those that were not blank. The
-// merge that joins the fork's branches needs it, for example to apply memory limits per line.
+// merge that joins the fork's branches needs it, for example to apply memory limits per line. The zero value stands
+// for a single line, or for a fork on a node of an older release.
 //
-// The size travels in the record's sequence path (assemble_path.go). That is a list of varint elements, whose
-// low two bits give their type: an output's index, a fork, or a digest, which is a hash. The size has the type
-// of a digest, so that older nodes forward it unchanged. The zero value stands for a single line, or for a fork
-// on an older node.
+// The size travels in the record's sequence path, which is encoded as a list of varint elements. The low two bits of
+// an element give its type: the index of an output, a fork, or a digest, which is a hash. Older releases know no other
+// type, but forward digests unchanged. The size is therefore encoded as a digest with a flag bit set.
 type forkSize struct{ lines, nonBlank int }
 
 const (
 	// forkSizeBits is the width of each of the two counts. It is enough for the largest record.
 	forkSizeBits = 27
-	// forkSizeFlag is the bit that marks a path element as a fork size. It lies above both counts. No real digest
-	// has it set. Annotations, the bytes that a role attaches to an output for its merge, use the next higher bit.
+	// forkSizeFlag is the bit that marks a path element as a fork size. It lies above both counts, and no real digest has
+	// it set. The next higher bit marks an annotation: a few bytes that a role on a branch passes to the merge, which are
+	// encoded as digests in the same way.
 	forkSizeFlag = annotationFlag >> 1
 	// maxPathBytesForSize is the length of the longest sequence path to which a fork size is still added. Fork sizes
 	// thus fit into the space that is reserved for annotations.
@@ -63,6 +64,7 @@ func (elems pathElements) findForkSize() forkSize {
 // ForkLines returns the number of lines, and of non-blank lines, that a merged record had at its fork. Both are
 // 0 if the record was a single line or is not the result of a merge.
 func (e *recordEmitter) ForkLines() (lines, nonBlank int) {
+	// e.group holds the parts that the merge has joined. Its dataParts are those that are not tombstones.
 	if e.group == nil || len(e.group.dataParts) == 0 {
 		return 0, 0
 	}

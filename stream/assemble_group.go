@@ -13,12 +13,15 @@ import (
 // identify the record in its dead letter.
 const truncatedBodyBytes = 256
 
-// assemblyGroup collects records that belong together. In a merge, these are the parts of one fork. In an ordered role,
-// they are the records that descend from one source record. The parts are sorted by sequence path (assemble_path.go),
-// and the group is complete when no gap is left.
+// assemblyGroup collects records that belong together, called its parts. In a merge, these are the outputs of all
+// branches for one forked record. In an ordered role, they are the records that descend from one source record. The
+// parts are sorted by sequence path, and the group is complete when no gap is left. It is then delivered to a handler.
+//
+// An upstream role may process a record again after a failure, and produce different outputs in that attempt. Parts from
+// different attempts do not fit together, so the one that arrives later replaces the other.
 //
 // All parts are acked together, once everything that was produced from them is acked. A sender that has the ack for one
-// part can therefore conclude that the others are finished too (assemble_done.go).
+// part can therefore conclude that the others are finished too.
 type assemblyGroup struct {
 	parts         []groupPart // sorted by sequence path; protected by Inlet.mu until delivery
 	replacedParts []groupPart // parts that a duplicate, or a part from another attempt, has pushed out
@@ -31,11 +34,11 @@ type assemblyGroup struct {
 
 	merged         wire.Record // in a merge: the record that stands for all parts
 	dataParts      []groupPart // in a merge: the parts that are not tombstones
-	rejectErr      error       // why the fork becomes a dead letter, or nil
+	rejectErr      error       // why the group becomes a dead letter, or nil
 	storedForkName string      // name of the fork, if its parts were stored for a replay
 	ticks          int         // ticks of the merge's timeout clock since the first part arrived
 
-	slabs       *slabPool    // pool of ack trackers
+	slabs       *slabPool    // pool of ack trackers, which are allocated in arrays called slabs
 	unacked     atomic.Int32 // delivered records that are not acked yet
 	partlyAcked atomic.Bool  // some of the delivered records are acked
 
@@ -56,9 +59,9 @@ func (g *assemblyGroup) reset() {
 // groupPart is a record that waits for other records. Its slices point into the buffer of received.
 type groupPart struct {
 	rec      wire.Record
-	elems    pathElements // decides the part's position: the elements of its sequence path, rec.Trail
-	tracker  *ackTracker
-	received *receivedBatch
+	elems    pathElements   // decides the part's position: the elements of its sequence path, rec.Trail
+	tracker  *ackTracker    // a reference count; releasing its last reference acks the record
+	received *receivedBatch // the batch in which the record arrived on its link
 }
 
 // conflictsWith reports whether two parts cannot be in the same group, because they have the same position or come from
@@ -178,8 +181,8 @@ func (g *assemblyGroup) seal() {
 	g.replacedParts = nil
 }
 
-// ack implements ackOwner. It is called when the records [lo, hi) that were delivered from the group are acked.
-// After the last one, it acks all parts.
+// ack is called when the records [lo, hi) that were delivered from the group are acked. After the last one, it acks all
+// parts.
 func (g *assemblyGroup) ack(lo, hi uint64) {
 	g.partlyAcked.Store(true)
 	if g.unacked.Add(-int32(hi-lo)) == 0 {
@@ -230,7 +233,7 @@ func (g *assemblyGroup) reject(reason error) {
 	}
 }
 
-// retainBuffers keeps the buffers of the parts alive for one more attempt.
+// retainBuffers keeps the buffers of the parts alive for one more call of the merge's handler.
 func (g *assemblyGroup) retainBuffers() {
 	for i := range g.dataParts {
 		if rb := g.dataParts[i].received; rb != nil {
@@ -252,7 +255,8 @@ func (g *assemblyGroup) addDuplicate(t *ackTracker) {
 	g.slabs.releaseOne(t)
 }
 
-// fence implements ackOwner. It does nothing, because only a source must stop when its claim is taken over.
+// fence implements ackOwner, the interface of whatever is notified of acks. It is called when a claim is taken over. That
+// stops only a tap's source, so a group does nothing.
 func (g *assemblyGroup) fence() {}
 
 func (g *assemblyGroup) isCancelled(uint64) bool { return g.abandoned.Load() }

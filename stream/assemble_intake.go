@@ -8,9 +8,12 @@ import (
 )
 
 // assemblyIntake moves records from the inlet's queue into handler batches, for a merge or an ordered role. It
-// feeds each received record to the assembler, which holds records until all that belong together have arrived,
-// and runs the timer for the merge's timeout. A record that the assembler releases goes directly into the batch
-// that is being filled, or else into the queue of its slot. Protected by Inlet.mu.
+// feeds each received record to the assembler, which holds records until all that belong together, an assemblyGroup, have
+// arrived. It also runs the timer for the merge's timeout.
+//
+// A record that the assembler releases goes directly into the batch that is being filled, or else into the queue of its
+// slot. These are the queues of inlet.keyed, which otherwise serve keyed edges. Here, each fork or ordered sequence is
+// given a slot, whose queue keeps its records in order. Protected by Inlet.mu.
 type assemblyIntake struct {
 	*assembler
 	inlet         *Inlet
@@ -20,28 +23,31 @@ type assemblyIntake struct {
 
 func newAssemblyIntake(in *Inlet) *assemblyIntake {
 	ai := &assemblyIntake{inlet: in}
-	ai.assembler = newAssembler(&in.cfg, in.marks, ai)
+	ai.assembler = newAssembler(&in.cfg, in.marks, ai) // in.marks has the low-water marks of the sources
 	return ai
 }
 
-// fillBatch drains the inlet's queue before the slot queues, because its records may go directly into the batch.
+// fillBatch fills b, first from the inlet's queue, whose records may go directly into the batch, and then from the slot
+// queues that are ready.
 func (ai *assemblyIntake) fillBatch(b *Batch, now time.Time) {
 	ai.filling = b
 	ai.inlet.fillFromQueue(b, now)
 	ai.filling = nil
 	ai.inlet.keyed.fillFromReady(b)
-	// A record that is suspected of crashing nodes runs alone, with all other work stopped, to test the suspicion.
-	// That is needless once it has exceeded its attempts, because it then becomes a dead letter.
+	// A record that is suspected of crashing nodes gets an isolation run: it is handled alone, with all other work stopped, to
+	// test the suspicion. That is needless once it has exceeded its attempts, because it then becomes a dead letter.
 	if b.hasSuspects && b.Len() > 0 && b.Records[0].Attempt <= ai.inlet.cfg.Attempts {
 		ai.inlet.keyed.isolation.start(b, now)
 	}
 }
 
+// admitRecord passes the next record of rb, a batch that arrived on a link, to the assembler.
 func (ai *assemblyIntake) admitRecord(rb *receivedBatch, _ *Batch) bool {
 	ai.add(rb)
 	return true
 }
 
+// retryRecord arranges for record i of b, which has failed, to be retried on this node.
 func (ai *assemblyIntake) retryRecord(b *Batch, i int, n wire.Nack) {
 	qr := ai.inlet.keyed.prepareRetry(b, i, n)
 	qr.receiver = nil // detach it from its link: like the records queued after it, it must survive a close
@@ -51,12 +57,12 @@ func (ai *assemblyIntake) retryRecord(b *Batch, i int, n wire.Nack) {
 	b.retries = append(b.retries, qr)
 }
 
-// canDeliverNow admits a record to the batch that is being filled if no other record of its slot is ahead of it, and it
-// does not need a batch of its own.
+// canDeliverNow reports whether r may go directly into the batch that is being filled. It may if no other record of its
+// slot is ahead of it, and it does not need a batch of its own.
 func (ai *assemblyIntake) canDeliverNow(r *wire.Record) bool {
 	b, queue := ai.filling, &ai.inlet.keyed.slots[r.Slot]
-	// busyLanes is 0 if no handler has a record of the slot. Trail is the sequence path, whose kind 0 is an ordinary
-	// record. Suspect means that the record may have crashed a node.
+	// busyLanes is 0 if no handler has a record of the slot. Trail is the sequence path, and its tombstoneKind is 0 unless the
+	// record is a tombstone. Suspect means that the record may have crashed a node.
 	return b != nil && !b.runsAlone && len(queue.records) == 0 && queue.busyLanes == 0 && r.Attempt == 1 &&
 		!ai.inlet.cfg.singleAttempt() && sequencePath(r.Trail).tombstoneKind() == 0 &&
 		!r.Suspect && b.hasCapacity() && !b.isFromOtherSource(r)
@@ -75,8 +81,9 @@ func (ai *assemblyIntake) deliverNow(r *wire.Record, t *ackTracker, rb *received
 
 func (ai *assemblyIntake) queueForHandler(qr queuedRecord) { ai.inlet.keyed.enqueue(qr) }
 
-// requestTick starts the timeout timer, unless it is already running. A tick is skipped while the role is paused,
-// halted or backlogged, because the missing parts may be among the unread records.
+// requestTick schedules a tick, in which the assembler advances the timeout of each incomplete fork, unless one is already
+// scheduled. A tick is skipped while the role is paused, halted or backlogged, because the missing parts may be among the
+// unread records.
 func (ai *assemblyIntake) requestTick() {
 	if ai.tickScheduled || ai.Timeout == 0 {
 		return

@@ -180,7 +180,7 @@ func TestCancelledBatchIsFreed(t *testing.T) {
 	conn, _ := net.Pipe()
 	conn.Close()
 	s := &Sender{outlet: o, edge: o.edges[0], conn: conn, writer: &frameWriter{conn: conn}}
-	s.balancer = linkBalancer{sender: s, shared: &s.edge.balancer}
+	s.balancer = linkBalancer{sender: s, edgeState: &s.edge.balancer}
 	s.edge.health.addLink(s)
 	s.appendRecord(&wire.Record{Attempt: 1}, ackParent{tracker: new(ackTracker)}, 0)
 	s.cancelRecord(0)

@@ -12,29 +12,31 @@ import (
 	"weir/stream/wire"
 )
 
-// HeaderPartial marks a record whose merges proceed even if a branch has turned it into a dead letter, as they do with
-// Gather.Any.
+// HeaderPartial marks a record whose merges proceed with the remaining parts even if a branch has turned it into a dead
+// letter. A merge that is configured to accept any subset of its branches (Gather.Any) does that for all records.
 const HeaderPartial = "weir-job-partial"
 
 // amplificationHint is the advice in the error for a record that has produced too much output.
 const amplificationHint = "make less of each record, or raise --memory"
 
-// ticksPerTimeout is how often the timeout clock ticks during one Gather.Timeout. A fork thus waits at most an eighth
-// longer than the timeout.
+// ticksPerTimeout is how often assembler.tick runs during a merge's timeout, which is how long a fork waits for its
+// parts. A fork thus waits at most an eighth longer than the timeout.
 const ticksPerTimeout = 8
 
-// addToMerge adds a part to the group of its fork, and delivers the group once it is complete.
+// addToMerge adds a part to the group that collects the parts of its fork, and delivers the group once it is complete.
 //
 // A fork is a record that an upstream role copied to several branches, and a merge joins what the branches made of it.
-// The part's sequence path identifies the innermost fork, and gives the part's position within it. A branch without
-// output sends a tombstone, so a fork is complete when its parts and tombstones leave no gap. The merged record
-// continues with the prefix of the path before the fork, which lets merges nest.
+// The part's sequence path (Trail) identifies the innermost fork, and gives the part's position within it. The merged
+// record continues with the prefix of the path before the fork, which lets merges nest.
+//
+// A branch without output sends a tombstone, so a fork is complete when its parts and tombstones leave no gap. The kind
+// of a tombstone, which is stored in the path, gives the reason: the branch had no output, or the record became a dead
+// letter, or the group is already acked and needs no merging. The last is called a done tombstone. Each fork that a
+// tombstone passes adds tombstoneForkLevel to its kind, and the matching merge subtracts it again.
 func (a *assembler) addToMerge(p *groupPart) {
 	prefix, forkID, elems, ok := sequencePath(p.rec.Trail).splitAtLastFork()
 	p.elems = elems
-	// Trail is the sequence path. A done tombstone reports that a group is already acked. A tombstone's kind grows
-	// by tombstoneForkLevel at each fork that it passes, so a kind above that level is meant for a role after this
-	// merge.
+	// A kind above tombstoneForkLevel arose before this merge's fork, so the tombstone is meant for a role after the merge.
 	if kind := sequencePath(p.rec.Trail).tombstoneKind(); ok && kind > tombstoneForkLevel && kind%tombstoneForkLevel == tombstoneDone {
 		a.forwardDoneTombstone(p, prefix.withKind(kind-tombstoneForkLevel), forkID)
 		return
@@ -45,13 +47,15 @@ func (a *assembler) addToMerge(p *groupPart) {
 		group = a.findOrCreateGroup(groupID{gen, p.rec.Seq, forkGroupKey(forkID, prefix, elems)})
 	} else { // the record has not passed through a fork, so it is merged alone
 		prefix, forkID = p.rec.Trail, p.rec.Path
-		group = &assemblyGroup{slabs: &a.budget.slabs}
+		group = &assemblyGroup{slabs: &a.budget.slabs} // slabs is the pool of ack trackers
 	}
 	if group.delivered {
 		a.handleLatePart(group, p, prefix)
 		return
 	}
-	if p.rec.Seq < a.lowWater.firstUnacked(gen) { // already acked end to end; its sender must have been cut off by the network
+	// The source record is below the low-water mark, so it is acked end to end. The part's sender must have been cut off by
+	// the network.
+	if p.rec.Seq < a.lowWater.firstUnacked(gen) {
 		group.add(p)
 		group.ackWithoutDelivery()
 		return
@@ -59,7 +63,7 @@ func (a *assembler) addToMerge(p *groupPart) {
 	if group.merged.Attempt == 0 { // this is the fork's first part
 		group.merged = wire.Record{
 			Source: p.rec.Source, Gen: p.rec.Gen, Claim: p.rec.Claim, Seq: p.rec.Seq, Path: forkID,
-			Attempt: 1, Keyed: true, Slot: p.rec.Slot,
+			Attempt: 1, Keyed: true, Slot: p.rec.Slot, // Path is the last component of a record's ID
 		}
 		if len(prefix) > 1 || prefix.isOrdered() { // another assembling role waits beyond this fork
 			group.merged.Trail = prefix.withKind(0) // kind 0 is an ordinary record
@@ -79,6 +83,7 @@ func (a *assembler) addToMerge(p *groupPart) {
 		// If a part has used up its attempts by crashing nodes, the entire fork becomes a dead letter.
 		group.merged.Attempt = max(group.merged.Attempt, p.rec.Attempt)
 	}
+	// Limit the parts of one record. If the fork copied a block, the limit applies to each of the block's lines.
 	if limit := maxAmplifiedBytes(a.budget); group.bytes > limit && group.bytes/max(p.elems.findForkSize().lines, 1) > limit {
 		group.reject(fmt.Errorf("amplification: the parts of one record have more than %d bytes, a fourth of the memory: %s", limit, amplificationHint))
 	}
@@ -115,12 +120,13 @@ func forkGroupKey(fork uint64, prefix sequencePath, elems pathElements) uint64 {
 
 // handleLatePart handles a part that arrives after its fork has been delivered.
 func (a *assembler) handleLatePart(group *assemblyGroup, p *groupPart, prefix sequencePath) {
-	if group.timedOut && group.storedForkName != "" {
+	if group.timedOut && group.storedForkName != "" { // the fork's earlier parts were stored for a replay, so store this one too
 		a.partStore.storeLatePart(p)
 	}
 	p.release()
-	// Forward a done tombstone. Downstream, the merged record may be waiting for records that are already acked, or
-	// redelivered records may be waiting for this one, which is already acked.
+	// If an assembling role waits downstream, send it a done tombstone in two cases. If this part is a done tombstone, the
+	// merged record may be waiting there for records that are already acked. If the group is finished (reusable),
+	// redelivered records may be waiting there for the merged record, which is already acked.
 	if group.merged.Trail != nil && (sequencePath(p.rec.Trail).tombstoneKind() == tombstoneDone || group.reusable.Load()) {
 		r := group.merged
 		r.Trail = prefix.withKind(tombstoneDone)
@@ -137,6 +143,8 @@ func (a *assembler) completeFork(group *assemblyGroup, missing []string) {
 	group.seal()
 	group.dataParts = group.parts
 	if group.tombstones > 0 || len(missing) > 0 {
+		// If the fork fails, the parts that did arrive are stored as fragments, so that a replay can complete it later. fork is
+		// the name under which they are stored, or "" if no dead letter will refer to them.
 		fragments, fork := a.partStore.collectFragments(group)
 		tombstone := a.resolveMissingBranches(group, missing)
 		if fork != "" && (tombstone == tombstoneDeadLetter || group.rejectErr != nil) {
@@ -184,8 +192,9 @@ func (a *assembler) resolveMissingBranches(group *assemblyGroup, missing []strin
 	// A tombstone with placeholderBody only fills a gap in the sequence, and names no role.
 	missing = slices.DeleteFunc(missing, func(role string) bool { return role == placeholderBody })
 	switch {
+	// Return 0 if the fork is already rejected, or if it has data and may be merged. Missing branches are tolerated if the
+	// merge accepts any subset of them (a.Any), or if one became a dead letter and the record has HeaderPartial.
 	case group.rejectErr != nil,
-		// Gather.Any lets the merge proceed although branches are missing.
 		len(group.dataParts) > 0 && (len(missing) == 0 || a.Any || tombstone == tombstoneDeadLetter && group.dataParts[0].rec.Header[HeaderPartial] != ""):
 		return 0
 	case a.Any, tombstone == tombstoneDeadLetter: // nothing to merge, or the record already has its dead letter

@@ -11,11 +11,12 @@ import (
 const maxTotalRingSize = 1 << 17
 
 // orderCursor is the reorder buffer of an ordered role for one generation of a source. Such a role must handle records
-// in the order in which the tap read them, although they arrive through different nodes.
+// in the order in which the tap read them, although they arrive through different nodes. The role's assembler has one
+// cursor for each generation. To deliver a record is to pass it to the role's handler.
 //
 // Everything that descends from the source record nextSeq is delivered as soon as it is complete, and later records
-// wait. In the common case, a source record has exactly one descendant, which waits in ring. Several descendants are
-// collected in an assemblyGroup.
+// wait. A waiting record is a groupPart, whose tracker is the handle by which it is acked. In the common case, a source
+// record has exactly one descendant, which waits in ring. Several descendants are collected in an assemblyGroup.
 type orderCursor struct {
 	generationID
 	nextSeq   uint64      // the next source record to deliver
@@ -66,7 +67,7 @@ func (a *assembler) tryDeliverDirect(rb *receivedBatch) bool {
 		cursor.ringCount > 0 && a.ringEntry(cursor, r.Seq).tracker != nil {
 		return false
 	}
-	a.out.deliverNow(r, rb.take(), nil, nil) // no buffer and no group: Inlet.fillFromReceived attaches rb to the batch
+	a.out.deliverNow(r, rb.take(), nil, nil) // The nils are the record's buffer and group. It has no group, and the caller retains rb for it.
 	cursor.nextSeq++
 	a.deliverReady(cursor)
 	return true
@@ -90,7 +91,7 @@ func (a *assembler) addToOrder(p *groupPart) {
 		a.deliverPart(p) // a redelivery, which a sink will drop
 		return
 	}
-	// A done tombstone reports that the descendants of this source record were acked before, so no more will arrive.
+	// A tombstone of this kind says that the descendants of this source record were acked before, so no more will arrive.
 	done := sequencePath(p.rec.Trail).tombstoneKind() == tombstoneDone
 	if entry := a.ringEntry(cursor, p.rec.Seq); entry != nil && group == nil {
 		if entry.tracker == nil && !done && p.elems.isOnlyDescendant() {
@@ -123,8 +124,8 @@ func (a *assembler) cursorFor(r *wire.Record) *orderCursor {
 	return a.lastCursor
 }
 
-// evictIdleCursors frees the rings of generations that have no waiting records. It removes such a cursor entirely if
-// its low-water mark has been evicted.
+// evictIdleCursors frees the rings of generations that have no waiting records. Only a limited number of low-water
+// marks is stored for each source. If that of an idle generation has been discarded, its cursor is removed too.
 func (a *assembler) evictIdleCursors() {
 	if len(a.cursors) <= 1 {
 		return
@@ -170,7 +171,7 @@ func (a *assembler) deliverReady(cursor *orderCursor) {
 
 // deliverGroup delivers all descendants of one source record, in order.
 func (a *assembler) deliverGroup(id groupID, group *assemblyGroup) {
-	group.seal()
+	group.seal() // The group accepts no more parts.
 	switch n := len(group.parts); {
 	case group.ackedEarlier:
 		group.ackWithoutDelivery()
@@ -180,7 +181,7 @@ func (a *assembler) deliverGroup(id groupID, group *assemblyGroup) {
 		delete(a.groups, id)
 	default:
 		group.unacked.Store(int32(n))
-		var trackers []ackTracker // ack trackers are allocated in slabs of at most maxSlabTrackers
+		var trackers []ackTracker // the unused rest of a slab, an array of trackers that is allocated in one piece
 		for i, p := range group.parts {
 			if len(trackers) == 0 {
 				trackers = group.slabs.get(min(n-i, maxSlabTrackers), group, uint64(i)).trackers[:min(n-i, maxSlabTrackers)]

@@ -16,15 +16,16 @@ import (
 // that the next role made from them become orphans in turn. Dropping an orphan acks nothing, so it cannot lose a
 // record.
 
-// isOrphan reports whether nobody awaits the ack of the tracked input.
+// isOrphan reports whether nobody awaits the ack of the input record that t tracks. Trackers are allocated in slabs, and
+// the owner of a slab is the link or the source from which the inputs came.
 func (t *ackTracker) isOrphan() bool { return t.slab.owner.isCancelled(t.seq) }
 
 // isCancelled reports whether Source.Run has returned, after which nobody awaits any ack.
 func (s *Source) isCancelled(uint64) bool { return s.returned.Load() }
 
-// slotsWithUnhandledOrphans returns the slots of a keyed edge that have orphans which no handler has finished. The
-// earlier orphans in those slots must not be dropped. If the link closed, the next node would otherwise get the later
-// records of a key without the earlier ones. The caller must hold Outlet.mu.
+// slotsWithUnhandledOrphans returns the slots of a keyed edge that have orphans which no downstream handler has
+// finished. In those slots, even the earlier orphans, which were handled, must not be dropped. If the link then closed,
+// the slot's next owner would get the later records of a key without the earlier ones. The caller must hold Outlet.mu.
 func (s *Sender) slotsWithUnhandledOrphans() (slots [topology.Slots]bool) {
 	k := s.edge.keyed
 	if k == nil || k.key.Gathers() { // skip edges without a key, and those to a merge or an ordered role
@@ -51,8 +52,8 @@ func (s *Sender) cancelRecord(seq uint64) {
 	wait.Notify(s.wakeWriter)
 }
 
-// appendCancelFrame appends a CANCEL frame that lists all link sequence numbers which have left the send window. Each
-// frame is cumulative, so neither end needs to remember earlier ones.
+// appendCancelFrame appends a CANCEL frame that lists the sequence numbers of all records that have left the link's send
+// window, whether acked or dropped. Each frame is cumulative, so neither end needs to remember earlier ones.
 func (s *Sender) appendCancelFrame(frames []byte) []byte {
 	var removed rangeSet
 	if s.window.base > 0 {

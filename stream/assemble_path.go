@@ -9,12 +9,14 @@ import (
 // merge or an ordered role) uses it to sort records, and to tell when none is missing, without knowing the graph or any
 // counts. Exported fields call it a Trail.
 //
-// The first byte gives the kind of the record. It is followed by varint elements, which each role on the route extends:
+// The first byte gives the kind of the record. It is followed by varint elements. For each output, a role appends these
+// to the path of its input, in order:
 //
-//   - An index element has the number of the output among those of its input, and a flag for the last one.
-//   - If the input has several outputs, a digest element with a hash of all of them precedes the index.
-//   - If an output is copied to several edges, a digest of those edges and the index of the copy follow.
-//   - If the copies will be merged, a fork element with the fork's ID, and a digest of its body, precede those two.
+//  1. If the input has several outputs, a digest element with a hash of all of them.
+//  2. An index element, with the output's number among those of its input, and a flag for the last one.
+//  3. If the output is copied to several edges and the copies will be merged, a fork element with the fork's ID, and a
+//     digest element of the output's body.
+//  4. If the output is copied to several edges, a digest element of those edges, and an index element for the copy.
 type sequencePath []byte
 
 // The kinds of records. Kind 0 is an ordinary record. Any other kind is a tombstone, which is a placeholder that says
@@ -22,11 +24,13 @@ type sequencePath []byte
 const (
 	tombstoneNoOutput   = 1 // a role produced no output for its input
 	tombstoneDeadLetter = 2 // the record became a dead letter
-	tombstoneDone       = 3 // the group that this position belongs to is already acked
-	// tombstoneForkLevel is added to the kind at each fork that a tombstone passes, and subtracted at the matching
-	// merge. It shows that no branch of that fork caused the tombstone.
+	// tombstoneDone says that the records with which this position was to be assembled are already acked.
+	tombstoneDone = 3
+	// tombstoneForkLevel is added to the kind at each fork that a tombstone passes, and subtracted at the matching merge.
+	// A merge can thus tell a tombstone from before its fork from one that one of its branches has caused.
 	tombstoneForkLevel = 4
-	// pathOrderedFlag is set in the first byte if an ordered role waits beyond all forks of the path.
+	// pathOrderedFlag is set in the first byte if an ordered role will sort the record after all forks in the path have
+	// been merged.
 	pathOrderedFlag = 1 << 7
 )
 
@@ -71,7 +75,7 @@ func (p sequencePath) tombstoneKind() byte {
 	return p[0] &^ pathOrderedFlag
 }
 
-// isOrdered reports whether an ordered role waits for the record beyond all forks of the path.
+// isOrdered reports whether the path has pathOrderedFlag.
 func (p sequencePath) isOrdered() bool { return len(p) > 0 && p[0]&pathOrderedFlag != 0 }
 
 // withKind returns a copy of the path with the given kind, and with spare capacity for a few more elements.

@@ -9,33 +9,37 @@ import (
 	"weir/topology"
 )
 
-// outputPosition is the position of an output among the outputs of its input, which is called its parent. pathBuilder
-// turns it into a sequence path, by which a downstream merge or ordered role assembles the records. The zero value is
-// for an output that no such role waits for.
+// A merge or an ordered role must know when it has received all outputs that descend from one record. It is said to wait
+// for that record. Each output on its way to such a role therefore carries a sequence path, which says where the output
+// stands among its siblings, and which of them is the last. This file builds those paths.
 //
-// Exactly one output of a parent has last set. siblings is set if index is above 0 or last is false.
+// outputPosition is the position of an output among the outputs of its input, which is called its parent. pathBuilder
+// turns it into a sequence path. The zero value is for an output that no assembling role waits for.
+//
+// Exactly one output of a parent has last set. siblings is non-nil if the parent has several outputs.
 type outputPosition struct {
 	parentPath    sequencePath // nil if the parent has no sequence path
-	annotation    sequencePath // encoded bytes that the handler attached to the output for the merge
+	annotation    sequencePath // extra data from the handler for the merge; it travels inside the path, so it is encoded as path elements
 	isRoot        bool         // the output is a source record, and has no parent
 	noOutput      bool         // there is no output, so only tombstones are sent
 	tombstoneKind byte         // the kind of tombstone for each edge group (see pathBuilder) that does not get the output
 	index         int          // from 0
 	last          bool
 	siblings      *siblingSet // state shared with the other outputs; may be nil for an only output
-	sentDirect    bool        // the edges without sequence paths already have their copies
+	sentDirect    bool        // the output was already sent on the edges that lead to no assembling role
 }
 
 // siblingSet is the state that all outputs of one parent share.
 type siblingSet struct {
 	ports      []string             // the ports of the outputs
 	digest     uint64               // hash of all outputs, in order
-	ackGroups  map[string]*ackGroup // keyed by the names of the assembling roles that wait (topology.Trail.For)
-	parentPath sequencePath         // set only if there are several edge groups, and other records wait for the parent
-	// doneSentAt is when sendDoneToOtherGroups last sent done tombstones, which report that a group is already
-	// acked, or when it was first called.
+	ackGroups  map[string]*ackGroup // the outputs that are acked together, keyed by the names of the assembling roles that wait for them
+	parentPath sequencePath         // set only if the outputs go to several edge groups, and an assembling role waits for the parent
+	// Some outputs may be acked by their assembling role while a sibling is still held at another. The parent then stays
+	// unacked, so this node sends tombstones to report that those outputs are done. doneSentAt is when it last did that, or
+	// when it first considered it.
 	doneSentAt   time.Time
-	doneInterval time.Duration // how long after doneSentAt it sends them again
+	doneInterval time.Duration // how long after doneSentAt those tombstones are sent again
 }
 
 func newSiblingSet() *siblingSet { return &siblingSet{ackGroups: make(map[string]*ackGroup)} }
@@ -68,7 +72,9 @@ func newPathBuilder(item *outputItem, copies []edgeCopy, isTombstone bool, hooks
 	pb.parentAwaited = pb.sequencing.For != "" && item.pos.parentPath != nil
 	if isTombstone {
 		if pb.tombstoneKind = item.pos.tombstoneKind; pb.sequencing.Fork {
-			pb.tombstoneKind += tombstoneForkLevel // the merge subtracts this, and sees that no branch caused the tombstone
+			// The kind also counts the forks that a tombstone has passed: each fork adds this constant, and its merge subtracts it.
+			// The merge thus sees that the tombstone arose before the fork, and not in one of its branches.
+			pb.tombstoneKind += tombstoneForkLevel
 		}
 	}
 	if pb.sequencing.Fork && !isTombstone && item.rec.Header[HeaderRecord] != RecordFile { // a file is not counted in lines
@@ -77,7 +83,7 @@ func newPathBuilder(item *outputItem, copies []edgeCopy, isTombstone bool, hooks
 	if len(copies) > 1 && !item.pos.isRoot { // a source record is the same on every attempt
 		pb.bodyHash = xxh3.Hash(item.rec.Body)
 	}
-	if len(copies) > 1 && !hooks.Has(BugNoShape) { // the simulator can inject the bug of omitting this hash
+	if len(copies) > 1 && !hooks.Has(BugNoShape) { // BugNoShape is a planted bug that omits this hash.
 		for i := range copies {
 			pb.branchHash = xxh3.HashStringSeed(copies[i].edge.spec.To, pb.branchHash)
 		}
@@ -99,7 +105,7 @@ func (pb *pathBuilder) appendPath(p sequencePath, item *outputItem, i int) seque
 	p = append(p, pb.tombstoneKind)
 	if pb.parentAwaited {
 		p = append(p, pos.parentPath[1:]...)
-		p[start] |= pos.parentPath[0] & pathOrderedFlag
+		p[start] |= pos.parentPath[0] & pathOrderedFlag // inherit the flag that says that an ordered role waits
 		if pos.index > 0 || !pos.last {
 			p = p.appendDigest(pos.siblings.digest)
 		}
@@ -108,9 +114,9 @@ func (pb *pathBuilder) appendPath(p sequencePath, item *outputItem, i int) seque
 		}
 	}
 	if pb.sequencing.Fork {
-		p = p.appendFork(item.rec.Path).appendDigest(pb.bodyHash) // rec.Path, the output's ID path, serves as the fork's ID
+		p = p.appendFork(item.rec.Path).appendDigest(pb.bodyHash) // rec.Path is the part of the record's ID that tells outputs apart, not a sequence path. It serves as the fork's ID.
 	}
-	if pb.size.lines > 0 && len(p)-start <= maxPathBytesForSize {
+	if pb.size.lines > 0 && len(p)-start <= maxPathBytesForSize { // The line counts are optional, and a long path has no space for them.
 		p = p.appendForkSize(pb.size)
 	}
 	if pb.copies > 1 {

@@ -16,16 +16,19 @@ import (
 )
 
 // If a record fails in one branch of a fork, replaying only its dead letter is not enough, because the merge also needs
-// the results of the other branches. A failed fork is therefore stored as a set of fragments:
+// the results of the other branches. A failed fork is therefore stored as a set of fragments, each of which is a Letter:
 //
 //  1. The dead letter of a branch includes its sequence path, which is its position within the fork.
 //  2. A merge that abandons the fork, because of such a dead letter or its timeout, stores the other parts with their
 //     sequence paths.
 //  3. Together, these fragments fill every position of the fork (CompleteFork). A replay sends each one to its role, as
 //     an output of one new source record, and the merges assemble them as they would have the first time.
+//
+// An encoded sequence path starts with one byte, the kind of tombstone or 0, which is followed by its elements. A merge
+// collects the parts of one fork in an assemblyGroup.
 
-// headerFrom carries the Record.From of a replayed part to its merge, because the link of a replay does not start at a
-// role.
+// headerFrom is the record header that tells a merge which role produced a replayed part (Record.From). A merge normally
+// learns that from the link, but the link of a replay does not start at a role.
 const headerFrom = "weir-from"
 
 // fromOutermostFork returns the path from its outermost fork on, or nil if it has no fork. The earlier elements are
@@ -55,8 +58,8 @@ func (p sequencePath) withoutForkIDs() (elems pathElements, forks int) {
 }
 
 // forkName returns a name that is the same for all fragments of one fork. p must come from fromOutermostFork.
-// The name covers the hashes (digest elements) after the fork's ID, which distinguish attempts and sets of
-// branches.
+// The name covers the fork's ID and the digests after it. A digest is an element that holds a hash instead of a position,
+// and distinguishes different attempts, or different sets of branches, of the same fork.
 func forkName(id ID, p sequencePath) string {
 	rest := p.elements()[9:]
 	for len(rest) > 0 {
@@ -141,12 +144,11 @@ type forkPartStore struct {
 	store             func(context.Context, Letter) error
 }
 
-// KeepParts makes a merge store the parts of each fork that it abandons because of dead letters, so that the
-// fork can be replayed. It applies only if storesDeadLetters reports true for all roles that produced those dead
-// letters. storesDeadLetters must not block. Like the dead letter store InletConfig.Dead, store returns nil once
-// the entry is durable. Call KeepParts before Run.
+// KeepParts makes a merge store the parts of each fork that it abandons because of dead letters, so that the fork can be
+// replayed. It applies only if storesDeadLetters reports true for all roles that produced those dead letters.
+// storesDeadLetters must not block. store must return nil only once the entry is durable. Call KeepParts before Run.
 func (in *Inlet) KeepParts(storesDeadLetters func(role string) bool, store func(context.Context, Letter) error) {
-	if in.assembly != nil && !in.assembly.Order {
+	if in.assembly != nil && !in.assembly.Order { // the role is a merge, and not an ordered role
 		in.assembly.partStore = &forkPartStore{in, storesDeadLetters, store}
 	}
 }
@@ -183,7 +185,7 @@ func (ps *forkPartStore) collectFragments(group *assemblyGroup) (fragments []Let
 // the part's position.
 func (ps *forkPartStore) toFragment(p *groupPart) (_ Letter, needed bool) {
 	receiver, _ := p.tracker.inboundLink()
-	r := appendRecord(nil, &p.rec, p.tracker)[0]
+	r := appendRecord(nil, &p.rec, p.tracker)[0] // converts the part from its wire form to a Record
 	r.restoreFrom()
 	r.ID.Sum = xxh3.Hash(p.rec.Trail)
 	r.Body = slices.Clone(r.Body)
@@ -192,7 +194,8 @@ func (ps *forkPartStore) toFragment(p *groupPart) (_ Letter, needed bool) {
 	// Part marks the entry as a stored part, which has not failed itself.
 	l := Letter{Pipeline: receiver.hello.Pipeline, Role: ps.inlet.cfg.Role, Record: r, Part: true}
 	l.setForkPosition(p.rec.Trail)
-	// Records and "no output" tombstones are needed. The remainder ignores how many forks a tombstone has passed.
+	// Ordinary records and "no output" tombstones are needed. A tombstone's kind grows by tombstoneForkLevel at each fork
+	// that it passes, so taking it modulo that constant gives the original kind.
 	return l, sequencePath(p.rec.Trail).tombstoneKind()%tombstoneForkLevel <= tombstoneNoOutput
 }
 
@@ -202,6 +205,7 @@ func (ps *forkPartStore) storeAsync(fragments []Letter, parts []groupPart) {
 	if len(fragments) == 0 {
 		return
 	}
+	// Take a reference on each part's ack tracker. A part is acked only when all references have been released.
 	trackers := make([]*ackTracker, len(parts))
 	for i := range parts {
 		trackers[i] = parts[i].tracker
@@ -210,7 +214,7 @@ func (ps *forkPartStore) storeAsync(fragments []Letter, parts []groupPart) {
 	if in.closed {
 		return // the parts stay unacked, and are redelivered when their links close
 	}
-	ctx := in.stealer.ctx         // the context of Inlet.Run
+	ctx := in.stealer.ctx         // the context of Inlet.Run, which the work stealer happens to store
 	in.deadLetters.wg.Go(func() { // exits when the fragments are stored or ctx is done
 		if wait.Acquire(ctx, in.deadLetters.sem) != nil {
 			return
@@ -222,7 +226,7 @@ func (ps *forkPartStore) storeAsync(fragments []Letter, parts []groupPart) {
 			}
 		}
 		for _, t := range trackers {
-			in.cfg.Budget.slabs.releaseOne(t)
+			in.cfg.Budget.slabs.releaseOne(t) // drops the reference, and acks the part if it was the last
 		}
 	})
 }
@@ -238,6 +242,7 @@ func (ps *forkPartStore) storeLatePart(p *groupPart) {
 // emitReplayedFork sends the fragments of a fork in place of the source record root, each on the edge to its role. The
 // caller must hold o.mu.
 func (o *Outlet) emitReplayedFork(ctx context.Context, root *outputItem) error {
+	// The merge acks all fragments together, so they form one ack group.
 	forkAcks := &ackGroup{isFork: true}
 	for i, l := range o.cfg.Pieces() { // Pieces returns the fragments of the fork
 		item := *root
@@ -253,6 +258,7 @@ func (o *Outlet) emitReplayedFork(ctx context.Context, root *outputItem) error {
 			}
 			// Read the count of memory releases first, so that the wait cannot miss one.
 			releaseSeq := o.cfg.Budget.releaseCount()
+			// Try to send the fragment. If the edge has no capacity, busy is what to wait for.
 			busy := trySendCopies([]edgeCopy{{edge: o.openEdges[edgeIndex], seqPath: l.Trail, ackGroup: forkAcks}}, &item)
 			if busy == nil {
 				break

@@ -27,15 +27,16 @@ const (
 	// PortErr is the port for the lines that a program writes to stderr. If no edge starts there, the lines are
 	// discarded.
 	PortErr = "err"
-	// maxPendingDeadLetters limits the dead letters that an inlet writes concurrently. A further one blocks the handler
-	// loop that produced it. The limit is high enough to share a store's fsync, and needs little memory.
+	// maxPendingDeadLetters limits the dead letters that an inlet writes concurrently. A further one blocks the goroutine
+	// that runs the handler. The limit is high enough to share a store's fsync, and needs little memory.
 	maxPendingDeadLetters = 16
 	// maxReasonBytes limits the reason in a dead letter's header. If the headers are too large, the reason is truncated
 	// down to minReasonBytes before the record's own headers are dropped.
 	maxReasonBytes = 1 << 10
 	minReasonBytes = 128
-	// deadLetterOrdinal is the output number that goes into the ID of a record that leaves through PortDead. Regular
-	// outputs have ordinals from 0 up. Unrouted outputs, whose port has no edge, have those below deadLetterOrdinal.
+	// An output's ID includes its ordinal, its number among the outputs of its input record. Regular outputs have ordinals
+	// from 0 up. deadLetterOrdinal is the ordinal of a record that leaves through PortDead. Unrouted outputs, whose port has
+	// no edge, have those below it.
 	deadLetterOrdinal = -1
 	// minUnroutedOrdinal is the lowest ordinal of an output for a port without an edge. Outputs at PortErr have the
 	// ordinals below it.
@@ -54,12 +55,12 @@ const (
 type pendingDeadLetter struct {
 	Letter
 	claim   uint64       // the fencing token under which the tap read the record
-	tracker *ackTracker  // of the failed record; the dead letter counts as its output
+	tracker *ackTracker  // counts the failed record's unacked outputs, of which the dead letter is one
 	seqPath sequencePath // the record's position at a downstream merge or ordered role, or nil
 }
 
-// deadLetterWriter writes the dead letters of an inlet to their destination. At most maxPendingDeadLetters dead
-// letters, or bundles of them, are in progress at a time. It is safe for concurrent use.
+// deadLetterWriter writes the dead letters of an inlet to their destination. At most maxPendingDeadLetters writes are in
+// progress at a time. It is safe for concurrent use.
 type deadLetterWriter struct {
 	cfg     *InletConfig
 	wg      *sync.WaitGroup // Inlet.Run waits for it
@@ -77,14 +78,15 @@ func (w *deadLetterWriter) hasDestination() bool {
 func (w *deadLetterWriter) writeAsync(ctx context.Context, b *Batch, i int, rec Record, err error) {
 	rec.Body, rec.Key, rec.Header = slices.Clone(rec.Body), slices.Clone(rec.Key), maps.Clone(rec.Header)
 	l := b.newDeadLetter(i, rec, err)
-	// After a partial failure, only some lines are dead letters, and the outputs for the others fill the record's
-	// position.
+	// The dead letter takes the record's place in the sequence path, so that a downstream merge or ordered role does not
+	// wait for the record. If only some of its lines failed, the outputs of the other lines take that place instead.
 	if !isPartialFailure(err) {
 		l.seqPath = slices.Clone(b.emitters[i].seqPath)
 	}
+	// group is set if the record is the result of a merge.
 	if group := b.emitters[i].group; group != nil {
 		l.Fork = group.storedForkName // lets a replay find the stored parts of the merged record
-	} else if rec.Port == "" {
+	} else if rec.Port == "" { // The dead letter is the input record itself, not an unrouted output.
 		l.setForkPosition(l.seqPath)
 	}
 	atomic.AddInt32(&l.tracker.refs, 1)
@@ -94,14 +96,14 @@ func (w *deadLetterWriter) writeAsync(ctx context.Context, b *Batch, i int, rec 
 	w.wg.Go(func() { // exits when the dead letter is stored or ctx is done
 		defer w.releasePermit()
 		if w.writeOrStopRun(ctx, l) == nil {
-			w.cfg.Budget.slabs.releaseOne(l.tracker)
+			w.cfg.Budget.slabs.releaseOne(l.tracker) // Drop the reference added above. Dropping the last one acks the record.
 		}
 	})
 }
 
 // newDeadLetter returns a dead letter, without a sequence path, for rec, which is record i or a part of it.
 func (b *Batch) newDeadLetter(i int, rec Record, err error) *pendingDeadLetter {
-	r, _ := b.trackers[i].inboundLink()
+	r, _ := b.trackers[i].inboundLink() // the link's receiver, whose handshake (hello) names the pipeline
 	l := &pendingDeadLetter{tracker: b.trackers[i], claim: b.claims[i], Letter: Letter{
 		Pipeline: r.hello.Pipeline, Role: b.inlet.cfg.Role, Record: rec, Reason: err.Error(),
 	}}
@@ -131,7 +133,8 @@ func (w *deadLetterWriter) writeOrStopRun(ctx context.Context, l *pendingDeadLet
 func (w *deadLetterWriter) writeUnrouted(ctx context.Context, b *Batch, i int) {
 	for k, o := range b.emitters[i].unrouted {
 		rec := b.Records[i]
-		// Derive the ID as for an output that is not the input's last. Sum is the hash of the body.
+		// ID.Path is a hash that tells apart the descendants of one source record. The argument false means that this is not
+		// the input's last output. Sum is the hash of the body.
 		rec.ID.Path = childIDPath(rec.ID.Path, b.outlet.roleHash, deadLetterOrdinal-1-k, false)
 		rec.ID.Sum = xxh3.Hash(o.Body)
 		rec.Out = o
@@ -142,7 +145,8 @@ func (w *deadLetterWriter) writeUnrouted(ctx context.Context, b *Batch, i int) {
 
 // deliver sends a dead letter through PortDead if an edge starts there. It uses the dead letter store instead if there
 // is no such edge, if the dead letter is an output for another port, or if it is too large for an edge, as the joined
-// parts of a fork may be. If a downstream merge or ordered role is waiting for a stored record, it gets a tombstone.
+// parts of a fork may be. If the record goes to the store while a downstream merge or ordered role is waiting for it,
+// deliver sends that role a tombstone.
 func (w *deadLetterWriter) deliver(ctx context.Context, l *pendingDeadLetter) error {
 	o := w.cfg.Outlet
 	if o == nil || l.Record.Port != "" {
@@ -165,7 +169,7 @@ func (w *deadLetterWriter) deliver(ctx context.Context, l *pendingDeadLetter) er
 	if err := w.writeToStore(ctx, l); err != nil || l.seqPath == nil {
 		return err
 	}
-	item.pos.noOutput = true
+	item.pos.noOutput = true // Send only the tombstone.
 	return o.emit(ctx, []outputItem{item})
 }
 

@@ -18,17 +18,21 @@ import (
 )
 
 // A handler or sink can turn single lines of a block into dead letters, while the other lines proceed. A block may have
-// thousands of bad lines, so a batch collects these dead letters into bundles. A bundle takes one permit of the
-// deadLetterWriter, like a single dead letter. Its entries are passed to InletConfig.Dead concurrently, so that a store
-// can write them with one fsync.
+// thousands of bad lines, so a Batch, the records of one handler call, collects these dead letters into bundles. In this
+// file, a bundle is a group of dead letters that are written together.
+//
+// The inlet's deadLetterWriter has a semaphore that limits the writes in progress. A bundle takes one permit of it, like
+// a single dead letter. Its entries are passed to the dead letter store concurrently, so that the store can write them
+// with one fsync.
 
 const (
 	// maxBundleDeadLetters and maxBundleBytes limit the size of a bundle. With maxPendingDeadLetters bundles, an inlet
 	// has at most 4096 dead letters in progress, each in its own goroutine.
 	maxBundleDeadLetters = 256
 	maxBundleBytes       = 256 << 10
-	// lineDeadLetterSalt goes into the ID of a line's dead letter, in place of the hash of the role. It keeps that
-	// ID apart from those of the parts into which a keyed edge splits a block, which use 0.
+	// lineDeadLetterSalt goes into the hash that derives the ID of a line's dead letter from the ID of its block. A normal
+	// output uses the hash of its role there, and the pieces into which a keyed edge splits a block use 0, so these IDs
+	// stay distinct.
 	lineDeadLetterSalt = 1
 )
 
@@ -36,7 +40,7 @@ const (
 type FailedLine struct {
 	Index  int               // line index in the record, from 0; determines the dead letter's ID
 	Body   []byte            // without the newline; the entire body if the record is a file
-	Header map[string]string // added to the record's headers, for example HeaderLine
+	Header map[string]string // added to the record's headers in the dead letter
 	Err    error             // the reason, which should identify the line
 }
 
@@ -70,8 +74,8 @@ func (b *Batch) deadLetterLines(ctx context.Context, i int, lines FailedLines) {
 	}
 }
 
-// describe identifies the line for an error message. If location has the number of the block's first line and an
-// optional file name (see HeaderAt), it gives the line number in the input. Otherwise it quotes the line.
+// describe identifies the line for an error message. location may hold the number of the block's first line, optionally
+// followed by a space and a file name. If so, describe gives the line number in the input. Otherwise it quotes the line.
 func (l FailedLine) describe(location string) string {
 	digits, file, _ := strings.Cut(location, " ")
 	if first, err := strconv.ParseUint(digits, 10, 63); err == nil && first > 0 {
@@ -87,8 +91,8 @@ func (l FailedLine) describe(location string) string {
 // If PoisonLine returns an error, the record has been nacked, and the handler should stop working on it. If dead
 // letters have no destination, the nack stops the run with l.Err and exit code 65.
 func (b *Batch) PoisonLine(ctx context.Context, i int, l FailedLine) error {
-	// A view is the subset of a batch whose outputs go to the output journal. Keep this record out of the journal,
-	// and pass the call to the full batch, with the record's index there.
+	// If fullBatch is set, b is only the subset of that batch whose outputs go to the output journal. discardOutputs keeps
+	// this record out of the journal, and returns its index in the full batch, which then handles the call.
 	if b.fullBatch != nil {
 		return b.fullBatch.PoisonLine(ctx, b.journaling[i].discardOutputs(), l)
 	}
@@ -112,12 +116,14 @@ func (b *Batch) PoisonLine(ctx context.Context, i int, l FailedLine) error {
 	maps.Copy(rec.Header, b.Records[i].Header)
 	maps.Copy(rec.Header, l.Header)
 	switch entireRecord := rec.IsFile() || len(l.Body) == len(rec.Body); {
-	// Upstream of a merge or an ordered role, the dead letter must take the record's position, so fail the record.
+	// defersOutputs means that a merge or an ordered role is downstream. That role waits for something to fill this record's
+	// position, so fail the record itself, and its dead letter will.
 	case entireRecord && b.defersOutputs:
 		b.Records[i].Header, e.nackErr = rec.Header, Poison(l.Err)
 		return nil
 	case !entireRecord:
-		// Give the line an ID of its own, as an output that is not the last. Sum is the hash of the body.
+		// Derive an ID for the line as if it were output number l.Index of the record; false means that it is not the last
+		// output. Path identifies a record among the descendants of its source record, and Sum is the hash of the body.
 		rec.ID.Path, rec.ID.Sum = childIDPath(rec.ID.Path, lineDeadLetterSalt, l.Index, false), xxh3.Hash(l.Body)
 	}
 	rec.Body, rec.Key = bytes.Clone(l.Body), bytes.Clone(rec.Key)
@@ -142,7 +148,7 @@ func (b *Batch) takeBundle() []lineDeadLetter {
 	bundle := slices.DeleteFunc(b.bundle, func(l lineDeadLetter) bool { return l.emitter.nackErr != nil })
 	b.bundle, b.bundleBytes = nil, 0
 	for _, l := range bundle {
-		atomic.AddInt32(&l.tracker.refs, 1)
+		atomic.AddInt32(&l.tracker.refs, 1) // refs counts what must be acked before the record is
 	}
 	return bundle
 }
@@ -188,9 +194,10 @@ func (b *Batch) writeBundleAsync(ctx context.Context) {
 	})
 }
 
-// writeBundle writes all dead letters of a bundle: in order if they leave through PortDead, and concurrently if they go
-// to a store.
+// writeBundle writes all dead letters of a bundle: in order if they are emitted to another role, and concurrently if they
+// go to a store.
 func (w *deadLetterWriter) writeBundle(ctx context.Context, bundle []lineDeadLetter) error {
+	// The dead letters leave through PortDead, the role's output port "dead", if an edge is connected to it.
 	inOrder := w.cfg.Outlet != nil && w.cfg.Outlet.hasOpenEdge(PortDead)
 	errs := make([]error, len(bundle))
 	var group sync.WaitGroup

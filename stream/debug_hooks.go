@@ -10,7 +10,7 @@ type Hooks struct {
 	Watch func(Event)
 	// Reached is called with the name of each rare branch that is taken, for coverage. The rules of Watch apply.
 	Reached func(branch string)
-	// Emitted receives a complete copy of each new record on an edge. It may be nil. The rules of Watch apply.
+	// Emitted receives a complete copy (a Peeked) of each new record on an edge. It may be nil. The rules of Watch apply.
 	Emitted func(topology.Edge, Peeked)
 	// Bug is the bug to inject, in order to test that the simulator's checks detect it.
 	Bug Bug
@@ -20,7 +20,7 @@ type Hooks struct {
 // what the fields mean for each kind.
 type Event struct {
 	Kind   EventKind
-	Hello         // identifies the link and its generation
+	Hello         // the link's opening frame, whose fields Link and Generation identify it
 	Lo, Hi uint64 // usually the half-open range [Lo, Hi) of link sequence numbers
 	Again  int    // number of redelivered records, for EventSent
 	Held   int64  // memory in use on the node, in bytes; for EventSeen, a number of IDs
@@ -31,7 +31,8 @@ type Event struct {
 // Link.To empty, because it is the local node.
 type EventKind uint8
 
-// The kinds of events. Unless stated otherwise, Lo and Hi are link sequence numbers.
+// The kinds of events. Unless stated otherwise, Lo and Hi are link sequence numbers, with which a link numbers the
+// records that it carries. A prefix names the side that reports the event. Generation and Link are fields of Hello.
 const (
 	_              EventKind = iota
 	EventOpen                // sender: the link has opened, and may send records below Hi
@@ -44,10 +45,10 @@ const (
 	EventTaken               // receiver: handlers took the records below Lo; those below Hi may be sent
 	EventDone                // receiver: [Lo, Hi) are acked
 	EventSource              // source Lo starts generation Generation of partition Text
-	EventClaimed             // receiver: records with claim Hi are accepted directly from source Lo
+	EventClaimed             // receiver: the tap of source Lo sends under claim number Hi, and its records are accepted
 	EventLowWater            // generation Generation of source Lo is acked below Hi
 	EventDropped             // sender: a lossy edge dropped Hi records; of Link, only Edge is set
-	EventSeen                // sink: the largest dedup set for Generation of source Lo has Held IDs, all below Hi
+	EventSeen                // sink: the largest dedup set for Generation of source Lo has Held IDs, all with sequence numbers below Hi
 	EventHeld                // records were queued at an inlet, and the node holds Held bytes
 	EventWithdrawn           // sender: [Lo, Hi) leave the link unacked, being nacked or cancelled
 )
@@ -59,17 +60,18 @@ type Bug string
 // The bugs that can be injected into this package.
 const (
 	BugCounter    Bug = "counter instead of set"    // the ack of a redelivered output counts twice
-	BugLostCredit Bug = "lost credit"               // the credit for a taken record is sometimes not returned
+	BugLostCredit Bug = "lost credit"               // the credit for a record that a handler has taken is sometimes not returned
 	BugUnfenced   Bug = "generation not fenced"     // a receiver accepts any generation of a link
 	BugFreedEarly Bug = "record freed when written" // a sender retains a record only until it is written
 	BugNoMarks    Bug = "a sink without marks"      // a sink ignores low-water marks, so it never evicts IDs
 	BugNoVoid     Bug = "no void"                   // a role without an output sends no tombstone to the merge
-	BugNoShape    Bug = "versions mixed"            // the copies of a fork do not record the set of branches
-	BugOrphans    Bug = "orphans kept"              // a sender retains records that wait for those of a dead tap
+	BugNoShape    Bug = "versions mixed"            // a fork's copies do not record its set of branches, so a merge may mix graph versions
+	BugOrphans    Bug = "orphans kept"              // a sender retains orphans, whose acks nobody awaits, instead of dropping them
 	BugUncounted  Bug = "uncounted drops"           // a lossy edge does not count drops due to a full queue
 )
 
-// Sometimes is a coverage probe: it reports to the simulator that a rare branch was taken. h may be nil.
+// Sometimes reports to the simulator that a rare branch was taken, so that it can check that its scenarios reach the
+// branch at least sometimes. h may be nil.
 func (h *Hooks) Sometimes(branch string) {
 	if h != nil {
 		h.Reached(branch)
@@ -79,8 +81,9 @@ func (h *Hooks) Sometimes(branch string) {
 // Has reports whether the bug b is injected. h may be nil.
 func (h *Hooks) Has(b Bug) bool { return h != nil && h.Bug == b }
 
-// Divert lets the simulator intercept the outputs of a handler. While handle runs, Batch.To returns the given emitters,
-// one for each record. Divert returns which records are nacked afterward.
+// Divert lets the simulator intercept the outputs of a handler. A handler gets the emitter for each record from
+// Batch.To. While handle runs, that method returns the given emitters instead, one for each record. Divert returns
+// which records are nacked afterward.
 func (b *Batch) Divert(to []Emitter, handle func()) (nacked []bool) {
 	b.simulatorEmitters = to
 	defer func() { b.simulatorEmitters = nil }()

@@ -22,9 +22,10 @@ const (
 // Peek is a sampler that lets a user watch the records that leave on one edge. It skips records while its buffer
 // is full, and never delays one.
 type Peek struct {
-	outlet         *Outlet
-	edge           *outboundEdge
-	forwardsToHook bool // pass each record to Hooks.Emitted instead of buffering it
+	outlet *Outlet
+	edge   *outboundEdge
+	// forwardsToHook passes each record, with its complete body, to the callback Hooks.Emitted instead of buffering it.
+	forwardsToHook bool
 
 	// Protected by Outlet.mu.
 	samples []Peeked

@@ -8,8 +8,7 @@ import (
 )
 
 // A handler may produce different outputs when a record is retried. Lineage lets a sink recognize that it already has
-// one complete result for a source record, so that it can drop any later result (dedup_result.go). A wire.Lineage has
-// three fields:
+// one complete result for a source record, so that it can drop any later result. A wire.Lineage has three main fields:
 //
 //   - Origin is a hash of the source record's body.
 //   - Way is the fork path: the sum of the hashes of the fork edges that the record took.
@@ -17,10 +16,13 @@ import (
 //
 // A source record has weight 0, and the weights of a record's outputs add up to its own weight, modulo 2^64. Each
 // output except the last has a hash of its body as its weight, and the last one gets the remainder. The weights at a
-// sink therefore add up to 0 only if no record is missing, and the records fit together as the outputs of one attempt
-// do.
+// sink therefore add up to 0 only if no record is missing, and if the records are not a mix of differing attempts.
+//
+// The fork path is unrelated to a record's field Path, its "ID path". That is a hash in the record's ID, which
+// distinguishes the outputs that descend from one source record.
 
-// incompleteWeight is added to a weight that must never complete a result. No realistic multiple of it is 0.
+// incompleteWeight is added to a weight so that a result can never be complete. It would have to be added 2^64 times
+// for the sum to return to 0.
 const incompleteWeight = 1
 
 // originHash returns the lineage origin of a source record whose body has the hash sum. It is never 0, which means "no
@@ -31,31 +33,33 @@ func originHash(sum uint64) uint32 { return max(uint32(sum), 1) }
 type weightSplitter struct {
 	parent   wire.Lineage
 	assigned uint64 // sum of the weights assigned so far
-	// lastIDPath is the ID path (the hash that identifies an output within its source record) of the previous
-	// output. An output that is emitted again, because the edge was busy, must count only once.
+	// lastIDPath is the ID path of the previous output. An output that is emitted again, because the edge was busy, must
+	// count only once.
 	lastIDPath uint64
 }
 
 // outputLineage returns the lineage that an output inherits from its record, before the weight is split.
 func (s *weightSplitter) outputLineage() wire.Lineage {
 	l := s.parent
+	// These flags serve only to count repeated handler calls. Redelivered means that a handler may have seen the record
+	// before, and OutputsRedelivered that this applies only to its outputs.
 	l.Redelivered, l.OutputsRedelivered = l.Redelivered || l.OutputsRedelivered, false
 	return l
 }
 
 // nextLineage returns the lineage for an output that is not the last.
-func (s *weightSplitter) nextLineage(path uint64, body []byte) wire.Lineage {
+func (s *weightSplitter) nextLineage(idPath uint64, body []byte) wire.Lineage {
 	l := s.outputLineage()
-	l.Share = xxh3.HashSeed(body, l.Share^path^uint64(l.Origin))
-	if path != s.lastIDPath {
-		s.lastIDPath = path
+	l.Share = xxh3.HashSeed(body, l.Share^idPath^uint64(l.Origin))
+	if idPath != s.lastIDPath {
+		s.lastIDPath = idPath
 		s.assigned += l.Share
 	}
 	return l
 }
 
-// preventCompletion assigns some weight to no output, so that the result can never be complete at a sink. It
-// accounts for dead letters, because a sink cannot know whether they are stored.
+// preventCompletion assigns some weight to no output, so that the result can never be complete at a sink. It is called
+// if part of the input became dead letters, because a sink cannot know whether those are stored.
 func (s *weightSplitter) preventCompletion() { s.assigned -= incompleteWeight }
 
 // finalLineage returns the lineage for the last output, which gets the remaining weight.
@@ -86,7 +90,9 @@ func (e *recordEmitter) withLineage(item outputItem) outputItem {
 // assignFinalLineage gives the input's remaining weight to the last output among items. The caller must hold Batch.mu.
 func (e *recordEmitter) assignFinalLineage(items []outputItem) {
 	s := &e.batch.weights[e.index]
-	if e.failedLines > 0 || e.unrouted != nil || e.nackErr != nil { // some of the input became dead letters, or failed
+	// Some of the input became dead letters, or failed. unrouted holds outputs for ports without an edge, which become dead
+	// letters too.
+	if e.failedLines > 0 || e.unrouted != nil || e.nackErr != nil {
 		s.preventCompletion()
 	}
 	for i := range items {

@@ -2,18 +2,26 @@ package stream
 
 import "weir/stream/wire"
 
-// A nondeterministic handler may produce different outputs when a record is retried, and those have different
-// IDs. A sink drops them if it already has the complete first result of that source record, which it recognizes
-// by the lineage weights adding up to 0 (dedup_lineage.go).
+// A nondeterministic handler may produce different outputs when a record is retried, and those have different IDs. A
+// sink drops them if it already has a complete result, which is all the outputs that one attempt made of the source
+// record.
 //
-// For each result, the dedup set records two facts: that the sink has some of it, and that the sink has all of
-// it. Both are stored as ordinary IDs. An ID has an ID path, a hash of how the record derives from its source
-// record, and these use two reserved ones. The lineage's Origin, a hash of the source record's body, replaces
-// the body hash. Older releases can therefore read the stored set, and a source record whose body has changed
-// gets a result of its own.
+// The sink recognizes a complete result by the lineage that each record carries, which has three fields:
+//
+//   - Origin is a hash of the source record's body.
+//   - Way is the fork path, a hash of the branches that the record took. Each fork path has its own result.
+//   - Share is a weight. The weights of a result's records add up to 0 modulo 2^64, so a sole output has the weight 0.
+//
+// The dedup set stores three parts of a record's ID: Seq, the sequence number of its source record; Path, the ID path,
+// a hash of how it derives from that record; and Sum, a hash of its body. There is one seqSet, a set of sequence
+// numbers, for each ID path. Two sets whose ID paths differ only in the lowest bit are siblings.
+//
+// For each result, the dedup set also records two facts: that the sink has some of it, and that the sink has all of
+// it. Both are stored as ordinary IDs under reserved ID paths, with Origin in place of Sum. Older releases can
+// therefore read the stored set, and a source record whose body has changed gets a result of its own.
 
-// resultPathPrefix is the upper half of the reserved ID paths, and spells "rslt". The lower half holds the
-// lineage's fork path, a hash of the branches that the record took, and a lowest bit that means "complete".
+// resultPathPrefix is the upper half of the reserved ID paths, and spells "rslt". The lower half holds the fork path,
+// and a lowest bit that is 1 for a complete result and 0 for a partial one.
 const resultPathPrefix = 0x72736c74
 
 // resultSetCache caches the sets of results for one fork path.
@@ -30,35 +38,38 @@ type pendingWeight struct {
 }
 
 // checkAndMark looks up a record, and marks it as pending unless the sink has either the record itself or a complete
-// result for its source record. It returns resultConflict if the sink has part of a different result, whose lines this
-// record may repeat.
+// result for its source record. The dedupResult that it returns is the outcome of that lookup. It is resultConflict if
+// the sink has some outputs of a different attempt, whose lines this record may repeat.
 func (s *dedupSet) checkAndMark(id *ID, lineage wire.Lineage) dedupResult {
 	g := s.generationFor(id.Gen)
 	if id.Seq < g.lowWater {
 		return resultDuplicate
 	}
 	var complete *seqSet
-	priorResult := resultNew
+	priorOutcome := resultNew
 	if lineage.Origin != 0 { // 0 means that the record has no lineage
 		complete = g.completeResults(lineage.Way) // Way is the fork path
-		if priorResult = complete.find(id.Seq, lineage.Origin); priorResult == resultDuplicate || priorResult == resultPending {
-			return priorResult
+		if priorOutcome = complete.find(id.Seq, lineage.Origin); priorOutcome == resultDuplicate || priorOutcome == resultPending {
+			return priorOutcome
 		}
 	}
 	set := g.setFor(id.Path)
-	result := s.markPending(g, set, id.Seq, uint32(id.Sum))
-	if result == resultDuplicate || result == resultPending {
-		return result
+	outcome := s.markPending(g, set, id.Seq, uint32(id.Sum))
+	if outcome == resultDuplicate || outcome == resultPending {
+		return outcome
 	}
-	// The lowest bit of an ID path marks the last output, and a set's sibling is the set with that bit flipped. An
-	// output that was the last in one attempt, but not in another, is found there. Share is the lineage weight.
-	if priorResult == resultConflict || set.sibling.containsSeq(id.Seq) || complete != nil && lineage.Share == 0 && complete.sibling.containsSeq(id.Seq) {
-		result = resultConflict
+	// Look for two further signs of a different attempt:
+	//
+	//   - The lowest bit of an ordinary ID path marks a handler's last output. The sibling set therefore has the record if
+	//     it was the last output in one attempt, but not in another.
+	//   - The record is a sole output, but the sink already has a partial result.
+	if priorOutcome == resultConflict || set.sibling.containsSeq(id.Seq) || complete != nil && lineage.Share == 0 && complete.sibling.containsSeq(id.Seq) {
+		outcome = resultConflict
 	}
 	if complete != nil && (lineage.Share == 0 || s.addPartialResult(g, complete, id.Seq, lineage)) {
 		s.markPending(g, complete, id.Seq, lineage.Origin)
 	}
-	return result
+	return outcome
 }
 
 // completeResults returns the set of source records for which the sink has a complete result on the given fork path.

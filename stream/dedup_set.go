@@ -12,9 +12,15 @@ import (
 // dedupSet is the set of record IDs that a sink has written for one source. The sink uses it to drop duplicates, which
 // at-least-once delivery produces after a crash.
 //
+// A record ID consists of the generation and sequence number of its source record, a hash of its body, and an ID path.
+// The ID path is a hash that tells apart the records which descend from the same source record.
+//
 // The set stays small because of the low-water mark. Nothing acks a source record before all its descendants are
 // durable, so every ID below the mark counts as written, and only those above it are stored. They are indexed by
 // generation, then by ID path, and then by sequence number in bitmap pages.
+//
+// The set also tracks results. The result of a source record is all of its descendants that reach the sink. Each carries
+// a lineage weight, and the result is complete when the weights add up. Results are stored under reserved ID paths.
 //
 // Updates are transactional. The IDs of a Write in progress are pending, until commit keeps them or rollback removes
 // them. The sink stores the encoded set together with its records, and load restores it after a restart. The caller
@@ -33,8 +39,8 @@ type dedupSet struct {
 }
 
 // dedupGeneration is the part of a dedupSet for one generation, which is one numbering of the source's records.
-// It has one seqSet for each ID path, the hash that tells apart the descendants of a source record. The lowest
-// bit of an ID path marks the last output of an input.
+// It has one seqSet for each ID path. The lowest bit of an ID path is a flag, which is set if the record was the last
+// output that a handler emitted for its input.
 type dedupGeneration struct {
 	gen      uint64
 	lowWater uint64 // all sequence numbers below this count as written
@@ -43,7 +49,7 @@ type dedupGeneration struct {
 	deferredLowWater uint64
 	byPath           map[uint64]*seqSet // by ID path
 	recent           [16]*seqSet        // cache for byPath, indexed by four bits of the path
-	lastResults      resultSetCache     // cache for completeResults
+	lastResults      resultSetCache     // caches the most recently used sets of the reserved ID paths, which track results
 }
 
 // seqSet is the set of written sequence numbers for one ID path, from the low-water mark on.
@@ -63,7 +69,7 @@ type dedupPage struct {
 	bodyHashes [seqsPerPage]uint32
 	alternates []alternateBody // at most maxAlternatesPerPage
 
-	weightSums *[seqsPerPage]uint64 // lineage weights of partial results; nil on other pages
+	weightSums *[seqsPerPage]uint64 // for each sequence number, the sum of the lineage weights so far; nil unless the page tracks incomplete results
 }
 
 // alternateBody is a further body for a sequence number, which a handler produced on another attempt.
@@ -76,7 +82,7 @@ type alternateBody struct {
 // pagePool holds up to maxPooledPages free pages for reuse. Its methods accept a nil receiver.
 type pagePool struct {
 	free      []*dedupPage
-	allocated int // pages handed out since the last eviction; a sink downstream of a lossy edge resets it
+	allocated int // pages handed out since a sink downstream of a lossy edge last applied deferredLowWater, and reset this count
 }
 
 func (pp *pagePool) get() *dedupPage {

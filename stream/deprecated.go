@@ -2,7 +2,7 @@ package stream
 
 import "weir/stream/wire"
 
-// Mark is a position in a partition.
+// Mark is the deprecated name of Position, a location in a partition.
 //
 // Deprecated: Use [Position].
 type Mark = Position

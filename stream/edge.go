@@ -10,13 +10,14 @@ import (
 )
 
 // edgeKind is the routing strategy of an edge. It selects a link for each record, and decides what happens to records
-// that no link can take. The implementations are plainEdge, keyedEdge and lossyEdge. If a merge or an ordered role is
-// downstream, sequencedEdges sends the copies of an output through several of them atomically.
+// that no link can take. The implementations are plainEdge, which balances the load over its links, keyedEdge and
+// lossyEdge. An output that goes to several edges is copied to each. If a merge or an ordered role is downstream, the
+// type sequencedEdges sends all those copies atomically: it first reserves capacity on every edge, and then sends.
 //
 // The caller must hold Outlet.mu. Records are passed by value, because a pointer would make them escape to the heap.
 type edgeKind interface {
-	// emitRecord sends a record, and releases Outlet.mu while it waits for capacity. It reports false if the edge was
-	// closed before the record could be sent.
+	// emitRecord sends a record, and releases Outlet.mu while it waits for capacity. parent identifies the input whose ack
+	// depends on the record. emitRecord reports false if the edge was closed before the record could be sent.
 	emitRecord(ctx context.Context, r wire.Record, parent ackParent) (sent bool, err error)
 	// reserveCapacity reports whether the edge can accept a record of size bytes now. The result stays valid until
 	// Outlet.mu is released. allOrNothing is set if the record is one of the copies that sequencedEdges sends
@@ -49,11 +50,11 @@ type outboundEdge struct {
 	senders      []*Sender
 	backoff      sharedBackoff
 	lowWater     lowWaterMarks // low-water marks, which each new link receives
-	peeks        []*Peek       // samplers through which users watch the edge's records
+	peeks        []*Peek       // a Peek samples the edge's records, for a user who watches them
 
 	kind edgeKind // keyed or lossy if one of them is set, and &plain otherwise
-	// plain also selects the links of a lossy edge. A keyed edge uses it only to retain a record that has stopped the
-	// run.
+	// plain is also used by the other kinds. It selects the links of a lossy edge. For a keyed edge, it only retains a
+	// record whose failure has stopped the pipeline.
 	plain      plainEdge
 	keyed      *keyedEdge   // nil unless the edge has a key
 	lossy      *lossyEdge   // nil unless the edge may drop records
@@ -69,8 +70,10 @@ type outboundEdge struct {
 	firstRedeliveryAckedAt           time.Time // when a redelivered record was first acked
 	latency                          latencyHistogram
 	inflight                         int // sum of sendWindow.records over all senders
-	parked                           int // inflight records that are handled, but whose ack waits for other records
-	blockedEmitters                  int // emitters that are waiting for capacity
+	// parked counts the in-flight records that the receiver has handled, but whose ack waits for other records at a merge
+	// or an ordered role.
+	parked          int
+	blockedEmitters int // emitters that are waiting for capacity
 
 	blockedTotal time.Duration // total time with blockedEmitters above 0, excluding the current period
 	blockedSince time.Time     // start of the current period
@@ -80,6 +83,7 @@ func newOutboundEdge(o *Outlet, edge topology.Edge) *outboundEdge {
 	e := &outboundEdge{outlet: o, spec: edge, lowWater: make(lowWaterMarks), quarantine: quarantine{hooks: o.cfg.Hooks}}
 	e.plain.edge = e
 	e.health.edge = e
+	// The simulator's hook observes emitted records through a Peek.
 	if h := o.cfg.Hooks; h != nil && h.Emitted != nil {
 		e.peeks = []*Peek{{outlet: o, edge: e, forwardsToHook: true}}
 	}
@@ -89,8 +93,9 @@ func newOutboundEdge(o *Outlet, edge topology.Edge) *outboundEdge {
 // open opens the edge as the kind that route specifies. If the kind and its settings are unchanged, the edge keeps its
 // state.
 func (e *outboundEdge) open(route topology.Route) {
-	// route.Trail has the settings for sequence paths. Its Way numbers the edge's group, and is 0 if no assembling
-	// role is downstream. route.Lossy is the drop policy, or "".
+	// route.Trail has the settings for sequence paths. Edges that lead to the same assembling role form a group, and
+	// Trail.Way is the number of this edge's group, or 0 if no assembling role is downstream. route.Lossy is the drop
+	// policy, or "".
 	e.closed, e.sequencing, e.usesFastPath = false, route.Trail, route.Lossy == "" && route.Trail.Way == 0
 	e.compression = route.Compress
 	e.splitByID = route.ByID
@@ -149,8 +154,9 @@ func (e *outboundEdge) trackNewRecord(r *wire.Record, t *ackTracker) {
 	}
 }
 
-// waitForCapacity calls Outlet.waitForCapacity, and counts the emitter as blocked on this edge in the meantime.
-// releaseSeq is the Budget.releaseCount from before the caller's check, so that no release of memory is missed.
+// waitForCapacity blocks until the outlet may have capacity for size bytes, and counts the emitter as blocked on this
+// edge in the meantime. releaseSeq is the number of releases that the node's memory budget had seen before the caller
+// checked for capacity. Passing it ensures that no release is missed.
 func (e *outboundEdge) waitForCapacity(ctx context.Context, size int, releaseSeq uint64) error {
 	if e.blockedEmitters++; e.blockedEmitters == 1 {
 		e.blockedSince = time.Now()

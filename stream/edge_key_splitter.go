@@ -17,8 +17,11 @@ import (
 
 // A keyed edge routes each record by its slot, which is the hash bucket of its key. A block has many lines with
 // different keys, so it must be split before it can be routed. It is split into one part per slot, and not into single
-// lines, so that programs still receive blocks. The parts depend only on the body, so they and their IDs are the same
-// on every attempt, regardless of which nodes exist.
+// lines, so that programs still receive blocks. These parts are unrelated to those of a fork. They depend only on the
+// body, so they and their IDs are the same on every attempt, regardless of which nodes exist.
+//
+// Each part gets its own ID path (Record.Path), the hash that identifies a record among the descendants of its source
+// record. That is not the sequence path (Record.Trail), which only records bound for a merge or an ordered role have.
 
 var newline = []byte{'\n'}
 
@@ -41,8 +44,9 @@ var keySplitterPool = sync.Pool{New: func() any { return new(keySplitter) }}
 // split returns the parts of r, each with its slot set. The result is valid until the next call.
 func (ks *keySplitter) split(k *topology.Key, r *wire.Record) []wire.Record {
 	ks.parts, ks.lineCount, ks.missingKeyCount, ks.missingKeySample = append(ks.parts[:0], *r), 0, 0, nil
-	ks.parts[0].Keyed, ks.parts[0].Lane = true, 0 // lane 0: the record may have any key of its slot
-	if k.Gathers() {                              // the edge leads to a merge or an ordered role
+	// A lane is a finer hash bucket within a slot. Lane 0 means that the record may have any key of its slot.
+	ks.parts[0].Keyed, ks.parts[0].Lane = true, 0
+	if k.Gathers() { // the edge leads to a merge or an ordered role
 		ks.parts[0].Slot = assemblySlot(k, r)
 		return ks.parts
 	}
@@ -72,7 +76,7 @@ func (ks *keySplitter) split(k *topology.Key, r *wire.Record) []wire.Record {
 	} else {
 		ks.splitBySlot(r, &bytesPerSlot, slots)
 	}
-	splitLineage(ks.parts, r.Lineage)
+	splitLineage(ks.parts, r.Lineage) // divides the block's lineage weight among its parts
 	return ks.parts
 }
 
@@ -82,7 +86,7 @@ func (ks *keySplitter) splitIntoRuns(r *wire.Record) {
 	ks.parts = ks.parts[:0]
 	start, rest := 0, r.Body
 	// The digest is a hash in the sequence path that keeps the parts of different attempts from being assembled
-	// together. It covers the slots, because another version may split elsewhere.
+	// together. It covers the slots, because another version may compute other slots, and so split elsewhere.
 	digest := xxh3.HashSeed(r.Body, xxh3.Hash(ks.lineSlots))
 	basePath := slices.Clip(slices.Clip(sequencePath(r.Trail)).appendDigest(digest)) // clipped, so that each append copies it
 	for i, slot := range ks.lineSlots {
@@ -93,8 +97,8 @@ func (ks *keySplitter) splitIntoRuns(r *wire.Record) {
 		}
 		part := *r
 		part.Keyed, part.Slot, part.Body = true, slot, r.Body[start:end]
-		// Derive the part's ID. Its number lies above those that splitBySlot uses. The lowest bit of an ID path marks
-		// the last output, which only the last part of a last output is.
+		// Derive the part's ID path from its ordinal. The ordinals start at topology.Slots, because splitBySlot uses those
+		// below. The lowest bit of an ID path marks the last output of an input, so only the last part inherits it.
 		part.Path = childIDPath(r.Path, 0, topology.Slots+len(ks.parts), !more && r.Path&1 == 1)
 		part.Trail = basePath.appendIndex(len(ks.parts), !more)
 		ks.parts, start = append(ks.parts, part), end+1
@@ -176,7 +180,7 @@ func (ks *keySplitter) extractKey(k *topology.Key, r *wire.Record, line []byte) 
 func (ks *keySplitter) addKeyStats(k *keyedEdge, r *wire.Record) {
 	k.keyStats.Lines += ks.lineCount
 	k.keyStats.Missing += ks.missingKeyCount
-	if ks.missingKeyCount > 0 && k.keyStats.WantsSample() { // there is no suggestion yet, and few lines have been searched for one
+	if ks.missingKeyCount > 0 && k.keyStats.WantsSample() { // No similar key has been found yet, and few lines have been searched.
 		k.keyStats.Near = suggestKey(k.key, r, ks.missingKeySample) // a similar key, for "did you mean"
 	}
 }
@@ -202,8 +206,8 @@ func suggestKey(k topology.Key, r *wire.Record, line []byte) string {
 	return k.String()
 }
 
-// assemblySlot returns the slot of a record on an edge to a merge or an ordered role. For a merge, all parts of a fork
-// get the same slot. For an ordered role, all records do.
+// assemblySlot returns the slot of a record on an edge to a merge or an ordered role. For a merge, all records that
+// descend from the same forked record get the same slot. For an ordered role, all records do.
 func assemblySlot(k *topology.Key, r *wire.Record) uint8 {
 	if k.Kind == topology.KeyAll { // the key of an ordered role
 		return 0
@@ -215,8 +219,7 @@ func assemblySlot(k *topology.Key, r *wire.Record) uint8 {
 	return uint8(xxh3.Hash(encodeID(r, fork)))
 }
 
-// encodeID returns the ID of r as bytes, with path in place of the record's own ID path, the hash that
-// identifies it among the descendants of its source record.
+// encodeID returns the ID of r as bytes, with path in place of r's own ID path.
 func encodeID(r *wire.Record, path uint64) []byte {
 	id := make([]byte, 0, 32)
 	for _, n := range [...]uint64{r.Source, r.Gen, r.Seq, path} {

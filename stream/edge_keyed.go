@@ -57,9 +57,9 @@ type outboundSlot struct {
 	queue      []unassignedRecord // records that are on no link yet, in order
 }
 
-// emitRecord splits a record by slot, and sends each part to the owner of its slot. It blocks while the owner of the
-// next part has no credit, or while the queues are full. It reports false if the edge was closed before anything was
-// sent.
+// emitRecord splits a record's lines by slot into smaller records, its parts, and sends each to the owner of its slot.
+// parent identifies the input whose ack waits for them. emitRecord blocks while the owner of the next part has no
+// credit, or while the queues are full. It reports false if the edge was closed before anything was sent.
 func (k *keyedEdge) emitRecord(ctx context.Context, r wire.Record, parent ackParent) (bool, error) {
 	ks := keySplitterPool.Get().(*keySplitter)
 	defer keySplitterPool.Put(ks)
@@ -108,6 +108,9 @@ func (k *keyedEdge) emitPart(ctx context.Context, r *wire.Record, parent ackPare
 	return true, nil
 }
 
+// reserveCapacity reports whether the edge can accept a record of size bytes now. It reserves nothing explicitly: the
+// result stays valid for sendReserved until Outlet.mu is released. allOrNothing is set if copies of the record must go
+// to several edges atomically.
 func (k *keyedEdge) reserveCapacity(size int, allOrNothing bool) bool {
 	if allOrNothing {
 		return len(k.edge.senders) > 0 && k.canAcceptAnyKey(size)
@@ -115,7 +118,8 @@ func (k *keyedEdge) reserveCapacity(size int, allOrNothing bool) bool {
 	return !k.queuesFull(size) || k.edge.unackedCount() == 0 // an edge may always have one record in flight
 }
 
-// sendReserved splits a record by slot and sends the parts. Parts that their owners cannot take immediately are queued.
+// sendReserved splits a record by slot and sends the parts, after reserveCapacity has accepted it. Parts that their
+// owners cannot take immediately are queued.
 func (k *keyedEdge) sendReserved(r wire.Record, parent ackParent) {
 	ks := keySplitterPool.Get().(*keySplitter)
 	defer keySplitterPool.Put(ks)
@@ -146,7 +150,7 @@ func (k *keyedEdge) route(r *wire.Record, parent ackParent, size int, force bool
 	// Sometimes reports to the simulator that a rare branch was reached.
 	o.cfg.Hooks.Sometimes("a record waits until its slot has moved")
 	e.trackNewRecord(r, parent.tracker)
-	k.insertQueued(len(slotState.queue), o.newUnassigned(r, parent))
+	k.insertQueued(len(slotState.queue), o.newUnassigned(r, parent)) // An unassigned record is one that is on no link.
 	return true
 }
 
@@ -291,13 +295,14 @@ func (k *keyedEdge) trySendHead(slotState *outboundSlot, u *unassignedRecord, no
 		return false
 	}
 	if u.crashes != nil { // a node has died while it had this record
-		u.crashes.isolation.recordResend(s.incarnation)
+		u.crashes.isolation.recordResend(s.incarnation) // Note which incarnation of the receiver gets it, to detect another crash.
 	}
 	if u.crashes.isQuarantined() && (slotState.inflight > 0 || s.suspects.count > 0) {
 		return false
 	}
 	// An isolation run handles the record alone, to test whether it crashes the node.
 	if u.crashes.isQuarantined() || u.crashes.needsIsolationRun() {
+		// The quarantine waits for the edge's links to stop changing, to tell a crashed node from one that was only cut off.
 		if retryAt := k.edge.quarantine.evaluateSuspect(u, now, k.edge.senders); !retryAt.IsZero() {
 			k.edge.outlet.timer.schedule(retryAt, now)
 			return false

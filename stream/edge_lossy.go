@@ -23,17 +23,20 @@ const (
 	lossyMemoryDivisor = 4
 )
 
-// lossyEdge is the edgeKind that selects links like a plain edge, but drops records instead of blocking. Every record
-// that it accepts is eventually either acked or counted in dropped. Its queue is plainEdge.unassigned. Protected by
-// Outlet.mu.
+// lossyEdge implements the sending side of a lossy edge. It reuses plainEdge, the logic of an ordinary edge without a
+// key, to select the least loaded link, but drops records instead of blocking. Its queue is that plainEdge's list
+// unassigned, of the records that have no link yet. Every record that it accepts is eventually either acked or counted
+// in dropped. Protected by Outlet.mu.
 type lossyEdge struct {
-	edge         *outboundEdge
-	dropPolicy   topology.Lossy
-	tracker      ackTracker // replaces the ack trackers of the inputs, so that no input waits for this edge's acks
-	queuedBytes  int64      // memory used by the records that wait for a link
-	full         bool       // cached result: the queue is full; cleared when a link may have gained capacity
-	oldestIndex  int        // index of the oldest queued record, while the full queue is used as a ring
-	needsReorder bool       // replaceOldest has rotated the queue, and has not decoded the new records
+	edge       *outboundEdge
+	dropPolicy topology.Lossy
+	// tracker counts the edge's unacked records. An output normally holds a reference to the ack tracker of its input, which
+	// delays the input's ack. The outputs on this edge refer to this tracker instead, so that no input waits for them.
+	tracker      ackTracker
+	queuedBytes  int64 // memory used by the records that wait for a link
+	full         bool  // cached result: the queue is full; cleared when a link may have gained capacity
+	oldestIndex  int   // index of the oldest queued record, while the full queue is used as a ring
+	needsReorder bool  // replaceOldest has overwritten records in encoded form, so restoreOrder must run before the queue is read
 	dropped      uint64
 }
 
@@ -81,7 +84,7 @@ func (l *lossyEdge) sendOrDrop(r *wire.Record) {
 func (l *lossyEdge) handleLinkClosed(s *Sender, _ bool) {
 	l.edge.inflight -= s.window.records
 	l.untrackAndCountDropped(s.window.records)
-	s.charge(-s.pinned) // return the memory of the link's buffers to the budget
+	s.charge(-s.bufferBytes) // pinned is the memory of the link's buffers; return it to the node's memory budget
 }
 
 // dropAll drops all unacked records of the edge, so that a stalled branch cannot keep a removed edge alive.
@@ -196,7 +199,7 @@ func (l *lossyEdge) sendQueued() {
 func (l *lossyEdge) hasMemoryFor(size int64) bool {
 	used := l.queuedBytes + size
 	for _, s := range l.edge.senders {
-		used += s.pinned
+		used += s.bufferBytes
 	}
 	return used <= l.memoryLimit() && l.edge.outlet.hasMemoryFor(size)
 }

@@ -26,12 +26,15 @@ type plainEdge struct {
 	retries    []unassignedRecord // records in backoff, which move to nacked when they are due
 }
 
+// emitRecord sends r, and waits if no link has capacity. It reports false if the edge closes first. parent is the input
+// record whose ack depends on r.
 func (p *plainEdge) emitRecord(ctx context.Context, r wire.Record, parent ackParent) (bool, error) {
 	size := wire.RecordBytes(&r)
 	for !p.edge.closed {
 		s, releaseSeq := p.bestSender(size), uint64(0)
 		if s == nil {
-			// Read the count of memory releases before the second check, so that the wait cannot miss one.
+			// The budget counts how often memory has been released. Read that count before the second check, so that the wait below
+			// notices any release that happens after it.
 			releaseSeq = p.edge.outlet.cfg.Budget.releaseCount()
 			s = p.bestSender(size) // memory may have been released in the meantime
 		}
@@ -84,8 +87,9 @@ func (p *plainEdge) isOverloaded(size int) bool {
 	case e.inflight == 0:
 		return !e.outlet.hasMemoryFor(newBufferBytes(size))
 	}
-	// A retry may have been given a buffer beyond the memory budget. New records must not fill that buffer, because
-	// all of them may come back too. Parked records, which are handled but wait for others, do not count here.
+	// A retry may have been given a buffer beyond the memory budget. New records must not fill that buffer, because all of
+	// them may come back too. e.parked counts the records in flight that are already handled, and whose acks only wait for
+	// other records. Those are left out.
 	return e.inflight > e.parked && !e.outlet.hasMemoryFor(0)
 }
 
@@ -119,7 +123,7 @@ func (p *plainEdge) pickSender(size int, exclude linkFilter) *Sender {
 		best, bestIndex = s, i
 	}
 	if best == nil && exclude.avoidNode != "" && !hasOtherNode {
-		// Sometimes reports to the simulator that a rare branch was reached.
+		// Hooks.Sometimes tells the simulator that this rare branch was reached.
 		e.outlet.cfg.Hooks.Sometimes("a nacked record goes back to the only node")
 		exclude.avoidNode = ""
 		return p.pickSender(size, exclude)
@@ -128,9 +132,11 @@ func (p *plainEdge) pickSender(size int, exclude linkFilter) *Sender {
 	return best
 }
 
-// isLessLoaded reports whether s has fewer records than other that no handler has taken. In a pipeline of jobs,
-// the only kind that sets the header callback OutletConfig.Stamp, records seldom queue on a link, so the number
-// of unacked records breaks a tie. The next job then goes to a node whose last job has finished.
+// isLessLoaded reports whether s has fewer records than other that no handler has taken.
+//
+// In a pipeline of jobs, records seldom queue on a link, so the number of unacked records breaks a tie. The next job then
+// goes to a node whose last job has finished. Such a pipeline is recognized by cfg.Stamp, a callback for adding headers
+// that no other pipeline sets.
 func (s *Sender) isLessLoaded(other *Sender) bool {
 	if s.untakenCount() == other.untakenCount() && s.outlet.cfg.Stamp != nil {
 		return s.window.records < other.window.records
@@ -160,6 +166,7 @@ func (p *plainEdge) sendNacked() {
 	})
 	if q := &e.quarantine; q.queuedCount() > 0 {
 		now := time.Now()
+		// Decide which quarantined records may be resent, and send those that are due. Each call returns when to try again.
 		e.outlet.timer.schedule(q.resolvePending(now, e.senders), now)
 		e.outlet.timer.schedule(q.sendDueSuspects(now, e.senders, p.trySend), now)
 	}
@@ -172,6 +179,7 @@ func (p *plainEdge) trySend(u *unassignedRecord) bool {
 	exclude.withSuspect = exclude.withIsolated && (u.crashes.state == stateIsolated || hasLinkWithoutSuspect(p.edge.senders))
 	exclude.unhealthy = (u.failure != nil || exclude.withIsolated) && p.edge.health.hasHealthyNode()
 	if u.failure != nil {
+		// If the next failure could make the record a dead letter, reserve it for the nodes that are most likely to succeed.
 		exclude.lowerRanked = p.edge.health.prepareRetry(u)
 	}
 	s := p.pickSender(size, exclude)

@@ -10,8 +10,8 @@ import (
 )
 
 // Redirect moves the unacked records of a closed edge to the open edges of the same port. It is meant for an edge that
-// Revise has removed, and that will never get a link again. The records keep their IDs, so if an open edge has already
-// carried them, sinks drop the duplicates.
+// an edit of the pipeline has removed, and that will never get a link again. The records keep their IDs, so if an open
+// edge has already carried them, sinks drop the duplicates.
 //
 // Redirect does nothing if the port has no open edge, or if any of the edges involved has a key or leads to a merge or
 // an ordered role. A key splits and orders the records, and a sequence path is valid only for the edges that it was
@@ -42,9 +42,10 @@ func (o *Outlet) Redirect(edge topology.Edge) {
 		moved.failure = nil
 		for _, e := range targets {
 			e.trackNewRecord(&moved.rec, u.tracker)
-			e.plain.unassigned = append(e.plain.unassigned, moved)
+			e.plain.unassigned = append(e.plain.unassigned, moved) // The record waits there until it is assigned to a link.
 		}
-		// The copies share the buffer, and replace the original as outputs of its input.
+		// The copies share the original's buffer. They also replace it in the tracker, the count of unacked outputs that must
+		// reach zero before their input is acked.
 		u.buffer.unacked += len(targets) - 1
 		atomic.AddInt32(&u.tracker.refs, -1)
 	}
@@ -53,9 +54,9 @@ func (o *Outlet) Redirect(edge topology.Edge) {
 	}
 }
 
-// withdrawAll removes all unacked records from a plain edge, including those in quarantine on suspicion of
-// crashing nodes, and returns them ordered by source sequence number. Their buffers still count toward the
-// outlet's memory. The caller must hold Outlet.mu.
+// withdrawAll removes all unacked records from a plain edge, which is one that is neither keyed nor lossy. That includes
+// the records in quarantine on suspicion of crashing nodes. It returns them ordered by source sequence number. Their
+// buffers still count toward the outlet's memory. The caller must hold Outlet.mu.
 func (e *outboundEdge) withdrawAll() []unassignedRecord {
 	all := slices.Concat(e.quarantine.pendingSuspects, e.quarantine.readyToSend, e.plain.retries, e.plain.nacked, e.plain.unassigned)
 	e.quarantine.pendingSuspects = nil

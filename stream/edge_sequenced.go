@@ -8,16 +8,17 @@ import (
 )
 
 // This file sends the outputs of a role that is upstream of an assembling role (a merge or an ordered role). The
-// assembling role must be able to tell when it has received everything that belongs together, so each output carries a
-// sequence path that gives its position among its siblings (assemble_path_builder.go). Three rules follow:
+// assembling role must be able to tell when it has received everything that belongs together. Each output therefore
+// carries a sequence path, which gives its position among its siblings: the outputs of the same input record, their
+// parent. Three rules follow:
 //
 //   - The outputs of a record are sent together, after its handler has returned. Only then is their number known, and a
 //     failed attempt leaves nothing downstream.
 //   - All copies of one output are sent atomically.
 //   - An edge group that gets no copy of an output gets a tombstone in its place, which fills the gap in the sequence.
 //
-// An edge group is a set of edges that lead to the same assembling roles. Groups are numbered from 1 (the field Way of
-// topology.Trail), and group 0 stands for the edges without sequence paths.
+// An edge group is a set of edges that lead to the same assembling roles. An edge's field sequencing.Way holds the number
+// of its group. Groups are numbered from 1, and group 0 stands for the edges without sequence paths.
 
 // edgeGroupSummary summarizes the edge groups among an outlet's open edges. It is immutable, so it can be read without
 // the lock.
@@ -55,8 +56,8 @@ type sequencedEdges struct {
 type edgeCopy struct {
 	edge          *outboundEdge
 	seqPath       sequencePath
-	tombstoneBody []byte // nil unless the copy is a tombstone
-	ackGroup      *ackGroup
+	tombstoneBody []byte    // nil unless the copy is a tombstone
+	ackGroup      *ackGroup // shared by the outputs that the assembling role will ack together
 }
 
 // toRecord builds the record to send for this copy of item.
@@ -91,8 +92,8 @@ func (se *sequencedEdges) trySend(item *outputItem) (fullEdge *outboundEdge, err
 	if fullEdge := trySendCopies(copies, item); fullEdge != nil {
 		return fullEdge, nil
 	}
-	// The output is an error if nothing took it: no copy here, no lossy edge, and no edge that got it earlier
-	// (sentDirect).
+	// It is an error if no edge takes the output. sentDirect means that the edges without sequence paths have already got
+	// their copies. noOutput means that there is no output, and only tombstones are sent.
 	if !item.pos.noOutput && !item.pos.sentDirect && !se.outlet.lossy.sendItem(item) && len(copies) == 0 {
 		return nil, se.outlet.noEdgeError(item.port)
 	}
@@ -107,7 +108,8 @@ func trySendCopies(copies []edgeCopy, item *outputItem) (fullEdge *outboundEdge)
 			return c.edge
 		}
 	}
-	for i := range copies { // may exceed the budget, because all edges checked the same free memory
+	// This may exceed the memory budget, because each edge counted on the same free memory.
+	for i := range copies {
 		c := &copies[i]
 		c.edge.kind.sendReserved(c.toRecord(item), ackParent{tracker: item.tracker, ackGroup: c.ackGroup})
 	}
@@ -119,14 +121,15 @@ func trySendCopies(copies []edgeCopy, item *outputItem) (fullEdge *outboundEdge)
 func (se *sequencedEdges) buildCopies(item *outputItem) []edgeCopy {
 	se.copies, se.pathBuf = se.copies[:0], se.pathBuf[:0]
 	groups := se.outlet.edgeGroups.Load().count
-	// With several edge groups, one may ack while another still waits. The sender then follows up with done
-	// tombstones, which need the parent's path. That is unnecessary if the parent is its source record's only
-	// descendant, or if the item is itself a done tombstone, at any fork level.
+	// With several edge groups, the assembling role of one group may ack while that of another still waits for related
+	// records. The sender must then tell the other groups to stop waiting, with a "done" tombstone, so save the parent's
+	// path for that. This is unnecessary if the parent is its source record's only descendant, or if the item is itself a
+	// done tombstone. Each fork adds tombstoneForkLevel to a tombstone's kind, which the modulo removes.
 	if pos := &item.pos; groups > 1 && !pos.parentPath.elements().isOnlyDescendant() && pos.tombstoneKind%tombstoneForkLevel != tombstoneDone {
 		if pos.siblings == nil {
 			pos.siblings = newSiblingSet()
 		}
-		pos.siblings.parentPath = append(pos.siblings.parentPath[:0], pos.parentPath...) // sendDoneToOtherGroups may need it
+		pos.siblings.parentPath = append(pos.siblings.parentPath[:0], pos.parentPath...)
 	}
 	for group := 1; group <= groups; group++ {
 		se.addGroupCopies(group, item)
@@ -154,6 +157,8 @@ func (se *sequencedEdges) addGroupCopies(group int, item *outputItem) {
 	if len(copies) == 0 {
 		return
 	}
+	// The builder computes the sequence paths. Its parentAwaited means that a downstream role waits for the parent's
+	// outputs, and its sequencing.Fork means that the copies start branches that will be merged.
 	builder := newPathBuilder(item, copies, tombstoneBody != nil, se.outlet.cfg.Hooks)
 	switch {
 	case !builder.parentAwaited && tombstoneBody != nil: // no role is waiting for this tombstone

@@ -10,8 +10,9 @@ func (e *outboundEdge) isSkippedBySplit(r *wire.Record) bool {
 	if !e.splitByID {
 		return false
 	}
-	// childIDPath serves only as a hash function here. r.Path identifies the record within its source record. Its
-	// lowest bit marks the last output of an input, and is ignored because it may differ between attempts.
+	// childIDPath normally derives the ID of an output, and serves only as a hash function here. r.Seq identifies the source
+	// record, and r.Path identifies r among its descendants. The lowest bit of r.Path marks the last output of an input,
+	// and is ignored because it may differ between attempts.
 	id := childIDPath(r.Path&^1, r.Seq, 0, false)
 	rank := func(e *outboundEdge) uint64 { return childIDPath(id, hashString(e.spec.To), 0, false) }
 	ownRank := rank(e)

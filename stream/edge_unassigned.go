@@ -28,8 +28,8 @@ func (o *Outlet) copyFromWindow(entry windowEntry, seq uint64) unassignedRecord 
 	entry.buffer.decodeRecord(seq, &r)
 	u := o.newUnassigned(&r, entry.ackParent)
 	u.neverSent = false
-	// Records that waited at a merge or an ordered role may all come back together, so spill them to disk if memory
-	// is short.
+	// sequenced means that the record goes to a merge or an ordered role, and handled that the receiver's handler has returned.
+	// Such records wait downstream for others, and may all come back together, so spill them to disk if memory is short.
 	if entry.sequenced && entry.handled {
 		onDisk, segment := o.held.spillIfOverBudget(u.buffer.data)
 		o.charge(o.moveToDisk(u.buffer, onDisk, segment))
@@ -52,13 +52,14 @@ func (o *Outlet) newUnassigned(r *wire.Record, parent ackParent) unassignedRecor
 // outlet is closed, it discards the records instead.
 func (s *Sender) reclaimWindow(peerMayBeDead bool, requeue func(unassignedRecord)) {
 	if s.outlet.closed {
-		s.charge(-s.pinned) // return the memory of the link's buffers to the budget
+		s.charge(-s.bufferBytes) // pinned is the memory that the link's buffers use; a negative charge returns it to the budget
 		return
 	}
 	// The classifier decides which records are suspected of having crashed the peer.
 	classifier := s.edge.quarantine.newClassifier(s, peerMayBeDead)
-	// The peer may have started any record that was sent, even after its last ACK. Only if it closed the link itself is
-	// its count of taken records final.
+	// Records with sequence numbers below startedBelow may have reached a handler, and are marked as redelivered. The peer
+	// reports in its ACK frames how far its handlers have taken records (takenBelow), but that is final only if it closed the
+	// link itself. Otherwise it may have started any record that was sent.
 	startedBelow := s.sentBelow()
 	if s.closedByPeer {
 		startedBelow = s.takenBelow
@@ -104,8 +105,9 @@ func (s *Sender) sendUnassigned(u *unassignedRecord, size int) {
 	}
 }
 
-// reassignRecalled redistributes the records in r, which the peer has returned for work stealing. Up to limit of them
-// go to target, which may be nil. No handler had these records, so this does not count as a redelivery.
+// reassignRecalled redistributes the records whose sequence numbers are in r, which the peer has returned for work
+// stealing. Up to limit of them go to target, which may be nil. The others wait in the queues of e.plain, the state of an
+// edge without a key. No handler had these records, so this does not count as a redelivery.
 func (s *Sender) reassignRecalled(r wire.Range, target *Sender, limit uint64) {
 	e := s.edge
 	s.traceEvent(EventWithdrawn, r.Lo, r.Hi)
@@ -116,7 +118,7 @@ func (s *Sender) reassignRecalled(r wire.Range, target *Sender, limit uint64) {
 		}
 		u := s.outlet.copyFromWindow(entry, seq)
 		s.releaseCopied(entry)
-		e.quarantine.recordHandled(s, entry.crashes) // the link no longer carries this suspect
+		e.quarantine.recordHandled(s, entry.crashes) // if the record is suspected of crashing a node, this link is no longer testing it
 		u.crashes = entry.crashes
 		u.neverSent = !entry.redelivered
 		e.deliveries--
@@ -125,7 +127,7 @@ func (s *Sender) reassignRecalled(r wire.Range, target *Sender, limit uint64) {
 		}
 		switch size := wire.RecordBytes(&u.rec); {
 		case e.quarantine.admitIfSuspect(&u, e.senders): // quarantined, because it may have crashed a node
-		case u.failure != nil:
+		case u.failure != nil: // The record has failed before, so keep it away from the node on which it failed.
 			u.avoidNode = topology.NodeID(u.failure.node.Name)
 			e.plain.nacked = append(e.plain.nacked, u)
 		case target != nil && limit > 0 && target.canSend(size):
@@ -136,5 +138,5 @@ func (s *Sender) reassignRecalled(r wire.Range, target *Sender, limit uint64) {
 		}
 	}
 	wait.Notify(s.wakeWriter) // the link may have finished draining
-	e.resume()
+	e.resume()                // send queued records, and wake blocked emitters
 }

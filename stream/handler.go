@@ -56,25 +56,28 @@ type Emitter interface {
 
 // Batch is the input of one Handle call. It has at least one record, and at most as many as the role's capacity. Its
 // methods are safe for concurrent use until Handle returns.
+//
+// Outputs are normally sent while the handler runs. If a merge or an ordered role is downstream, they are deferred: held
+// in memory until the handler returns.
 type Batch struct {
 	Records []Record
 
 	inlet       *Inlet
 	outlet      *Outlet // nil for a sink
-	intake      intake  // the strategy that moved the records from the inlet's queue into the batch
+	intake      intake  // selects the records for a batch, in the way that a plain edge, a keyed edge or an assembling role needs
 	runsAlone   bool    // holds one record that must run alone, usually because it failed before
 	hasSuspects bool    // all records are suspected of crashing nodes, and came on one link
 	hasKeyed    bool    // some record came on a keyed edge
-	// heldFinalFailure is set if Inlet.holdFinalFailure has delayed the failure of a last attempt, to see whether
-	// this node is at fault. The call is then already counted in the health stats.
+	// heldFinalFailure is set if a record has failed its last attempt, and the inlet has waited to learn whether this node
+	// is at fault before reporting that. The call is then already counted in the health stats.
 	heldFinalFailure bool
 	defersOutputs    bool              // a merge or an ordered role is downstream, so outputs are deferred
 	tombstones       []tombstoneRecord // forwarded without going to the handler
-	parts            []Record          // backing array for Record.Parts
+	parts            []Record          // backing array for Record.Parts, the inputs of a merged record
 	retries          []queuedRecord    // failed records that will be retried on this node
 	trackers         []*ackTracker     // one for each record
 	claims           []uint64          // for each record, the fencing token under which the tap read it
-	weights          []weightSplitter  // lineage of each record; mu protects all but weightSplitter.parent
+	weights          []weightSplitter  // divide each record's lineage weight among its outputs; protected by mu, except for their field parent
 	received         []*receivedBatch  // the buffers that the records point into
 	bytes            int               // total size of the bodies
 	items            []outputItem      // scratch space for flushOutputs
@@ -85,9 +88,10 @@ type Batch struct {
 	captureOnly bool      // outputs are collected for work stealing instead of sent
 
 	call callState // halt and output journal state of this call
-	// fullBatch is set if this batch is a view: the records of fullBatch that the output journal did not have.
+	// fullBatch is set if the output journal already had the outputs of some records. This batch is then a view of fullBatch
+	// that holds only the records which the handler must still process.
 	fullBatch  *Batch
-	journaling []*journalingEmitter // in a view: one for each record
+	journaling []*journalingEmitter // in a view: each record's emitter, which also copies its outputs for the journal
 
 	simulatorEmitters []Emitter // returned by To instead of emitters; nil except in the simulator
 
@@ -100,7 +104,7 @@ type Batch struct {
 	heldOutputs []*heldBuffer    // memory charges for the deferred outputs
 	emitters    []*recordEmitter // at least one for each record; reused with their buffers
 
-	bundle      []lineDeadLetter // dead letters of lines that are not written yet; protected by mu
+	bundle      []lineDeadLetter // dead letters for single lines, bundled so that one write stores them all; protected by mu
 	bundleBytes int              // total size of their bodies; protected by mu
 }
 
@@ -213,17 +217,19 @@ func (b *Batch) add(rec *wire.Record, t *ackTracker) {
 	}
 	e := b.emitters[i]
 	e.hasPendingOutput, e.nackErr, e.closed, e.ordinal, e.stderrCount = false, nil, false, -1, 0 // -1: no output yet
-	e.keyed, e.slot, e.lane, e.group = rec.Keyed, rec.Slot, rec.Lane, nil
+	e.keyed, e.slot, e.lane, e.group = rec.Keyed, rec.Slot, rec.Lane, nil                        // a lane is a finer hash bucket within the slot
 	e.failedLines, e.inputLocation = 0, rec.At
 	if rec.Keyed {
 		b.hasKeyed = true
 		b.Records[i].KeySlot = 1 + int(rec.Slot) // 0 would mean "not keyed"
 	}
-	if e.seqPath = nil; b.defersOutputs { // otherwise the sequence path ends at this role
+	// The sequence path is needed only if an assembling role is downstream. Annotations are extra data that the handler may
+	// attach to an output for a merge.
+	if e.seqPath = nil; b.defersOutputs {
 		e.seqPath, e.deferred, e.deferredBytes, e.annotations = rec.Trail, e.deferred[:0], 0, nil
 		e.inputLineCount = 0
 	}
-	if e.unrouted != nil {
+	if e.unrouted != nil { // outputs for ports that have no edge
 		e.unrouted, e.unroutedBytes = nil, 0
 	}
 }
@@ -240,13 +246,13 @@ func (b *Batch) flushOutputs(ctx context.Context) error {
 		case b.defersOutputs:
 			b.items = e.appendDeferredItems(b.items)
 			e.markTombstoneIfAllFailed(b.items[start:])
-		case e.hasPendingOutput: // the emitter always holds back its newest output
+		case e.hasPendingOutput: // an emitter holds back its newest output, since it may turn out to be the last
 			b.items = append(b.items, e.newItem(&e.pendingOutput, e.ordinal, true))
 		}
 		e.assignFinalLineage(b.items[start:])
 	}
 	if slices.ContainsFunc(b.heldOutputs, (*heldBuffer).onDisk) {
-		b.inlet.cfg.Budget.spill.dropAllPages() // hashing the outputs has paged the spilled ones in
+		b.inlet.cfg.Budget.spill.dropAllPages() // The outputs that were spilled to disk have been paged in to hash them. Release that memory.
 	}
 	hasDeadLetters := len(b.bundle) > 0
 	b.mu.Unlock()
@@ -276,7 +282,7 @@ func (b *Batch) closeEmitters(err error) (deferredBytes int64) {
 		if e.nackErr == nil {
 			e.nackErr = err
 		}
-		// Only the first emitter keeps large buffers, and not even that if the handler takes records in bulk.
+		// Free large buffers. The first emitter keeps its own for reuse, unless the handler takes records in bulk.
 		if (i > 0 || b.inlet.pool.bulk) && cap(e.buf)+cap(e.spareBuf) > maxRetainedBufferBytes {
 			e.buf, e.spareBuf, e.pendingOutput = nil, nil, Out{}
 		}
@@ -300,7 +306,7 @@ func (b *Batch) closeEmitters(err error) (deferredBytes int64) {
 
 // HeaderAt is the header that locates a block of consecutive input lines. Its value is the number of the first line,
 // counting from 1, followed by a space and the file name if there is one. Built-in steps use it to identify a line that
-// fails. If they drop or add lines, they put a list of the other lines' numbers after the first number.
+// fails. A step that drops or adds lines makes the numbers non-consecutive, and so lists the others after the first.
 //
 // Handlers and sinks never find HeaderAt among the headers of a record, because one that changes the lines would pass
 // on wrong numbers. A handler that needs it calls [Batch.At].

@@ -11,22 +11,25 @@ import (
 	"weir/stream/wire"
 )
 
-// capturedOutputs returns copies of all outputs that the batch has deferred. It fails if a record was nacked, or if
-// there is a dead letter and allowDeadLetters is false.
+// capturedOutputs returns copies of the outputs that the batch's handler has produced, and that its emitters have held
+// back instead of sending. It fails if a record was nacked, or if there is a dead letter and allowDeadLetters is false.
 //
 // Outputs are captured when they must be emitted later or elsewhere: work stealing returns them to the node that owns
-// the input, and the output journal stores them for a replay. Both represent an output as a wire.Record, and repurpose
-// its fields:
+// the input, and the output journal stores them for a redelivery. Both represent an output as a wire.Record, and
+// repurpose its fields:
 //
 //	Seq    the index of the input in its batch
-//	Trail  the output's annotation (see Noter)
+//	Trail  the output's annotation
 //	Path   the length of the port name
 //	Body   the port name, followed by the output's body
+//
+// An annotation is a short byte string that a handler attaches to an output for a downstream merge. It travels inside
+// the output's sequence path, and therefore has the type sequencePath.
 func (b *Batch) capturedOutputs(allowDeadLetters bool) (outputs []wire.Record, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for i, e := range b.emitters {
-		if e.hasPendingOutput { // the emitter holds back its newest output
+		if e.hasPendingOutput { // The newest output is stored apart from the earlier ones, which are in deferred.
 			e.deferred = append(e.deferred, e.pendingOutput)
 		}
 		// Unrouted outputs have no edge, and become dead letters.
@@ -58,7 +61,7 @@ func (e *recordEmitter) emitCaptured(ctx context.Context, r *wire.Record) error 
 	if e.annotations == nil {
 		e.annotations = make(map[int]sequencePath)
 	}
-	e.annotations[e.ordinal] = r.Trail
+	e.annotations[e.ordinal] = r.Trail // ordinal is the index of this output among those of its input
 	return nil
 }
 
@@ -84,7 +87,7 @@ func decodeOutputs(data []byte) ([]wire.Record, bool) {
 	return outputs, err == nil && !slices.ContainsFunc(outputs, isMalformed)
 }
 
-// cloneOutput is like packOutput for input 0, but also copies the headers.
+// cloneOutput returns the captured form of an output, with input index 0. Unlike packOutput, it also copies the headers.
 func cloneOutput(o *Out, annotation sequencePath) wire.Record {
 	r := packOutput(0, *o, annotation)
 	r.Header = maps.Clone(r.Header)

@@ -30,7 +30,7 @@ type recordEmitter struct {
 	headers          map[string]string // backing map for pendingOutput.Header; reused like buf
 	hasPendingOutput bool              // pendingOutput is valid
 	ordinal          int               // number of pendingOutput among the outputs, from 0
-	stderrCount      int               // outputs at PortErr so far
+	stderrCount      int               // outputs so far at PortErr, the port for a program's stderr
 	failedLines      int               // lines of the input that became dead letters
 	inputLocation    string            // line number and file at which the input starts; see HeaderAt
 	nackErr          error             // why the input failed; nil if it has not
@@ -38,13 +38,15 @@ type recordEmitter struct {
 	keyed            bool // the input came on a keyed edge, so slot and lane are valid
 	slot             uint8
 	lane             uint8          // hash bucket of the key within the slot
-	group            *assemblyGroup // the merged parts that make up the input, or nil
+	group            *assemblyGroup // if the input is the result of a merge, the parts that it was joined from; otherwise nil
 
 	seqPath        sequencePath // of the input
 	deferred       []Out        // the outputs before pendingOutput, if a merge or an ordered role is downstream
 	deferredBytes  int64
-	inputLineCount int64                // cache for inputLines; 0 until it is computed
-	annotations    map[int]sequencePath // by ordinal: encoded bytes that the handler attached for the merge
+	inputLineCount int64 // cache for inputLines; 0 until it is computed
+	// annotations holds, by ordinal, extra bytes that the handler has attached to an output for the downstream merge. They
+	// travel with the output's sequence path, and so have its type.
+	annotations map[int]sequencePath
 
 	// unrouted holds outputs for ports without an edge. They become dead letters once the input has been handled.
 	unrouted      []Out
@@ -57,9 +59,9 @@ type recordEmitter struct {
 // such an output, and a tap's block rarely has more lines.
 const maxUnroutedOutputs = 1 << 16
 
-// maxRetainedBufferBytes limits the buffer space that an emitter retains between batches. The first emitter of a
-// batch is exempt, unless the handler works on all records of a batch concurrently (bulkHandler). Such a role
-// has hundreds of batches.
+// maxRetainedBufferBytes limits the buffer space that an emitter retains between batches. The first emitter of a batch
+// is normally exempt. It is not if the handler is a bulkHandler, which works on all records of a batch concurrently,
+// because such a role has hundreds of batches.
 const maxRetainedBufferBytes = 4 << 10
 
 // newItem converts an output into the form that the outlet sends, with its ID and lineage.
@@ -80,7 +82,8 @@ func (e *recordEmitter) newItem(o *Out, ordinal int, last bool) outputItem {
 // different diagnostics on each attempt, and that must not change the IDs of its other outputs.
 func (e *recordEmitter) newStderrItem(o *Out) outputItem {
 	e.stderrCount++
-	// Their ordinals count down, below those of all other outputs, and none is the last output.
+	// Ordinary outputs have ordinals from 0 up, and outputs without an edge have negative ones down to minUnroutedOrdinal.
+	// Stderr outputs count down from there, and none of them is the last output.
 	return e.newItem(o, minUnroutedOrdinal-e.stderrCount, false)
 }
 
@@ -186,6 +189,7 @@ func (e *recordEmitter) Emit(ctx context.Context, o Out) error {
 // The input cannot be acked until sendAndUnlock returns, even if the handler returns first. An error nacks the input,
 // because one of its outputs is lost.
 func (e *recordEmitter) sendAndUnlock(ctx context.Context, items []outputItem, inUseBuf []byte) error {
+	// The input's ack tracker acks it when its reference count drops to zero. Hold a reference during the send.
 	t := items[0].tracker
 	atomic.AddInt32(&t.refs, 1)
 	e.batch.activeSends++
@@ -199,7 +203,7 @@ func (e *recordEmitter) sendAndUnlock(ctx context.Context, items []outputItem, i
 		e.nackErr = err
 	}
 	e.batch.mu.Unlock()
-	e.batch.outlet.cfg.Budget.slabs.releaseOne(t)
+	e.batch.outlet.cfg.Budget.slabs.releaseOne(t) // drops that reference
 	return err
 }
 
@@ -266,6 +270,7 @@ func (e *recordEmitter) EmitBatch(ctx context.Context, outs []Out) error {
 	return e.sendAndUnlock(ctx, items, nil)
 }
 
+// Offer is a non-blocking Emit: it returns ErrBusy instead of waiting for credit.
 func (e *recordEmitter) Offer(o Out) error {
 	e.batch.mu.Lock()
 	defer e.batch.mu.Unlock()
@@ -280,7 +285,7 @@ func (e *recordEmitter) Offer(o Out) error {
 		err := e.batch.outlet.tryEmit(&item)
 		if err != nil {
 			e.stderrCount--
-			e.batch.Progress()
+			e.batch.Progress() // Waiting for downstream must not count against the handler's deadline.
 		}
 		return err
 	}
@@ -301,6 +306,7 @@ func (e *recordEmitter) Offer(o Out) error {
 // deferOutput retains an output until the handler returns, as required upstream of a merge or an ordered role. It fails
 // the input if its outputs need too much memory. The caller must hold Batch.mu.
 func (e *recordEmitter) deferOutput(o *Out) error {
+	// Amplification is the growth from one input line to all of its outputs.
 	limit := int64(maxAmplifiedBytes(e.batch.outlet.cfg.Budget))
 	records := 1
 	if e.batch.outlet.edgeGroups.Load().splitsLines { // a keyed edge may turn each line into a record
@@ -313,7 +319,7 @@ func (e *recordEmitter) deferOutput(o *Out) error {
 		return e.nackErr // the input fails even if the handler ignores this error
 	}
 	if e.hasPendingOutput {
-		e.chargeLastOutput()
+		e.chargeLastOutput() // counts pendingOutput against the memory budget
 		e.deferred = append(e.deferred, e.pendingOutput)
 		e.buf = nil // the deferred output owns the buffer now
 	}
@@ -337,6 +343,8 @@ func (e *recordEmitter) appendDeferredItems(items []outputItem) []outputItem {
 	if e.hasPendingOutput {
 		e.deferred = append(e.deferred, e.pendingOutput)
 	}
+	// groups summarizes the edges that lead to a merge or an ordered role. An output is sequenced, that is, gets a sequence
+	// path, if its port has such an edge. If there are none, all outputs are.
 	groups := e.batch.outlet.edgeGroups.Load()
 	isSequenced := func(o *Out) bool { return groups.count == 0 || slices.Contains(groups.ports, o.Port) }
 	total := 0

@@ -1,8 +1,11 @@
 package stream
 
-// portNumberer is implemented by a Handler whose outputs must get their IDs as if it had emitted them port by port.
-// This keeps the IDs compatible with releases in which it did. A downstream ordered role still sees the outputs in the
-// order of emission. Such a handler never emits at PortErr.
+// An output's ID includes an ordinal: its number among the outputs of its input record. Normally, outputs are numbered
+// in the order of emission.
+//
+// portNumberer is implemented by a Handler whose outputs must instead be numbered port by port. Earlier releases
+// emitted them in that order, and their IDs must not change. A downstream ordered role still sees the outputs in the
+// order of emission. Such a handler never emits at PortErr, the port for a program's stderr.
 type portNumberer interface {
 	// NumberedPorts returns the ports in the order in which their outputs are numbered. If it returns nil, outputs are
 	// numbered in the order of emission.

@@ -41,9 +41,9 @@ type edgeHealth struct {
 
 // nodeHealth is the health history of one node. It outlives the node's links.
 type nodeHealth struct {
-	health.NodeState // its stats, and its health status in the field Standing
-	incarnation      uint64
-	finding          health.Finding // the last problem reported; its Cause is "" if there was none
+	health.NodeState                // its stats, and its health status in the field Standing
+	incarnation      uint64         // of the node's end of the link; it changes when the role restarts there
+	finding          health.Finding // the diagnosis of the node's last problem; its Cause is "" if there was none
 	probeDelay       time.Duration  // delay before the next probe
 	writeHung        bool           // the current write hangs, so its completion is no sign of recovery
 	recoveredAt      time.Time
@@ -130,7 +130,7 @@ func (h *edgeHealth) evaluateNodes(now time.Time) {
 	h.peers = h.peers[:0]
 	for _, s := range e.senders {
 		if anySuspect {
-			s.health.updateOldestUnhandled(now)
+			s.health.updateOldestUnhandled(now) // records up to what time the node has handled all that it was sent
 		}
 		if !s.draining {
 			h.peers = append(h.peers, &s.health.NodeState)
@@ -138,13 +138,14 @@ func (h *edgeHealth) evaluateNodes(now time.Time) {
 	}
 	cannotCompare := len(e.senders) < 2 && !h.hasPendingLinks()
 	switch {
-	// Nothing can be done about a keyed node if its slots cannot move (Pinned), or if nobody can be asked to move
-	// them.
+	// On a keyed edge, ejecting a node helps only if its slots move to another node. That is impossible if they are pinned
+	// to their nodes, or if there is no OnHealth callback through which to request the move.
 	case e.keyed != nil && (e.outlet.routes[e.spec].Pinned || e.outlet.cfg.OnHealth == nil):
 		cannotCompare = true
 	case h.hasStandby():
 		cannotCompare = false
-		h.peers = append(h.peers, &health.NodeState{Name: "its standby", Through: now}) // Through: it has no older record left to handle
+		// Through is the time before which a node has handled all that it was sent, so the standby counts as caught up.
+		h.peers = append(h.peers, &health.NodeState{Name: "its standby", Through: now})
 	}
 	for _, s := range e.senders {
 		n := s.health.nodeHealth
@@ -169,7 +170,7 @@ func (h *edgeHealth) evaluateNodes(now time.Time) {
 // node, hasStandby reports false, so that a second failure is attributed to the input.
 func (h *edgeHealth) hasStandby() bool {
 	k := h.edge.keyed
-	if k == nil || k.key.Kind != topology.KeyAll { // KeyAll is the single key of an ordered role
+	if k == nil || k.key.Kind != topology.KeyAll { // With KeyAll, all records have the same key, and so go to one node. That is how an ordered role gets them.
 		return false
 	}
 	for id, n := range h.nodes {
@@ -204,7 +205,9 @@ func (h *edgeHealth) ejectNode(s *Sender, result health.Evaluation, now time.Tim
 	n.finding = health.Finding{Node: n.Name, Cause: result.Cause, Evidence: result.Evidence, Since: now, Out: true,
 		Times: n.finding.Times + 1, Move: h.ownsSlots(s.peer)}
 	h.reportFinding(n)
-	for i := range h.edge.plain.retries { // skip the backoff, which is meant for faults of records and services
+	// Redeliver the records that failed on this node immediately. Their backoff is meant for faults of records and
+	// services, not of nodes. plain.retries is the retry queue of an edge that is neither keyed nor lossy.
+	for i := range h.edge.plain.retries {
 		if u := &h.edge.plain.retries[i]; u.avoidNode == s.peer {
 			u.notBefore = now
 			h.edge.outlet.timer.schedule(now, now)

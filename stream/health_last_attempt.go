@@ -13,7 +13,7 @@ import (
 // A node may break just before it runs the last attempt of a record, when no sender knows of the problem yet. The
 // record would become a dead letter through no fault of its own. The inlet therefore holds back such a failure until
 // there is evidence. If the node handles another record successfully, the failure stands. If the senders find the node
-// unhealthy instead, the attempt is refunded.
+// unhealthy instead, the attempt is refunded: it does not count, and the record is delivered again.
 
 const (
 	// failureHoldTimeout is how long a failure is held without evidence. It delays a dead letter only on a node that
@@ -26,12 +26,13 @@ const (
 	maxHeldFailures = 256
 )
 
-// holdFinalFailure runs after each call, with the error that the handler returned. It returns false immediately,
-// unless the call failed a record's last attempt and this node may be at fault. In that case it waits for
-// evidence, and refunds the attempt if the node is unhealthy.
+// holdFinalFailure runs after each call of the handler, with the error that it returned. It returns false immediately,
+// unless the call failed a record's last attempt and this node may be at fault. In that case it waits for evidence, and
+// refunds the attempt if the node is unhealthy.
 //
-// While it waits, the calling goroutine stops counting as one of the inlet's handler loops, so that another can
-// replace it. holdFinalFailure then returns true, and the goroutine must exit after this batch.
+// The inlet calls its handler from a pool of goroutines, the handler loops. While holdFinalFailure waits, the calling
+// goroutine is detached from that pool, so that another can replace it. holdFinalFailure then returns true, and the
+// goroutine must exit after this batch.
 func (in *Inlet) holdFinalFailure(ctx context.Context, b *Batch, err error) (detached bool) {
 	if !in.nodeMayBeAtFault(b) || ctx.Err() != nil {
 		return false
@@ -58,8 +59,8 @@ func (in *Inlet) holdFinalFailure(ctx context.Context, b *Batch, err error) (det
 }
 
 // nodeMayBeAtFault reports whether the batch is a last attempt that another node could repeat, and whether other
-// records can provide evidence in the meantime. They cannot if the role is a sink that keeps keyed records in order, or
-// if the node owns only a few keys.
+// records can provide evidence in the meantime. For a record from a keyed edge, they cannot if the role is a sink, which
+// keeps such records in order, or if the node owns only a few keys.
 func (in *Inlet) nodeMayBeAtFault(b *Batch) bool {
 	attempt := b.Records[0].Attempt
 	if attempt == 1 || attempt != in.cfg.Attempts || b.Len() > 1 || in.healthStatus() == health.Unrated { // Unrated: there is no peer to move the work to
@@ -97,7 +98,7 @@ func (in *Inlet) detachFromPool(receiver *Receiver) bool {
 	in.pool.heldFailures++
 	in.pool.loops--
 	in.pool.busyRecords--
-	in.pool.updateMeter(time.Now())
+	in.pool.updateMeter(time.Now()) // updates the utilization statistics
 	in.workCond.Signal()
 	in.dispatchCond.Signal()
 	return true
@@ -108,9 +109,9 @@ func (in *Inlet) detachFromPool(receiver *Receiver) bool {
 func (in *Inlet) awaitRefundDecision(ctx context.Context, b *Batch, receiver *Receiver) bool {
 	failedAt := time.Now()
 	deadline := failedAt.Add(failureHoldTimeout)
-	// If the peers fail too, the records are probably bad, so only the first failures of a streak (a run of
-	// consecutive failed calls) are held. The exception is a short streak on a keyed edge, for which the senders'
-	// decision may still be in transit.
+	// If the role's other nodes fail too, the records are probably bad. The timeout then counts from the start of the
+	// streak, the current run of consecutive failed calls, so only its first failures are held. The exception is a short
+	// streak on a keyed edge, where the senders may already have decided to eject the node, unknown to it.
 	if stats, streakStartedAt := in.health.snapshot(); in.healthStatus() == health.FailingLikePeers && !(b.hasKeyed && stats.Streak < 2*health.MinFailedKeys) {
 		deadline = streakStartedAt.Add(failureHoldTimeout)
 	}
@@ -132,7 +133,7 @@ func (in *Inlet) awaitRefundDecision(ctx context.Context, b *Batch, receiver *Re
 		case time.Now().Before(deadline):
 		case !b.hasKeyed: // the record will go to a node that is not suspect
 			return status == health.Suspect
-		case !in.shouldDelayLastAttempt():
+		case !in.shouldDelayLastAttempt(): // past the deadline, a keyed record waits only while the node may still be at fault
 			return false
 		}
 		if wait.Sleep(ctx, failureHoldPollInterval) != nil {

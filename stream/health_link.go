@@ -12,15 +12,23 @@ import (
 // that records spend in failing probes to about a tenth.
 const probeBackoffFactor = 10
 
-// linkHealth applies the health status of a node, as determined by edgeHealth, to the link that leads to it. It works
-// like a circuit breaker. A healthy node receives records normally. A suspect or ejected node receives only probes,
-// which are single records with a growing delay between them. The link to a hung node is closed.
+// linkHealth applies the health status of a downstream node to the link that leads to it. The status comes from
+// edgeHealth, which compares all nodes of the edge. linkHealth works like a circuit breaker. A healthy node receives
+// records normally. A suspect or ejected node receives only probes, which are single records with a growing delay
+// between them. A node is hung if a write of its sink does not return, and the link to it is then closed.
 //
 // linkHealth reads the Sender's window, but never adds or removes a record. Protected by Outlet.mu.
 type linkHealth struct {
-	*nodeHealth         // embeds the node's stats, and its health status in the field Standing
-	sender      *Sender // immutable, so applyStats may read it before it has the lock
-	edge        *edgeHealth
+	// nodeHealth is what is known about the node, and outlives the link. Its fields include:
+	//
+	//   - Standing: the health status.
+	//   - Passed, Failed: the numbers of successful and failed calls.
+	//   - Stored: the number of writes that a sink has completed.
+	//   - Hung: the age of a sink's current write. writeHung is set if that write counts as hung.
+	//   - finding: the health problem that is shown to the user, if any.
+	*nodeHealth
+	sender *Sender // immutable, so applyStats may read it before it has the lock
+	edge   *edgeHealth
 
 	sentStatus   health.Standing // the status that the receiver was last sent
 	handledBelow uint64          // no record below this link sequence number awaits a handler
@@ -46,8 +54,8 @@ type probeState struct {
 // isUnhealthy reports whether the node is suspect or ejected, and therefore receives only probes.
 func (h *linkHealth) isUnhealthy() bool { return h.Standing >= health.Suspect }
 
-// reportSlowness records a finding, which is a health problem as shown to the user, that the node is much slower
-// than its peers. Empty evidence means that it no longer is.
+// reportSlowness reports to the user that the node is much slower than its peers. evidence describes by how much, and is
+// empty if the node is no longer slow.
 func (h *linkHealth) reportSlowness(evidence string) {
 	n := h.nodeHealth
 	switch {
@@ -62,18 +70,17 @@ func (h *linkHealth) reportSlowness(evidence string) {
 	}
 }
 
-// applyStats applies the health stats from a VITALS frame. It acquires Outlet.mu.
+// applyStats applies the health stats that the link's receiver has sent. It acquires Outlet.mu.
 func (h *linkHealth) applyStats(stats health.Vitals) {
 	h.sender.outlet.mu.Lock()
 	defer h.sender.outlet.mu.Unlock()
 	n := h.nodeHealth
 	now := time.Now()
-	// Passed counts successful calls, and Stored the completed writes of a sink.
 	progressed := stats.Passed > n.Passed
 	if n.finding.Cause == health.CauseHung {
 		progressed = stats.Stored > n.Stored && !n.writeHung
 	}
-	// Hung is the age of the sink's current write. If it has dropped, that write has ended.
+	// If the age of the current write has dropped, the hung write has ended.
 	n.writeHung = n.writeHung && stats.Hung >= n.Hung && stats.Hung > 0
 	n.Update(stats, now)
 	h.gotStats = true
@@ -81,7 +88,7 @@ func (h *linkHealth) applyStats(stats health.Vitals) {
 		h.edge.markRecovered(n, now)
 	}
 	h.edge.evaluateNodes(now)
-	h.sender.edge.resume()
+	h.sender.edge.resume() // Let the edge send again, in case a link has been unblocked.
 }
 
 // updateOldestUnhandled sets h.Through, the time before which the node has handled everything that it was sent.
@@ -97,7 +104,7 @@ func (h *linkHealth) updateOldestUnhandled(now time.Time) {
 }
 
 // applyStatus decides from the node's health status whether the link accepts records. If the status has changed, it
-// wakes the writer to inform the receiver.
+// wakes the goroutine that writes to the link, to inform the receiver.
 func (h *linkHealth) applyStatus(now time.Time) {
 	if h.sentStatus != h.Standing {
 		wait.Notify(h.sender.wakeWriter)
@@ -118,8 +125,9 @@ func (h *linkHealth) applyStatus(now time.Time) {
 	}
 }
 
-// probeDelayElapsed reports whether the next probe may be sent. If not, it schedules another evaluation. The delay
-// starts only when the node has no more records to take, so that the probe is handled alone.
+// probeDelayElapsed reports whether the next probe may be sent. If not, it schedules another evaluation of the edge's
+// nodes. The delay starts only when the node's handlers have dequeued all its records, so that the probe is handled
+// alone.
 func (h *linkHealth) probeDelayElapsed(now time.Time) bool {
 	probing := !h.probeSentAt.IsZero()
 	if h.sender.untakenCount() > 0 || h.Hung > 0 || probing && h.sender.isUnhandled(h.probeSeq) {
@@ -182,8 +190,8 @@ func (h *linkHealth) applyKeyedStatus(now time.Time) {
 		return
 	}
 	owns := h.edge.ownsSlots(h.sender.peer)
-	// Close the link of a node that has lost its slots, or the new owners would wait for its acks. Unrated means
-	// that the work cannot move.
+	// Close the link of a node that has lost its slots, or the new owners would wait for its acks. The status Unrated means
+	// that the node has no peer to be compared with, or that its work cannot move.
 	if !owns && h.Standing != health.Unrated {
 		h.closeLink(now)
 	}
@@ -201,8 +209,7 @@ func (h *linkHealth) applyKeyedStatus(now time.Time) {
 	}
 }
 
-// appendStatusFrame appends a STANDING frame with the node's health status, unless the receiver already has that
-// status.
+// appendStatusFrame appends a frame that tells the receiver its node's health status, unless it already has that status.
 func (h *linkHealth) appendStatusFrame(frames []byte) []byte {
 	if h.sentStatus == h.Standing {
 		return frames

@@ -14,12 +14,15 @@ import (
 //
 // A local error is one that would stop the run, such as a missing program, but that may affect only one node. The run
 // stops only if no other node can do the work.
+//
+// edgeHealth tracks all downstream nodes of an edge, and linkHealth the link to one of them. Both use nodeHealth, the
+// statistics of a node, in which Passed counts successful handler calls and Streak counts consecutive failed ones.
 
 const (
 	// localErrorRetryDelay is the delay before a record is retried after a local error.
 	localErrorRetryDelay = 500 * time.Millisecond
-	// maxLocalErrorTries is how often a record may hit a local error while the links to other nodes are still opening,
-	// or while the owner of its key is being evaluated.
+	// maxLocalErrorTries is how often a record may hit a local error while the links to other nodes are still opening, or,
+	// on a keyed edge, while it is undecided whether the node that owns the record's key is unhealthy.
 	maxLocalErrorTries = 10
 	// maxSuspectOwnerTries replaces maxLocalErrorTries while that owner is suspect. These tries take about 30 s.
 	maxSuspectOwnerTries = 60
@@ -82,20 +85,20 @@ func (f *deliveryFailure) historyOn(s *Sender) (failed, stopped bool) {
 // evidence against each other node that failed the record and has had no success since.
 func (h *linkHealth) recordSuccessElsewhere(f *deliveryFailure, now time.Time) {
 	if f.nextIsLast && (h.Rate > 0 || h.Passed == 0) { // Rate is the node's recent failure rate
-		return // the ack may be for a dead letter; an older node sends no stats that would tell
+		return // The ack may only mean that the record became a dead letter. A node of an older release sends no stats that would tell.
 	}
 	for ; f != nil; f = f.prev {
 		if f.attributable && f.node != h.nodeHealth && f.node.Passed == f.nodeSuccesses {
 			f.attributable = false
-			f.node.Rescued++ // counts the records that failed there and succeeded elsewhere
-			h.edge.scheduleEvaluation(now, now)
+			f.node.Rescued++                    // counts the records that failed there and succeeded elsewhere
+			h.edge.scheduleEvaluation(now, now) // reassess the health of the edge's nodes immediately
 		}
 	}
 }
 
-// applyBackoff schedules the retry of a failed record. It skips the delay if the failing node seems broken and a better
-// node is available. A skipped delay is added to the next one, and the delay before the last attempt is never skipped,
-// so the attempts still outlast an outage that affects all nodes.
+// applyBackoff schedules the retry of a failed record, which is unassigned because it is on no link until then. It skips
+// the delay if the failing node seems broken and a better node is available. A skipped delay is added to the next one,
+// and the delay before the last attempt is never skipped, so the attempts still outlast an outage that affects all nodes.
 func (h *edgeHealth) applyBackoff(u *unassignedRecord, delay time.Duration) {
 	f := u.failure
 	f.deferredBackoff = min(f.deferredBackoff+delay, maxRetryAfter)
@@ -105,6 +108,7 @@ func (h *edgeHealth) applyBackoff(u *unassignedRecord, delay time.Duration) {
 	if f.deferredBackoff == 0 || broken && u.rec.Attempt < h.edge.quarantine.maxAttempts && slices.ContainsFunc(h.edge.senders, isBetter) {
 		return
 	}
+	// edge.plain is the part of the edge that selects links for records without a key, and queues their retries.
 	h.edge.plain.scheduleRetry(u, f.deferredBackoff)
 	f.deferredBackoff = 0
 }
@@ -137,6 +141,7 @@ func (h *edgeHealth) retryOnOtherNode(u *unassignedRecord, delay time.Duration) 
 // awaitOwnerChange is the counterpart of retryOnOtherNode for keyed edges. It reports true while the record's slot may
 // still move to another node. Until then the record stays with the receiver, which retries it.
 func (h *linkHealth) awaitOwnerChange(seq uint64) bool {
+	// A record that is before the window, or has no ack tracker, is no longer in flight.
 	if seq < h.sender.window.base || h.sender.window.entryAt(seq).tracker == nil {
 		return false
 	}

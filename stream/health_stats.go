@@ -17,7 +17,11 @@ import (
 // An inlet counts the successes and failures of its handler, and reports these health stats to its senders in VITALS
 // frames. The senders compare them across nodes (health_edge.go), and reply with the node's health status in STANDING
 // frames. Senders cannot collect the stats themselves: dead letters and tombstones are acked like any other record, and
-// a keyed record is retried without a nack.
+// a keyed record, one that arrives over a keyed edge, is retried on the same node without a nack.
+//
+// The statuses are, in order of severity: Unrated (there is no peer to compare with), Healthy, FailingLikePeers (the
+// node fails, but no peer does better), Suspect and Ejected. Reports are sent by a link's ack writer, the goroutine
+// that writes all frames from the receiver to the sender.
 
 const (
 	// failureRateWindow is the number of calls over which the failure rate is averaged.
@@ -28,8 +32,9 @@ const (
 	maxHealthReasonBytes = 200
 	// ejectedRetryDelay is how long an ejected node waits before it retries a keyed record.
 	ejectedRetryDelay = time.Second
-	// The last attempt of a keyed record waits until minLastAttemptGrace after the first failure of a streak, so that
-	// other keys are tried first. If those fail too, it waits for the senders' decision, until maxLastAttemptGrace.
+	// A keyed record becomes a dead letter if its last attempt fails, so that attempt is delayed while the node itself may
+	// be at fault. It waits until minLastAttemptGrace after the first of a run of failures, so that other keys are tried
+	// first. If those fail too, it waits for the senders to decide on the node's health, until maxLastAttemptGrace.
 	minLastAttemptGrace = 300 * time.Millisecond
 	maxLastAttemptGrace = 30 * time.Second
 )
@@ -38,18 +43,20 @@ const (
 // healthTracker is safe for concurrent use.
 type healthTracker struct {
 	mu sync.Mutex
-	// stats has the counters. Passed and Failed count calls, Streak is the length of the current streak, and Later
-	// is set if the last failure asked for a retry, which uses up no attempt.
+	// stats has the counters. Passed and Failed count successful and failed calls, and Streak is the length of the current
+	// streak. Later is set if the last failure asked for a later retry, which does not count against the record's attempts.
 	stats                health.Vitals
 	streakStartedAt      time.Time
 	lastSuccessStartedAt time.Time // start of the most recently started call that succeeded
 
-	// On a keyed edge, each slot counts toward the streak only once, and only if one of its records had its first
-	// attempt during the streak. The retries of a few bad records therefore do not look like a broken node. Once the
-	// streak reaches health.MinFailureStreak, a slot can count again after a last attempt.
+	// On a keyed edge, the retries of a few bad records must not look like a broken node. A slot therefore extends the
+	// streak only once (slotCounted), and only if one of its records had its first attempt during the streak
+	// (sawFirstAttempt). Once the streak reaches health.MinFailureStreak, a slot can count again after one of its records
+	// has used its last attempt.
 	sawFirstAttempt, slotCounted [topology.Slots]bool
-	// The node is considered to own many keys if records of health.MinFailedKeys different slots have succeeded recently.
-	// succeededSlots collects such slots, and the condition holds until stats.Passed reaches manyKeysUntil.
+	// Counting by slot works only on a node that owns many keys. That is assumed if records of health.MinFailedKeys
+	// different slots have succeeded recently. succeededSlots collects such slots, and the assumption holds until the
+	// number of successful calls reaches manyKeysUntil.
 	succeededSlots []int
 	manyKeysUntil  uint64
 }
@@ -76,7 +83,9 @@ func (h *healthTracker) recordCall(b *Batch) {
 	// Rate is the recent fraction of failed calls, and BlameRate that of calls which used up an attempt.
 	h.stats.Rate = updateMovingRate(h.stats.Rate, weight, failure != nil)
 	h.stats.BlameRate = updateMovingRate(h.stats.BlameRate, weight, failure != nil && !h.stats.Later)
-	if b.inlet.healthStatus() == health.Ejected { // an ejected node's failures say nothing about the records, so must not excuse a peer
+	// Senders excuse a node's failures if its peers fail as often. An ejected node is known to be broken, so its failures
+	// must not excuse a peer, and it reports rates of zero.
+	if b.inlet.healthStatus() == health.Ejected {
 		h.stats.Rate = 0
 		h.stats.BlameRate = 0
 	}
@@ -99,9 +108,11 @@ func (h *healthTracker) recordCall(b *Batch) {
 	}
 	h.stats.Failed++
 	h.stats.Reason = shortErrorText(failure)
+	// IsLocal means that the error is known to lie with this node.
 	if !b.hasKeyed || h.countNewSlot(b) || h.stats.Passed == 0 || health.IsLocal(failure) {
 		h.stats.Streak++
 	}
+	// Wake the ack writer of each record's link, so that the failure is reported promptly.
 	for _, t := range b.trackers {
 		r, _ := t.inboundLink()
 		wait.Notify(r.wakeWriter)
@@ -133,8 +144,8 @@ func (h *healthTracker) recordSucceededSlots(b *Batch) {
 }
 
 // handlerFailure returns the error with which the handler failed on the record. It returns nil if the handler
-// succeeded, or declared the record itself to be bad. On its last attempt, a block fails line by line, so a last
-// attempt that produced only dead letters also counts as a failure.
+// succeeded, or declared the record itself to be bad. A block is not nacked on its last attempt: its failed lines become
+// dead letters instead. A last attempt that produced only dead letters therefore also counts as a failure.
 func (e *recordEmitter) handlerFailure() error {
 	if e.nackErr != nil && !IsPoison(e.nackErr) {
 		return e.nackErr
@@ -154,6 +165,9 @@ func (h *healthTracker) countNewSlot(b *Batch) (found bool) {
 	// record counts, the first time that it fails in a batch of its own.
 	gather := b.inlet.cfg.Gather // the configuration of a merge or an ordered role, or nil
 	ordered := gather != nil && gather.Order
+	// Counting by slot does not work for an ordered role, which has a single slot, or on a node that owns too few slots. In
+	// those cases each record counts, the first time that it fails in a batch of its own. That is its second attempt, if
+	// it gets more than one.
 	if ordered || h.stats.Passed >= h.manyKeysUntil && !h.stats.Later {
 		return h.stats.Later || b.Records[0].Attempt == min(2, b.inlet.cfg.Attempts)
 	}
@@ -258,8 +272,8 @@ func (in *Inlet) shouldDelayLastAttempt() bool {
 	case health.Healthy, health.Suspect:
 		// FailsKeys means that enough keys have failed for the node to be ejected.
 		return stats.Streak > 0 && age < minLastAttemptGrace || stats.FailsKeys() && age < maxLastAttemptGrace
-	// A new node needs more than two failures to become suspect, and the senders' decision on later ones may be in
-	// transit.
+	// A node that has never succeeded needs more than two failures to become suspect, and the senders' decision on its
+	// later failures may still be in transit. Wait briefly for it.
 	case health.FailingLikePeers:
 		return stats.Passed == 0 && age < failureHoldTimeout
 	}

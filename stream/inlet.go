@@ -26,8 +26,8 @@ const (
 	// maxSinkWriteRecords and maxSinkWriteBytes limit one Write of a sink. They are large enough to amortize its fsync.
 	maxSinkWriteRecords = 4096
 	maxSinkWriteBytes   = 4 << 20
-	// maxDispatchDelay is how long records may wait although another handler loop could take them. It is long for a
-	// handler that takes microseconds, and imperceptible to a person.
+	// maxDispatchDelay is how long queued records may wait before they are given to another handler loop, one of the
+	// goroutines that call the role's handler. It is long for a handler that takes microseconds, and imperceptible to a person.
 	maxDispatchDelay = time.Millisecond
 )
 
@@ -37,8 +37,8 @@ type InletConfig struct {
 	Handler   Handler
 	Capacity  int     // records in handlers at a time; 0 means CapacityDefault
 	Outlet    *Outlet // nil for a sink
-	Budget    *Budget
-	RecordMax int // maximum body size in bytes; 0 means RecordBytesMax
+	Budget    *Budget // the node's memory limit for records
+	RecordMax int     // maximum body size in bytes; 0 means RecordBytesMax
 	// HandlerLoops is the number of concurrent Handle calls. 0 means up to Capacity. If it is set, each batch is sized
 	// to take about 200 ms (targetFixedLoopBatchTime). With one loop, outputs are sent in the order of their inputs,
 	// except for records that are retried.
@@ -105,18 +105,19 @@ func (c *InletConfig) singleAttempt() bool { return c.Attempts == 1 && !c.Serial
 type Inlet struct {
 	cfg              InletConfig
 	deadLetters      deadLetterWriter
-	heldBuffers      heldBuffers // memory of the batches that wait in an assembling role, and of deferred outputs
+	heldBuffers      heldBuffers // memory of the batches that wait in an assembling role, and of outputs whose sending was postponed
 	outletOverBudget atomic.Bool // the outlet was over budget when the last ACK was sent
 	health           healthTracker
-	worstStatus      atomic.Uint32 // a health.Standing; see healthStatus
+	worstStatus      atomic.Uint32 // the worst assessment of this node by any sender, such as suspect or ejected; a health.Standing
 	// incarnation is a random ID that distinguishes this inlet from every other, on any node.
 	incarnation uint64
 
 	mu           sync.Mutex
 	workCond     sync.Cond // wakes handler loops: the queue grew, capacity was freed, or closed
 	dispatchCond sync.Cond // wakes Run: another handler loop may be needed, or closed
-	// suspectsCond wakes handler loops that hold records suspected of crashing nodes until the sender confirms that
-	// it knows they were taken. Signaled when that confirmation arrives, a link closes, or closed is set.
+	// suspectsCond wakes handler loops that hold a record which is suspected of crashing nodes. Such a loop waits until the
+	// sender confirms that it knows the record has left the queue, so that another crash can be blamed on the record.
+	// Signaled when that confirmation arrives, a link closes, or closed is set.
 	suspectsCond      sync.Cond
 	queue             []*receivedBatch // received batches; normally at most one for each link
 	links             map[linkKey]*Receiver
@@ -143,8 +144,10 @@ type Inlet struct {
 
 	flushPending bool // a request to flush a buffered sink is postponed until the handlers are idle
 
-	repeats        responsecache.Repeats // counts repeated calls; needs no lock
-	sinkHighWaters highWaters            // for each source, the first sequence number not sent yet; used if the role has no outlet; has its own lock
+	repeats responsecache.Repeats // counts the expensive calls that redeliveries made a slow role repeat; needs no lock
+	// sinkHighWaters holds the high-water mark of each source: the first sequence number that its tap has not sent yet. It
+	// is used only if the role has no outlet, and has its own lock.
+	sinkHighWaters highWaters
 }
 
 // linkKey identifies a link across all its generations, that is, across reconnects.
@@ -232,9 +235,9 @@ func (in *Inlet) releaseHeldBuffers() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if in.assembly != nil {
-		in.assembly.dropAll() // links may still close or bring marks, and must find no record without its buffer
+		in.assembly.dropAll() // a link may still close or deliver a low-water mark, which must not touch records whose memory is freed
 	}
-	if in.heldBuffers.close(); in.pool.stuck == 0 { // a stuck handler may still read its spilled records
+	if in.heldBuffers.close(); in.pool.stuck == 0 { // a handler that missed its deadline may still read records that were moved to disk
 		in.heldBuffers.freeDisk()
 	}
 }
@@ -250,7 +253,7 @@ func (in *Inlet) Serve(ctx context.Context, l *Incoming, from topology.NodeID) e
 	if err != nil {
 		return errors.Join(err, l.Refuse(wire.CodeRefused, err.Error()))
 	}
-	defer r.abandonWriteIfEjected()
+	defer r.abandonWriteIfEjected() // if the sender has ejected this node, cancels the sink's current Write
 	defer in.removeLink(r)
 	if older != nil {
 		older.fail(errors.New("a newer generation of the link is here"))
@@ -265,9 +268,9 @@ func (in *Inlet) addLink(r *Receiver) (older *Receiver, err error) {
 	defer in.mu.Unlock()
 	gen := linkGeneration{r.hello.Boot, r.hello.Generation}
 	newest, ok := in.linkGenerations.tryAdvance(r.key, gen, func(k linkKey) bool { return in.links[k] != nil })
-	unfenced := in.cfg.Hooks.Has(BugUnfenced)
+	unfenced := in.cfg.Hooks.Has(BugUnfenced) // a planted bug: accept any generation of a link
 	if !ok && !unfenced {
-		// Sometimes reports to the simulator that a rare branch was reached.
+		// Hooks.Sometimes is a coverage marker: it tells the simulator that a rare branch was reached.
 		in.cfg.Hooks.Sometimes("an older generation of a link is refused")
 		return nil, fmt.Errorf("generation %d.%d of the link is not above %d.%d", gen.boot, gen.count, newest.boot, newest.count)
 	}
@@ -324,7 +327,7 @@ func (in *Inlet) removeLink(r *Receiver) {
 // removed.
 func (in *Inlet) enqueue(rb *receivedBatch) bool {
 	if in.assembly != nil {
-		in.holdReceived(rb)
+		in.holdReceived(rb) // charges the batch to the memory budget, or moves it to disk
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -382,7 +385,7 @@ func (in *Inlet) handleLowWater(m wire.LowWater) {
 	if in.assembly != nil {
 		advanced = in.assembly.recordLowWater(m, time.Now())
 	} else {
-		advanced = in.marks.record(m)
+		advanced = in.marks.raise(m)
 	}
 	in.mu.Unlock()
 	if !advanced {
@@ -410,7 +413,7 @@ type InletStats struct {
 	Dead        uint64 // dead letters written
 	DeadWaiting int    // dead letters that are still being written
 	Stuck       int    // handlers that missed their deadline and have not returned
-	Hangs       bool   // so many handlers are stuck that few or no records are taken
+	Hangs       bool   // all handler loops are stuck, so few or no records are taken
 	Waits       string // the reason why records are waiting for a retry; "" if none is
 	Rests       bool   // the role is throttled: records are waiting for the rate limit
 

@@ -8,20 +8,21 @@ import (
 	"time"
 )
 
-// runCall produces the outputs for one batch. Inlet.beginCall has already decided whether the batch uses the output
-// journal, which stores the outputs of slow roles. runCall proceeds in this order:
+// runCall produces the outputs for one batch. It is called by a handler loop, one of the inlet's goroutines that take
+// batches and pass them to the role's handler. beginCall has already decided whether the batch uses the output journal,
+// which stores the outputs of slow roles. runCall proceeds in this order:
 //
 //  1. It replays the records that the journal has. If that covers all records, the handler is not called.
 //  2. If the role has no deadline, it calls the handler, through the work stealer if other processes or nodes may help.
-//  3. Otherwise it calls the handler under a watchdog.
+//  3. Otherwise it calls the handler under a watchdog, a timer that fails the batch if it makes no progress for too long.
 //
 // ok is false if the handler missed its deadline. In that case the watchdog has already failed the batch, and the
-// calling goroutine no longer counts as a handler loop.
+// calling goroutine must not take further batches.
 func (in *Inlet) runCall(ctx context.Context, b *Batch) (err error, ok bool) {
 	if in.replayFromJournal(ctx, b) {
 		return nil, true
 	}
-	if in.cfg.Deadline <= 0 && b.receiver != nil { // the work stealer sets this link if it handles the batch
+	if in.cfg.Deadline <= 0 && b.receiver != nil { // receiver, the link that the batch came on, is set only if the batch can be stolen
 		return in.stealer.runStealable(ctx, b), true
 	}
 	if in.cfg.Deadline <= 0 {
@@ -62,16 +63,18 @@ func (b *Batch) callHandler(ctx context.Context) (err error) {
 	return b.inlet.cfg.Handler.Handle(ctx, b)
 }
 
-// beginCall decides how a batch that a handler loop has just taken will be processed: whether it goes back because the
-// role has halted, and whether it uses the output journal. The caller must hold in.mu.
+// beginCall decides how a batch that a handler loop has just taken will be processed: whether it is returned to its
+// sender because the role has halted, and whether it uses the output journal. The caller must hold in.mu.
 func (in *Inlet) beginCall(b *Batch) {
 	b.call = callState{halted: in.halt.isActive()}
-	in.trackCalls(b)   // prepare the counting of repeated calls
-	if in.cfg.Serial { // the role is a sink
+	in.trackCalls(b) // prepare to count the handler's calls that repeat an earlier one, for the role's statistics
+	// Serial means that the role is a sink. Record how far beyond the low-water marks its records reach.
+	if in.cfg.Serial {
 		in.trackHighestSeqs(b)
 	}
-	// A claim of 0 comes from a tap that never rereads a record, and has no checkpoint that would expire the journal
-	// entries.
+	// in.callCost holds the role's output journal, if it has one. b.claims has the number of the claim under which each
+	// record was read. It is 0 for a tap that never rereads a record. Such a tap has no checkpoints, so its journal entries
+	// would never be deleted.
 	if in.callCost.journal != nil && !b.call.halted && in.isSlow() && !slices.Contains(b.claims, 0) {
 		b.call.journal = in.callCost.journal
 	}

@@ -7,7 +7,8 @@ const (
 	// maxLANCredit is the most credit that a role on one node grants on a LAN. 4096 records of 128 bytes saturate a
 	// link, and more credit measured no faster.
 	maxLANCredit = 4096
-	// maxWANCredit replaces maxLANCredit if a sender has a long round-trip time.
+	// maxWANCredit replaces maxLANCredit if a sender has a long round-trip time. The factor grows with that time, up to
+	// maxDistanceFactor.
 	maxWANCredit = maxDistanceFactor * maxLANCredit
 	// maxQueueDelay is how long a record may wait for a handler before the total credit is halved.
 	maxQueueDelay = 10 * time.Millisecond
@@ -16,22 +17,23 @@ const (
 	maxCreditDuration = time.Second
 	// minHalvingInterval prevents one slow batch from halving the credit twice.
 	minHalvingInterval = 100 * time.Millisecond
-	// guaranteedLinkCredit is how much of its equal share of the total a link gets, regardless of what other links
-	// hold. Those links may take minutes to use up a large grant.
+	// guaranteedLinkCredit is the credit that a link gets however much other links hold, unless the total divided by the
+	// number of links is less. The other links may take minutes to use up a large grant.
 	guaranteedLinkCredit = 64
 )
 
 // creditPool implements credit-based flow control for a role on one node. It limits how many records all inbound links
-// together may have sent that no handler has taken yet. The total doubles while the role is idle for lack of credit,
-// and halves when records queue up. The caller provides the clock and the lock.
+// together may have sent that no handler has taken yet. That limit, the total, doubles while the role is idle for lack
+// of credit, and halves when records queue up. The caller provides the clock and the lock.
 //
-// Each link has two link sequence numbers: handlers have taken all records below taken, and the sender may send all
-// records below limit. The limit never decreases. The difference, limit - taken, is the link's unused credit, and
-// counts toward the total.
+// The records of each link are numbered from 0, and the link has two marks in that sequence. Handlers have taken all
+// records below taken, and the sender may send all records below limit. The limit never decreases. The difference,
+// limit - taken, is the link's unused credit, and counts toward the total.
 //
-// A link that has never sent gets credit for one record. Any other link gets the part of the total that the other links
-// leave, or else its equal part. Credit is never revoked, not even from a link that has gone silent. All unused credit
-// together may therefore reach twice the total, plus guaranteedLinkCredit for each link.
+// A link that has never sent gets credit for one record. Any other link gets what the other links leave of the total,
+// or the total divided by the number of active links if that is more. Credit is never revoked, not even from a link
+// that has gone silent. All unused credit together may therefore reach twice the total, plus guaranteedLinkCredit for
+// each link.
 type creditPool struct {
 	minTotal, total uint64 // in records
 	unused          uint64 // sum of limit - taken over all links
@@ -39,6 +41,7 @@ type creditPool struct {
 	halvedAt        time.Time
 }
 
+// newCreditPool returns the pool of a role whose handlers can work on capacity records at a time.
 func newCreditPool(capacity int) creditPool {
 	n := uint64(min(2*capacity, maxLANCredit))
 	return creditPool{minTotal: n, total: n}
@@ -71,6 +74,8 @@ func (c *creditPool) consume(taken, limit, n uint64) uint64 {
 func (c *creditPool) raiseLimit(taken, limit uint64) uint64 {
 	heldByOthers := c.unused - (limit - taken)
 	remaining := func(total uint64) uint64 { return total - min(total, heldByOthers) }
+	// The link gets what the others leave of the total, or else an equal part of the total. That equal part is cut to what
+	// the others leave of twice the total, but not to less than guaranteedLinkCredit.
 	allowance := max(remaining(c.total), min(c.total/c.activeLinks, max(remaining(2*c.total), guaranteedLinkCredit)), 1)
 	if raised := taken + allowance; raised > limit {
 		c.unused += raised - limit
@@ -98,16 +103,17 @@ func (c *creditPool) shrinkIfQueued(queueDelay, lastCallTime time.Duration, now 
 	}
 }
 
-// growCreditIfIdle grants more credit if a sender has used up its credit. It is called only when the entire role is
-// idle, because one idle handler loop among busy ones is merely waiting for a round trip. The caller must hold in.mu.
+// growCreditIfIdle grants more credit if a sender has used up its credit. It is called only when all of the role's
+// handler goroutines are idle, because one idle goroutine among busy ones is merely waiting for a round trip. The
+// caller must hold in.mu.
 func (in *Inlet) growCreditIfIdle() {
 	for _, r := range in.links {
 		if !r.creditSpent {
 			continue
 		}
 		r.creditSpent = false
-		// Grant no more than the handlers can process in maxCreditDuration, or than the link needs: distanceFactor
-		// scales the LAN limit by its round-trip time.
+		// Grant no more than usefulCredit, which is what the handlers can process in maxCreditDuration. Also grant no more
+		// than the link needs, which is the LAN limit scaled by a factor that grows with the link's round-trip time.
 		if !in.credit.grow(min(in.pool.usefulCredit(), uint64(maxLANCredit*distanceFactor(roundTripOf(r.conn))))) {
 			return
 		}

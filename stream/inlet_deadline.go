@@ -81,8 +81,9 @@ func (w *watchdog) checkProgress(ctx context.Context) {
 	}
 }
 
-// abandonCall fails the batch of a handler that missed its deadline. The stuck goroutine stops counting as a handler
-// loop, so that the inlet can start another.
+// abandonCall fails the batch of a handler that missed its deadline. An inlet runs a limited number of handler loops,
+// which are goroutines that call the handler for one batch after another. The stuck goroutine stops counting as one, so
+// that the inlet can start a replacement.
 func (in *Inlet) abandonCall(ctx context.Context, b *Batch) {
 	defer in.wg.Done() // on behalf of the stuck goroutine, so that Run does not wait for it
 	// Sometimes reports to the simulator that a rare branch was reached.
@@ -108,7 +109,7 @@ func (in *Inlet) finishAbandonedCall(b *Batch) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if in.pool.stuck--; in.pool.stuck == 0 {
-		in.heldBuffers.freeDisk() // after a close, the spill files were kept only for stuck handlers
+		in.heldBuffers.freeDisk() // a closed inlet has kept the files of record buffers that were spilled to disk only for stuck handlers
 	}
 	in.dispatchCond.Signal()
 }

@@ -6,8 +6,8 @@ import (
 	"weir/stream/wire"
 )
 
-// maxTrackedFailures limits how many failed records an inlet remembers. It exceeds the number of records that handlers
-// have from a few links.
+// maxTrackedFailures limits how many failed records an inlet remembers. It exceeds the number of records from a few links
+// that can be in handlers at the same time.
 const maxTrackedFailures = 1024
 
 // failureCounts maps a record to the number of attempts that it has failed at this inlet. Senders count attempts too,
@@ -73,8 +73,8 @@ func (h *deadLetterHistory) record(id ID, attempt int, reason error) {
 	h.order = append(h.order, id)
 }
 
-// raiseAttempt raises the attempt number of a keyed record that is a known dead letter. A record on a later
-// attempt gets a batch of its own, in which Batch.rejectionReason recognizes it.
+// raiseAttempt raises the attempt number of a keyed record that is a known dead letter. The inlet puts a record on a
+// later attempt into a batch of its own, and looks it up in this history before any handler receives it.
 func (h *deadLetterHistory) raiseAttempt(r *wire.Record) {
 	if r.Keyed {
 		h.attempts.raiseAttempt(r)

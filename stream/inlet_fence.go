@@ -37,8 +37,8 @@ func (f linkFences) tryAdvance(k linkKey, g linkGeneration, isLive func(linkKey)
 	return g, true
 }
 
-// claimCache remembers the sources whose claims have been found current since a link's last batch arrived. It is
-// indexed by the low bits of the source ID.
+// claimCache lets claimFence skip its check for most records. Each receiver has one, in which it remembers the claims
+// that have passed the check since its last batch arrived. It is indexed by the low bits of the source ID.
 type claimCache [8]struct{ source, claim uint64 }
 
 // claimFence rejects records from a tap whose partition has since been taken over by another node. Each record carries
@@ -53,9 +53,9 @@ type claimFence struct {
 // directly from a tap are checked.
 func (c *claimFence) isCurrent(rb *receivedBatch) bool {
 	rec := &rb.rec
-	// Path is a hash of how the record derives from its source record. A record directly from the tap has the root
-	// path of its link, or, if a keyed edge has split it, the path of its slot's part. The lowest bit only marks the
-	// last part, and is ignored.
+	// Path is a hash of the steps by which a record derives from its source record. A record directly from the tap has the
+	// Path tapIDPath. However, a keyed edge splits a block into one part for each slot, and partIDPath computes the Path of
+	// such a part. Its lowest bit only marks the last part, and is ignored here.
 	if rec.Path != rb.receiver.tapIDPath && !(rec.Keyed && rec.Path|1 == partIDPath(rb.receiver.tapIDPath, rec.Slot, true)) {
 		return true // an upstream role has already accepted it
 	}
@@ -76,17 +76,17 @@ func (c *claimFence) isCurrent(rb *receivedBatch) bool {
 	}
 	cached.source, cached.claim = rec.Source, rec.Claim
 	if h := c.cfg.Hooks; h != nil { // only in the simulator
-		h.Watch(Event{Kind: EventClaimed, Hello: rb.receiver.linkInfo(), Lo: rec.Source, Hi: rec.Claim})
+		h.Watch(Event{Kind: EventClaimed, Hello: rb.receiver.linkInfo(), Lo: rec.Source, Hi: rec.Claim}) // Hello identifies the link; Lo and Hi are generic arguments.
 	}
 	return true
 }
 
 // rejectRecord nacks the next record of rb, because its source has a newer claim.
 func (c *claimFence) rejectRecord(rb *receivedBatch) {
-	// Sometimes reports to the simulator that a rare branch was reached.
+	// Hooks.Sometimes tells the simulator that this rarely taken branch has run.
 	c.cfg.Hooks.Sometimes("a record of an older claim is refused")
-	t := rb.take()
+	t := rb.take() // takes the record from the batch, and returns its ack tracker, a reference count that acks it at 0
 	rb.receiver.nack(wire.Nack{Seq: t.seq, Code: wire.CodeFenced, Reason: ErrFenced.Error()})
-	t.nacked = true // release the record's ack tracker without acking
-	c.cfg.Budget.slabs.releaseOne(t)
+	t.nacked = true                  // suppresses that ack
+	c.cfg.Budget.slabs.releaseOne(t) // drops the last reference; slabs is the pool of trackers
 }

@@ -20,8 +20,9 @@ import (
 type intake interface {
 	// fillBatch fills an empty batch from the inlet's queue, and from the records that wait in the intake.
 	fillBatch(b *Batch, now time.Time)
-	// admitRecord consumes the next record of rb, which is already decoded in rb.rec, and either adds it to b or
-	// queues it. It reports false if it leaves the record for another batch.
+	// admitRecord consumes the next record of rb, and either adds it to b or queues it. It reports false if it leaves the
+	// record for another batch. rb is a frame of records as it arrived on a link, whereas b is the batch for the handler.
+	// The record is already decoded in rb.rec.
 	admitRecord(rb *receivedBatch, b *Batch) bool
 	// retryRecord arranges another attempt for record i of b, which the handler has rejected.
 	retryRecord(b *Batch, i int, n wire.Nack)
@@ -63,6 +64,7 @@ func (b *Batch) tryAddNext(rb *receivedBatch) bool {
 		return true
 	}
 	singleOnly := r.Attempt > 1 || b.inlet.cfg.singleAttempt()
+	// b.received lists the earlier frames that b has taken records from.
 	if len(b.Records) > 0 && (singleOnly || b.runsAlone || r.Suspect != b.hasSuspects || b.hasSuspects && len(b.received) > 0 || b.isFromOtherSource(r)) {
 		return false
 	}

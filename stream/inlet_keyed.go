@@ -11,9 +11,10 @@ import (
 )
 
 // The receiving side of a keyed edge must handle the records of each key one at a time, in the order of their arrival.
-// Each key hashes to a slot, and to a lane within that slot (inlet_lanes.go). A record whose lane is busy waits in its
-// slot's queue, while records in other lanes proceed. A failed record is retried on this node, ahead of the next record
-// in its lane, because later records would overtake one that went back to the sender.
+// Each key hashes to a slot, and to a lane, which is a finer hash bucket within that slot. A lane is busy while a
+// handler has one of its records. A record whose lane is busy waits in its slot's queue, while records in other lanes
+// proceed. A failed record is retried on this node, ahead of the next record in its lane, because later records would
+// overtake one that went back to the sender.
 
 const (
 	// maxSlotQueueBytesPerLink is how many bytes of one link's records may wait in slot queues before the link is no
@@ -23,21 +24,21 @@ const (
 	queuedRecordOverhead = 256
 )
 
-// keyedIntake is the intake for keyed edges. It decides which records may go to a handler next. Handlers have at most
-// one record of each lane, except in a sink. Merges and ordered roles also use its queues, for records that are ready
-// for a handler. Protected by Inlet.mu.
+// keyedIntake is the intake for keyed edges. An intake is the strategy by which an inlet moves received records into
+// the batches that its handlers process. Handlers have at most one record of each lane, except in a sink. Merges and
+// ordered roles also use the slot queues, for the records that they have assembled. Protected by Inlet.mu.
 type keyedIntake struct {
 	cfg       *InletConfig
 	links     map[linkKey]*Receiver // shared with the inlet
-	afterFunc afterFunc
-	wake      func() // called when a slot becomes ready
+	afterFunc afterFunc             // starts a timer
+	wake      func()                // called when a slot becomes ready
 
 	slots          [topology.Slots]slotQueue
 	ready          []uint8         // slots that have a runnable record, in FIFO order and without duplicates
 	readySince     time.Time       // when ready was last empty
-	backoff        sharedBackoff   // for records that were rejected with Retry
+	backoff        sharedBackoff   // for records whose handler returned Retry, a transient error
 	assembledBytes int             // size of the queued records from a merge or an ordered role, which belong to no link
-	isolation      isolationRunner // runs a record that may crash nodes alone; used only by a merge or an ordered role
+	isolation      isolationRunner // isolates records that are suspected of crashing nodes; used only by a merge or an ordered role
 }
 
 // queuedRecord is a record that waits in the queue of its slot.
@@ -45,9 +46,9 @@ type queuedRecord struct {
 	receiver  *Receiver   // nil if the record outlives its link
 	rec       wire.Record // its slices are copies, or point into received
 	tracker   *ackTracker
-	notBefore time.Time // the record must not run before this time
-	received  *receivedBatch
-	group     *assemblyGroup // set if the record is the merge of this group's parts
+	notBefore time.Time      // the record must not run before this time
+	received  *receivedBatch // the frame in which the record arrived, if rec points into it
+	group     *assemblyGroup // if the record is the result of a merge, the parts that it was joined from
 }
 
 // newQueuedRecord returns a queuedRecord with its own copies of the slices in rec.
@@ -64,11 +65,14 @@ func (qr *queuedRecord) size() int {
 	return len(qr.rec.Body) + len(qr.rec.Key) + queuedRecordOverhead
 }
 
+// fillBatch fills b first from the slot queues, and then with newly received records, which pass through admitRecord.
 func (k *keyedIntake) fillBatch(b *Batch, now time.Time) {
 	k.fillFromReady(b)
 	b.inlet.fillFromQueue(b, now)
 }
 
+// admitRecord adds the next record of the received frame rb to b, or queues it in its slot. It reports false if it
+// leaves the record for another batch.
 func (k *keyedIntake) admitRecord(rb *receivedBatch, b *Batch) bool {
 	r := &rb.rec
 	switch queue := &k.slots[r.Slot]; {
@@ -81,12 +85,12 @@ func (k *keyedIntake) admitRecord(rb *receivedBatch, b *Batch) bool {
 			return false
 		}
 		k.markBusy(r, b)
-	// The lane is busy with the batch that is being filled. Leave the record for the next one, which comes soon:
-	// without a fixed number of handler loops, batches are short.
+	// The lane is occupied by b itself. Leave the record for the next batch. That comes soon, because batches are short
+	// unless the number of concurrent handler calls is fixed (HandlerLoops).
 	case queue.lastBatch == b && k.cfg.HandlerLoops == 0:
-		return false // free again soon, because such handlers get short batches
+		return false
 	default:
-		// Sometimes reports to the simulator that a rare branch was reached.
+		// Hooks.Sometimes tells the simulator that a rare branch was reached.
 		k.cfg.Hooks.Sometimes("a record waits for another one of its slot")
 		k.enqueue(newQueuedRecord(rb.receiver, *r, rb.take()))
 	}
@@ -138,7 +142,7 @@ func (k *keyedIntake) accountQueued(qr *queuedRecord, sign int) {
 	if qr.receiver != nil {
 		qr.receiver.slotQueueBytes += sign * qr.size()
 		k.cfg.Budget.charge(int64(sign * qr.size()))
-		k.cfg.Hooks.traceHeld(k.cfg.Budget)
+		k.cfg.Hooks.traceHeld(k.cfg.Budget) // reports the node's memory use to the simulator
 		wait.Notify(qr.receiver.capacityFreed)
 		return
 	}
@@ -164,10 +168,12 @@ func (k *keyedIntake) fillFromReady(b *Batch) {
 			k.scheduleSlot(slot)
 			continue
 		}
-		// The record may have become a dead letter, in an earlier delivery, since this copy was queued.
+		// An earlier delivery of the record may have become a dead letter since this copy was queued. If so, raise its
+		// attempt number, so that it gets a batch of its own, in which it is recognized.
 		b.inlet.deadHistory.raiseAttempt(&qr.rec)
-		// A record that is suspected of crashing nodes runs alone, until such runs have taken maxIsolationTime in total.
+		// A suspect, a record that may have crashed a node, runs alone, until such runs have taken maxIsolationTime in total.
 		suspect := qr.rec.Suspect && k.isolation.totalTime < maxIsolationTime
+		// A record also gets a batch of its own if it is a retry, has only one attempt, or is a merge that has failed.
 		singleOnly := qr.rec.Attempt > 1 || suspect || k.cfg.singleAttempt() || qr.group != nil && qr.group.rejectErr != nil
 		if len(b.Records) > 0 && (singleOnly || b.isFromOtherSource(&qr.rec)) {
 			return

@@ -14,6 +14,9 @@ import (
 // The handler loops of an inlet are the goroutines that run its handler. Each one repeats takeBatch → Handler.Handle →
 // finishBatch. Inlet.Run acts as their dispatcher, and starts loops only as the queue requires, so that a fast handler
 // runs on few goroutines.
+//
+// A call is one invocation of the handler, on one Batch. The inlet's intake is the strategy that moves queued records
+// into that Batch: in arrival order, by key, or once a merge or an ordered role has assembled them.
 
 // dispatchOnce is one iteration of the dispatcher. It wakes or starts a handler loop if the queue is long enough to
 // justify one, or if records have waited for maxDispatchDelay because the running loops are slow. It then waits for the
@@ -42,9 +45,15 @@ func (in *Inlet) dispatchOnce(ctx context.Context) {
 	timer.Stop()
 }
 
-// isIntakeBlocked reports whether anything keeps the inlet from taking records. In order, the causes are: a
-// limit on calls, a pause, a halt, the rate limit, too little memory for large outputs, a record that is being
-// tested alone for crashing nodes, a handler that has enough records, and a sink that waits for a larger batch.
+// isIntakeBlocked reports whether anything keeps the inlet from taking records. The conditions, in order, are:
+//
+//   - The limit that LimitCalls has set on the records in handlers is reached.
+//   - The role is paused, or halted.
+//   - The rate limit is exhausted.
+//   - There is too little memory for large outputs.
+//   - A record that is suspected of crashing nodes is being handled alone.
+//   - A handler that accepts records ahead of time already has enough.
+//   - A sink is waiting for a larger batch.
 func (in *Inlet) isIntakeBlocked() bool {
 	return in.remainingCallQuota() <= 0 || in.paused || in.haltHoldsQueue() || in.rate.throttled || in.mustPauseForLargeOutputs() ||
 		in.keyed.isolation.batch != nil || in.stealer.isSaturated() ||
@@ -75,7 +84,7 @@ func (in *Inlet) needsAnotherLoop() bool {
 func (in *Inlet) handlerLoop(ctx context.Context) {
 	stuck := false
 	defer func() {
-		if !stuck { // abandonCall has already done this for a stuck loop
+		if !stuck { // a loop whose handler has missed its deadline was already removed from in.wg
 			in.wg.Done()
 		}
 	}()
@@ -98,8 +107,8 @@ func (in *Inlet) handlerLoop(ctx context.Context) {
 			in.finishBatch(ctx, b, errHalted, 0)
 			continue
 		}
-		// Records that may crash this node wait until their sender knows that they were taken, so that it can attribute
-		// a crash.
+		// A record that is suspected of crashing nodes waits until its sender knows that it was taken. If this node then
+		// crashes, the sender can attribute the crash to it.
 		if b.hasSuspects && !in.waitForTakenAck(b) {
 			continue
 		}
@@ -114,8 +123,8 @@ func (in *Inlet) handlerLoop(ctx context.Context) {
 			continue
 		}
 		took := time.Since(b.startedAt)
-		// A failed last attempt waits here for evidence that this node is at fault. Another loop replaces this one
-		// meanwhile.
+		// If a record has failed its last attempt, this node may be at fault instead of the record. In that case the loop waits
+		// here for evidence, another loop replaces it, and it exits after this batch.
 		b.heldFinalFailure = in.holdFinalFailure(ctx, b, err)
 		switch {
 		case err == nil:
@@ -164,7 +173,7 @@ func (in *Inlet) takeBatch(b *Batch) bool {
 		in.pool.idle--
 		in.pool.busyRecords += len(b.Records)
 		in.pool.bytes += uint64(b.bytes)
-		in.pool.updateMeter(now)
+		in.pool.updateMeter(now) // report the role's utilization
 		in.beginCall(b)
 		if !b.call.halted {
 			in.rate.consume(b, now)
@@ -202,8 +211,10 @@ func (in *Inlet) fillFromReceived(rb *receivedBatch, b *Batch, now time.Time) bo
 			rb.remaining = 0
 			break
 		}
+		// Correct the record's attempt number if its sender has missed a failure, or if it is already known as a dead letter.
 		in.failures.raiseAttempt(&rb.rec)
 		in.deadHistory.raiseAttempt(&rb.rec)
+		// Reject a record from a tap whose claim another node has taken over.
 		if rb.rec.Claim != 0 && !in.claimFence.isCurrent(rb) {
 			in.claimFence.rejectRecord(rb)
 		} else if more = in.intake.admitRecord(rb, b); !more {
@@ -213,11 +224,14 @@ func (in *Inlet) fillFromReceived(rb *receivedBatch, b *Batch, now time.Time) bo
 	}
 	r := rb.receiver
 	if taken > 0 {
+		// BugLostCredit is a planted bug for the simulator.
 		if in.cfg.Hooks.Has(BugLostCredit) {
 			in.credit.total = max(in.credit.total, 1) - 1
 		}
 		if in.assembly != nil {
-			r.reportHandled(r.takenBelow, r.takenBelow+taken) // frees the sender's window for the records that these are waiting for
+			// An assembling role reports its records as handled at once, before it acks them. That frees the sender's window for the
+			// other records that they are waiting for.
+			r.reportHandled(r.takenBelow, r.takenBelow+taken)
 		}
 		r.creditLimit = in.credit.consume(r.takenBelow, r.creditLimit, taken)
 		r.takenBelow += taken
@@ -241,7 +255,7 @@ func (in *Inlet) fillFromReceived(rb *receivedBatch, b *Batch, now time.Time) bo
 // finishBatch settles a batch after its call: it acks, retries or dead-letters each record. It also feeds the call's
 // duration into the inlet's estimates.
 func (in *Inlet) finishBatch(ctx context.Context, b *Batch, err error, took time.Duration) {
-	deferredBytes := b.closeEmitters(err)
+	deferredBytes := b.closeEmitters(err) // the memory of the outputs that were buffered until the handler returned
 	handled, retryErr := in.settleBatch(ctx, b)
 	callTime := took - b.call.lookupTime
 	lines := b.linesSentToHandler(callTime)
@@ -251,8 +265,9 @@ func (in *Inlet) finishBatch(ctx context.Context, b *Batch, err error, took time
 	if handled == b.Len() {
 		in.recordCallCost(b, lines, callTime)
 	}
-	// Count only the records that reached the handler, and only the time without journal lookups. Journal hits would
-	// make later batches too large, and lookups would keep them too small for a cheap role to be measured as cheap.
+	// Count only the records that reached the handler, and not those whose outputs were replayed from the output journal.
+	// Those would make later batches too large. Likewise callTime excludes the journal lookups, which would keep batches too
+	// small for a cheap role to be measured as cheap.
 	called := max(handled-b.call.replayed, 0)
 	in.pool.recordServiceTime(called, callTime)
 	in.pool.recordOutputSize(handled, deferredBytes)
@@ -263,6 +278,7 @@ func (in *Inlet) finishBatch(ctx context.Context, b *Batch, err error, took time
 	in.releaseBatch(b)
 	shouldLog, flush := in.retryStatus.record(retryErr), in.flushPending
 	in.mu.Unlock()
+	// An assembling role postpones a FLUSH frame from upstream while its handlers are busy, so try to pass it on now.
 	if flush {
 		in.handleFlush()
 	}
@@ -271,7 +287,8 @@ func (in *Inlet) finishBatch(ctx context.Context, b *Batch, err error, took time
 	}
 }
 
-// releaseBatch frees the capacity and the key lanes that a batch has occupied. The caller must hold in.mu.
+// releaseBatch frees the capacity that a batch has occupied, and its lanes. A lane is a hash bucket of keys whose records
+// are handled one batch at a time. The caller must hold in.mu.
 func (in *Inlet) releaseBatch(b *Batch) {
 	in.pool.busyRecords -= len(b.Records)
 	in.keyed.releaseLanes(b)
@@ -307,6 +324,7 @@ func (in *Inlet) forwardTombstones(ctx context.Context, b *Batch) {
 			}
 		}
 		r, seq := tomb.tracker.inboundLink()
+		// release reports false while forwarded copies are unacked. The tombstone is then reported as handled, but not acked.
 		if !acks.release(tomb.tracker) {
 			r.reportHandled(seq, seq+1)
 		}

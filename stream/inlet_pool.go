@@ -17,9 +17,9 @@ const (
 	// batches start. One slow record would delay its entire batch.
 	minFastRecordsForBulk = 2048
 	maxBulkLatency        = 200 * time.Millisecond
-	// maxIdleBulkLoops is how many idle handler loops may retain the buffers of a bulk batch. It is twice the number
-	// that fills the role's capacity. Before bulk batches start, a role has one loop per record. These loops take
-	// batches in rotation, so without a limit each would eventually hold such buffers.
+	// maxIdleBulkLoops is how many idle handler loops, the goroutines that call the handler, may retain the large buffers of
+	// a bulk batch. Four such batches fill the role's capacity, and the limit is twice that. A limit is needed because a role
+	// has one loop per record until bulk batches start. These loops take turns, so each would end up with such buffers.
 	maxIdleBulkLoops = 8
 )
 
@@ -33,8 +33,8 @@ type handlerPool struct {
 	loops int // excluding those counted in stuck and heldFailures
 	idle  int // loops that have no records
 	stuck int // loops whose handler has missed its deadline
-	// heldFailures counts the loops that wait to learn whether this node is at fault for a record's failed last
-	// attempt. Their records are not in busyRecords.
+	// heldFailures counts the loops whose record has failed its last attempt. They hold that failure back until it is known
+	// whether the record or this node is at fault. Their records are not in busyRecords.
 	heldFailures         int
 	busyRecords          int           // records that are in handlers
 	handled              uint64        // total records handled
@@ -48,7 +48,7 @@ type handlerPool struct {
 	completionInterval time.Duration // smoothed time between the completion of two records
 }
 
-// maxLoops returns the maximum number of handler loops. As many stuck loops may exist in addition.
+// maxLoops returns the maximum number of working handler loops. Up to the same number of stuck loops may exist besides.
 func (p *handlerPool) maxLoops() int {
 	if p.cfg.Serial { // a sink gets one batch at a time
 		return 1
@@ -132,10 +132,11 @@ func (p *handlerPool) recordOutputSize(handled int, bytes int64) {
 // usefulCredit returns the most credit that the role can make use of: the number of records that its handlers process
 // in maxCreditDuration.
 //
-// The result is 0 until some record has been handled, because rejections are not work. For a sink, which takes
-// everything available at once, it cannot be known, so the maximum applies. Upstream of a merge or an ordered role, it
-// is also limited to the records whose outputs fit into memory, because records that have credit still arrive after the
-// tap has been stopped.
+// The result is 0 until a record has been handled, not counting rejected ones. A sink takes everything available at once,
+// so its need is unknown, and it gets the highest credit of all, maxWANCredit.
+//
+// Upstream of a merge or an ordered role, the credit is also limited to the records whose outputs fit into memory.
+// Stopping the tap would not be enough, because records that already have credit still arrive.
 func (p *handlerPool) usefulCredit() uint64 {
 	switch {
 	case p.cfg.Serial:

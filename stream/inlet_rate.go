@@ -24,8 +24,8 @@ type Rate struct {
 // inlet is then throttled until the balance has recovered, and a timer ends the throttling. Protected by Inlet.mu.
 type rateLimiter struct {
 	Rate
-	afterFunc     afterFunc
-	wake          func() // called when a token is available again
+	afterFunc     afterFunc // like time.AfterFunc, but the function runs with Inlet.mu held
+	wake          func()    // called when a token is available again
 	tokens        float64
 	refilledAt    time.Time // when tokens was last updated
 	throttled     bool      // less than one token is available
@@ -77,7 +77,8 @@ func (in *Inlet) SetRate(r Rate) {
 	in.rate.refill(time.Now())
 	in.rate.Rate = r
 	if r.PerSecond > 0 { // lower the credit, so that few records queue here
-		// Base the minimum credit on the records of one second, if those are fewer than the capacity.
+		// Capacity is how many records the role handles concurrently. Compute the minimum total credit as if the capacity were
+		// at most the records of one second. maxLANCredit, the largest credit on a local network, caps that number.
 		in.credit.minTotal = newCreditPool(min(in.cfg.Capacity, int(math.Ceil(min(r.PerSecond, maxLANCredit))))).minTotal
 		in.credit.total = in.credit.minTotal
 	}
@@ -103,10 +104,10 @@ func (l *rateLimiter) consume(b *Batch, now time.Time) {
 // inletContextKey is the context key under which a handler's context carries its Inlet.
 type inletContextKey struct{}
 
-// Pace waits for rate limit tokens. A handler calls it before extra work beyond its records as they arrived,
-// such as a repeated request, or a request for a section of a block with the given number of lines. ctx must be
-// the handler's context. Without a rate limit, Pace does not block. Like Sleep, it returns an error if the role
-// has halted.
+// Pace waits for rate limit tokens. A handler calls it before work that was not paid for when its records were taken,
+// such as a repeated request, or a request for some of a block's lines. lines is the number of lines in that request.
+// ctx must be the handler's context. Without a rate limit, Pace does not block. It returns an error if the role has
+// halted.
 func Pace(ctx context.Context, lines int) error {
 	in, ok := ctx.Value(inletContextKey{}).(*Inlet)
 	if !ok {

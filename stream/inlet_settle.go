@@ -14,6 +14,9 @@ import (
 
 // This file settles the records of a batch after the handler has returned. Each record is acked, is retried, becomes a
 // dead letter, or stops the run.
+//
+// Each record of a batch has an emitter, which holds the handler's result for it, and a tracker. The tracker is a
+// reference count with one reference for the handler and one for each unacked output. At zero, the record is acked.
 
 // maxExcerptBytes is how much of a record an error message quotes.
 const maxExcerptBytes = 60
@@ -21,7 +24,7 @@ const maxExcerptBytes = 60
 // repeatedLogInterval is the minimum time between two log messages about the same ongoing problem.
 const repeatedLogInterval = time.Minute
 
-// errPoisonRecord is the dead letter reason for a record that crashes each node that handles it (quarantine.go).
+// errPoisonRecord is the dead letter reason for a record that crashes each node that handles it.
 var errPoisonRecord = errors.New("every node that worked on it alone died")
 
 // rejectionReason returns an error if the batch's only record must become a dead letter without going to the handler.
@@ -41,7 +44,9 @@ func (b *Batch) rejectionReason() error {
 // settleBatch releases the records that were handled, each of which is acked once its outputs are. It passes the others
 // to handleFailedRecord. It returns the number of handled records, and the last Retry error, if any.
 func (in *Inlet) settleBatch(ctx context.Context, b *Batch) (handled int, retryErr error) {
-	if ctx.Err() == nil && !b.heldFinalFailure { // a delayed last failure has already been counted
+	// Count the call in this node's health stats. That was already done if the failure of a record's last attempt was held
+	// back, to see whether this node is at fault.
+	if ctx.Err() == nil && !b.heldFinalFailure {
 		in.health.recordCall(b)
 	}
 	acks := ackBatch{slabs: &in.cfg.Budget.slabs}
@@ -64,7 +69,9 @@ func (in *Inlet) settleBatch(ctx context.Context, b *Batch) (handled int, retryE
 			continue
 		}
 		t.nacked = nacked
-		if !acks.release(t) && !nacked { // t may be reused by now, so r and seq were read earlier
+		// If the record still waits for the acks of its outputs, tell the sender that it was handled. t may be reused after
+		// release, so its receiver r and its number seq were read earlier.
+		if !acks.release(t) && !nacked {
 			r.reportHandled(seq, seq+1)
 		}
 	}
@@ -155,15 +162,15 @@ func (in *Inlet) handleFailedRecord(ctx context.Context, b *Batch, i int, err er
 	if n.Code == wire.CodeStop {
 		t.stopRun(n)
 	} else {
-		rec.Calls.Discard() // the attempt's calls are wasted, and count as repeated
+		rec.Calls.Discard() // Calls counts this attempt's calls to a program or an endpoint. A retry will repeat them, so report them as wasted.
 		n.OutputsSent = b.hasSentOutputs(i)
-		b.intake.retryRecord(b, i, n)
+		b.intake.retryRecord(b, i, n) // The intake, which moves queued records into batches, retries the record here or nacks it.
 	}
 	return false
 }
 
-// hasPossiblyHealthyPeer reports whether the role has other nodes that are not known to fail in the same way.
-// The status Unrated means that there is none to move the work to.
+// hasPossiblyHealthyPeer reports whether the role has other nodes that are not known to fail in the same way. A node's
+// health is rated by comparison with its peers, so the status Unrated means that there is no peer to move the work to.
 func (in *Inlet) hasPossiblyHealthyPeer() bool {
 	s := in.healthStatus()
 	return s != health.Unrated && s != health.FailingLikePeers
@@ -174,8 +181,8 @@ func (in *Inlet) hasPossiblyHealthyPeer() bool {
 func (in *Inlet) reportLocalError(b *Batch, i int, n wire.Nack) {
 	n.Reason = fmt.Sprintf("role %s: %s", in.cfg.Role, n.Reason)
 	n.After = uint64(localErrorRetryDelay.Milliseconds())
-	b.Records[i].Calls.Discard() // the attempt's calls are wasted, and count as repeated
-	b.trackers[i].stopRun(n)     // with After set, the sender tries other nodes first
+	b.Records[i].Calls.Discard() // report this attempt's calls to a program or an endpoint as wasted
+	b.trackers[i].stopRun(n)     // Despite its name, stopRun only asks the sender to stop. With After set, the sender tries other nodes first.
 	if b.emitters[i].keyed || in.assembly != nil {
 		n.Code = wire.CodeStop
 		b.intake.retryRecord(b, i, n)

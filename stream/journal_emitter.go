@@ -42,8 +42,8 @@ func (b *Batch) callHandlerJournaled(ctx context.Context) error {
 			view.journaling = append(view.journaling, &journalingEmitter{recordEmitter: e})
 		}
 	}
-	in.addJournaledBatches(1)
-	defer in.addJournaledBatches(-1)
+	in.addJournalingBatches(1)
+	defer in.addJournalingBatches(-1)
 	if err := in.cfg.Handler.Handle(context.WithValue(ctx, journalContextKey{}, c.journal), view); err != nil {
 		return err
 	}
@@ -53,8 +53,10 @@ func (b *Batch) callHandlerJournaled(ctx context.Context) error {
 	for _, j := range view.journaling {
 		j.mu.Lock()
 		if !j.discarded {
-			c.journal.Add(c.entries[j.index].key, responsecache.Piece{Outputs: encodeOutputs(j.outputs)}) // a Piece without a line range covers the entire record
-			// The results are stored, so a retry will not repeat these calls. Remove them from the count of calls at risk.
+			// A Piece is a journal entry. One without a line range covers the entire record.
+			c.journal.Add(c.entries[j.index].key, responsecache.Piece{Outputs: encodeOutputs(j.outputs)})
+			// j.calls counts the external calls of this attempt that a retry would have to repeat. Their results are in the journal
+			// now, so reset that count: Take subtracts from it.
 			j.calls.Take(responsecache.AllCalls)
 		}
 		j.mu.Unlock()
@@ -62,8 +64,9 @@ func (b *Batch) callHandlerJournaled(ctx context.Context) error {
 	return nil
 }
 
-// addJournaledBatches adds n to the number of running calls whose outputs go to the journal.
-func (in *Inlet) addJournaledBatches(n int) {
+// addJournalingBatches adjusts by n the number of batches that a handler is working on and whose outputs will go to the
+// journal. A halt waits for those batches.
+func (in *Inlet) addJournalingBatches(n int) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.callCost.journaledBatches += n
@@ -80,6 +83,9 @@ func (j *journalingEmitter) discardOutputs() int {
 
 // emitAndRetain calls emit to send outs, and retains a copy of them. If a halt interrupts emit, it nacks the record but
 // returns nil, so that the handler finishes its call and the outputs still reach the journal.
+//
+// annotation is usually nil. It is a short byte string that the handler attaches to an output for a downstream merge to
+// read. Annotations travel as extra elements of the output's sequence path, and are passed here in that encoding.
 func (j *journalingEmitter) emitAndRetain(ctx context.Context, annotation sequencePath, outs []Out, emit func(context.Context) error) error {
 	j.mu.Lock()
 	halted := j.halted
@@ -121,16 +127,18 @@ func (j *journalingEmitter) EmitBatch(ctx context.Context, outs []Out) error {
 	return j.emitAndRetain(ctx, nil, outs, func(ctx context.Context) error { return j.recordEmitter.EmitBatch(ctx, outs) })
 }
 
+// Offer is a non-blocking Emit, which returns ErrBusy instead of waiting for credit.
 func (j *journalingEmitter) Offer(o Out) error {
-	// Offer never blocks and has no context, so use that of Inlet.Run.
+	// Offer has no context, so use that of Inlet.Run, which the inlet's work stealer stores.
 	return j.emitAndRetain(j.batch.inlet.stealer.ctx, nil, []Out{o}, func(context.Context) error { return j.recordEmitter.Offer(o) })
 }
 
-// EmitNoted emits o with an annotation (note) for a downstream merge. The journal keeps the annotation only if
-// it is sent: if a merge waits, and it fits the space that NoteRoom reports.
+// EmitNoted is like Emit, and attaches an annotation, the parameter note, to o. The annotation is dropped, from the output
+// and from its journaled copy alike, if there is no merge downstream or if it is too large. NoteRoom returns the size
+// limit, and whether there is such a merge.
 func (j *journalingEmitter) EmitNoted(ctx context.Context, o Out, note []byte) error {
 	var annotation sequencePath
-	if capacity, awaited := j.NoteRoom(); awaited && len(note) <= capacity {
+	if capacity, hasMerge := j.NoteRoom(); hasMerge && len(note) <= capacity {
 		annotation = annotation.appendAnnotation(note)
 	}
 	return j.emitAndRetain(ctx, annotation, []Out{o}, func(ctx context.Context) error { return j.recordEmitter.EmitNoted(ctx, o, note) })

@@ -16,16 +16,18 @@ type journalContextKey struct{}
 
 // Parts journals the partial results of one record. It is unrelated to the parts of a merge. The output journal
 // stores the outputs of a slow role so that a redelivered record needs no second call, but the inlet adds a
-// record only after the handler has finished it. A handler that makes several calls for one record uses Parts to
-// journal each call, so that finished calls are not repeated if the record is redelivered before that.
+// record only after the handler has finished it. A handler that makes several calls for one record, each for some of its
+// lines, uses Parts to journal each call. Finished calls are then not repeated if the record is redelivered unfinished.
 //
 // A nil *Parts is valid, and neither finds nor stores anything. Add may be called concurrently.
 type Parts struct {
 	inlet   *Inlet
 	journal responsecache.Journal
-	key     responsecache.Record   // the record's journal key
-	calls   *responsecache.Attempt // counts the record's pending calls, which a retry would repeat; may be nil
-	chunks  map[[2]int][]byte      // encoded outputs, by first line and number of lines
+	key     responsecache.Record // the record's journal key
+	// unsavedCalls counts the calls for the record whose results are not stored, so that a retry would repeat them. It may
+	// be nil.
+	unsavedCalls *responsecache.Attempt
+	chunks       map[[2]int][]byte // encoded outputs, by first line and number of lines
 }
 
 // PartsOf returns the Parts for a record, or nil if the role is not using a journal at the moment. ctx must be the
@@ -36,7 +38,7 @@ func PartsOf(ctx context.Context, r *Record) *Parts {
 	if journal == nil || in == nil {
 		return nil
 	}
-	p := &Parts{inlet: in, journal: journal, key: journalKey(r, partsKeySalt), calls: r.Calls, chunks: make(map[[2]int][]byte)}
+	p := &Parts{inlet: in, journal: journal, key: journalKey(r, partsKeySalt), unsavedCalls: r.Calls, chunks: make(map[[2]int][]byte)}
 	for _, chunk := range journal.Find(ctx, p.key) {
 		p.chunks[[2]int{chunk.First, chunk.Lines}] = chunk.Outputs
 	}
@@ -59,8 +61,8 @@ func (p *Parts) Find(first, lines int) (outs []Out, ok bool) {
 	p.inlet.mu.Lock()
 	defer p.inlet.mu.Unlock()
 	p.inlet.recordJournalHit(lines)
-	// If the rate limit counts lines, return the tokens for these. If it counts records, the record's token covers
-	// one call, and the handler takes tokens only for the further calls that it makes.
+	// The role's rate limit is a token bucket. If it counts lines, refund the tokens for these lines, which need no call. If
+	// it counts records, there is nothing to refund: the handler takes a token only when it makes a further call.
 	if p.inlet.rate.Lines {
 		p.inlet.refundTokens(lines)
 	}
@@ -77,10 +79,10 @@ func (p *Parts) Add(first, lines int, outs []Out) {
 		outputs[i] = cloneOutput(&outs[i], nil)
 	}
 	p.journal.Add(p.key, responsecache.Piece{First: first, Lines: lines, Outputs: encodeOutputs(outputs)})
-	// The call for a single line is no longer pending, because a retry finds it in the journal. A handler calls for
-	// a range of several lines only after its call for the entire block has failed. A retry repeats that failed
-	// call, so one call stays pending.
+	// A call for a single line is now saved, because a retry finds it in the journal. A call for several lines leaves the
+	// count unchanged. A handler makes one only after its call for the entire block has failed, and a retry repeats that
+	// failed call.
 	if lines == 1 {
-		p.calls.Take(1) // remove one pending call
+		p.unsavedCalls.Take(1) // subtracts 1
 	}
 }

@@ -14,17 +14,18 @@ import (
 )
 
 // The output journal saves a slow role from repeating expensive calls. It stores the outputs of each call under the ID
-// of the input, until the tap's checkpoint has passed that record. If the record is delivered again, the inlet replays
-// the stored outputs instead of calling the handler:
+// of the input, until the tap's checkpoint has passed that record. If the record is delivered again, the inlet emits
+// the stored outputs instead of calling the handler. This file calls that a replay; it is unrelated to dead letters.
 //
 //  1. Inlet.beginCall decides whether a batch uses the journal.
 //  2. Inlet.replayFromJournal emits the outputs of the records that the journal has.
 //  3. Batch.callHandlerJournaled calls the handler for the others, and stores their outputs (journal_emitter.go).
 //
-// A block that is processed in chunks of lines has one entry for each chunk. Replayed outputs get the same IDs as the
-// originals, so sinks drop them as duplicates.
+// For a block that is processed in chunks of lines, the journal stores each chunk separately, as a responsecache.Piece.
+// Replayed outputs get the same IDs as the originals, so sinks drop them as duplicates.
 
-// callState records how the halt and the output journal affect one batch.
+// callState is the state of one batch of a slow role while it is handled: whether the role has halted, and what the
+// output journal has for its records.
 type callState struct {
 	halted        bool                  // the role has halted, so the records go back to their senders
 	journal       responsecache.Journal // nil if the batch does not use the journal
@@ -69,8 +70,9 @@ func (in *Inlet) replayFromJournal(ctx context.Context, b *Batch) bool {
 	c.entries = make([]journalEntry, b.Len())
 	for i, e := range b.emitters[:b.Len()] {
 		entry := &c.entries[i]
-		// The key includes the space for annotations, which are bytes that a handler attaches to outputs for a
-		// downstream merge. After an edit of the graph, a new merge may need annotations that an older entry lacks.
+		// A handler may attach a few bytes, an annotation, to each output for a downstream merge. NoteRoom returns their
+		// maximum size, which salts the key: after an edit of the graph, a new merge may need annotations that an older entry
+		// lacks.
 		annotationBytes, _ := e.NoteRoom()
 		entry.key = journalKey(&b.Records[i], uint64(annotationBytes))
 		entry.chunks = c.journal.Find(ctx, entry.key)

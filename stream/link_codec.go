@@ -13,8 +13,8 @@ import (
 )
 
 // partCodec compresses and decompresses batches for links that cross a network. A batch is cut into parts of
-// wire.PartBytes, and each part is compressed independently and sent as a PART frame. A link holds a partCodec only
-// while it writes or reads a batch.
+// wire.PartBytes, which are unrelated to the parts of a merge. Each part is compressed independently and sent as a PART
+// frame. A link holds a partCodec only while it writes or reads a batch.
 type partCodec struct {
 	buf  []byte // space for one PART frame
 	pool *codecPool

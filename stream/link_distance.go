@@ -20,8 +20,7 @@ const (
 	// maxDistanceFactor caps the distance factor. It is reached at an RTT of 62 ms, and allows 131,072 records in
 	// flight.
 	maxDistanceFactor = 32
-	// inflightRecordOverhead is about twice the memory, in bytes, that the bookkeeping for a record in flight needs:
-	// its windowEntry, ackTracker and sourceRecord.
+	// inflightRecordOverhead is about twice the memory, in bytes, that the bookkeeping for a record in flight needs.
 	inflightRecordOverhead = 256
 	// memoryLimitedReportDuration is how long Outlet.Stats keeps reporting that a distant link was limited by memory.
 	memoryLimitedReportDuration = 2 * time.Second
@@ -55,7 +54,8 @@ type linkDistance struct {
 }
 
 // recordMemoryShortage records that the link could not get more memory. The shortage counts only if the oldest unacked
-// record is recent. Otherwise a slow downstream role is the real limit, or a BufferedSink, which delays acks on purpose.
+// record was sent within about two round trips. Otherwise memory is not the real limit: a downstream role is slow, or is
+// a BufferedSink, which collects records and delays their acks until it flushes.
 func (s *Sender) recordMemoryShortage() {
 	d := &s.distance
 	if d.rtt > 0 && !s.feedsBufferedSink() && s.window.records > 0 && time.Since(s.window.entryAt(s.window.base).buffer.sentAt) < 2*(d.rtt+lanRoundTrip) {
@@ -72,18 +72,19 @@ func (s *Sender) updateDistance(w wire.Window) {
 		return
 	}
 	o := s.outlet
-	// A BufferedSink advertises the artificial RTT bufferedSinkRTT, by which upstream links recognize that they must
-	// ask it to flush. Pass that on to this role's own senders without delay.
+	// A BufferedSink advertises the artificially large RTT bufferedSinkRTT. By that, all links upstream recognize that they
+	// must ask it to flush. Pass the RTT on to the nodes upstream of this role without delay.
 	if in := o.inlet.Load(); in != nil && rtt >= bufferedSinkRTT {
 		defer in.announceDownstreamRTT() // runs after o.mu is released
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	s.distance.rtt, s.distance.peerLowOnMemory = rtt, w.Short
-	// The extra records must fit into the outlet's part of the memory budget (Share).
+	// The extra records must fit into cfg.Share, which here is the outlet's part of the node's memory budget, in bytes.
 	s.window.extraRecords = max(0, min(maxWindowRecords*distanceFactor(rtt), int(o.cfg.Share/inflightRecordOverhead))-maxWindowRecords)
 	o.updateDownstreamRTT()
 	s.edge.resume() // a larger window may let queued records go out
+	// Wake the link's goroutines, so that they take the BufferedSink into account.
 	if s.feedsBufferedSink() {
 		wait.Notify(s.wakeWriter)
 		wait.Notify(s.wakeMonitor)

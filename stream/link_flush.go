@@ -8,13 +8,14 @@ import (
 	"weir/internal/base/wait"
 )
 
-// A BufferedSink withholds its acks until it has stored a large object. That could stall an upstream role that needs
-// those acks, for example because its window is full or its input has ended. FLUSH frames tell the sink when to store
-// early:
+// A BufferedSink collects records in memory, and withholds its acks until it has stored them as one large object. That
+// could stall an upstream role that needs those acks, for example because its window is full or its input has ended.
+// FLUSH frames tell the sink when to store early:
 //
-//  1. The sink advertises an artificial round-trip time in its WINDOW frames, which marks all links upstream of it.
-//  2. A sender on such a link sends FLUSH when it cannot proceed without acks, once all records in question have been
-//     handled.
+//  1. Every receiver reports the round-trip time from its role to the sinks in its WINDOW frames, which grant credit. A
+//     BufferedSink reports an artificial, very long time. That time propagates upstream, and marks all links on the way.
+//  2. A sender on such a link sends FLUSH when it cannot proceed without acks, once the receiver's handler has processed
+//     the records that it is waiting for.
 //  3. A role that receives FLUSH forwards it under the same rule, until it reaches the sink.
 //
 // A sender repeats FLUSH for as long as it waits, so no node needs to remember one. Links that lead to no BufferedSink
@@ -24,10 +25,11 @@ import (
 // upstream links can recognize it. It also gives them the largest send window.
 const bufferedSinkRTT = time.Minute
 
-// flushState tracks whether a sender needs to send FLUSH. All fields are link sequence numbers. A record is handled
-// once the receiver's handler has returned for it, which may be long before its ack. Protected by Outlet.mu.
+// flushState tracks whether a sender needs to send FLUSH. All fields are link sequence numbers. The sender's window runs
+// from window.base, the oldest unacked record, to window.next. A record is handled once the receiver's handler has
+// returned for it, which may be long before its ack. Protected by Outlet.mu.
 type flushState struct {
-	blockedAtSeq   uint64 // the next sequence number when an emitter blocked; a later record means the wait is over
+	blockedAtSeq   uint64 // window.next when an emit last blocked; if a record was sent since, the wait is over
 	requestedBelow uint64 // something is waiting for the acks of the records below this
 	handledBelow   uint64 // all records below this have been handled
 }
@@ -73,8 +75,9 @@ func (s *Sender) requestFlush() {
 	wait.Notify(s.wakeWriter)
 }
 
-// hasAckWaiter reports whether something other than a blocked emitter is waiting for the link's acks: a drain, a
-// removed edge, a client of the tap (OutletConfig.Awaited), a source, or a key slot that is moving to another node.
+// hasAckWaiter reports whether something other than a blocked emit is waiting for the link's acks: a drain, a removed
+// edge, a client that waits for the results of its records (Awaited), a source that is blocked or has ended, or a key
+// slot that is moving to another node.
 func (s *Sender) hasAckWaiter() bool {
 	sources, k := s.outlet.sources, s.edge.keyed
 	if s.draining || s.edge.closed || s.outlet.cfg.Awaited || sources.blocked > 0 || sources.ended > 0 && sources.ended == sources.running {
@@ -87,8 +90,8 @@ func (s *Sender) hasAckWaiter() bool {
 	return k != nil && slices.ContainsFunc(k.queuedSlots, func(slot uint8) bool { return k.slots[slot].inflightOn == s && k.slots[slot].owner != s })
 }
 
-// shouldSendFlush reports whether the writer must send FLUSH now, and if so, clears the request. It is called only for
-// links that feed a BufferedSink.
+// shouldSendFlush reports whether the goroutine that writes the link's frames must send FLUSH now, and if so, clears the
+// request. It is called only for links that feed a BufferedSink.
 func (s *Sender) shouldSendFlush() bool {
 	f := &s.flush
 	if f.requestedBelow <= s.window.base && s.hasAckWaiter() {
@@ -123,6 +126,7 @@ func (o *Outlet) forEachBufferedLink(fn func(*Sender)) {
 // returns when a handler takes a record. The caller must hold o.mu.
 func (o *Outlet) flushIfBlocked(size int) {
 	o.forEachBufferedLink(func(s *Sender) {
+		// Memory is short if the receiving node is over its budget, or if this link may not allocate another buffer.
 		if s.window.isFull() || s.peerOverBudget || !s.canPin(newBufferBytes(size)) {
 			s.flush.blockedAtSeq = s.window.next
 			wait.Notify(s.wakeWriter)
@@ -171,7 +175,7 @@ func (in *Inlet) announceDownstreamRTT() {
 
 // downstreamRTT returns the longest round-trip time from this role to a sink.
 func (in *Inlet) downstreamRTT() time.Duration {
-	if in.cfg.OnFlush != nil {
+	if in.cfg.OnFlush != nil { // OnFlush is set only if the role itself withholds acks
 		return bufferedSinkRTT
 	}
 	return in.cfg.Outlet.downstreamRTT()

@@ -20,13 +20,13 @@ const (
 	minTimedWriteBytes = 8 << 10
 	// speedAveragingWindow is roughly how much time spent writing the speed estimate covers.
 	speedAveragingWindow = 200 * time.Millisecond
-	// maxQueuedParts is how many compressed parts may be unwritten while the next one is being compressed. Each pins a
-	// buffer, and more measured no faster.
+	// maxQueuedParts is how many parts may be unwritten while the next one is being compressed. In this file, a part is a
+	// section of a batch that is compressed on its own. Each pins a buffer, and a higher limit was no faster in benchmarks.
 	maxQueuedParts = 1
 )
 
-// frameWriter writes the frames of a link to its connection. On a network link, it also stays within the receiver's
-// byte window, measures the speed of the connection, and compresses batches.
+// frameWriter writes the frames of a link to its connection. On a network link, it also measures the speed of the
+// connection, compresses batches, and stays within the receiver's window, which here is a flow control limit in bytes.
 //
 // A write to QUIC returns only after its bytes have been encrypted and sent. To overlap that with compression, a
 // separate goroutine (run) writes one compressed part while the link's writer goroutine compresses the next. Only run
@@ -36,15 +36,15 @@ type frameWriter struct {
 	codecs       *codecPool
 	firstRelease bool // the receiver runs weir 0.1.0, which needs an older batch format
 	omitLineage  bool // the receiver's protocol version lacks the records' lineage (provenance) fields
-	// flowControlled is set if the link crosses a network and the receiver supports WINDOW and PART frames, which
-	// wire.VersionFar added. Otherwise frames are written directly, without a window or compression.
+	// flowControlled is set if the link crosses a network and the receiver supports WINDOW and PART frames, as it does from
+	// the protocol version wire.VersionFar on. Otherwise frames are written directly, without a window or compression.
 	flowControlled bool
 
 	writeLimit   atomic.Uint64 // the total number of bytes that may be written
 	limitChanged chan struct{} // signaled by updateWindow
 
 	compression    compressionPolicy
-	parts          chan queuedPart // has capacity for maxQueuedParts, plus the one compressed meanwhile
+	partQueue      chan queuedPart // has capacity for maxQueuedParts, plus the one compressed meanwhile
 	unwrittenParts atomic.Int32    // parts that run has not finished writing
 	partWritten    chan struct{}   // signaled when unwrittenParts decreases
 	speedBits      atomic.Uint64   // math.Float64bits of nanosPerByte
@@ -67,7 +67,7 @@ func newFrameWriter(conn net.Conn, version uint64, firstRelease bool, codecs *co
 	fw := &frameWriter{
 		conn: conn, codecs: codecs, firstRelease: firstRelease,
 		omitLineage: version < wire.VersionLineage, flowControlled: remote && version >= wire.VersionFar,
-		limitChanged: make(chan struct{}, 1), parts: make(chan queuedPart, maxQueuedParts+1), partWritten: make(chan struct{}, 1),
+		limitChanged: make(chan struct{}, 1), partQueue: make(chan queuedPart, maxQueuedParts+1), partWritten: make(chan struct{}, 1),
 	}
 	fw.writeLimit.Store(wire.WindowBytes)           // the initial window
 	fw.recordWriteTime(1<<15, 100*time.Microsecond) // assume a LAN until the first writes are measured
@@ -165,7 +165,7 @@ func (fw *frameWriter) writeCompressed(ctx context.Context, frame []byte, codec 
 			return len(frame), fw.write(ctx, frame)
 		}
 		fw.unwrittenParts.Add(1)
-		fw.parts <- queuedPart{part, c} // cannot block after waitForQueuedParts
+		fw.partQueue <- queuedPart{part, c} // cannot block after waitForQueuedParts
 		written += len(part)
 	}
 	return written, nil
@@ -186,7 +186,7 @@ func (fw *frameWriter) waitForQueuedParts(ctx context.Context, limit int) error 
 func (fw *frameWriter) run(ctx context.Context) error {
 	for {
 		select {
-		case p := <-fw.parts:
+		case p := <-fw.partQueue:
 			if err := fw.writeWithinWindow(ctx, p.frame); err != nil {
 				return fmt.Errorf("write batch: %w", err)
 			}

@@ -18,10 +18,10 @@ const (
 )
 
 // receiveWindow is the byte-level flow control window that a receiver advertises to its sender in WINDOW frames. It
-// exists in addition to QUIC's own window, which ignores the memory budget and never shrinks. Unread bytes wait in
-// QUIC's buffers, so any size beyond wire.WindowBytes is charged to the node's budget.
+// exists in addition to QUIC's own window, which ignores the node's memory budget and never shrinks. Unread bytes wait
+// in QUIC's buffers, so any size beyond the default, wire.WindowBytes, is charged to that budget.
 //
-// Only the link's ack writer uses it. It reads no clock.
+// Only the goroutine that writes the link's acks uses it. It reads no clock: the caller passes the time in.
 type receiveWindow struct {
 	budget      *Budget
 	advertised  wire.Window // the last WINDOW frame sent
@@ -44,8 +44,8 @@ func newReceiveWindow(b *Budget, now time.Time) *receiveWindow {
 }
 
 // resize adjusts the window to three times the bytes read per round trip, because QUIC may double its rate in each
-// round trip. isStalled reports whether the role is leaving bytes unread. The memory for those bytes stays reserved
-// until they are read.
+// round trip. isStalled reports whether the receiving role has stopped reading although bytes have arrived. Those bytes
+// still occupy memory, so the window then shrinks by no more than what has been read.
 func (rw *receiveWindow) resize(sample readSample, rtt time.Duration, isStalled func() bool) {
 	elapsed := sample.takenAt.Sub(rw.rttStart.takenAt)
 	// Measure over one round trip, and at least 10 ms. A link on a LAN keeps the default window, wire.WindowBytes.
@@ -76,8 +76,8 @@ func (rw *receiveWindow) resize(sample readSample, rtt time.Duration, isStalled 
 // resize must still be called while the link is idle, so that it returns to the default.
 func (rw *receiveWindow) isEnlarged() bool { return rw.size > wire.WindowBytes || rw.lowOnMemory }
 
-// updateThreshold returns the byte count at which a WINDOW frame must be sent immediately, and not just with the next
-// ACK.
+// updateThreshold returns the total number of bytes read at which a WINDOW frame must be sent immediately, and not just
+// with the next ACK. That is when a quarter of the advertised window has been read.
 func (rw *receiveWindow) updateThreshold() uint64 { return rw.advertised.Read + rw.advertised.Size/4 }
 
 // appendUpdate appends a WINDOW frame, unless it would equal the last one. Besides the window, the frame tells the

@@ -86,7 +86,9 @@ func (l *Incoming) Edge() topology.Edge {
 // queue of the inlet, the receiving side of the role. It normally reads the next batch only when handlers have taken
 // all records of the previous one. writeAckLoop sends credit, acks, nacks and other reports back to the sender.
 //
-// The records of a link are numbered consecutively, and frames refer to them by these link sequence numbers.
+// The records of a link are numbered consecutively, and frames refer to them by these link sequence numbers. A record is
+// taken when it leaves the queue, handled when its handler has returned, and acked when all its outputs are acked. The
+// sender is told of all three.
 type Receiver struct {
 	inlet         *Inlet
 	conn          net.Conn
@@ -94,7 +96,7 @@ type Receiver struct {
 	reader        *bufio.Reader // reads from counter
 	hello         wire.Hello
 	key           linkKey
-	tapIDPath     uint64        // ID.Path of the records that come directly from a tap
+	tapIDPath     uint64        // ID.Path, the hash of a record's derivation, for records that come directly from a tap
 	capacityFreed chan struct{} // signaled when readLoop may be able to read another batch
 	wakeWriter    chan struct{} // signaled when writeAckLoop has something to send
 	stop          context.CancelCauseFunc
@@ -173,7 +175,7 @@ func (r *Receiver) readLoop(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("read link: %w", err)
 		}
-		isBatch := t == wire.TypeBatch || t == wire.TypePart
+		isBatch := t == wire.TypeBatch || t == wire.TypePart // TypePart is a chunk of a compressed batch
 		if isBatch {
 			if err := r.waitUntilReadable(ctx); err != nil {
 				return err
@@ -309,10 +311,11 @@ func (r *Receiver) handleBatch(buf *batchBuffer) error {
 			batch.First, batch.First+uint64(batch.Count), next, limit, wire.ErrBad)
 	}
 	rb := &receivedBatch{receiver: r, buffer: buf, decoder: batch, remaining: batch.Count, receivedAt: time.Now(),
+		// The slab is one allocation that holds the ack state of all records of the batch.
 		slab: in.cfg.Budget.slabs.get(batch.Count, r, batch.First)}
 	rb.refs.Store(1)
 	if !in.enqueue(rb) {
-		in.cfg.Hooks.Sometimes("a batch comes on a link that was replaced")
+		in.cfg.Hooks.Sometimes("a batch comes on a link that was replaced") // tells the simulator that this rare branch was reached
 		return errors.New("the link was replaced")
 	}
 	return nil
@@ -326,7 +329,8 @@ func (r *Receiver) sendCredit() {
 	wait.Notify(r.wakeWriter)
 }
 
-// ack implements ackOwner. It makes the ack writer report the records [lo, hi) as acked.
+// ack makes the ack writer report the records [lo, hi) as acked. It implements ackOwner, the interface through which the
+// origin of a record, such as a link or a tap's reader, learns that the record is done.
 func (r *Receiver) ack(lo, hi uint64) {
 	r.traceDone(lo, hi)
 	r.mu.Lock()
@@ -335,7 +339,8 @@ func (r *Receiver) ack(lo, hi uint64) {
 	wait.Notify(r.wakeWriter)
 }
 
-// fence implements ackOwner. It does nothing, because only a tap's reader can lose its partition to another node.
+// fence implements ackOwner. It is called when another node has taken over the partition that a record came from. Only a
+// tap's reader has to act on that, so it does nothing here.
 func (r *Receiver) fence() {}
 
 // reportHandled makes the ack writer report the records [lo, hi) as handled but not yet acked. Either their handler has
@@ -356,8 +361,12 @@ func (r *Receiver) nack(n wire.Nack) {
 	wait.Notify(r.wakeWriter)
 }
 
-// writeAckLoop sends everything that is pending in a single write. While that write blocks, the acks for the next one
-// accumulate. A ticker sends keepalives, and is stopped while the link is idle.
+// writeAckLoop, the ack writer, sends everything that is pending in a single write. While that write blocks, the acks
+// for the next one accumulate. A ticker sends keepalives, and is stopped while the link is idle.
+//
+// The loop also manages the receive window, a TCP-like limit on the bytes in flight, which it advertises in WINDOW
+// frames. r.counter counts the bytes read from the link, and wakes the loop at a threshold: at the next byte if the link
+// is idle, and otherwise when the window needs an update.
 func (r *Receiver) writeAckLoop(ctx context.Context) error {
 	var frames []byte
 	tick := time.NewTicker(keepaliveInterval)

@@ -11,20 +11,20 @@ const (
 	maxWindowSpan = 16 * maxWindowRecords
 )
 
-// windowEntry is one unacked record in a sendWindow. The embedded ackParent has the tracker that counts the unacked
-// outputs of the record's input. The entry is in use exactly while tracker is not nil. It then counts once in
-// tracker.refs, and once in buffer.unacked.
+// windowEntry is one unacked record in a sendWindow. The record is an output of some input record, whose ack must wait
+// for it. The embedded ackParent points to the tracker of that input, which counts its unacked outputs. An entry is in
+// use exactly while tracker is not nil, and then holds one reference to the tracker and one to buffer.
 //
-// An entry that is both sequenced and handled is parked, which means that the record may be waiting for other records
-// at a merge or an ordered role. A parked entry counts in sendWindow.parked, but neither against maxWindowRecords nor
-// in the inflight count of its slot.
+// A downstream merge or ordered role may hold a record for long, until the records that belong with it arrive. An entry
+// with both sequenced and handled set may be held in that way, and is called parked. So that it does not block the records
+// that it waits for, a parked entry counts neither against maxWindowRecords nor as in flight for its slot.
 type windowEntry struct {
 	ackParent
 	buffer      *batchBuffer // holds the encoded record
 	bytes       uint32
 	handled     bool // the receiver's handler has returned, and the latency has been recorded
 	redelivered bool // the record was sent before, and was nacked or lost with its link
-	sequenced   bool // the record carries its position for a downstream merge or ordered role
+	sequenced   bool // the record carries a sequence path for a downstream merge or ordered role
 	// scansSinceGroupAcked counts the periodic scans (Sender.scanParked) that found this record still unacked, although
 	// the group of records with which it is merged has been acked.
 	scansSinceGroupAcked uint16

@@ -47,8 +47,10 @@ var ErrDrained = errors.New("link drained")
 
 // Sender is the sending end of a link. It writes the records that the outlet, the sending side of a role, assigns to
 // it, and retains each in its send window until the receiver acks it. The records of a link are numbered consecutively,
-// and frames refer to them by these link sequence numbers. A record is parked while it is handled but unacked, and may
-// be waiting for other records at a merge or an ordered role.
+// and frames refer to them by these link sequence numbers.
+//
+// The receiver reports a record as taken when a handler has dequeued it. A record is parked if the handler has returned
+// but the record is still unacked, because it may be waiting for other records at a merge or an ordered role.
 //
 // Outlet.Serve runs its goroutines: writeLoop writes batches, readAckLoop applies the receiver's frames, and
 // monitorLink closes a link that has gone silent. In addition, balancer does work stealing for the link, and health
@@ -69,26 +71,29 @@ type Sender struct {
 	wakeMonitor chan struct{} // signaled when monitorLink must restart its ticker
 	ejected     chan struct{} // signaled when monitorLink must close the link to an unhealthy peer
 
-	openedAt                time.Time
-	window                  sendWindow
-	pending                 *batchBuffer   // the batch that is being filled, or nil
-	pendingLowWaters        []generationID // tap partitions whose low-water mark (acked so far) must be sent
-	cancelDue               bool           // a CANCEL frame must be sent
-	cancelTruncated         bool           // the last CANCEL frame could not hold all ranges
-	takenBelow, creditLimit uint64         // handlers took the records below the first; there is credit below the second
-	pinned, unackedBytes    int64          // capacity of the link's buffers, and size of the unacked records in them
-	pinnedAtCompaction      int64          // the value of pinned after the last compactBuffers
-	suspects                linkSuspects   // records on the link that may have crashed a node
-	distance                linkDistance
-	flush                   flushState
-	balancer                linkBalancer
-	health                  linkHealth
-	scansSinceAck           int            // scans of parked records since the last ack or the start of the drain
-	pendingHighWaters       []generationID // tap partitions whose high-water mark (read so far) must be sent
-	draining                bool
-	monitorIdle             bool // monitorLink has stopped its ticker until wakeMonitor is signaled
-	gotAck                  bool // an ACK frame has arrived
-	peerOverBudget          bool // from the last ACK frame
+	openedAt         time.Time
+	window           sendWindow
+	pending          *batchBuffer   // the batch that is being filled, or nil
+	pendingLowWaters []generationID // tap partitions whose low-water mark (acked so far) must be sent
+	// cancelDue is set if a CANCEL frame must be sent. That frame lists the ranges of records that the sender no longer
+	// retains, and for which it expects no ack.
+	cancelDue       bool
+	cancelTruncated bool // the last CANCEL frame could not hold all ranges
+	// Handlers have taken the records below takenBelow, and the sender has credit for those below creditLimit.
+	takenBelow, creditLimit   uint64
+	bufferBytes, unackedBytes int64        // capacity of the link's buffers, and size of the unacked records in them
+	bytesAtCompaction         int64        // bufferBytes after unacked records were last moved out of mostly empty buffers
+	suspects                  linkSuspects // records on the link that may have crashed a node
+	distance                  linkDistance // the round-trip time from this link to the sinks
+	flush                     flushState   // whether to send a FLUSH frame, which asks a sink that buffers records to store and ack them
+	balancer                  linkBalancer
+	health                    linkHealth
+	scansSinceAck             int            // periodic checks of the parked records since the last ack or the start of the drain
+	pendingHighWaters         []generationID // tap partitions whose high-water mark (read so far) must be sent
+	draining                  bool
+	monitorIdle               bool // monitorLink has stopped its ticker until wakeMonitor is signaled
+	gotAck                    bool // an ACK frame has arrived
+	peerOverBudget            bool // the last ACK frame said that the peer, or a node downstream of it, is over its memory budget
 
 	gotFrame atomic.Bool // a frame has arrived since monitorLink last checked
 
@@ -143,6 +148,7 @@ func (o *Outlet) Serve(ctx context.Context, conn net.Conn, h Hello, drain <-chan
 		}
 		return err
 	})
+	// Across a network, the writer queues frames in parts, and its own goroutine sends them within a byte window.
 	if s.writer.flowControlled {
 		g.Go(func() error { // exits on ctx or interruptIO
 			err := s.writer.run(ctx)
@@ -192,6 +198,7 @@ func (o *Outlet) handshake(conn net.Conn, r *bufio.Reader, h Hello) (ok wire.Hel
 		if err != nil || ok.Version < hello.Min || ok.Version > hello.Max || ok.Limit > maxOutstandingCredit {
 			return ok, fmt.Errorf("hello-ok of version %d, limit %d: %w", ok.Version, ok.Limit, errors.Join(wire.ErrBad, err))
 		}
+		// Store the low-water marks that the receiver already knows.
 		o.recordKnownMarks(ok.LowWater)
 		return ok, conn.SetDeadline(time.Time{})
 	case wire.TypeHelloErr:
@@ -212,7 +219,7 @@ func (o *Outlet) addSender(s *Sender, attempts uint64) {
 	s.openedAt = time.Now()
 	s.edge.senders = append(s.edge.senders, s)
 	s.edge.quarantine.linksChangedAt, s.edge.quarantine.maxAttempts = s.openedAt, attempts
-	s.balancer = linkBalancer{sender: s, shared: &s.edge.balancer}
+	s.balancer = linkBalancer{sender: s, edgeState: &s.edge.balancer}
 	s.edge.health.addLink(s)
 	for m := range s.edge.lowWater.all {
 		s.queueLowWater(m)
@@ -235,6 +242,8 @@ func (o *Outlet) removeSender(s *Sender, peerMayBeDead bool) {
 	e.senders = slices.DeleteFunc(e.senders, func(other *Sender) bool { return other == s })
 	e.quarantine.linksChangedAt = time.Now()
 	s.balancer.cancelTasks()
+	// What becomes of the unacked records depends on the kind of edge, such as keyed or lossy. If the outlet is closed
+	// too, free the buffers that it has kept for its remaining links.
 	if e.kind.handleLinkClosed(s, peerMayBeDead); o.closed {
 		o.closeHeldBuffers()
 	}
@@ -284,6 +293,7 @@ func (s *Sender) writeLoop(ctx context.Context) error {
 			continue
 		}
 		if s.isDrained() {
+			// Wait until the writer's queue is empty.
 			return cmp.Or(s.writer.waitForQueuedParts(ctx, 0), ErrDrained)
 		}
 		if err := wait.For(ctx, s.wakeWriter); err != nil {
@@ -337,18 +347,19 @@ func (s *Sender) takePending(frames []byte) (*batchBuffer, topology.Compression,
 	return buf, s.edge.compression, frames
 }
 
-// isDrained reports whether a draining link is finished. Normally all its records must be acked. The link is also
-// finished if all its records are parked at a merge or an ordered role, and the records that they wait for may need the
-// link that replaces this one.
+// isDrained reports whether a draining link is finished. Its peer must not be working on any stolen task
+// (helpingCount), and normally all its records must be acked. The link is also finished if all its records are parked,
+// and the records that they wait for may need the link that replaces this one.
 func (s *Sender) isDrained() bool {
 	s.outlet.mu.Lock()
 	defer s.outlet.mu.Unlock()
 	return s.draining && s.balancer.helpingCount == 0 && (s.window.records == 0 || s.window.records == s.window.parked && s.blocksReplacementLink())
 }
 
-// blocksReplacementLink reports whether records may be waiting for the link that will replace this one. If the last
-// node of a role is leaving, its key slots have no owner, and that is assumed once the node has acked nothing for two
-// periodic scans. The caller must hold Outlet.mu.
+// blocksReplacementLink reports whether records may be waiting for the link that will replace this one. On an edge
+// without keys, that is so if all links are draining. On a keyed edge, it is so if this link still owns a slot. A slot
+// has no owner if the last node of a role is leaving. Such a slot counts too, once the peer has acked nothing during
+// two periodic checks. The caller must hold Outlet.mu.
 func (s *Sender) blocksReplacementLink() bool {
 	if k := s.edge.keyed; k != nil {
 		return slices.ContainsFunc(k.slots[:], func(slot outboundSlot) bool { return slot.owner == s || slot.owner == nil && s.scansSinceAck > 1 })

@@ -37,14 +37,14 @@ func (s *Sender) readAckLoop(r *bufio.Reader) error {
 				return fmt.Errorf("window: %w", err)
 			}
 			s.writer.updateWindow(w)
-			s.updateDistance(w)
+			s.updateDistance(w) // sizes the send window for the round-trip time to the sinks, which the frame reports
 		case wire.TypeHighWater: // how far a tap has read; the body has the format of a low-water frame
 			m, err := wire.ParseLowWater(body)
 			if err != nil {
 				return fmt.Errorf("high-water: %w", err)
 			}
 			s.outlet.highWaters.advance(m)
-		case wire.TypeTrial: // start or end of a solo run of a record that may have crashed a node
+		case wire.TypeTrial: // start or end of an isolation run, in which a record that may have crashed a node is handled alone
 			if err := s.handleTrialFrame(body); err != nil {
 				return err
 			}
@@ -74,11 +74,13 @@ func (s *Sender) readAckLoop(r *bufio.Reader) error {
 	}
 }
 
-// handleAck applies an ACK frame. The frame reports three stages of progress: records that a handler has taken, which
-// frees credit; records that are handled; and records that are acked end to end, which leave the send window.
+// handleAck applies an ACK frame. The frame reports three stages of progress: records that a handler has taken from the
+// queue, which frees credit; records that are handled, meaning that the handler has returned; and records that are acked
+// end to end, which leave the send window.
 //
-// After releasing Outlet.mu, handleAck counts each acked record off the ack tracker of its input, which may in turn ack
-// that input. trackers is scratch space, and is returned for reuse.
+// Each sent record is an output of some input of this role. That input has an ackTracker, a reference count of its unacked
+// outputs. After releasing Outlet.mu, handleAck releases one reference for each acked record, which may in turn ack the
+// input. trackers is scratch space, and is returned for reuse.
 func (s *Sender) handleAck(a *wire.Ack, trackers []*ackTracker) ([]*ackTracker, error) {
 	o := s.outlet
 	o.mu.Lock()
@@ -100,18 +102,19 @@ func (s *Sender) handleAck(a *wire.Ack, trackers []*ackTracker) ([]*ackTracker, 
 		s.traceEvent(EventFreed, r.Lo, r.Hi)
 		before := len(trackers)
 		trackers = s.releaseAcked(r, now, trackers)
-		s.scansSinceAck = 0
+		s.scansSinceAck = 0 // counts the periodic checks for stuck records that have seen no ack
 		s.edge.acks += uint64(len(trackers) - before)
 	}
 	s.edge.resume() // send queued records, and wake blocked emitters
-	// Wake the writer if it must confirm that records suspected of crashing a node were taken, if its drain may be
-	// complete, or if it may have to ask a buffering sink to flush.
+	// Wake the writer in three cases. It must confirm that records suspected of crashing a node were taken. Or its drain may
+	// be complete, because all remaining records are parked: handled, but waiting for others at a merge or an ordered role.
+	// Or it may have to ask a buffering sink to flush.
 	if s.suspects.needsTakenAck(s.takenBelow) || s.draining && s.window.records == s.window.parked || s.feedsBufferedSink() {
 		wait.Notify(s.wakeWriter)
 	}
 	o.mu.Unlock()
 
-	acks := ackBatch{slabs: &o.cfg.Budget.slabs}
+	acks := ackBatch{slabs: &o.cfg.Budget.slabs} // coalesces the acks of consecutive inputs
 	for _, t := range trackers {
 		acks.release(t)
 	}
@@ -144,7 +147,7 @@ func (s *Sender) markHandled(r wire.Range, now time.Time) {
 			}
 			s.edge.quarantine.recordHandled(s, entry.crashes) // the record has not crashed this node
 			if entry.failure != nil {
-				s.health.recordSuccessElsewhere(entry.failure, now) // an earlier failure may thus be the other node's fault
+				s.health.recordSuccessElsewhere(entry.failure, now) // the record failed on another node before, so that node may be at fault
 			}
 			s.edge.backoff.reset()
 			s.edge.latency.observe(now.Sub(entry.buffer.sentAt))
@@ -186,7 +189,7 @@ func (s *Sender) releaseAcked(r wire.Range, now time.Time, trackers []*ackTracke
 			trackers = append(trackers, entry.tracker)
 		}
 		trackers = append(trackers, entry.tracker)
-		entry.ackGroup.markAcked()
+		entry.ackGroup.markAcked() // for outputs of one input that a downstream role acks together
 	}
 	s.releaseRecords(buf, records, bytes)
 	if newlyHandled {

@@ -20,7 +20,8 @@ func (s *Sender) canSend(size int) bool {
 	if buf := s.pending; buf != nil {
 		return len(buf.data)+size <= cap(buf.data)
 	}
-	// Parked records, which wait for other records at a merge or an ordered role, do not count as in flight here.
+	// A sequenced record is one that carries a sequence path for a merge or an ordered role downstream. Once it is handled
+	// and waits there for other records, it is called parked. Parked records do not count as in flight here.
 	if s.edge.inflight == s.edge.parked {
 		return true // an edge may always have one record in flight, which prevents deadlock
 	}
@@ -32,7 +33,7 @@ func (s *Sender) canSend(size int) bool {
 		return true
 	}
 	s.outlet.cfg.Hooks.Sometimes("a window has no room for another chunk")
-	if s.unackedBytes*2 < s.pinned && s.pinned != s.pinnedAtCompaction {
+	if s.unackedBytes*2 < s.bufferBytes && s.bufferBytes != s.bytesAtCompaction {
 		s.outlet.cfg.Hooks.Sometimes("chunks are packed")
 		s.compactBuffers()
 	}
@@ -50,12 +51,13 @@ func (s *Sender) canPin(size int64) bool {
 		s.recordMemoryShortage()
 		return false
 	}
-	// The window's byte limit grows with the round-trip time. It does not apply to an empty window, or to a tap with
-	// oversized blocks (BlockMax), because every worker needs a block.
-	return s.pinned+size <= maxWindowBytes*int64(distanceFactor(s.distance.rtt)) || s.window.records == 0 || s.outlet.cfg.BlockMax > 0
+	// The window's byte limit grows with the round-trip time, by distanceFactor. It does not apply to an empty window. Nor
+	// does it apply to a tap whose blocks may exceed the usual record size (BlockMax), because every worker needs a block.
+	return s.bufferBytes+size <= maxWindowBytes*int64(distanceFactor(s.distance.rtt)) || s.window.records == 0 || s.outlet.cfg.BlockMax > 0
 }
 
-// sendNew puts a record that is new to the edge on the link.
+// sendNew sends a record for the first time, as opposed to redelivering it. parent identifies the input record whose ack
+// waits for the ack of this one.
 func (s *Sender) sendNew(r *wire.Record, parent ackParent, size int) {
 	s.edge.trackNewRecord(r, parent.tracker)
 	s.appendRecord(r, parent, size)
@@ -78,7 +80,7 @@ func (s *Sender) appendRecord(r *wire.Record, parent ackParent, size int) {
 	}
 	bytes := s.pending.appendRecord(s.window.next, r)
 	entry := s.window.entryAt(s.window.add(parent))
-	// A record is sequenced if it has a Trail, which is its position for a downstream merge or ordered role.
+	// Trail is the record's sequence path.
 	entry.buffer, entry.bytes, entry.keyed, entry.slot, entry.sequenced = s.pending, uint32(bytes), r.Keyed, r.Slot, r.Trail != nil
 	s.pending.hasSequenced = s.pending.hasSequenced || entry.sequenced
 	if r.Keyed {
@@ -92,7 +94,7 @@ func (s *Sender) appendRecord(r *wire.Record, parent ackParent, size int) {
 
 // charge adds bytes, which may be negative, to the memory usage of the link and of its outlet.
 func (s *Sender) charge(bytes int64) {
-	s.pinned += bytes
+	s.bufferBytes += bytes
 	s.outlet.charge(bytes)
 }
 
@@ -113,6 +115,7 @@ func (s *Sender) removeEntry(seq uint64) (windowEntry, bool) {
 // records are acked, and moves a small batch into a smaller buffer. If the node is over budget, and the records may
 // have to wait at a merge or an ordered role, it spills the buffer to disk.
 func (s *Sender) finishWrite(buf *batchBuffer, written int) {
+	// If the buffer is spilled, mapped is its data mapped from disk, and spilled tracks its space there.
 	var mapped []byte
 	var spilled *heldBuffer
 	if buf.hasSequenced {
@@ -167,7 +170,7 @@ func (s *Sender) compactBuffers() {
 		}
 		s.relocate(buf, s.outlet.cfg.Budget.buffers.get(wire.BatchPrefix+buf.unackedBytes))
 	}
-	s.pinnedAtCompaction = s.pinned
+	s.bytesAtCompaction = s.bufferBytes
 }
 
 // releaseCopied is like releaseRecords, for a record that has been copied to a buffer of its own. If the node is over

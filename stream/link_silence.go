@@ -10,8 +10,9 @@ import (
 
 // A link can stop carrying data although its peer is alive and heartbeats pass, for example on a network path that
 // drops full-size packets but not small ones. To detect this, a receiver that has work, or is receiving bytes, sends an
-// ACK frame at least once per keepaliveInterval. A sender that has written records which no handler has taken closes
-// its link after maxSilentChecks intervals without any frame.
+// ACK frame at least once per keepaliveInterval. These frames also tell the sender which records the receiver's handlers
+// have taken, that is, started to process. While some written records are not taken yet, the sender expects frames, and
+// closes the link after maxSilentChecks intervals without any.
 const (
 	keepaliveInterval = 500 * time.Millisecond
 	maxSilentChecks   = 5
@@ -31,8 +32,8 @@ type silenceDetector struct {
 }
 
 // check performs one check, and reports whether the link is silent. A check that runs late resets the count, because
-// this process was suspended and so has learned nothing about the peer. slack is extra time for the peer, which is
-// granted while this process is being scheduled late.
+// this process was suspended and so has learned nothing about the peer. slack extends the timeout while this machine is
+// overloaded.
 func (d *silenceDetector) check(now time.Time, frameExpected, gotFrame bool, slack time.Duration) bool {
 	late := now.Sub(d.lastCheckAt) >= 2*keepaliveInterval
 	d.lastCheckAt = now
@@ -74,15 +75,16 @@ func (s *Sender) monitorLink(ctx context.Context, drain <-chan struct{}) error {
 	}
 }
 
-// pollActivity reports whether a frame is expected, which is the case if records have been written that no handler has
-// taken.
+// pollActivity reports whether a frame is expected, and whether the link is busy. If it is not busy, monitorLink sleeps
+// until the next batch is written.
 //
-// The link is busy if a frame is expected, or if a BufferedSink withholds the acks of its records until it has stored
-// them. In the latter case, pollActivity wakes the goroutines that wait for acks, so that they ask the sink again to
-// flush. If the link is not busy, monitorLink sleeps until the next batch is written.
+// The link is busy if a frame is expected, or if it has unacked records that lead to a BufferedSink. Such a sink
+// withholds its acks until it flushes its buffer. pollActivity then wakes the goroutines that wait for those acks, so
+// that they repeat their request for a flush.
 func (s *Sender) pollActivity() (frameExpected, busy bool) {
 	s.outlet.mu.Lock()
 	defer s.outlet.mu.Unlock()
+	// The records with sequence numbers below sentBelow have been written, and those below takenBelow have been taken.
 	frameExpected, buffered := s.sentBelow() > s.takenBelow, s.feedsBufferedSink() && s.window.records > 0
 	if buffered {
 		s.outlet.wakeEmitters()

@@ -5,8 +5,9 @@ import (
 	"slices"
 )
 
-// waitUntilWithinBudget blocks a tap until its outlet is within its part of the memory budget (OutletConfig.Share), and
-// no downstream node is over budget.
+// waitUntilWithinBudget blocks a tap until its outlet is within its part of the node's memory budget, and no downstream
+// node is over budget. o.pinned is the number of bytes that the outlet's unacked records occupy, and o.cfg.Share is its
+// limit.
 //
 // A tap needs this extra backpressure if a merge or an ordered role is downstream. Edges that lead to such a role
 // accept records even beyond the budget, because those may be the records that others are waiting for. Only the tap can
@@ -16,8 +17,9 @@ func (o *Outlet) waitUntilWithinBudget(ctx context.Context) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	hasInflight := func(e *outboundEdge) bool { return e.inflight > 0 && e.lossy == nil }
-	for o.pinned > o.cfg.Share && slices.ContainsFunc(o.edges, hasInflight) || o.downstreamOverBudgetLocked() {
-		if err := o.waitForCapacity(ctx, 0, o.cfg.Budget.releaseCount()); err != nil { // 0: no record is waiting to be sent
+	for o.usedBytes > o.cfg.Share && slices.ContainsFunc(o.edges, hasInflight) || o.downstreamOverBudgetLocked() {
+		// The size is 0, because no record is waiting to be sent. releaseCount ensures that no release of memory is missed.
+		if err := o.waitForCapacity(ctx, 0, o.cfg.Budget.releaseCount()); err != nil {
 			return err
 		}
 	}
@@ -61,6 +63,8 @@ func (in *Inlet) isOverBudget() bool {
 		defer in.mu.Unlock()
 		in.dispatchCond.Signal() // the outlet is within budget again, so let Inlet.Run restart the handlers
 	}
+	// heldBuffers has the received records that wait at this inlet. A sink may always read ahead by two of its largest
+	// writes.
 	return downstream || in.heldBuffers.receivedBytes.Load() > max(in.cfg.Budget.limit, 2*maxSinkWriteBytes)
 }
 
@@ -68,5 +72,7 @@ func (in *Inlet) isOverBudget() bool {
 // records, because the outputs would only add to an exceeded budget. This cannot deadlock, because the role takes the
 // next batch once all its handlers are idle. The caller must hold in.mu.
 func (in *Inlet) mustPauseForLargeOutputs() bool {
+	// in.pool runs the handlers, and busyRecords counts the records in them. Outputs are large if those of Capacity
+	// records, the most that the role handles concurrently, would take more than half of the budget.
 	return in.pool.busyRecords > 0 && in.pool.outputBytesPerRecord > in.cfg.Budget.limit/int64(2*in.cfg.Capacity) && in.outletOverBudget.Load()
 }

@@ -12,17 +12,17 @@ import (
 // for redelivery, and records are decoded again only if they must be resent. Receivers read frames into batchBuffers
 // too.
 type batchBuffer struct {
-	data   []byte // a complete BATCH frame after finishFrame; its capacity is charged to the budget
-	coder  wire.Coder
-	seqs   []uint64  // link sequence numbers of the records, ascending
-	sentAt time.Time // when the writer took the batch
+	data   []byte     // a complete BATCH frame after finishFrame; its capacity counts against the node's memory budget
+	coder  wire.Coder // state of the delta encoding of record IDs
+	seqs   []uint64   // link sequence numbers of the records, ascending
+	sentAt time.Time  // when the link's writer goroutine took the batch
 
 	unacked      int // number of records not acked yet
 	unackedBytes int
 	hasSequenced bool // some record is bound for a merge or an ordered role, and may wait there
-	writing      bool // in use by the writer, so it must not be freed or compacted
+	writing      bool // in use by the writer goroutine, so the buffer must not be freed or compacted
 
-	held *heldBuffer // separate memory accounting; nil unless spilled to disk or charged by a receiver
+	held *heldBuffer // tracks the memory of a buffer that is spilled to disk or that a receiver retains; otherwise nil
 
 	decodedCount int // records that decoder has read; 0 makes it start over
 	decoder      wire.Batch
@@ -116,7 +116,7 @@ func (buf *batchBuffer) decodeRecord(seq uint64, r *wire.Record) {
 		}
 		buf.decodedCount++
 	}
-	buf.held.dropPages() // keep a spilled buffer out of resident memory
+	buf.held.dropPages() // A buffer that is spilled to disk is memory-mapped, and should not stay resident.
 }
 
 // forEachRecord calls f for each record in order, until f returns false. The record's slices point into the buffer.

@@ -11,8 +11,9 @@ import (
 // MemoryDefault is the default size of a node's Budget, in bytes.
 const MemoryDefault = 64 << 20
 
-// parkedRecordOverhead is the memory, in bytes, that a sender needs for each record that waits at a downstream merge or
-// ordered role, in addition to the record itself. It covers a window entry in a ring that is half full.
+// parkedRecordOverhead is the memory, in bytes, that a sender needs for each parked record, in addition to the record
+// itself. A record is parked while it waits for others at a downstream merge or ordered role. The amount covers its
+// entry in the sender's window, a ring buffer that may be only half full.
 const parkedRecordOverhead = 128
 
 // Budget limits the memory that a node uses for records: those that senders retain until they are acked, and those that
@@ -22,13 +23,13 @@ type Budget struct {
 	limit int64        // bytes
 	used  atomic.Int64 // bytes, including those spilled to disk
 
-	windowBytes atomic.Int64 // the part of used that is reserved for the receive windows of distant links
+	windowBytes atomic.Int64 // the part of used that links with a long round-trip time reserve for incoming data
 	stolenBytes atomic.Int64 // work that this node relays or runs for other nodes; not part of used
 
 	buffers bufferPool
 	slabs   slabPool // arrays of ack trackers
 	codecs  codecPool
-	spill   spillStore
+	spill   spillStore // holds the buffers that were moved to disk
 
 	mu         sync.Mutex
 	releaseSeq uint64          // incremented whenever bytes are released
@@ -68,9 +69,10 @@ func (b *Budget) charge(bytes int64) {
 }
 
 // reserveForStolenTask reserves memory for the input of a stolen task, which is work that one node does for another. It
-// reports false if all stolen tasks together would exceed their part of the budget. These bytes do not count as used,
-// to avoid a deadlock: a stolen task may be queued inside a program after a record that is waiting for memory, and
-// would then never free its own.
+// reports false if all stolen tasks together would exceed their fraction of the budget.
+//
+// These bytes do not count as used, to avoid a deadlock. A program processes its input in order, so a stolen task may
+// be stuck behind a record whose output waits for memory. If the task held that memory, neither could proceed.
 func (b *Budget) reserveForStolenTask(bytes int64) bool {
 	if b.stolenBytes.Add(bytes) > b.limit/stealMemoryDivisor {
 		b.stolenBytes.Add(-bytes)

@@ -8,10 +8,13 @@ import (
 )
 
 // Backpressure cannot limit the records that wait at a merge or an ordered role, because the records that they are
-// waiting for may be queued after them. Instead, a buffer that would take a node over its memory budget is spilled to
-// disk. A sender spills it after writing it, the merge or ordered role spills it when reading it, and a handler's
-// output is spilled when it is emitted. Spilled bytes still count when a node decides whether to accept more input, so
-// they eventually stop the tap.
+// waiting for may be queued after them. Instead, a buffer that would take a node over its memory budget is spilled: it is
+// written to a segment of disk space, and used through a memory mapping from then on. A sender spills a buffer after
+// writing it to the link, the merge or ordered role spills it on receipt, and a handler's output is spilled when it is
+// emitted.
+//
+// To charge a buffer is to count its bytes against the budget. Spilled bytes still count when a node decides whether to
+// accept more input, so they eventually stop the tap.
 
 // BugNoSpill is a bug that the simulator can inject: records that wait for other records are never spilled to disk.
 const BugNoSpill Bug = "nothing spills"
@@ -20,7 +23,7 @@ const BugNoSpill Bug = "nothing spills"
 // and may be spilled. Smaller ones are not worth a write.
 const minHeldOutputBytes = 1 << 10
 
-// heldBuffers tracks those buffers of an inlet or an outlet that are charged to the budget individually, or are
+// heldBuffers tracks the held buffers of an inlet or an outlet: those that are charged to the budget individually, or are
 // spilled. It releases them all when the role stops. It is safe for concurrent use.
 type heldBuffers struct {
 	budget *Budget
@@ -115,7 +118,7 @@ func (s *heldBuffers) holdOrSpill(buf []byte, inspect func(mapped []byte)) (mapp
 			return nil, nil
 		}
 	}
-	s.hooks.traceHeld(s.budget)
+	s.hooks.traceHeld(s.budget) // report the memory in use to the simulator
 	return mapped, held
 }
 

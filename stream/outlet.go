@@ -21,19 +21,19 @@ type OutletConfig struct {
 	Role     string
 	Edges    []topology.Edge // the edges that start at Role
 	Send     topology.Send   // whether an output goes to all edges of its port, or to only one
-	Budget   *Budget
-	// Twin is an alias for Role in the IDs of outputs. "" means Role. If a role splits its output among equivalent
-	// branches, those use the same alias, so that an output has the same ID whichever branch produced it.
+	Budget   *Budget         // the node's limit on memory for records
+	// Twin is the name that stands for Role in the IDs of outputs. "" means Role. If an upstream role divides its records
+	// among equivalent roles (`send: split`), those share a Twin, so that an output has the same ID whichever produced it.
 	Twin string
-	// Share is the maximum number of bytes of the budget that this outlet may use. 0 means all of it. A tap gets only a
-	// fraction, so that downstream roles on the same node always have memory.
+	// Share is the maximum number of bytes of the budget that this outlet may use, and has nothing to do with work
+	// stealing. 0 means all of it. A tap gets only a fraction, so that downstream roles on the same node have memory.
 	Share     int64
 	RecordMax int // maximum body size in bytes; 0 means RecordBytesMax
 	// BlockMax is the maximum size in bytes of a tap's blocks, if they may exceed RecordMax. If it is set, only Share
 	// limits the bytes in a send window, because every worker needs a block.
 	BlockMax int
-	// Awaited declares that a client waits for the ack of each record of this tap, so a [BufferedSink] must not delay
-	// the acks.
+	// Awaited declares that a client waits for the ack of each record of this tap. A [BufferedSink], which normally
+	// collects records before it stores and acks them, must then not delay the acks.
 	Awaited bool
 	// Fail is called once, with the reason, when the run must stop because a record has failed too often or a role can
 	// never work. It must not block.
@@ -51,9 +51,9 @@ type OutletConfig struct {
 	// NoLowWater keeps low-water marks, which declare all earlier records of a tap acked, from being sent downstream.
 	// It is meant for a source that skips records which a later source will send.
 	NoLowWater bool
-	// Pieces returns the records to send in place of the one that was read last, if the source replays the dead letters
-	// of a fork: the branches' dead letters, and the other branches' parts that the merge has stored. It is nil for
-	// other sources, and must not block.
+	// Pieces is set only for a source that replays the dead letters of a fork. It returns the records to send in place of
+	// the one that the source read last: the dead letters of the branches that failed, and the parts of the other
+	// branches, which the merge has stored. It must not block.
 	Pieces func() []Letter
 
 	// OnHealth is called whenever a health finding about a downstream node changes. It runs with a lock held, and must
@@ -82,18 +82,18 @@ type Outlet struct {
 	edges      []*outboundEdge // including closed edges
 	openEdges  []*outboundEdge // in the order of the graph
 	lossy      lossyEdges      // the open edges that drop records instead of blocking
-	sequenced  sequencedEdges  // sends outputs if a merge or an ordered role is downstream
+	sequenced  sequencedEdges  // the edges that lead to a merge or an ordered role, whose records need sequence paths
 	waiters    []chan struct{} // signal channels of blocked emitters
-	pinned     int64           // bytes used by all senders and unassigned records
+	usedBytes  int64           // memory of the unacked records, both in senders and waiting for a link
 	timer      outletTimer     // calls onTimer
 	knownMarks lowWaterMarks   // how far each tap partition is acked, as receivers reported in their handshakes
 
 	highWaters  highWaters // how far each tap partition was read; shared with the inlet, with its own lock
 	routes      map[topology.Edge]topology.Route
 	wantedLinks map[topology.Edge]int // number of links that are open or being opened
-	sources     sourceCounts
-	failed      bool // the run must stop, so nacked records are not resent
-	closed      bool // Close has discarded the unacked records
+	sources     sourceCounts          // how many partition readers emit into this outlet, by state
+	failed      bool                  // the run must stop, so nacked records are not resent
+	closed      bool                  // Close has discarded the unacked records
 
 	lowOnMemory bool // memory was exhausted when an emitter last blocked
 }
@@ -118,13 +118,13 @@ func NewOutlet(cfg OutletConfig) *Outlet {
 type outputItem struct {
 	rec  wire.Record
 	port string
-	pos  outputPosition // position among its siblings, for a downstream merge or ordered role
+	pos  outputPosition // position among the outputs of the same input, for a downstream merge or ordered role
 	ackParent
 }
 
 // ackParent ties an output to the input whose ack depends on it.
 type ackParent struct {
-	tracker  *ackTracker
+	tracker  *ackTracker      // counts the input's unacked outputs
 	ackGroup *ackGroup        // nil unless a downstream role acks the output together with others
 	failure  *deliveryFailure // the output's most recent failure, or nil
 }
@@ -179,8 +179,8 @@ func (o *Outlet) emit(ctx context.Context, items []outputItem) error {
 	return nil
 }
 
-// emitDirect sends an item, one edge after another, on the direct edges: those that are not lossy and lead to no merge
-// or ordered role. It then offers the item to the lossy edges.
+// emitDirect sends an item, one edge after another, on the direct edges (usesFastPath): those that are open, are not
+// lossy, and lead to no merge or ordered role. It then sends the item on those lossy edges that can take it.
 func (o *Outlet) emitDirect(ctx context.Context, item *outputItem) error {
 	sent := false
 	for k := 0; k < len(o.edges) && !(sent && o.isSplit()); k++ { // o.edges may grow while emitRecord blocks
@@ -188,12 +188,14 @@ func (o *Outlet) emitDirect(ctx context.Context, item *outputItem) error {
 		if !e.usesFastPath || e.spec.Port != item.port || e.isSkippedBySplit(&item.rec) {
 			continue
 		}
-		// The copy is tagged with its edge (the fork path), so that a sink can tell the copies of a record apart.
+		// Each copy records in its lineage which edge it took, so that a sink can tell the copies of a record apart. e.kind
+		// is the edge's routing strategy, plain or keyed.
 		done, err := e.kind.emitRecord(ctx, e.withForkPath(item.rec), item.ackParent)
 		if err != nil {
 			return err
 		}
-		if sent = sent || done; !sent { // closed while we blocked: start over, since another edge may have replaced it
+		// If the edge was closed while emitRecord blocked, start over, since another edge may have replaced it.
+		if sent = sent || done; !sent {
 			k = -1
 		}
 	}
@@ -247,6 +249,8 @@ func (o *Outlet) waitForCapacity(ctx context.Context, size int, releaseSeq uint6
 	ready := make(chan struct{}, 1)
 	o.waiters = append(o.waiters, ready)
 	o.lowOnMemory = !o.hasMemoryFor(newBufferBytes(size))
+	// A BufferedSink downstream identifies itself by advertising this very long round-trip time. Ask it to flush if only
+	// its acks can unblock this emitter.
 	if o.downstreamRTT() >= bufferedSinkRTT {
 		o.flushIfBlocked(size)
 	}
@@ -277,7 +281,7 @@ func (o *Outlet) wakeEmitters() {
 
 // hasMemoryFor reports whether both the outlet's limit and the node's budget allow size more bytes.
 func (o *Outlet) hasMemoryFor(size int64) bool {
-	return o.pinned+size <= o.cfg.Share && o.cfg.Budget.used.Load()+size <= o.cfg.Budget.limit
+	return o.usedBytes+size <= o.cfg.Share && o.cfg.Budget.used.Load()+size <= o.cfg.Budget.limit
 }
 
 // Writable reports whether every open edge could take a small record now.
@@ -289,7 +293,7 @@ func (o *Outlet) Writable() bool {
 
 // charge adds bytes, which may be negative, to the memory usage of the outlet and of its budget.
 func (o *Outlet) charge(bytes int64) {
-	o.pinned += bytes
+	o.usedBytes += bytes
 	o.cfg.Budget.charge(bytes)
 }
 

@@ -26,10 +26,10 @@ func (o *Outlet) Revise(edges []topology.Edge, send topology.Send) bool {
 	}
 	// Close all edges, and reopen those that remain below.
 	for _, e := range o.edges {
-		e.closed, e.usesFastPath = true, false
+		e.closed, e.usesFastPath = true, false // The fast path of emit is only for open edges.
 	}
 	if len(o.lossy) > 0 {
-		o.timer.scheduleScan(time.Now()) // the scan drops the records of the lossy edges that stay closed
+		o.timer.scheduleScan(time.Now()) // The outlet's next periodic scan drops the records of the lossy edges that stay closed.
 	}
 	// A new edge must learn how far each tap partition is acked (its low-water mark).
 	var marks lowWaterMarks
@@ -43,7 +43,7 @@ func (o *Outlet) Revise(edges []topology.Edge, send topology.Send) bool {
 		if e == nil {
 			e = newOutboundEdge(o, edge)
 			for m := range marks.all {
-				e.lowWater.record(m)
+				e.lowWater.raise(m)
 			}
 			o.edges = append(o.edges, e)
 		}
@@ -59,7 +59,7 @@ func (o *Outlet) Revise(edges []topology.Edge, send topology.Send) bool {
 	}
 	o.sendMode = send
 	o.ports.Store(&ports)
-	o.edgeGroups.Store(summarizeEdgeGroups(o.openEdges))
+	o.edgeGroups.Store(summarizeEdgeGroups(o.openEdges)) // summarizes the open edges that lead to a merge or an ordered role
 	o.wakeEmitters()
 	return true
 }
@@ -102,21 +102,24 @@ func (o *Outlet) Close() {
 	defer o.mu.Unlock()
 	o.closed = true
 	o.timer.stop()
+	// pinned counts the bytes that are charged to the memory budget. Those of the links stay charged.
 	pinnedByLinks := int64(0)
 	for _, e := range o.edges {
+		// Count the records that wait for a link, including those that wait to be resent.
 		if queued := len(e.plain.unassigned) + e.requeuedCount(); e.lossy != nil {
 			e.lossy.untrackAndCountDropped(queued) // count them as dropped
 		} else {
 			e.inflight += queued // so that Stats still reports the final count
 		}
+		// Empty the queues of an edge without keys (plain), and those of records that are suspected of crashing nodes.
 		e.plain.unassigned, e.plain.nacked, e.plain.retries, e.quarantine.readyToSend, e.quarantine.pendingSuspects = nil, nil, nil, nil, nil
 		if e.keyed != nil {
 			e.keyed.dropQueued()
 		}
 		for _, s := range e.senders {
-			pinnedByLinks += s.pinned
+			pinnedByLinks += s.bufferBytes
 		}
 	}
-	o.charge(pinnedByLinks - o.pinned)
-	o.closeHeldBuffers()
+	o.charge(pinnedByLinks - o.usedBytes)
+	o.closeHeldBuffers() // Frees the buffers that were spilled to disk, unless a link is still open.
 }

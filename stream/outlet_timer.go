@@ -74,8 +74,9 @@ func (o *Outlet) onTimer() {
 	}
 }
 
-// scanEdge drops the remaining records of a closed lossy edge. It also scans each link that has parked records, or
-// whose last CANCEL frame could not list all the records whose acks are no longer awaited.
+// scanEdge drops the remaining records of a closed lossy edge. It also scans each link that has parked records, or whose
+// last CANCEL frame was truncated. That frame tells the receiver which records' acks are no longer awaited, and has a
+// limited size.
 func (e *outboundEdge) scanEdge(now time.Time) {
 	if e.closed && e.lossy != nil && e.unackedCount() > 0 {
 		e.lossy.dropAll()

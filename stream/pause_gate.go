@@ -38,7 +38,8 @@ func (g *pauseGate) waitOpen(ctx, readCtx context.Context) error {
 	if g.passCount.Add(1); !g.closed.Load() {
 		return nil
 	}
-	defer Starved(readCtx)() // count the wait as idle time
+	// Starved marks the source as waiting for input, so that its utilization counts the pause as idle time.
+	defer Starved(readCtx)()
 	for ; g.closed.Load() && readCtx.Err() == nil; g.passCount.Add(1) {
 		g.passCount.Add(-1) // the record has not passed while it waits
 		g.mu.Lock()

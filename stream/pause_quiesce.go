@@ -3,9 +3,11 @@ package stream
 // After a pipeline is paused, some records are still in flight. To wait until they are finished, a caller polls
 // Outlet.Quiesce, Inlet.Quiesce, SinkHandler.RecordsUnstored and Source.InFlight until they return 0.
 
-// Quiesce returns the number of the outlet's unacked records, and asks any downstream [BufferedSink] to store them.
-// Only a tap makes that request, or a lossy edge, for whose acks no tap waits. Other roles just forward it after their
-// last record, so that the sink does not store many small objects.
+// Quiesce returns the number of the outlet's unacked records, and asks any downstream [BufferedSink], a sink that
+// collects records before it stores them, to flush.
+//
+// The request is made only by a tap, or on a lossy edge, where no tap waits for the acks. Other roles just forward it
+// after their last record, so that the sink does not store many small objects.
 func (o *Outlet) Quiesce() (records int) {
 	for _, e := range o.Stats() {
 		if !e.Lossy || e.Links > 0 {
@@ -45,7 +47,8 @@ func (h *SinkHandler) RecordsUnstored() int {
 }
 
 // InFlight returns the number of records from the oldest unacked one to the newest one read. If the source is not
-// paused, it adds one for the record that may be read at any moment.
+// paused, it adds one for the record that may be read at any moment. Each record that is read passes through s.gate,
+// which counts it, and which is closed during a pause.
 func (s *Source) InFlight() (records int) {
 	if !s.gate.closed.Load() {
 		records = 1

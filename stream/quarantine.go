@@ -12,26 +12,29 @@ import (
 // A record may be the reason why a node crashed, and resending it would then crash one node after another. The
 // quarantine finds such a poison record with little delay to the others:
 //
-//  1. When a link's peer dies, each record that one of its handlers may have had becomes a suspect.
+//  1. When a link's peer dies, each record that one of its handlers may have had becomes a suspect. The other records
+//     that were sent to it are only marked as exposed, and become suspects if their next node dies too.
 //  2. Suspects are resent a few at a time, alongside ordinary records. A suspect whose handler returns, with any
 //     result, is an ordinary record again.
 //  3. A suspect whose node dies again is isolated, which means that it is sent only to a node without other suspects.
-//  4. A record that was the only suspect on as many dead nodes as its role has attempts is poison. It is pending until
-//     those deaths are certain. The next receiver then turns it into a dead letter without calling the handler.
+//  4. A record is poison once it has been the only suspect on N dead nodes, where N is the role's limit of attempts.
+//     The suspect is pending until those deaths are certain. The next receiver then turns it into a dead letter
+//     without calling the handler.
 //
-// A receiver handles a suspect only after its sender has confirmed, in a TAKEN-ACK frame, that it knows the record was
-// taken. A suspect that was merely queued is therefore never held responsible. DESIGN.md has the state diagram.
+// A record is "taken" when it leaves the receiver's queue for a handler, and the receiver reports that to the sender.
+// For a suspect, the receiver then waits until the sender has confirmed the report with a TAKEN-ACK frame. A suspect
+// that was merely queued is therefore never held responsible. DESIGN.md has the state diagram.
 
 const (
-	// suspectInterval is how long the next suspect waits for the previous one while some link has no suspect. It is
-	// longer than most fatal records need to crash a node, so that they are alone when they do, and it is short
-	// compared with handlers that take seconds. suspectIntervalBusy applies while every link has a suspect. Isolated
-	// suspects wait only for a free node.
+	// suspectInterval is how long the next suspect waits for the previous one to be handled, if some link has no suspect.
+	// Most fatal records crash a node sooner, and so are the only suspect when they do. Yet the interval is short compared
+	// with handlers that take seconds. suspectIntervalBusy applies instead if every link has a suspect. Isolated suspects
+	// wait only for a free node.
 	suspectInterval     = 50 * time.Millisecond
 	suspectIntervalBusy = 200 * time.Millisecond
 	// maxSerialSuspects is the longest queue of suspects that is sent one at a time. From a longer queue, an eighth is
-	// sent together. A handler has at most its capacity in records, 50 by default. A sink has thousands, and one fsync
-	// for each would take many seconds. With this rule, 4096 suspects take about a hundred rounds.
+	// sent together. A dead handler leaves few suspects, since it works on at most 50 records by default. A dead sink leaves
+	// thousands, and one fsync for each would take many seconds. With this rule, 4096 suspects need about a hundred sends.
 	maxSerialSuspects = 64
 	// takenAckTimeout is how long a handler loop waits for the TAKEN-ACK of a suspect before it closes the link.
 	// Heartbeats detect a dead link sooner, unless the link is no longer in the cluster's layout.
@@ -47,9 +50,11 @@ const (
 // crashHistory is the evidence that a record crashes nodes. Most records have none, and their *crashHistory is nil.
 type crashHistory struct {
 	state             quarantineState
-	deaths            []nodeDeath    // nodes that died with this record as their only suspect; one per incarnation
-	stabilityDeadline time.Time      // for a pending suspect: when it stops waiting for stable links
-	isolation         isolationState // used on edges to a merge or an ordered role, where state stays stateExposed
+	deaths            []nodeDeath // nodes that died with this record as their only suspect; one per incarnation
+	stabilityDeadline time.Time   // for a pending suspect: when it stops waiting for stable links
+	// isolation is the crash history on an edge to a merge or an ordered role. Such edges have a separate mechanism, so
+	// state stays stateExposed there.
+	isolation isolationState
 }
 
 // quarantineState is the degree to which a record is suspected.
@@ -159,9 +164,10 @@ type closedLinkClassifier struct {
 	singleSuspect      bool   // the link had exactly one suspect
 	maxUnreportedTaken uint64 // how many more records a handler may have taken without the sender learning of it
 
-	// startedLanes has, for each slot of a keyed edge, the lanes in which an unhandled record was found. A lane is a
-	// finer hash bucket of keys, whose records are handled one at a time.
-	startedLanes [topology.Slots]laneSet
+	// On a keyed edge, each slot is divided into lanes, which are finer hash buckets of keys. A receiver handles the records
+	// of a lane one at a time, so only the first unhandled one can have been in a handler. occupiedLanes has, for each
+	// slot, the lanes in which that first record has been found.
+	occupiedLanes [topology.Slots]laneSet
 }
 
 // newClassifier returns a classifier for the records of the closed link s.
@@ -182,8 +188,8 @@ func (c *closedLinkClassifier) classify(entry *windowEntry, seq uint64) *crashHi
 	}
 	c.sender.edge.quarantine.recordHandled(c.sender, crashes)
 	if entry.keyed {
-		wasQueued := c.startedLanes[entry.slot]&laneMask(entry.lane) != 0
-		if c.startedLanes[entry.slot] |= laneMask(entry.lane); wasQueued {
+		wasQueued := c.occupiedLanes[entry.slot]&laneMask(entry.lane) != 0
+		if c.occupiedLanes[entry.slot] |= laneMask(entry.lane); wasQueued {
 			return crashes // it was queued after an earlier record of its lane
 		}
 	}
@@ -198,6 +204,7 @@ func (c *closedLinkClassifier) classify(entry *windowEntry, seq uint64) *crashHi
 			crashes.recordDeath(c.sender)
 		}
 		return crashes
+	// The remaining cases are for a record that was no suspect. A non-nil history means that it was exposed before.
 	case entry.keyed && crashes != nil:
 		crashes.state = stateIsolated
 		return crashes
@@ -319,8 +326,8 @@ func (l *linkSuspects) blocksNextBatch() bool { return l.confirmedBelow < l.writ
 // node dies afterward, the sender can be sure that a handler had them. waitForTakenAck reports false, and releases the
 // batch, if the link closes first. The records then belong to another node.
 func (in *Inlet) waitForTakenAck(b *Batch) bool {
-	// A merge or an ordered role does not wait for a TAKEN-ACK. It has announced the suspect to the sender, and only
-	// gives that frame time to leave the node.
+	// A merge or an ordered role does not wait for a TAKEN-ACK. It has sent a frame that tells the sender which suspect it
+	// is about to handle, and only pauses so that this frame can leave the node.
 	if in.assembly != nil {
 		time.Sleep(isolationNoticeDelay)
 		return true
@@ -339,7 +346,7 @@ func (in *Inlet) waitForTakenAck(b *Batch) bool {
 	}
 	in.cfg.Hooks.Sometimes("a link ends before its suspect is cleared")
 	b.releaseBuffers()
-	in.pool.idle++
+	in.pool.idle++ // this goroutine is free for another batch
 	in.releaseBatch(b)
 	return false
 }

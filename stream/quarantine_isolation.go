@@ -8,22 +8,23 @@ import (
 	"weir/stream/wire"
 )
 
-// Isolation runs are the quarantine for merges and ordered roles: they find a record that crashes the role's nodes. The
-// usual method (quarantine.go) does not work for these roles. A sender cannot hold back a suspect record, because other
-// records wait for it, and it cannot know when a handler gets the record. Instead:
+// Isolation runs are the quarantine for merges and ordered roles: they find a record that crashes the role's nodes. On
+// other edges, the sender resends suspect records slowly or alone. That does not work for these roles. A sender cannot
+// hold back a suspect record, because other records wait for it, and it cannot know when a handler gets the record.
+// Instead:
 //
 //  1. The sender only marks the record as a suspect.
-//  2. The receiver runs each suspect alone, and sends a TRIAL frame before and after the call.
-//  3. If the node dies between the two frames, the sender counts that against the suspect. With enough such deaths,
-//     quarantine.evaluateSuspect declares it poison, as on any other edge.
+//  2. The receiver runs each suspect alone, and notifies the sender with a TRIAL frame before and after the call.
+//  3. If the node dies between the two frames, the sender counts that against the suspect. With enough such deaths, the
+//     suspect is declared poison, as on any other edge.
 
 const (
 	// minCrashesForIsolation is how many nodes must have died with a record before it becomes a suspect. A single crash
 	// thus causes no isolation runs.
 	minCrashesForIsolation = 2
-	// isolationNoticeDelay is the time that a TRIAL frame gets to leave the node before the handler is called. The
-	// receiver cannot wait for a response, which might be stuck after batches that it has no capacity to read. A lost
-	// frame costs one more crash.
+	// isolationNoticeDelay is the time that a TRIAL frame gets to leave the node before the handler is called. The receiver
+	// cannot wait for the sender to confirm the frame, because the confirmation might be queued behind batches that the
+	// receiver has no capacity to read. A lost frame costs one more crash.
 	isolationNoticeDelay = 2 * time.Millisecond
 	// maxIsolationTime limits the total time of an inlet's isolation runs, because thousands of harmless records may be
 	// suspects. If the fatal record comes later, the next node continues where this one stopped.
@@ -32,8 +33,8 @@ const (
 
 // isolationState is what a sender knows about the crashes of a record on an edge to a merge or an ordered role.
 type isolationState struct {
-	lostIncarnation uint64 // the incarnation that had the record when its link broke; 0 once resent
-	crashCount      int    // how many such incarnations did not come back for the record
+	lostIncarnation uint64 // the receiving incarnation of the role that had the record when its link broke; 0 once resent
+	crashCount      int    // how often the record was then resent to a different incarnation, which counts as a crash
 	running         bool   // an isolation run is in progress
 	survived        bool   // an isolation run has finished without a crash
 }
@@ -57,7 +58,7 @@ func (s *isolationState) recordResend(incarnation uint64) {
 // classifyAssembled returns the new crash history of an unacked record whose link to a merge or an ordered role has
 // closed.
 func (c *closedLinkClassifier) classifyAssembled(crashes *crashHistory, seq uint64) *crashHistory {
-	if !c.peerMayBeDead || seq >= c.sentBelow {
+	if !c.peerMayBeDead || seq >= c.sentBelow { // A record at or above sentBelow was never written to the link.
 		return crashes
 	}
 	if crashes == nil {
@@ -107,7 +108,9 @@ func (ir *isolationRunner) start(b *Batch, now time.Time) {
 	ir.batch = b
 	ir.startedAt = now
 	tracker := b.trackers[0]
-	// Find the received records from which the suspect was built: all parts of a fork in a merge, or else one record.
+	// Find the received records from which the suspect was built. In a merge, these are all parts of the fork. In an
+	// ordered role, it is one of the group of records that descend from the same source record. That group owns the
+	// array (slab) that holds the record's ack tracker.
 	parts := []groupPart{{tracker: tracker}}
 	if fork := b.emitters[0].group; fork != nil {
 		parts = fork.parts
@@ -129,7 +132,7 @@ func (ir *isolationRunner) finish() {
 	*ir = isolationRunner{totalTime: ir.totalTime + time.Since(ir.startedAt)}
 }
 
-// sendTrialFrame makes the ack writer send a TRIAL frame.
+// sendTrialFrame queues a TRIAL frame for the goroutine that writes this link's acks.
 func (r *Receiver) sendTrialFrame(t wire.Trial) {
 	r.mu.Lock()
 	r.pendingFrames = t.Append(r.pendingFrames)

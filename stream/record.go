@@ -74,8 +74,8 @@ type Letter struct {
 	// encoded position within that fork. A dead letter of the merge itself has no Trail.
 	Fork  string
 	Trail []byte
-	// Part marks a record that has not failed itself. It is the result of one branch of a fork whose other branch has
-	// failed, and the merge named by Role has stored it for a replay (see Inlet.KeepParts).
+	// Part marks a record that has not failed itself. It is the result of one branch of a fork whose other branch has failed.
+	// The merge named by Role has stored it, so that a replay of the failed branch can complete the merge.
 	Part bool
 }
 
@@ -89,10 +89,10 @@ const (
 	// targetBatchTime is how long a handler should take for one batch. It is long enough to amortize the call, and
 	// short enough that no record waits long for the rest of its batch.
 	targetBatchTime = 50 * time.Microsecond
-	// targetFixedLoopBatchTime replaces targetBatchTime for a role that calls its handler from a fixed number of
-	// goroutines (loops), in which nothing runs while a loop is between two batches. That gap takes 0.1 ms, and up to
-	// 10 ms on a busy machine. On such a machine, two roles with "mode: line" handled 1,700 records per second with a
-	// target of 20 ms, and 4,000 with this one.
+	// targetFixedLoopBatchTime replaces targetBatchTime for a role that calls its handler from a fixed number of goroutines.
+	// Each goroutine does no work between two batches, so longer batches waste less time. That gap takes 0.1 ms, and up to
+	// 10 ms on a busy machine. On such a machine, two roles with "mode: line" handled 1,700 records per second with a target
+	// of 20 ms, and 4,000 with this one.
 	targetFixedLoopBatchTime = 200 * time.Millisecond
 )
 

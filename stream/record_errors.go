@@ -44,12 +44,12 @@ func IsDeferred(err error) bool {
 // immediately.
 func Poison(err error) error { return &poisonError{err, nil} } // nil: the entire record is bad
 
-// HeaderLine is the header of a dead letter that consists of some lines of its record. It gives their numbers, such as
-// 7 or 7-9, or several such items.
+// HeaderLine is the header of a dead letter that consists of only some lines of its record. It lists their line numbers
+// and ranges, such as 7 or 7-9.
 const HeaderLine = "weir-line"
 
-// PoisonLines is like Poison, but for only some lines of a block whose other lines were handled. The dead letter has
-// only these lines, and has numbers as its HeaderLine.
+// PoisonLines is like Poison, but for only some lines of a block whose other lines were handled. The dead letter holds
+// only these lines. numbers lists their line numbers, and becomes its HeaderLine.
 func PoisonLines(err error, lines []byte, numbers string) error {
 	return &poisonError{err, &poisonedLines{lines, numbers}}
 }

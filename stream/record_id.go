@@ -10,19 +10,21 @@ import (
 
 func hashString(s string) uint64 { return xxh3.HashString(s) }
 
-// SourceID returns the ID of the source that reads the given partition of a tap. A pipeline that runs in several passes
-// has a name for each. IDs use that of the first pass, so that they are the same in all.
+// SourceID returns the ID of the source that reads the given partition of a tap. When a pipeline is run again, the
+// cluster knows the new run under a name with a suffix, such as "etl~2". topology.FirstPass strips that suffix, so that
+// records have the same IDs in every run.
 func SourceID(pipeline, role, partition string) uint64 {
 	return hashString(topology.FirstPass(pipeline) + "\x00" + role + "\x00" + partition)
 }
 
-// roleHash returns the hash of a role, which goes into the ID paths of its outputs.
+// roleHash returns the hash of a role. It goes into the ID path (ID.Path) of the role's outputs, a hash that tells apart
+// the records that descend from the same source record.
 func roleHash(pipeline, role string) uint64 {
 	return hashString(topology.FirstPass(pipeline) + "/" + role)
 }
 
-// rootIDPath returns the ID path (ID.Path) of the records that a tap role reads. Its lowest bit is set, because such a
-// record counts as the last output of its parent.
+// rootIDPath returns the ID path of the records that a tap role reads. The lowest bit of an ID path marks the last
+// output of an input. It is set here, because a source record has no siblings.
 func rootIDPath(pipeline, role string) uint64 { return roleHash(pipeline, role) | 1 }
 
 // childIDPath returns the ID path of an output. It hashes the ID path of the input, the hash of the role, and the

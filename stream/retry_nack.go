@@ -29,22 +29,22 @@ func nackDelay(n wire.Nack) time.Duration {
 	return time.Duration(min(n.After, uint64(maxRetryAfter/time.Millisecond))) * time.Millisecond // After is in milliseconds
 }
 
-// sharedBackoff is the exponential backoff that all records of an edge share after Retry errors. It doubles once per
-// round of retries and not once per record, because many simultaneous rejections usually have one cause. The caller
+// sharedBackoff is the exponential backoff that all records of an edge share after Retry errors. It doubles at most once
+// per elapsed delay, and not once per record, because many simultaneous rejections usually have one cause. The caller
 // provides the clock.
 type sharedBackoff struct {
-	delay       time.Duration // 0 if the last record was handled successfully
-	roundEndsAt time.Time     // Retry errors before this time do not double the delay
+	delay          time.Duration // 0 if the last record was handled successfully
+	nextDoublingAt time.Time     // Retry errors before this time do not double the delay
 }
 
 // nextDelay records a Retry error, and returns the delay for its record.
 func (b *sharedBackoff) nextDelay(now time.Time) time.Duration {
 	if b.delay == 0 {
 		b.delay = minEdgeBackoff
-		b.roundEndsAt = now.Add(b.delay)
-	} else if !now.Before(b.roundEndsAt) {
+		b.nextDoublingAt = now.Add(b.delay)
+	} else if !now.Before(b.nextDoublingAt) {
 		b.delay = min(2*b.delay, maxEdgeBackoff)
-		b.roundEndsAt = now.Add(b.delay)
+		b.nextDoublingAt = now.Add(b.delay)
 	}
 	return b.delay
 }
@@ -72,10 +72,12 @@ func (s *Sender) requeueNacked(n wire.Nack) (stop bool) {
 	o := s.outlet
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if n.Seq >= s.sentBelow() || o.closed { // the record is freed when its link closes
+	// Ignore a nack for a record that has not been sent. If the outlet is closed, the record is freed when its link closes.
+	if n.Seq >= s.sentBelow() || o.closed {
 		return false
 	}
-	// An error that is local to the peer need not stop the run while the record's key may still move to another node.
+	// A "local stop" is a nack for a fatal error that may affect only the peer's node. On a keyed edge it need not stop
+	// the run while the record's slot may still move to another node.
 	if s.edge.keyed != nil && isLocalStop(n) && s.health.awaitOwnerChange(n.Seq) {
 		return false
 	}
@@ -95,33 +97,35 @@ func (s *Sender) requeueNacked(n wire.Nack) (stop bool) {
 		if s.edge.lossy != nil {
 			s.edge.lossy.untrackAndCountDropped(1)
 		} else {
-			entry.tracker.slab.owner.fence() // make the partition's reader stop, if it is on this node
+			// Tell the source that read the record to stop, if it is on this node.
+			entry.tracker.slab.owner.fence()
 		}
 		s.edge.resume() // send queued records, and wake blocked emitters
 		return false
 	}
-	u := o.copyFromWindow(entry, n.Seq)
-	s.releaseCopied(entry)
-	u.avoidNode = s.peer
-	u.rec.Lineage.OutputsRedelivered = u.rec.Lineage.OutputsRedelivered || n.OutputsSent
-	u.failure = s.health.recordFailure(n, u.failure)
+	requeued := o.copyFromWindow(entry, n.Seq)
+	s.releaseCopied(entry) // frees the record's space in the window's buffer
+	requeued.avoidNode = s.peer
+	requeued.rec.Lineage.OutputsRedelivered = requeued.rec.Lineage.OutputsRedelivered || n.OutputsSent
+	requeued.failure = s.health.recordFailure(n, requeued.failure)
 	switch {
-	case isLocalStop(n) && s.edge.keyed == nil && s.edge.health.retryOnOtherNode(&u, nackDelay(n)):
+	case isLocalStop(n) && s.edge.keyed == nil && s.edge.health.retryOnOtherNode(&requeued, nackDelay(n)):
 	case n.Code == wire.CodeStop:
 		stop = !o.failed
 		o.failed = true
 	case s.health.Standing == health.Ejected: // the peer is unhealthy, so the failure uses no attempt
-		s.edge.health.handleEjectedFailure(&u)
+		s.edge.health.handleEjectedFailure(&requeued)
 	case n.Code == wire.CodeRetry:
 		o.cfg.Hooks.Sometimes("a record is to be tried later")
-		s.edge.plain.scheduleRetry(&u, max(nackDelay(n), s.edge.backoff.nextDelay(time.Now())))
+		s.edge.plain.scheduleRetry(&requeued, max(nackDelay(n), s.edge.backoff.nextDelay(time.Now())))
 	default:
-		u.failure.usedAttempt = true
-		u.rec.Attempt++
-		s.edge.health.applyBackoff(&u, nackDelay(n))
+		requeued.failure.usedAttempt = true
+		requeued.rec.Attempt++
+		s.edge.health.applyBackoff(&requeued, nackDelay(n))
 	}
-	if u.notBefore.IsZero() {
-		s.edge.plain.nacked = append(s.edge.plain.nacked, u)
+	// Unless a retry is scheduled for later, queue the record immediately. edge.plain routes the records that have no key.
+	if requeued.notBefore.IsZero() {
+		s.edge.plain.nacked = append(s.edge.plain.nacked, requeued)
 	}
 	s.edge.resume()
 	return stop

@@ -26,7 +26,8 @@ type Sink interface {
 	//   - [Retry] is about the store, such as a full disk or an unreachable server. The same Write is retried until it
 	//     succeeds, and the role takes no records in the meantime.
 	//   - [Poison], [Defer] and [Doubt] are about one of the records. The caller finds out which by writing fewer
-	//     records.
+	//     records. Poison makes that record a dead letter. Defer retries it later, while the others proceed. Doubt is for an
+	//     uncertain cause: it uses up one of the record's attempts, but never makes it a dead letter.
 	//   - [FailedLines] and [PoisonLines] reject only some lines of a record.
 	Write(ctx context.Context, records []Record, seen Seen) error
 	Close() error
@@ -70,25 +71,25 @@ type SinkHandlerConfig struct {
 // the sink has already written (dedup_set.go). If the sink stores its dedup set, that includes records from before a
 // restart. While a Write is being retried, all later ones wait.
 //
-// The inlet must be configured with Serial set, with ForgetBelow as its OnLowWater, and with the result of OnFlush as
-// its OnFlush.
+// The inlet must be configured with Serial set, so that it passes one batch at a time. Its OnLowWater callback must be
+// ForgetBelow, and its OnFlush callback the result of SinkHandler.OnFlush.
 type SinkHandler struct {
 	cfg        SinkHandlerConfig
-	writeTimer writeTimer
-	buffer     *sinkBuffer // nil unless the sink is a BufferedSink
-	step       stepSink    // nil unless the sink is the input of a built-in step with state
+	writeTimer writeTimer  // times each Write for the node's health stats, and can cancel one that hangs
+	buffer     *sinkBuffer // nil unless the sink is a BufferedSink, which makes records durable some time after Write
+	step       stepSink    // nil unless Sink is a stateful step, such as dedupe, which stores its input as a sink does
 
 	// The following fields are used only by Handle.
 	indices     []int    // indices into the current batch
 	recordBuf   []Record // the new records of a batch, if they are not contiguous
 	encodeBuf   []byte   // the encoded update of the dedup set
-	conflicts   uint64   // records being written whose input has already produced a different result
+	conflicts   uint64   // how many records of the current Write differ from an earlier result for the same input
 	keyOrderErr error    // set after a failed keyed Write, which the rest of the batch must not overtake
 
 	mu             sync.Mutex
 	sources        map[uint64]*dedupSet // at most maxTrackedSources
 	batchCount     uint64               // batches received
-	pages          pagePool             // shared by all sources
+	pages          pagePool             // memory for the IDs in the dedup sets of all sources
 	afterLossyEdge bool                 // records may arrive after the tap has counted them as acked; see TakeLate
 	stats          SinkStats
 	bytesWritten   uint64
@@ -130,7 +131,7 @@ func (h *SinkHandler) writeBatch(ctx context.Context, b *Batch) error {
 	}
 	h.writeRecords(ctx, b, h.indices)
 	if h.step != nil {
-		return h.finishStep(ctx, b)
+		return h.finishStep(ctx, b) // creates the step's dead letters, and withholds acks if the step requires that
 	}
 	return nil
 }
@@ -209,7 +210,7 @@ func (h *SinkHandler) writeRecords(ctx context.Context, b *Batch, indices []int)
 		case err == nil:
 			h.commitWritten(b, fresh)
 		case len(fresh) > 1 && (IsPoison(err) || IsDeferred(err)):
-			h.cfg.Hooks.Sometimes("a sink looks for the record that it refuses") // reports branch coverage to the simulator
+			h.cfg.Hooks.Sometimes("a sink looks for the record that it refuses") // Sometimes reports to the simulator that a rare branch was reached.
 			h.rollback(seen.Source)
 			h.writeRecords(ctx, b, fresh[:len(fresh)/2])
 			h.writeRecords(ctx, b, fresh[len(fresh)/2:])
@@ -395,7 +396,7 @@ func (h *SinkHandler) setWaitReason(reason string) {
 // ForgetBelow evicts the IDs below a low-water mark from the dedup set. The mark says that all records of the source
 // below m.Next are acked, so any that arrive later are known to be duplicates.
 func (h *SinkHandler) ForgetBelow(m wire.LowWater) {
-	if h.cfg.Hooks.Has(BugNoMarks) {
+	if h.cfg.Hooks.Has(BugNoMarks) { // a planted bug that ignores low-water marks
 		return
 	}
 	h.mu.Lock()
@@ -467,6 +468,7 @@ func (h *SinkHandler) BytesWritten() uint64 {
 func (h *SinkHandler) traceDedupSize(g *dedupGeneration, source uint64) {
 	if hooks := h.cfg.Hooks; hooks != nil {
 		count, end := g.largestSet()
+		// The set has count source records, all with sequence numbers below end.
 		hooks.Watch(Event{Kind: EventSeen, Hello: Hello{Generation: g.gen}, Lo: source, Hi: end, Held: int64(count)})
 	}
 }

@@ -13,19 +13,19 @@ import (
 
 // BufferedSink may be implemented by a Sink that stores many Writes together, for example as one object in an object
 // store. Its Write only buffers the records in memory, and they are acked when Flush has stored them. The entire buffer
-// is flushed when it is due, when it fills a quarter of the node's memory budget, and when an upstream role needs the
-// acks in order to continue or to finish.
+// is flushed at a time that the sink chooses (it is then due), when it fills a quarter of the node's memory budget, and
+// when an upstream role needs the acks in order to continue or to finish.
 type BufferedSink interface {
 	// Buffered returns the size of the data that is not stored yet, and when it is due. due is zero if everything is
 	// stored.
 	Buffered() (bytes int, due time.Time)
-	// Flush stores everything that was written if all is set, and otherwise only what is ready. It returns how many of
-	// the most recent Writes are not completely stored. After a Retry error it is called again. Any other error stops
-	// the run.
+	// Flush stores everything that was written if all is set. Otherwise it stores only what the sink considers ready, and
+	// may store nothing. It returns how many of the most recent Writes are not completely stored. After a Retry error it is
+	// called again. Any other error stops the run.
 	//
 	// If Flush hangs, other nodes may store the same records and later ones before it returns. It must therefore only
 	// add to the store, and never overwrite.
-	Flush(ctx context.Context, all bool) (left int, err error)
+	Flush(ctx context.Context, all bool) (unstoredWrites int, err error)
 }
 
 const (
@@ -56,15 +56,16 @@ type sinkBuffer struct {
 // may still be in the buffer.
 type bufferedBatch struct {
 	number         uint64
-	requiredWrites int        // the batch is stored once this many Writes are
-	totals         sinkTotals // the sink's counters after this batch
-	trackers       []*ackTracker
+	requiredWrites int           // the batch is stored once the first requiredWrites Writes have been stored
+	totals         sinkTotals    // the sink's counters after this batch
+	trackers       []*ackTracker // one reference count for each record; the record is acked when its count reaches 0
 }
 
 // sinkTotals counts what a sink has written.
 type sinkTotals struct{ records, lines, bytes uint64 }
 
-// OnFlush returns the callback to use as [InletConfig.OnFlush]. It returns nil if the sink does not withhold acks.
+// OnFlush returns the callback by which an upstream role makes the sink store its buffer early, for use as
+// [InletConfig.OnFlush]. It returns nil if the sink does not withhold acks.
 func (h *SinkHandler) OnFlush() func() {
 	// A built-in step with state may withhold acks too, until its own output is acked.
 	if h.step != nil && h.step.HoldsAcks() {
@@ -122,8 +123,9 @@ func (buf *sinkBuffer) rejectedLines(r *Record) FailedLines {
 }
 
 // deadLetterRejected creates dead letters for the lines of a batch that the sink leaves out. If dead letters have no
-// destination, the sink stops and stores nothing more. Otherwise it would drop the record as a duplicate after the user
-// has fixed the pipeline. The caller must hold sinkBuffer.mu.
+// destination, the sink stops and stores nothing more. If it stored the other lines, the record would enter the dedup
+// set, and its rejected lines would be lost as duplicates when the user reruns the fixed pipeline. The caller must hold
+// sinkBuffer.mu.
 func (h *SinkHandler) deadLetterRejected(ctx context.Context, b *Batch) error {
 	for i := range b.Records {
 		lines := h.buffer.rejectedLines(&b.Records[i])
@@ -133,11 +135,12 @@ func (h *SinkHandler) deadLetterRejected(ctx context.Context, b *Batch) error {
 		}
 		b.deadLetterLines(ctx, i, lines)
 	}
-	// Store the dead letters before the other lines. After a crash, the record may be redelivered with a different
-	// body, and be dropped.
+	// Store the dead letters before the other lines. Otherwise a crash could lose them: the record may be redelivered with
+	// a different body, and be dropped as a duplicate.
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if len(b.bundle) == 0 { // the batch's dead letters that are not stored yet
+	// b.bundle holds the batch's dead letters that are not stored yet. It is unrelated to a bundle of shipped files.
+	if len(b.bundle) == 0 {
 		return nil
 	}
 	return b.writeBundleSync(ctx)
@@ -202,6 +205,7 @@ func (h *SinkHandler) flushBuffer(ctx context.Context, all bool) error {
 	if buf.updateCharge(); buf.err != nil {
 		return buf.err
 	}
+	// Collect the acks, to send them together. The slabs are the pool to which finished trackers return.
 	acks := ackBatch{slabs: &buf.budget.slabs}
 	defer acks.flush()
 	n := 0
@@ -224,7 +228,7 @@ func (h *SinkHandler) setFlushingAll(flushing bool) {
 }
 
 // RecordsBuffered returns the number of records that a [BufferedSink] is holding until they are due. It returns 0 while
-// the records are waiting for the store instead.
+// the sink is storing its entire buffer or retrying, because the records are then delayed by the destination.
 func (h *SinkHandler) RecordsBuffered() uint64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -10,7 +10,7 @@ const (
 	// maxLingerRecordGap is the mean time between records up to which a flow counts as fast. A slower flow is never
 	// delayed.
 	maxLingerRecordGap = 250 * time.Microsecond
-	// minLingerRecords is the smallest batch that counts as a flow.
+	// minLingerRecords is the fewest records that a batch must have for the flow to count as fast.
 	minLingerRecords = 4
 	// maxLingerRecords and maxLingerBytes end the delay early, because they are enough for a Write. They are a small
 	// fraction of a sender's window.
@@ -55,7 +55,7 @@ func (in *Inlet) startLinger(b *Batch, now time.Time) {
 
 // addQueued counts a newly queued batch, and ends the delay if enough has accumulated.
 func (l *lingerState) addQueued(rb *receivedBatch) {
-	l.records += rb.remaining
+	l.records += rb.remaining // the records of the batch that the sink has not been given yet
 	l.bytes += cap(rb.buffer.data)
 	l.active = l.active && l.records < maxLingerRecords && l.bytes < maxLingerBytes
 }

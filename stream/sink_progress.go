@@ -1,10 +1,10 @@
 package stream
 
-// trackHighestSeqs records the highest sequence number in a batch that is about to go to a sink, for each generation of
-// a source, which is one numbering of a tap partition's records. Inlet.Ahead compares these numbers with the low-water
-// marks, below which all records are acked, and from which a tap resumes after a restart. The caller must hold in.mu.
+// trackHighestSeqs is called with each batch that is about to go to a sink. For each generation of a source, it records
+// the highest sequence number that the sink has been given. Inlet.Ahead compares these numbers with the low-water
+// marks, from which a tap resumes after a restart. The caller must hold in.mu.
 func (in *Inlet) trackHighestSeqs(b *Batch) {
-	h := &in.halt // the numbers matter when a run is halted, and are stored with that state
+	h := &in.halt // the state for halting a run; the numbers are needed after a halt, so they are stored there
 	if h.highestSeqs == nil || len(h.highestSeqs) >= maxTrackedSources {
 		h.highestSeqs = make(map[generationID]uint64)
 	}
@@ -24,7 +24,7 @@ func (in *Inlet) trackHighestSeqs(b *Batch) {
 func (in *Inlet) Ahead() bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	marks := in.marks
+	marks := in.marks       // the low-water mark of each generation
 	if in.assembly != nil { // a merge or an ordered role tracks its own marks
 		marks = in.assembly.lowWater
 	}

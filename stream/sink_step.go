@@ -11,8 +11,8 @@ import (
 // (internal/state/operator). Unlike other sinks, it cannot reject lines through the error of Write, because the other
 // lines of the record have already changed its state and must not be written again.
 type stepSink interface {
-	// Prepare is called before each Write. It gives the location of each record in the tap's input (its HeaderAt
-	// header), and reports whether dead letters have a destination.
+	// Prepare is called before each Write. locations says where each record starts in the tap's input, as given by the
+	// header HeaderAt. hasDeadLetterStore says whether dead letters can be stored anywhere.
 	Prepare(locations []string, hasDeadLetterStore bool)
 	// Failed returns the lines of a written record that must become dead letters.
 	Failed(ID) (FailedLines, error)
@@ -28,15 +28,16 @@ type stepSink interface {
 func (h *SinkHandler) prepareStep(b *Batch, indices []int) {
 	locations := make([]string, len(indices))
 	for k, i := range indices {
-		// Batch.At would return "" on any keyed edge, since those split blocks. An ordered role's edge is keyed too, but
-		// splits none, so the location is still valid.
+		// Read the location directly. The accessor Batch.At returns "" on every keyed edge, because routing by key can split a
+		// block and so invalidate its location. But the edge into an ordered role is keyed without splitting any block.
 		locations[k] = b.emitters[i].inputLocation
 	}
 	h.step.Prepare(locations, b.inlet.deadLetters.hasDestination())
 }
 
-// finishStep creates the dead letters of a batch, and withholds its acks if the step requires that. It includes
-// duplicates, whose dead letters and output may have been lost the first time.
+// finishStep runs after a batch has been written. It turns the failed lines into dead letters, and withholds the batch's
+// acks if the step requires that. It does so even for redelivered records that were not written again, because their
+// dead letters and output may have been lost the first time.
 func (h *SinkHandler) finishStep(ctx context.Context, b *Batch) error {
 	for i := range b.Records {
 		lines, err := h.step.Failed(b.Records[i].ID)
@@ -53,12 +54,13 @@ func (h *SinkHandler) finishStep(ctx context.Context, b *Batch) error {
 	if !h.step.HoldsAcks() {
 		return nil
 	}
-	// Take a reference on each record, which withholds its ack until the step's output is acked.
+	// A record is acked when the reference count of its tracker drops to zero. Take an extra reference on each, and release
+	// it once the step's output is acked.
 	trackers := slices.Clone(b.trackers)
 	for _, t := range trackers {
 		atomic.AddInt32(&t.refs, 1)
 	}
-	slabs := &b.inlet.cfg.Budget.slabs
+	slabs := &b.inlet.cfg.Budget.slabs // the pool to which the trackers' memory returns
 	h.step.AfterOutput(func() {
 		acks := ackBatch{slabs: slabs}
 		for _, t := range trackers {

@@ -26,8 +26,8 @@ type writeTimer struct {
 	slowest     time.Duration
 	slowestAt   time.Time
 
-	// ctx is the context for the Writes of a sink that does not buffer, and is derived from parent. Only
-	// SinkHandler.Handle sets it, and may therefore read it without mu.
+	// ctx is the cancelable context for the Writes of a sink that does not buffer. It is derived from parent. Only the
+	// goroutine in SinkHandler.Handle sets it, and that goroutine may therefore read it without mu.
 	parent, ctx context.Context
 	cancel      context.CancelCauseFunc
 }
@@ -70,11 +70,11 @@ func (w *writeTimer) fillStats(stats *health.Vitals) bool {
 		return false
 	}
 	if elapsed := time.Since(w.startedAt); elapsed >= hungWriteThreshold {
-		stats.Hung = elapsed.Truncate(healthReportInterval)
+		stats.Hung = elapsed.Truncate(healthReportInterval) // how long the current call has been running
 	}
 	if stats.Hung > 0 && w.retryErr != nil {
 		stats.Reason = shortErrorText(w.retryErr)
-		stats.Refused = !health.IsLocal(w.retryErr) // the fault may lie with the store, and not with this node
+		stats.Refused = !health.IsLocal(w.retryErr) // the destination may be rejecting the writes, so this node need not be at fault
 	}
 	return true
 }

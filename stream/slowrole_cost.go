@@ -9,8 +9,8 @@ import (
 
 // An inlet, the receiving side of a role, measures its handler's calls to distinguish slow roles, such as one that
 // calls a remote model, from cheap ones. Only a slow role stores its outputs in the output journal, so that a
-// redelivered record needs no second call (journal_replay.go). Likewise, only a slow role obeys Inlet.Halt, which stops
-// new calls and finishes those in flight (slowrole_halt.go).
+// redelivered record needs no second call. Its outputs are replayed from the journal instead. Likewise, only a slow
+// role obeys Inlet.Halt, which stops new calls and finishes those in flight.
 
 const (
 	// maxSlowThresholdFactor caps the time per line above which a role is slow, as a multiple of the base threshold,
@@ -37,7 +37,7 @@ type callCost struct {
 	longestCall    time.Duration // longest time for one batch
 	lookupTime     time.Duration // smoothed journal lookup time per line; see maxSlowThresholdFactor
 
-	journaledBatches int    // batches in a handler whose outputs go to the journal
+	journaledBatches int    // batches that a handler is processing now, and whose outputs will go to the journal
 	savedCalls       uint64 // journal hits, in records, or in lines if the rate limit counts lines
 	replayedRecords  uint64 // records that were replayed entirely from the journal
 
@@ -45,9 +45,9 @@ type callCost struct {
 	blockedAt       time.Time     // time of the last check that saw that total grow
 }
 
-// WatchCalls declares that the handler's calls may be expensive. While they are slow, the inlet obeys Halt, and stores
-// their outputs in the output journal j, unless j is nil. If always is set, the calls count as slow regardless of their
-// duration. Call WatchCalls before Run, and again whenever the handler is replaced.
+// WatchCalls declares that the handler's calls may be expensive, and makes the inlet measure them. While they are slow,
+// the inlet obeys Halt, and stores their outputs in the output journal j, unless j is nil. If always is set, the calls
+// count as slow regardless of their duration. Call WatchCalls before Run, and again whenever the handler is replaced.
 func (in *Inlet) WatchCalls(j responsecache.Journal, always bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -58,8 +58,9 @@ func (in *Inlet) WatchCalls(j responsecache.Journal, always bool) {
 	in.callCost.alwaysSlow = always
 }
 
-// LimitCalls limits the number of records that handlers have at a time to the result of remaining. That function is
-// called with the inlet's lock held.
+// LimitCalls caps the number of calls that the role makes. remaining returns how many more records may get a call, and
+// the inlet never lets its handlers have more records than that at a time. remaining is called with the inlet's lock
+// held.
 func (in *Inlet) LimitCalls(remaining func() int64) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -75,8 +76,8 @@ func (in *Inlet) remainingCallQuota() int {
 	return int(min(in.callCost.remainingCalls()-int64(in.pool.busyRecords), maxBatchRecords))
 }
 
-// Recalled returns the number of journal hits, which are calls that the output journal has saved. It counts lines if
-// the role's rate limit does, and records otherwise.
+// Recalled returns the number of journal hits, which are calls that the output journal has saved. It is unrelated to
+// the recall of records in work stealing. It counts lines if the role's rate limit does, and records otherwise.
 func (in *Inlet) Recalled() uint64 {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -90,8 +91,8 @@ func (in *Inlet) LongestCall() (took time.Duration, slow bool) {
 	return in.callCost.longestCall, in.isSlow()
 }
 
-// isSlow reports whether the role counts as slow. A watched role that has a rate limit, or that has not been measured
-// yet, always does. The caller must hold in.mu.
+// isSlow reports whether the role counts as slow, which requires that WatchCalls was called. Such a role always counts
+// as slow if it has a rate limit, or has not been measured yet. The caller must hold in.mu.
 func (in *Inlet) isSlow() bool {
 	c := &in.callCost
 	return c.enabled && (c.alwaysSlow || in.rate.PerSecond > 0 || c.totalTime >= time.Duration(c.totalLines)*c.slowThreshold())
@@ -112,8 +113,8 @@ func (c *callCost) addSample(lines int, took time.Duration) {
 	c.totalTime += took
 }
 
-// linesSentToHandler returns how many lines of the batch went to the handler and not to the journal. If the call was
-// fast, it saves the effort of counting lines, and counts records instead.
+// linesSentToHandler returns how many lines of the batch went to the handler, as opposed to being replayed from the
+// journal. If the call was fast, it saves the effort of counting lines, and counts records instead.
 func (b *Batch) linesSentToHandler(took time.Duration) (lines int) {
 	if !b.inlet.callCost.enabled || took < responsecache.SlowLineThreshold {
 		return b.Len() - b.call.replayed
@@ -135,7 +136,8 @@ func (in *Inlet) recordCallCost(b *Batch, lines int, took time.Duration) {
 	if b.call.journal != nil { // adapt slowly, because a few lookups stall whenever a node dies
 		c.lookupTime += (min(b.call.lookupTime/time.Duration(lines), maxSlowThresholdFactor*responsecache.SlowLineThreshold) - c.lookupTime) / 256
 	}
-	// If more records are in the handler than can run concurrently, exclude the time that they spend queued.
+	// If more records are in the handler than can run concurrently, exclude the time that they spend queued. The work
+	// stealer knows the handler's concurrency.
 	if maxConcurrent := min(in.stealer.concurrency(), maxMeasuredConcurrency) * b.Len(); in.pool.busyRecords > maxConcurrent {
 		took = took * time.Duration(maxConcurrent) / time.Duration(in.pool.busyRecords)
 	}
@@ -143,10 +145,12 @@ func (in *Inlet) recordCallCost(b *Batch, lines int, took time.Duration) {
 	in.reevaluateHalt()
 }
 
-// mayHaveBlockedOnCredit reports whether the duration of a call may include a wait for downstream credit. That is
-// possible only if a record had several outputs or wrote to stderr, because the last output of a record is sent after
-// the handler returns. Upstream of a merge or an ordered role (b.defersOutputs), all outputs are.
+// mayHaveBlockedOnCredit reports whether the duration of a call may include a wait for downstream credit. A record's
+// last output is sent only after the handler returns, so that is possible only if a record had several outputs or wrote
+// to stderr. It is never possible upstream of a merge or an ordered role, where all outputs are sent after the handler
+// returns (b.defersOutputs).
 func (in *Inlet) mayHaveBlockedOnCredit(b *Batch) bool {
+	// ordinal is the index of a record's latest output, from 0.
 	if b.defersOutputs || !slices.ContainsFunc(b.emitters[:b.Len()], func(e *recordEmitter) bool { return e.ordinal+e.stderrCount > 0 }) {
 		return false
 	}

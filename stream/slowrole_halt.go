@@ -40,14 +40,14 @@ type haltState struct {
 	requested   Halt
 	ctx         context.Context // done while the role starts no calls
 	cancel      context.CancelFunc
-	highestSeqs map[generationID]uint64 // in a sink: the highest source sequence number received; see Inlet.Ahead
+	highestSeqs map[generationID]uint64 // in a sink: the highest sequence number received from each source, to tell whether it is ahead of the checkpoint
 }
 
 // isActive reports whether the role has stopped starting calls.
 func (h *haltState) isActive() bool { return h.requested != HaltNone && h.ctx.Err() != nil }
 
-// Halt halts the role if it is slow. HaltNone resumes it. In a merge, any other mode also stops the timeout clock, even
-// if the role is cheap.
+// Halt halts the role if it is slow. HaltNone resumes it. In a merge, any other mode also suspends the timeout for
+// missing parts, even if the role is cheap.
 func (in *Inlet) Halt(mode Halt) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -59,8 +59,8 @@ func (in *Inlet) Halt(mode Halt) {
 	in.dispatchCond.Signal()
 }
 
-// reevaluateHalt updates the halt after a new measurement, because a role that was not measured before may have turned
-// out to be cheap. The caller must hold in.mu.
+// reevaluateHalt updates the halt after the duration of the role's calls has been measured again, because a role that
+// had no measurement before may have turned out to be cheap. The caller must hold in.mu.
 func (in *Inlet) reevaluateHalt() {
 	if in.halt.requested != HaltNone {
 		in.updateHaltContext()
@@ -78,8 +78,8 @@ func (in *Inlet) updateHaltContext() {
 	}
 	if shouldHalt && h.ctx.Err() == nil {
 		h.cancel()
-		for _, cb := range in.stealer.batches {
-			wait.Notify(cb.chunkReturned) // a handler that waits for the chunks of a split block must notice the halt
+		for _, chunked := range in.stealer.batches { // the batches whose blocks were split into chunks for work stealing
+			wait.Notify(chunked.chunkReturned) // a handler that waits for the chunks of a split block must notice the halt
 		}
 	}
 }
@@ -147,11 +147,12 @@ type HaltStatus struct {
 // or ctx is done.
 func (in *Inlet) HaltStatus(ctx context.Context) HaltStatus {
 	in.mu.Lock()
-	m := in.pool.meter
-	m.mu.Lock()
-	// The role is busy with journaled batches, with work for other nodes, or in more handlers than are blocked.
-	st := HaltStatus{Works: in.callCost.journaledBatches+in.stealer.remoteExecutions > 0 || in.pool.loops-in.pool.idle > m.blocked}
-	m.mu.Unlock()
+	meter := in.pool.meter
+	meter.mu.Lock()
+	// The role is busy if a handler is working on a batch whose outputs go to the output journal, or on a task stolen from
+	// another node. It is also busy if more handler goroutines (loops) are active than are blocked waiting for credit.
+	st := HaltStatus{Works: in.callCost.journaledBatches+in.stealer.remoteExecutions > 0 || in.pool.loops-in.pool.idle > meter.blocked}
+	meter.mu.Unlock()
 	// Report a halt only if the role has received records: some are queued, or a handler has had some.
 	if _, hasQueued := in.queuedSince(); in.halt.isActive() && (hasQueued || in.pool.bytes > 0) {
 		st.Halt = HaltReturning

@@ -13,15 +13,16 @@ import "weir/internal/responsecache"
 //  3. A tap reads the record again after a crash. Each tap publishes how far it has read, its high-water mark, which
 //     reveals this (source_high_water.go).
 
-// taskEndPeerLost is a reason code for the end of a stolen task, which is work that a helper node does for the record's
-// owner: the link to the other node has closed. It travels in the Count field of a wire.ShareOver message.
+// taskEndPeerLost is a reason code with which a stolen task ends: the link to the other node has closed. A stolen task is
+// work that a helper node does for the record's owner. The message that ends it, wire.ShareOver, carries the reason code
+// in its Count field.
 const taskEndPeerLost = 1
 
 // Repeats returns the counter of the role's repeated calls on this node. Its methods take no lock.
 func (in *Inlet) Repeats() *responsecache.Repeats { return &in.repeats }
 
-// trackCalls sets Record.Calls for each record of a batch, and decides whether the record counts as redelivered. It
-// does nothing unless the inlet measures the role's calls (see Inlet.WatchCalls).
+// trackCalls gives each record of a batch a counter for its calls, Record.Calls, and decides whether the record counts as
+// redelivered. It does nothing unless the inlet measures the role's calls, which Inlet.WatchCalls enables.
 func (in *Inlet) trackCalls(b *Batch) {
 	if !in.callCost.enabled {
 		return
@@ -36,7 +37,7 @@ func (in *Inlet) trackCalls(b *Batch) {
 			gen, claim = id, b.claims[i]
 			sentBelow = in.highWaters().sentBeforeClaim(gen, claim)
 		}
-		lineage := &b.weights[i].parent // the input's provenance, which its outputs inherit
+		lineage := &b.weights[i].parent // the lineage of the input record, which its outputs inherit
 		// hasSuspects means that the records were on a node that died, and may have crashed it.
 		lineage.Redelivered = lineage.Redelivered || b.hasSuspects || r.ID.Seq < sentBelow
 		e.calls.Reset(&in.repeats, lineage.Redelivered)
@@ -54,8 +55,10 @@ func (b *Batch) takePendingCalls() (calls uint64) {
 }
 
 // discardSupersededCalls counts the calls of a batch as repeated, because a helper node has finished the same work
-// first. It skips a block that was split into chunks, whose timedUnits is 0. The finished chunks of such a block are
-// part of the result, and workStealer.runCaptured discards the calls of the others.
+// first.
+//
+// timedUnits, the batch's size for comparing the speed of nodes, is 0 for a block that was split into chunks. Such a block
+// is skipped: its finished chunks are part of the result, and the calls of the other chunks are discarded chunk by chunk.
 func (b *Batch) discardSupersededCalls() {
 	if b.timedUnits > 0 {
 		b.inlet.repeats.AddDiscarded(b.takePendingCalls())
@@ -63,11 +66,12 @@ func (b *Batch) discardSupersededCalls() {
 }
 
 // hasSentOutputs reports whether outputs of record i were sent downstream before its handler failed. An emitter holds
-// back only the newest output, except upstream of a merge or an ordered role (b.defersOutputs), where it holds back all.
+// back only the newest output, and its ordinal counts the earlier ones. Upstream of a merge or an ordered role
+// (b.defersOutputs), it holds back all outputs.
 func (b *Batch) hasSentOutputs(i int) bool { return !b.defersOutputs && b.emitters[i].ordinal > 0 }
 
-// maxCalls returns the most calls that the chunk, a section of a block or an entire batch, can take. That is its number
-// of lines.
+// maxCalls returns the most calls that a chunk can take, which is its number of lines. A chunk is either a section of a
+// split block, whose units are lines, or an entire batch.
 func (chunk *workChunk) maxCalls() (lines uint64) {
 	if chunk.parent.isSplit {
 		return uint64(chunk.units)

@@ -27,12 +27,13 @@ const (
 	lowWaterInterval = 5 * time.Millisecond
 	// maxPositionBytes limits the size of a tap's Position.
 	maxPositionBytes = 4 << 10
-	// sourceRecordsPerSlab is how many source records share one allocation for their ack trackers.
+	// sourceRecordsPerSlab is how many ack trackers are allocated together, in one slab. Each record has a tracker, a
+	// reference count that calls Source.ack once all that was sent for the record is acked.
 	sourceRecordsPerSlab = 256
 )
 
 // SourceConfig configures a Source. The fields above Claim are required. Only one generation of a source may read at a
-// time, because ordered roles evict old ones.
+// time, because a downstream ordered role forgets an old generation when a new one arrives.
 type SourceConfig struct {
 	ID, Gen   uint64 // the partition's hash, and the generation (epoch) of its record numbering
 	Partition string
@@ -72,14 +73,14 @@ type SourceConfig struct {
 // checkpoint from which the tap resumes.
 type Source struct {
 	cfg      SourceConfig
-	gate     pauseGate
+	gate     pauseGate         // blocks the reading while the source is paused
 	receipts *receiptFile      // nil if the source keeps no ack receipts
 	quota    *linelimit.Source // nil if there is no quota; used only by the reading goroutine
 
 	mu              sync.Mutex
 	window          sourceWindow
 	acked           uint64
-	gaps            uint64 // sequence numbers that stand for no record
+	gaps            uint64 // sequence numbers that were skipped and do not count as read; see readLoop
 	lines           uint64
 	bytes           uint64
 	reachedEOF      bool          // the reader has returned io.EOF
@@ -158,9 +159,11 @@ func NewSource(cfg SourceConfig) *Source {
 func (s *Source) Run(ctx, readCtx context.Context) error {
 	defer s.returned.Store(true)
 	s.traceEvent(EventSource, s.cfg.Next)
+	// The outlet counts how many of its sources are running, blocked or ended, to decide when to ask sinks to flush.
 	s.cfg.Outlet.addSourceCounts(sourceCounts{running: 1})
 	defer s.cfg.Outlet.addSourceCounts(sourceCounts{running: -1})
 	g, ctx := errgroup.WithContext(ctx)
+	// Through its context, the reader can ask downstream sinks to flush, and report to the meter of the role's utilization.
 	readCtx = context.WithValue(readCtx, flushContextKey{}, s.cfg.Outlet.requestFlush)
 	readCtx, stop := context.WithCancel(context.WithValue(readCtx, meterContextKey{}, s.cfg.Outlet.meter))
 	defer stop()
@@ -210,7 +213,8 @@ func (s *Source) lowWater() wire.LowWater {
 // ErrFenced means that another node has a newer claim on the partition.
 var ErrFenced = errors.New("the partition is another's now")
 
-// fence implements ackOwner. It makes Run return ErrFenced, and may be called from any goroutine, with any lock held.
+// fence implements ackOwner. It is called when a receiver has rejected a record because of a newer claim. It makes Run
+// return ErrFenced, and may be called from any goroutine, with any lock held.
 func (s *Source) fence() { wait.Notify(s.fenced) }
 
 // readLoop numbers and emits the records that the reader returns, until the input ends or the reading is stopped.
@@ -224,7 +228,7 @@ func (s *Source) readLoop(ctx, readCtx context.Context) (err error) {
 	}
 	s.cfg.Outlet.meter.addSources(1, 1) // one more source, which is busy reading
 	defer s.cfg.Outlet.meter.addSources(-1, -1)
-	path := rootIDPath(s.cfg.Outlet.cfg.Pipeline, s.cfg.Outlet.cfg.Role)
+	path := rootIDPath(s.cfg.Outlet.cfg.Pipeline, s.cfg.Outlet.cfg.Role) // the part of the ID that all records of this tap share
 	items := []outputItem{{rec: wire.Record{Source: s.cfg.ID, Gen: s.cfg.Gen, Claim: s.cfg.Claim, Path: path, Attempt: 1}}}
 	item := &items[0] // reused for every record
 	var slab *trackerSlab
@@ -239,8 +243,8 @@ func (s *Source) readLoop(ctx, readCtx context.Context) (err error) {
 			s.reachedEOF = !errors.Is(err, errStopped)
 			return nil
 		}
-		// ErrGone skips a record, which still uses up its sequence number. ErrGap, a kind of ErrGone, says that no
-		// record has that number, so it does not count as read.
+		// With ErrGone, the reader skips a record, which still uses up its sequence number. ErrGap is a kind of ErrGone for a
+		// number that never had a record, and such a gap does not count as read.
 		skip := errors.Is(err, ErrGone)
 		if err != nil && !skip {
 			if s.mustDrainBefore(err) {
@@ -259,6 +263,7 @@ func (s *Source) readLoop(ctx, readCtx context.Context) (err error) {
 		}
 		positions = append(positions, position...)
 		gap, sum, receipt := skip && errors.Is(err, ErrGap), xxh3.Hash(out.Body), uint64(0)
+		// A record with an ack receipt was acked before a restart, so it is skipped, and treated as a gap.
 		if s.receipts != nil && !skip {
 			if receipt, skip = s.receipts.lookup(s.window.next, sum); skip { // no lock needed: only this goroutine changes next
 				gap, out = true, Out{}
@@ -273,7 +278,7 @@ func (s *Source) readLoop(ctx, readCtx context.Context) (err error) {
 				return err
 			}
 		}
-		// A downstream merge or ordered role needs each record's position, and a placeholder for each skipped record.
+		// A downstream merge or ordered role needs each record's sequence path, and a tombstone for each skipped record.
 		sequenced := s.cfg.Outlet.feedsAssembler()
 		if sequenced {
 			if err := s.cfg.Outlet.waitUntilWithinBudget(ctx); err != nil {
@@ -360,9 +365,9 @@ func (s *Source) assignSeq(position Position, receipt uint64, out *Out, gap bool
 	return seq, s.window.next - s.window.low
 }
 
-// waitForAcks blocks until the source's window has at most maxSpan records. In the meantime, it adds reason, which says
-// whether the source has ended or is blocked, to the outlet's source counts. That can make a BufferedSink, which
-// withholds acks, store its records early.
+// waitForAcks blocks until the source's window has at most maxSpan records. While it waits, the outlet counts the source
+// as ended or as blocked, according to reason. That can make the outlet request a flush from a downstream BufferedSink,
+// which withholds its acks until it has flushed.
 func (s *Source) waitForAcks(ctx context.Context, maxSpan uint64, reason sourceCounts) error {
 	s.cfg.Outlet.addSourceCounts(reason)
 	defer s.cfg.Outlet.addSourceCounts(sourceCounts{ended: -reason.ended, blocked: -reason.blocked})

@@ -12,17 +12,17 @@ import (
 )
 
 // highWaters holds the high-water marks that a role knows. The high-water mark of a source, which reads one partition of
-// a tap, is the first sequence number that it has not sent. The marks serve only to count repeated calls
-// (slowrole_repeats.go).
+// a tap, is the first sequence number that it has not sent. The marks serve only a statistic: how many expensive calls
+// to programs or endpoints were repeated because records were redelivered (slowrole_repeats.go).
 //
 // When a link closes, its sender knows which records may have been processed already. When a tap's node is lost, no
 // sender survives to know that, so each source publishes in advance how far it has read:
 //
-//  1. The source sends its mark downstream, and SourceConfig.OnHighWater may store it.
+//  1. The source sends its mark downstream, and the callback SourceConfig.OnHighWater may store it.
 //  2. Every role stores the marks and forwards them. It also sends them upstream on each new link, for the benefit of
 //     roles that have restarted.
 //  3. A record counts as redelivered if its source record is below the mark of an earlier claim (an earlier reader of
-//     the partition), or below SourceConfig.HighWater.
+//     the partition), or below SourceConfig.HighWater, the mark that the callback stored before a crash.
 //
 // A generation is one numbering of a source's records. A highWaters tracks at most maxTrackedSources generations, and
 // evicts an arbitrary one when it is full. The zero value is empty. No other lock is acquired while mu is held.

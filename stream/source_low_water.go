@@ -9,8 +9,8 @@ import (
 const (
 	// maxTrackedSources limits the number of sources whose low-water marks are remembered.
 	maxTrackedSources = 4096
-	// maxMarksPerSource limits the generations of one source whose marks are remembered. A new link receives all these
-	// marks, and they must not evict a generation from a sink's dedup set.
+	// maxMarksPerSource limits the generations of one source whose marks are remembered. A sink's dedup set tracks only
+	// maxGenerations of them. A new link receives all remembered marks, which must not push a needed generation out of it.
 	maxMarksPerSource = maxGenerations / 2
 )
 
@@ -25,10 +25,10 @@ type generationID struct{ source, gen uint64 }
 // For each source, the most recently raised mark comes last. The caller provides locking.
 type lowWaterMarks map[uint64][]wire.LowWater
 
-// record stores m, and reports whether it is new. A mark is new if it is higher than the known mark of its generation,
+// raise stores m, and reports whether it is new. A mark is new if it is higher than the known mark of its generation,
 // and no newer claim has started another generation. If there are too many sources, an arbitrary one is evicted, whose
 // next mark will then count as new.
-func (lw lowWaterMarks) record(m wire.LowWater) bool {
+func (lw lowWaterMarks) raise(m wire.LowWater) bool {
 	marks, known := lw[m.Source]
 	for _, old := range marks {
 		if old.Gen == m.Gen && m.Next <= old.Next {
@@ -52,7 +52,7 @@ func (lw lowWaterMarks) record(m wire.LowWater) bool {
 	return true
 }
 
-// find returns the mark of a generation, or nil. The pointer is valid until the next call of record.
+// find returns the mark of a generation, or nil. The pointer is valid until the next call of raise.
 func (lw lowWaterMarks) find(id generationID) *wire.LowWater {
 	marks := lw[id.source]
 	for i := range marks {
@@ -98,7 +98,7 @@ func (o *Outlet) SendLowWater(m wire.LowWater) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, e := range o.edges {
-		if e.lowWater.record(m) {
+		if e.lowWater.raise(m) {
 			for _, s := range e.senders {
 				s.queueLowWater(m)
 			}
@@ -122,6 +122,6 @@ func (o *Outlet) recordKnownMarks(marks []wire.LowWater) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, m := range marks {
-		o.knownMarks.record(m)
+		o.knownMarks.raise(m)
 	}
 }

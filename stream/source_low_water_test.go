@@ -30,17 +30,17 @@ func TestLowWaterMarksKeepNewest(t *testing.T) {
 		{wire.LowWater{Gen: 3, Claim: 1, Next: 1}, true},
 		{wire.LowWater{Gen: 2, Claim: 1, Next: 1}, false}, // both generations are known
 	} {
-		if got := ms.record(tc.m); got != tc.isNew {
+		if got := ms.raise(tc.m); got != tc.isNew {
 			t.Errorf("%d: %+v is news: %v", i, tc.m, got)
 		}
 	}
 	for gen := range uint64(2 * maxMarksPerSource) {
-		if !ms.record(wire.LowWater{Gen: 10 + gen, Claim: 2}) || len(ms[0]) > maxMarksPerSource {
+		if !ms.raise(wire.LowWater{Gen: 10 + gen, Claim: 2}) || len(ms[0]) > maxMarksPerSource {
 			t.Fatalf("generation %d of %d known ones", gen, len(ms[0]))
 		}
 	}
 	for source := range uint64(2 * maxTrackedSources) {
-		if !ms.record(wire.LowWater{Source: 1 + source, Next: 1}) || len(ms) > maxTrackedSources {
+		if !ms.raise(wire.LowWater{Source: 1 + source, Next: 1}) || len(ms) > maxTrackedSources {
 			t.Fatalf("source %d of %d known ones", source, len(ms))
 		}
 	}

@@ -18,7 +18,8 @@ func (s *Source) Head() (next ID, acked uint64, blocked bool) {
 func (s *Source) Progress() wire.LowWater {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// cfg.Next is the sequence number at which the source started.
+	// cfg.Next is the sequence number at which the source started, and s.acked counts the records acked since then.
+	// s.window holds the records from the real low-water mark (low) on, and its position is the one at that mark.
 	m := wire.LowWater{Source: s.cfg.ID, Gen: s.cfg.Gen, Claim: s.cfg.Claim, Next: s.cfg.Next + s.acked, Position: s.window.position}
 	if m.Next > s.window.low {
 		m.Position = s.window.entryAt(m.Next - 1).position

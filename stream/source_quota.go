@@ -16,7 +16,7 @@ func (s *Source) nextWithinQuota(readCtx context.Context) (Out, Position, error)
 	// The context tells the reader how many lines the record may have at most.
 	out, position, err := s.cfg.Reader.Next(s.quota.Reading(readCtx, seq))
 	switch {
-	case ExitCode(err) == 65 && s.quota.Full(): // bad input (exit code 65) beyond the limit is left to the next run
+	case ExitCode(err) == 65 && s.quota.Full(): // bad input (exit code 65) comes after the quota is used up: leave the error to the next run
 	case err != nil, s.hasReceipt(seq, out.Body): // a record that an earlier run has acked is not sent, and uses no quota
 		return out, position, err
 	}
@@ -27,6 +27,7 @@ func (s *Source) nextWithinQuota(readCtx context.Context) (Out, Position, error)
 	case linelimit.Stop: // the limit is reached, and the caller will end the reading
 		<-readCtx.Done()
 	}
-	// Otherwise another partition has used part of the quota. A new source will read a shorter block.
+	// The limit is reached, or another partition has used part of the quota so that the block no longer fits. In the second
+	// case the partition is opened again, and its new source reads a shorter block.
 	return Out{}, nil, errStopped
 }

@@ -25,10 +25,11 @@ const (
 // holds back the checkpoint, so after a crash the tap rereads all later records. Those that have an ack receipt are not
 // sent again, and so no role produces a second result for them.
 //
-// The file is a ring of maxSourceSpan entries, indexed by sequence number. A receipt is a hash of the generation (the
-// epoch of the numbering), the sequence number and the body. A stale or corrupt receipt therefore never matches, and
-// neither does one for input that has changed. A missing receipt only causes the record to be sent again, as it would
-// be on another node. For that reason the file is never synced, and errors are ignored.
+// The file is a ring, indexed by sequence number. It has maxSourceSpan entries, which is the furthest that a source reads
+// beyond its oldest unacked record. A receipt is a hash of the generation, the sequence number and the body. A stale or
+// corrupt receipt therefore never matches, and neither does one for input that has changed. A missing receipt only causes
+// the record to be sent again, as it would be on another node. For that reason the file is never synced, and errors are
+// ignored.
 type receiptFile struct {
 	path               string
 	gen                uint64

@@ -17,7 +17,7 @@ type EdgeStats struct {
 	CreditUsed       uint64 // records sent that no handler has taken yet
 	CreditLimit      uint64 // CreditUsed plus the remaining credit
 	Records          uint64 // distinct records, not counting redeliveries
-	Deliveries       uint64
+	Deliveries       uint64 // records sent, counting redeliveries
 	Redelivered      uint64
 	Acked, Nacked    uint64
 	Lossy            bool                   // the edge drops records instead of blocking
@@ -25,7 +25,7 @@ type EdgeStats struct {
 	FirstRedelivered time.Time              // when a redelivered record was first acked; zero if none was
 	Retries          int                    // records that are waiting for a retry
 	Suspects         int                    // records that are suspected of having crashed a node
-	Pinned           int64                  // bytes that the links retain
+	Pinned           int64                  // bytes of memory that the links hold for unacked records
 	Carrying         []topology.NodeID      // peers with a working link: they have responded, or have nothing to respond to
 	Latency          [LatencyBuckets]uint64 // histogram of the time from sending a record to its handler's return
 	NoKey            uint64                 // on a keyed edge: lines without a key
@@ -34,7 +34,7 @@ type EdgeStats struct {
 	WaitingSlots     int                    // slots whose records are waiting for their owner
 	BatchBytes       uint64                 // uncompressed size of the batches written to other nodes
 	WireBytes        uint64                 // their size after compression
-	Cramped          *Cramped               // a memory-limited link with a long round-trip time; nil if there is none
+	Cramped          *Cramped               // a long-distance link that could carry more with a larger memory budget; nil if there is none
 
 	Blocked time.Duration // total time during which at least one emitter waited for the edge
 
@@ -64,8 +64,9 @@ func (o *Outlet) Stats() []EdgeStats {
 		for _, s := range e.senders {
 			st.CreditUsed += s.untakenCount()
 			st.CreditLimit += s.untakenCount() + max(s.creditLimit, s.window.next) - s.window.next
-			st.Pinned += s.pinned
+			st.Pinned += s.bufferBytes
 			st.Cramped = cmp.Or(st.Cramped, s.memoryLimitReport())
+			// The peer has acked something, or its handlers have taken every record that was sent.
 			if s.gotAck || s.sentBelow() == s.takenBelow {
 				st.Carrying = append(st.Carrying, s.peer)
 			}

@@ -11,8 +11,8 @@ const rateLookahead = 50 * time.Millisecond
 // Occupancy describes the current load of an inlet, and how many more records it could start.
 type Occupancy struct {
 	Busy    int           // records that are in handlers
-	Free    int           // records that could start now; if negative, how many of Busy wait inside a program
-	Lined   int           // queued records: taken from their link, but waiting for earlier ones of their key or order
+	Free    int           // records that could start now; a value of -n means that n of the Busy records still wait inside a program
+	Lined   int           // records that are lined up: taken from their link, but waiting for earlier ones of their key or order
 	Handled uint64        // records handled so far
 	Service time.Duration // recent handler time per record
 	Rate    float64       // rate limit in records per second; 0 if there is none
@@ -25,6 +25,8 @@ func (in *Inlet) Occupancy(wantsInput bool) Occupancy {
 	defer in.mu.Unlock()
 	p := &in.pool
 	o := Occupancy{Busy: p.busyRecords, Handled: p.handled, Service: p.serviceTime, Rate: in.rate.PerSecond}
+	// p.meter.handlers is the number of handlers, such as processes of a program, that work in parallel. The inlet can pass
+	// them at most one record for each of its goroutines (maxLoops), and at most the role's Capacity.
 	o.Free = estimateFreeCapacity(p.busyRecords, p.meter.handlers, min(p.maxLoops(), in.cfg.Capacity), wantsInput)
 	if o.Rate > 0 {
 		o.Free = int(min(float64(o.Free), math.Ceil(o.Rate*rateLookahead.Seconds())))
@@ -35,13 +37,14 @@ func (in *Inlet) Occupancy(wantsInput bool) Occupancy {
 	return o
 }
 
-// estimateFreeCapacity estimates how many more records could start, if procs processes have busyRecords records and may
-// have up to maxRecords. A process reveals that it works on several records concurrently only by reading more input.
-func estimateFreeCapacity(busyRecords, procs, maxRecords int, wantsInput bool) int {
-	if wantsInput && busyRecords >= procs && procs < maxRecords {
-		return min(max(busyRecords-2*procs, 1), maxRecords-busyRecords)
+// estimateFreeCapacity estimates how many more records could start. The handlers, usually processes of a program, have
+// busyRecords records between them, and may have up to maxRecords. weir cannot see whether a process works on several
+// records concurrently, and assumes so only if it keeps reading more input (wantsInput).
+func estimateFreeCapacity(busyRecords, handlers, maxRecords int, wantsInput bool) int {
+	if wantsInput && busyRecords >= handlers && handlers < maxRecords {
+		return min(max(busyRecords-2*handlers, 1), maxRecords-busyRecords)
 	}
-	return max(procs-busyRecords, -max(procs, busyRecords/4)) // the number of unread records is a guess
+	return max(handlers-busyRecords, -max(handlers, busyRecords/4)) // How many records the processes have not read yet is a guess.
 }
 
 // Queued returns, for each downstream role, the number of records that are waiting for a handler. Records that wait for
@@ -51,6 +54,8 @@ func (o *Outlet) Queued() map[string]int {
 	defer o.mu.Unlock()
 	queued := make(map[string]int, len(o.edges))
 	for _, e := range o.edges {
+		// Count the records that are unsent and not waiting for a retry or in quarantine. The loop then adds those that were
+		// sent, but that no handler has taken yet.
 		n := e.unackedCount() - e.inflight - len(e.plain.retries) - e.quarantine.queuedCount()
 		for _, s := range e.senders {
 			n += int(s.untakenCount())

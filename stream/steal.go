@@ -14,11 +14,15 @@ import (
 // file is the side of the inlet, which receives a role's records on one node. The inlet:
 //
 //   - grants little credit, so that few records are committed to it in advance;
-//   - reports to its senders, in SHARE frames (wire.Share), when it is backlogged or idle, and how fast it is;
+//   - reports to its senders, in SHARE frames (wire.Share), when it is backlogged or idle, and how fast it is. A report
+//     of a backlog is called an offer, because it invites the sender to move that work to another node;
 //   - returns queued records when a sender recalls them.
 //
-// The senders make all decisions (steal_balancer.go). A record that a handler has already taken cannot be returned, but
-// other processes (steal_chunk.go) and other nodes (steal_owner.go) can help with chunks of its lines.
+// The senders make all decisions. A record that a handler has already taken cannot be returned, but other processes and
+// other nodes can help with chunks of its lines.
+//
+// A handler loop is a goroutine that takes batches from the inlet's queue and calls the handler. The handler may pass
+// them to processes of the role's program.
 
 const (
 	// backlogCheckInterval is how often a busy inlet checks whether it is backlogged.
@@ -26,8 +30,8 @@ const (
 	// backlogThreshold is how long work must wait before it is offered to other nodes. It also limits the amount of
 	// work in one batch.
 	backlogThreshold = 50 * time.Millisecond
-	// minCreditPerProcess is the minimum credit for each process that takes batches, in a role with a single node. It
-	// is half of the default capacity of such a process.
+	// minCreditPerProcess is the minimum credit for each process of a program that receives its records in batches, in a
+	// role with a single node. It is half of the default capacity of such a process.
 	minCreditPerProcess = 128
 	// speedReportInterval is the minimum time between two speed reports on a link.
 	speedReportInterval = 100 * time.Millisecond
@@ -69,21 +73,21 @@ type workStealer struct {
 	timer           *time.Timer
 	checkScheduled  bool      // the timer is running
 	firstBatchAt    time.Time // when a handler got the first record
-	responsePending bool      // some link may have idleRequested or recalled set
+	responsePending bool      // some link's sender may be waiting for a report; see linkStealState
 
 	batches          []*chunkedBatch // batches that others may help with, oldest first
 	stolenChunks     int             // chunks of those batches that are at helper nodes
 	remoteExecutions int             // chunks that this node is running for other nodes
-	chunkLines       int             // lines that the handler processes in targetChunkTime
+	chunkLines       int             // lines per chunk: as many as the handler processes in targetChunkTime
 	localChunks      int             // chunks of those batches that are running on this node
 
 	sizer         chunksize.Sizer // replaces chunkLines if Sharing.Blocks is set
 	splitDisabled bool            // a block's outputs were too large to buffer, so blocks are no longer split
 
-	handledHistory [2]uint64 // handlerPool.handled at the last two checks, older first
+	handledHistory [2]uint64 // the total of records handled, as of the last two backlog checks, older first
 	wantsInput     bool      // some process had read all its input at the last check
 	inputLimitStep int       // how much inputLimit grows; doubles at each check at which the handler wants input
-	inputLimit     int       // records that a handler which wants input may have
+	inputLimit     int       // how many records a pipelinedHandler may hold while its processes want input
 }
 
 // linkStealState is the work stealing state of one inbound link. Inlet.mu protects all fields except reader.
@@ -114,6 +118,8 @@ func (in *Inlet) Share(on bool) {
 		return
 	}
 	ws.enabled = on
+	// Records can queue inside the handler if the number of its calls is not fixed, and it may hold more records than it
+	// works on.
 	if in.cfg.HandlerLoops == 0 && ws.concurrency() < in.cfg.Capacity {
 		ws.pipelined, _ = in.cfg.Handler.(pipelinedHandler)
 	}
@@ -126,12 +132,12 @@ func (in *Inlet) Share(on bool) {
 // concurrency returns the number of batches that the role can work on at a time.
 func (ws *workStealer) concurrency() int { return ws.inlet.pool.meter.handlers }
 
-// adjustMinCredit lowers the minimum credit to a quarter of handlerPool.usefulCredit, which is about what the handlers
-// can finish in maxCreditDuration, but not below two records per handler. It leaves a role with a rate limit alone,
-// because Inlet.SetRate sets that role's minimum.
+// adjustMinCredit lowers the least credit that the inlet grants. The new minimum is a quarter of usefulCredit, which is
+// about what the handlers can finish in maxCreditDuration, but at least two records per handler. A role with a rate
+// limit is left alone, because Inlet.SetRate sets its minimum.
 //
-// If the role has a single node, the minimum is lowered only for processes that take batches. Their capacity is sized
-// for fast records, and as many slow ones would queue for minutes.
+// If the role has a single node, the minimum is lowered only if its processes receive batches, which is the case if both
+// HandlerLoops and Procs are set. Their capacity is sized for fast records, and as many slow ones would queue for minutes.
 func (ws *workStealer) adjustMinCredit() {
 	in := ws.inlet
 	if in.rate.PerSecond > 0 {
@@ -155,8 +161,9 @@ func (ws *workStealer) maxBatchSize() int {
 	return maxBatchRecords
 }
 
-// isSaturated reports whether a pipelinedHandler has enough records. It gets three for each record that it has recently
-// completed. With only two, a program that responds to everything it has read in one go would never get to read more.
+// isSaturated reports whether a pipelinedHandler holds enough records. It may hold three times as many as it has
+// completed since the second to last backlog check. The factor must exceed two, or a program that reads all available
+// input before it responds would never get a larger amount.
 func (ws *workStealer) isSaturated() bool {
 	p := &ws.inlet.pool
 	return ws.enabled && ws.pipelined != nil && p.busyRecords >= max(ws.concurrency(), ws.inputLimit, 3*int(p.handled-ws.handledHistory[0]))
@@ -244,9 +251,9 @@ func (ws *workStealer) offerWork(r *Receiver, since, now time.Time) {
 		return
 	}
 	r.steal.offeredAt = now
-	wait.Notify(r.capacityFreed) // the link may read ahead now
+	wait.Notify(r.capacityFreed) // wake the link's reader, since shouldReadAhead may be true now
 	var kinds uint64
-	if r.takenBelow < r.nextSeq {
+	if r.takenBelow < r.nextSeq { // some of the link's records were read, but no handler has taken them
 		kinds = offerQueued
 	}
 	for _, cb := range ws.batches {
@@ -326,6 +333,7 @@ func (ws *workStealer) reportIdle(handlerReturned bool) {
 		return
 	}
 	in := ws.inlet
+	// Subtract the handler loops that are busy or have missed their deadline, and the chunks that run here for other nodes.
 	free := min(ws.freeWorkers(), ws.concurrency()-(in.pool.loops-in.pool.idle)-in.pool.stuck-ws.remoteExecutions)
 	if ws.hasPipelineCapacity() {
 		free = 1
@@ -345,7 +353,8 @@ func (ws *workStealer) reportIdle(handlerReturned bool) {
 	}
 }
 
-// hasPipelineCapacity reports whether the role's processes work on many records concurrently, and could take another.
+// hasPipelineCapacity reports whether the processes of a pipelinedHandler each work on several records concurrently, and
+// could take another.
 func (ws *workStealer) hasPipelineCapacity() bool {
 	busy := ws.inlet.pool.busyRecords
 	return ws.wantsInput && busy > 3*ws.concurrency() && busy < ws.inlet.cfg.Capacity
@@ -383,7 +392,7 @@ func (r *Receiver) handleShareFrame(body []byte) error {
 // the handlers are free to take them now.
 func (ws *workStealer) returnQueued(r *Receiver) {
 	in := ws.inlet
-	count := r.nextSeq - r.takenBelow
+	count := r.nextSeq - r.takenBelow // records that were read from the link, but that no handler has taken
 	if count == 0 || in.paused || in.pool.busyRecords == 0 || ws.hasPipelineCapacity() && !in.isIntakeBlocked() {
 		return
 	}

@@ -11,27 +11,34 @@ import (
 )
 
 // This file is the sender's side of work stealing, which moves work from backlogged nodes of a role to idle ones.
-// Receivers report their state in SHARE frames (steal.go). On an edge that is neither keyed nor lossy, the sender reacts
-// in one of three ways:
+// Receivers report their state in SHARE frames (wire.Share). A backlogged receiver offers work, which means that it
+// reports what others could take over, as a set of bit flags:
+//
+//   - offerQueued: records that no handler has taken.
+//   - offerLines: lines of a block that its handler has not started.
+//   - offerSpeculative: running work that another node may repeat, in case it finishes sooner.
+//
+// On an edge that is neither keyed nor lossy, the sender reacts in one of three ways:
 //
 //  1. It recalls records that no handler has taken yet, and sends them to other links.
 //  2. It creates a stolen task for work that a handler has already taken. The node that has the record remains its
 //     owner. The sender relays the input to a helper node, and relays the outputs back.
-//  3. It stops sending to a node that is much slower than its peers for a cool-down period.
+//  3. It stops sending to a lagging node, one that is much slower than its peers, for a cool-down period.
 //
 // The sender acts only on messages from its receivers, so it needs no timer, and older nodes simply do not participate.
 // All state is protected by Outlet.mu.
 
 const (
-	// recallAfterRounds is how many records each handler of the role must finish, while one node takes none, before
-	// that node's queued records are recalled.
-	recallAfterRounds = 4
+	// recallAfterRecordsPerHandler is how many records each handler of the role must finish, while one node takes none,
+	// before that node's queued records are recalled.
+	recallAfterRecordsPerHandler = 4
 	// maxStallTime is how long a node gets no new records after a recall, unless one of its handlers returns earlier.
 	maxStallTime = time.Minute
-	// burstIdleGap is how long an edge must be idle for its next work to count as a new burst.
+	// burstIdleGap is how long an edge must be idle for its next work to count as a new burst, a period of continuous work.
+	// The age of the burst goes into the length of a cool-down.
 	burstIdleGap = time.Second
-	// helperFailurePenalty is how long a node gets no stolen task after it has failed one. On top of that, it waits
-	// probeBackoffFactor times as long as it spent on the failed task.
+	// helperFailurePenalty is how long a node gets no stolen task after it has failed one. On top of that, it waits a
+	// multiple (probeBackoffFactor) of the time that it spent on the failed task.
 	helperFailurePenalty = time.Second
 	// maxStolenTasks limits the concurrent stolen tasks of an edge.
 	maxStolenTasks = 64
@@ -61,8 +68,8 @@ type stolenTask struct {
 // to others. It tracks the node's speed, the work it offers and the tasks it helps with. Records stay in the Sender's
 // window throughout; only Sender.reassignRecalled moves them.
 type linkBalancer struct {
-	sender *Sender
-	shared *edgeBalancer
+	sender    *Sender
+	edgeState *edgeBalancer
 
 	reader          wire.ShareReader // used only by the link's ack reader, without the lock
 	pendingFrames   []byte           // encoded SHARE frames that the writer has yet to send
@@ -111,14 +118,14 @@ func (b *linkBalancer) handleShareFrame(body []byte) error {
 		return nil
 	}
 	switch now := time.Now(); m.Kind {
-	case wire.ShareBehind:
+	case wire.ShareBehind: // The node is backlogged.
 		b.handleBacklogged(m, now)
 	case wire.ShareIdle:
 		b.idleRequestedAt = time.Time{}
 		b.findWork(m.Count, now) // Count is the number of idle handlers
 	case wire.ShareSpeed:
 		b.handleSpeedReport(m, now)
-	case wire.ShareReturned:
+	case wire.ShareReturned: // The node has given back recalled records.
 		return b.handleReturned(m, now)
 	case wire.ShareLoan, wire.ShareResult, wire.ShareOver: // a stolen task's input, result or cancellation
 		b.relayTaskMessage(m, now)
@@ -143,8 +150,9 @@ func (b *linkBalancer) hasAvailablePeer(now time.Time) bool {
 }
 
 // shouldSkip reports whether a record should wait for another node instead of going to this one. That is the case if
-// this node is throttled and another is available, which the filter does not exclude as the record's previous node, as
-// less likely to succeed, or for having a record that is suspected of crashing nodes.
+// this node is throttled, and another is available that the record's filter allows. The filter can exclude the node
+// that had the record before, nodes that are less likely to succeed with it, and nodes that are testing a record which
+// is suspected of causing crashes.
 func (b *linkBalancer) shouldSkip(exclude linkFilter) bool {
 	now := time.Now()
 	if now.Before(b.coolDownUntil) {
@@ -165,13 +173,13 @@ func (b *linkBalancer) handleBacklogged(m wire.Share, now time.Time) {
 	for _, n := range e.latency.counts {
 		handled += n
 	}
-	if b.takenAtOffer != b.sender.takenBelow || b.offerKinds&offerQueued == 0 {
+	if b.takenAtOffer != b.sender.takenBelow || b.offerKinds&offerQueued == 0 { // takenBelow counts the records that the node's handlers have taken
 		b.takenAtOffer = b.sender.takenBelow
 		b.handledAtOffer = handled
 	}
 	b.offerKinds = m.Count
 	b.offeredAt = now
-	farBehind := handled-b.handledAtOffer >= recallAfterRounds*m.Width*uint64(len(e.senders))
+	farBehind := handled-b.handledAtOffer >= recallAfterRecordsPerHandler*m.Width*uint64(len(e.senders))
 	if b.offerKinds&offerQueued != 0 && (farBehind || b.isThrottled(now)) && b.hasAvailablePeer(now) {
 		b.recallQueued(nil, 0) // no preferred target
 	}
@@ -226,7 +234,7 @@ func (b *linkBalancer) findWork(freeHandlers uint64, now time.Time) {
 	freeHandlers -= min(freeHandlers, uint64(b.helpingCount))
 	for _, kind := range [...]uint64{offerLines, offerSpeculative} {
 		for k := range s.edge.senders {
-			owner := &s.edge.senders[(k+int(b.shared.lastTaskID%maxStolenTasks))%len(s.edge.senders)].balancer
+			owner := &s.edge.senders[(k+int(b.edgeState.lastTaskID%maxStolenTasks))%len(s.edge.senders)].balancer
 			for freeHandlers > 0 && (owner != b || kind == offerLines) && b.stealFrom(owner, kind, now) {
 				freeHandlers--
 			}
@@ -267,10 +275,10 @@ func (b *linkBalancer) handleReturned(m wire.Share, now time.Time) error {
 func (b *linkBalancer) handleSpeedReport(m wire.Share, now time.Time) {
 	b.stalledUntil = time.Time{}
 	if m.Width > 0 {
-		if startedAt := now.Add(-m.Mean); startedAt.Sub(b.shared.lastWorkAt) > burstIdleGap {
-			b.shared.burstStartedAt = startedAt
+		if startedAt := now.Add(-m.Mean); startedAt.Sub(b.edgeState.lastWorkAt) > burstIdleGap {
+			b.edgeState.burstStartedAt = startedAt
 		}
-		b.shared.lastWorkAt = now
+		b.edgeState.lastWorkAt = now
 		peers := make([]*health.SpeedTracker, 0, maxComparedPeers)
 		for _, other := range b.sender.edge.senders {
 			if other != b.sender && !other.health.isUnhealthy() && len(peers) < maxComparedPeers {
@@ -282,7 +290,7 @@ func (b *linkBalancer) handleSpeedReport(m wire.Share, now time.Time) {
 		if evidence := b.speed.Evidence(); evidence != oldEvidence {
 			b.sender.health.reportSlowness(evidence)
 		}
-		b.coolDownUntil = now.Add(b.speed.CoolDown(now.Sub(b.shared.burstStartedAt)))
+		b.coolDownUntil = now.Add(b.speed.CoolDown(now.Sub(b.edgeState.burstStartedAt)))
 	}
 	if !b.isThrottled(now) {
 		b.sender.edge.resume()
@@ -291,18 +299,18 @@ func (b *linkBalancer) handleSpeedReport(m wire.Share, now time.Time) {
 
 // stealFrom asks owner for work of the given kind on behalf of this node. It reports whether it sent the request.
 func (b *linkBalancer) stealFrom(owner *linkBalancer, kind uint64, now time.Time) bool {
-	shared := b.shared
-	if owner.offerKinds&kind == 0 || len(shared.tasks) == maxStolenTasks || b.speed.IsLagging() || now.Sub(b.penaltyStartsAt) < helperFailurePenalty {
+	edgeState := b.edgeState
+	if owner.offerKinds&kind == 0 || len(edgeState.tasks) == maxStolenTasks || b.speed.IsLagging() || now.Sub(b.penaltyStartsAt) < helperFailurePenalty {
 		return false
 	}
-	if shared.tasks == nil {
-		shared.tasks = make(map[uint64]stolenTask)
+	if edgeState.tasks == nil {
+		edgeState.tasks = make(map[uint64]stolenTask)
 	}
-	shared.lastTaskID++
-	shared.tasks[shared.lastTaskID] = stolenTask{owner: owner, helper: b, startedAt: now}
+	edgeState.lastTaskID++
+	edgeState.tasks[edgeState.lastTaskID] = stolenTask{owner: owner, helper: b, startedAt: now}
 	b.helpingCount++
 	// Ask the owner for a task, and tell it the helper's time per record.
-	owner.queueMessage(wire.Share{Kind: wire.ShareBorrow, ID: shared.lastTaskID, Count: kind, Mean: b.speed.LatestMean()})
+	owner.queueMessage(wire.Share{Kind: wire.ShareBorrow, ID: edgeState.lastTaskID, Count: kind, Mean: b.speed.LatestMean()})
 	return true
 }
 
@@ -311,7 +319,7 @@ func (b *linkBalancer) stealFrom(owner *linkBalancer, kind uint64, now time.Time
 // has delivered the input, the task ends. m.Width is the number of calls that the result took, and is passed on if the
 // result is dropped, so that those calls are counted as repeated.
 func (b *linkBalancer) relayTaskMessage(m wire.Share, now time.Time) {
-	task, known := b.shared.tasks[m.ID]
+	task, known := b.edgeState.tasks[m.ID]
 	budget, size := b.sender.outlet.cfg.Budget, int64(len(m.Data))
 	switch {
 	case !known:
@@ -321,7 +329,7 @@ func (b *linkBalancer) relayTaskMessage(m wire.Share, now time.Time) {
 		return
 	case m.Kind == wire.ShareLoan && budget.reserveForStolenTask(size):
 		task.reservedBytes += size
-		b.shared.tasks[m.ID] = task
+		b.edgeState.tasks[m.ID] = task
 		task.helper.queueMessage(m)
 		return
 	case m.Kind == wire.ShareResult && int64(len(task.owner.pendingFrames)) <= budget.limit/stealMemoryDivisor:
@@ -337,7 +345,7 @@ func (b *linkBalancer) relayTaskMessage(m wire.Share, now time.Time) {
 		b.penaltyStartsAt = now.Add(probeBackoffFactor * now.Sub(task.startedAt))
 	}
 	budget.stolenBytes.Add(-task.reservedBytes)
-	delete(b.shared.tasks, m.ID)
+	delete(b.edgeState.tasks, m.ID)
 	task.helper.helpingCount--
 	wait.Notify(task.helper.sender.wakeWriter) // the helper's link may have finished draining
 	task.helper.helpLaggingOwner(task.owner, now)
@@ -347,7 +355,7 @@ func (b *linkBalancer) relayTaskMessage(m wire.Share, now time.Time) {
 // cancelTasks ends all stolen tasks in which the node of a closed link was the owner or the helper.
 func (b *linkBalancer) cancelTasks() {
 	b.offerKinds = 0
-	for id, task := range b.shared.tasks {
+	for id, task := range b.edgeState.tasks {
 		if b == task.owner || b == task.helper {
 			b.relayTaskMessage(wire.Share{Kind: wire.ShareOver, ID: id, Count: taskEndPeerLost}, time.Now())
 		}

@@ -18,13 +18,17 @@ import (
 
 // A block of slow lines would occupy one process while the role's other processes sit idle. The work stealer therefore
 // splits such a block into chunks of lines, and runs them in parallel on this node. Other nodes can take chunks too
-// (steal_owner.go).
+// (steal_owner.go). workStealer.enabled means that the role has such other nodes.
 //
 // The outputs of each chunk are captured, and are joined in line order when all chunks are done. Downstream roles thus
 // see the same records as for the unsplit block, wherever timing has put the chunk boundaries.
+//
+// A node claims a chunk when it starts to run it, which has nothing to do with the claim on a partition. claimChunk
+// increments the chunk's runningNodes, and splits off the lines beyond the requested size as a new chunk. A chunk's
+// field units is its number of lines.
 
-// cheapChunkLines is the chunk size at which lines count as cheap. From this size on, the blocks of a long-running
-// program are split only if other nodes can help.
+// cheapChunkLines marks lines as cheap to process: they are if the handler gets through at least this many in the time
+// that one chunk should take. The blocks of a long-running program are then split only if other nodes can help.
 const cheapChunkLines = 100
 
 // firstLineContextKey is the context key for the index of a chunk's first line within its block.
@@ -38,8 +42,9 @@ func FirstLine(ctx context.Context) int {
 	return first + 1
 }
 
-// canSplitBlocks reports whether the role's blocks may be split, and whether that has any benefit: other nodes, other
-// processes, or finer entries in the output journal, which stores a slow role's results for reuse after a crash.
+// canSplitBlocks reports whether the role's blocks may be split, and whether that has any benefit. It does if other
+// nodes or other processes can run the chunks. It also does for a slow role with an output journal, which can then
+// store the results chunk by chunk for reuse after a crash.
 func (ws *workStealer) canSplitBlocks() bool {
 	cfg := &ws.inlet.cfg
 	// Splitting needs one output line for each input line (Sharing.Lines), or a program that is started for each block
@@ -49,8 +54,8 @@ func (ws *workStealer) canSplitBlocks() bool {
 }
 
 // shouldSplit reports whether a batch that consists of one block with the given number of lines is processed in chunks.
-// A block that has failed before is split only if the handler's speed is already known, because it is unsuitable for
-// measuring that.
+// Chunks are sized by the handler's measured speed. A block that has failed before is unsuitable for that measurement,
+// so it is split only if the speed is already known.
 func (ws *workStealer) shouldSplit(b *Batch, lines int) bool {
 	measured := ws.chunkLines > 0
 	if ws.inlet.cfg.Sharing.Blocks {
@@ -70,10 +75,12 @@ func (ws *workStealer) nextChunkLines(remaining int) int {
 	return max(ws.chunkLines, 1)
 }
 
-// freeWorkers returns how many more calls of the handler could run now. The handler loop of a split block does not
-// count as busy, because it only waits for its chunks.
+// freeWorkers returns how many more calls of the handler could run now. A handler loop is a goroutine that takes batches
+// and calls the handler. The loop of a split block does not count as busy, because it only waits for its chunks.
 func (ws *workStealer) freeWorkers() int {
 	p := &ws.inlet.pool
+	// Subtract the busy loops, the handlers that are past their deadline, the work that this node does for other nodes, and
+	// its own running chunks.
 	free := ws.concurrency() - (p.loops - p.idle) - p.stuck - ws.remoteExecutions - ws.localChunks
 	for _, cb := range ws.batches {
 		if cb.isSplit {
@@ -127,6 +134,7 @@ func (cb *chunkedBatch) applyJournaled(journaled []journalChunk) {
 // chunk is running on this node.
 func (cb *chunkedBatch) waitForChunks(ctx context.Context) error {
 	ws := cb.stealer
+	// The chunks of a block run one at a time at first, and in parallel only after ParallelizeDelay.
 	parallelTimer := ws.inlet.afterFuncLocked(chunksize.ParallelizeDelay, func() {
 		cb.runsInParallel = true
 		ws.startLocalChunks()

@@ -43,7 +43,7 @@ func encodeTaskMessage(kind wire.ShareKind, id uint64, records []wire.Record) wi
 	return m
 }
 
-// decodeTaskRecords returns the records in a SHARE message.
+// decodeTaskRecords returns the records in a work stealing message. Its errors call a stolen task a "loan".
 func decodeTaskRecords(m wire.Share) ([]wire.Record, error) {
 	if m.Count > min(maxCapturedRecords, uint64(len(m.Data))) {
 		return nil, fmt.Errorf("a loan of %d records in %d bytes: %w", m.Count, len(m.Data), wire.ErrBad)
@@ -65,7 +65,7 @@ func (ws *workStealer) startRemoteExecution(r *Receiver, m wire.Share) error {
 	if err != nil {
 		return err
 	}
-	in, response := ws.inlet, wire.Share{Kind: wire.ShareOver, ID: m.ID}
+	in, response := ws.inlet, wire.Share{Kind: wire.ShareOver, ID: m.ID} // ShareOver rejects the task
 	// The role must be running, and its configuration must allow some form of help (Sharing).
 	canHelp := ws.ctx != nil && !in.paused && !in.halt.isActive() && in.cfg.Sharing != Sharing{} && in.cfg.Outlet != nil
 	atCapacity := ws.remoteExecutions >= ws.concurrency() || in.pool.busyRecords+len(records) > in.cfg.Capacity
@@ -86,13 +86,14 @@ func (ws *workStealer) startRemoteExecution(r *Receiver, m wire.Share) error {
 		defer in.wg.Done()
 		defer cancel()
 		defer in.cfg.Budget.stolenBytes.Add(-int64(len(m.Data)))
-		// Waits gives the reason why the handler cannot work at the moment. Do not make the owner wait for a restart.
+		// Waits gives the reason why the handler cannot work at the moment, such as a program that is being restarted. Reject
+		// the task in that case, so that the owner does not have to wait.
 		if w, ok := in.cfg.Handler.(HandlerWaiter); !ok || w.Waits() == "" {
 			if outputs, calls, err := ws.runCaptured(ctx, r, records); err == nil {
 				response = encodeTaskMessage(wire.ShareResult, m.ID, outputs)
 				response.Width = calls // in a result, Width carries the number of calls
 			} else {
-				in.repeats.AddDiscarded(calls)
+				in.repeats.AddDiscarded(calls) // these calls will be repeated, which the role's statistics count
 			}
 		}
 		in.mu.Lock()
@@ -101,7 +102,7 @@ func (ws *workStealer) startRemoteExecution(r *Receiver, m wire.Share) error {
 		delete(r.steal.executions, m.ID)
 		ws.remoteExecutions--
 		in.pool.busyRecords -= len(records)
-		ws.reportIdle(true) // true: a process has just become free
+		ws.reportIdle(true) // true: a handler has just returned
 		in.workCond.Signal()
 		in.dispatchCond.Signal()
 	}()
@@ -115,19 +116,20 @@ func (ws *workStealer) startRemoteExecution(r *Receiver, m wire.Share) error {
 // calls is the number of calls to a program or an endpoint whose results are stored nowhere else. The caller must count
 // them as repeated if it drops the outputs.
 func (ws *workStealer) runCaptured(ctx context.Context, r *Receiver, records []wire.Record) (outputs []wire.Record, calls uint64, err error) {
-	unacked := []*ackTracker{{slab: &trackerSlab{owner: r}}} // a dummy tracker, because only the owner acks
-	// The batch is sequenced (true), which makes it hold back all outputs until the handler has returned.
-	b := ws.inlet.newStandaloneBatch(records, slices.Repeat(unacked, len(records)), true)
+	dummyTrackers := []*ackTracker{{slab: &trackerSlab{owner: r}}} // a dummy tracker, because only the owner acks
+	// The argument true makes the batch hold back all outputs until the handler has returned.
+	b := ws.inlet.newStandaloneBatch(records, slices.Repeat(dummyTrackers, len(records)), true)
 	b.captureOnly = true
 	defer b.closeEmitters(nil)
 	ws.inlet.trackCalls(b)
+	// A node also runs chunks of its own blocks through this function. Only then does ctx carry the chunk's first line.
 	isOwnChunk := ctx.Value(firstLineContextKey{}) != nil
 	discardIfSuperseded := func() {
 		if cause := context.Cause(ctx); cause == errHelperFinishedFirst || cause != nil && !isOwnChunk {
 			ws.inlet.repeats.AddDiscarded(b.takePendingCalls())
 		}
 	}
-	// Count the calls as soon as ctx is cancelled, because the run may end before the handler returns.
+	// Count the calls as discarded as soon as ctx is cancelled, because the run may end before the handler returns.
 	defer context.AfterFunc(ctx, discardIfSuperseded)()
 	if err = cmp.Or(b.callHandler(ctx), context.Cause(ctx)); err == nil {
 		outputs, err = b.capturedOutputs(isOwnChunk)
@@ -136,7 +138,7 @@ func (ws *workStealer) runCaptured(ctx context.Context, r *Receiver, records []w
 	if calls = b.takePendingCalls(); err != nil {
 		return nil, calls, err
 	}
-	units := b.workUnits()
+	units := b.workUnits() // records or lines, whichever the role's speed is measured in
 	ws.inlet.mu.Lock()
 	defer ws.inlet.mu.Unlock()
 	ws.recordBlockTime(b, int(b.Records[0].lineCount()))
@@ -144,14 +146,16 @@ func (ws *workStealer) runCaptured(ctx context.Context, r *Receiver, records []w
 	return outputs, calls, nil
 }
 
-// newStandaloneBatch builds a batch outside of the goroutines that normally take records from the queue. If sequenced
-// is set, the batch holds back all outputs until the handler has returned.
-func (in *Inlet) newStandaloneBatch(records []wire.Record, trackers []*ackTracker, sequenced bool) *Batch {
-	b := &Batch{inlet: in, outlet: in.cfg.Outlet, intake: plainIntake{}, defersOutputs: sequenced, startedAt: time.Now()}
+// newStandaloneBatch builds a batch outside of the goroutines that normally take records from the queue. If
+// deferOutputs is set, the batch holds back all outputs until the handler has returned.
+func (in *Inlet) newStandaloneBatch(records []wire.Record, trackers []*ackTracker, deferOutputs bool) *Batch {
+	b := &Batch{inlet: in, outlet: in.cfg.Outlet, intake: plainIntake{}, defersOutputs: deferOutputs, startedAt: time.Now()}
 	for i := range records {
 		b.add(&records[i], trackers[i])
 		b.Records[i].ID.Sum = xxh3.Hash(records[i].Body)
-		b.weights[i].parent.Redelivered = records[i].Suspect // in a stolen task, Suspect stands for this flag; see inputRecords
+		// In a stolen task, the field Suspect carries the redelivery flag; see inputRecords. Restore that flag in the record's
+		// lineage, which b.weights tracks.
+		b.weights[i].parent.Redelivered = records[i].Suspect
 	}
 	return b
 }

@@ -24,6 +24,13 @@ import (
 //
 // Only the owner ever emits. Outputs therefore keep their usual IDs, and if two nodes finish the same chunk, the owner
 // keeps the first result without any coordination.
+//
+// The role's Sharing config says what is allowed. Blocks may be split if the handler returns one line for each line
+// (Sharing.Lines), or starts a program for each block (Sharing.Blocks). Sharing.Speculate lets a helper repeat work.
+//
+// All messages are wire.Share frames, whose general-purpose fields Count and Width have a meaning for each kind.
+// The role's statistics count repeated calls to its program or endpoint (inlet.repeats), so each path that drops a result
+// adds the calls that produced it.
 
 const (
 	// targetChunkTime is how long one chunk of a block should take. It must amortize the three round trips that a
@@ -100,7 +107,7 @@ func (ws *workStealer) runStealable(ctx context.Context, b *Batch) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	cb := &chunkedBatch{stealer: ws, batch: b, ctx: ctx, cancel: cancel}
-	journaled := b.journaledChunks()
+	journaled := b.journaledChunks() // the chunks whose outputs an earlier attempt has stored in the output journal
 	in.mu.Lock()
 	cb.isSplit = b.Len() == 1 && (ws.shouldSplit(b, lines) || len(journaled) > 0 && ws.canSplitBlocks())
 	cb.stealable = first.Attempt == 1 && !(cb.isSplit && in.cfg.singleAttempt())
@@ -202,7 +209,7 @@ func (cb *chunkedBatch) findStraggler(perUnit time.Duration, now time.Time) *wor
 	}
 	for _, chunk := range cb.chunks {
 		late := now.Sub(chunk.startedAt) >= max(minSpeculationDelay, 2*perUnit*time.Duration(chunk.units))
-		// false: only check, and leave the emitters open.
+		// The argument false makes canReplaceResult only check, without closing the batch's emitters.
 		if late && !chunk.done && chunk.runningNodes == 1 && chunk.helperCount < maxHelpersPerChunk && cb.batch.canReplaceResult(false) {
 			return chunk
 		}
@@ -210,7 +217,8 @@ func (cb *chunkedBatch) findStraggler(perUnit time.Duration, now time.Time) *wor
 	return nil
 }
 
-// offerKind returns the kind of work that the batch can offer to other nodes, or 0 for none.
+// offerKind returns the kind of work that this node can advertise to idle nodes for the batch: lines that nobody has
+// started, or a slow chunk to repeat. It returns 0 for none.
 func (cb *chunkedBatch) offerKind(now time.Time) uint64 {
 	switch {
 	case !cb.stealable:
@@ -231,8 +239,10 @@ func (chunk *workChunk) inputRecords() []wire.Record {
 	return records
 }
 
-// setResult stores the chunk's outputs, unless it already has a result. calls is the number of calls to a program or an
-// endpoint whose results are stored nowhere else. They count as repeated if the outputs are dropped.
+// setResult stores the chunk's outputs, unless it already has a result. calls is how many calls to a program or an
+// endpoint produced the outputs, not counting those whose results are cached. These calls count as repeated if the
+// outputs are dropped now. If the outputs are not journaled, the calls are charged to the record, and count as repeated
+// if it is retried.
 func (chunk *workChunk) setResult(outputs []wire.Record, calls uint64) {
 	if chunk.done {
 		chunk.parent.stealer.inlet.repeats.AddDiscarded(calls)
@@ -291,7 +301,7 @@ func (ws *workStealer) handleStealRequest(r *Receiver, m wire.Share) {
 func (ws *workStealer) claimForHelper(r *Receiver, m wire.Share) *workChunk {
 	for _, cb := range ws.batches {
 		switch i := cb.firstUnclaimed(maxHelpersPerChunk); {
-		case ws.inlet.halt.isActive():
+		case ws.inlet.halt.isActive(): // A role that is halting gives no work away.
 		case cb.batch.receiver != r || !cb.stealable:
 		case i >= 0 && ws.inlet.cfg.Sharing.Blocks:
 			return cb.claimChunk(i, ws.sizer.NextSize(cb.chunks[i].units, 2*ws.concurrency()))
@@ -325,7 +335,7 @@ func (ws *workStealer) handleTaskEnd(r *Receiver, m wire.Share) error {
 	}
 	ws.removeStolenTask(r, m.ID)
 	if m.Kind == wire.ShareOver {
-		if m.Count == taskEndPeerLost {
+		if m.Count == taskEndPeerLost { // The helper's link has closed, so it is unknown how many calls the helper made.
 			ws.inlet.repeats.AddRedelivered(chunk.maxCalls())
 		}
 		return nil
@@ -335,7 +345,8 @@ func (ws *workStealer) handleTaskEnd(r *Receiver, m wire.Share) error {
 		return err
 	}
 	cb := chunk.parent
-	// In a captured output, Seq is the index of its input, and Path the length of the port name that precedes its body.
+	// The helper reuses two fields of each output: Seq is the index of its input record, and Path is the length of the port
+	// name, which is prepended to Body.
 	if slices.ContainsFunc(outputs, func(o wire.Record) bool { return o.Seq >= uint64(cb.batch.Len()) || o.Path > uint64(len(o.Body)) }) {
 		return fmt.Errorf("a result that does not fit its loan: %w", wire.ErrBad)
 	}
@@ -403,6 +414,7 @@ func (b *Batch) canReplaceResult(closeEmitters bool) bool {
 	defer b.mu.Unlock()
 	emitters := b.emitters[:b.Len()]
 	if slices.ContainsFunc(emitters, func(e *recordEmitter) bool {
+		// ordinal counts the outputs that a record has emitted. defersOutputs is set for a sequenced batch.
 		return e.failedLines > 0 || !b.defersOutputs && (e.ordinal > 0 || e.stderrCount > 0)
 	}) {
 		return false
@@ -422,7 +434,7 @@ func (cb *chunkedBatch) settleWithHelperResult(ctx context.Context) {
 	b := in.newStandaloneBatch(cb.batch.inputRecords(), cb.batch.trackers, cb.batch.defersOutputs)
 	b.startedAt = cb.batch.startedAt
 	for i := range b.weights {
-		b.weights[i].parent = cb.batch.lineage(i) // restore the provenance that inputRecords leaves out
+		b.weights[i].parent = cb.batch.lineage(i) // restore each input's lineage, which inputRecords leaves out
 	}
 	err := cb.emitOutputs(ctx, b)
 	if err == nil {
@@ -435,7 +447,7 @@ func (cb *chunkedBatch) settleWithHelperResult(ctx context.Context) {
 	in.pool.handled += uint64(handled)
 }
 
-// finishSuperseded replaces finishBatch for a batch that settleWithHelperResult has already settled.
+// finishSuperseded releases a batch when its local handler returns, if settleWithHelperResult has already settled it.
 func (in *Inlet) finishSuperseded(b *Batch) {
 	b.closeEmitters(errHelperFinishedFirst)
 	b.discardSupersededCalls()

@@ -19,25 +19,25 @@ type Tap interface {
 	//
 	//   - ErrReset means that the input up to the position no longer exists. The caller then opens the partition from
 	//     the start, as a new generation, whose records are numbered anew.
-	//   - A Retry error means that the tap has been read beyond the position, and that the records up to there are
-	//     acked. The caller opens it again when it has a newer position.
+	//   - A Retry error means that the position is out of date: later records have already been read and acked. The caller
+	//     opens the partition again when it has a newer position.
 	Open(ctx context.Context, partition string, after Position) (Reader, error)
 }
 
 // Reader reads one partition. A single goroutine calls Next and Close. Done is called once for each record, in any
 // order and from any goroutine.
 type Reader interface {
-	// Next returns the next record, and the position after it. Both must stay valid until the next call of Next. While
-	// no input is available, Next should call [Starved]. An error should say what could not be read. Some errors are
-	// special:
+	// Next returns the content of the next record (an Out), and the position after it. Both must stay valid until the next
+	// call of Next. While it waits for input, Next should call [Starved], so that the time counts as idle in statistics. An
+	// error should say what could not be read. Some errors are special:
 	//
 	//   - io.EOF means that the partition is finished.
 	//   - ErrReset means that the partition has started over, as with Tap.Open.
-	//   - ErrGone comes with a position, and skips the record before it. No other record gets that record's sequence
+	//   - ErrGone comes with a position, and skips the record that ends there. No other record gets that record's sequence
 	//     number.
 	//   - An error with exit code 65 (bad input) fails the run once all earlier records are finished.
 	Next(context.Context) (Out, Position, error)
-	// Done reports that the record before the position is acked end to end, or has become a dead letter.
+	// Done reports that the record that ends at the position is acked end to end, or has become a dead letter.
 	Done(Position, error)
 	Close() error
 }
@@ -71,8 +71,8 @@ type PartitionKeeper interface {
 // Comparer may be implemented by a Tap, to check cheaply whether its input has been replaced. For other taps, the
 // caller opens the partition twice to compare.
 type Comparer interface {
-	// Again reopens a partition from the start, like Open, but returns ErrReset if the first record is not the one that
-	// ended at the position first.
+	// Again reopens a partition from the start, like Open. first is the position after the first record of an earlier
+	// read. Again returns ErrReset if the partition no longer starts with that record.
 	Again(ctx context.Context, partition string, first Position) (Reader, error)
 }
 
@@ -133,14 +133,14 @@ type Input struct {
 // be called from any goroutine.
 type SpoolTap interface {
 	WholeTap
-	// Ending prepares a conditional End. It returns a function that has the effect of End, unless the sink has received
-	// records between the two calls.
+	// Ending prepares an End that must not overlook newly arrived records. Calling the returned function has the effect of
+	// End, unless the sink has received records since Ending was called.
 	Ending() func()
 	// Late is signaled when the sink receives records after End. The tap then has more to read, and End must be called
 	// again.
 	Late() <-chan struct{}
-	// Holds reports what the tap still has: whether the input that is currently being collected has any records, and
-	// whether an earlier input or its result has yet to be read.
+	// Holds reports the unfinished work. hasOpenInput means that records have been collected for the next run of the
+	// program. hasUnreadResults means that the input of an earlier run, or its result, has yet to be read.
 	Holds() (hasOpenInput, hasUnreadResults bool)
 	// Periodic reports whether the program runs once for the records of each period.
 	Periodic() bool

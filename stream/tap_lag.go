@@ -5,15 +5,18 @@ import "context"
 // LagTap may be implemented by a Tap that can measure its lag, the amount of input that is not acked yet.
 //
 // Lag may be called from any goroutine, with a deadline, and for several partitions concurrently. While a user is
-// watching, it is called about once a second for each partition that the node reads or that waits for a node, and five
-// times a second if it returns quickly. It is also called occasionally with a position that was acked a few seconds
-// ago, to estimate the rate of progress. For a [RereadTap], Lag is called on the tap that skips what earlier runs have
-// read, which RereadTap.Beyond returns.
+// watching the pipeline's status, it is called about once a second for each partition that the node reads or that no node
+// has claimed yet, and five times a second if it returns quickly. It is also called occasionally with a position that was
+// acked a few seconds ago, to estimate the rate of progress.
+//
+// A [RereadTap] keeps a read history, and its method Beyond returns a second tap that skips what earlier runs have read.
+// Lag is called on that second tap.
 type LagTap interface {
 	// Lag measures the input of a partition that follows the position acked, which is nil if nothing has been acked. An
-	// error means that the lag is unknown at the moment, and the zero Lag means that this input has none. If acks
-	// arrive out of order, the position is the estimate from [Source.Progress], so Lag must not release the input
-	// before it.
+	// error means that the lag is unknown at the moment, and the zero Lag means that this input has none.
+	//
+	// If acks arrive out of order, acked is only an estimate: the position that they would have reached in order (see
+	// [Source.Progress]). Records before it may still be unacked, so Lag must not let the tap discard that input.
 	Lag(ctx context.Context, partition string, acked Position) (Lag, error)
 }
 

@@ -55,8 +55,8 @@ func (x *Index) LossyOf(e Edge) Lossy { return x.lossy[e] }
 // CompressOf returns the compression mode of an edge, or "" for CompressAuto.
 func (x *Index) CompressOf(e Edge) Compression { return x.compress[e] }
 
-// Key returns the routing key of an edge, like Pipeline.Key. A role that merges or orders its input implies a key
-// for all of its inbound edges.
+// Key returns the routing key of an edge, and whether it has one. If the receiving role merges or orders its input, all
+// its inbound edges have an implicit key, which sends records that belong together to the same node.
 func (x *Index) Key(e Edge) (Key, bool) {
 	if key, ok := x.assemblyModes[e.To].implicitKey(); ok {
 		return key, true

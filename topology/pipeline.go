@@ -82,7 +82,7 @@ func (p Pipeline) ServedBy(n Node, role string) bool {
 	}
 	r, _ := p.Role(role)
 	// If a CLI command runs the pipeline, Owner is that command's node, and other nodes that merely list a role of the same
-	// name do not take part. The exception is a whole-input role, whose nodes are those that have claimed it.
+	// name do not take part. The exception is a whole-input role, which may run on any node that lists it.
 	servesByName := n.Serves(p.Name, role) && (p.Owner == "" || n.ID == p.Owner || r.Kind == KindWhole)
 	acceptsShipped := (r.Sh != "" || r.Spec != "") && slices.Contains(n.Tags, TagExec)
 	// Lacks returns "" if the node has all the tags that the role requires.
@@ -128,7 +128,7 @@ func (p Pipeline) Validate() error {
 	p.validateJobTaps(&problems)
 	p.validateSchedule(&problems)
 	if len(problems) == 0 {
-		p.validateAssemblers(&problems, index)
+		p.validateAssemblers(&problems, index) // merges and ordered roles
 	}
 	if len(problems) == 0 {
 		return nil
@@ -151,7 +151,8 @@ func (p Pipeline) validateRoles(problems *Problems) {
 			}
 		}
 		switch r.Kind {
-		// All other kinds than tap and sink are types of handler. KindEach, KindLine and KindFrame run a program.
+		// The kinds after tap and sink are types of handler. KindEach runs a program for each record. KindLine and KindFrame
+		// talk to a long-running program, in lines or in framed messages.
 		case KindTap, KindSink, KindEach, KindLine, KindFrame, KindHTTP, KindGo, KindMerge, KindWhole:
 		default:
 			problems.add(r.Name, "role %s has the unknown kind %q", r.Name, r.Kind)
@@ -174,7 +175,8 @@ func (p Pipeline) validateRoles(problems *Problems) {
 		case r.Sh != "" && r.Kind != KindEach && r.Kind != KindWhole:
 			problems.add(r.Name, "role %s is a %s and has a command", r.Name, r.Kind)
 		}
-		// Shared partitions, their takeover timeout, and input from `weir put` are settings that only taps have.
+		// Only a tap can have partitions that all its nodes see (Shared), a timeout after which another node takes them over
+		// (Takeover), or input from `weir put` (Put).
 		if r.Kind != KindTap && (r.Shared || r.Takeover != 0 || r.Put) {
 			problems.add(r.Name, "role %s is no tap: it cannot be shared, taken over or put to", r.Name)
 		}

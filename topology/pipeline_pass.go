@@ -11,9 +11,10 @@ const passSeparator = "~"
 // PassName returns the name under which one run of a pipeline is known to the cluster, such as "etl~7". The number
 // distinguishes the runs, and is at least 2.
 //
-// In this file, a pass is one run of a pipeline by a CLI command that has a data directory. That includes the reruns
-// that release 0.3.0 starts. The cluster treats each pass as a separate pipeline, so that no link of one pass leads
-// into another. However, every pass has the roles of the first pass, and its records have the same IDs.
+// In this file, a pass is not a scan over files, but one run of a pipeline by a CLI command that has a data directory.
+// Release 0.3.0 uses the same names when it runs a pipeline again. The cluster treats each pass as a separate pipeline,
+// so that no link of one pass leads into another. However, every pass has the roles of the first pass, and its records
+// have the same IDs.
 func PassName(pipeline string, number int) string {
 	return FirstPass(pipeline) + passSeparator + strconv.Itoa(number)
 }

@@ -93,8 +93,8 @@ type connector struct {
 }
 
 // isStraight reports whether the connector is a single horizontal line, which needs no vertical segment.
-func (b *connector) isStraight() bool {
-	return len(b.sourceRows) == 1 && slices.Equal(b.sourceRows, b.targetRows)
+func (conn *connector) isStraight() bool {
+	return len(conn.sourceRows) == 1 && slices.Equal(conn.sourceRows, conn.targetRows)
 }
 
 // drawConnectors draws the lines and arrowheads from a column to the next one. It returns false if lines would
@@ -105,27 +105,27 @@ func (a *asciiCanvas) drawConnectors(column []*gridCell) bool {
 		return false
 	}
 	left, x := a.width, a.width+1
-	for _, b := range connectors {
-		if b.verticalX = -1; !b.isStraight() {
-			b.verticalX = x
+	for _, conn := range connectors {
+		if conn.verticalX = -1; !conn.isStraight() {
+			conn.verticalX = x
 			x += 2
 		}
 	}
 	arrowX := x
-	for _, b := range connectors {
-		from, to := b.verticalX, b.verticalX+1
-		if b.isStraight() {
+	for _, conn := range connectors {
+		from, to := conn.verticalX, conn.verticalX+1
+		if conn.isStraight() {
 			from, to = arrowX, arrowX
 		}
-		for _, row := range b.sourceRows {
+		for _, row := range conn.sourceRows {
 			a.drawHorizontal(left, from, row)
 		}
-		for _, row := range b.targetRows {
+		for _, row := range conn.targetRows {
 			a.drawHorizontal(to, arrowX, row)
 		}
 	}
-	for _, b := range connectors {
-		if b.verticalX >= 0 && !a.drawVertical(b) {
+	for _, conn := range connectors {
+		if conn.verticalX >= 0 && !a.drawVertical(conn) {
 			return false
 		}
 	}
@@ -145,13 +145,13 @@ func (a *asciiCanvas) drawConnectors(column []*gridCell) bool {
 
 // drawVertical draws the vertical segment of a connector, with its corners and junctions. It returns false if the
 // segment would appear to be connected to an unrelated line.
-func (a *asciiCanvas) drawVertical(b *connector) bool {
-	rows := slices.Concat(b.sourceRows, b.targetRows)
+func (a *asciiCanvas) drawVertical(conn *connector) bool {
+	rows := slices.Concat(conn.sourceRows, conn.targetRows)
 	top, bottom := slices.Min(rows), slices.Max(rows)
 	for row := top; row <= bottom; row++ {
-		isSource, isTarget := slices.Contains(b.sourceRows, row), slices.Contains(b.targetRows, row)
+		isSource, isTarget := slices.Contains(conn.sourceRows, row), slices.Contains(conn.targetRows, row)
 		char := byte('+')
-		switch meetsOtherLine := a.hasHorizontalLine(b.verticalX, row); {
+		switch meetsOtherLine := a.hasHorizontalLine(conn.verticalX, row); {
 		case !isSource && !isTarget:
 			char = '|'
 		case meetsOtherLine && (isSource || row != top && row != bottom):
@@ -166,7 +166,7 @@ func (a *asciiCanvas) drawVertical(b *connector) bool {
 		default:
 			char = '\''
 		}
-		a.set(b.verticalX, row, char)
+		a.set(conn.verticalX, row, char)
 	}
 	return true
 }
@@ -180,7 +180,7 @@ func groupConnectors(column []*gridCell) (connectors []*connector) {
 			targetRows = append(targetRows, next.row)
 		}
 		slices.Sort(targetRows)
-		i := slices.IndexFunc(connectors, func(b *connector) bool { return slices.Equal(b.targetRows, targetRows) })
+		i := slices.IndexFunc(connectors, func(conn *connector) bool { return slices.Equal(conn.targetRows, targetRows) })
 		switch {
 		case len(targetRows) == 0:
 		case i >= 0:
@@ -192,10 +192,10 @@ func groupConnectors(column []*gridCell) (connectors []*connector) {
 	return connectors
 }
 
-// mustPrecede reports whether b must be drawn to the left of other, because b starts in a row in which other ends.
-func (b *connector) mustPrecede(other *connector) bool {
-	return b != other && !b.isStraight() &&
-		slices.ContainsFunc(b.sourceRows, func(row int) bool { return slices.Contains(other.targetRows, row) })
+// mustPrecede reports whether conn must be drawn to the left of other, because conn starts in a row in which other ends.
+func (conn *connector) mustPrecede(other *connector) bool {
+	return conn != other && !conn.isStraight() &&
+		slices.ContainsFunc(conn.sourceRows, func(row int) bool { return slices.Contains(other.targetRows, row) })
 }
 
 // sortConnectors orders connectors from left to right so that their horizontal lines do not overlap. ok is false if
@@ -205,8 +205,8 @@ func sortConnectors(connectors []*connector) (sorted []*connector, ok bool) {
 		return nil, false
 	}
 	for len(connectors) > 0 {
-		i := slices.IndexFunc(connectors, func(b *connector) bool {
-			return b.isStraight() || !slices.ContainsFunc(connectors, func(other *connector) bool { return other.mustPrecede(b) })
+		i := slices.IndexFunc(connectors, func(conn *connector) bool {
+			return conn.isStraight() || !slices.ContainsFunc(connectors, func(other *connector) bool { return other.mustPrecede(conn) })
 		})
 		if i < 0 {
 			return nil, false

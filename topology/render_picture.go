@@ -26,7 +26,7 @@ type Box struct {
 
 // Line is the curve that represents an edge.
 type Line struct {
-	From string `json:"from"` // in the form of Edge.Source
+	From string `json:"from"` // "role" or "role.port"
 	To   string `json:"to"`
 	Path string `json:"path"` // SVG path data
 	X    int    `json:"x"`    // X and Y are the midpoint of the last curve, where a label fits
@@ -36,7 +36,7 @@ type Line struct {
 // Measures holds the dimensions with which a Picture is laid out, in pixels.
 type Measures struct {
 	Down    bool    // vertical orientation: edges run top to bottom, for narrow screens
-	Row     int     // row pitch: a port is one row below its role, and the next role two; 0 if Down is set
+	Row     int     // distance between rows; a port is one row below its role, and the next role two rows; 0 if Down is set
 	Box     int     // height of a role's box
 	Port    int     // height of a port's box
 	Char    float64 // width of a character
@@ -51,7 +51,7 @@ func (g Graph) Picture(m Measures) Picture {
 	if len(g.Edges) == 0 {
 		return Picture{}
 	}
-	// Assign each role and port to a cell of a grid, so that all edges point to a later column.
+	// A layeredGraph assigns each role and port to a cell of a grid, so that all edges point to a later column.
 	grid := newLayeredGraph(g)
 	l := m.newPixelLayout(grid)
 	size := (grid.numRows-1)*l.rowPitch + l.maxCrossSize + 2*m.Margin
@@ -95,7 +95,7 @@ func (m Measures) newPixelLayout(grid *layeredGraph) pixelLayout {
 		start = end + m.Gutter
 	}
 	if m.Down {
-		l.rowPitch = (l.maxCrossSize + m.Padding) / rowSpacing
+		l.rowPitch = (l.maxCrossSize + m.Padding) / rowSpacing // rowSpacing is the number of rows from one role to the next
 	}
 	return l
 }

@@ -30,7 +30,7 @@ func (p Pipeline) validateSchedule(problems *Problems) {
 	switch {
 	case s.Cron == "":
 		problems.add("", "the schedule has no cron line")
-	// A scheduled run must end, but a tap of jobs or of `weir put` (Role.Put) waits for input forever.
+	// A scheduled run must end. But a tap that receives jobs, or records from `weir put` (Role.Put), waits for input forever.
 	case s.Reads() && (hasJobTap || slices.ContainsFunc(p.Roles, func(r Role) bool { return r.Put })):
 		problems.add("", "a schedule needs a pipeline that ends, and this one waits for jobs or for weir put")
 	case !s.Reads() && (!hasJobTap || !json.Valid([]byte(s.Document))):

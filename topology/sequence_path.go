@@ -30,11 +30,11 @@ const (
 // value means that the edge needs no sequence path: either no assembling role is downstream, or all of them are
 // merges whose fork is also still downstream.
 type Trail struct {
-	// Way is the number of the edge's group, starting at 1. The outbound edges of a role that lead to a common
-	// assembling role form one group, and the records that leave through a group are numbered together.
+	// Way is the number of the edge's group, starting at 1. The outbound edges of a role that lead to a common assembling
+	// role form one group. The records that leave through any edge of a group share one numbering in their sequence paths.
 	Way int `json:"way"`
-	// For lists the assembling roles that wait for this edge's records, separated by spaces. The edge starts between each
-	// of them and its fork or taps. Unlike Way, For does not depend on the order of the edges.
+	// For lists the assembling roles that wait for this edge's records, separated by spaces. It omits a merge whose fork is
+	// the role at which the edge starts. Unlike Way, For does not depend on the order of the edges.
 	For string `json:"for,omitempty"`
 	// Fork is set if each record that leaves through this edge group starts a fork, so that its copies are merged
 	// downstream.
@@ -126,8 +126,9 @@ func (p Pipeline) findAssemblers(index *Index) (assemblers []assembler) {
 	if !p.hasAssemblers() {
 		return nil
 	}
-	column := assignColumns(p.Graph, index) // a role's column in a diagram is a topological rank
-	reverseOrder := p.Graph.Roles()         // sorted so that each role follows all roles downstream of it
+	// assignColumns lays the graph out from left to right, so a role's column is its topological rank.
+	column := assignColumns(p.Graph, index)
+	reverseOrder := p.Graph.Roles() // sorted so that each role follows all roles downstream of it
 	slices.SortStableFunc(reverseOrder, func(a, b string) int { return cmp.Compare(column[b], column[a]) })
 	for _, r := range p.Roles {
 		if r.Gather == "" {
@@ -154,7 +155,8 @@ func (p Pipeline) findAssemblers(index *Index) (assemblers []assembler) {
 				a.forkRole = role
 				break
 			}
-			if !index.kinds[role].Reads() { // records originate at a tap or a whole-input role, so the search ends there
+			// Kind.Reads is true of a tap and of a whole-input role. Records originate there, so the search goes no further.
+			if !index.kinds[role].Reads() {
 				frontier--
 				addInputs(role)
 			}
@@ -167,7 +169,8 @@ func (p Pipeline) findAssemblers(index *Index) (assemblers []assembler) {
 // Limits on assembling roles.
 const (
 	maxAssemblers = 31 // per pipeline, because a sequence path has five bits for the nesting depth of forks
-	maxBranches   = 64 // per fork, because the copy for each branch may keep a batch of 128 KiB in memory
+	// maxBranches is the limit per fork, because the copy for each branch may keep a batch of 128 KiB in memory.
+	maxBranches = 64
 )
 
 // validateAssemblers checks that each assembling role will receive all the records that it waits for. The rest of
@@ -187,6 +190,7 @@ func (p Pipeline) validateAssemblers(problems *Problems, index *Index) {
 		case a.Gather == GatherParts:
 			p.validateFork(problems, a)
 		}
+		// Keys lists the keyed edges. An edge into an assembling role is keyed implicitly, and cannot have a key of its own.
 		for _, k := range p.Keys {
 			if k.To == a.Name {
 				problems.add(a.Name, "the edge %s has a key, but what role %s waits for comes to one node anyway: take the key away", k.Edge, a.Name)
@@ -258,7 +262,8 @@ func (p Pipeline) validateEdgeGroups(problems *Problems, index *Index, assembler
 	}
 }
 
-// validateEdgeGroup checks that the edges from role that feed a either all feed other too, or none of them does.
+// validateEdgeGroup checks one edge group of role, which consists of the edges that feed the assembling role a. Either
+// all of these edges must feed the assembling role other too, or none of them.
 func validateEdgeGroup(problems *Problems, role string, edges []Edge, a, other assembler) {
 	feeding := slices.IndexFunc(edges, other.isFedBy)
 	bypassing := slices.IndexFunc(edges, func(e Edge) bool { return !other.isFedBy(e) })
@@ -310,7 +315,8 @@ func (p Pipeline) validateForkNesting(problems *Problems, index *Index, assemble
 
 // validateSplits checks the roles with "send: split", which send each record over just one of their edges. An
 // assembling role must receive either all or none of such a role's records, whichever edge they take. An edge directly
-// into the assembling role is keyed, so it cannot be one of the alternatives of a split.
+// into the assembling role is implicitly keyed, so that related records reach the same node. It therefore cannot be one
+// of the alternatives of a split.
 func (p Pipeline) validateSplits(problems *Problems, index *Index, assemblers []assembler) {
 	for _, a := range assemblers {
 		for _, r := range p.Roles {

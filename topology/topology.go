@@ -43,7 +43,7 @@ func (n Node) Ephemeral() bool { return slices.Contains(n.Tags, TagEphemeral) }
 
 // Serves reports whether n.Roles lists the given role of a pipeline. Pipeline.ServedBy also checks the node's tags.
 func (n Node) Serves(pipeline, role string) bool {
-	// FirstPass strips the suffix that distinguishes the runs of a pipeline, such as "~2".
+	// A pipeline that a command runs again gets a suffix such as "~2" in its name. FirstPass returns the name without it.
 	return slices.Contains(n.Roles, role) || slices.Contains(n.Roles, FirstPass(pipeline)+"/"+role)
 }
 
@@ -100,8 +100,8 @@ type Role struct {
 	// with the other of the two keeps that framing.
 	AnyRecords bool `json:"any_records,omitempty"`
 
-	// Sh is a command for sh -c, which every node with TagExec runs to serve the role. If it is empty, only nodes that
-	// list the role serve it.
+	// Sh is a command for sh -c. Every node that agrees to run shipped commands, and thus has the tag TagExec, serves the
+	// role by running it. If Sh is empty, only nodes that list the role in Node.Roles serve it.
 	Sh string `json:"sh,omitempty"`
 
 	// Spec is the role's definition from the pipeline file, which every node with TagExec uses to serve the role. If it
@@ -109,8 +109,9 @@ type Role struct {
 	// displayed.
 	Spec string `json:"spec,omitempty"`
 
-	// Bundle is the hash of the shipped files of a role that a newer pipeline version has dropped. It preserves the
-	// Pipeline.Bundle that the role, which has a Spec, was using then. If it is empty, the role uses the current bundle.
+	// Bundle is set for a role with a Spec that a newer pipeline version has removed, and that is still draining. It is the
+	// value that Pipeline.Bundle had before, so that the role keeps its shipped files. If it is empty, the role uses the
+	// pipeline's current bundle.
 	Bundle string `json:"bundle,omitempty"`
 
 	// Processor names the processors that execute the role: external HTTP workers that register themselves with the
@@ -211,7 +212,8 @@ type Pipeline struct {
 	// If it is empty, each node serves the roles that it lists.
 	Home NodeID `json:"home,omitempty"`
 
-	// Bundle is the hash of the shipped files that roles with a Spec run in. It is empty if they need no files.
+	// Bundle is the hash of the shipped files, which form the working directory of the roles that have a Spec. It is empty if
+	// they need no files.
 	Bundle string `json:"bundle,omitempty"`
 
 	// Owner is the node of the CLI command that runs the pipeline. The cluster removes the pipeline when that node

@@ -71,7 +71,8 @@ func allCases() []benchCase {
 		{name: "16MiB-random", dataKind: dataRandom, recordBytes: 16 * MiB, tools: largeRecordTools},
 		// Raw QUIC, the last of allTools, has no records whose latency could be measured.
 		{name: "light", dataKind: dataText, recordBytes: 128, isLightLoad: true, tools: allTools[:len(allTools)-1]},
-		// The "beside" cases measure the latency of small records while large ones saturate a second edge. They run only weir.
+		// The "beside" cases measure the latency of small records while large ones saturate a second edge. They run only
+		// weir, which is the first two of largeRecordTools.
 		{name: "beside-16MiB-text", dataKind: dataText, recordBytes: 128, isLightLoad: true, bulkRecordBytes: 16 * MiB, tools: largeRecordTools[:2]},
 		{name: "beside-16MiB-random", dataKind: dataRandom, recordBytes: 128, isLightLoad: true, bulkRecordBytes: 16 * MiB, tools: largeRecordTools[:2]},
 		{name: "far-text", network: distantNetwork, dataKind: dataText, recordBytes: KiB, tools: wanTools, minBytesPerSecond: 40e6},

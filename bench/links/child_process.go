@@ -20,7 +20,7 @@ import (
 // fields that only this program's own children read.
 type childConfig struct {
 	benchharness.ChildConfig
-	Tool  tool
+	Tool  tool         // the transport that is being measured
 	Dir   string       // the scratch directory
 	Light bool         // light load: each record starts with its send time, so that the receiver can measure latency
 	Relay *packetRelay // if not nil, the child forwards packets instead of sending or receiving records

@@ -25,7 +25,8 @@ import (
 	"weir/internal/benchharness"
 )
 
-// benchRunner holds the flags of one invocation of the benchmark.
+// benchRunner holds the flags of one invocation of the benchmark. A case is one workload on one network. A tool is one
+// of the systems that are compared in a case, such as weir or NATS.
 type benchRunner struct {
 	caseFilter, toolFilter     driver.NameFilter
 	runs                       int
@@ -130,7 +131,7 @@ func (b benchRunner) runCases(ctx context.Context, cases []benchCase) error {
 
 // runCase sets up the network of a case, measures each of its tools, and prints their table rows.
 func (b benchRunner) runCase(ctx context.Context, c benchCase, table driver.Table) (err error) {
-	// Write the sample data that the senders slice their records from into the scratch directory.
+	// fetchCorpus writes the sample data into the scratch directory. The senders slice their records from that file.
 	if _, err := b.fetchCorpus(ctx, c.dataKind, c.recordBytes); err != nil {
 		return err
 	}

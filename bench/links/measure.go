@@ -25,7 +25,9 @@ const (
 	drainTimeout = 2 * time.Minute
 )
 
-// toolProcesses is the set of child processes that take part in one run of one tool.
+// toolProcesses is the set of child processes that take part in one run of one tool. A tool is one of the transports
+// that the benchmark compares, such as weir's links, raw QUIC or NATS. The benchmark controls each child by sending it
+// a request and reading its response (roundTrip).
 type toolProcesses struct {
 	tool             tool
 	sender, receiver *childProcess
@@ -62,6 +64,7 @@ func (b benchRunner) measureRun(ctx context.Context, c benchCase, t tool, endpoi
 	if err := procs.warmUp(req); err != nil {
 		return r, err
 	}
+	// Profile only the current build of weir. weirPrevious is an earlier release.
 	if b.profileDir != "" && t.isWeir() && t != weirPrevious {
 		name := filepath.Join(b.profileDir, fmt.Sprintf("%s.%s.%d", c.name, strings.TrimPrefix(string(t), "weir "), run+1))
 		if err := procs.setProfileFiles(name+".tap.prof", name+".sink.prof"); err != nil {
@@ -72,6 +75,7 @@ func (b benchRunner) measureRun(ctx context.Context, c benchCase, t tool, endpoi
 	cpuBefore, beforeErr := procs.totalCPUTime()
 	sent, arrived, err := procs.sendRecords(req)
 	cpuAfter, afterErr := procs.totalCPUTime()
+	// The receiver reports the percentiles of the latencies that it has recorded, and then discards them.
 	latencies, latenciesErr := procs.receiver.roundTrip(benchharness.Request{Do: benchharness.OpLatencies})
 	if err := errors.Join(beforeErr, err, afterErr, latenciesErr); err != nil {
 		return r, err

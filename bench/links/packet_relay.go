@@ -67,7 +67,7 @@ func (r packetRelay) openTUN(name string) (fd int, err error) {
 
 // forward moves packets in one direction until a read fails. Packets wait in a ring buffer until their delay has
 // passed. Each iteration delivers the packets that are due, reads all that fit into the ring, and then sleeps.
-func (r packetRelay) forward(from, to int) error {
+func (r packetRelay) forward(srcFD, dstFD int) error {
 	type packet struct {
 		offset, size int // location in ring
 		deliverAt    time.Time
@@ -77,7 +77,7 @@ func (r packetRelay) forward(from, to int) error {
 	for {
 		now := time.Now()
 		for ; len(queue) > 0 && !queue[0].deliverAt.After(now); queue = queue[1:] {
-			_, _ = unix.Write(to, ring[queue[0].offset:][:queue[0].size]) // This fails only while the other device is down.
+			_, _ = unix.Write(dstFD, ring[queue[0].offset:][:queue[0].size]) // This fails only while the other device is down.
 		}
 		now = time.Now()
 		// Read while the ring has free space. When it is full, packets wait in the device's queue.
@@ -89,7 +89,7 @@ func (r packetRelay) forward(from, to int) error {
 				writeOffset = 0
 				continue
 			}
-			n, err := unix.Read(from, ring[writeOffset:][:maxPacketBytes])
+			n, err := unix.Read(srcFD, ring[writeOffset:][:maxPacketBytes])
 			if err == unix.EAGAIN || err == unix.EINTR {
 				break
 			} else if err != nil {
@@ -102,7 +102,7 @@ func (r packetRelay) forward(from, to int) error {
 		// A signal may end either wait early, which is harmless. The poll also returns immediately while the device is down.
 		if len(queue) == 0 {
 			writeOffset = 0
-			_, _ = unix.Poll([]unix.PollFd{{Fd: int32(from), Events: unix.POLLIN}}, -1)
+			_, _ = unix.Poll([]unix.PollFd{{Fd: int32(srcFD), Events: unix.POLLIN}}, -1)
 		} else {
 			_ = unix.Nanosleep(&sleepTime, nil)
 		}

@@ -101,6 +101,7 @@ func (p *peer) handleRequest(req benchharness.Request) (resp benchharness.Respon
 	switch req.Do {
 	case benchharness.OpRecords:
 		return p.sendRecords(req)
+	// The parent asks the receiver to wait for req.Records records.
 	case benchharness.OpArrived:
 		return p.awaitArrivals(req.Records, receiveIdleTimeout), nil
 	case benchharness.OpLatencies:

@@ -63,7 +63,8 @@ func (tp *toolProcesses) startNATS(ctx context.Context, dir string) (addr string
 	return "", fmt.Errorf("%s does not listen: %s", natsServerProgram, &server.stderr)
 }
 
-// connectNATS connects to the broker, whose address is p.Join.
+// connectNATS connects p, the sending or receiving process of a benchmark run, to the broker. p.Join is the broker's
+// address.
 func (p *peer) connectNATS() (*nats.Conn, error) {
 	if p.Tool == natsPlain {
 		return nats.Connect(p.Join)

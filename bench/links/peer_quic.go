@@ -14,6 +14,7 @@ import (
 // 1.3 GB/s at a round-trip time of 50 ms.
 const quicWindowBytes = 64 << 20
 
+// quicConfig returns the QUIC settings of a peer, which is a child process of the benchmark that sends or receives.
 func (p *peer) quicConfig() *quic.Config {
 	p.tls.NextProtos = []string{serverName}
 	return &quic.Config{
@@ -52,7 +53,7 @@ func (p *peer) listenQUIC() (string, error) {
 		exitOnError(err)
 		for body := make([]byte, p.Size); ; p.countRecord(body) {
 			if _, err := io.ReadFull(s, body); err != nil {
-				return // The parent notices that the remaining records have not arrived.
+				return // The parent process notices that the remaining records have not arrived.
 			}
 		}
 	}()

@@ -38,8 +38,8 @@ const (
 // chunkBytes is the unit in which compression ratios are measured, and the size of each write to a raw QUIC stream.
 const chunkBytes = 128 << 10
 
-// fetchCorpus obtains from the weir binary the corpus that it uses for records of the given size. It also writes the
-// corpus to corpusFile, so that the other tools send exactly the same data.
+// fetchCorpus obtains from the weir binary the corpus that "weir bench" uses for records of the given size. It also
+// writes the corpus to corpusFile, so that the tools with which weir is compared send exactly the same data.
 func (b benchRunner) fetchCorpus(ctx context.Context, dataKind string, recordBytes int) ([]byte, error) {
 	// With Corpus set, the child only prints its sample data and exits. This struct always encodes.
 	request, _ := json.Marshal(benchharness.ChildConfig{Corpus: true, Data: dataKind, Size: recordBytes})

@@ -11,7 +11,9 @@ import (
 
 var tableColumns = []string{"case", "tool", "records/s", "MB/s (least to most)", "CPU per record", "latency: p50, p99", "weir auto / this", "target"}
 
-// runResult is what one run of one tool measured.
+// runResult is what one run of one tool measured. A tool is one of the ways to move records that the benchmark compares,
+// and a case is the workload that it gives them. A light-load case sends at a fixed rate and measures latency, possibly
+// beside bulk traffic in the background. All other cases measure throughput.
 type runResult struct {
 	bytesPerSecond     float64 // of the records that arrived; of the background traffic, if the case has any
 	cpuMicrosPerRecord float64 // summed over all processes

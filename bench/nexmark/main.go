@@ -24,7 +24,7 @@ const targetMeanRatio = 1.5
 
 // benchRunner holds the flags of one invocation of the benchmark.
 type benchRunner struct {
-	workspace
+	workspace        // the scratch directory and the weir program to measure
 	events, runs     int
 	queryPattern     string
 	includeUnbounded bool

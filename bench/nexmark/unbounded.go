@@ -76,7 +76,8 @@ func produceRoundRobin(ctx context.Context, address string, lines []byte) error 
 }
 
 // runUnbounded runs a query over an unbounded input until it has printed the expected number of rows. It then stops
-// weir, and compares the entire output with want. It returns the time until the last expected row.
+// weir, and compares the entire output with want, a digest of the expected rows that includes their count. It returns
+// the time until the last expected row.
 func (w workspace) runUnbounded(ctx context.Context, q query, input unboundedInput, want rowDigest) (elapsed time.Duration, err error) {
 	before, after, found := strings.Cut(q.pipeline, fileTap)
 	if !found {
@@ -102,7 +103,8 @@ func (w workspace) runUnbounded(ctx context.Context, q query, input unboundedInp
 	var got rowDigest
 	lines := bufio.NewScanner(stdout)
 	for lines.Scan() {
-		got.add(".", lines.Bytes()) // The rows are not partitioned into subdirectories.
+		// The first argument is the output directory that holds the row. Rows from stdout all count as being in ".".
+		got.add(".", lines.Bytes())
 		if got.count == want.count {
 			elapsed = time.Since(startedAt)
 			err = cmd.Process.Signal(syscall.SIGTERM)

@@ -13,8 +13,8 @@ import (
 )
 
 // asynqQueue is the jobQueue for asynq, one of the queues that weir is compared with. It runs a Redis and one or more
-// worker servers. Each server fetches one job at a time, so fetches can share an fsync only if there are several
-// servers.
+// asynq servers, which is asynq's term for workers. Each asynq server fetches one job at a time, so fetches can share
+// an fsync in Redis only if there are several of them.
 type asynqQueue struct {
 	options     // the benchmark's flags
 	serverCount int

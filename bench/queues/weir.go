@@ -188,7 +188,8 @@ func (q *weirQueue) wait(ctx context.Context) error {
 	})
 }
 
-// verify counts the lines that the pipeline has output, since the job history retains only the latest jobs.
+// verify checks that every job has a result. It counts the lines that the pipeline has output, since the job history
+// retains only the latest jobs.
 func (q *weirQueue) verify(ctx context.Context) error {
 	st, err := getJSON[clusterStatus](ctx, q.nodes[0], "/v1/status")
 	if err := errors.Join(err, q.profiling.Wait()); err != nil {

@@ -20,7 +20,7 @@ import (
 // healthyLineTime is how long a healthy worker takes per line.
 const healthyLineTime = 10 * time.Millisecond
 
-// healthyWorker never fails. Takes is a worker's processing time per line.
+// healthyWorker never fails. Its field Takes is the processing time per line.
 var healthyWorker = workerBehavior{Takes: healthyLineTime}
 
 // scenario is a set of workers that processes one batch on a new cluster.

@@ -20,7 +20,7 @@ const (
 
 // workerBehavior describes how slow or faulty the benchmark's worker program is on one node.
 type workerBehavior struct {
-	Takes  time.Duration // processing time per line
+	Takes  time.Duration // how long the worker sleeps for each line, to simulate processing
 	Broken time.Duration // for this long in each flapPeriod, the worker exits with an error on any line
 }
 

@@ -29,7 +29,7 @@ const (
 	maxClaimNameBytes     = 2 << 20
 	maxTotalPositionBytes = 4 << 20
 	// CheckpointsMax is the maximum number of checkpoints in one command. That many fit into a log entry, even with
-	// positions of 4 KiB and names as long as the longest file path (limits.h).
+	// positions of 4 KiB and names as long as the longest file path (PATH_MAX).
 	CheckpointsMax = 64
 )
 
@@ -38,7 +38,7 @@ const (
 type Claim struct {
 	Role      string `json:"role"`
 	Partition string `json:"partition"`        // includes the node name if the partition is local to one node
-	Shared    bool   `json:"shared,omitempty"` // visible to all nodes of the role, and assigned by the leader
+	Shared    bool   `json:"shared,omitempty"` // all nodes of the role can read the partition, so the leader picks one
 
 	Number uint64          `json:"number"`           // fencing token: the index of the assigning entry
 	Before uint64          `json:"before,omitempty"` // previous claim's Number; 0 if there was none
@@ -47,19 +47,20 @@ type Claim struct {
 
 	Gen      uint64 `json:"gen"`                // generation that Next belongs to
 	Next     uint64 `json:"next,omitempty"`     // all records with lower sequence numbers are acked
-	Position []byte `json:"position,omitempty"` // where record Next starts; if Next is 0, see Begin
+	Position []byte `json:"position,omitempty"` // where record Next starts; if Next is 0, where the first record ends
 	Done     bool   `json:"done,omitempty"`     // the partition was read to its end and is fully acked
 
-	// Delivered means that a scheduled run has finished since the partition became Done. All roles with `mode: whole`
-	// have then emitted their results for this generation.
+	// Delivered applies to a pipeline that runs on a cron schedule. It means that a run has finished since the partition
+	// became Done, so all whole-input roles have emitted their results for this generation.
 	Delivered bool `json:"delivered,omitempty"`
 
 	// Ledger is the read history of the partition: what earlier generations have read. It may also cover part of the
 	// current generation, and covers all of it if Done is set. Only the tap interprets it.
 	Ledger []byte `json:"ledger,omitempty"`
 
-	// Heir is the name of the node that took over this node-local partition after a restore from backup, spelled as in
-	// the names of that node's own partitions. It is the placeholder Vacant until a node takes over.
+	// Heir is the successor: the node that took over this node-local partition after the cluster was restored from a
+	// backup. It is the node's name as it appears in Partition for that node's own partitions. Until a node takes over,
+	// Heir is the placeholder Vacant.
 	Heir string `json:"heir,omitempty"`
 
 	// All is used only in a Claims command, and means that the command lists all partitions of the role. The claim is
@@ -144,14 +145,17 @@ func (s *State) applyClaims(name string, claims []Claim) error {
 	p := *target
 	p.Claims = slices.Clone(p.Claims)
 	for _, c := range claims {
-		// Only a role that emits source records has partitions. Whole includes the roles that are still draining.
+		// Only a role that emits source records (Kind.Reads) has partitions. p.Whole is the complete pipeline, including the
+		// roles that an update has removed but that are still draining.
 		if r, ok := p.Whole().Role(c.Role); !ok || !r.Kind.Reads() {
 			return fmt.Errorf("claim %s: pipeline %s has no tap %s", c.Partition, name, c.Role)
 		}
-		if !p.allowsClaim(c) { // c names a shard's output, and its holder does not own that shard
+		// A role with shards has one partition for the output of each shard, and only the shard's owner may claim it.
+		if !p.allowsClaim(c) {
 			continue
 		}
-		// If the partition was retired because its input had disappeared, bring its old claim back.
+		// When a partition's input disappears, its claim is retired: set aside, but remembered. Bring such a claim back.
+		// mayClaim is false for a node that was declared lost and has not restarted since.
 		mayClaim, err := s.reviveForClaim(&p, c)
 		if err != nil {
 			return err
@@ -316,8 +320,8 @@ func pruneClaims(p topology.Pipeline, claims []Claim) []Claim {
 	})
 }
 
-// Agreed returns the part of the State that is identical on all nodes. It omits the checkpoints, because observers do
-// not receive them.
+// Agreed returns the part of the State on which all nodes agree. It omits the checkpoints, because observers do not
+// receive them.
 func (s *State) Agreed() *State {
 	agreed := *s
 	agreed.Pipelines = slices.Clone(s.Pipelines)

@@ -19,8 +19,8 @@ const (
 // KeepsLedgers reports whether claims store read histories. They do from feature version 1 (State.Rules) on.
 func (s *State) KeepsLedgers() bool { return s.Rules >= 1 }
 
-// Continue returns a command that restarts a partition in generation gen, as Reset does, and also stores its read
-// history. If history is empty, the claim keeps its current one.
+// Continue returns a Raft command that restarts the record numbering of the partition claimed by c, in generation gen.
+// The command also stores the partition's read history. If history is empty, the claim keeps its current one.
 func Continue(pipeline string, c Claim, gen uint64, history []byte) Command {
 	cmd := Reset(pipeline, c, gen)
 	cmd.Claims[0].Ledger = history[:min(len(history), LedgerBytesMax)]

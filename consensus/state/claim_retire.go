@@ -5,12 +5,14 @@ import (
 	"slices"
 )
 
-// This file retires partitions whose input no longer exists: the local partitions of a node that was declared lost, and
-// the partitions of a deleted topic.
+// This file retires partitions whose input no longer exists: the node-local partitions of a node that was declared
+// lost, and the partitions of a deleted topic. A node-local partition, such as a local file, can be read by only one
+// node. A shared partition (Claim.Shared) can be read by any node of the tap. A claim's holder is the node that reads
+// the partition.
 //
 // A retired partition's claim is removed from Pipeline.Claims, so nothing waits for it and it counts against no claim
 // limit. The most recently retired claims are kept in Pipeline.Retired with their positions. If the input comes back
-// after all, the claim is revived, and reading resumes where it stopped.
+// after all, the claim is revived: it moves back to Pipeline.Claims, and reading resumes where it stopped.
 
 const (
 	kindRetirePartitions Kind = "retire"
@@ -34,9 +36,9 @@ type Retired struct {
 // IsZero reports whether no partition is retired.
 func (r Retired) IsZero() bool { return len(r.Claims) == 0 && r.Forgotten == 0 }
 
-// Retire returns a command that retires up to CheckpointsMax partitions. It skips a partition whose claim has changed,
-// and a node-local partition whose holder has not been declared lost. The command raises the feature version, so all
-// nodes must support the newest one (NewestRules).
+// Retire returns a command that retires the partitions of the given claims, of which there may be at most
+// CheckpointsMax. It skips a partition whose claim has changed, and a node-local partition whose holder has not been
+// declared lost. The command raises the feature version, so all nodes must support the newest one (NewestRules).
 func Retire(pipeline string, claims ...Claim) Command {
 	c := Command{Version: commandVersion, Kind: kindRetirePartitions, Name: pipeline}
 	for _, claim := range claims {
@@ -45,8 +47,9 @@ func Retire(pipeline string, claims ...Claim) Command {
 	return c
 }
 
-// applyRetire applies Retire. Non-voting nodes do not receive routine checkpoints, so the entry carries the latest ones
-// to them. All nodes then compute the same sizes, and evict the same retired claims.
+// applyRetire applies Retire. The size of a claim depends on its checkpoint, but non-voting nodes do not receive
+// routine checkpoints. So applyRetire adds the latest checkpoints of the claims to e, the entry that those nodes get.
+// All nodes then compute the same sizes, and evict the same retired claims.
 func (s *State) applyRetire(e *Entry, cmd Command) error {
 	s.applyCheckpoints(e.Checkpoints)
 	e.Checkpoints = s.currentCheckpoints(cmd.Name, cmd.Claims)
@@ -65,8 +68,9 @@ func (s *State) applyRetire(e *Entry, cmd Command) error {
 	return s.raiseFeatureVersion(featureRetirement)
 }
 
-// Orphaned reports whether the node incarnation that holds c was declared lost. The incarnation matters, because a
-// restarted node may claim a partition before it is admitted to the roster.
+// Orphaned reports whether the node incarnation that holds c was declared lost. GaveUp says that the node was declared
+// lost, and HasLeft that the incarnation c.Boot is gone. The incarnation matters, because a restarted node may claim a
+// partition before it is admitted to the roster.
 func (s *State) Orphaned(c Claim) bool { return s.GaveUp(c.Holder) && s.HasLeft(c.Holder, c.Boot) }
 
 // retireClaim moves p.Claims[i] to p.Retired. The caller must have cloned p.Claims.
@@ -149,12 +153,13 @@ func (s *State) reviveClaims(p *Pipeline, wanted func(Claim) bool) (err error) {
 // reconcileRetired runs after a change of the roster or of a graph. It drops the retired claims of deleted taps, and
 // revives those whose holder serves the tap again.
 func (s *State) reconcileRetired() {
-	for _, before := range s.Pipelines {
-		if len(before.Retired.Claims) == 0 {
+	for _, pipeline := range s.Pipelines {
+		if len(pipeline.Retired.Claims) == 0 {
 			continue
 		}
-		p := s.mutablePipeline(before.Name)
-		p.Retired.Claims = pruneClaims(p.Whole(), p.Retired.Claims) // Whole includes the taps that are still draining
+		p := s.mutablePipeline(pipeline.Name)
+		// Drop the claims of deleted taps. Whole returns the graph including the removed taps that are still draining.
+		p.Retired.Claims = pruneClaims(p.Whole(), p.Retired.Claims)
 		// The error can be ignored: if there is no capacity, the holder's own claim is rejected with the reason.
 		_ = s.reviveClaims(p, func(c Claim) bool {
 			holder, admitted := s.Node(c.Holder)

@@ -15,37 +15,37 @@ type Command struct {
 	Kind     Kind               `json:"kind"`
 	Nodes    []topology.Node    `json:"nodes,omitempty"`    // Admit, GiveUp (declare a node lost)
 	IDs      []topology.NodeID  `json:"ids,omitempty"`      // Evict; Lead (one ID)
-	Left     bool               `json:"left,omitempty"`     // Evict: graceful, the nodes asked to leave
+	Left     bool               `json:"left,omitempty"`     // Evict: the nodes left at their own request
 	Pipeline *topology.Pipeline `json:"pipeline,omitempty"` // Create, Apply
-	// At is what the proposer had seen, so that a stale command can be detected: the pipeline's version for Apply, Remove
-	// and Settle, and State.Index for Pause and Submit.
+	// At is not a time, but the version of the state on which the proposer based the command, so that a stale command
+	// can be detected. It is the pipeline's version for Apply, Remove and Settle, and State.Index for Pause and Submit.
 	At          uint64       `json:"at,omitempty"`
 	Name        string       `json:"name,omitempty"`    // pipeline name, for all commands on an existing pipeline
 	Role        string       `json:"role,omitempty"`    // Pause; "" means all taps of the pipeline
 	Paused      bool         `json:"paused,omitempty"`  // Pause; false means resume
 	Failure     *Failure     `json:"failure,omitempty"` // Fail
-	Opening     *Opening     `json:"opening,omitempty"` // Open: the output file that a sink has truncated
+	Opening     *Opening     `json:"opening,omitempty"` // Open: an output file that a sink has opened and truncated
 	Claims      []Claim      `json:"claims,omitempty"`  // Claims; Begin, Reset (one claim)
 	Checkpoints []Checkpoint `json:"marks,omitempty"`
-	Gen         uint64       `json:"gen,omitempty"`  // Reset: the new generation
-	Jobs        []Job        `json:"jobs,omitempty"` // Submit; Retry (one job)
-	News        []News       `json:"news,omitempty"` // Tell: job updates, such as results and failures
-	Processor   *Processor   `json:"processor,omitempty"`
-	Token       *Token       `json:"token,omitempty"` // Grant, Revoke
-	Rotation    *Rotation    `json:"rotation,omitempty"`
-	LogID       uint64       `json:"log_id,omitempty"` // Lead: the LogID of a new log
-	Rules       int          `json:"rules,omitempty"`  // feature version: the one to Raise to, or that of a new log in Lead
+	Gen         uint64       `json:"gen,omitempty"`       // Reset: the new generation
+	Jobs        []Job        `json:"jobs,omitempty"`      // Submit; Retry (one job)
+	News        []News       `json:"news,omitempty"`      // Tell: job updates, such as results and failures
+	Processor   *Processor   `json:"processor,omitempty"` // an HTTP worker that registers itself
+	Token       *Token       `json:"token,omitempty"`     // Grant, Revoke: an access token for the API
+	Rotation    *Rotation    `json:"rotation,omitempty"`  // a phase of a change of the cluster's secret
+	LogID       uint64       `json:"log_id,omitempty"`    // Lead: the identifier to give the Raft log, if it is new
+	Rules       int          `json:"rules,omitempty"`     // feature version: the one to Raise to, or that of a new log in Lead
 
 	Changes []ShardChange `json:"changes,omitempty"` // Regroup: changes to the replica sets of shards
 
-	// Run holds the arguments of the commands for cron schedules: Arm (set the first due time), StartDue, StartNow,
-	// FlawRun (record a deferred failure) and EndRun.
+	// Run holds the arguments of the commands for pipelines that run on a cron schedule. Those commands set the first
+	// due time, start a run, record a failure of the run for later, and end the run.
 	Run *RunChange `json:"run,omitempty"`
 
 	NowMS  int64 `json:"now_ms,omitempty"` // Requeue, Cancel, Release: the proposer's clock, in Unix ms
-	Window int   `json:"window,omitempty"` // Release: how many jobs may be out of the backlog at a time
+	Window int   `json:"window,omitempty"` // Release, which starts waiting jobs: how many jobs may be started and unfinished at a time
 
-	Seen JobVersion `json:"seen,omitzero"` // Replace: the job version to replace
+	Seen JobVersion `json:"seen,omitzero"` // Replace: the version of the job that the proposer has seen and wants to replace
 }
 
 // Kind is the type of a Command. The values are stored in the log and must not change.
@@ -123,8 +123,8 @@ func Fail(name, reason string, exitCode int) Command {
 	return Command{Version: commandVersion, Kind: kindFailPipeline, Name: name, Failure: &Failure{reason, exitCode}}
 }
 
-// IsFrequent reports whether c is a job command. These can arrive many times a second, each with a waiting caller, so
-// only the subscribers to every change are notified of them.
+// IsFrequent reports whether c is a job command. Job commands can arrive many times a second, each with a waiting
+// caller. They therefore do not wake ordinary watchers of the State, but only those that subscribe to every change.
 func IsFrequent(c Command) bool {
 	switch c.Kind {
 	case kindSubmitJobs, kindRetryJob, kindJobUpdates, kindEnqueueJobs, kindRequeueJobs, kindCancelJobs, kindReleaseJobs, kindReplaceJob:
@@ -152,7 +152,8 @@ func CheckProposal(c Command) error {
 	return fmt.Errorf("the leader takes no command %q from other nodes", c.Kind)
 }
 
-// Lead returns the command that every new leader appends as its first entry.
+// Lead returns the command that every new leader appends as its first entry. logID becomes the identifier of the Raft
+// log if the log is new.
 func Lead(id topology.NodeID, logID uint64) Command {
 	return Command{Version: commandVersion, Kind: kindNewLeader, IDs: []topology.NodeID{id}, LogID: logID}
 }

@@ -71,9 +71,11 @@ func (s *State) CheckRules(p topology.Pipeline) error {
 	return nil
 }
 
-// NeedsBacklog reports whether job limits exceed what releases before 0.4.0, which have no backlog, allow. Those stored
-// JobsMaxUnset (10,000) as their default number of jobs, and held at most maxAcceptBytes of them. A pipeline file that
-// sets only `max: 10000` has the default in Bytes, which does not count as exceeding them.
+// NeedsBacklog reports whether a tap's job limits are too high for releases before 0.4.0, which have no backlog. Those
+// releases allow JobsMaxUnset (10,000) jobs, which they stored as the default, and maxAcceptBytes (4 MiB) in total.
+//
+// A pipeline file that sets only `max: 10000` gets BacklogBytesDefault as its byte limit. The user has not asked for
+// that many bytes, so these limits do not count as too high.
 func NeedsBacklog(limits topology.Jobs) bool {
 	hasDefaultLimits := limits.Max == JobsMaxUnset && limits.Bytes == BacklogBytesDefault
 	return limits.Max > JobsMaxUnset || limits.Bytes > maxAcceptBytes && !hasDefaultLimits

@@ -14,7 +14,8 @@ import (
 // derive the same State.Epoch and pipeline versions from it.
 
 // Screen validates a command for compatibility before it is proposed. It returns the command to propose instead of
-// cmd, or a Refusal error if some node could not apply it. legacyNodes lists the nodes that run release 0.1.0.
+// cmd, or rejects cmd with a Refusal error if some node could not apply it. legacyNodes lists the nodes that run
+// release 0.1.0.
 func Screen(s *State, cmd Command, legacyNodes func() []topology.NodeID) (Command, error) {
 	switch cmd.Kind {
 	case kindAdmit, kindEvict, kindFinishDrain, kindPause, kindFailPipeline,
@@ -36,12 +37,13 @@ func Screen(s *State, cmd Command, legacyNodes func() []topology.NodeID) (Comman
 	case cmd.Kind == kindCreate:
 		return cmd, nil
 	}
-	// Dry-run the update, because release 0.1.0 would accept changes that this release rejects or adjusts.
+	// Release 0.1.0 would accept changes that this release rejects or adjusts. Therefore compute the updated pipeline now,
+	// with Revise, and propose the adjusted result.
 	next, err := s.Revise(*cmd.Pipeline)
 	if err != nil {
 		return cmd, Refusal(err.Error())
 	}
-	cmd.Pipeline = &next.Pipeline // Revise has restored the record framing that running roles must keep
+	cmd.Pipeline = &next.Pipeline // for example, running roles keep their framing, even if the edit would change it
 	return cmd, nil
 }
 

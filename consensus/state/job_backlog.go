@@ -39,7 +39,7 @@ type waitingJob struct {
 	priority, attempt                  int32
 	idEnd, callbackEnd                 uint32 // offsets into data
 	nonce                              uint32 // random ID of the submission; 0 unless the client chose the job's ID
-	allowPartial                       bool   // the job counts as done if it has a result, even if a part failed
+	allowPartial                       bool   // the job counts as done if it has a result, even if a branch of a fork failed
 }
 
 func newWaitingJob(j *Job) *waitingJob {
@@ -56,8 +56,8 @@ func (w *waitingJob) doc() string       { return w.data[w.callbackEnd:] }
 func (w *waitingJob) isScheduled() bool { return w.readySeq == 0 }
 func (w *waitingJob) hasTimer() bool    { return w.isScheduled() || w.timeoutMS > 0 }
 
-// accountedBytes returns the size at which the job counts against the byte limits. It equals Job.accountedBytes, which
-// includes an empty string for the outcome of the callback.
+// accountedBytes returns the size at which the job counts against its pipeline's byte limits. The result must equal
+// Job.accountedBytes. That also counts the outcome of the job's callback, which is still an empty string here.
 func (w *waitingJob) accountedBytes() int {
 	return submissionBytes(w.id(), w.callback(), len(w.doc())) + jsonStringBytes("")
 }
@@ -197,7 +197,7 @@ func (b *Backlog) WakeMS() int64 {
 }
 
 // NewestIn yields the jobs in the given state, without their documents, newest first: in descending order of acceptance
-// time and then of arrival order (Job.Ticket). It starts at the given pair, and skips all newer jobs.
+// time and then of arrival order (Job.Ticket). It skips the jobs that are newer than acceptedMS and enqueueSeq.
 func (b *Backlog) NewestIn(state JobState, acceptedMS int64, enqueueSeq uint64) iter.Seq[Job] {
 	pivot := &waitingJob{acceptedMS: acceptedMS, enqueueSeq: enqueueSeq}
 	if state != JobScheduled {

@@ -20,7 +20,8 @@ import (
 //	         priority, attempt, end offsets of the ID, callback and document (4 each),
 //	         flags (1), data
 //
-// From feature version 5 on, a job with flagNonce has its nonce (4) between the flags and the data.
+// The data is the job's ID, its callback URL and its document, concatenated. From feature version 5 on, a job with
+// flagNonce has its nonce (4) between the flags and the data.
 
 const (
 	backlogHeaderBytes = 2 * 8

@@ -8,10 +8,10 @@ import (
 // A job can have a callback: a URL to which the leader posts the job after it has ended. The State must keep the job
 // until that delivery succeeds or is abandoned.
 //
-// If the job is evicted from the history (Jobs.Ended) before then, or is replaced by a retry, it moves to Jobs.Calling,
-// the list of jobs that are retained only for their callbacks. There it counts against the byte limit for open jobs,
-// those that the pipeline is processing. Slow callbacks thus apply backpressure to new jobs and results, and the State
-// stays within its limits.
+// Jobs.Ended is a bounded history of the jobs that have ended. If a job with a pending callback is pushed out of that
+// history, or is replaced by a retry, it moves to Jobs.Calling, the list of jobs that are retained only for their
+// callbacks. There its size counts against the byte limit for open jobs, which are the jobs that the pipeline is still
+// processing. Slow callbacks thus apply backpressure to new jobs and results, and the State stays within its limits.
 
 // retainsForCallbacks reports whether the cluster's feature version (State.Rules) supports Jobs.Calling.
 func (s *State) retainsForCallbacks() bool { return s.Rules >= 1 }
@@ -43,8 +43,8 @@ func (j *Jobs) AwaitsCallbacks() bool {
 	return false
 }
 
-// CallbacksTakeRoom reports whether pending callbacks occupy part of the space for open jobs. That space becomes free
-// when the callbacks are delivered or abandoned.
+// CallbacksTakeRoom reports whether any job is retained only for its callback, and so uses up part of the byte limit
+// for open jobs. Those bytes become free when the callbacks are delivered or abandoned.
 func (s *State) CallbacksTakeRoom() bool {
 	return slices.ContainsFunc(s.Pipelines, func(p Pipeline) bool { return p.Jobs != nil && len(p.Jobs.Calling) > 0 })
 }

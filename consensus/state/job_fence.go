@@ -24,9 +24,11 @@ type JobFence struct {
 	Index uint64 `json:"index"` // index of the rejected log entry
 }
 
-// Fenced returns the job submission c with a fencing token in c.At: the index of the proposer's State s. c is a Submit,
-// Enqueue, Replace or Probe command. If it is rejected with ErrBusy, all fenced submissions of the same jobs that were
-// created earlier are rejected too.
+// Fenced returns the job submission c with a fencing token in c.At: the index of the proposer's State s. If the result
+// is rejected with ErrBusy, all fenced submissions of the same jobs that were created earlier are rejected too.
+//
+// c is a command that adds or replaces jobs (Submit, Enqueue or Replace), or a Probe. A Probe is a Submit without
+// documents, which only tests whether the jobs exist.
 func (c Command) Fenced(s *State) Command {
 	c.At = s.Index
 	return c
@@ -77,7 +79,8 @@ func (s *State) isFencedOff(c Command, before *Jobs) bool {
 	for i := len(s.Fences) - 1; i >= 0 && s.Fences[i].Index > c.At; i-- {
 		rejected[s.Fences[i].Job] = true
 	}
-	// Only a new job counts: one that has a document, unlike those of a Probe, and whose ID no existing job holds.
+	// Only a new job counts. A new job has a document, unlike those of a Probe, and its ID is unused. Holder returns the
+	// existing job with the same ID, or nil.
 	return len(rejected) > 0 && slices.ContainsFunc(c.Jobs, func(job Job) bool {
 		return job.Doc != nil && (rejected[fenceKey(c.Name, job.ID)] || len(rejected) == maxJobFences) && before.Holder(&job) == nil
 	})

@@ -16,13 +16,14 @@ type idHash uint16
 
 func hashID(id string) idHash { return idHash(xxh3.HashString(id)) }
 
-// cloneHistory clones the history and the jobs that are retained for their callbacks (j.Calling). That makes them
-// writable, because the previous State shares the originals. It reserves capacity for extra more ended jobs.
+// cloneHistory clones the history, and j.Calling, the jobs that have left the history but whose HTTP callbacks are still
+// pending. The previous State shares the original slices, so only the clones may be modified. It reserves capacity for
+// extra more ended jobs.
 func (j *Jobs) cloneHistory(extra int) {
 	j.Ended = cloneWithCapacity(j.Ended, extra)
 	j.endedHashes = cloneWithCapacity(j.endedHashes, extra)
 	j.Calling = slices.Clone(j.Calling)
-	j.evictedBytes = 0 // the new backing array keeps no evicted job alive
+	j.evictedBytes = 0 // the size of the jobs that were dropped from the history, but that the old backing array kept in memory
 }
 
 // cloneWithCapacity clones list, with capacity for extra more elements. It preserves nil, because JSON, and therefore

@@ -7,14 +7,16 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// This file deduplicates job submissions beyond the bounded history of ended jobs. When a job is evicted from the
-// history, a small record of it stays in JobIDs for a day, so a late repeat of its submission does not run it again.
+// This file deduplicates job submissions for longer than the jobs themselves are stored. A pipeline retains only its
+// most recently ended jobs, which are called its history here. When a job is evicted from the history, a small record
+// of it stays in JobIDs for a day, so a late repeat of its submission does not run it again.
 //
-// Only IDs that the submitter chose are remembered. Such a job has a non-zero Nonce. All times come from commands, so
-// that all nodes expire the same IDs.
+// Only IDs that the submitter chose are remembered. Such a job has a non-zero Nonce, a random number that identifies
+// its submission. All times come from the commands in the Raft log, so that all nodes expire the same IDs.
 
 const (
-	// featureJobIDs is the feature version (State.Rules) that introduced Job.Nonce, Jobs.IDs and Replace.
+	// featureJobIDs is the feature version (State.Rules) that introduced remembered IDs, and the command Replace, which
+	// submits a job in place of an existing one with the same ID.
 	featureJobIDs = 5
 
 	kindRememberIDs Kind = "remember_ids"
@@ -40,8 +42,8 @@ var finalStates = []JobState{JobDone, JobFailed, JobTimedOut, JobCancelled}
 // pastJob is the immutable record of a job that has been evicted from the history.
 type pastJob struct {
 	idHash              uint64
-	acceptedMS, endedMS int64
-	docHash             uint32
+	acceptedMS, endedMS int64  // when the job was accepted and when it ended, in Unix milliseconds
+	docHash             uint32 // hash of the submitted document
 	nonce               uint32 // random ID of the submission (Job.Nonce)
 	attempt             int32
 	state               uint8 // index into finalStates
@@ -55,7 +57,7 @@ func (p *pastJob) isExpired(nowMS int64) bool { return p.endedMS+idRetentionMS <
 // immutable, and shares most of its memory with earlier versions. A nil JobIDs is empty.
 type JobIDs struct {
 	byHash, byAge sortedSet[*pastJob]
-	checksumSum   uint64 // sum of the jobs' checksums
+	checksumSum   uint64 // sum of the jobs' checksums, updated as jobs are added and removed
 }
 
 // mutableCopy returns a copy of ids that may be modified. It takes constant time.

@@ -10,11 +10,15 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// This file encodes JobIDs, the IDs of past jobs that deduplicate submissions, for snapshots and state transfers. The
-// format exists from feature version 5 (State.Rules) on. Integers are little-endian, and sizes are in bytes.
+// This file encodes JobIDs for snapshots and state transfers. JobIDs has a small entry, a pastJob, for each ended job
+// whose full record has been discarded, so that a repeated submission is still recognized as a duplicate. The format
+// exists from feature version 5 on. Integers are little-endian, and sizes are in bytes.
 //
 //	ids: job count (8), sum of the job checksums (8), jobs
 //	job: idHash, acceptedMS, endedMS (8 each), docHash, nonce, attempt (4 each), state (1)
+//
+// idHash and docHash are hashes of the job's ID and document, and nonce is the random ID of its submission. state says
+// how the job ended, as an index into finalStates.
 
 const (
 	idsHeaderBytes = 2 * 8

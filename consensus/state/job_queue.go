@@ -8,16 +8,19 @@ import (
 	"weir/topology"
 )
 
-// This file applies the commands of the job queue. From feature version 4 (State.Rules) on, a submitted job waits in
-// its pipeline's Backlog. It is opened, that is, handed to the tap, only when the pipeline can take it:
+// This file applies the commands of the job queue. From feature version 4 on, a submitted job waits in its pipeline's
+// Backlog. It is opened, that is, handed to the tap, only when the pipeline can take it:
 //
 //	Enqueue ──> scheduled ──(1)──> ready ──(2)──> Jobs.Open ──(3)──> Jobs.Ended
 //
-//  1. A Release command, which brings the current time, finds the job due. A job without a delay starts out ready.
+//  1. A Release command, which carries the current time, finds the job due. A job without a delay starts out ready.
 //  2. Fewer jobs are open than the limit Jobs.Window allows. The job gets its Number, and the tap reads it.
-//  3. A job update (the type News, in a Tell command) reports that the job has ended. It moves to the history.
+//  3. A job update, whose type is named News, reports that the job has ended. It moves to the history, Jobs.Ended.
 //
-// Each command in this file raises the feature version, so all nodes must support version 4 (RulesQueue).
+// A job may have a callback: a URL to which it is posted once it has ended. Until that has happened, the job is
+// retained, and counts against the same size limit as the open jobs.
+//
+// Each command in this file raises the feature version, so all nodes must support version 4.
 
 const (
 	// featureBacklog is the feature version that introduced backlogs and schedules.
@@ -28,8 +31,8 @@ const (
 	kindCancelJobs  Kind = "cancel"
 	kindReleaseJobs Kind = "release"
 
-	// JobsMaxUnset is the job limit (topology.Jobs.Max) of a tap whose pipeline file sets no limits. It is the default
-	// that releases before 0.4.0 stored, and is interpreted as JobsMaxDefault.
+	// JobsMaxUnset is the stored limit on the number of jobs (topology.Jobs.Max) if the pipeline file sets no limits.
+	// Releases before 0.4.0 stored this number as their default. It is interpreted as JobsMaxDefault.
 	JobsMaxUnset   = 10_000
 	JobsMaxDefault = 100_000
 	// BacklogBytesDefault is the default limit on the total size of a pipeline's unfinished jobs.
@@ -74,8 +77,8 @@ type queueEditor struct {
 	endedInBacklog []*Job // jobs that the command ended without opening them
 }
 
-// editQueue returns an editor for the named pipeline. It copies the path to the backlog, so that the previous State is
-// not modified.
+// editQueue returns an editor for the named pipeline. It copies the pipeline, its Jobs and its Backlog on write, so
+// that the previous State is not modified.
 func (s *State) editQueue(name string) (*queueEditor, error) {
 	p, err := s.mutableOpenJobs(name)
 	if err != nil {
@@ -85,7 +88,8 @@ func (s *State) editQueue(name string) (*queueEditor, error) {
 	return &queueEditor{Jobs: p.Jobs, state: s, pipeline: p}, nil
 }
 
-// applyQueueCommand applies Enqueue, Replace, Requeue, Cancel or Release, and returns the jobs that the command ended.
+// applyQueueCommand applies Enqueue, Requeue, Cancel, Release or Replace, and returns the jobs that the command ended.
+// Replace swaps a job that is not open for another one with the same ID.
 func (s *State) applyQueueCommand(c Command) (endedJobBatch, error) {
 	q, err := s.editQueue(c.Name)
 	if err != nil {
@@ -107,6 +111,7 @@ func (s *State) applyQueueCommand(c Command) (endedJobBatch, error) {
 	if err != nil || len(q.endUpdates)+len(q.endedInBacklog) == 0 {
 		return endedJobBatch{}, err
 	}
+	// The previous State shares the history, so copy it, with capacity for the new entries.
 	q.cloneHistory(len(q.endedInBacklog))
 	for _, job := range q.endedInBacklog {
 		q.appendToHistory(job)
@@ -131,8 +136,9 @@ func (s *State) Enqueues(pipeline string, submitted []Job) ([]error, error) {
 	return q.enqueue(submitted)
 }
 
-// applyEnqueue applies Enqueue. The entire command is rejected if any job is, or if the command is a delayed copy of a
-// rejected submission.
+// applyEnqueue applies Enqueue. The entire command is rejected if any of its jobs is. It is also rejected if it is
+// fenced off: one of its jobs may have been rejected since the command was created, and a delayed copy of the command
+// must not add that job after all.
 func (q *queueEditor) applyEnqueue(c Command) error {
 	if q.state.isFencedOff(c, q.Jobs) {
 		return ErrBusy
@@ -152,17 +158,17 @@ func (q *queueEditor) enqueue(submitted []Job) ([]error, error) {
 	rejections := make([]error, len(submitted))
 	for i := range submitted {
 		job := &submitted[i]
-		// old is a job with this ID that the State still holds. past is the summary of one that has left the history.
-		old, past := existing[job.ID], q.IDs.find(job)
+		// A held job is still in the State in full. Of a job that has left the history, IDs has only a summary.
+		held, summary := existing[job.ID], q.IDs.find(job)
 		switch {
-		case old != nil:
-			rejections[i] = checkSameDoc(old, job)
-		case past == nil:
+		case held != nil:
+			rejections[i] = checkSameDoc(held, job)
+		case summary == nil:
 			rejections[i] = q.addAttempt(*job, limits)
 			if rejections[i] == nil {
 				existing[job.ID] = job
 			}
-		case past.docHash != docHash(job.Doc):
+		case summary.docHash != docHash(job.Doc):
 			rejections[i] = docConflictError(job.ID)
 		}
 	}
@@ -197,11 +203,13 @@ func (q *queueEditor) effectiveLimits() (topology.Jobs, error) {
 // addAttempt adds the next attempt of a job to the backlog, or returns ErrBusy if that would exceed the limits.
 func (q *queueEditor) addAttempt(job Job, limits topology.Jobs) error {
 	job.Attempt++
-	job.Ticket = q.Tickets + 1 // the job's sequence number in the order of arrival
+	// A job's Ticket is its sequence number in the order of arrival, and Tickets is the last one that was assigned.
+	job.Ticket = q.Tickets + 1
 	job.TimeoutMS = cmp.Or(job.TimeoutMS, limits.Timeout.Milliseconds())
+	// limits.Partial is the pipeline's setting for all of its jobs.
 	job.AllowPartial = job.AllowPartial || limits.Partial
 	if !q.state.RemembersIDs() {
-		job.Nonce = 0 // older feature versions do not store the random ID of a submission
+		job.Nonce = 0 // Nonce is the random ID of a submission, which older feature versions do not store
 	}
 	w := newWaitingJob(&job)
 	if q.Backlog.Len()+len(q.Open) >= limits.Max || q.Backlog.totalBytes+int64(q.openBytes+w.accountedBytes()) > int64(limits.Bytes) {
@@ -209,7 +217,7 @@ func (q *queueEditor) addAttempt(job Job, limits topology.Jobs) error {
 	}
 	q.Tickets++
 	if job.AtMS <= job.AcceptedMS {
-		q.Turns++ // counts the jobs that have become ready
+		q.Turns++ // Turns counts the jobs that have become ready, which gives them their order
 		w.readySeq = q.Turns
 	}
 	q.Backlog.add(w)
@@ -270,6 +278,7 @@ func (q *queueEditor) removeEnded(remove map[*Job]bool) {
 		}
 		return remove[job]
 	})
+	// Rebuild the lookup hashes of the remaining jobs.
 	q.rehashHistory()
 	for i := len(q.Calling) - 1; i >= 0; i-- {
 		if remove[q.Calling[i]] {
@@ -299,8 +308,9 @@ func (q *queueEditor) applyCancel(refs []Job, nowMS int64) error {
 // endWaitingJob ends a job that is in the backlog. It returns false if there is no space to retain the job for its
 // callback.
 //
-// A callback's outcome is reported by job Number, so a job with a callback is opened and ended in one step. Other jobs
-// go straight to the history, because the tap has to skip over every number that is used up in this way.
+// A callback's outcome is reported by job Number, which a job gets only when it is opened. A job with a callback is
+// therefore opened and ended in one step. Other jobs go straight to the history without a Number, because the tap
+// would have to skip over each Number whose job it never reads.
 func (q *queueEditor) endWaitingJob(w *waitingJob, state JobState, nowMS int64) bool {
 	if w.callback() == "" {
 		q.Backlog.remove(w)
@@ -309,6 +319,7 @@ func (q *queueEditor) endWaitingJob(w *waitingJob, state JobState, nowMS int64) 
 		q.endedInBacklog = append(q.endedInBacklog, job)
 		return true
 	}
+	// The open jobs may exceed the size up to which new jobs are accepted by the maximum size of one log entry.
 	if q.openBytes+w.accountedBytes() > q.state.openCapacity(q.Jobs, maxAcceptBytes+EntryBytesMax) {
 		return false
 	}

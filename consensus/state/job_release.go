@@ -1,6 +1,7 @@
 package state
 
-// This file moves jobs out of the backlog. A job is open from the time when the tap may read it until it ends.
+// This file moves jobs out of the backlog. A waiting job is "scheduled" until its start time, and then "ready". It is
+// "open" from the time when the tap may read it until it ends.
 //
 // The tap uses Release commands to set the limit on open jobs, Jobs.Window. Every log entry that ends an open job also
 // opens the next ready one, so starting a job takes no entry of its own.
@@ -20,6 +21,7 @@ func Release(pipeline string, maxOpen int, nowMS int64) Command {
 	return Command{Version: commandVersion, Kind: kindReleaseJobs, Name: pipeline, Window: maxOpen, NowMS: nowMS}
 }
 
+// applyRelease applies a Release command to q, a writable copy of one pipeline's jobs.
 func (q *queueEditor) applyRelease(maxOpen int, nowMS int64) {
 	q.Window = min(max(maxOpen, 0), WindowMax)
 	for fired, bytes := 0, 0; fired < maxTimersPerRelease && bytes < maxBytesPerRelease; fired++ {
@@ -31,7 +33,9 @@ func (q *queueEditor) applyRelease(maxOpen int, nowMS int64) {
 		if w.isScheduled() {
 			q.makeReady(w, nowMS)
 		} else if !q.endWaitingJob(w, JobTimedOut, nowMS) {
-			return // there is no space yet to retain the job for its callback
+			// A job with a callback (a notification of its result) must be retained until that is sent, and there is no
+			// space for it yet.
+			return
 		}
 	}
 }
@@ -39,7 +43,8 @@ func (q *queueEditor) applyRelease(maxOpen int, nowMS int64) {
 // makeReady queues a scheduled job after the ready jobs of the same priority.
 func (q *queueEditor) makeReady(w *waitingJob, nowMS int64) {
 	q.Backlog.remove(w)
-	q.Turns++ // counts the jobs that have become ready
+	// Turns counts the jobs that have become ready, and so gives each its position in the queue.
+	q.Turns++
 	ready := *w
 	ready.readySeq = q.Turns
 	ready.notBeforeMS = min(w.notBeforeMS, nowMS)
@@ -70,7 +75,8 @@ func (s *State) openReadyJobs() {
 	}
 }
 
-// nextToOpen returns the result of p.nextReady if that job fits into the space for open jobs, and nil otherwise.
+// nextToOpen returns the pipeline's first ready job if it may be opened and fits into the byte limit for open jobs.
+// Otherwise it returns nil.
 func (s *State) nextToOpen(p *Pipeline) *waitingJob {
 	w := p.nextReady()
 	if w == nil || p.Jobs.openBytes+w.accountedBytes() > s.admissionCapacity(p.Jobs) {

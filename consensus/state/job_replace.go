@@ -7,8 +7,11 @@ import (
 
 const kindReplaceJob Kind = "replace"
 
-// JobVersion identifies a state of a job for the compare-and-swap in Replace. It changes whenever the job is replaced,
-// is retried, becomes due, is opened or ends. The zero value stands for a job that does not exist.
+// JobVersion identifies a state of a job for the compare-and-swap in Replace. A job first waits in the backlog. It is
+// open from when the pipeline's tap may read it until it ends, and only then does it have a Number.
+//
+// The version changes whenever the job is replaced, is retried, reaches its scheduled time, is opened or ends. The zero
+// value stands for a job that does not exist.
 type JobVersion struct {
 	Nonce   uint32   `json:"nonce,omitempty"` // random ID of the submission that created the job
 	Attempt int      `json:"attempt,omitempty"`
@@ -50,7 +53,9 @@ func (q *queueEditor) applyReplace(c Command) error {
 		return nil // duplicate of a command that was already applied
 	case version != c.Seen || version.Open: // Seen is the version that the proposer expects
 		return fmt.Errorf("job %s has changed meanwhile: try again", job.ID)
-	case q.state.isFencedOff(c, q.Jobs): // a delayed submission, whose client may already have been told that the queue is busy
+	// The command was delayed, and its client may have been told meanwhile that the queue is busy. The job must then not
+	// be added after all.
+	case q.state.isFencedOff(c, q.Jobs):
 		return ErrBusy
 	case old == nil:
 		return q.addAttempt(job, limits)

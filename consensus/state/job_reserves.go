@@ -3,15 +3,18 @@ package state
 // All pipelines share the limited space for jobs in the State. Without isolation, stalled pipelines could fill that
 // space and stop a healthy one.
 //
-// From featureReserves on, each pipeline therefore has a private reserve, and only its bytes beyond the reserve count
-// against the shared limits. Stalled pipelines can then slow a healthy one down, but cannot stop it. There is one
-// reserve for open jobs, which have been released to the tap, and one for the jobs that wait in the backlog.
+// From the feature version featureReserves on, each pipeline therefore has private reserves, and only its bytes beyond
+// them count against the shared limits. Stalled pipelines can then slow a healthy one down, but cannot stop it.
+//
+// A job first waits in the backlog. It is then opened, which means that it is released to the pipeline's tap, and stays
+// open until it ends. A pipeline has one reserve for its waiting jobs, and one for its open jobs. In this file, a *Jobs
+// holds the jobs of one pipeline.
 
 const (
 	// featureReserves is the feature version (State.Rules) that introduced reserves.
 	featureReserves = 5
-	// openReserveBytes is the reserve for open jobs. One half is for opening jobs, and holds a job of the maximum size.
-	// The other half is for results.
+	// openReserveBytes is the reserve for open jobs. One half is for the submitted documents, and fits one of the maximum
+	// size. The other half is for the results that are stored for those jobs.
 	openReserveBytes = 256 << 10
 	// backlogReserveBytes is the reserve for waiting jobs. These reserves are carved out of maxTotalBacklogBytes.
 	backlogReserveBytes = 1 << 20
@@ -26,30 +29,31 @@ func (s *State) openReserve() int {
 }
 
 // sharedBytesUsed returns how many bytes of a pipeline's open jobs count against the shared limits.
-func (s *State) sharedBytesUsed(j *Jobs) int { return max(j.openBytes-s.openReserve(), 0) }
+func (s *State) sharedBytesUsed(jobs *Jobs) int { return max(jobs.openBytes-s.openReserve(), 0) }
 
-// sharedBytesAvailable returns the part of a shared limit that pipelines other than j's do not use.
-func (s *State) sharedBytesAvailable(j *Jobs, limit int) int {
+// sharedBytesAvailable returns how much of a shared limit remains after subtracting what the other pipelines use.
+func (s *State) sharedBytesAvailable(jobs *Jobs, limit int) int {
 	open, _ := s.totalJobBytes()
-	return max(limit-(open-s.sharedBytesUsed(j)), 0)
+	return max(limit-(open-s.sharedBytesUsed(jobs)), 0)
 }
 
 // openCapacity returns the size that a pipeline's open jobs may reach under the given shared limit.
-func (s *State) openCapacity(j *Jobs, limit int) int {
-	return s.openReserve() + s.sharedBytesAvailable(j, limit)
+func (s *State) openCapacity(jobs *Jobs, limit int) int {
+	return s.openReserve() + s.sharedBytesAvailable(jobs, limit)
 }
 
 // admissionCapacity returns the total size of open jobs, in bytes, up to which a pipeline may open more. It is half of
-// the reserve, plus three quarters of the shared space that the other pipelines leave.
-func (s *State) admissionCapacity(j *Jobs) int {
-	return s.openReserve()/2 + s.sharedBytesAvailable(j, maxAcceptBytes)/4*3
+// the reserve, plus three quarters of what the other pipelines leave of maxAcceptBytes, the shared limit that applies
+// to new jobs.
+func (s *State) admissionCapacity(jobs *Jobs) int {
+	return s.openReserve()/2 + s.sharedBytesAvailable(jobs, maxAcceptBytes)/4*3
 }
 
 // backlogCapacity returns the size that a pipeline's unfinished jobs may reach, given the other pipelines' backlogs.
-func (s *State) backlogCapacity(j *Jobs) int64 {
+func (s *State) backlogCapacity(jobs *Jobs) int64 {
 	free := int64(maxTotalBacklogBytes)
 	for i := range s.Pipelines {
-		if other := s.Pipelines[i].Jobs; other != nil && other != j {
+		if other := s.Pipelines[i].Jobs; other != nil && other != jobs {
 			free -= other.Backlog.accountedBytes()
 		}
 	}
@@ -57,6 +61,7 @@ func (s *State) backlogCapacity(j *Jobs) int64 {
 		return free
 	}
 	// Set aside a reserve for every pipeline that may exist, but leave this one its own reserve if that much is free.
+	// Pipelines that call registered HTTP workers (processors) have a separate limit on their number.
 	return max(free-(maxPipelines+maxProcessorPipelines)*backlogReserveBytes, min(free, backlogReserveBytes))
 }
 
@@ -68,8 +73,9 @@ func (s *State) NeedsReserves() bool {
 	}
 	for i := range s.Pipelines {
 		p := &s.Pipelines[i]
-		// The limit on the number of open jobs allows this ready job, so only a lack of space keeps it from being open.
-		if w := p.nextReady(); w != nil && p.Jobs.openBytes+w.accountedBytes() <= openReserveBytes/2 {
+		// nextReady returns a waiting job that may start, and that the limit on the number of open jobs allows. Only a lack
+		// of space keeps such a job in the backlog, so check whether it would fit into a reserve.
+		if job := p.nextReady(); job != nil && p.Jobs.openBytes+job.accountedBytes() <= openReserveBytes/2 {
 			return true
 		}
 	}

@@ -7,17 +7,18 @@ import (
 	"slices"
 )
 
-// This file accounts for the space that jobs take in the State's JSON encoding. That covers open jobs, which have been
-// released to the tap, and the history of ended jobs. Jobs that wait in a Backlog are stored and limited separately.
+// This file accounts for the space that jobs take in the State's JSON encoding. That covers open jobs, which the
+// pipeline's tap may read and which have not ended, and the history of ended jobs. Jobs that still wait in a Backlog
+// are stored and limited separately.
 //
 // The limits apply to all pipelines together, because this part of the State must fit into one consensus message.
-// job_reserves.go adds a private reserve for each pipeline.
+// On top of these shared limits, each pipeline has a private reserve: space for open jobs that no other can use.
 
 const (
 	// maxAcceptBytes is the size that the open jobs may reach by accepting a new job.
 	maxAcceptBytes = 4 << 20
 	// maxOpenBytes is the size that the open jobs may reach by storing a result. The headroom above maxAcceptBytes holds
-	// two commands full of results.
+	// two Raft log entries of the maximum size, filled with results.
 	maxOpenBytes = maxAcceptBytes + 2*EntryBytesMax
 	// maxHistoryBytes is the maximum size of the ended jobs.
 	maxHistoryBytes = 4 << 20
@@ -33,7 +34,8 @@ func (j *Jobs) UnmarshalJSON(b []byte) error {
 	if err := json.Unmarshal(b, (*plain)(j)); err != nil {
 		return err
 	}
-	// Jobs that are retained only for a pending callback (Calling) count as open.
+	// A job may have a callback, a URL to notify when the job ends. Calling holds the jobs that have left the history
+	// while their callback is still pending. They count as open.
 	for _, job := range slices.Concat(j.Open, j.Calling) {
 		j.openBytes += job.accountedBytes()
 	}
@@ -44,7 +46,8 @@ func (j *Jobs) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-// HasRoomForResults reports whether there is enough free space to accept a command of results, however large it is.
+// HasRoomForResults reports whether there is enough free space for one more Raft log entry with job results, however
+// large that entry is.
 func (s *State) HasRoomForResults() bool {
 	open, _ := s.totalJobBytes()
 	return open+EntryBytesMax <= maxOpenBytes
@@ -65,16 +68,16 @@ func (s *State) totalJobBytes() (open, ended int) {
 // with the largest history, so that a busy pipeline cannot push out the few jobs of another. The caller must have
 // cloned s.Pipelines.
 func (s *State) trimHistory() {
-	bytes := func(p Pipeline) int { return cmp.Or(p.Jobs, &Jobs{}).endedBytes }
+	historyBytes := func(p Pipeline) int { return cmp.Or(p.Jobs, &Jobs{}).endedBytes }
 	for _, ended := s.totalJobBytes(); ended > maxHistoryBytes; _, ended = s.totalJobBytes() {
 		largest := &s.Pipelines[0]
 		for i, p := range s.Pipelines {
-			if bytes(p) > bytes(*largest) {
+			if historyBytes(p) > historyBytes(*largest) {
 				largest = &s.Pipelines[i]
 			}
 		}
-		jobs := *largest.Jobs // copy, so that the previous State is not modified
-		jobs.evictOldest(s.retainsForCallbacks())
+		jobs := *largest.Jobs                     // copy, so that the previous State is not modified
+		jobs.evictOldest(s.retainsForCallbacks()) // The argument is true if the cluster's feature version supports Jobs.Calling.
 		largest.Jobs = &jobs
 	}
 }
@@ -108,7 +111,7 @@ func (j *Job) accountedBytes() int {
 	for i := range j.Results {
 		n += j.Results[i].accountedBytes()
 	}
-	for _, role := range j.Skipped {
+	for _, role := range j.Skipped { // the roles that a failure kept the job from reaching
 		n += jsonStringBytes(role)
 	}
 	return n + stepsBytes(j.Steps)
@@ -138,6 +141,7 @@ func (f *JobFailure) accountedBytes() int {
 	return failureOverhead + len(f.Role) + len(f.Node) + jsonStringBytes(f.Reason) + jsonStringBytes(f.Stderr)
 }
 
+// stepsBytes returns the size of a job's trace. Each JobStep records that a role on some node has processed the job.
 func stepsBytes(steps []JobStep) (n int) {
 	for _, s := range steps {
 		n += stepOverhead + len(s.Role) + len(s.Node)

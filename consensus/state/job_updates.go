@@ -7,16 +7,19 @@ import (
 	"weir/topology"
 )
 
-// This file applies job updates (the type News). The nodes that process a job report its results, its failure and
-// finally its end with Tell commands. Results and failures accumulate on the open job, and the end moves the job to
-// the history, Jobs.Ended.
+// This file applies job updates, which have the type News. The nodes that process a job report its results, its
+// failure and finally its end, in Raft commands of the kind Tell. A job is open while it is being processed. Results
+// and failures accumulate on the open job, and the end moves the job to Jobs.Ended, the history of ended jobs.
+//
+// An update may also carry steps, each of which records that one role has forwarded a record of the job, or the outcome
+// of the job's callback, which notifies the submitter that the job has ended.
 
 // maxResultsPerJob is the maximum number of results of a job. Each new result is compared with all earlier ones to
 // detect duplicates.
 const maxResultsPerJob = 1000
 
-// applyJobUpdates applies Tell, and returns the jobs that the updates have ended. Apart from callback outcomes, it
-// ignores updates for jobs that are not open.
+// applyJobUpdates applies the updates of one Tell command to the named pipeline, and returns the jobs that they have
+// ended. Apart from callback outcomes, it ignores updates for jobs that are not open.
 //
 // If the State has no space for a result, the command is rejected with ErrBusy. Other updates are never rejected for
 // lack of space, because only the end of a job frees any. A failure that does not fit is shortened instead.
@@ -25,7 +28,7 @@ func (s *State) applyJobUpdates(name string, updates []News) (ended endedJobBatc
 	if err != nil {
 		return ended, err
 	}
-	jobs, topo := p.Jobs, p.Whole() // the pipeline's definition, including draining roles
+	jobs, topo := p.Jobs, p.Whole() // Whole returns the pipeline's complete definition, including draining roles
 	// Only the end of a job and the outcome of a callback (Called) modify the history.
 	if slices.ContainsFunc(updates, func(u News) bool { return u.Ended != "" || u.Called != "" }) {
 		jobs.cloneHistory(len(updates))
@@ -57,15 +60,17 @@ func (s *State) applyJobUpdates(name string, updates []News) (ended endedJobBatc
 		ended = endedJobBatch{name, append(ended.jobs, &job)}
 	}
 	for limits := jobLimits(topo); limits != nil && len(jobs.Ended) > limits.History; {
+		// If the cluster's feature version supports it, an evicted job is retained elsewhere while its callback is pending.
 		jobs.evictOldest(s.retainsForCallbacks())
 	}
 	s.trimHistory()
+	// The IDs of evicted jobs are remembered for a while. Drop those that have expired or exceed the limit.
 	s.trimIDs(jobs.EndedMS, maxPastJobs)
 	return ended, nil
 }
 
-// NoRoom is the failure reason of a job whose result, or whose real failure reason, did not fit into the State. Every
-// open job may get it, so it must be short.
+// NoRoom means "out of space". It is the failure reason of a job whose result, or whose real failure reason, did not
+// fit into the State. Every open job may get this text, so it must be short.
 const NoRoom = "the cluster had no room for the outcome"
 
 // applyUpdate merges one update into the job. It ignores duplicate results and steps, and keeps only the first failure.

@@ -16,11 +16,11 @@ type awaitedJob struct {
 	ended   *Job // nil until the job ends
 }
 
-// Awaited is a registry of waiters. It captures the outcomes of the jobs that a node's callers are waiting for.
+// Awaited is the set of jobs that callers on this node are waiting for. It captures the outcome of each one.
 //
 // Polling the State is not enough. It keeps a bounded history of ended jobs, and a single log entry can both end a job
 // and push it out of that history. A caller therefore registers with Await, the node passes each applied entry to
-// Take, and the caller reads the outcome with Ended.
+// Take, which moves the ended jobs out of the entry, and the caller reads the outcome with Ended.
 //
 // The zero value is ready to use, and safe for concurrent use.
 type Awaited struct {

@@ -12,14 +12,17 @@ import (
 // A job is a JSON document that a client submits to a pipeline. The pipeline's tap reads the job from the replicated
 // State, and its sink writes the results back, so a job is as durable as the State itself.
 //
-// A job is in one of three collections of Jobs:
+// A job moves through three collections of Jobs:
 //
 //  1. Backlog: it waits for its due time or for a worker (see job_queue.go).
-//  2. Open: it has a Number, and the tap has read it or is about to.
-//  3. Ended: it is in the bounded history of finished jobs.
+//  2. Open: it is in progress. Opening a job gives it a Number, and makes it available to the tap.
+//  3. Ended: it is in the history, a bounded list of finished jobs.
 //
-// Submit and Retry, which this file implements, bypass the backlog. They serve clusters whose nodes do not all support
-// it.
+// A job may have a callback, an HTTP POST that announces its end. If the job is dropped from the history before that
+// POST is made, it waits in a fourth collection, Calling.
+//
+// Submit and Retry, which this file implements, open jobs directly. They are used in clusters in which some node's
+// release does not support the backlog.
 
 const (
 	// JobBytesMax is the maximum size of a job's document, and also of all its results together.
@@ -53,7 +56,7 @@ type Job struct {
 	State      JobState    `json:"state"`
 	Results    []JobResult `json:"results,omitempty"`
 	Failure    *JobFailure `json:"failure,omitempty"`  // only the first failure is kept
-	Steps      []JobStep   `json:"steps,omitempty"`    // timings of the roles that have processed the job
+	Steps      []JobStep   `json:"steps,omitempty"`    // timings of the roles, of any kind, that have processed the job
 	Callback   string      `json:"callback,omitempty"` // URL that the job is posted to when it ends; optional
 	Called     string      `json:"called,omitempty"`   // outcome of the callback; "" while it is pending
 
@@ -73,7 +76,7 @@ type Job struct {
 // Ended reports whether the job is in a final state, which only a retry can change.
 func (j *Job) Ended() bool { return j.State != JobScheduled && j.State != JobAccepted }
 
-// JobStep records that a role has processed a record of a job.
+// JobStep records that a role has processed a record of a job. The role need not be a built-in step.
 type JobStep struct {
 	Role    string `json:"role"`
 	Node    string `json:"node"`
@@ -103,10 +106,12 @@ type News struct {
 	Number  uint64      `json:"number"`
 	Result  *JobResult  `json:"result,omitempty"`
 	Failure *JobFailure `json:"failure,omitempty"`
-	Steps   []JobStep   `json:"steps,omitempty"`  // roles passed by the record behind Result or Failure
-	Ended   JobState    `json:"ended,omitempty"`  // JobDone: all records are acked; becomes JobFailed given a Failure
-	AtMS    int64       `json:"at_ms,omitempty"`  // time of Ended, in Unix milliseconds
-	Called  string      `json:"called,omitempty"` // outcome of the callback
+	Steps   []JobStep   `json:"steps,omitempty"` // the roles that processed the record which led to Result or Failure
+	// Ended is the job's final state, if this update ends it. JobDone only says that all its records are acked: a job that
+	// has a Failure then becomes JobFailed.
+	Ended  JobState `json:"ended,omitempty"`
+	AtMS   int64    `json:"at_ms,omitempty"`  // time of Ended, in Unix milliseconds
+	Called string   `json:"called,omitempty"` // outcome of the callback
 }
 
 // Jobs holds all jobs of one pipeline.
@@ -121,13 +126,14 @@ type Jobs struct {
 
 	Backlog *Backlog `json:"backlog,omitempty"` // nil if no job is waiting
 	Window  int      `json:"window,omitempty"`  // limit on the length of Open, set by the tap
-	Tickets uint64   `json:"tickets,omitempty"` // most recently assigned Job.Ticket
-	Turns   uint64   `json:"turns,omitempty"`   // counter of the jobs that have become ready; orders those of one priority
+	Tickets uint64   `json:"tickets,omitempty"` // most recently assigned Job.Ticket, the arrival number in the Backlog
+	// Turns counts the jobs in the Backlog that have become ready to start. Jobs of equal priority start in that order.
+	Turns uint64 `json:"turns,omitempty"`
 
-	IDs *JobIDs `json:"ids,omitempty"` // IDs of jobs evicted from Ended; nil if none
+	IDs *JobIDs `json:"ids,omitempty"` // IDs of jobs dropped from Ended, kept to detect repeated submissions; nil if none
 
 	openBytes, endedBytes int      // sizes of Open plus Calling, and of Ended
-	evictedBytes          int      // size of the evicted jobs still in Ended's backing array
+	evictedBytes          int      // size of the jobs that were dropped from Ended, but are still in its backing array
 	endedHashes           []idHash // hash of the ID of each job in Ended
 }
 
@@ -140,9 +146,9 @@ func Submit(pipeline string, jobs ...Job) Command {
 	return Command{Version: commandVersion, Kind: kindSubmitJobs, Name: pipeline, Jobs: jobs}
 }
 
-// Probe returns a command that tests whether jobs exist, for a node whose own State may be stale. It is a Submit
-// without documents, and accepts nothing. It is rejected with ErrBusy if none of the jobs exists. An empty pipeline
-// name matches all pipelines.
+// Probe returns a command that checks whether any of the jobs exists, for a node whose own State may be stale. It is
+// unrelated to health probes. The command is encoded as a Submit without documents, and adds no job. If none of the
+// jobs exists, it is rejected with ErrBusy, which here means "not found". An empty pipeline name matches all pipelines.
 func Probe(pipeline string, ids ...string) Command {
 	c := Submit(pipeline)
 	for _, id := range ids {
@@ -175,6 +181,7 @@ func (j *Jobs) Find(id string) *Job {
 			return job
 		}
 	}
+	// historyCandidates narrows the history down to the jobs whose ID hash matches.
 	for _, list := range [2][]*Job{slices.Collect(j.historyCandidates([]Job{{ID: id}})), j.Calling} {
 		for _, job := range slices.Backward(list) {
 			if job.ID == id && !job.Retried {
@@ -270,7 +277,8 @@ func (p *Pipeline) checkAcceptsJobs() error {
 }
 
 // prepareSubmit returns the writable jobs of a pipeline and their limits, or an error if the pipeline does not accept
-// jobs. The byte limit is capped at the space that the other pipelines leave.
+// jobs. The open jobs of all pipelines share a budget of maxAcceptBytes, so the byte limit is capped at the part that
+// the other pipelines do not use.
 func (s *State) prepareSubmit(name string) (jobs *Jobs, limits topology.Jobs, err error) {
 	p, err := s.mutableJobs(name)
 	if err != nil {
@@ -373,6 +381,7 @@ func (s *State) applyRetry(name string, refs []Job) error {
 	}
 	prev, next := *current, *current
 	prev.Retried, next.AcceptedMS = true, refs[0].AcceptedMS
+	// If the cluster's feature version supports Jobs.Calling, the old attempt waits there for a pending callback.
 	if s.retainsForCallbacks() {
 		jobs.retainForCallback(&prev)
 	}

@@ -42,8 +42,9 @@ type Pipeline struct {
 	// Ejected lists the unhealthy nodes that temporarily get no keyed records of a role, oldest first.
 	Ejected []Ejection `json:"ejected,omitempty"`
 
-	// Opened and Claims are cleared when a failed pipeline is applied again, unless it can resume (State.GoesOn).
-	Opened []Opening `json:"opened,omitempty"` // files that the sinks have truncated
+	// Opened lists the output files that the sinks have already truncated, and must append to from now on. Opened and
+	// Claims are cleared when a failed pipeline is applied again, unless it can resume from its checkpoints.
+	Opened []Opening `json:"opened,omitempty"`
 	Claims []Claim   `json:"claims,omitempty"` // partitions of the taps, sorted by role and partition
 
 	// Retired holds the partitions whose input no longer exists. It is cleared together with Claims.
@@ -56,7 +57,7 @@ type Pipeline struct {
 
 	Jobs *Jobs `json:"jobs,omitempty"` // nil until the first job
 
-	Runs Runs `json:"runs,omitzero"` // state and history of the cron schedule
+	Runs Runs `json:"runs,omitzero"` // state and history of the runs that the cron schedule starts
 }
 
 // Failure describes why a pipeline has failed.
@@ -65,7 +66,8 @@ type Failure struct {
 	ExitCode int    `json:"exit_code"`
 }
 
-// Whole returns the pipeline's definition including its draining roles and edges. Nodes serve both parts.
+// Whole returns the pipeline's complete definition: the current roles and edges, plus those that are still draining.
+// Nodes serve both. The name has nothing to do with `mode: whole`.
 func (p Pipeline) Whole() topology.Pipeline {
 	full := p.Pipeline
 	if p.Leaving.IsZero() {
@@ -111,7 +113,7 @@ func (p Pipeline) Upstream(role string) []string {
 	return slices.Sorted(maps.Keys(found))
 }
 
-// Pauses reports whether a role is paused.
+// Pauses reports whether a role is paused, either by name or because it is a tap of a paused pipeline.
 func (p Pipeline) Pauses(r topology.Role) bool {
 	return p.Paused && r.Kind == topology.KindTap || slices.Contains(p.PausedRoles, r.Name)
 }
@@ -139,6 +141,7 @@ func (s *State) mutablePipeline(name string) *Pipeline {
 // Unfinished returns the roles with `mode: whole` that have not emitted all their results yet. Their input is already
 // acked, so it would be lost if they were removed.
 func (p Pipeline) Unfinished() (roles []string) {
+	// Such a role reads its own results like a tap, so it has a claim, which is Done once all of them are acked.
 	for _, c := range p.Claims {
 		r, _ := p.Role(c.Role)
 		if p.Failed == nil && !c.Done && r.Kind == topology.KindWhole && !slices.Contains(roles, r.Name) {
@@ -148,9 +151,10 @@ func (p Pipeline) Unfinished() (roles []string) {
 	return roles
 }
 
-// isServed reports whether any node serves a role of p, in which case records may be in flight. A one-off run is served
-// exactly as long as the node that started it, p.Owner, is in the roster.
-func (s *State) isServed(p topology.Pipeline) bool {
+// hasServingNode reports whether any node serves a role of p, in which case records may be in flight. A pipeline that a
+// command such as `weir run --join` has started for itself names that command's node in p.Owner. It is served exactly as
+// long as that node is in the roster.
+func (s *State) hasServingNode(p topology.Pipeline) bool {
 	if p.Owner != "" {
 		_, inRoster := s.Node(p.Owner)
 		return inRoster
@@ -169,8 +173,9 @@ func (s *State) applyCreate(p *topology.Pipeline) error {
 	if !exists {
 		return s.applyRevision(p, 0)
 	}
-	// An existing pipeline without a stored plan (Basis) adopts that of an equivalent definition. Revise is a dry run of
-	// the update, and keeps the version if nothing would change.
+	// Basis is an opaque description of the settings that the pipeline's positions, state and output depend on. If the
+	// existing pipeline has none, it adopts that of p, provided that p is equivalent. Revise computes the result of updating
+	// to p without storing it, and keeps the version number if nothing would change.
 	if next, err := s.Revise(*p); old.Basis == "" && err == nil && next.Version == old.Version {
 		s.mutablePipeline(p.Name).Basis = p.Basis
 	}
@@ -227,14 +232,15 @@ func (s *State) applyRemove(name string, version uint64) error {
 		return nil
 	}
 	p.Removed = true
-	if p.Failed != nil || !s.isServed(p.Whole()) {
+	if p.Failed != nil || !s.hasServingNode(p.Whole()) {
 		s.deletePipeline(name)
 	}
 	s.Epoch++
 	return nil
 }
 
-// applyFinishDrain applies Settle: it deletes the draining part of a pipeline, or all of a removed pipeline.
+// applyFinishDrain applies the Settle command, which reports that draining has finished. It deletes the draining part
+// of a pipeline, or all of a removed pipeline.
 func (s *State) applyFinishDrain(name string, version uint64) {
 	p := s.mutablePipeline(name)
 	if p == nil || p.Version != version || !p.Ends() {
@@ -279,6 +285,7 @@ func (s *State) GoesOn(p Pipeline) bool {
 	// Without shards, a role's input survives only if its node has a data directory. Unfinished is called on a copy
 	// without Failed, because it lists nothing for a failed pipeline. At feature version 0, no failed pipeline resumes.
 	unfinished := Pipeline{Pipeline: p.Pipeline, Claims: p.Claims}.Unfinished()
+	// Rules is the feature version, and Disk is set for a node that has a data directory.
 	return s.Rules >= 1 && !slices.ContainsFunc(p.Claims, func(c Claim) bool {
 		holder, _ := s.Node(c.Holder)
 		return slices.Contains(unfinished, c.Role) && !holder.Disk

@@ -3,7 +3,7 @@ package state
 import "weir/topology"
 
 // Leaving is the draining part of a pipeline: the roles and edges that an update has removed, but that may still have
-// records in flight. Nodes keep serving them until a Settle command reports that they are empty.
+// records in flight. Nodes keep serving them until a log entry, the Settle command, records that they are empty.
 //
 // A draining tap stops reading, and a draining edge gets no new records from a role that remains in the pipeline.
 type Leaving struct {
@@ -59,7 +59,7 @@ func removedParts(old, next topology.Pipeline) (l Leaving) {
 
 // removedSequencePaths returns the sequence path settings of the edges that are in old but not in next.
 func removedSequencePaths(old Pipeline, next topology.Pipeline) (paths []edgeSequencePath) {
-	// Whole includes the edges that were already draining.
+	// old.Whole() is the complete old pipeline, including the roles and edges that were already draining.
 	oldPaths, before, after := old.allSequencePaths(), old.Whole().Index(), next.Index()
 	for _, role := range old.Whole().Graph.Roles() {
 		for _, e := range before.Out(role) {

@@ -20,20 +20,23 @@ import (
 //  3. It puts the removed roles and edges into Pipeline.Leaving, where they drain.
 func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 	old, exists := s.Pipeline(p.Name)
+	// Check that the cluster supports shipped files, and that p does not take over another node's one-off run.
 	if err := s.checkShipping(old, p); err != nil {
 		return Pipeline{}, err
 	}
 	if old.Removed {
 		return Pipeline{}, fmt.Errorf("pipeline %s is being removed: apply again when weir status no longer shows it", p.Name)
 	}
-	before := old.Whole() // the old definition, including its draining roles and edges
-	live := s.isServed(before)
-	roles, err := preserveFraming(old, p, live, s.GoesOn(old)) // GoesOn: the new version resumes from the stored positions
+	oldWithDraining := old.Whole() // the old definition, including its draining roles and edges
+	mayHaveRecords := s.hasServingNode(oldWithDraining)
+	// GoesOn reports whether the new version resumes from the stored positions, instead of starting over.
+	roles, err := preserveFraming(old, p, mayHaveRecords, s.GoesOn(old))
 	if err != nil {
 		return Pipeline{}, err
 	}
 	// Unfit lists the nodes that cannot start a shipped role.
 	p.Version, p.Roles, p.Unfit = 1, roles, filterUnfit(old.Unfit, p)
+	// Drop the fields that the cluster's feature version does not include.
 	if p = s.stripUnsupported(p); !exists {
 		return Pipeline{Pipeline: p, Created: s.Index}, nil
 	}
@@ -42,16 +45,16 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 		return old, nil
 	}
 	p.Version = old.Version + 1
-	// Keepers are the nodes that own the ordered roles.
+	// Keepers says which node runs each ordered role.
 	next := Pipeline{Pipeline: p, Created: old.Created, Paused: old.Paused, PausedAt: old.PausedAt, Keepers: old.Keepers, Jobs: old.Jobs}
-	next.Runs = old.runsForSchedule(p.Schedule)
+	next.Runs = old.runsForSchedule(p.Schedule) // the state of the scheduled runs
 	if old.Failed == nil {
 		next.Ejected = old.Ejected
 	}
 	if s.GoesOn(old) {
 		next.Opened, next.Claims = old.Opened, old.Claims // the sinks' output files, and the taps' positions
 		next.Retired = old.Retired                        // the claims on partitions whose input has disappeared
-		next.Shards, next.Hosts = old.Shards, old.Hosts
+		next.Shards, next.Hosts = old.Shards, old.Hosts   // Hosts are the nodes that can hold shards
 	}
 	if err := next.checkShardCounts(); err != nil {
 		return Pipeline{}, err
@@ -67,29 +70,29 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 				"wait until the role is done, or start over with --from-start", p.Name, role)
 		}
 	}
-	if !live {
+	if !mayHaveRecords {
 		next.Claims = pruneClaims(p, next.Claims)
 		return next, nil // no record is in flight, so nothing has to drain
 	}
 	// From feature version 1 on, a failed pipeline may change its maximum record size.
 	if old.Failed != nil && s.Rules >= 1 {
-		before.RecordMax = p.RecordMax // no record is in flight, and the old limit may have caused the failure
+		oldWithDraining.RecordMax = p.RecordMax // no record is in flight, and the old limit may have caused the failure
 	}
-	if err := checkLiveUpdate(before, p); err != nil {
+	if err := checkLiveUpdate(oldWithDraining, p); err != nil {
 		return Pipeline{}, err
 	}
 	if err := checkAssemblers(old, p); err != nil {
 		return Pipeline{}, unsafeErrorf("pipeline %s: %v, or %s", p.Name, err, restartHint)
 	}
 	for _, r := range p.Roles {
-		// A role that emits source records cannot be added again while it is still draining.
+		// A role that emits source records (Reads) cannot be added again while it is still draining (Leaves).
 		if r.Kind.Reads() && old.Leaves(r.Name) {
 			return Pipeline{}, fmt.Errorf("pipeline %s: role %s is still ending: apply again when weir status no longer shows it",
 				p.Name, r.Name)
 		}
 	}
-	next.Leaving = removedParts(before, p)
-	pinOldBundles(next.Leaving.Roles, before)
+	next.Leaving = removedParts(oldWithDraining, p)
+	pinOldBundles(next.Leaving.Roles, oldWithDraining)
 	next.Leaving.Trails = removedSequencePaths(old, p)
 	for _, e := range next.Leaving.Edges {
 		if old.Closed(e) { // the edge had already stopped accepting records
@@ -117,9 +120,11 @@ func pinOldBundles(draining []topology.Role, before topology.Pipeline) {
 // roles (merges and ordered roles) than before. The records that the role holds are already numbered for the old set.
 // An old merge would wait for them forever, and a new one would receive them without their other parts.
 func checkAssemblers(old Pipeline, p topology.Pipeline) error {
-	full, before, after := old.Whole(), assemblersByRole(old.allSequencePaths()), assemblersByRole(p.AllTrails())
+	oldWithDraining, before, after := old.Whole(), assemblersByRole(old.allSequencePaths()), assemblersByRole(p.AllTrails())
 	for _, r := range p.Roles {
-		if _, existed := full.Role(r.Name); !existed || r.Kind.Reads() { // a tap numbers a record only when it sends it
+		// Skip new roles, which hold no records. Also skip the roles that emit source records (Reads), because they number a
+		// record only when they send it.
+		if _, existed := oldWithDraining.Role(r.Name); !existed || r.Kind.Reads() {
 			continue
 		}
 		oldSet, newSet := before[r.Name], after[r.Name]
@@ -210,7 +215,7 @@ func checkLiveUpdate(old, p topology.Pipeline) error {
 
 // endpointKind returns k if records originate or terminate at roles of that kind, and "" otherwise.
 func endpointKind(k topology.Kind) topology.Kind {
-	if k.Reads() || k.Ends() {
+	if k.Reads() || k.Ends() { // Reads: the role emits source records; Ends: it stores its input and acks it
 		return k
 	}
 	return ""
@@ -224,7 +229,8 @@ func samePipeline(a, b topology.Pipeline) bool {
 	a.Basis = b.Basis
 	a.Roles = slices.Clone(a.Roles)
 	for i, r := range a.Roles {
-		if other, _ := b.Role(r.Name); r.SameSettings(other) { // unknown settings are equivalent to none
+		// Treat nil Settings, which mean that they are unknown, as equal to empty ones.
+		if other, _ := b.Role(r.Name); r.SameSettings(other) {
 			a.Roles[i].Settings = other.Settings
 		}
 	}

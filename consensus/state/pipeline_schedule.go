@@ -57,7 +57,8 @@ type Runs struct {
 	SucceededMS int64 `json:"succeeded_ms,omitempty"` // when the last successful run ended
 	Last        []Run `json:"last,omitempty"`         // the most recent runs, oldest first
 
-	Flaw Failure `json:"flaw,omitzero"` // deferred failure, reported when the current run ends
+	// Flaw is a deferred failure: an error that does not stop the current run, but makes it count as failed when it ends.
+	Flaw Failure `json:"flaw,omitzero"`
 }
 
 // Newest returns the most recently started run, or the zero Run.
@@ -159,7 +160,9 @@ func (s *State) applyRunCommand(c Command) error {
 		if p.Runs.Running() {
 			p.Runs.Flaw = Failure{c.Run.Reason, c.Run.ExitCode}
 		}
-	case p.Version != c.At || p.Runs.NextMS != c.Run.SeenMS: // stale: the pipeline's version or its due time has changed
+	// The command is stale if the pipeline's version is no longer c.At, the one that the proposer saw, or if the due time
+	// has changed.
+	case p.Version != c.At || p.Runs.NextMS != c.Run.SeenMS:
 	case c.Kind == kindSetFirstDueTime:
 		p.Runs.NextMS = c.Run.NextMS
 	case c.Kind == kindStartDueRun:
@@ -212,6 +215,7 @@ func (s *State) prepareRun(p *Pipeline) error {
 		if s.hasLostInput(*p) {
 			return fmt.Errorf("the input of a role is lost, and only weir apply starts over: %s", p.Failed.Reason)
 		}
+		// Clear the failure, and readmit the nodes that were ejected as unhealthy.
 		p.Failed, p.Ejected = nil, nil
 	}
 	s.Epoch++
@@ -221,8 +225,8 @@ func (s *State) prepareRun(p *Pipeline) error {
 // hasLostInput reports whether input that a role with `mode: whole` had stored is permanently lost. A node that is
 // merely unreachable does not count, because the run can wait for it.
 func (s *State) hasLostInput(p Pipeline) bool {
-	// Either a shard has lost its last replica, or the pipeline cannot resume (GoesOn) and an unfinished node-local
-	// partition belongs to a node that was declared lost (GaveUp).
+	// The input is lost in two cases. Either a shard has lost its last replica. Or GoesOn reports that the pipeline cannot
+	// resume, and a partition that only one node can read is unfinished, although that node was declared lost (GaveUp).
 	return slices.ContainsFunc(p.Shards, func(sh Shard) bool { return sh.Lost }) ||
 		!s.GoesOn(p) && slices.ContainsFunc(p.Claims, func(c Claim) bool { return !c.Done && !c.Shared && s.GaveUp(c.Holder) })
 }
@@ -291,8 +295,8 @@ func (p Pipeline) runsForSchedule(next topology.Schedule) Runs {
 	return p.Runs
 }
 
-// Schedules reports whether a command involves a schedule. Such a command raises the feature version, so all nodes must
-// support version 4 (RulesQueue).
+// Schedules reports whether a command involves a schedule. Such a command raises the feature version to 4, the constant
+// RulesQueue, so all nodes must support that version.
 func (c Command) Schedules() bool {
 	return c.Run != nil || c.Pipeline != nil && c.Pipeline.Schedule.Cron != ""
 }

@@ -7,16 +7,17 @@ import (
 	"weir/topology"
 )
 
-// A shipped role has its definition in the log (see topology.Role.Spec), so any node that executes shipped programs can
-// run it without a pipeline file. This file tracks the nodes that are unfit for such a role, which means that they
-// cannot start it, and validates updates of pipelines that ship roles.
+// A role is shipped if the Raft log holds its definition (topology.Role.Spec). Any node that accepts programs from
+// other nodes can then run it without a pipeline file. A node is unfit for such a role if it cannot start it. This file
+// tracks the unfit nodes, and validates updates of pipelines that have shipped roles.
 
 // kindSetNodeUnfit uses Command.Name (the pipeline), Role and IDs (the node). It reuses the field Paused as its flag:
 // true means that the node cannot start the role.
 const kindSetNodeUnfit Kind = "unfit"
 
 // Unfit returns a command that reports that a node cannot start a shipped role or, if unfit is false, that it can
-// again. In the meantime, other nodes take over its keys, or the entire role if that is ordered.
+// again. While the node is unfit, other nodes take over its slots of the role's keyed edges. If the role is an ordered
+// one, another node takes over all of its work.
 func Unfit(pipeline, role string, id topology.NodeID, unfit bool) Command {
 	return Command{Version: commandVersion, Kind: kindSetNodeUnfit, Name: pipeline, Role: role, IDs: []topology.NodeID{id}, Paused: unfit}
 }
@@ -38,7 +39,7 @@ func (s *State) applyUnfit(c Command) {
 	if c.Paused {
 		others = append(others, entry)
 	}
-	p.Unfit = filterUnfit(others, p.Whole()) // Whole includes the draining roles
+	p.Unfit = filterUnfit(others, p.Whole()) // p.Whole() is the complete pipeline, including the roles that are draining
 	s.Epoch++
 }
 
@@ -53,8 +54,9 @@ func filterUnfit(all []topology.Unfit, p topology.Pipeline) (kept []topology.Unf
 	return kept
 }
 
-// checkShipping returns an error if p cannot replace old, either because the cluster's feature version does not support
-// shipping, or because their owners differ. A pipeline has an owner node if it is a one-off run.
+// checkShipping returns an error if p cannot replace old, either because the cluster's feature version (s.Rules) does
+// not support shipping, or because their owners differ. Only a pipeline that a command runs once, as weir run --join
+// does, has an Owner: the node of that command.
 func (s *State) checkShipping(old Pipeline, p topology.Pipeline) error {
 	switch {
 	case s.Rules < 1 && (p.Ships() || p.Bundle != "" || p.Owner != ""): // feature version 1 introduced shipping and one-off runs

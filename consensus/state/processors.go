@@ -11,9 +11,9 @@ import (
 	"weir/topology"
 )
 
-// A processor is an external HTTP worker that registers itself with the cluster. A client submits an action that names
-// a list of processors, and weir creates one small pipeline for each distinct list. This file holds the registry of
-// processors, assigns processors and their pipelines to nodes, and evicts unused pipelines.
+// A processor is an external HTTP worker that registers itself with the cluster. A client can submit a job together with
+// the list of processors that it must pass through, and weir creates one small pipeline for each distinct list. This
+// file holds the registry of processors, assigns processors and their pipelines to nodes, and evicts unused pipelines.
 
 const (
 	// maxProcessors is the maximum number of registered processors in a cluster.
@@ -93,7 +93,7 @@ func (s *State) assignProcessorNodes() {
 		load[n.ID] = 1
 	}
 	var unassigned []*topology.NodeID
-	tally := func(id *topology.NodeID) {
+	countOrCollect := func(id *topology.NodeID) {
 		if load[*id] > 0 {
 			load[*id]++
 		} else {
@@ -103,11 +103,11 @@ func (s *State) assignProcessorNodes() {
 	s.Pipelines, s.Processors = slices.Clone(s.Pipelines), slices.Clone(s.Processors)
 	for i := range s.Pipelines {
 		if p := &s.Pipelines[i]; p.HasProcessors() {
-			tally(&p.Home)
+			countOrCollect(&p.Home)
 		}
 	}
 	for i := range s.Processors {
-		tally(&s.Processors[i].Node)
+		countOrCollect(&s.Processors[i].Node)
 	}
 	for _, id := range unassigned {
 		*id = slices.MinFunc(s.Roster, func(a, b topology.Node) int { return cmp.Compare(load[a.ID], load[b.ID]) }).ID
@@ -124,6 +124,8 @@ func (s *State) ensurePipelineCapacity(p *topology.Pipeline) error {
 			continue
 		}
 		n++
+		// A job's callback is the HTTP request that announces its end. A pipeline with pending callbacks must stay, provided
+		// that the cluster's feature version tracks them.
 		if lastUsed := other.Jobs.lastUsedMS(); lastUsed < victimLastUsed && !(s.retainsForCallbacks() && other.Jobs.AwaitsCallbacks()) {
 			victimLastUsed, victim = lastUsed, other.Name
 		}
@@ -147,10 +149,10 @@ func (j *Jobs) lastUsedMS() int64 {
 	switch {
 	case j == nil:
 		return math.MaxInt64 - 1
-	case len(j.Open)+j.Backlog.Len() > 0:
+	case len(j.Open)+j.Backlog.Len() > 0: // Open holds the accepted jobs, and Backlog the waiting ones
 		return math.MaxInt64
 	case len(j.Ended) == 0:
-		return 0 // all of its jobs have been evicted from the history
+		return 0 // it has had jobs, but so long ago that none is still listed among the ended ones
 	}
 	return j.EndedMS
 }

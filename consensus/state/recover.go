@@ -26,8 +26,8 @@ func (s *State) Lacks(index uint64) bool {
 	return slices.ContainsFunc(s.Gaps, func(g Gap) bool { return g.After < index && index < g.Before })
 }
 
-// Recovered returns the first State of a new log, for a cluster that has permanently lost its quorum. server becomes
-// the only voter. states are the States of the reachable nodes.
+// Recovered returns the first State of a new log, for a cluster that has permanently lost its quorum. server is the Raft
+// server ID of its only voter. states are the States of the reachable nodes.
 //
 // The result combines the newest of the states with the highest checkpoints of all. The old log may have committed
 // further entries, which some nodes have acted on. The new log therefore jumps ahead in the index, in shard epochs and
@@ -44,7 +44,8 @@ func Recovered(states []*State, server Server, random uint32) *State {
 	next.Gaps = append(slices.Clone(next.Gaps[max(0, len(next.Gaps)+1-maxGaps):]), Gap{After: next.Index, Before: next.Began})
 	next.Index = next.Began
 	next.advanceShardEpochs()
-	// Releases at feature version 0 derive a job's number from its record's sequence number alone, and know no series.
+	// Renumber the jobs only if the feature version (Rules) allows it. At version 0, a node takes a job's number from its
+	// record's sequence number alone, so the numbers cannot jump.
 	if next.Rules >= 1 {
 		next.restartJobs()
 	}
@@ -54,7 +55,7 @@ func Recovered(states []*State, server Server, random uint32) *State {
 // advanceShardEpochs gives each shard an epoch above those of the lost entries, which its replicas may have stored. It
 // also raises the shard's Term, which counts changes of owner, so that the shard's role restarts.
 func (s *State) advanceShardEpochs() {
-	for _, old := range s.Sharded() { // all pipelines, and the response cache
+	for _, old := range s.Sharded() { // everything that has shards: the pipelines, and the response cache
 		p := s.mutableSharded(old.Name)
 		p.Shards = slices.Clone(p.Shards)
 		for i := range p.Shards {
@@ -69,13 +70,16 @@ func WithCheckpointsOf(s, other *State) *State {
 	merged := *s
 	for _, p := range other.Pipelines {
 		for _, cp := range other.currentCheckpoints(p.Name, p.Claims) {
-			cp.Done = false // if Done was committed, s has it; otherwise the tap reaches the end again
+			cp.Done = false // Done marks a finished partition. If that was committed, s has it; otherwise the tap reaches the end again.
 			merged.applyCheckpoints([]Checkpoint{cp})
 		}
 	}
 	return &merged
 }
 
+// A job is open from when it is handed to the job tap, which turns jobs into records, until it ends. Each open job has a
+// number.
+//
 // Job numbers need special care after a recovery. Nodes may still hold records, results and positions for numbers that
 // the lost entries assigned, and that the new log would assign to different jobs. They may also have acked a job whose
 // results the new log lacks. A recovery therefore starts a new series of job numbers, identified by the high bits, and
@@ -100,7 +104,7 @@ func (j *Jobs) Base() uint64 {
 // restartJobs starts a new series of job numbers in each pipeline that has a job tap.
 func (s *State) restartJobs() {
 	for _, p := range s.Pipelines {
-		for _, r := range p.Whole().Roles { // including draining roles
+		for _, r := range p.Whole().Roles { // Whole also includes the removed roles that are still draining.
 			if r.Jobs != nil {
 				s.restartPipelineJobs(p.Name, r.Name)
 			}
@@ -113,8 +117,9 @@ func (s *State) restartJobs() {
 func (s *State) restartPipelineJobs(pipeline, tap string) {
 	p, _ := s.mutableJobs(pipeline) // cannot fail: the pipeline exists
 	jobs := p.Jobs
-	// The first number of the series is left unused. That makes the claim's Next 1, and only with a Next above 0 do the
-	// taps of all releases resume after the claim's Position.
+	// Last is the highest job number in use. The first number of the series is left unused, so that the claim's Next, the
+	// sequence number of its next record, is 1. With a Next of 0, the taps of some releases would not resume after the
+	// claim's Position.
 	jobs.Last = jobs.Base() + (1+s.Began%maxSeriesSkip)<<seriesBits + 1
 	p.Claims = slices.Clone(p.Claims)
 	for i, c := range p.Claims {

@@ -47,7 +47,8 @@ func (s *State) mutableSharded(name string) *Pipeline {
 
 func (s *State) createResponseCache() error {
 	if s.Answers == nil {
-		role := topology.Role{Name: AnswersName, Kind: topology.KindWhole} // only whole-input roles can have shards
+		// Only whole-input roles can have shards, so the cache's role is declared as one.
+		role := topology.Role{Name: AnswersName, Kind: topology.KindWhole}
 		s.Answers = &Pipeline{Pipeline: topology.Pipeline{Name: AnswersName, Roles: []topology.Role{role}}}
 		s.syncCacheHosts()
 	}

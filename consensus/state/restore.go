@@ -28,18 +28,20 @@ func (s *State) Lasting() *State {
 	return durable
 }
 
-// Empty reports whether the State has no pipelines, tokens or processors.
+// Empty reports whether the State has no pipelines, no API access tokens, and no processors, which are HTTP workers
+// that have registered themselves.
 func (s *State) Empty() bool { return len(s.Pipelines)+len(s.Tokens)+len(s.Processors) == 0 }
 
-// Restored converts a backup into the State from which Recovered starts a new log, and returns warnings for the user.
+// Restored converts a backup into a State from which a new Raft log can start, and returns warnings for the user.
 //
-// Each partition keeps its position, but moves to a new generation, by adding random. A sink may have written records
-// of the old generation after the backup was taken, and would drop new records with the same sequence numbers as
-// duplicates.
-func Restored(backup *State, random uint64) (s *State, warnings []string) {
+// Each partition keeps its position, but moves to a new generation: generationOffset, a random number, is added to the
+// old one. Otherwise a sink that has written records of the old generation after the backup was taken would drop new
+// records with the same sequence numbers as duplicates.
+func Restored(backup *State, generationOffset uint64) (s *State, warnings []string) {
 	s = backup.Lasting()
-	// Go back to the baseline feature version (RulesNow) if the backup needs no more. Below featureBacklog, the only later
-	// features are ejections, which a backup lacks, and shards, for which the loop raises the version again.
+	// Lower the feature version (Rules) to the baseline, RulesNow, if the backup needs no more. Only two features lie
+	// between the baseline and featureBacklog. Node ejections are not restored, and if there are shards, the loop below
+	// raises the version again.
 	if s.Rules < featureBacklog {
 		s.Rules = RulesNow
 	}
@@ -52,7 +54,7 @@ func Restored(backup *State, random uint64) (s *State, warnings []string) {
 		// shard hosts.
 		p.Leaving, p.Keepers, p.Claims = Leaving{}, nil, pruneClaims(p.Pipeline, p.Claims)
 		p.Ejected, p.Hosts = nil, nil
-		p.Retired = p.Retired.forRestore(random) // the claims on partitions whose input has disappeared
+		p.Retired = p.Retired.forRestore(generationOffset) // the claims on partitions whose input has disappeared
 		if p.Bundle != "" {
 			warn("its shipped files are not in the backup: run weir apply --ship again")
 		}
@@ -63,7 +65,7 @@ func Restored(backup *State, random uint64) (s *State, warnings []string) {
 			s.Rules = max(s.Rules, featureShards)
 		}
 		for _, r := range p.Roles {
-			if owners := p.unassignClaims(r, random); len(owners) > 1 {
+			if owners := p.unassignClaims(r, generationOffset); len(owners) > 1 {
 				warn("nodes %s each read their own input of role %s: a node of another name reads it from the start",
 					strings.Join(owners, ", "), r.Name)
 			}
@@ -82,7 +84,8 @@ const invalidStoreID = 2
 func (p *Pipeline) dropRoleState() (warning string) {
 	pendingRole, statefulRole := p.roleWithPendingInput(), p.roleWithRetainedState()
 	switch {
-	// The taps read on a schedule. Later runs need the lost state, and the input of earlier runs may no longer exist.
+	// Schedule.Reads means that the taps read only during scheduled runs. Later runs need the lost state, and the input of
+	// earlier runs may no longer exist.
 	case p.Schedule.Reads() && statefulRole != "" && (pendingRole == "" || p.Runs.SucceededMS > 0):
 		warning = fmt.Sprintf("the next run needs the state of role %s, which is not in the backup: read all input again with weir apply --from-start",
 			statefulRole)
@@ -91,7 +94,7 @@ func (p *Pipeline) dropRoleState() (warning string) {
 		return warning
 	case pendingRole != "":
 		warning = fmt.Sprintf("the lines that role %s held are not in the backup, so the pipeline starts over", pendingRole)
-		p.Opened, p.Retired = nil, Retired{} // sinks truncate their files again, and old positions are dropped
+		p.Opened, p.Retired = nil, Retired{} // Sinks truncate their files again, because Opened no longer lists them, and old positions are dropped.
 		p.Claims = slices.DeleteFunc(p.Claims, func(c Claim) bool { r, _ := p.Role(c.Role); return r.Jobs == nil })
 	case p.Schedule.Reads(): // between scheduled runs: forget the spool files and the output of the whole-input roles
 		for _, c := range p.Claims {
@@ -138,7 +141,8 @@ func (p Pipeline) roleWithRetainedState() string {
 	var storedPlan struct { // a subset of plan.Fingerprint, the stored plan
 		Roles map[string]struct{ Keeps string }
 	}
-	_ = json.Unmarshal([]byte(p.Basis), &storedPlan) // without a stored plan, the graph decides below
+	// Basis holds the stored plan. If there is none, the graph decides below.
+	_ = json.Unmarshal([]byte(p.Basis), &storedPlan)
 	for _, c := range p.Claims {
 		if !p.isWholeRoleOutput(c) {
 			continue
@@ -163,11 +167,12 @@ func (p Pipeline) feedsOrderedRole(role string) bool {
 // unassignClaims unassigns the partitions of a tap, and moves them to a new generation. It returns the owners of the
 // node-local partitions, whose names begin with "OWNER:". If there is just one owner, any node may take these over.
 // With several owners, there is no way to know which new node has whose input.
-func (p *Pipeline) unassignClaims(r topology.Role, random uint64) (owners []string) {
+func (p *Pipeline) unassignClaims(r topology.Role, generationOffset uint64) (owners []string) {
 	if r.Kind == topology.KindWhole {
 		return nil
 	}
 	for _, c := range p.Claims {
+		// Shared marks a partition that all nodes of the role can read. Any other is node-local.
 		if owner, _, _ := strings.Cut(c.Partition, ":"); c.Role == r.Name && !c.Shared && !slices.Contains(owners, owner) {
 			owners = append(owners, owner)
 		}
@@ -177,10 +182,11 @@ func (p *Pipeline) unassignClaims(r topology.Role, random uint64) (owners []stri
 		if c.Role != r.Name {
 			continue
 		}
+		// Clear the holder, its boot number, the number of the previous claim (Before) and the successor (Heir).
 		if c.Holder, c.Boot, c.Before, c.Heir = "", 0, 0, ""; !c.Shared && len(owners) == 1 {
 			c.Heir = Vacant
 		}
-		c.Gen += random
+		c.Gen += generationOffset
 	}
 	return owners
 }

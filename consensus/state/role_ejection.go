@@ -13,7 +13,8 @@ import (
 // chosen to run an ordered role. The last eligible node of a role is never ejected.
 
 const (
-	// kindEjectNode uses Command.Name (the pipeline), Role and Nodes. Command.Left becomes Ejection.Withdrawn.
+	// kindEjectNode uses the fields Name (the pipeline), Role and Nodes of a Command. It also reuses the field Left, which
+	// here means that the node cannot run the role at all, and is stored as Ejection.Withdrawn.
 	kindEjectNode Kind = "eject"
 	// kindReinstateNode uses Command.Name (the pipeline) and At (the Index of the ejection).
 	kindReinstateNode Kind = "reinstate"
@@ -34,8 +35,8 @@ type Ejection struct {
 	Withdrawn bool `json:"withdrawn,omitempty"`
 }
 
-// Eject returns a command that ejects a node from a role, if State.MayEject allows it. The command raises the feature
-// version, so all nodes must support the version RulesQueue.
+// Eject returns a command that ejects a node from a role, if State.MayEject allows it. The command raises the cluster's
+// feature version, so it may be proposed only if all nodes support ejections.
 func Eject(pipeline, role string, n topology.Node) Command {
 	return Command{Version: commandVersion, Kind: kindEjectNode, Name: pipeline, Role: role, Nodes: []topology.Node{{ID: n.ID, Boot: n.Boot}}}
 }
@@ -65,12 +66,13 @@ func (p Pipeline) Ejection(role string, id topology.NodeID) (Ejection, bool) {
 // MayEject reports whether a node is currently eligible to own slots of a role, and another node could take them over.
 func (s *State) MayEject(pipeline, role string, id topology.NodeID) bool {
 	p, _ := s.Pipeline(pipeline)
-	r, exists := p.Whole().Role(role) // Whole includes the draining roles
-	// A role with shards is served by its hosts. Takers lists those that can accept a replica.
+	// Pipeline.Whole returns the complete pipeline, including the roles that an edit has removed and that still drain.
+	r, exists := p.Whole().Role(role)
+	// In a role with shards, the eligible nodes are those that can accept a replica of a shard. Takers lists them.
 	if hosts := p.Takers(role); len(hosts) > 1 {
 		return slices.Contains(hosts, id)
 	}
-	// A role that emits source records (Reads) is assigned by claims, not by slots.
+	// Kind.Reads is true of taps and whole-input roles. They have no slots: their nodes get work by claiming partitions.
 	if _, ejected := p.Ejection(role, id); ejected || !exists || r.Kind.Reads() {
 		return false
 	}

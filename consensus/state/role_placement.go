@@ -22,9 +22,11 @@ import (
 // assignOrderedRoles chooses an owner for each ordered role. The current owner keeps the role while it is eligible.
 func (s *State) assignOrderedRoles() {
 	for i, p := range s.Pipelines {
-		full, owners := p.Whole(), make(map[string]topology.NodeID) // full includes the draining roles
-		for _, r := range full.Roles {
-			// Skip roles that are not ordered, and whole-input roles, which are placed by their claims or shards.
+		// Whole returns the pipeline's definition, including the roles and edges that were removed but are still draining.
+		withDraining, owners := p.Whole(), make(map[string]topology.NodeID)
+		for _, r := range withDraining.Roles {
+			// Gather says how a role assembles its input, and GatherOrder marks an ordered role. Skip all other roles, and also
+			// whole-input roles (KindWhole), which are placed by their claims or shards.
 			if r.Gather != topology.GatherOrder || r.Kind == topology.KindWhole {
 				continue
 			}
@@ -52,7 +54,7 @@ func (p Pipeline) chooseOwner(role string, nodes []topology.Node) topology.NodeI
 // pinnedNodes returns the nodes that a role is pinned to, and the maximum number of them. The limit is 0 if the role is
 // not pinned.
 func (p Pipeline) pinnedNodes(role topology.Role) (nodes []topology.Node, limit int) {
-	// add appends a stand-in for the node, which lists the role and has the tags that the role needs.
+	// add appends a synthetic roster entry for the node, which offers the role and has the tags that the role requires.
 	add := func(id topology.NodeID) {
 		nodes = append(nodes, topology.Node{ID: id, Roles: []string{role.Name}, Tags: role.Needs})
 	}
@@ -120,15 +122,16 @@ func (p Pipeline) OwnersOf(name string, roster []topology.Node) *topology.Owners
 // Routes returns the routing settings of a role's outbound edges, including draining ones. It omits edges that have
 // only default settings.
 func (p Pipeline) Routes(role string, roster []topology.Node) map[topology.Edge]topology.Route {
-	full, paths := p.Whole(), p.Trails(role) // paths holds the sequence path settings of each edge
-	for _, t := range p.Leaving.Trails {     // a draining edge keeps its sequence path settings
+	// Trails returns, for each edge, how the sequence paths of its records are built.
+	withDraining, paths := p.Whole(), p.Trails(role)
+	for _, t := range p.Leaving.Trails { // Leaving holds the draining edges, which keep their sequence path settings.
 		paths[t.Edge] = t.Trail
 	}
 	routes := make(map[topology.Edge]topology.Route)
-	for _, e := range full.Graph.Out(role) {
+	for _, e := range withDraining.Graph.Out(role) {
 		// Lossy is the edge's drop policy. ByID means that a record's ID selects among the edges of the port.
-		route := topology.Route{Trail: paths[e], Lossy: full.LossyOf(e), Compress: full.CompressOf(e), ByID: sendsplit.MustRouteByID(p.Pipeline, e)}
-		if key, keyed := full.Key(e); keyed {
+		route := topology.Route{Trail: paths[e], Lossy: withDraining.LossyOf(e), Compress: withDraining.CompressOf(e), ByID: sendsplit.MustRouteByID(p.Pipeline, e)}
+		if key, keyed := withDraining.Key(e); keyed {
 			route.Key, route.Owners = key, p.OwnersOf(e.To, roster)
 		}
 		if route != (topology.Route{}) {
@@ -143,9 +146,9 @@ func (p Pipeline) Routes(role string, roster []topology.Node) map[topology.Edge]
 // matters even before any claim: another node may claim the role first, and the records sent to this one would be lost.
 func (s *State) Spare(l topology.Link) bool {
 	p, _ := s.Pipeline(l.Pipeline)
-	full := p.Whole()
-	from, _ := full.Role(l.Edge.From)
-	to, _ := full.Role(l.Edge.To)
+	withDraining := p.Whole()
+	from, _ := withDraining.Role(l.Edge.From)
+	to, _ := withDraining.Role(l.Edge.To)
 	ejection, _ := p.Ejection(l.Edge.To, l.To)
 	return !p.runsOn(from, l.From) || !p.runsOn(to, l.To) || ejection.Withdrawn
 }

@@ -11,8 +11,12 @@ import (
 // Departure identifies a node that has left the roster, the list of the cluster's nodes in State.Roster. Boot is the
 // node's incarnation number, which increases with each restart.
 //
-// The leader keeps the roster in line with gossip by proposing Admit, Evict and GiveUp. Gossip can be stale, so the
-// State remembers recent departures, and does not admit an incarnation again that has left or was declared lost.
+// The leader keeps the roster in line with gossip by proposing three commands: Admit adds nodes, Evict removes them, and
+// GiveUp declares a dead node lost. Gossip can be stale, so State.Departed remembers recent departures, and an
+// incarnation that has left or was declared lost is never admitted again.
+//
+// A second list, State.Vanished, has the ephemeral nodes that were evicted and have neither returned nor been declared
+// lost.
 type Departure struct {
 	ID     topology.NodeID `json:"id"`
 	Boot   uint64          `json:"boot"`
@@ -56,7 +60,7 @@ func (s *State) applyAdmit(nodes []topology.Node) error {
 	}
 	if changed {
 		s.Roster = roster
-		// Vanished lists the ephemeral nodes that were evicted but not declared lost. Remove those that are back.
+		// A node that is back in the roster no longer counts as vanished.
 		s.Vanished = slices.DeleteFunc(slices.Clone(s.Vanished), func(d Departure) bool {
 			_, rejoined := s.Node(d.ID)
 			return rejoined
@@ -108,8 +112,8 @@ func (s *State) GaveUp(id topology.NodeID) bool {
 	return !rejoined && slices.ContainsFunc(s.Departed, func(d Departure) bool { return d.ID == id && d.GaveUp })
 }
 
-// applyDeclareLost applies GiveUp. It bans the highest incarnation of the node that appears in the command, the roster
-// or any claim.
+// applyDeclareLost applies GiveUp. It evicts each node and records it in Departed, so that it cannot be admitted again.
+// The record has the node's highest boot number that appears in the command, the roster or any claim.
 func (s *State) applyDeclareLost(nodes []topology.Node) {
 	for _, n := range nodes {
 		current, _ := s.Node(n.ID)

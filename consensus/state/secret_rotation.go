@@ -43,9 +43,10 @@ func (r Rotation) InUse() string {
 	return r.To
 }
 
-// Begin returns the first phase of a new rotation. It supersedes a rotation that is still in PhaseSpread.
-func (r Rotation) Begin(from, mark, to string) Rotation {
-	return Rotation{Step: r.Step + 1, Phase: PhaseSpread, From: from, To: to, Mark: mark, Retired: r.Retired}
+// Begin returns the first phase of a new rotation between the secrets named from and to. fingerprint identifies the old
+// secret. The new rotation supersedes one that is still in PhaseSpread.
+func (r Rotation) Begin(from, fingerprint, to string) Rotation {
+	return Rotation{Step: r.Step + 1, Phase: PhaseSpread, From: from, To: to, Mark: fingerprint, Retired: r.Retired}
 }
 
 // Advance returns the next phase of a rotation that is in progress.

@@ -8,14 +8,15 @@ import (
 	"weir/topology"
 )
 
-// A role with `mode: whole` keeps its keyed state in shards, with primary-backup replication. This file records which
-// nodes hold each shard. The Raft log acts as the configuration manager of PacificA (Lin, Yang, Zhang, Zhou, 2008).
+// A stateful role stores its keyed state in shards, with primary-backup replication. This file records which nodes hold
+// each shard. The Raft log acts as the configuration manager of PacificA (Lin, Yang, Zhang, Zhou, 2008).
 //
 // A shard has an owner (the primary), at most one backup, and at most one candidate, which is catching up in order to
-// become the backup. The invariants are:
+// become the backup. A shard is bound once the log has the ID of its first owner's key-value store. Until then it holds
+// no data. The invariants are:
 //
 //   - Each change names the shard epoch that its proposer has seen, and has no effect in any other epoch.
-//   - Once a shard is bound to a store, only its backup can become its owner.
+//   - Once a shard is bound, only its backup can become its owner.
 //   - Only the candidate can become the backup.
 //   - Only the owner holds the claim on the shard's output. The claim is the fencing token for emitting results.
 
@@ -38,7 +39,7 @@ type Replica struct {
 type Shard struct {
 	Role   string `json:"role"`
 	Number int    `json:"number"`         // counts from 0
-	Born   uint64 `json:"born"`           // index at creation; differs after the pipeline starts over
+	Born   uint64 `json:"born"`           // log index at creation; changes if the pipeline is restarted from scratch
 	Epoch  uint64 `json:"epoch"`          // increases with each change
 	Term   uint64 `json:"term,omitempty"` // increases with each new owner
 
@@ -79,13 +80,15 @@ func (p Pipeline) ShardsOf(role string) []Shard {
 	return p.Shards[first:end:end]
 }
 
-// Spooled reports whether a role with `mode: whole` has started with local spool files. Such a role never gets shards.
+// Spooled reports whether a whole-input role has begun to use local spool files instead of shards, as shown by its
+// having claims but no shards. Such a role never gets shards.
 func (p Pipeline) Spooled(role string) bool {
 	return len(p.ShardsOf(role)) == 0 && slices.ContainsFunc(p.Claims, func(c Claim) bool { return c.Role == role })
 }
 
 // Copies returns the desired number of replicas of each shard of a role. It applies if the role has enough nodes.
-func (p Pipeline) Copies(role string) int { // Whole includes the draining roles
+func (p Pipeline) Copies(role string) int {
+	// Whole returns the complete pipeline, including removed roles that are still draining.
 	r, _ := p.Whole().Role(role)
 	if n, _ := strconv.Atoi(r.Settings["copies"]); n == 1 {
 		return 1
@@ -118,7 +121,7 @@ const (
 	ShardCopied ShardChangeKind = "copied" // the owner reports that the candidate has caught up; it replaces the backup
 	ShardSwap   ShardChangeKind = "swap"   // swap the backup with the owner
 	ShardDrop   ShardChangeKind = "drop"   // remove a failed backup or candidate
-	ShardLost   ShardChangeKind = "lost"   // remove it; the backup succeeds an owner, or else the pipeline fails
+	ShardLost   ShardChangeKind = "lost"   // remove it for good; a lost owner is replaced by the backup, or else the pipeline fails
 )
 
 // ShardChange is one change to the replica set of a shard.
@@ -183,7 +186,7 @@ func (sh Shard) withChange(c ShardChange) Shard {
 // applyReplicaChanges applies Regroup. Each effective change starts a new epoch, and a change of owner also starts a new
 // term.
 func (s *State) applyReplicaChanges(cmd Command) {
-	p := s.mutableSharded(cmd.Name)
+	p := s.mutableSharded(cmd.Name) // a writable copy of the pipeline, or of the response cache, which is stored like one
 	if p == nil {
 		return
 	}
@@ -218,7 +221,7 @@ func (s *State) applyReplicaChanges(cmd Command) {
 // shardLossFailure returns the Failure of a pipeline that has lost the last replica of sh.
 func (p Pipeline) shardLossFailure(sh Shard) *Failure {
 	hint := "weir apply starts the run again"
-	if p.Owner != "" { // a one-off run
+	if p.Owner != "" { // The pipeline belongs to a command that runs it once.
 		hint = "run this again"
 	}
 	return &Failure{fmt.Sprintf("role %s: the last copy of its state is lost with the disk of node %s: %s", sh.Role, sh.Owner.Node, hint), 1}

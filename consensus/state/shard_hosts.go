@@ -10,7 +10,8 @@ import (
 // of such a role: the nodes that can be given a shard replica. The roster alone cannot show this, because a node may
 // lack the role's program or may be draining. Each node therefore announces itself with an Offer command.
 
-// kindOfferShardHost uses Command.Name (the pipeline), Role and Nodes. Command.Left means that the node is draining.
+// kindOfferShardHost is the kind of an Offer command. It uses the Command fields Name (the pipeline), Role, Nodes and
+// Left, which here means that the node is draining.
 const kindOfferShardHost Kind = "offer"
 
 // Host is a node that can run a role on top of a shard store. It is removed when the node restarts or leaves the roster.
@@ -21,9 +22,10 @@ type Host struct {
 	Leaving bool            `json:"leaving,omitempty"` // the node is draining, so its shards should move away
 }
 
-// Offer returns a command that makes a node a Host of a role. It has no effect if the role already uses spool files
-// (see Pipeline.Spooled), or if this incarnation of the node is not in the roster. The first offer creates the role's
-// shards. The command raises the feature version, so all nodes must support the version RulesQueue.
+// Offer returns the command by which a node announces that it can be a Host of a role. The command has no effect if the
+// role already keeps its input in spool files instead of shards, or if this incarnation of the node is not in the
+// roster. The first offer creates the role's shards. The command raises the feature version, so all nodes must support
+// version 4.
 func Offer(pipeline, role string, n topology.Node, leaving bool) Command {
 	return Command{
 		Version: commandVersion, Kind: kindOfferShardHost, Name: pipeline, Role: role, Nodes: []topology.Node{{ID: n.ID, Boot: n.Boot}}, Left: leaving,
@@ -52,16 +54,18 @@ func (p Pipeline) Takers(role string) (ids []topology.NodeID) {
 	return ids
 }
 
-// Obsolete reports whether a shard's state will never be needed again. That is the case when all its output is acked
-// (Emitted) and the role will not run again, because it is being removed (Leaves) or its pipeline is a one-off run,
-// which has an Owner node.
+// Obsolete reports whether a shard's state will never be needed again, because its role will not run again and all its
+// output is acked.
 func (p Pipeline) Obsolete(sh Shard) bool {
+	// A pipeline has an Owner node only if it is a one-off run. Leaves reports that the role is being removed, and Emitted
+	// that all output of the shard is acked.
 	return (p.Owner != "" || p.Leaves(sh.Role)) && p.Emitted(sh)
 }
 
 // HandsOver reports whether a node holds a replica that could move to another node. A draining node waits until this
 // is false.
 func (s *State) HandsOver(id topology.NodeID) bool {
+	// Sharded lists the pipelines that can have shards.
 	for _, p := range s.Sharded() {
 		for _, sh := range p.Shards {
 			if sh.Owner.Node != id && sh.Backup.Node != id || p.Failed != nil || p.Obsolete(sh) {
@@ -76,6 +80,7 @@ func (s *State) HandsOver(id topology.NodeID) bool {
 }
 
 func (s *State) applyHostOffer(c Command) error {
+	// p is a writable copy of the pipeline, or nil if there is no such pipeline.
 	p := s.mutableSharded(c.Name)
 	for _, n := range c.Nodes {
 		if current, inRoster := s.Node(n.ID); p != nil && inRoster && current.Boot == n.Boot {
@@ -89,7 +94,8 @@ func (s *State) applyHostOffer(c Command) error {
 // addHost adds or replaces a host, and creates the shards of its role if there are none yet. index is that of the
 // current log entry.
 func (p *Pipeline) addHost(h Host, index uint64) {
-	role, _ := p.Whole().Role(h.Role) // Whole includes the draining roles
+	role, _ := p.Whole().Role(h.Role) // Whole returns the complete pipeline, including its draining roles
+	// KindWhole is the kind of a role with `mode: whole`.
 	if role.Kind != topology.KindWhole || p.Spooled(h.Role) {
 		return
 	}
@@ -98,7 +104,7 @@ func (p *Pipeline) addHost(h Host, index uint64) {
 	p.Shards = slices.Clone(p.Shards)
 	shards := p.ShardsOf(h.Role)
 	for i := range shards {
-		// A new offer lifts the mark that makes placement avoid a node whose replica has failed.
+		// Dropped names a node whose replica has failed, so that the shard is not placed there again. A new offer clears it.
 		if shards[i].Dropped == h.Node {
 			shards[i].Dropped = ""
 		}
@@ -117,16 +123,16 @@ func (s *State) pruneShards() {
 		if len(p.Shards) == 0 {
 			continue
 		}
-		full := p.Whole()
+		withDraining := p.Whole()
 		isRemoved := func(role string) bool {
-			r, _ := full.Role(role)
+			r, _ := withDraining.Role(role)
 			return r.Kind != topology.KindWhole
 		}
 		next := s.mutablePipeline(p.Name)
 		next.Shards = slices.DeleteFunc(slices.Clone(p.Shards), func(sh Shard) bool { return isRemoved(sh.Role) })
 		next.Hosts = slices.DeleteFunc(slices.Clone(p.Hosts), func(h Host) bool {
 			n, _ := s.Node(h.Node)
-			return n.Boot != h.Boot || isRemoved(h.Role) || !full.ServedBy(n, h.Role)
+			return n.Boot != h.Boot || isRemoved(h.Role) || !withDraining.ServedBy(n, h.Role)
 		})
 	}
 }

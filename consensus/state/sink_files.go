@@ -15,13 +15,14 @@ const maxOpenedFiles = maxRosterSize
 // Opening records that a sink has opened and truncated a file.
 type Opening struct {
 	File uint64 `json:"file"` // hash of the role and the absolute path
-	// By is a second ID of the file, which stays the same if its directory is moved: the hash of the role and the relative
-	// path. Releases up to 0.4.0 stored a random number.
+	// By is the hash of the role and the relative path. It is a second ID of the file, which stays the same if the
+	// directory is moved. Releases up to 0.4.0 stored a random number here.
 	By uint64 `json:"by"`
 }
 
-// OpenedBy reports whether the file with this hash was opened, and returns the hash of its relative path (Opening.By).
-func (p Pipeline) OpenedBy(file uint64) (by uint64, ok bool) {
+// OpenedBy looks up a file by the hash of its absolute path. If a sink has opened the file, it returns the hash of the
+// relative path (Opening.By) and true.
+func (p Pipeline) OpenedBy(file uint64) (relativeHash uint64, ok bool) {
 	i := slices.IndexFunc(p.Opened, func(o Opening) bool { return o.File == file })
 	if i < 0 {
 		return 0, false

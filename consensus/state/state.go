@@ -30,7 +30,8 @@ import (
 )
 
 const (
-	// VersionFirst is the State.Version at feature version 0. VersionNow is the State.Version of a new cluster.
+	// VersionFirst and VersionNow are values of State.Version, the version of the stored format. VersionFirst goes with
+	// feature version 0. VersionNow goes with RulesNow, the feature version at which a new cluster starts.
 	VersionFirst = 1
 	VersionNow   = VersionFirst + RulesNow
 	// VersionKnown is the highest State.Version that release 0.4.0 can read.
@@ -81,7 +82,7 @@ type State struct {
 	// Answers is a pseudo-pipeline that holds the shard of the response cache (`remember`). It is nil until a role needs it.
 	Answers *Pipeline `json:"answers,omitempty"`
 
-	// Processors are the registered HTTP workers, sorted by name and ID.
+	// Processors are the HTTP workers that have registered themselves to process jobs, sorted by name and ID.
 	Processors []Processor `json:"processors,omitempty"`
 
 	// Tokens grant access to the HTTP API over TCP. They are ordered oldest first.
@@ -154,9 +155,10 @@ type Entry struct {
 	//
 	// CheckpointsOnly means that the entry triggers no notification and is not sent to observers.
 	CheckpointsOnly bool `json:"-"`
-	// Frequent marks a job command. These are so common that only the subscribers to every change are notified.
+	// Frequent marks a command about jobs. These are so common that most goroutines that watch the State are not woken
+	// for them. Only those that have asked for every change are.
 	Frequent bool `json:"-"`
-	// endedJobs holds the jobs that the entry ended, until Awaited.Take hands them to the callers that wait for them.
+	// endedJobs holds the jobs that the entry ended, until the node hands them to the callers that wait for their results.
 	endedJobs endedJobBatch
 }
 
@@ -187,7 +189,8 @@ func Next(s *State, e *Entry) (next *State, rejection, err error) {
 		return nil, nil, err
 	}
 	e.Frequent = IsFrequent(c) && updated.Rules == s.Rules
-	if updated.finishRunIfJobEnded(e.endedJobs) { // a scheduled run has ended, which concerns all subscribers
+	// A pipeline with a cron schedule runs as one job each time. The end of such a job must wake all watchers of the State.
+	if updated.finishRunIfJobEnded(e.endedJobs) {
 		e.Frequent = false
 	}
 	if rejection != nil {
@@ -206,8 +209,10 @@ func Next(s *State, e *Entry) (next *State, rejection, err error) {
 		updated.assignProcessorNodes()
 		updated.pruneEjections()
 		updated.pruneShards()
+		// Choose the nodes that may store the response cache.
 		updated.syncCacheHosts()
 		updated.assignOrderedRoles()
+		// Drop or revive retired claims, which are kept for partitions that are no longer read.
 		updated.reconcileRetired()
 	}
 	return &updated, rejection, nil
@@ -216,7 +221,7 @@ func Next(s *State, e *Entry) (next *State, rejection, err error) {
 // applyCommand applies c, the decoded command of e. The receiver must be an unpublished copy. The caller discards the
 // changes if the command is rejected.
 func (s *State) applyCommand(e *Entry, c Command) (rejection, err error) {
-	if c.Schedules() { // the command involves a cron schedule
+	if c.Schedules() { // the command involves a cron schedule, which needs the same feature version as the backlog
 		err = s.raiseFeatureVersion(featureBacklog)
 	}
 	switch c.Kind {
@@ -224,7 +229,7 @@ func (s *State) applyCommand(e *Entry, c Command) (rejection, err error) {
 		if s.LogID == 0 {
 			err = s.raiseFeatureVersion(c.Rules)
 		}
-		s.applyLead(e.Term, c)
+		s.applyNewLeader(e.Term, c)
 	case kindRaiseFeatureVersion:
 		err = s.raiseFeatureVersion(c.Rules)
 	case kindAdmit:
@@ -244,24 +249,25 @@ func (s *State) applyCommand(e *Entry, c Command) (rejection, err error) {
 	case kindPause:
 		rejection = s.applyPause(c.Name, c.Role, c.Paused, c.At) // At: the log index that the proposer has seen
 	case kindSetNodeUnfit:
-		s.applyUnfit(c)
+		s.applyUnfit(c) // records whether a node is unable to start a role that was shipped to it
 	case kindEjectNode:
 		err = s.applyEject(c)
 	case kindReinstateNode:
 		s.applyReinstate(c)
 	case kindOfferShardHost:
-		err = s.applyHostOffer(c)
+		err = s.applyHostOffer(c) // a node offers to store shards of a role
 	case kindCreateResponseCache:
 		err = s.createResponseCache()
 	case kindChangeReplicas:
 		s.applyReplicaChanges(c)
-		// An observer applies the checkpoints that its voter has attached. A voter attaches the current ones.
+		// The command also changes the claims on the shards, so observers need their checkpoints (see Entry.Checkpoints). An
+		// observer applies those that arrive in the entry. A voter stores the current ones in it, to send to its observers.
 		s.applyCheckpoints(e.Checkpoints)
 		e.Checkpoints = s.currentCheckpoints(c.Name, shardClaims(c))
 	case kindFailPipeline:
 		rejection = s.applyFail(c.Name, c.Failure)
 	case kindOpenSinkFile:
-		rejection = s.applyOpenSinkFile(c.Name, c.Opening)
+		rejection = s.applyOpenSinkFile(c.Name, c.Opening) // records that a sink has opened and truncated a file
 	case kindClaim:
 		if rejection = s.applyClaims(c.Name, c.Claims); rejection == nil {
 			s.applyCheckpoints(e.Checkpoints)
@@ -276,7 +282,7 @@ func (s *State) applyCommand(e *Entry, c Command) (rejection, err error) {
 	case kindRetirePartitions:
 		err = s.applyRetire(e, c)
 	case kindSubmitJobs:
-		rejection = s.applyFencedSubmit(c)
+		rejection = s.applyFencedSubmit(c) // rejects delayed copies of the submissions in State.Fences
 	case kindRetryJob:
 		rejection = s.applyRetry(c.Name, c.Jobs)
 	case kindJobUpdates:
@@ -284,7 +290,7 @@ func (s *State) applyCommand(e *Entry, c Command) (rejection, err error) {
 	case kindEnqueueJobs, kindRequeueJobs, kindCancelJobs, kindReleaseJobs:
 		e.endedJobs, rejection = s.applyQueueCommand(c)
 		err = s.raiseFeatureVersion(featureBacklog)
-	case kindRememberIDs:
+	case kindRememberIDs: // enables remembering job IDs, and has no other effect
 		err = s.raiseFeatureVersion(featureJobIDs)
 	case kindReplaceJob:
 		err = s.raiseFeatureVersion(featureJobIDs)
@@ -315,8 +321,8 @@ func (s *State) applyVoters(e *Entry) {
 	slices.Sort(s.Voters)
 }
 
-// applyLead applies Lead, the first entry of a new leader.
-func (s *State) applyLead(term uint64, c Command) {
+// applyNewLeader applies the first entry that a new leader proposes. c.IDs holds the leader's node ID.
+func (s *State) applyNewLeader(term uint64, c Command) {
 	if s.LogID == 0 {
 		s.LogID = c.LogID
 	}

@@ -22,7 +22,7 @@ import (
 
 const (
 	// maxHeaderBytes is the maximum size of the JSON header. Below feature version 5, the header fits into one consensus
-	// message. From then on, each pipeline also has a private reserve of space for jobs, and these add up to 80 MiB.
+	// message. From then on, it also holds some jobs in space that is set aside for each pipeline, up to 80 MiB in total.
 	maxHeaderBytes = 128 << 20
 	// EncodedBytesMax is the maximum size of a State encoded by release 0.4.0.
 	//
@@ -34,6 +34,7 @@ const (
 
 // EncodedBytesLimit returns the maximum size of an encoded State. Later releases may raise it.
 func EncodedBytesLimit() int64 {
+	// The last term is for the JobIDs sections, which hold the remembered IDs of jobs that have ended.
 	return maxHeaderBytes + maxTotalBacklogBytes + maxPastJobs*pastJobBytes
 }
 
@@ -47,7 +48,7 @@ type stateHeader struct {
 // sectionRef announces a binary section, by its pipeline and its checksum.
 type sectionRef struct {
 	Pipeline string `json:"pipeline"`
-	Sum      uint64 `json:"sum"`
+	Sum      uint64 `json:"sum"` // the section's checksumSum, which is the sum of the checksums of its jobs
 }
 
 // Encoded is a State that is ready to be written. It refers to the State's backlogs, and does not copy them.

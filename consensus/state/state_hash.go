@@ -9,19 +9,20 @@ import (
 // Hash returns a digest that is the same on all nodes that have applied the same log entries. Nodes compare it with the
 // leader's to detect a diverged State. It excludes the parts that change constantly: the index, checkpoints and jobs.
 func (s *State) Hash() string {
-	agreed := s.Agreed()                 // a copy without the checkpoints, which observers do not receive
-	agreed.Index, agreed.Fences = 0, nil // Fences are rejected job submissions, which JobsHash covers
-	// Older releases do not store the index ranges lost in recoveries (Gaps), or the evicted ephemeral nodes (Vanished).
-	agreed.Gaps, agreed.Vanished = nil, nil
-	for i := range agreed.Pipelines {
-		agreed.Pipelines[i].Jobs = nil
-		agreed.Pipelines[i].Basis = "" // the stored plan, which older releases do not store either
+	hashed := s.Agreed()                 // Agreed returns a copy without the checkpoints, which observers do not receive
+	hashed.Index, hashed.Fences = 0, nil // Fences lists the rejected job submissions, which JobsHash covers
+	// Older releases do not store Gaps, the ranges of log entries that recoveries may have lost. Nor do they store
+	// Vanished, the ephemeral nodes that recently left the roster.
+	hashed.Gaps, hashed.Vanished = nil, nil
+	for i := range hashed.Pipelines {
+		hashed.Pipelines[i].Jobs = nil
+		hashed.Pipelines[i].Basis = "" // Basis is the fingerprint of the pipeline's plan, which older releases do not store either
 	}
-	return hashJSON(agreed)
+	return hashJSON(hashed)
 }
 
-// JobsHash returns a digest of the jobs, which Hash excludes. The large collections, the backlog of waiting jobs and
-// the IDs of past jobs, contribute only their running checksums.
+// JobsHash returns a digest of the jobs, which Hash excludes. Two collections are large: the backlog of waiting jobs,
+// and the IDs of past jobs. Each contributes only the sum of its jobs' checksums, which it keeps up to date.
 func JobsHash(s *State) string {
 	var parts []any
 	for _, f := range s.Fences {

@@ -12,47 +12,53 @@ import (
 	"weir/topology"
 )
 
-// BuildAdoptingRole is like BuildRole, but the role adopts the settings of the pipeline in the cluster's Raft log
-// wherever they differ from p; see plan.Plan.Adopt. This is how weir apply takes effect on a running node.
+// BuildAdoptingRole builds a role from p, the plan of this node's pipeline file, for a node of a cluster. The cluster's
+// Raft log has its own version of the pipeline, called logged below. Wherever the two differ, the role adopts the
+// logged settings: its Adopt hook rebuilds the role with them. This is how weir apply takes effect on a running node.
 //
-// The node may rebuild such a role, and does so for each run of a schedule. Changes that the caller makes to the
-// returned Role are then lost.
+// The node also rebuilds such a role for each run of a cron schedule. Changes that the caller makes to the returned
+// Role are lost in a rebuild.
 func BuildAdoptingRole(p *plan.Plan, role string, env Env) (runner.Role, error) {
 	name := nameInPlan(p, role)
 	if err := cmp.Or(p.CheckScheduledRole(name), p.CheckStatePersists(name), p.CheckResponseCache(name)); err != nil {
 		return runner.Role{}, &stream.ConfigError{Err: err}
 	}
-	local, err := BuildRole(p, role, env)
+	fromFile, err := BuildRole(p, role, env)
 	if err != nil {
 		return runner.Role{}, err
 	}
-	local.Digests = fileDigestsFunc(p.File(), name)
-	local.Premises = StartupDependencies(p, name) // The node restarts the role when the result of this hook changes.
+	fromFile.Digests = fileDigestsFunc(p.File(), name)
+	// Premises summarizes what the role reads from the log only at startup. The node restarts the role when that changes.
+	fromFile.Premises = StartupDependencies(p, name)
 	log := cmp.Or(env.Log, slog.New(slog.DiscardHandler))
 	_, inFile := p.File().Pipeline.Role(name)
-	result := local
+	result := fromFile
 	result.With = nil // With lists the roles that the node serves together with this one. They must adopt settings too.
-	for _, companion := range local.With {
+	for _, companion := range fromFile.With {
 		if companion, err = BuildAdoptingRole(p, companion.Name, env); err != nil {
 			return runner.Role{}, err
 		}
 		result.With = append(result.With, companion)
 	}
 	result.Adopt = func(logged topology.Pipeline, r topology.Role) (runner.Role, error) {
+		// The log has only a hash of the settings of a tap or sink, so those cannot be adopted. They can only be checked.
 		if err := p.CheckLocalFile(logged, r.Name); err != nil {
-			return local, err
+			return fromFile, err
 		}
+		// Adopt and WithLoggedStatefulSteps return their receiver itself if nothing has to change.
 		adopted, err := p.Adopt(logged, r.Name)
 		settingsChanged := adopted != p
 		if err == nil {
+			// A tap of several files may have to add the headers about each file that the logged stateful steps need.
 			adopted = adopted.WithLoggedStatefulSteps(logged, r.Name)
 			err = adopted.CheckResponseCache(r.Name)
 		}
 		switch {
-		// A schedule starts the pipeline's runs. Rebuild, so that each run lists its files and loads its tables again.
+		// Reads means that a cron schedule starts the pipeline's runs. Rebuild although nothing has changed, so that each run
+		// lists its files and loads its lookup tables again.
 		case adopted == p && logged.Schedule.Reads():
 		case err != nil || adopted == p:
-			return local, err
+			return fromFile, err
 		case !settingsChanged:
 		case inFile:
 			log.Warn("role has other settings in the cluster than in this node's file, and uses the cluster's: weir plan shows them",
@@ -61,10 +67,10 @@ func BuildAdoptingRole(p *plan.Plan, role string, env Env) (runner.Role, error) 
 			log.Warn("the cluster knows only the mode of this role: if its file has output or other settings, weir apply that file",
 				"pipeline", logged.Name, "role", r.Name)
 		}
-		rebuilt, err := rebuildRole(adopted, r.Name, local, env)
-		rebuilt.Premises = local.Premises
+		rebuilt, err := rebuildRole(adopted, r.Name, fromFile, env)
+		rebuilt.Premises = fromFile.Premises
 		if !settingsChanged {
-			rebuilt.Program = local.Program // the hash of what the role runs
+			rebuilt.Program = fromFile.Program // the hash of what the role runs
 		}
 		return rebuilt, err
 	}
@@ -93,6 +99,7 @@ func fileDigestsFunc(f *pipefile.File, name string) func() map[string]string {
 func rebuildRole(p *plan.Plan, name string, current runner.Role, env Env) (runner.Role, error) {
 	holdsLocks := kinds.SinkTraits(p.File().Roles[name].Sink).Locks
 	if holdsLocks {
+		// Build the role with a placeholder sink, which opens no files.
 		p = p.WithDiscardSink(name)
 	}
 	rebuilt, err := BuildRole(p, name, env)

@@ -33,7 +33,8 @@ type Env struct {
 
 	// RunDir is the data directory of weir run, which contains DataDir. It is "" if the node is not part of such a run.
 	RunDir string
-	// Spread, if not nil, sizes the blocks (records of many lines) of a tap for the workers of a cluster.
+	// Spread, if not nil, is a block size policy. It chooses how many lines a tap puts into each record, so that the
+	// input can be distributed over the workers of a cluster.
 	Spread *tap.Spread
 	// Whole, if not nil, lets the simulator modify the configuration of a role in mode: whole, such as its disk.
 	Whole interface{ Adapt(*whole.Config) }
@@ -66,7 +67,8 @@ type roleBuilder struct {
 // error is a *stream.ConfigError.
 //
 // When BuildRole returns, the file of a sink is open and locked, but unmodified. The node that runs the role closes it.
-// For an aggregate, the result's With field holds the second role, which adds up the partial sums.
+// An aggregate may run as two roles: the first computes partial results, and the second combines them. The result is
+// then the first role, and its field With holds the second.
 func BuildRole(p *plan.Plan, role string, env Env) (runner.Role, error) {
 	f, name := p.File(), nameInPlan(p, role)
 	r, ok := f.Roles[name]
@@ -81,12 +83,12 @@ func BuildRole(p *plan.Plan, role string, env Env) (runner.Role, error) {
 	b := &roleBuilder{Env: env, plan: p, name: name, result: runner.Role{
 		Name: role, Dir: f.Dir, Program: f.ProgramHash(name), Attempts: r.Attempts, Backoff: stream.Backoff(r.Backoff),
 		Capacity: limits.Capacity, HandlerLoops: limits.HandlerLoops, Procs: limits.Procs,
-		// Patience is the drain timeout, Pauses the total retry delay of a record, Gather the setup of a merge or an
-		// order, and Sharing that of work stealing.
+		// Patience is the drain timeout, and Pauses is the total retry delay of a record. Gather configures a merge or an
+		// ordered role, and Sharing configures work stealing.
 		Patience: limits.Patience, Pauses: limits.Pauses, Rate: limits.Rate, Gather: limits.Gather, Sharing: limits.Sharing,
 		Linger: limits.Linger, Remembers: p.CachesResponses(name),
 	}}
-	b.result.Version = versionFunc(p, name)
+	b.result.Version = versionFunc(p, name) // Version returns a hash of everything that determines the role's outputs.
 	if err := b.build(); err != nil {
 		return runner.Role{}, fmt.Errorf("role %s: %w", name, err)
 	}
@@ -115,7 +117,7 @@ func (b *roleBuilder) build() (err error) {
 		return b.buildStep()
 	case plan.KindOperator: // a stateful step, which is opened later, on the state store of its shard
 		b.result.Shard = b.openOperator
-	case plan.KindTotal, plan.KindWhole: // the second role of an aggregate, or a program in mode: whole
+	case plan.KindTotal, plan.KindWhole: // KindTotal combines an aggregate's partial results. KindWhole is a program in mode: whole.
 		return b.buildWholeInputRole()
 	}
 	return err
@@ -131,18 +133,18 @@ func (b *roleBuilder) programConfig() worker.Config {
 
 // openWithFraming opens a tap or a role in mode: whole with the plan's framing (lines, blocks or files). The cluster's
 // Raft log may later require blocks instead of lines or vice versa, so it also installs the role's Cut hook, which
-// reopens the role with a given framing. That hook caches its last result, because a tap tracks whether it was opened
-// before.
+// reopens the role with a given framing. If the framing is unchanged, the hook returns the same tap and sink again,
+// because a new tap would not know that it has been opened before.
 func (b *roleBuilder) openWithFraming(open func(framing string) (stream.Tap, stream.Sink, error)) error {
 	r := b.plan.File().Roles[b.name]
-	current := r.Records
+	current := r.Records // Records is the role's framing.
 	tap, sink, err := open(current)
 	b.result.Tap, b.result.Sink = tap, sink
 	if err != nil || tap == nil || current == plan.Files {
 		return err
 	}
 	b.result.Cut = func(framing string) (stream.Tap, stream.Sink, error) {
-		if r.Records == plan.Lines && !r.AnyRecords && framing == plan.Blocks { // AnyRecords would mean that blocks work too.
+		if r.Records == plan.Lines && !r.AnyRecords && framing == plan.Blocks { // AnyRecords is set if the role accepts either framing.
 			return nil, nil, errors.New(
 				"it has begun with records: block, and this file needs lines: write records: block there, or start over with --from-start")
 		}

@@ -34,21 +34,27 @@ func (b *roleBuilder) connectorEnv() connector.Env {
 // buildTap opens the role's tap with the configuration from the plan.
 func (b *roleBuilder) buildTap() error {
 	r := b.plan.File().Roles[b.name]
+	// A tap is Unserved if it only marks where `weir put` sends records into the pipeline, and has nothing to open.
 	if kinds.TapTraits(r.Tap).Unserved {
 		return usageError("no node serves it: weir put brings its records")
 	}
 	planned := b.plan.TapConfig(b.name, r.Records)
-	b.result.Counted = planned.Env.Counted // the roles downstream that would count a reread line twice
-	// If a chain of steps reads only some fields of the tap's text (Pruned) or Parquet files (Columns), the tap may omit
-	// the others. Last is the step that ends that chain. The gate stops the pruning once something needs complete lines.
+	// Counted lists the downstream roles, such as aggregates, whose results would be wrong if the tap reread or skipped
+	// input.
+	b.result.Counted = planned.Env.Counted
+	// Pruning is an optimization: if the chain of steps after the tap reads only some fields, the tap may omit the others.
+	// Pruned describes that chain for text input, and Columns for Parquet. Last names the chain's final step, and is empty
+	// if there is no chain. The Gate is a switch that turns pruning off once something needs complete lines.
 	if planned.Pruned.Last != "" || planned.Columns.Last != "" {
 		b.result.Pruning = fieldprune.NewGate()
 	}
+	// The function may be called again with another framing, if the cluster's Raft log requires that.
 	return b.openWithFraming(func(framing string) (stream.Tap, stream.Sink, error) {
 		cfg := planned
 		if framing != r.Records {
 			cfg = b.plan.TapConfig(b.name, framing)
 		}
+		// cfg.Env holds the tap's options. It embeds another Env, which all connectors have.
 		cfg.Env.Env = b.connectorEnv()
 		cfg.Env.Stdin = cmp.Or[io.Reader](b.Stdin, os.Stdin)
 		cfg.Env.Text = b.textConfig(cfg)
@@ -56,6 +62,8 @@ func (b *roleBuilder) buildTap() error {
 		if err != nil {
 			return nil, nil, err
 		}
+		// If the pipeline upserts totals, the wrapper stores a sample of the lines. The sample is used to verify that each
+		// run delivers the entire input again.
 		return b.withInputSampling(opened), nil, nil
 	})
 }
@@ -65,11 +73,12 @@ func (b *roleBuilder) buildTap() error {
 func (b *roleBuilder) textConfig(tapConfig plan.TapConfig) text.Config {
 	f, cfg := b.plan.File(), tapConfig.Env.Text
 	cfg.Log = b.Log
-	cfg = text.WithSharedWarnings(cfg)
+	cfg = text.WithSharedWarnings(cfg) // all readers of the tap together log each warning only once
 	if tapConfig.Pruned.Last != "" {
 		cfg = text.WithPruning(cfg, b.result.Pruning, tapConfig.Pruned.Fields)
 	}
 	if tapConfig.Columns.Last != "" {
+		// Merges is set if a step may merge objects, so that the order of fields in its result depends on the entire line.
 		cfg = text.WithReadColumns(cfg, fieldprune.Columns{Gate: b.result.Pruning, Fields: tapConfig.Columns.Fields, Merges: tapConfig.Columns.Merges})
 	}
 	if b.DataDir != "" {
@@ -82,7 +91,7 @@ func (b *roleBuilder) textConfig(tapConfig plan.TapConfig) text.Config {
 		host, _ := os.Hostname() // cannot fail on Linux
 		cfg.Origin = &text.Origin{Host: host}
 	}
-	if tapConfig.NamesFiles {
+	if tapConfig.NamesFiles { // Records carry the name of their file.
 		cfg.Origin = text.WithFileNames(cfg.Origin, f.Dir)
 	}
 	if tapConfig.ListsFiles {
@@ -103,6 +112,7 @@ func (b *roleBuilder) openSink() (stream.Sink, error) {
 	if err != nil {
 		return nil, err
 	}
+	// If the sink upserts totals, the wrapper records the keys of its rows, so that stale rows can be found after the run.
 	return b.withRowTracking(sink), nil
 }
 

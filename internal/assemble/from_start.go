@@ -31,9 +31,9 @@ type resettableConnector struct {
 	sink stream.Sink // nil for a tap
 }
 
-// OpenExternalState opens the taps that commit offsets, and locks the files of the sinks, as the nodes that nodeIDs
-// lists for each role would. It deletes nothing, and returns an error for anything that would prevent a run from
-// starting.
+// OpenExternalState opens the taps that commit offsets, and locks the output files of the sinks. nodeIDs returns the
+// nodes of a role, because a sink with {node} in its file name has a file for each. OpenExternalState deletes nothing,
+// and returns an error for anything that would prevent a run from starting.
 func OpenExternalState(p *plan.Plan, nodeIDs func(role string) []string) (_ *ExternalState, err error) {
 	state, f := new(ExternalState), p.File()
 	defer func() {
@@ -43,21 +43,21 @@ func OpenExternalState(p *plan.Plan, nodeIDs func(role string) []string) (_ *Ext
 	}()
 	for _, name := range p.Roles() {
 		r := f.Roles[name]
-		tap, sink := kinds.TapTraits(r.Tap), kinds.SinkTraits(r.Sink)
+		tapTraits, sinkTraits := kinds.TapTraits(r.Tap), kinds.SinkTraits(r.Sink)
 		if err := cmp.Or(f.CheckVariables(name), checkInputIsNotOutput(f, r)); err != nil {
 			return nil, err
 		}
-		if err := checkInputExists(tap); err != nil {
+		if err := checkInputExists(tapTraits); err != nil {
 			return nil, exitcode.Errorf(exitcode.Failed, "role %s has no input, so --from-start leaves all as it is: %w", name, err)
 		}
-		if !tap.Commits && sink.File == "" {
+		if !tapTraits.Commits && sinkTraits.File == "" {
 			continue
 		}
-		if info, err := os.Stat(sink.File); err == nil && !info.Mode().IsRegular() { // Closing a named pipe would end its reader.
+		if info, err := os.Stat(sinkTraits.File); err == nil && !info.Mode().IsRegular() { // Closing a named pipe would end its reader.
 			continue
 		}
 		ids := nodeIDs(name)
-		if !strings.Contains(sink.File, "{node}") {
+		if !strings.Contains(sinkTraits.File, "{node}") {
 			ids = []string{""}
 		}
 		for _, id := range ids {
@@ -74,7 +74,7 @@ func OpenExternalState(p *plan.Plan, nodeIDs func(role string) []string) (_ *Ext
 // checkInputExists returns an error if the file of a bounded tap is missing, or if one of its patterns matches no file.
 func checkInputExists(tap connector.TapTraits) error {
 	switch {
-	case tap.Endless:
+	case tap.Endless: // The input is unbounded, so it may appear later.
 		return nil
 	case tap.File != "":
 		_, err := os.Stat(tap.File)

@@ -24,14 +24,16 @@ import (
 // the Raft log.
 func (b *roleBuilder) openOperator(stateStore store.Store, shard shardhost.Shard) (stream.SpoolTap, stream.Sink, error) {
 	r := b.plan.File().Roles[b.name]
-	tracker := newWindowInputTracker(shard, b.plan, b.plan.EndsWithStdin() && isRegularFile(cmp.Or[io.Reader](b.Stdin, os.Stdin)))
-	logged, _ := shard.State().Pipeline(shard.Pipeline)
+	// The tracker lists the tap partitions that feed the step, which a window needs in order to compute its watermark.
+	inputTracker := newWindowInputTracker(shard, b.plan, b.plan.EndsWithStdin() && isRegularFile(cmp.Or[io.Reader](b.Stdin, os.Stdin)))
+	raftPipeline, _ := shard.State().Pipeline(shard.Pipeline)
 	cfg := b.plan.StepConfig(b.name)
 	cfg.Log = b.Log
 	cfg.OneToOne = shard.Records == plan.Lines // one record for each output line
-	// logged.Whole() is the pipeline including the roles and edges that are still draining after an edit.
-	cfg.Endless = b.plan.LoggedKeysExpire(logged.Whole(), b.name) && !tracker.stdinIsFile
-	cfg.Inputs = tracker.currentInputs
+	// Endless means that the input is unbounded, which is also when the keys of a dedupe expire while input arrives.
+	// raftPipeline.Whole() is the complete pipeline, including the roles and edges that are still draining after an edit.
+	cfg.Endless = b.plan.LoggedKeysExpire(raftPipeline.Whole(), b.name) && !inputTracker.stdinIsFile
+	cfg.Inputs = inputTracker.currentInputs
 	cfg.Flow = shard.Flow // reports which records are in flight to the step
 	cfg.DeadRow = deadRowHandler(shard)
 	cfg.Hooks = shard.Hooks
@@ -42,15 +44,15 @@ func (b *roleBuilder) openOperator(stateStore store.Store, shard shardhost.Shard
 	}
 	opConfig := operator.Config{
 		Role: b.name, Format: step.StateFormat(r.Step), Kept: shard.Kept, // Kept reports whether the state is durable.
-		HoldAcks: b.plan.LoggedHoldsAcks(logged.Whole(), b.name),
+		HoldAcks: b.plan.LoggedHoldsAcks(raftPipeline.Whole(), b.name), // Ack an input only when its output is acked.
 		HasEdge: func(port string) bool {
 			p, known := shard.State().Pipeline(shard.Pipeline)
 			return known && slices.ContainsFunc(p.Graph.Edges, func(e topology.Edge) bool { return e.From == b.name && e.Port == port })
 		},
 	}
-	// An ack may finish the job, and downstream roles drop the records of a finished job. The job's headers are therefore
-	// valid only until their record is acked.
-	if plan.ReceivesJobsIn(logged.Whole(), b.name) {
+	// The headers of a job are valid only until their record is acked, because that ack may finish the job, and downstream
+	// roles drop the records of a finished job. UntilAck makes the operator remove them from outputs that outlive the ack.
+	if plan.ReceivesJobsIn(raftPipeline.Whole(), b.name) {
 		opConfig.UntilAck = jobs.HeaderJob
 	}
 	return operator.New(stateStore, op, opConfig)
@@ -66,14 +68,15 @@ func isRegularFile(r io.Reader) bool {
 	return err == nil && info.Mode().IsRegular()
 }
 
-// deadRowHandler returns the hook step.Config.DeadRow, which stores a failed result row as a dead letter. The ID is
-// derived from the row's content, so a retry produces the same dead letter.
+// deadRowHandler returns the function that stores an output row of an aggregate as a dead letter, for example if the row
+// is too large. The ID is derived from the row's content, so a retry produces the same dead letter.
 func deadRowHandler(shard shardhost.Shard) func(context.Context, []byte, error) error {
-	if shard.Dead == nil { // There is nowhere to store dead letters.
+	if shard.Dead == nil {
 		return nil // There is nowhere to store dead letters.
 	}
 	return func(ctx context.Context, row []byte, cause error) error {
 		sum := xxh3.Hash(row)
+		// Such a row has no single source record, so its hash serves both as the ID's path and as the hash of the body (Sum).
 		id := stream.ID{Source: stream.SourceID(shard.Pipeline, shard.Role, ""), Path: sum, Sum: sum}
 		record := stream.Record{ID: id, From: shard.Role, Attempt: 1, Out: stream.Out{Body: row}}
 		return shard.Dead(ctx, stream.Letter{Pipeline: shard.Pipeline, Role: shard.Role, Record: record, Reason: cause.Error()})

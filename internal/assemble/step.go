@@ -15,7 +15,8 @@ import (
 	"weir/topology"
 )
 
-// Lines is a Go function that processes one line at a time. Package node exports it, and documents its contract.
+// Lines is the type of a user's Go function that processes one line at a time. It is unrelated to the framing
+// plan.Lines. Package node exports it, and documents its contract.
 type Lines func(ctx context.Context, line []byte, emit func(out []byte)) error
 
 // Handle exists so that a Lines can be stored in a map of handlers. It always fails, because BuildRole creates the real
@@ -24,8 +25,8 @@ func (Lines) Handle(context.Context, *stream.Batch) error {
 	return &stream.ConfigError{Err: errors.New("a Lines is no Handler by itself: put it into Funcs, or use stream.Each")}
 }
 
-// buildStep creates the handler of a stateless built-in step or of a Go function. For an aggregate, it also builds the
-// second role, which adds up the partial sums.
+// buildStep creates the handler of a stateless built-in step or of a Go function. An aggregate runs as two roles: this
+// one computes partial sums, and a generated second role, its total, adds them up. buildStep builds both.
 func (b *roleBuilder) buildStep() (err error) {
 	cfg, result := b.plan.StepConfig(b.name), &b.result
 	cfg.Log = b.Log
@@ -43,7 +44,8 @@ func (b *roleBuilder) buildStep() (err error) {
 		cfg.Func = lines
 	}
 	result.Handler, err = step.New(cfg)
-	// Under weir up, a step that may emit either lines or blocks (AnyRecords) follows the Raft log's choice.
+	// Under weir up (LocalProcesses), a step that may emit either lines or blocks (AnyRecords) uses the framing that the
+	// Raft log has. The node calls Adopt with the log's settings for the role, and runs the role that it returns.
 	if r := b.plan.File().Roles[b.name]; b.plan.RunMode().Place == plan.LocalProcesses && r.Records == plan.Lines && r.AnyRecords {
 		result.Adopt = b.adoptFraming
 	}
@@ -62,11 +64,12 @@ func (b *roleBuilder) adoptFraming(_ topology.Pipeline, logged topology.Role) (r
 	if logged.Records != plan.Blocks {
 		return b.result, nil
 	}
-	// Pass true, because records of the unfinished run may be in flight.
+	// The argument true says that records of the unfinished run may be in flight, so their framing must not change.
 	return BuildRole(b.plan.WithOriginalFraming(map[string]string{b.name: logged.Records}, true), b.result.Name, b.Env)
 }
 
-// CheckFuncs returns a *stream.ConfigError if a role with the key go has no suitable implementation in funcs.
+// CheckFuncs returns a *stream.ConfigError if a role that names a Go function, with the key `go` in the pipeline file,
+// has no suitable implementation in funcs.
 func CheckFuncs(p *plan.Plan, funcs map[string]stream.Handler) error {
 	for _, role := range p.GoRoles() {
 		if _, err := findFunc(p, role, funcs); err != nil {
@@ -76,7 +79,7 @@ func CheckFuncs(p *plan.Plan, funcs map[string]stream.Handler) error {
 	return nil
 }
 
-// findFunc returns the implementation of a role with the key go.
+// findFunc returns the Go function that a role names with its `go` key.
 func findFunc(p *plan.Plan, role string, funcs map[string]stream.Handler) (_ stream.Handler, err error) {
 	name := p.StepTraits(role).Func
 	switch _, isPerLine := funcs[name].(Lines); {

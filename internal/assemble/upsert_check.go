@@ -10,6 +10,7 @@ import (
 )
 
 // runDir returns the data directory of weir run or weir up, which all nodes of the run share, or "" if there is none.
+// Under weir up (LocalProcesses), it is the parent of each node's own DataDir.
 func (b *roleBuilder) runDir() string {
 	if b.plan.RunMode().Place == plan.LocalProcesses && b.DataDir != "" {
 		return filepath.Dir(b.DataDir)
@@ -17,8 +18,11 @@ func (b *roleBuilder) runDir() string {
 	return b.RunDir
 }
 
-// withInputSampling wraps a tap so that it stores a sample of its lines, if the totals in an upsert table are correct
-// only when each run delivers the entire input again. Package upsertcheck uses the sample to verify that.
+// withInputSampling wraps a tap so that it stores a sample of its lines, if the plan requires that.
+//
+// A sink with `upsert` overwrites the totals (the result rows of an aggregate) that an earlier run has written. If the
+// tap starts over in every run, as stdin does, the new totals are correct only if it delivers the entire input again.
+// Package upsertcheck uses the sample to verify that.
 func (b *roleBuilder) withInputSampling(tap stream.Tap) stream.Tap {
 	if b.runDir() == "" || !b.plan.NeedsInputSample(b.name) {
 		return tap
@@ -30,12 +34,13 @@ func (b *roleBuilder) withInputSampling(tap stream.Tap) stream.Tap {
 // row, and only at the end of a run can weir check for rows that the new result no longer contains.
 func (b *roleBuilder) withRowTracking(sink stream.Sink) stream.Sink {
 	inputs := b.plan.UpsertInputs(b.name)
-	// Under a schedule, no such check runs. Warn instead if a later result may lack a row of an earlier one.
+	// MayLose means that a later result may lack a row of an earlier one. Runs that a schedule starts (Schedule.Reads) are
+	// not checked for such rows, so warn instead.
 	if inputs.MayLose && b.plan.File().Pipeline.Schedule.Reads() {
 		b.connectorEnv().Log.Warn("upsert deletes no row: if the totals of a later run lack one, as when a filter drops it, the old row stays",
 			"role", b.name, "remedy", "let all rows through, and filter in the query")
 	}
-	if b.runDir() == "" || inputs.Totals == nil {
+	if b.runDir() == "" || inputs.Totals == nil { // Totals is nil if the sink upserts no totals.
 		return sink
 	}
 	rows, keyOf := UpsertedRows(b.plan, b.name, b.runDir())

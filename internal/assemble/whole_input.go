@@ -23,9 +23,12 @@ import (
 	"weir/stream"
 )
 
-// buildWholeInputRole builds a role that stores its entire input before it computes a result: a program in mode: whole,
-// or the second role of an aggregate. A role that stores its input in shards also gets spool files, because it may have
-// started without shards.
+// buildWholeInputRole builds a role that stores its entire input before it computes a result. That is either a program
+// in mode: whole, or the total of an aggregate. An aggregate runs as two roles: the first computes partial sums, and
+// the second, the total, adds them up.
+//
+// The role consists of a sink that collects the input and a tap that emits the result. A role that stores its input in
+// shards also gets spool files, because it may have started without shards.
 func (b *roleBuilder) buildWholeInputRole() error {
 	if b.plan.Storage(b.name) == plan.StorageShards {
 		b.result.Shard = b.openWholeShard
@@ -45,7 +48,8 @@ func (b *roleBuilder) openWholeShard(stateStore store.Store, shard shardhost.Sha
 	if err != nil {
 		return nil, nil, err
 	}
-	return whole.Over(cfg, stateStore, shard.Kept) // Kept reports whether the store is durable.
+	// whole.Over is like whole.New, but keeps the input in stateStore. shard.Kept reports whether that store is durable.
+	return whole.Over(cfg, stateStore, shard.Kept)
 }
 
 // wholeConfig returns the configuration of a whole-input role. Its files are in dir, which is relative to the
@@ -61,10 +65,11 @@ func (b *roleBuilder) wholeConfig(dir, framing string) (whole.Config, error) {
 	cfg := whole.Config{
 		Node: string(b.Node), Every: r.Every, Zone: zone, Attempts: r.Attempts, Backoff: stream.Backoff(r.Backoff).OrDefault(), Log: b.Log,
 		Tap: tap.Config{Block: framing == plan.Blocks, RecordMax: f.Pipeline.RecordMax, Log: b.Log},
-		// A result may replace the previous one in an upsert table, and the role may retain all earlier input for it.
+		// If more input arrives after a result, the next result either stands alone or replaces the previous one in an
+		// upsert table (Replaces). The role may also retain all earlier input, to compute it again (Accumulates).
 		Replaces: latePolicy != plan.RerunSeparateResult, Accumulates: latePolicy == plan.RerunCumulativeResult,
 	}
-	// Exact: sinks write the results byte for byte. Beside: those sinks also receive other results.
+	// cfg.Exact is set if sinks write the results byte for byte, and cfg.Beside if those sinks also receive other results.
 	cfg.Exact, cfg.Beside = b.plan.ByteExactOutput(b.name)
 	if b.DataDir != "" {
 		cfg.Dir = filepath.Join(b.DataDir, "whole", f.Pipeline.Name, dir)
@@ -72,7 +77,7 @@ func (b *roleBuilder) wholeConfig(dir, framing string) (whole.Config, error) {
 	switch {
 	case b.plan.Kind(b.name) == plan.KindTotal:
 		err = b.configureTotal(&cfg, r.Step)
-	case b.WholeRun != nil:
+	case b.WholeRun != nil: // The caller has supplied a function in place of the program.
 		cfg.Run = b.WholeRun
 	default:
 		cfg.Run, err = worker.Reads(b.programConfig()) // returns a function that runs the program once, with the entire input on stdin
@@ -80,7 +85,7 @@ func (b *roleBuilder) wholeConfig(dir, framing string) (whole.Config, error) {
 	if err != nil {
 		return whole.Config{}, err
 	}
-	if b.Whole != nil {
+	if b.Whole != nil { // The simulator uses this hook to modify the configuration.
 		b.Whole.Adapt(&cfg)
 	}
 	return cfg, nil
@@ -116,8 +121,8 @@ func (b *roleBuilder) configureTotal(cfg *whole.Config, settings *step.Settings)
 	return nil
 }
 
-// warnOnSplitWindows returns a replacement for total.AddUp that warns if a window was already part of an earlier
-// result. It records the emitted windows in a file next to the role's directory.
+// warnOnSplitWindows returns a replacement for total.AddUp that warns if a time window is split across results, because
+// an earlier result already had a row for it. It records the emitted windows in a file next to the role's directory.
 func (b *roleBuilder) warnOnSplitWindows(total step.Total) func(context.Context, io.Reader, io.Writer, string) error {
 	log := b.connectorEnv().Log.With("role", b.plan.File().DeclaredName(b.name))
 	return func(ctx context.Context, partials io.Reader, rows io.Writer, dir string) error {

@@ -21,7 +21,8 @@ import (
 // which may move only when all of its input partitions have progressed or ended.
 //
 // The tracker derives the partitions from the claims in the cluster's replicated state; a claim assigns one partition
-// to a node, and records its position. It caches the result until that state changes. It is not safe for concurrent
+// to a node, and records its position. Besides taps, upstream roles with state have partitions too, from which they
+// emit their output. The tracker caches the result until the replicated state changes. It is not safe for concurrent
 // use.
 type windowInputTracker struct {
 	shard       shardhost.Shard
@@ -66,26 +67,30 @@ func (w *windowInputTracker) currentInputs() *window.Inputs {
 	upstream := index.Upstream(nil, w.shard.Role)
 	if graph := (graphVersion{p.Version, p.Basis, len(pipeline.Graph.Edges)}); graph != w.cachedGraph { // Basis is the plan's fingerprint.
 		w.cachedGraph = graph
-		w.feeds = w.plan.LoggedFeeds(pipeline, w.shard.Role)
+		w.feeds = w.plan.LoggedFeeds(pipeline, w.shard.Role) // derived from the graph that is in the Raft log
 	}
 	w.cachedState = s
 	w.inputs = &window.Inputs{
 		Ends:        w.stdinIsFile, // All input is bounded.
 		Paused:      p.Paused || slices.ContainsFunc(p.PausedRoles, func(role string) bool { return upstream[role] || role == w.shard.Role }),
-		FeedsWindow: shardhost.HasStatefulStepDownstream(pipeline, w.shard.Role),
+		FeedsWindow: shardhost.HasStatefulStepDownstream(pipeline, w.shard.Role), // This step's output goes to another stateful step.
 	}
 	w.inputs.Partitions = w.upstreamPartitions(p, index, w.shard.Role)
 	isActive := func(part window.Partition) bool { return !part.Done && !part.Retired }
-	// A partition is retired if its input no longer exists. Drop the retired partitions only while another input is
-	// active. Otherwise all windows would close permanently.
+	// A partition is retired if its input no longer exists. Drop the retired partitions only while another input is active,
+	// which a tap without claims (Unclaimed) always is. Otherwise all windows would close permanently.
 	if len(w.inputs.Unclaimed) > 0 || slices.ContainsFunc(w.inputs.Partitions, isActive) {
 		w.inputs.Partitions = slices.DeleteFunc(w.inputs.Partitions, func(part window.Partition) bool { return part.Retired })
 	}
 	return w.inputs
 }
 
-// upstreamPartitions returns the partitions whose lines reach the role to. It sees through a dedupe to the partitions
-// that feed it. Taps that never have claims, such as stdin, are added to w.inputs.Unclaimed instead.
+// upstreamPartitions returns the partitions whose lines reach the role named by to. For an upstream dedupe step, it
+// returns the partitions that feed that step. Taps that never have claims, such as stdin, are added to
+// w.inputs.Unclaimed instead.
+//
+// Each partition lists the legs of the path that its lines take. A leg leads from a role that originates records to the
+// next stateful role, so each dedupe step on the path adds one.
 func (w *windowInputTracker) upstreamPartitions(p consensus.Pipeline, index *topology.Index, to string) (partitions []window.Partition) {
 	pipeline := p.Whole()
 	isRecordSource := func(name string) bool {
@@ -107,10 +112,13 @@ func (w *windowInputTracker) upstreamPartitions(p consensus.Pipeline, index *top
 					part.Formers[i] = window.SourceViaDedupe(dedupe.Source, previous)
 				}
 				part.Awaited = part.Awaited || dedupe.Awaited // Awaited marks a placeholder for partitions that have no claim yet.
-				if part.Kind == window.KindStream {           // The dedupe acks a stream early, so it may still hold the stream's last lines.
+				// KindStream is one unbounded sequence of lines. The dedupe step acks such lines before it has forwarded them, so the
+				// partition is done only when the step is done too.
+				if part.Kind == window.KindStream {
 					part.Done = part.Done && dedupe.Done
 				}
-				if part.Kind == window.KindWindowRows { // The watermark of an upstream window does not pass through a dedupe.
+				// KindWindowRows is the output of an upstream window, whose watermark does not pass through a dedupe step.
+				if part.Kind == window.KindWindowRows {
 					part.Kind = window.KindStream
 				}
 				partitions = append(partitions, part)
@@ -138,8 +146,8 @@ func (w *windowInputTracker) upstreamPartitions(p consensus.Pipeline, index *top
 // it adds a placeholder for those that are still awaited, so the result is never empty.
 func (w *windowInputTracker) claimedPartitions(p consensus.Pipeline, role topology.Role) (partitions []window.Partition) {
 	kind, name := w.feeds[role.Name].Kind, "role "+role.Name
-	// With until: end, the end of the input is only a pause until the next run (Suspends). If this node's file and the
-	// Raft log disagree about that, the pause may never come (MayRunOn).
+	// A tap with `until: end` suspends: the end of its input is only a pause until the next run. MayRunOn means that the
+	// tap may never stop after all, because this node's pipeline file and the Raft log disagree about that setting.
 	suspends := w.plan.PersistsOpenWindows() && w.feeds[role.Name].Suspends
 	w.inputs.Suspends = w.inputs.Suspends || suspends
 	w.inputs.MayRunOn = w.inputs.MayRunOn || w.feeds[role.Name].MayRunOn
@@ -157,6 +165,8 @@ func (w *windowInputTracker) claimedPartitions(p consensus.Pipeline, role topolo
 		if role.Kind == topology.KindTap {
 			part.Name = "partition " + c.Partition + " of " + name
 		}
+		// Formers lists the source IDs under which the same files were read before the tap was moved or edited. KindFollowed
+		// is a glob of growing files, all in one partition.
 		for _, previous := range p.Claims {
 			if supersedes(kind, c, previous) && (kind == window.KindFollowed || path.Base(c.Partition) == path.Base(previous.Partition)) {
 				part.Formers = append(part.Formers, stream.SourceID(p.Name, c.Role, previous.Partition))
@@ -186,7 +196,7 @@ func (w *windowInputTracker) claimedPartitions(p consensus.Pipeline, role topolo
 // path. A node claims all of its partitions together, so a newer claim from another incarnation means that it has
 // dropped this one.
 func isAbandoned(s *consensus.State, p consensus.Pipeline, c consensus.Claim) bool {
-	if c.Shared {
+	if c.Shared { // Every node of the role can read the partition.
 		return false
 	}
 	// Holder is the claim's node, and Boot its incarnation. Heir is set if another node is to continue the partition
@@ -199,11 +209,12 @@ func isAbandoned(s *consensus.State, p consensus.Pipeline, c consensus.Claim) bo
 // supersedes reports whether the claim c has replaced previous. That happens when a tap that has all its files in a
 // single partition is moved or edited, because the partition is named after the path.
 func supersedes(kind window.Kind, c, previous consensus.Claim) bool {
+	// KindWatched is a tap that waits for new, complete files. If it is Shared, several nodes divide those files.
 	hasSinglePartition := kind == window.KindStream || kind == window.KindFollowed || kind == window.KindWatched && !c.Shared
 	// The name of a partition that only one node can see starts with that node's name and a colon.
-	owner, _, _ := strings.Cut(c.Partition, "/")
-	isPath := strings.Contains(c.Partition, "/") && (c.Shared && owner == "" || !c.Shared && strings.HasSuffix(owner, ":") && strings.Count(owner, ":") == 1)
-	return hasSinglePartition && isPath && c.Role == previous.Role && c.Number > previous.Number && strings.HasPrefix(previous.Partition, owner+"/")
+	nodePrefix, _, _ := strings.Cut(c.Partition, "/")
+	isPath := strings.Contains(c.Partition, "/") && (c.Shared && nodePrefix == "" || !c.Shared && strings.HasSuffix(nodePrefix, ":") && strings.Count(nodePrefix, ":") == 1)
+	return hasSinglePartition && isPath && c.Role == previous.Role && c.Number > previous.Number && strings.HasPrefix(previous.Partition, nodePrefix+"/")
 }
 
 // fileListOf returns the files in the read history of a source, decoding it only if it has changed.

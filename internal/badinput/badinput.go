@@ -1,5 +1,6 @@
-// Package badinput counts and logs the malformed items that an unbounded tap skips, so that one bad item does not stop
-// a stream. A bounded tap fails with exit code 65 instead, because its input can be corrected and read again.
+// Package badinput counts and logs the malformed items of input, such as lines, rows or files, that an unbounded tap
+// skips, so that one bad item does not stop a stream. A bounded tap fails with exit code 65 (EX_DATAERR) instead,
+// because its input can be corrected and read again.
 //
 // A skipped item is not a dead letter: it never became a record, so there is nothing to replay.
 package badinput

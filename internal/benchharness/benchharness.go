@@ -33,7 +33,7 @@ type ChildConfig struct {
 	// Bulk is the record size in bytes on an optional second edge, from the first node to the last, which carries bulk
 	// traffic at full speed during the measurement. 0 means no such edge.
 	Bulk int
-	// Corpus makes the child write the sample data to stdout, instead of running a node.
+	// Corpus makes the child write the sample data that Data selects to stdout, instead of running a node.
 	Corpus bool
 }
 

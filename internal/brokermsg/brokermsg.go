@@ -13,16 +13,18 @@ const (
 	// ValueFinalNewline. It lets a sink reconstruct the original value.
 	HeaderValue = "weir-value"
 	// HeaderSingle marks a value that is logically one item although it contains newlines: a line with its final newline,
-	// or one multi-line JSON document. If a program turns it into several items, a sink writes each as its own message.
+	// or one multi-line JSON document. If a program turns that value into several lines or documents, a sink writes each
+	// of them as its own message.
 	HeaderSingle = "weir-single"
-	// HeaderFile holds the name of the file that a record came from. Taps set it only if a downstream filter uses it.
+	// HeaderFile holds the name of the file that a record came from. Taps set it only if a downstream jq filter uses it.
 	HeaderFile = "weir-file"
-	// HeaderMessages holds the offset, time, key and headers of the message behind each line of a record. Taps set it only
-	// if a downstream filter uses it.
+	// HeaderMessages holds, for each line of a record, the offset, time, key and headers of the message that the line
+	// came from. Taps set it only if a downstream jq filter uses it.
 	HeaderMessages = "weir-messages"
 )
 
-// Records carry these headers only on their way to a window step over unbounded input.
+// Records carry these headers only on their way to a window step, which aggregates unbounded input by event time. The
+// step closes a window only when every partition and followed file has passed its end, so it must know their sources.
 const (
 	// HeaderFiles holds the version of the tap's list of followed files when the record was read. The window step waits for
 	// every file on that list, and can tell from the version that its copy of the list is out of date.

@@ -18,8 +18,8 @@ type Dir struct {
 	Path string
 	// Pipeline is the pipeline's name in the pipeline file.
 	Pipeline string
-	// Pass is the name under which the cluster runs the pipeline this time. A rerun gets a suffix, as in "etl~2". Record
-	// IDs derive from the name without the suffix (topology.FirstPass), so they are the same in every run.
+	// Pass is the per-run name of the pipeline: the name under which the cluster runs it this time. A rerun gets a suffix,
+	// as in "etl~2". Record IDs derive from the name without the suffix, so they are the same in every run.
 	Pass string
 }
 

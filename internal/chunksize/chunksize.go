@@ -21,8 +21,8 @@ const (
 	// program has finished by then.
 	ParallelizeDelay = 40 * time.Millisecond
 
-	// cheapLineThreshold is the cost per line below which a block is not split. A small block then takes about a second
-	// at most.
+	// cheapLineThreshold is the cost per line below which a program counts as cheap, and its blocks are not split. Even
+	// unsplit, a block of a thousand lines then takes a second at most.
 	cheapLineThreshold = time.Millisecond
 	// minCheapSampleLines is how many lines must have been measured before a program can count as cheap, because the
 	// first few lines may be quicker than the rest.

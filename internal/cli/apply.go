@@ -14,9 +14,11 @@ import (
 	"weir/node/api"
 )
 
-// newApplyCommand returns "weir apply", which creates or updates a pipeline in a running cluster. The command:
+// newApplyCommand returns "weir apply", which creates or updates a pipeline in a running cluster. A revision is the
+// pipeline as the file defines it. In this file, a plan (api.Plan) is the result of a dry run: the difference between
+// the revision and the cluster's version of the pipeline. The command:
 //
-//  1. Requests a plan, that is, the difference between the file and the cluster's version of the pipeline.
+//  1. Requests a plan.
 //  2. Uploads the files that the programs need (--ship), and deletes cached responses (--forget).
 //  3. Submits the new revision together with the version that the plan was based on, so that the cluster rejects it if
 //     someone else has changed the pipeline in the meantime.
@@ -52,7 +54,8 @@ travel to those nodes. Apply again to roll out a changed script; no record is lo
 			if err := uploadBundle(cmd, addr, rev.Pipeline.Name, files); err != nil {
 				return api.Plan{}, err
 			}
-			plan.Lacks = slices.DeleteFunc(plan.Lacks, files.IsUnavailableMessage) // uploadBundle has already reported these.
+			// Drop the messages that say that the shipped files are unavailable, which uploadBundle has already reported.
+			plan.Lacks = slices.DeleteFunc(plan.Lacks, files.IsUnavailableMessage)
 		}
 		if err := clearResponseCaches(cmd, addr, f, forget); err != nil {
 			return api.Plan{}, err

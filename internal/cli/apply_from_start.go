@@ -28,7 +28,9 @@ func resetPipeline(cmd *cobra.Command, addr string, f *pipefile.File) error {
 	if err != nil {
 		return err
 	}
-	var resp struct{ Said []string } // the nodes' messages for the user
+	var resetResp struct{ Said []string } // the nodes' messages for the user
+	// resetConnectors asks the nodes to reset the taps and sinks, through the route that the API calls "forget". Programs
+	// has a hash of each role's definition, by which the check detects a node that runs a different tap or sink.
 	resetConnectors := func(checkOnly bool) error {
 		connectorRoles := slices.DeleteFunc(p.Roles(), func(role string) bool { return p.Kind(role) != plan.KindTap && p.Kind(role) != plan.KindSink })
 		body := struct {
@@ -36,7 +38,7 @@ func resetPipeline(cmd *cobra.Command, addr string, f *pipefile.File) error {
 			Check    bool              `json:"check"`
 			Programs map[string]string `json:"programs"`
 		}{connectorRoles, checkOnly, session.NewRevision(f).Programs}
-		return api.Do(ctx, nodeAddr, api.Path("POST /v1/pipelines/%s/forget", name), body, &resp)
+		return api.Do(ctx, nodeAddr, api.Path("POST /v1/pipelines/%s/forget", name), body, &resetResp)
 	}
 	// Step 1: only check.
 	if err := resetConnectors(true); err != nil {
@@ -52,13 +54,14 @@ func resetPipeline(cmd *cobra.Command, addr string, f *pipefile.File) error {
 	var dropped api.Dropped
 	// Steps 3 and 4. Dead letters are retained if some input cannot be read again, since they may be its only copy.
 	if err = resetConnectors(false); err == nil && !p.RetainsDeadLetters() {
+		// api.Pick is a filter for dead letters. This one selects all those of the pipeline.
 		err = api.Do(ctx, nodeAddr, "DELETE /v1/dead"+encodeFilterQuery(api.Pick{Name: name}), nil, &dropped)
 		if httpStatusOf(err) == http.StatusNotFound { // The pipeline is removed, so its name is unknown if it has no dead letters.
 			err = nil
 		}
 	}
 	// Also name the output that a reset cannot undo, such as rows in a table.
-	for _, msg := range slices.Concat(resp.Said, p.IrreversibleOutputs()) {
+	for _, msg := range slices.Concat(resetResp.Said, p.IrreversibleOutputs()) {
 		report(msg)
 	}
 	if err != nil {

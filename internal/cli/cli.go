@@ -67,8 +67,10 @@ func MainWith(funcs node.Funcs) {
 // arguments and streams as parameters, so that tests can call it.
 func execute(funcs node.Funcs, args []string, stdout, stderr io.Writer) (code int) {
 	root := newRootCommand(funcs)
+	// Wrap the streams, so that control characters do not reach a terminal. Depending on the command line, stderr may
+	// also log as JSON, or go through stderrQueue, which keeps a slow reader from blocking the process.
 	stdout, stderr = terminal.WrapIfTerminal(stdout), wrapStderr(root, args, terminal.WrapIfTerminal(stderr))
-	// Libraries write to the standard logger, which must also use JSON or the non-blocking queue if stderr does.
+	// Libraries write to the standard logger, so it must go through the same JSON writer or queue.
 	if logsJSON(stderr) || terminal.Unwrap(stderr) == stderrQueue {
 		defer log.SetOutput(log.Writer())
 		log.SetOutput(stderr)
@@ -121,7 +123,7 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 plan found changes, 65 bad data, 69 unr
 		PersistentPreRunE: func(cmd *cobra.Command, args []string) error {
 			if dash := cmd.ArgsLenAtDash(); dash >= 0 { // The arguments after -- belong to another program, and may be empty.
 				args = args[:dash]
-			} else if cmd.Name() == cobra.ShellCompRequestCmd { // So may the word that the shell is completing.
+			} else if cmd.Name() == cobra.ShellCompRequestCmd { // The word that the shell is completing may be empty too.
 				args = nil
 			}
 			return errors.Join(setFlagsFromEnv(cmd.Flags(), os.LookupEnv), rejectEmptyValues(cmd.Flags(), args))

@@ -41,7 +41,7 @@ func resolveNodeAddr(ctx context.Context, addr string) (string, error) {
 	for _, path := range paths {
 		st, err := api.Get(ctx, "unix:"+path)
 		switch {
-		case err != nil: // The node is starting or stopping.
+		case err != nil: // The node is starting or stopping, so skip it.
 		case cluster == "":
 			addr, cluster = "unix:"+path, st.Cluster
 		case st.Cluster != cluster:

@@ -49,6 +49,7 @@ create the cluster. init is refused on a node that already belongs to a cluster,
 		Example: "  weir cluster init",
 		Args:    cobra.NoArgs,
 	}
+	// The text is the help for the --json flag, which the client adds to cmd along with --addr.
 	client := newNodeClient(cmd, "print the cluster as JSON")
 	cmd.Flag("addr").Usage = "ask the node at `ADDR`: unix:PATH (default your only node)"
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, _ []string) error {

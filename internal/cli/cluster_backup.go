@@ -36,8 +36,10 @@ files, the input of taps or the files of sinks.`,
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
 		b, err := saveBackup(cmd, client.addr, args[0])
 		if err != nil {
+			// A 404 response means that the node's release lacks this API route, so the user is told to upgrade.
 			return explainUnknownRoute(err, "make a backup")
 		}
+		// Stale means that the node could reach no leader, and sent its own copy of the state.
 		if b.Stale {
 			printWarnings(cmd, "no leader answers, so the backup has this node's state, which may be old")
 		}
@@ -96,6 +98,7 @@ func sendBackup(ctx context.Context, addr string, backup api.Backup) (api.Restor
 			return err
 		}))
 	})
+	// The response is a stream of values, of which the last is the result.
 	return lastStreamedValue[api.Restored](ctx, addr, "POST /v1/cluster/restore", body)
 }
 

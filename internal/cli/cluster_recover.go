@@ -46,7 +46,7 @@ moment, are lost. A pipeline fails if a node that returns shows that a role's st
 		if err := callNode(cmd.Context(), addr, "GET /v1/cluster/recovery", nil, &recovery); err != nil {
 			return err
 		}
-		printWarnings(cmd, recovery.Notes...)
+		printWarnings(cmd, recovery.Notes...) // Notes holds the node's warnings about the recovery.
 		b := new(strings.Builder)
 		writeRecoveryTable(b, recovery)
 		if clusterID == "" {

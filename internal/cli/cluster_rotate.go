@@ -121,6 +121,7 @@ func (r *secretRotator) rotate(ctx context.Context, before api.Rotation) error {
 		return err
 	}
 	stderr := r.cmd.ErrOrStderr()
+	// Volatile lists the nodes that could not store the new secret on disk.
 	for _, id := range after.Volatile {
 		fmt.Fprintf(stderr, "weir: warning: node %s has the new secret only in memory: give it the new one at its next start\n", id)
 	}
@@ -198,6 +199,7 @@ func (r *secretRotator) driveRotation(ctx context.Context, secret []byte) (state
 		case accepted && state.To != newCluster: // To is the cluster name that the rotation in progress leads to.
 			return state, exitcode.Errorf(exitcode.Failed, "somebody else changes the secret now: this one is not the cluster's")
 		default: // Nodes lists the nodes that have the new secret. If there are none, submit it again.
+			// Waiting describes what the rotation is still waiting for.
 			accepted, waitReason = state.To == newCluster && len(state.Nodes) > 0, strings.Join(append(state.Waiting, "the phase is "+state.Phase), "; ")
 		}
 	}

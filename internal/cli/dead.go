@@ -158,6 +158,7 @@ func reportReplayResult(w io.Writer, con *terminal.Console, progress api.Replaye
 			return err
 		}
 	}
+	// Notes are messages from the node for the user.
 	for _, msg := range progress.Notes {
 		con.PrintLine("weir: " + msg)
 	}
@@ -291,6 +292,7 @@ func formatDeadLetter(dl api.Letter) string {
 	row("id", dl.ID)
 	row("time", formatUnixMilli(dl.TimeMS))
 	row("role", dl.Of())
+	// Port is set if the role did not fail, but emitted the record on a port that has no edge.
 	if dl.Port != "" {
 		row("port", dl.Port+", by which the role gave it out, and no edge starts there")
 	}

@@ -74,7 +74,7 @@ Without a quorum, drain refuses a voter and the last node of a role, unless you 
 			strconv.FormatBool(force)), nil, &drainResp); err != nil {
 			return err
 		}
-		printWarnings(cmd, drainResp.Notes...)
+		printWarnings(cmd, drainResp.Notes...) // Notes are the node's warnings about this drain.
 		if err := waitForDrain(cmd.Context(), watchCtx, terminal.NewConsole(cmd.ErrOrStderr()), addr, drainResp, exited); err != nil {
 			return err
 		}
@@ -118,16 +118,16 @@ func waitForDrain(ctx, watchCtx context.Context, con *terminal.Console, addr str
 	start := time.Now()
 	for {
 		st, err := api.Get(ctx, addr)
-		_, terminated := errors.AsType[*api.UnreachableError](err)
+		_, processExited := errors.AsType[*api.UnreachableError](err)
 		if exited != nil {
-			terminated = exited()
+			processExited = exited()
 		}
 		i := slices.IndexFunc(st.Nodes, func(n api.Node) bool { return n.ID == drainResp.Node })
 		hasLeft := err == nil && (i < 0 || st.Nodes[i].State == "left")
 		// Self means that the draining node is the one at addr, whose process is watched directly. For any other node, the
 		// end of watchCtx signals the exit.
 		switch {
-		case drainResp.Self && terminated, hasLeft && !drainResp.Self && watchCtx.Err() != nil:
+		case drainResp.Self && processExited, hasLeft && !drainResp.Self && watchCtx.Err() != nil:
 			con.SetProgress("")
 			con.PrintLine(drainResp.Node + " has left")
 			return nil

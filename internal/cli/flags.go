@@ -30,7 +30,7 @@ func setFlagsFromEnv(flags *pflag.FlagSet, lookup func(string) (string, bool)) e
 			errs = append(errs, fmt.Errorf("%s is empty: give it a value, or unset it", flagEnvName(f)))
 		} else if ok {
 			if err := flags.Set(f.Name, v); err != nil {
-				errs = append(errs, explainFlagError(flagEnvName(f)+"=%[2]s", err))
+				errs = append(errs, explainFlagError(flagEnvName(f)+"=%[2]s", err)) // %[2]s becomes the invalid value.
 			}
 		}
 	})

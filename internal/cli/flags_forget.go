@@ -18,6 +18,7 @@ import (
 // endpoint, and --forget ROLE deletes that cache before the pipeline starts.
 func addForgetFlag(flags *pflag.FlagSet, roles *[]string) {
 	flags.StringSliceVar(roles, "forget", nil, "first drop the answers that `ROLE` has remembered; may be repeated; no environment variable sets this flag")
+	// Most flags can also be set by an environment variable. This one cannot, because each run would then clear the cache.
 	flags.Lookup("forget").Annotations = map[string][]string{noEnvAnnotation: {"a variable would make every run pay again"}}
 }
 
@@ -47,7 +48,7 @@ func clearResponseCaches(cmd *cobra.Command, addr string, f *pipefile.File, role
 		query := url.Values{"role": {role}, "decider": {hex.EncodeToString(fingerprint[:])}}
 		route := api.Path("DELETE /v1/pipelines/%s/answers", f.Pipeline.Name) + "?" + query.Encode()
 		if err := callNode(cmd.Context(), addr, route, nil, new(struct{})); err != nil {
-			return explainUnknownRoute(err, "remember answers")
+			return explainUnknownRoute(err, "remember answers") // a node of an older release lacks the route, so name the missing feature
 		}
 		fmt.Fprintf(cmd.ErrOrStderr(), "weir: the answers of role %s are forgotten\n", role)
 	}

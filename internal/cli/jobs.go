@@ -129,6 +129,7 @@ func (a jobAction) newCommand() *cobra.Command {
 		}
 		return errors.Join(errs...)
 	})
+	// The actions retry and cancel can also apply to all jobs in a given --state.
 	if bulk, ok := bulkJobActions[a.name]; ok {
 		bulk.addStateFlag(cmd, client)
 	}
@@ -159,7 +160,7 @@ func fetchFailureReasons(ctx context.Context, addr string, jobs []api.Job) {
 	}
 }
 
-// formatJobState returns the job's state, with a remark if its result is partial.
+// formatJobState returns the job's state, with a remark if the job is done although a part of it failed.
 func formatJobState(j api.Job) string {
 	if j.Partial {
 		return j.State + " (partial)"

@@ -76,7 +76,7 @@ func (a bulkJobAction) run(cmd *cobra.Command, client *nodeClient, pipeline, sta
 		err = exitcode.Errorf(exitcode.Unreachable, "the node has left before the end: run the command again")
 	}
 	if err != nil && progress.Changed == 0 {
-		return explainOlderRelease(err, "retry and cancel by state")
+		return explainOlderRelease(err, "retry and cancel by state") // adds advice if the node's release lacks this feature
 	}
 	return cmp.Or(err, client.printResponse(progress, summary()+"\n"))
 }

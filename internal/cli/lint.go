@@ -125,7 +125,7 @@ func missingFileWarnings(f *pipefile.File) (problems []plan.Problem) {
 		switch {
 		case len(r.Exec) > 0 && strings.Contains(r.Exec[0], "/"):
 			path = r.Exec[0]
-		case !kinds.TapTraits(r.Tap).Follows: // A followed log file may be created later.
+		case !kinds.TapTraits(r.Tap).Follows: // Skip taps that follow a growing log file, which may be created later.
 			path = kinds.TapTraits(r.Tap).File
 		}
 		if _, err := os.Stat(path); path != "" && errors.Is(err, fs.ErrNotExist) {
@@ -206,7 +206,7 @@ func loadForRun(path string, variables map[string]string, w io.Writer) (*pipefil
 	if err := reportProblems(w, problems); err != nil {
 		return nil, err
 	}
-	dropSchedule(f, w) // A single run ignores the cron schedule.
+	dropSchedule(f, w) // Remove the cron schedule, which a single run ignores.
 	return f, nil
 }
 

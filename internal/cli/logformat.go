@@ -18,9 +18,10 @@ import (
 	"weir/internal/run/supervisor"
 )
 
-// wrapStderr returns the writer that the subcommand in args should use as stderr. For subcommands that have
-// --log-format, which are those that run nodes, output goes through stderrQueue, and through a jsonLogWriter if the
-// format is json. wrapStderr parses that flag ahead of cobra, so that errors in other flags have the requested format.
+// wrapStderr returns the writer that the subcommand in args should use as stderr. Only the subcommands that run nodes
+// have --log-format, and only their stderr is wrapped. Their output goes through stderrQueue, the process-wide
+// buffer in front of the real stderr, and through a jsonLogWriter if the format is json. wrapStderr parses that flag
+// ahead of cobra, so that errors in other flags have the requested format.
 func wrapStderr(root *cobra.Command, args []string, stderr io.Writer) io.Writer {
 	cmd, args, err := root.Find(args)
 	if err != nil || cmd.Flags().Lookup("log-format") == nil {
@@ -71,7 +72,7 @@ func (w *jsonLogWriter) Write(p []byte) (int, error) {
 		if _, err := io.WriteString(w.out, text+"\n"); err != nil {
 			return 0, err
 		}
-	// Warnings have the same prefix as fatal errors. The latter do not get here: printFailure logs them directly.
+	// A message with this prefix is a warning here. Fatal errors have the same prefix, but printFailure logs them directly.
 	case strings.HasPrefix(text, supervisor.FatalErrorPrefix):
 		w.writeEntry(slog.LevelWarn, strings.TrimPrefix(text[len(supervisor.FatalErrorPrefix):], "warning: "))
 	default:

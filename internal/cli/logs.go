@@ -41,7 +41,9 @@ programs wrote to stderr. Each node keeps its last 2,048 lines in memory, for al
 		if follow {
 			return followStream(cmd.Context(), client.addr, route, show)
 		}
-		var lines []api.LogLine // Lines from several nodes arrive out of order.
+		// Without --follow, the response stream ends by itself. Collect and sort its lines, because those of several nodes
+		// arrive out of order.
+		var lines []api.LogLine
 		err := followStream(cmd.Context(), client.addr, route, func(l api.LogLine) error {
 			lines = append(lines, l)
 			return nil

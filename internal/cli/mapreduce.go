@@ -55,7 +55,7 @@ const (
 
 // mapReduceConfig holds the flags and arguments of "weir mapreduce".
 type mapReduceConfig struct {
-	remoteFlags
+	remoteFlags   // --join and --on, which run the pipeline on other machines, and --file
 	Maps          []string
 	Reduce        string
 	Key           string   // empty means a single reducer
@@ -128,6 +128,7 @@ the exit code is 1.`,
 		case cfg.Workers < 1 || cfg.Workers > maxProcs:
 			return exitcode.Errorf(exitcode.Usage, "-j %d: choose 1 to %d", cfg.Workers, maxProcs)
 		}
+		// Without --join or --on, the run is local. A remote run leaves the number of processes to each node, unless -j is set.
 		if cfg.remoteFlagName() == "" || flags.Changed("workers") {
 			cfg.procs = cfg.Workers
 		}
@@ -146,18 +147,23 @@ func runMapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *pipefile.File) err
 	con, startedAt := terminal.NewConsole(cmd.ErrOrStderr()), time.Now()
 	var failed failureList
 	output := pipe.NewConcatSink()
-	// A partial result is useless, so Hasty makes Ctrl-C abort without waiting for the records in flight.
+	// Hasty makes Ctrl-C abort without waiting for the records in flight. Their results would be partial, and so useless.
 	runCfg := run.Config{Hasty: true}
 	runCfg.Node = node.Config{Memory: int64(cfg.Memory), Log: slog.New(newLogHandler(con, cfg.LogLevel))}
-	// Place says where the roles run. Together declares that the sink keeps each reducer's output contiguous. Spread
-	// sizes the input blocks for the cluster's workers, and Prune lets roles omit fields that no later step reads.
+	// The run mode tells the planner how the pipeline is run:
+	//
+	//   - Place is where the roles run. A local run has a node for each reducer, so it is planned as LongRunning, the mode
+	//     for a cluster, although all its nodes are in this process.
+	//   - Together declares that the sink keeps each reducer's output contiguous.
+	//   - Spread sizes the input blocks for the workers of the entire cluster.
+	//   - Prune lets roles omit fields that no later step reads.
 	mode := plan.RunMode{Place: plan.RemoteCluster, Machine: assemble.ThisMachine(), Together: true, Spread: true}
 	if cfg.remoteFlagName() == "" { // Each reducer is a node in this process.
 		runCfg.Node.Secret, runCfg.Node.Memory = newSecret(), max(runCfg.Node.Memory/int64(f.Roles["reduce"].Nodes), minNodeMemory)
 		mode = plan.RunMode{Place: plan.LongRunning, Machine: mode.Machine, Together: true, Memory: runCfg.Node.Memory, Prune: true}
 	}
 	runCfg.Plan = plan.New(f, mode)
-	// Replace the placeholder tap and sinks of the generated pipeline before their roles start.
+	// Adapt is called for each role before it starts. It replaces the generated pipeline's placeholder tap and sinks.
 	runCfg.Adapt = func(name string, role *node.Role) {
 		switch {
 		case name == "input" && cfg.isPassThrough():
@@ -175,7 +181,7 @@ func runMapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *pipefile.File) err
 	}
 	var shownAt time.Time
 	var missing []api.Missing // key fields that most lines lacked
-	// Look is called with each polled status.
+	// Look is the callback for each poll of the run's status. It updates the progress line.
 	runCfg.Look = func(st api.Status) error {
 		p := runProgress{Pipeline: findPipeline(st, f.Pipeline.Name), Status: st, Nodes: len(st.Nodes), Took: time.Since(startedAt), Total: total}
 		if p.State != "" { // A cluster deletes the pipeline when it ends.
@@ -195,7 +201,7 @@ func runMapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *pipefile.File) err
 		if cluster == nil {
 			return run.Run(ctx, runCfg, run.InProcess{})
 		}
-		// Fit is called before the pipeline is submitted to the cluster.
+		// Fit is the callback that may adjust the pipeline to the cluster before it is submitted.
 		cluster.Fit = func(p *topology.Pipeline, st api.Status) error { return cfg.adaptToCluster(f, p, st) }
 		return run.Run(ctx, runCfg, *cluster)
 	})
@@ -212,9 +218,11 @@ func runMapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *pipefile.File) err
 	return err
 }
 
-// adaptToCluster adjusts p to the cluster that will run it. Nodes of older releases get plain commands instead of role
-// specifications, provided that no files are shipped. It fails if -j explicitly requests more reducers than the cluster
-// has nodes. Without -j, the run uses as many as there are.
+// adaptToCluster adjusts p to the cluster that will run it. If the cluster may have nodes of older releases, and no
+// files are shipped, each role gets a plain shell command (Sh) instead of its full definition (Spec).
+//
+// adaptToCluster fails if -j explicitly requests more reducers than the cluster has nodes. Without -j, the run uses as
+// many as there are.
 func (cfg mapReduceConfig) adaptToCluster(f *pipefile.File, p *topology.Pipeline, st api.Status) error {
 	for i, r := range p.Roles {
 		if st.Rules == 0 && p.Bundle == "" { // The feature version (Rules) is 0 while older releases may take part.
@@ -234,7 +242,8 @@ func (cfg mapReduceConfig) adaptToCluster(f *pipefile.File, p *topology.Pipeline
 func warnUnsuitableMaps(w io.Writer, maps []string) {
 	for i, command := range maps {
 		for _, c := range shellcmd.Commands(nil, command) {
-			if c.Across || c.Concat { // The program's result depends on several lines, or its output is not lines.
+			// Across means that the program's result depends on several lines. Concat means that its output is not lines.
+			if c.Across || c.Concat {
 				fmt.Fprintf(w, "weir: warning: --map %d runs %s on one block of lines at a time, but %s: move it to --reduce\n",
 					i+1, terminal.Sanitize(c.Name), terminal.Sanitize(unsuitableMapReason(c)))
 			}

@@ -72,7 +72,9 @@ type idleWaitFlags struct {
 }
 
 func (w idleWaitFlags) validate() error {
-	if !w.enabled && w.timeout != 0 && os.Getenv("WEIR_TIMEOUT") == "" { // The variable may be meant for other subcommands.
+	// The environment variable WEIR_TIMEOUT also sets --timeout. That is no error, since it may be meant for other
+	// subcommands.
+	if !w.enabled && w.timeout != 0 && os.Getenv("WEIR_TIMEOUT") == "" {
 		return exitcode.Errorf(exitcode.Usage, "--timeout limits a wait: add --wait")
 	}
 	return checkTimeout(w.timeout)

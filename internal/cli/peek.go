@@ -25,6 +25,7 @@ redelivered record is shown only once.`,
 		Args:              argsBetween(2, 2, "the two roles of an edge, as peek parser facebook, not %d arguments"),
 		ValidArgsFunction: completeEdge,
 	}
+	// The text is the help for the --json flag, which the client adds to cmd along with --addr.
 	client := newNodeClient(cmd, "print a JSON object for each record, a line each, with the body as base64")
 	cmd.Flags().IntVar(&limit, "limit", 0, "stop after `NUMBER` lines (default: at Ctrl-C)")
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
@@ -33,13 +34,14 @@ redelivered record is shown only once.`,
 		}
 		pipeline, from := splitQualifiedName(args[0])
 		_, to := splitQualifiedName(args[1])
-		var shown, missed, truncated uint64
+		var shown, skipped, truncated uint64
 		lines := 0
 		out := cmd.OutOrStdout()
 		err := followStream(cmd.Context(), client.addr, "GET /v1/peek"+encodeQuery(map[string]string{"pipeline": pipeline, "from": from, "to": to}),
 			func(r api.Peeked) error {
-				missed += r.Missed
-				if r.ID == "" { // The update has no record, only the count of skipped ones.
+				// Each api.Peeked is one sampled record. Missed counts the records that the nodes have skipped.
+				skipped += r.Missed
+				if r.ID == "" { // This message has no record, only the count of skipped ones.
 					return nil
 				}
 				if shown++; r.Bytes > len(r.Body) { // Bytes is the size before truncation.
@@ -51,9 +53,9 @@ redelivered record is shown only once.`,
 				}
 				return err
 			})
-		if missed+truncated > 0 {
+		if skipped+truncated > 0 {
 			fmt.Fprintf(cmd.ErrOrStderr(), "weir: %s shown, %s of them cut; %s more went by unseen\n", formatPlural(shown, "record"),
-				formatCount(truncated), formatCount(missed))
+				formatCount(truncated), formatCount(skipped))
 		}
 		return err
 	})

@@ -40,7 +40,7 @@ type pipeConfig struct {
 }
 
 // pipeShutdownTimeout is how long "weir pipe" waits for its commands after an interrupt. The commands are killed after
-// 2 s, but nothing can interrupt a write to a stdout that nobody reads.
+// 2 s, so it expires only if this process is stuck writing to a stdout that nobody reads, which cannot be interrupted.
 const pipeShutdownTimeout = 3 * time.Second
 
 // defaultMaxRecordBytes is the default of --record-max, which limits the length of a line.
@@ -49,9 +49,11 @@ const defaultMaxRecordBytes bytesize.Bytes = 1 << 20
 // maxProcs limits the concurrent processes of a command. It equals the limit in pipeline files.
 const maxProcs = 4096
 
-// newPipeCommand returns "weir pipe", a parallel replacement for a shell pipeline. pipe.SplitIntoParts groups adjacent
-// commands, called stages, into parts. A part whose commands treat each line independently runs in parallel on blocks
-// of lines. Any other part runs once over the entire stream.
+// newPipeCommand returns "weir pipe", a parallel replacement for a shell pipeline.
+//
+// Each command of the shell pipeline is a stage, and pipe.SplitIntoParts groups adjacent stages into parts, which have
+// nothing to do with the parts of a fork. A part whose commands treat each line independently runs in parallel on
+// blocks of lines. Any other part runs once over the entire stream. A cmdchain.Step is the runnable form of a part.
 func newPipeCommand() *cobra.Command {
 	cfg := pipeConfig{
 		Procs: platform.AvailableCPUs(), RecordMax: defaultMaxRecordBytes, Memory: defaultNodeMemory, LogLevel: slog.LevelWarn,
@@ -115,7 +117,8 @@ by relative paths are sent along. Commands that run once stay on this machine.`,
 		if flags.Changed("procs") {
 			cfg.nodeProcs = cfg.Procs
 		}
-		ctx, stop := drainOnSignal(cmd.Context(), false, func() {}) // false: this process is not a child of "weir up"
+		// A signal ends ctx. The argument false says that this process is not a child of "weir up".
+		ctx, stop := drainOnSignal(cmd.Context(), false, func() {})
 		defer stop()
 		return cfg.withCluster(ctx, cmd.ErrOrStderr(), func(c *run.Cluster) error { return runPipe(ctx, cmd.ErrOrStderr(), cfg, c, parts) })
 	})
@@ -165,7 +168,8 @@ func explainPipe(w io.Writer, cfg pipeConfig, parts []pipe.Part) error {
 		}
 		for _, stage := range part.Stages {
 			reason := cmp.Or(stage.Why, "it treats each line alone")
-			// weir does not know whether the command needs all lines, and --each does not say.
+			// Scope is how much input the command needs to see. Warn if that is unknown, unless the user has declared with
+			// --each that single lines suffice.
 			if stage.Scope == shellcmd.Unknown && !slices.Contains(cfg.Each, stage.Number) {
 				reason = fmt.Sprintf("%s; give --whole %d if it needs all lines", cmp.Or(stage.Why, "weir does not know it"), stage.Number)
 			}

@@ -33,10 +33,12 @@ file, and exits 0 or 78.`,
 	dataDir := cmd.Flags().String("data-dir", "", "compare with the earlier runs in `DIR`; no environment variable sets this flag")
 	cmd.Flags().Lookup("data-dir").Annotations = map[string][]string{noEnvAnnotation: {"WEIR_DATA_DIR is that of a node, whose cluster plan asks"}}
 	variables := addSetFlag(cmd.Flags())
+	// setUpRevisionCommand adds the flags and the RunE that plan has in common with apply. That RunE loads the file, and
+	// calls this function with rev, the proposed new definition of the pipeline.
 	setUpRevisionCommand(cmd, func(cmd *cobra.Command, addr string, _ *pipefile.File, rev api.Revision, _ *ship.Bundle) (plan api.Plan, err error) {
 		err = callNode(cmd.Context(), addr, api.Path("POST /v1/pipelines/%s/plan", rev.Pipeline.Name), rev, &plan)
-		// Refused is the reason for a rejection. Version and Next are the pipeline's versions before and after an apply, and
-		// Lacks lists what the nodes are missing.
+		// Refused is the reason for a rejection. Version and Next are the pipeline's versions before and after an apply. Lacks
+		// lists what the nodes are missing, such as a role that no node serves.
 		if err == nil && plan.Refused == "" && (plan.Version != plan.Next || len(plan.Changes)+len(plan.Lacks) > 0) {
 			err = exitcode.Wrap(exitcode.WouldChange, nil)
 		}
@@ -61,6 +63,7 @@ func planAgainstDataDir(cmd *cobra.Command, path, dataDir string, variables map[
 	if dataDir == "" {
 		return exitcode.Errorf(exitcode.Usage, "--set goes with --data-dir: in a cluster, each node has its own variables")
 	}
+	// variables holds the values of --set, for the ${NAME} placeholders in the file.
 	f, err := loadFileOrPipe(path, variables, cmd.ErrOrStderr())
 	if err != nil {
 		return err
@@ -79,8 +82,8 @@ func planAgainstDataDir(cmd *cobra.Command, path, dataDir string, variables map[
 	}
 	result := api.Plan{Pipeline: f.Pipeline.Name, Changes: []string{}, Lacks: []string{}, Notes: preview.Notes}
 	result.Refused = preview.Refusal
-	result.Unsafe = preview.Refusal != "" // Records or state would not survive the edit.
-	result.NeedsFromStart = result.Unsafe
+	result.Unsafe = preview.Refusal != ""    // Records or state would not survive the edit.
+	result.NeedsFromStart = result.Unsafe    // The edit is possible only with --from-start, which discards the progress.
 	asJSON, _ := cmd.Flags().GetBool("json") // setUpRevisionCommand has added the flag.
 	return cmp.Or((&nodeClient{cmd: cmd, asJSON: asJSON}).printResponse(result, text), err)
 }

@@ -41,6 +41,7 @@ func (p runProgress) formatLine(width int) string {
 	leader := cmp.Or(p.Status.Leader, "none")
 	parts := []string{
 		p.Name, formatPlural(p.LinesIn, "line") + " in", formatCount(p.LinesOut) + " out", elapsed + p.formatRemaining(),
+		// "held" is the memory that unacked records take up.
 		formatCount(uint64(p.PerSecond)) + "/s", "held " + api.Size(totalHeldBytes(p.Status)), "leader " + leader,
 	}
 	for len(parts) > 1 && utf8.RuneCountInString(strings.Join(parts, "  ")) > width {
@@ -52,7 +53,7 @@ func (p runProgress) formatLine(width int) string {
 // formatRemaining returns the percentage that is done or read and an estimate of the remaining time, or "" if these are
 // unknown. For unbounded input it returns the lag, but only if that is large.
 func (p runProgress) formatRemaining() string {
-	// Behind is the input that is not yet acked. Total is the size of the entire input, or 0 if that is unbounded.
+	// lag.Behind is the input that is not yet acked. lag.Total is the size of the entire input, or 0 if that is unbounded.
 	switch lag := p.Input; {
 	case lag.Total > 0 && lag.Behind > 0:
 		done := fmt.Sprintf("  %d %% done", lag.Percent())
@@ -103,6 +104,7 @@ func totalInputBytes(f *pipefile.File) (sum int64) {
 // totalInputLag returns the lag of all of a pipeline's taps, or the zero value if they measure it in different units.
 // Total is zero if an active tap does not report its lag.
 func totalInputLag(p api.Pipeline) (lag api.Lag) {
+	// p.Lag has one sum for each unit, such as bytes or rows.
 	if len(p.Lag) != 1 {
 		return lag
 	}
@@ -122,7 +124,7 @@ const rateSmoothing = 0.2
 // A progressMeter turns the statuses that are polled during a run into its progress display.
 type progressMeter struct {
 	runProgress
-	showBars bool         // show a utilization bar for each role below the line
+	showBars bool         // below the line, show a bar for each role that indicates how busy it is
 	recent   []api.Status // the statuses of the last second, oldest first
 }
 

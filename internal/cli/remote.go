@@ -71,7 +71,8 @@ func (cfg remoteFlags) withCluster(ctx context.Context, stderr io.Writer, fn fun
 	if cfg.remoteFlagName() == "" {
 		return fn(nil)
 	}
-	// Say prints messages for the user. Sick is called at the end for each node that was unhealthy.
+	// Set the callbacks of the run. Say prints a message for the user. Sick is called when the run ends, once for each node
+	// that was unhealthy.
 	c := &run.Cluster{Say: func(msg string) { fmt.Fprintf(stderr, "weir: %s\n", terminal.Sanitize(msg)) }}
 	c.Sick = func(n api.SickNode) { c.Say(formatUnhealthyNode(n, "")) }
 	if len(cfg.On) > 0 {

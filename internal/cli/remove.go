@@ -38,7 +38,7 @@ Starting a node with the pipeline's file creates the pipeline again. To replace 
 			return err
 		}
 		text := removed.Name + " is removed"
-		if removed.Letters > 0 {
+		if removed.Letters > 0 { // the number of dead letters, which are kept
 			text += fmt.Sprintf("; %s stay: weir dead list %s", formatPlural(uint64(removed.Letters), "dead letter"), removed.Name)
 		}
 		return printf(cmd, "%s\n", text)
@@ -73,13 +73,14 @@ func removePipeline(cmd *cobra.Command, addr string, req api.Remove) (api.Remove
 	return removed, waitForRemoval(cmd.Context(), con, getStatus, removed.Name)
 }
 
-// newStatusFetcher returns a function that fetches the status from the node at addr, and that still succeeds once after
-// the node has exited. That matters because the nodes of "weir run" and "weir up" exit together with their pipeline.
-// newStatusFetcher therefore subscribes in advance to the node's final status. The caller must cancel ctx.
+// newStatusFetcher returns a function that fetches the status from the node at addr. The nodes of "weir run" and
+// "weir up" exit together with their pipeline, so the node may be gone before it has reported the removal.
+// newStatusFetcher therefore subscribes in advance to the final status, which a node sends just before it exits. The
+// first fetch that fails returns that status instead. The caller must cancel ctx.
 func newStatusFetcher(ctx context.Context, addr string) func() (api.Status, error) {
 	finalCtx, cancel := context.WithCancel(ctx)
 	timer := time.AfterFunc(finalStatusTimeout, cancel)
-	// Subscribe to the status that the node sends just before it exits. If this fails, the exit is reported as an error.
+	// AtEnd opens the subscription. If that fails, awaitFinal is nil, and the node's exit is reported as an error.
 	awaitFinal, _ := api.AtEnd(finalCtx, addr)
 	timer.Stop()
 	return func() (api.Status, error) {

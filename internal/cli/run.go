@@ -67,6 +67,7 @@ can resume on any cluster.`,
 		if dry.enabled && r.FromStart {
 			return exitcode.Errorf(exitcode.Usage, "--dry does not go with --from-start: leave one out")
 		}
+		// --forget names the roles whose cached responses are deleted before the run.
 		if dry.enabled && len(r.Forget) > 0 {
 			return exitcode.Errorf(exitcode.Usage, "--dry does not go with --forget, since it uses no remembered answers: leave one out")
 		}
@@ -74,7 +75,9 @@ can resume on any cluster.`,
 			if remote.remoteFlagName() != "" {
 				return r.run(ctx, remote)
 			}
-			if _, err := takeInheritedSecret(remote.SecretFD); err != nil { // Consume the secret, so that no program inherits it.
+			// A parent process may have passed a cluster secret on this file descriptor. A local run does not need it, but
+			// consumes it so that no program inherits it.
+			if _, err := takeInheritedSecret(remote.SecretFD); err != nil {
 				return err
 			}
 			if dry.enabled {
@@ -112,7 +115,8 @@ func (r *pipelineRunner) run(ctx context.Context, remote remoteFlags) error {
 		}
 		mode = plan.RunMode{Place: plan.RemoteCluster, Machine: mode.Machine, DataDir: mode.DataDir}
 		local.ID = callerdir.NodeName // the temporary node with which this process joins the cluster
-		// A run that cannot be resumed gets a unique name, and sizes its input blocks for the cluster's workers (Spread).
+		// A run without a data directory cannot be resumed, so it gets a unique name. It also sets Spread, which sizes the
+		// input blocks so that they are spread over all workers of the cluster.
 		if !mode.DataDir {
 			mode.RunName, mode.Spread = run.UniquePipelineName(f.Pipeline.Name), true
 			local.ID = mode.RunName
@@ -126,7 +130,7 @@ func (r *pipelineRunner) run(ctx context.Context, remote remoteFlags) error {
 		// Progress and summary must not get mixed up with records on the terminal.
 		usesStdout, readsTerminal := stdioUsage(s.Plan.File())
 		r.quiet, r.meter.showBars = usesStdout, true
-		// Live turns the progress display on.
+		// r.con is the console, and its field Live turns the progress display on.
 		r.con.Live = r.con.Live && !readsTerminal && (!usesStdout || isRegularFile(r.stdout))
 		ctx, stop := drainOnSignal(ctx, false, r.cleanUpForExit) // false: this process is not a child of "weir up"
 		defer stop()
@@ -140,7 +144,8 @@ func (r *pipelineRunner) run(ctx context.Context, remote remoteFlags) error {
 
 // localNodeConfig returns the configuration of the node in this process, as the flags specify it.
 func (r *pipelineRunner) localNodeConfig() run.Config {
-	logBuffer := admin.NewLogbook(newLogHandler(r.con, r.LogLevel)) // retains recent log lines for "weir logs"
+	// A Logbook is a log handler that retains the recent lines for "weir logs".
+	logBuffer := admin.NewLogbook(newLogHandler(r.con, r.LogLevel))
 	cfg := node.Config{Memory: int64(r.Memory), HTTP: r.HTTP, Log: slog.New(logBuffer), Logbook: logBuffer}
 	if r.DataDir != "" {
 		// Broken is called when the data directory can no longer be written.

@@ -52,7 +52,7 @@ func (d *dryRunFlags) run(ctx context.Context, runner *pipelineRunner) error {
 	if err != nil {
 		return err
 	}
-	ctx, stop := drainOnSignal(ctx, false, func() {}) // false: this process is not a child of "weir up"
+	ctx, stop := drainOnSignal(ctx, false, func() {}) // The first signal cancels ctx. false means that this process is not a child of "weir up".
 	defer stop()
 	log := slog.New(newLogHandler(runner.con, runner.LogLevel))
 	report, err := dryrun.Run(ctx, f, dryrun.Config{Limit: d.limit, Memory: int64(runner.Memory), Funcs: runner.Funcs, Log: log})

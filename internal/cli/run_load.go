@@ -17,8 +17,8 @@ import (
 // so an oversized file is rejected rather than truncated.
 const maxPipedFileBytes = 1 << 20
 
-// loadFileOrPipe is like loadForRun, but also accepts a pipe, as in "weir run <(COMMAND)". A pipe has no directory, so
-// the paths in it are relative to the working directory.
+// loadFileOrPipe parses and checks the pipeline file at path, and prints its problems to w. The path may be a pipe, as in
+// "weir run <(COMMAND)". A pipe has no directory, so the paths in it are relative to the working directory.
 func loadFileOrPipe(path string, variables map[string]string, w io.Writer) (*pipefile.File, error) {
 	if !isReadOnce(path) {
 		return loadForRun(path, variables, w)
@@ -32,10 +32,10 @@ func loadFileOrPipe(path string, variables map[string]string, w io.Writer) (*pip
 	return f, reportProblems(w, plan.CheckFile(f))
 }
 
-// dropSchedule removes the schedule from a pipeline that is about to run just once, and prints a notice to w. A
-// schedule that submits jobs is kept.
+// dropSchedule removes the cron schedule from a pipeline that is about to run just once, and prints a notice to w. A
+// schedule either starts the taps or submits jobs, and only the first kind is removed.
 func dropSchedule(f *pipefile.File, w io.Writer) {
-	if f.Pipeline.Schedule.Reads() { // The schedule triggers the taps, rather than submitting jobs.
+	if f.Pipeline.Schedule.Reads() { // Reads is true if the schedule starts the taps.
 		f.Pipeline.Schedule = topology.Schedule{}
 		fmt.Fprintln(w, "weir: this runs once, now; weir start and weir apply keep the schedule")
 	}

@@ -9,8 +9,8 @@ import (
 )
 
 // writePendingWork adds to a run's summary what the run leaves for the next one. A tap with `until: end` stops at the
-// current end of input that is still growing, so an unfinished line or event, and windows that are still open, must
-// wait for more input.
+// current end of input that is still growing. An unfinished line or multi-line log event, and windows that are still
+// open, must then wait for more input.
 func writePendingWork(w io.Writer, p *plan.Plan, status api.Pipeline) {
 	writeLine := func(format string, args ...any) { fmt.Fprintf(w, "  waits  %s\n", fmt.Sprintf(format, args...)) }
 	for _, t := range status.Taps {
@@ -19,8 +19,9 @@ func writePendingWork(w io.Writer, p *plan.Plan, status api.Pipeline) {
 		}
 	}
 	for _, watermark := range status.Watermarks {
-		// Only roles downstream of an `until: end` tap leave windows open. HeldBy names the partition or file that holds the
-		// watermark back, and is empty if none does. Time is empty if no window has closed yet.
+		// SuspendsAtEnd is true for a role downstream of an `until: end` tap. Only such a role leaves its windows open for the
+		// next run. HeldBy names the partition or file that holds the watermark back, and is empty if none does. Time is empty
+		// if no window has closed yet.
 		switch {
 		case !p.SuspendsAtEnd(watermark.Role), watermark.HeldBy == "":
 		case watermark.Time == "":

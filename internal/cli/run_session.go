@@ -41,9 +41,9 @@ const timeoutReportGrace = time.Second
 type pipelineRunner struct {
 	File      string            // the path of the pipeline file
 	Set       map[string]string // the variables of --set
-	HTTP      api.TCP           // the listener of the first node
+	HTTP      api.TCP           // the HTTP API's TCP listener, on the first node
 	DataDir   string            // empty means that nothing is persisted
-	KillAfter time.Duration     // --kill-orchestrator; 0 means never
+	KillAfter time.Duration     // --kill-orchestrator: when to kill the Raft leader, to test failover; 0 means never
 	Voters    int
 	Memory    bytesize.Bytes // per node
 	LogLevel  slog.Level
@@ -154,7 +154,7 @@ func (r *pipelineRunner) withSession(cfg session.Config, fn func(*session.Sessio
 	if err := cmp.Or(assemble.CheckFuncs(cfg.Plan, r.Funcs), checkForgetFlag(cfg.Plan.File(), r.Forget)); err != nil {
 		return err
 	}
-	// Verb is the reporter: the session calls r's Notify, Progress and Summary methods.
+	// The session reports to cfg.Verb, the running subcommand, by calling its Notify, Progress and Summary methods.
 	cfg.DataDir, cfg.ReplayDead, cfg.Watchdog, cfg.Verb, cfg.FindSecret = r.DataDir, r.ReplayDead, &r.watchdog, r, r.clusterSecret
 	cfg.FromStart, cfg.Forget = r.FromStart, r.Forget
 	cfg.Limit = r.Limit
@@ -162,10 +162,11 @@ func (r *pipelineRunner) withSession(cfg session.Config, fn func(*session.Sessio
 	if err != nil {
 		return err
 	}
-	// Again reports that an earlier run has used the data directory.
+	// s.Dir.Again is true if an earlier run has used the data directory.
 	r.resumed, r.recordsAreFiles = s.Dir.Again, allTapsEmitFiles(cfg.Plan.File())
 	r.meter.Name, r.meter.Nodes = cfg.Name, len(cfg.Nodes)
-	if r.con.Live && !r.resumed { // Live means that the console displays progress.
+	// r.con.Live is true if the console displays a progress line.
+	if r.con.Live && !r.resumed {
 		r.meter.Total = totalInputBytes(cfg.Plan.File())
 	}
 	return s.Close(fn(s))

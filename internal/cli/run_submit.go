@@ -25,6 +25,7 @@ func awaitOtherJobs(ctx context.Context, client *jobClient, ownJob api.Job) erro
 		if err := client.callWithRetry(ctx, api.Path("GET /v1/jobs?pipeline=%s&limit=1", ownJob.Pipeline), nil, &list); err != nil {
 			return err
 		}
+		// A job in the state "accepted" is ready to run. Counts covers all jobs, regardless of the limit in the request.
 		if list.Counts["accepted"]+list.Counts[api.JobRunning] > 0 {
 			if err := wait.Sleep(ctx, run.MaxPollInterval); err != nil {
 				return err

@@ -27,7 +27,8 @@ func allTapsEmitFiles(f *pipefile.File) bool {
 }
 
 // writeRunSummary writes the summary that "weir run" and "weir up" print at the end: how much was read and written,
-// dead letters, peak memory, and a table of the edges. kill describes the effect of --kill-orchestrator, if any.
+// dead letters, peak memory, and a table of the edges. If --kill-orchestrator killed the leader to show a failover,
+// kill names that node.
 func writeRunSummary(w io.Writer, stats session.RunStats, st api.Status, kill supervisor.LeaderKill, runner *pipelineRunner) {
 	b := new(strings.Builder)
 	atLeast := ""
@@ -63,6 +64,7 @@ func writeRunSummary(w io.Writer, stats session.RunStats, st api.Status, kill su
 	if stats.Deduped > 0 {
 		fmt.Fprintf(b, "  dedupe %s%s dropped\n", atLeast, formatPlural(stats.Deduped, "repeated line"))
 	}
+	// Calls counts the calls that slow roles made to their programs and endpoints.
 	b.WriteString(formatCallStats(stats.Calls))
 	b.WriteString(formatDeadLetterSummary(stats, runner))
 	fmt.Fprintf(b, "  held   at most %s on one node\n", api.Size(stats.HeldBytesMax)) // the peak memory for records
@@ -101,6 +103,7 @@ func formatFileCounts(stats session.RunStats) string {
 		skipped = "not read by this run"
 	}
 	var parts []string
+	// Files.Passed counts the files that were skipped.
 	for i, n := range []int{stats.Files.New, stats.Files.Replaced, stats.Files.Resumed, stats.Files.Passed} {
 		if n > 0 {
 			parts = append(parts, formatCount(uint64(n))+" "+[]string{"new", "replaced", "continued from an earlier run", skipped}[i])
@@ -130,7 +133,8 @@ func writeOutputPaths(w io.Writer, f *pipefile.File, nodes []plan.LocalNode) {
 
 // formatDeadLetterSummary returns the lines of the summary about dead letters.
 func formatDeadLetterSummary(stats session.RunStats, runner *pipelineRunner) (text string) {
-	// Of is the total to replay, Letters how many of those were replayed, and Again how many failed again.
+	// These counts describe a run with --replay-dead. Of is the number of dead letters that there were to replay, Letters
+	// is how many of those were replayed, and Again is how many failed again.
 	switch r := stats.Replayed; {
 	case r == nil:
 	case r.Of == 0:

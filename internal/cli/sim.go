@@ -55,13 +55,13 @@ type simConfig struct {
 	JSON     bool
 	LogLevel slog.Level
 
-	HTML, History string   // files to write; empty means none
-	Inputs        []string // each has the form [TAP=]FILE
-	AnyInput      bool     // model the traits of the real taps and sinks, even without sample input
-	Programs      bool     // also run the pipeline's real programs
-	Set           variablesFlag
-	Funcs         node.Funcs
-	Problems      io.Writer // receives the pipeline file's lint problems; nil discards them
+	HTML, History string        // files to write; empty means none
+	Inputs        []string      // each has the form [TAP=]FILE
+	AnyInput      bool          // model the traits of the real taps and sinks, even without sample input
+	Programs      bool          // also run the pipeline's real programs
+	Set           variablesFlag // the values of the pipeline file's variables
+	Funcs         node.Funcs    // the Go functions that a pipeline file may name
+	Problems      io.Writer     // receives the pipeline file's lint problems; nil discards them
 }
 
 // newSimCommand returns "weir sim", the front end of package sim. A simulation runs real nodes in virtual time, injects
@@ -154,7 +154,8 @@ func runSimulation(cfg simConfig, stdout, stderr io.Writer) error {
 		// second one (measured: 2.0 s, against 3.1 s with two).
 		runtime.GOMAXPROCS(1)
 	}
-	// shape.Real is set if the pipeline file's real steps run. shape.About describes which roles are real or modeled.
+	// shape.Real is set if the pipeline file's real steps run. Otherwise the roles are modeled: they do synthetic work on
+	// numbered records. shape.About holds the report's lines about which roles are real and which are modeled.
 	report := &simReporter{cfg: cfg, w: stdout, con: terminal.NewConsole(stderr), realRoles: shape.Real != nil}
 	report.summary.Model = shape.About
 	for seed := cfg.Seeds.first; ; seed++ {
@@ -166,10 +167,11 @@ func runSimulation(cfg simConfig, stdout, stderr io.Writer) error {
 		if cfg.Check {
 			first, second := run(), run()
 			report.saveRun(s, first)
-			if first.Held() { // All guarantees held, so the second run may still supply a violation to save.
+			// Held reports that no guarantee was violated. In that case, save the second run too, since it may have a violation.
+			if first.Held() {
 				report.saveRun(s, second)
 			}
-			return report.files.combineError(report.compareRuns(first, second))
+			return report.files.combineError(report.compareRuns(first, second)) // an error in saving a run takes precedence
 		}
 		if err := report.addSeed(s, run); err != nil {
 			return err
@@ -213,8 +215,8 @@ func clusterShape(cfg simConfig) (sim.Shape, error) {
 	return shape, nil
 }
 
-// shapeForScenario returns the shape of f. That is the result of shapeFromFile, unless the scenario has a schedule, in
-// which case all roles do synthetic work.
+// shapeForScenario returns the shape that simulates the pipeline file f. If the scenario starts runs on a cron schedule,
+// all roles do synthetic work. Otherwise the file's real steps run where there is sample input for them.
 func shapeForScenario(cfg simConfig, f *spec.File) (sim.Shape, error) {
 	_, text, _ := loadScenarioText(cfg, cfg.Seeds.first, sim.Shape{}) // loadScenario reports any error later.
 	if !sim.Schedules(text) {                                         // The scenario has no cron schedule.

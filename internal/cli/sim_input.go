@@ -27,9 +27,10 @@ func addSimInputFlags(cmd *cobra.Command, cfg *simConfig) {
 	cfg.Set = addSetFlag(flags)
 }
 
-// shapeFromFile returns the shape, that is, the simulated cluster, for a pipeline file. If there is sample input, from
-// --input or from the file's tests, the real steps run on it, and their output is compared with that of a run without
-// faults. Otherwise the roles do synthetic work, unless cfg.AnyInput requests a model of the real taps and sinks.
+// shapeFromFile returns the sim.Shape for a pipeline file: the graph and roles that the simulator runs. If there is
+// sample input, from --input or from the file's tests, the real steps run on it, and their output is compared with that
+// of a run without faults. Otherwise the roles are stand-ins that pass on generated records. With cfg.AnyInput, the
+// simulator models the behavior of the file's own taps and sinks even without sample input.
 func shapeFromFile(cfg simConfig, f *spec.File) (sim.Shape, error) {
 	opt := simmodel.Options{Programs: cfg.Programs, Funcs: cfg.Funcs}
 	tests, err := testcases.Load(cfg.File, (*pipefile.File)(f))
@@ -42,7 +43,7 @@ func shapeFromFile(cfg simConfig, f *spec.File) (sim.Shape, error) {
 			return sim.Shape{}, err
 		}
 	} else {
-		opt.Notes = simmodel.DescribeSkippedInputs(f, tests)
+		opt.Notes = simmodel.DescribeSkippedInputs(f, tests) // remarks for the report, on test inputs that are not used
 	}
 	switch {
 	case len(opt.Samples) > 0:
@@ -96,14 +97,15 @@ func parseInputFlags(f *spec.File, inputs []string) (map[string][]simmodel.Sampl
 	return samples, nil
 }
 
-// addOutcome adds the outcome of a run with real roles, which is its comparison with the reference run, to the summary.
-// All counts are in lines. A finding explains a difference, and findings with the same cause are merged.
+// addOutcome adds one seed's result to the summary. The seed ran the file's real steps, and res.Outcome compares their
+// output with that of the reference run, which has no faults. All counts are in lines. Each of the Findings explains
+// one cause of differences, and those with the same cause are merged.
 func (s *simSummary) addOutcome(res *sim.Result) {
 	s.Compared += res.Outcome.Compared           // output of the reference run
 	s.Unused = max(s.Unused, res.Outcome.Unused) // sample input that the run did not reach
-	s.Changed += res.Outcome.Changed
-	s.Waiting += res.Outcome.Waiting         // missing, but would arrive after a node's return or a replay
-	if res.Verdict() == sim.VerdictAllowed { // The output differs, but only as the pipeline's settings allow.
+	s.Changed += res.Outcome.Changed             // present, but with different content
+	s.Waiting += res.Outcome.Waiting             // missing, but would arrive after a node's return or a replay
+	if res.Verdict() == sim.VerdictAllowed {     // The output differs, but only as the pipeline's settings allow.
 		s.AllowedSeeds = append(s.AllowedSeeds, res.Seed)
 	}
 	for _, f := range res.Outcome.Findings {

@@ -18,6 +18,9 @@ import (
 
 // A simReporter produces the output of "weir sim". It accumulates the results of all seeds, explains each violated
 // guarantee as it is found, and ends with a summary.
+//
+// A simulation either gives the roles synthetic work and counts records, or runs the real roles of a pipeline file and
+// compares their output with that of a reference run without faults.
 type simReporter struct {
 	cfg       simConfig
 	w         io.Writer
@@ -50,12 +53,12 @@ type simSummary struct {
 	RealSeconds    float64  `json:"real_seconds"`
 	NeverReached   []string `json:"never_reached"` // rare code paths of weir that no seed took
 
-	Runs  int      `json:"runs,omitempty"`  // runs that the pipeline's schedule started
-	Model []string `json:"model,omitempty"` // which roles of the file were real and which were modeled
+	Runs  int      `json:"runs,omitempty"`  // pipeline runs that a cron schedule started within the simulation
+	Model []string `json:"model,omitempty"` // says which roles of the file ran their real code, and which a stand-in
 
 	// The remaining fields are set only if the roles were real. All counts are then in lines.
 	Outcome      string             `json:"outcome,omitempty"`       // "exact", "allowed" or "violated"
-	AllowedSeeds []uint64           `json:"allowed_seeds,omitempty"` // seeds whose output differed, but only as the settings allow
+	AllowedSeeds []uint64           `json:"allowed_seeds,omitempty"` // seeds whose output differed, but only as the pipeline's settings allow
 	Compared     uint64             `json:"compared,omitempty"`      // output lines of the reference run
 	Unused       uint64             `json:"unused,omitempty"`        // lines of sample input that were never read
 	Changed      uint64             `json:"changed,omitempty"`       // lines that differ from the reference run
@@ -67,7 +70,8 @@ type simSummary struct {
 // how reliably it does.
 func (r *simReporter) addSeed(s sim.Scenario, run func() *sim.Result) error {
 	res := run()
-	if errors.Is(res.Err, sim.ErrUndisturbed) { // The reference run has failed, without any faults.
+	// ErrUndisturbed means that the reference run, which has no faults, has itself failed.
+	if errors.Is(res.Err, sim.ErrUndisturbed) {
 		return res.Err
 	}
 	r.recordResult(s, res)
@@ -111,11 +115,11 @@ func (r *simReporter) recordResult(s sim.Scenario, res *sim.Result) {
 	r.summary.LeaderChanges += res.LeaderChanges
 	r.summary.VirtualSeconds += res.Virtual.Seconds()
 	r.summary.RealSeconds += res.Real.Seconds()
-	if res.Outcome != nil {
+	if res.Outcome != nil { // the comparison with the reference run, if the roles were real
 		r.summary.addOutcome(res)
 	}
 	if res.History != nil {
-		r.coverage = append(r.coverage, res.History.Reached())
+		r.coverage = append(r.coverage, res.History.Reached()) // Reached counts the rare code paths that the run took
 	}
 	if res.Held() {
 		return

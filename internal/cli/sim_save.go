@@ -74,7 +74,7 @@ func isSameFileAsAny(path string, others []string) bool {
 	return false
 }
 
-// savedRunFiles tracks what a simReporter has saved so far.
+// savedRunFiles tracks which files "weir sim" has saved so far, while it reports on the runs of one or more seeds.
 type savedRunFiles struct {
 	sawRun, sawViolation bool   // whether any run, and any violating run, has been seen
 	tempDir              string // holds violations that have no requested path; empty until needed
@@ -88,7 +88,7 @@ func (r *simReporter) saveRun(s sim.Scenario, res *sim.Result) {
 	if errors.Is(res.Err, sim.ErrUndisturbed) { // The pipeline fails even without faults.
 		return
 	}
-	// Held reports that the run violated no guarantee.
+	// res.Held() is true if all guarantees held, so !res.Held() means that the run has a violation.
 	useFlagPaths := !r.files.sawRun || !res.Held() && !r.files.sawViolation
 	ext := ".jsonl"
 	if r.files.sawViolation {

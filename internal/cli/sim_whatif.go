@@ -77,7 +77,8 @@ func runWhatIf(cfg simConfig, stdout, stderr io.Writer) error {
 // reportWhatIf prints the table of costs, and then explains and saves each run that violated a guarantee.
 func reportWhatIf(cfg simConfig, failures []sim.Failure, rows []whatIfRow, stdout, stderr io.Writer) error {
 	for _, row := range rows {
-		if res := row.violation; res != nil && errors.Is(res.Err, sim.ErrUndisturbed) { // The reference run has failed.
+		// ErrUndisturbed means that the reference run, which has no faults, has failed, so there is nothing to compare with.
+		if res := row.violation; res != nil && errors.Is(res.Err, sim.ErrUndisturbed) {
 			return res.Err
 		}
 	}
@@ -90,10 +91,13 @@ func reportWhatIf(cfg simConfig, failures []sim.Failure, rows []whatIfRow, stdou
 			continue
 		}
 		r := &simReporter{cfg: cfg, w: b, con: terminal.NewConsole(stderr)}
-		// Real is the model of the user's pipeline. Its description says which roles run for real.
+		// Scenario.Real is the user's pipeline, as opposed to a synthetic workload. Describe lists which of its roles run their
+		// real code, and which are replaced with models.
 		r.summary.Model = failures[i].Real.Describe()
 		fmt.Fprintf(b, "\nWhat if %s:\n", row.label())
-		if failures[i].Real.HasInput() { // Without input, a standalone scenario would run synthetic roles instead.
+		// Show how to repeat this failure alone. That needs sample input from the user: without it, a scenario file would be
+		// run with synthetic roles instead of the user's.
+		if failures[i].Real.HasInput() {
 			r.cfg.WhatIf = false
 			r.cfg.Scenario = "failure.txt"
 			r.cfg.Nodes = 0
@@ -139,8 +143,9 @@ func enumerateFailures(cfg simConfig) ([]sim.Failure, error) {
 	if cfg.File == "" {
 		return nil, exitcode.Errorf(exitcode.Usage, "--what-if needs a pipeline file, as in: weir sim weir.yaml --what-if")
 	}
+	// Simulate the user's own taps and sinks, even if there is no sample input.
 	cfg.AnyInput = true
-	shape, err := clusterShape(cfg)
+	shape, err := clusterShape(cfg) // the nodes and the pipeline to simulate
 	if err != nil {
 		return nil, err
 	}
@@ -217,6 +222,7 @@ func writeWhatIfTable(b *strings.Builder, s *sim.Scenario, rows []whatIfRow) {
 	if s.Disks {
 		disks = "Each node has a data directory"
 	}
+	// Placement lists which node runs which roles, unless each node simply has one role.
 	fmt.Fprintf(b, "%s\n\n%s%s, and the taps read %d lines a second.\n\n", strings.Join(s.Real.Describe(), "\n"), s.Placement(), disks, s.Rate)
 	t := terminal.NewTable("WHAT IF", ">PAUSE", ">REPEATED", "CAN BE LOST", "REMEDY") // ">" right-aligns a column.
 	var causes []string
@@ -283,8 +289,8 @@ func sortLossesFirst(all []simmodel.Finding) []simmodel.Finding {
 	return append(losses, slices.DeleteFunc(slices.Clone(all), causesLoss)...)
 }
 
-// describeLoss says what the weakness that f describes can lose, and how many lines it lost in this run. It returns ""
-// if nothing can be lost.
+// describeLoss says what can be lost because of the setting that f describes, and how many lines were lost in this run.
+// It returns "" if nothing can be lost.
 func describeLoss(f simmodel.Finding, p *simmodel.Pipeline) string {
 	what := "lines of "
 	switch {

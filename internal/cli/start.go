@@ -66,9 +66,9 @@ type startConfig struct {
 	Memory     bytesize.Bytes
 	ShipCache  bytesize.Bytes // the disk space for cached shipped files
 	Voters     int
-	Funcs      node.Funcs
+	Funcs      node.Funcs // the Go functions that roles with the key `go` can run, by name
 	LogLevel   slog.Level
-	HelloFD    int // the descriptor for reporting startup to "weir up"; 0 in a standalone node
+	HelloFD    int // the descriptor on which a child of "weir up" reports its address or startup error; 0 in a standalone node
 	SecretFD   int // 0 means that the secret comes from the environment or from SecretFile
 	Together   int // how many nodes "weir up" starts; 0 in a standalone node
 
@@ -127,7 +127,8 @@ systemd with Type=notify, the node reports that it is ready as soon as its API a
 			return exitcode.Wrap(exitcode.Usage, err)
 		}
 		var running atomic.Pointer[node.Node]
-		// If the process must exit without draining, Abandon removes the node's Unix socket.
+		// The second argument marks a child of "weir up". The function runs if the process must exit without draining, and
+		// calls Abandon to remove the node's Unix socket.
 		ctx, stop := drainOnSignal(cmd.Context(), cfg.HelloFD != 0, func() { running.Load().Abandon() })
 		defer stop()
 		return runNode(ctx, cfg, cmd.ErrOrStderr(), &running)
@@ -244,7 +245,7 @@ func runNode(ctx context.Context, cfg startConfig, stderr io.Writer, running *at
 		}
 		// Read the node ID that an earlier start stored in the data directory. buildNode reports any error.
 		storedID, _ := node.KeptID(cfg.DataDir)
-		n, secret, err := buildNode(cfg, stderr, logBuffer, running)
+		n, generatedSecret, err := buildNode(cfg, stderr, logBuffer, running)
 		if err != nil {
 			return err
 		}
@@ -254,7 +255,7 @@ func runNode(ctx context.Context, cfg startConfig, stderr io.Writer, running *at
 		if cfg.DataDir != "" {
 			platform.AddSpareProcs() // Raise GOMAXPROCS, since threads will block on the disk.
 		}
-		printStartupBanner(stderr, n, cfg, secret)
+		printStartupBanner(stderr, n, cfg, generatedSecret)
 		defer cfg.notifyServiceManager(ctx, n, log)()
 		logDraining := sync.OnceFunc(func() { log.Info("draining: a second signal stops at once") })
 		defer context.AfterFunc(ctx, logDraining)()
@@ -361,7 +362,7 @@ func buildNode(
 		return nil, nil, err
 	}
 	if cfg.HelloFD != 0 {
-		dropSchedule(f, io.Discard) // The parent has printed the notice.
+		dropSchedule(f, io.Discard) // Ignore any cron schedule in the file. The parent has told the user so.
 	}
 	// Basis is a fingerprint of the file's settings, with which the cluster compares later edits. Under "weir up", the
 	// data directory stores it instead.
@@ -373,7 +374,7 @@ func buildNode(
 	}
 	if cfg.File != "" && cfg.stopForIncompatibleFile != nil {
 		// Admitted is called with the cluster's pipelines once the Raft log lists this node.
-		nc.Admitted = func(logged []topology.Pipeline) { cfg.checkFileCompatible(f, logged) }
+		nc.Admitted = func(clusterPipelines []topology.Pipeline) { cfg.checkFileCompatible(f, clusterPipelines) }
 	}
 	if cfg.File != "" && cfg.HelloFD != 0 {
 		nc.Expected = make(map[string]int) // how many nodes of each role the taps wait for
@@ -398,21 +399,22 @@ func buildNode(
 // A child of "weir up" uses those in the file, which is newer than the state in its data directory.
 func (cfg *startConfig) buildRole(f *pipefile.File, name string, env assemble.Env) (node.Role, error) {
 	name = cfg.qualifiedRoleName(f, name)
-	inFile := strings.TrimPrefix(name, f.Pipeline.Name+"/")
-	if r, ok := f.Roles[inFile]; ok {
+	nameInFile := strings.TrimPrefix(name, f.Pipeline.Name+"/")
+	if r, ok := f.Roles[nameInFile]; ok {
 		r.Capacity = cmp.Or(cfg.Capacity, r.Capacity)
-		f.Roles[inFile] = r
+		f.Roles[nameInFile] = r
 	}
 	if cfg.HelloFD != 0 {
+		// Place says where the roles run, and Machine describes this machine's resources.
 		mode := plan.RunMode{Place: plan.LocalProcesses, Machine: assemble.ThisMachine(), DataDir: cfg.DataDir != ""}
 		return assemble.BuildRole(plan.New(f, mode), name, env)
 	}
 	return assemble.BuildAdoptingRole(plan.New(f, cfg.longRunningMode()), name, env)
 }
 
-// longRunningMode returns the run mode of a standalone node. With Keep, its sinks rename the file of an earlier run
-// instead of replacing it.
+// longRunningMode returns the run mode of a standalone node.
 func (cfg *startConfig) longRunningMode() plan.RunMode {
+	// Keep makes the sinks rename the file of an earlier run instead of replacing it.
 	return plan.RunMode{Place: plan.LongRunning, Machine: assemble.ThisMachine(), DataDir: cfg.DataDir != "", Keep: true}
 }
 

@@ -23,6 +23,7 @@ import (
 // checkFileCompatible compares the node's pipeline file with the pipelines in the cluster's Raft log. It stops the node
 // if the file changes a tap or sink of this node in such a way that the pipeline could not continue.
 func (cfg *startConfig) checkFileCompatible(f *pipefile.File, pipelines []topology.Pipeline) {
+	// Plan the file in the run mode of `weir start`.
 	p := plan.New(f, cfg.longRunningMode())
 	for _, current := range pipelines {
 		for _, role := range cfg.Roles {
@@ -60,14 +61,17 @@ func (cfg *startConfig) resumeFailedPipeline(ctx context.Context, n *node.Node, 
 			st, err := n.Status(ctx)
 			p := findPipeline(st, f.Pipeline.Name)
 			switch {
-			// Poll again. A data directory from an older release needs a moment to reach the feature version that f's edges need.
+			// Poll again if there is no status or quorum yet. Also wait while the cluster's feature version is too old to store
+			// the edge settings of f. A data directory from an older release needs a moment to raise that version.
 			case err != nil || !st.Quorum || len(st.Nodes) == 1 && !session.CanStoreEdges(st, f):
-			// No record has been read, so the failure predates the restart. GoesOn means that an apply resumes the pipeline
-			// instead of starting it over.
+			// No record has been read, so the failure predates the restart. p.GoesOn is true if applying the file would resume
+			// the pipeline instead of starting it over.
 			case p.State == "failed" && len(st.Nodes) == 1 && p.RecordsIn == 0 && p.GoesOn:
+				// A revision is a request to apply the file, as `weir apply` does. Its Basis is a fingerprint of the file's settings,
+				// with which later edits are compared.
 				rev := session.NewRevision(f)
 				rev.Version = p.Version
-				rev.Pipeline.Basis = plan.EncodedFingerprint(f) // the settings with which later edits are compared
+				rev.Pipeline.Basis = plan.EncodedFingerprint(f)
 				switch change, err := n.Apply(ctx, rev); {
 				case change.NeedsFromStart && cfg.stopForIncompatibleFile != nil:
 					cfg.stopForIncompatibleFile(errors.New(change.Refused)) // Refused is the reason for the rejection.

@@ -186,7 +186,8 @@ func writePipelines(b *strings.Builder, pipelines []api.Pipeline) {
 	t := terminal.NewTable(columns...)
 	for _, p := range pipelines {
 		state := p.State
-		// Far means more than 10 seconds of work. A lag without a total belongs to unbounded input.
+		// A tap lags if its unacked input (Behind) is more than 10 seconds of work, which sets Far. Total is the size of
+		// bounded input, and 0 for unbounded input. Only unbounded input marks the pipeline as behind.
 		isLagging := func(r api.RoleLag) bool { return r.Lag.Far && r.Lag.Total == 0 }
 		if state == "running" && slices.ContainsFunc(p.RoleLags, isLagging) {
 			state += " (behind)"
@@ -202,8 +203,8 @@ func writePipelines(b *strings.Builder, pipelines []api.Pipeline) {
 		if p.Reason != "" {
 			fmt.Fprintf(b, "%s %s: %s\n", p.Name, p.State, terminal.Sanitize(p.Reason))
 		}
-		// GoesOn means that a failed pipeline resumes from its checkpoints instead of starting over. A scheduled run without
-		// a Job is one that reads the taps.
+		// GoesOn means that a failed pipeline resumes from its checkpoints instead of starting over. A cron schedule starts
+		// runs that either submit a job or, if Job is empty, let the taps read. The second kind retries a failed pipeline.
 		if p.State == "failed" && p.GoesOn && p.Schedule != nil && len(p.Schedule.Runs) > 0 && p.Schedule.Runs[0].Job == "" {
 			fmt.Fprintf(b, "%s: its next run tries again, and weir trigger %[1]s starts one now\n", p.Name)
 		} else if p.State == "failed" && p.GoesOn {
@@ -320,6 +321,7 @@ func writeEdges(b *strings.Builder, edges []api.Edge) {
 		if e.RetryRecords > 0 {
 			fmt.Fprintf(b, "%s/%s -> %s: %d records wait to be tried again\n", e.Pipeline, e.From, e.To, e.RetryRecords)
 		}
+		// Suspect records were on a node that died. They are in quarantine, since one of them may have caused the crash.
 		if e.SuspectRecords > 0 {
 			fmt.Fprintf(b, "%s/%s -> %s: %d records that a node died with go on one at a time\n", e.Pipeline, e.From, e.To, e.SuspectRecords)
 		}

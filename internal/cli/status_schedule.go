@@ -43,6 +43,7 @@ func writeSchedule(b *strings.Builder, p api.Pipeline) {
 		if run.Job != "" {
 			remark = "weir jobs show " + run.Job
 		}
+		// A run that was started manually has no due time, and is shown as "triggered".
 		t.AddRow(strconv.FormatUint(run.Number, 10), string(run.State), formatTime(run.DueMS, "triggered"), formatTime(run.StartedMS, "-"),
 			took, truncateToLine(remark, 2*maxReasonWidth))
 	}

@@ -25,10 +25,11 @@ import (
 )
 
 const (
-	// maxConcurrentJobCalls limits the lines of a file that have their own request outstanding. With --wait, every
-	// unfinished job has one.
+	// maxConcurrentJobCalls limits how many lines of a file of jobs may each have an HTTP request in flight. With --wait,
+	// every unfinished job has such a request.
 	maxConcurrentJobCalls = 512
-	// jobReadAheadLines is how many lines are read ahead without --wait: the batch in flight and the next one.
+	// jobReadAheadLines is how many lines are read ahead without --wait. Lines are submitted in batches of up to
+	// api.BatchJobsMax, and this covers the batch in flight and the next one.
 	jobReadAheadLines = 2 * api.BatchJobsMax
 	// maxJobLineBytes limits the length of a line in a file of jobs. It exceeds the size limit of a document, toward which
 	// whitespace does not count.
@@ -169,6 +170,7 @@ func (cfg submitConfig) submitJob(ctx context.Context, send jobRequestFunc) (job
 		return job, err
 	}
 	if cfg.ID == "" || cfg.RandomID {
+		// Tell the cluster that the ID is random, so that it need not remember the ID to detect a later resubmission.
 		send = send.withRandomIDs
 	}
 	cfg.ID = cmp.Or(cfg.ID, api.NewJobID()) // A fixed ID makes retries idempotent.
@@ -286,7 +288,7 @@ func (cfg submitConfig) submitFile(cmd *cobra.Command) error {
 	}()
 	out := cmd.OutOrStdout()
 	con := terminal.NewConsole(cmd.ErrOrStderr())
-	// Live turns the progress line on. If stdout is a terminal, the output itself shows the progress.
+	// con.Live enables the progress line. Disable it if stdout is a terminal, where the output itself shows the progress.
 	con.Live = con.Live && !terminal.IsInteractive(out)
 	defer con.SetProgress("")
 	lines, failed, shownAt := 0, 0, time.Time{}

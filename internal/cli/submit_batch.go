@@ -46,8 +46,8 @@ func (g *jobIDGenerator) next() string {
 type jobBatcher struct {
 	cfg     submitConfig
 	client  *jobClient
-	lines   <-chan *lineJob
-	pending []*lineJob // received from lines, but not yet accepted by the cluster
+	lines   <-chan *lineJob // each line of the file, with the job that it becomes
+	pending []*lineJob      // received from lines, but not yet accepted by the cluster
 
 	onStall func() // called repeatedly once no line has been accepted for stallWarningDelay
 }
@@ -124,6 +124,7 @@ func (b *jobBatcher) sendBatch(ctx context.Context, batchSize int) (tried, resol
 	var resp api.JobOutcomes
 	// With keep, the node retains the results for 5 s even if the job history drops them, so that --wait can poll.
 	route := api.Path("POST /v1/pipelines/%s/jobs/batch?keep=%s", b.cfg.Pipeline, fmt.Sprint(b.cfg.wait))
+	// Declare the job IDs to be random, so that the cluster need not retain them to detect resubmissions.
 	err = jobRequestFunc(b.client.callWithRetry).withRandomIDs(ctx, route, batch, &resp)
 	if err != nil {
 		return 0, 0, err

@@ -23,28 +23,28 @@ func (send jobRequestFunc) withRandomIDs(ctx context.Context, route string, body
 
 // describeExistingJob explains what "weir submit" did, given that a job with the same ID already existed.
 func describeExistingJob(job api.Job) string {
-	old := job.Existed
-	oldState := old.State + " at " + formatUnixMilli(old.TimeMS)
-	switch old.State {
+	existing := job.Existed // the earlier job with this ID, as it was before the submission
+	existingState := existing.State + " at " + formatUnixMilli(existing.TimeMS)
+	switch existing.State {
 	case "scheduled":
-		oldState = "scheduled for " + formatUnixMilli(old.TimeMS)
+		existingState = "scheduled for " + formatUnixMilli(existing.TimeMS)
 	case api.JobRunning:
-		oldState = "running, accepted at " + formatUnixMilli(old.TimeMS)
+		existingState = "running, accepted at " + formatUnixMilli(existing.TimeMS)
 	}
 	due := "now"
-	if job.AtMS != 0 {
+	if job.AtMS != 0 { // AtMS is the time for which the job is scheduled, if any.
 		due = "at " + formatUnixMilli(job.AtMS)
 	}
-	ended := api.Job{State: old.State}.Ended()
+	ended := api.Job{State: existing.State}.Ended()
 	switch {
-	case old.Replaced && ended:
-		return fmt.Sprintf("job %s (%s) runs again: attempt %d is due %s", job.ID, oldState, job.Attempt, due)
-	case old.Replaced:
-		return fmt.Sprintf("job %s (%s) is replaced, and is due %s", job.ID, oldState, due)
+	case existing.Replaced && ended:
+		return fmt.Sprintf("job %s (%s) runs again: attempt %d is due %s", job.ID, existingState, job.Attempt, due)
+	case existing.Replaced:
+		return fmt.Sprintf("job %s (%s) is replaced, and is due %s", job.ID, existingState, due)
 	case ended:
-		return fmt.Sprintf("job %s already exists (%s), so nothing was submitted: --replace runs it again", job.ID, oldState)
-	case old.State == api.JobRunning:
-		return fmt.Sprintf("job %s already exists (%s), so nothing was submitted", job.ID, oldState)
+		return fmt.Sprintf("job %s already exists (%s), so nothing was submitted: --replace runs it again", job.ID, existingState)
+	case existing.State == api.JobRunning:
+		return fmt.Sprintf("job %s already exists (%s), so nothing was submitted", job.ID, existingState)
 	}
-	return fmt.Sprintf("job %s already exists (%s), so nothing was submitted: --replace changes it", job.ID, oldState)
+	return fmt.Sprintf("job %s already exists (%s), so nothing was submitted: --replace changes it", job.ID, existingState)
 }

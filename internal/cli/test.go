@@ -76,7 +76,8 @@ file. A failure prints a diff and exits 1.`,
 		if err != nil { // Overwrite the report of an earlier run, so that it is not mistaken for this one's.
 			return cmp.Or(err, cfg.writeJUnitReport([]testcases.Result{{File: "weir test", Name: "read the tests", Failures: []string{err.Error()}}}))
 		}
-		ctx, stop := drainOnSignal(cmd.Context(), false, func() {}) // false: this process is not a child of "weir up"
+		// Stop on a signal. The argument false says that this process is not a child of "weir up".
+		ctx, stop := drainOnSignal(cmd.Context(), false, func() {})
 		defer stop()
 		results, err := cfg.runCases(ctx, all, cmd.OutOrStdout())
 		return cmp.Or(cfg.writeJUnitReport(results), err)

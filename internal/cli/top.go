@@ -79,16 +79,17 @@ weir status --help explains the other columns.`,
 	return cmd
 }
 
-// formatLoadTables formats the tables of roles, edges and nodes. If there is only one pipeline, names omit its prefix.
+// formatLoadTables formats the tables of roles, edges and nodes from the report of "weir why". The names of roles and
+// edges are prefixed with that of their pipeline, unless there is only one.
 func formatLoadTables(report api.Why) string {
-	qualify := func(pipeline, part string) string {
+	qualify := func(pipeline, name string) string {
 		if len(report.Limits) == 1 { // Limits has the bottleneck of each pipeline.
-			return part
+			return name
 		}
-		return pipeline + "/" + part
+		return pipeline + "/" + name
 	}
-	columns := []string{"ROLE", ">NODES", ">RECORDS/S", ">BUSY", ">BLOCKED", ">IDLE", ""} // ">" right-aligns a column.
-	if slices.ContainsFunc(report.Roles, func(r api.RoleLoad) bool { return r.Lag.Known() }) {
+	columns := []string{"ROLE", ">NODES", ">RECORDS/S", ">BUSY", ">BLOCKED", ">IDLE", ""}      // ">" right-aligns a column.
+	if slices.ContainsFunc(report.Roles, func(r api.RoleLoad) bool { return r.Lag.Known() }) { // Lag is a tap's unacked input.
 		columns = append(columns, ">LAG")
 	}
 	roles := terminal.NewTable(columns...)

@@ -31,10 +31,11 @@ is paused.`,
 // triggerRun starts a run and prints its state. If wait is set, it first waits for the run to end. A failed run yields
 // an error with the run's exit code.
 func triggerRun(c *nodeClient, pipeline string, wait bool) error {
+	// jobClient is an HTTP client for the node's API. It is used here because it can retry.
 	ctx, client := c.cmd.Context(), &jobClient{addr: c.addr}
 	var run api.Run
 	if err := client.call(ctx, api.Path("POST /v1/pipelines/%s/runs", pipeline), nil, &run); err != nil {
-		return explainOlderRelease(err, "schedules")
+		return explainOlderRelease(err, "schedules") // If the node is too old for schedules, advise an upgrade.
 	}
 	route := api.Path("GET /v1/pipelines/%s/runs/%s?wait=%s", pipeline, strconv.FormatUint(run.Number, 10), jobPollTimeout.String())
 	for wait && !run.Ended() {

@@ -78,9 +78,11 @@ func (r *pipelineRunner) up(ctx context.Context) error {
 // runInProcesses plans f for one process per node, and runs it in a session.
 func (r *pipelineRunner) runInProcesses(ctx context.Context, f *pipefile.File, procs run.LocalProcesses) error {
 	p := plan.New(f, plan.RunMode{Place: plan.LocalProcesses, Machine: assemble.ThisMachine(), DataDir: r.DataDir != ""})
+	// A session holds what one run of the pipeline needs, and withSession opens and closes it around the callback.
 	return r.withSession(session.Config{Plan: p, Name: f.Pipeline.Name, Nodes: p.LocalNodes(r.Voters)}, func(s *session.Session) error {
 		usesStdout, readsTerminal := stdioUsage(p.File())
-		r.meter.showBars = !usesStdout && !readsTerminal // Redrawing the bars would erase records on the terminal.
+		// The meter displays the progress of the run. Redrawing its bars would erase records on the terminal.
+		r.meter.showBars = !usesStdout && !readsTerminal
 		r.meter.render(r.con)
 		defer r.con.SetProgress("")
 		return s.RunInChildProcesses(ctx, procs)

@@ -15,7 +15,8 @@ import (
 // role. The texts need no escaping, since the nodes have already made them printable.
 func writeUnhealthyNodes(w io.Writer, pipeline string, nodes []api.SickNode) {
 	for _, n := range nodes {
-		// Over means that the node has recovered (SickBack) or left. Times counts its ejections.
+		// Over is true once the node has recovered or left. SickBack is the state of a node that has recovered, and Times
+		// counts how often the node was ejected.
 		if !n.Over() || n.State == api.SickBack && n.Times > 0 {
 			fmt.Fprintf(w, "%s: %s\n", pipeline, n.Text)
 		}
@@ -54,7 +55,7 @@ func warnUnhealthyNodes(w io.Writer, nodes []api.SickNode) {
 func writeSkippedInput(w io.Writer, prefix string, p api.Pipeline) {
 	var sum api.Tap
 	for i, t := range p.Taps {
-		sum.SetAside += t.SetAside // the number of skipped items
+		sum.SetAside += t.SetAside // SetAside is the number of malformed items that the tap has skipped.
 		sum.SetAsideReason = cmp.Or(sum.SetAsideReason, t.SetAsideReason)
 		if i+1 < len(p.Taps) && p.Taps[i+1].Role == t.Role {
 			continue

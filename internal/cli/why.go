@@ -41,7 +41,7 @@ func fetchBottlenecks(ctx context.Context, addr string, args []string) (report a
 }
 
 // formatBottlenecks returns a line with the bottleneck and the remedy for each pipeline, followed by warnings about
-// nodes.
+// nodes. The report calls a bottleneck a limit, and an unhealthy node or disk sick.
 func formatBottlenecks(report api.Why) string {
 	b := new(strings.Builder)
 	if len(report.Limits) == 0 {

@@ -56,14 +56,14 @@ func Run(ctx context.Context, in, out *os.File, steps ...Step) error {
 
 	var wg sync.WaitGroup
 	errs, finished := make([]error, len(steps)), make([]atomic.Bool, len(steps)+1)
-	// cancelLastStep cancels the step that was started most recently, if that step is Pure.
-	cancelLastStep := func() {}
+	// cancelLatest cancels the step that was started most recently, if that step is Pure.
+	cancelLatest := func() {}
 	for i, step := range steps {
 		ctx, stop := context.WithCancel(ctx)
 		defer stop()
-		cancelPrevious := cancelLastStep
-		if cancelLastStep = func() {}; step.Pure {
-			cancelLastStep = stop
+		cancelPrevious := cancelLatest
+		if cancelLatest = func() {}; step.Pure {
+			cancelLatest = stop
 		}
 		wg.Go(func() {
 			err := step.Run(ctx, ins[i], outs[i])
@@ -71,7 +71,7 @@ func Run(ctx context.Context, in, out *os.File, steps ...Step) error {
 			if _, notRunnable := errors.AsType[*stream.ConfigError](err); notRunnable || !finished[i+1].Load() {
 				errs[i] = err
 			}
-			finished[i].Store(true) // Set this before closing the pipes lets the neighboring steps notice.
+			finished[i].Store(true) // This must come first, because the neighboring steps notice as soon as the pipes are closed.
 			if cancelPrevious(); i > 0 {
 				_ = ins[i].Close() // A read end has nothing to flush.
 			}
@@ -88,7 +88,7 @@ func Run(ctx context.Context, in, out *os.File, steps ...Step) error {
 // newCommandStep returns a step that runs the command of cfg once. If the command fails, the step returns a
 // *CommandError.
 func newCommandStep(cfg worker.Config) (Step, error) {
-	// run executes the program with a file as its entire input, and waits until it exits.
+	// worker.Reads returns a function that executes the program with a file as its entire input, and waits until it exits.
 	run, err := worker.Reads(cfg)
 	return Step{pipeMode: pipeInherited, Run: func(ctx context.Context, in, out *os.File) error {
 		pipes.Grow(out) // Enlarge the pipe's kernel buffer, for throughput.
@@ -126,7 +126,8 @@ func ignoreSilentExit1(step Step) Step {
 // cannot read from a terminal, so a chain that reads a terminal must start with this step.
 func CopyStep() Step {
 	return Step{Pure: true, Run: func(ctx context.Context, in, out *os.File) error {
-		// Copy all input through a tap.Cutter, the block splitter, whose reads end when ctx is done.
+		// A tap.Cutter normally splits input into blocks. Here its method Rest just copies all of the input. Unlike io.Copy,
+		// it stops reading when ctx is done.
 		return tap.NewCutter(in, tap.Config{}).Rest(ctx, out)
 	}}
 }

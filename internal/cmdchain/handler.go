@@ -36,9 +36,9 @@ const (
 	// minHoldBackBytes is the minimum amount of output that is held back before any is emitted, so that a failed block can
 	// still be retried. For a large block, twice its size is held back.
 	minHoldBackBytes = 1 << 20
-	// minPacedBlockBytes is the size of the smallest block that gets paced pipes. Those are enlarged, and are read and
-	// written at intervals instead of on every wakeup, which saves CPU time. The size is four times the capacity of an
-	// ordinary pipe.
+	// minPacedBlockBytes is the size of the smallest block that gets paced pipes. A paced pipe has an enlarged kernel
+	// buffer, and is read or written at intervals instead of whenever it is ready, which saves CPU time. The size is four
+	// times the capacity of an ordinary pipe.
 	minPacedBlockBytes = 256 << 10
 	// maxReasonBytes limits the value of headerReason, because all headers of a record must fit into 4 KiB.
 	maxReasonBytes = 3 << 10
@@ -50,8 +50,9 @@ const (
 type Handler struct {
 	// Commands is the chain that runs on each block.
 	Commands []Step
-	// Spans means that a JSON value may span lines, so a failure may only mean that a block ended within a value. The
-	// output of a failed block is then dropped, and the caller runs the commands once over all the remaining input.
+	// Spans is set if the input is JSON whose values may span several lines. A failure of the commands may then just mean
+	// that a block ended in the middle of a value. The output of a failed block is therefore dropped, and the caller runs
+	// the commands once over all the remaining input.
 	Spans bool
 	// RecordMax is the maximum length of a line, in bytes.
 	RecordMax int
@@ -61,7 +62,8 @@ type Handler struct {
 	// Begin is an optional hook that is called before each attempt at a block. The function that it returns is called
 	// after the attempt.
 	Begin func(block uint64) (end func())
-	// Pace is an optional backpressure hook. It is called before each chunk is emitted, and may block.
+	// Pace is an optional backpressure hook, unrelated to paced pipes. It is called before each chunk is emitted, and may
+	// block.
 	Pace func(ctx context.Context, block uint64)
 }
 
@@ -123,6 +125,7 @@ func (h *Handler) HandleBlock(ctx context.Context, r stream.Record, em stream.Em
 			h.End(err)
 		}
 		return err
+	// The cases from here on handle a failed command. AttemptsDefault is the number of attempts that a block gets.
 	case h.Spans && h.End == nil && output.emittedChunks == 0 && r.Attempt < stream.AttemptsDefault && isCompleteJSON(r.Body):
 		// On a cluster (End is nil), retry a block that was split correctly, since this node may be at fault.
 		return errors.New(cmdErr.Reason)
@@ -145,14 +148,16 @@ func (h *Handler) HandleBlock(ctx context.Context, r stream.Record, em stream.Em
 // runCommands feeds a block to the commands, and collects their output. It uses paced pipes only for a large block,
 // since the pauses would delay a small one.
 func (h *Handler) runCommands(ctx context.Context, block []byte, output *blockOutput) error {
-	mode := pipePolled
+	mode := pipePolled // an ordinary pipe, on which a goroutine blocks in Go's poller
 	if len(block) >= minPacedBlockBytes {
-		// Large pipes are rationed for each user. Without a permit, use ordinary ones.
+		// The kernel limits each user's total pipe capacity, so enlarged pipes need a lease. Without one, use ordinary pipes.
 		if lease := pipes.Take(); lease != nil {
 			defer lease.Release()
 			mode = pipePaced
 		}
 	}
+	// feed is the first step of the chain, and collect the last. Pure means that feed has no side effects, so it is
+	// canceled as soon as the first command has finished.
 	feed := Step{Pure: true, pipeMode: mode, Run: func(ctx context.Context, _, out *os.File) error {
 		defer InterruptOnCancel(ctx, out)()
 		var pacer pipePacer
@@ -198,7 +203,8 @@ type blockOutput struct {
 	emittedChunks int
 }
 
-// collect reads a pipe until EOF. It emits chunks only when the buffered output reaches holdBackBytes.
+// collect reads a pipe until EOF. It emits chunks only when the buffered output reaches holdBackBytes. upstreamDone is
+// signaled when the last command has closed the pipe, which ends any pause between reads.
 func (o *blockOutput) collect(ctx context.Context, in *os.File, upstreamDone <-chan struct{}) error {
 	defer InterruptOnCancel(ctx, in)()
 	var pacer pipePacer

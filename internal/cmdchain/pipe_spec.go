@@ -26,7 +26,8 @@ type Command struct {
 	Argv []string `json:"-"`
 }
 
-// NewStep returns a step that runs the command once. cfg identifies the pipeline and the node, and provides the logger.
+// NewStep returns a Step that runs the command once. In this package a Step is one element of a shell pipeline, not a
+// built-in role. cfg identifies the pipeline and the node, and provides the logger.
 func (c Command) NewStep(cfg worker.Config) (Step, error) {
 	// Run the text with sh -c. Role serves only as the command's name in messages.
 	cfg.Sh, cfg.OK, cfg.Role = c.Text, c.OK, cmp.Or(c.Name, "command")
@@ -62,7 +63,7 @@ func withShellFallback(direct, shell Step) Step {
 // cluster's Raft log, as the Spec of a role, which is the text that defines what the role runs.
 type PipeSpec struct {
 	Commands []Command `json:"commands"`
-	Spans    bool      `json:"spans,omitempty"` // JSON values may span lines, so a block may end within one; see Handler.Spans
+	Spans    bool      `json:"spans,omitempty"` // JSON values may span several lines, so a block may end in the middle of a value
 	Procs    int       `json:"procs,omitempty"` // blocks that each node runs concurrently; 0 means one per CPU
 }
 

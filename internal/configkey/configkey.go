@@ -13,7 +13,8 @@ import (
 	"strings"
 )
 
-// A Type is a kind of value: its schema, and the function that parses it. The errors of Read mention the key.
+// A Type is a kind of value: its JSON Schema, and the function Read that parses it from the YAML node n. key is the
+// name of the key that has the value, which Read mentions in its errors.
 type Type[T any] struct {
 	Schema Schema
 	Read   func(d *Decoder, n Node, key string) (T, error)

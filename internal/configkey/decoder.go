@@ -25,12 +25,12 @@ type Decoder struct {
 	lenientMayDiffer bool // the lenient parser of release 0.1.0 may read this text differently; see Parse
 }
 
-// Parse parses text as YAML, and returns the result of calling read on its document.
+// Parse parses text as YAML, and returns the result of calling decode on its document.
 //
 // For compatibility with release 0.1.0, Parse falls back to that release's lenient parser if the strict attempt fails,
-// or if the two parsers may disagree about the text. It then calls read a second time with a fresh Decoder, and prefers
-// that result.
-func Parse[T any](name string, text []byte, read func(*Decoder, Node) (*T, error)) (*T, error) {
+// or if the two parsers may disagree about the text. It then calls decode a second time with a fresh Decoder, and
+// prefers that result.
+func Parse[T any](name string, text []byte, decode func(*Decoder, Node) (*T, error)) (*T, error) {
 	dir, err := filepath.Abs(filepath.Dir(name))
 	if err != nil {
 		return nil, fmt.Errorf("find the directory of %s: %w", name, err)
@@ -43,7 +43,7 @@ func Parse[T any](name string, text []byte, read func(*Decoder, Node) (*T, error
 	var result *T
 	doc, err := strict.ParseDocument()
 	if err == nil {
-		result, err = read(&strict, doc)
+		result, err = decode(&strict, doc)
 	}
 	if err == nil && !strict.lenientMayDiffer {
 		return result, nil
@@ -51,7 +51,7 @@ func Parse[T any](name string, text []byte, read func(*Decoder, Node) (*T, error
 	doc, lenientErr := lenient.lenientDocument()
 	if lenientErr == nil {
 		var lenientResult *T
-		if lenientResult, lenientErr = read(&lenient, doc); lenientErr == nil {
+		if lenientResult, lenientErr = decode(&lenient, doc); lenientErr == nil {
 			return lenientResult, nil
 		}
 	}

@@ -88,7 +88,8 @@ func findLookalike(line string) (offset int, description string) {
 // file.
 const maxLookalikeWarnings = 20
 
-// warnAboutLookalike adds a warning if an unquoted scalar contains a lookalike.
+// warnAboutLookalike adds a warning if a YAML scalar without quotes contains a lookalike. That includes the block
+// scalars that start with | or >.
 func (d *Decoder) warnAboutLookalike(n Node) {
 	if len(d.Warnings) >= maxLookalikeWarnings || !isPlain(n) && n.Style&(yaml.LiteralStyle|yaml.FoldedStyle) == 0 {
 		return

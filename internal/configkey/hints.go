@@ -53,8 +53,9 @@ func foreignKeyHint(key string, known Set) string {
 	return ""
 }
 
-// notMappingError returns the error for a value n that should have been the Object's mapping. If n is a valid value for
-// the only required key, as in "batch: 32", the error's example uses it: "batch: {lines: 32}".
+// notMappingError returns the error for a value n that should have been a YAML mapping with the keys in set. o.Needs
+// lists the required keys. If there is only one and n is a valid value for it, as in "batch: 32", the error's example
+// uses n: "batch: {lines: 32}".
 func (o Object[T]) notMappingError(d *Decoder, n Node, key string, set Set) error {
 	example := o.Example
 	if len(o.Needs) == 1 && isPlain(n) && !strings.ContainsAny(n.Value, ",[]{}") && set[o.Needs[0]].Read(d, n, o.Needs[0]) == nil {

@@ -14,7 +14,7 @@ func (s Set) Schema(required ...string) Schema {
 	properties := make(map[string]Schema, len(s))
 	for name, key := range s {
 		properties[name] = maps.Clone(key.Schema)
-		properties[name]["description"] = keyDescription{key.Doc, key.Edit}
+		properties[name]["description"] = keyDescription{key.Doc, key.Edit} // Edit is the effect of changing the key; only Doc appears in the JSON.
 	}
 	schema := Schema{"type": "object", "properties": properties, "additionalProperties": false}
 	if len(required) > 0 {

@@ -7,7 +7,8 @@ import (
 	"weir/internal/base/cron"
 )
 
-// Common types of values. A key of the pipeline file is declared by calling Bind on one of them.
+// Common types of values in a pipeline file. Each pairs a JSON schema with a function that parses a YAML node. A key of
+// the file is declared by calling Bind on its type, with the variable that receives the value.
 var (
 	// Text is a non-empty string. Variables are not expanded.
 	Text = NewType(TextSchema, (*Decoder).Text)
@@ -15,7 +16,7 @@ var (
 	ExpandedText = NewType(TextSchema, (*Decoder).ExpandedText)
 	// Path is an ExpandedText that is resolved against the directory of the pipeline file.
 	Path = NewType(TextSchema, (*Decoder).Path)
-	// Bool is true or false.
+	// Bool is true or false. EnumBool takes the word that means true, followed by all the valid words.
 	Bool = NewType(Schema{"type": "boolean"}, EnumBool("true", "true", "false").Read)
 	// Flag is the type of a key that is either true or omitted.
 	Flag = NewType(Schema{"const": true}, EnumBool("true", "true").Read)
@@ -42,20 +43,20 @@ var (
 )
 
 // Cron is a valid cron expression that fires at least once.
-var Cron = Text.WithCheck(func(d *Decoder, n Node, line string) error {
-	if _, err := cron.Parse(line, ""); err != nil {
+var Cron = Text.WithCheck(func(d *Decoder, n Node, expr string) error {
+	if _, err := cron.Parse(expr, ""); err != nil {
 		return d.Errorf(n, "%v", err)
 	}
-	for _, warning := range cron.Warnings(line) {
+	for _, warning := range cron.Warnings(expr) {
 		d.warn(d.Pos(n), warning)
 	}
 	return nil
 })
 
-// WarnIfZoneUnused adds a warning if zone has no effect on the cron expression line. n is the mapping that contains
-// both.
-func (d *Decoder) WarnIfZoneUnused(n Node, line, zone string) {
-	if warning := cron.ZoneWarning(line, zone); warning != "" {
+// WarnIfZoneUnused adds a warning if the time zone has no effect on the cron expression expr. n is the YAML mapping that
+// contains both.
+func (d *Decoder) WarnIfZoneUnused(n Node, expr, zone string) {
+	if warning := cron.ZoneWarning(expr, zone); warning != "" {
 		d.warn(d.Pos(ValueOf(n, "zone")), warning)
 	}
 }
@@ -110,6 +111,7 @@ func EnumBool(trueWord string, words ...string) Type[bool] {
 func LimitedText(maxBytes int) Type[string] {
 	return NewType(TextSchema, func(d *Decoder, n Node, key string) (string, error) {
 		text, err := d.ExpandedText(n, key)
+		// The length is not known yet if the text has a variable without a value.
 		if err == nil && len(text) > maxBytes && !d.IsUnresolved(text) {
 			err = d.Errorf(n, "%s has %d bytes, it can have %d", key, len(text), maxBytes)
 		}

@@ -47,9 +47,10 @@ func (e *expander) expand(n Node, depth int) (Node, error) {
 		return nil, err
 	}
 	if e.outerAlias == nil {
-		e.warnAboutLookalike(n) // such as a typographic quote in place of an ASCII one
+		// Warn about characters that only look like YAML syntax, such as a typographic quote in place of an ASCII one.
+		e.warnAboutLookalike(n)
 	}
-	// Record whether the lenient parser of release 0.1.0 may read this scalar differently; see Parse.
+	// Release 0.1.0 had a more lenient parser than YAML allows. Record whether it may have read this scalar differently.
 	e.lenientMayDiffer = e.lenientMayDiffer || lenientScalarDiffers(n)
 	expanded := *n
 	expanded.Content = make([]Node, len(n.Content))

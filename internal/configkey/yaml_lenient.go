@@ -45,8 +45,8 @@ func (d *Decoder) lenientDocument() (Node, error) {
 
 // lenientSourceDiffers reports whether the lenient parser may interpret source differently. It does not end lines at
 // U+0085, U+2028 or U+2029, and it treats a space at the end of the file or after a backslash differently. Its
-// interpretation wins in these cases, because a different text would change a role's program hash, and an unfinished
-// run could not continue.
+// interpretation wins in these cases, because a different text would change the hash that identifies a role's program,
+// and an unfinished run could not continue.
 func lenientSourceDiffers(source string) bool {
 	return strings.ContainsAny(source, "\u0085\u2028\u2029") || strings.HasSuffix(source, " ") || strings.Contains(source, "\\ \n")
 }

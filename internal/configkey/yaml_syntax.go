@@ -28,7 +28,8 @@ func (d *Decoder) ParseDocument() (Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Record whether the lenient parser of release 0.1.0 may read this text differently; see Parse.
+	// Release 0.1.0 had a more lenient YAML parser. Record whether it may read this text differently, in which case the
+	// function Parse tries that parser too, so that old files keep their meaning.
 	d.lenientMayDiffer = lenientSourceDiffers(d.Source)
 	var docs []Node
 	for {
@@ -77,6 +78,7 @@ func (d *Decoder) explainSyntaxError(err error) error {
 	if !ok {
 		return d.errorAt(1, 1, "this is not YAML: %v", err)
 	}
+	// Mark is where the parser found the problem. ContextMark, used below, is where the enclosing construct begins.
 	pos, text := loadErr.Mark, loadErr.Message
 	line := d.sourceLine(pos.Line)
 	indent := line[:len(line)-len(strings.TrimLeft(line, " \t"))]

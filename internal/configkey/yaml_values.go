@@ -98,8 +98,9 @@ var misplacedKeyHints = map[string]string{
 	"compress": "with an edge, as in edges: {a -> b: {compress: zstd}}, and a file is compressed if its name ends in .gz or .zst",
 }
 
-// DecodeMapping parses each key of the mapping n with its declaration in known. It rejects the keys in unimplemented as
-// not yet available, and any other unknown key with the most specific hint that it can find.
+// DecodeMapping parses each key of the mapping n with its declaration in known, the Set of keys that the mapping may
+// have. It rejects the keys in unimplemented as not yet available, and any other unknown key with the most specific
+// hint that it can find.
 func (d *Decoder) DecodeMapping(n Node, subject string, known Set, unimplemented ...string) error {
 	return d.ForEachPair(n, subject, func(key string, keyNode, value Node) error {
 		if k, ok := known[key]; ok {
@@ -112,10 +113,12 @@ func (d *Decoder) DecodeMapping(n Node, subject string, known Set, unimplemented
 		if hint := misplacedKeyHints[key]; hint != "" {
 			return d.Errorf(keyNode, "%s has no key %q: it goes %s", subject, key, hint)
 		}
-		// In a role, a key with these characters is probably part of an unquoted jq filter.
+		// A mapping that accepts the key jq is a role. There, a key with these characters is probably part of an unquoted jq
+		// filter.
 		if known["jq"].Read != nil && strings.ContainsAny(key, ".()|") {
 			return d.Errorf(keyNode, "%s has no key %q%s", subject, key, QuoteHint)
 		}
+		// Users also write keys that they know from other tools, such as cron for schedule.
 		if hint := foreignKeyHint(key, known); hint != "" {
 			return d.Errorf(keyNode, "%s has no key %q: %s", subject, key, hint)
 		}
@@ -123,7 +126,8 @@ func (d *Decoder) DecodeMapping(n Node, subject string, known Set, unimplemented
 		if matches := spellcheck.Corrections(key, names); len(matches) > 0 {
 			return d.Errorf(keyNode, `%s has no key %q: did you mean "%s"?`, subject, key, strings.Join(matches, `" or "`))
 		}
-		// At the top level, a key whose value has an anchor was probably meant to hold shared settings.
+		// A mapping that accepts the key graph is the top level of the file. There, a key whose value has a YAML anchor was
+		// probably meant to hold shared settings.
 		if known["graph"].Read != nil && value != nil && value.Anchor != "" {
 			return d.Errorf(keyNode, "%s has no key %q: to hold shared settings, call it x-%[2]s", subject, key)
 		}

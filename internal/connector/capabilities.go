@@ -25,13 +25,13 @@ type TapCapabilities struct {
 	// BlockMax is the maximum size of the tap's blocks in bytes, if that may exceed record-max.
 	BlockMax int
 
-	// Keeper is set if the partitions that the tap lists depend on the state of its input, and so may differ at each start.
-	// Such a tap keeps the partitions that the Raft log already has, as far as they remain valid.
+	// Keeper is set if the way in which the tap divides its input into partitions depends on the state of that input, and so
+	// may differ at each start. Such a tap reuses the partitions that the Raft log already has, as far as they remain valid.
 	Keeper stream.PartitionKeeper
 	// Growing is set if new partitions may appear while the tap is being read.
 	Growing stream.GrowingTap
 	// Comparer is set if the tap can check, while it opens a partition, whether the input was replaced since an earlier
-	// read. For other taps, the caller opens the partition twice to compare.
+	// read. For other taps, the caller opens the partition one extra time to make that check itself.
 	Comparer stream.Comparer
 	// Rereads is set if a finished partition may receive more input.
 	Rereads stream.RereadTap
@@ -41,10 +41,10 @@ type TapCapabilities struct {
 	// supplies it through a method named Heir.
 	Heir PositionMigrator
 
-	// Conform lets a shared tap choose partitions that are compatible with those of the other nodes. It is called before the
-	// tap lists its partitions. logged are the partitions that the Raft log has for the role, and older says whether a
-	// release before 0.4.0 also serves that role.
-	Conform func(logged []string, older bool)
+	// Conform makes a tap with Shared divide its input into the same partitions as the other nodes of its role. It is called
+	// before the tap lists its partitions. storedPartitions are those that the Raft log has for the role, and hasOldNodes
+	// says whether a node of a release before 0.4.0 also serves that role.
+	Conform func(storedPartitions []string, hasOldNodes bool)
 	// Deleted returns those partitions of a growing tap whose input was deleted on the server. It returns none if the
 	// server is unreachable.
 	Deleted func(ctx context.Context, partitions []string) []string
@@ -141,8 +141,9 @@ type ReaderCapabilities struct {
 
 // FileCounter may be implemented by the reader of a [stream.RereadTap].
 type FileCounter interface {
-	// CountedFiles is called after Close. It returns those of this reader's file counts that a reader resuming at pos would
-	// count again, so that the caller can avoid counting a file twice.
+	// CountedFiles is called after Close. A reader counts the files that it reads, for the pipeline's status. CountedFiles
+	// returns the share of those counts that a new reader would repeat if it resumed at pos, so that the caller can avoid
+	// counting a file twice.
 	CountedFiles(pos stream.Position) stream.Input
 }
 

@@ -25,8 +25,8 @@ type Kind[Settings, Options, Traits, Env, Instance any] struct {
 	Name string
 	// Doc describes that key to users.
 	Doc string
-	// Type parses the value of that key. The JSON encoding of the result is part of the program hash, by which nodes check
-	// that they run the same role.
+	// Type parses the value of that key. The JSON encoding of the result goes into the hash of the role's definition, which
+	// nodes compare to check that they run the same role.
 	Type configkey.Type[Settings]
 	// Bare returns the default settings, for a name that appears without a value, as in tap: stdin. It is nil if a value is
 	// required.
@@ -36,8 +36,8 @@ type Kind[Settings, Options, Traits, Env, Instance any] struct {
 	Options []string
 	// Ignores lists options that have no effect, but remain valid because an earlier release accepted them.
 	Ignores []string
-	// Check rejects options that do not fit the settings, and fills in their defaults. n is the whole mapping of the
-	// tap or sink. Check may be nil.
+	// Check rejects options that do not fit the settings, and fills in their defaults. n is the YAML mapping that holds all
+	// keys of the tap or sink. Check may be nil.
 	Check func(d *configkey.Decoder, n configkey.Node, s Settings, o *Options) error
 
 	// Traits returns the static properties that follow from the settings. It must do no I/O, because lint calls it.
@@ -83,7 +83,7 @@ type TapEnv struct {
 	Alone        bool     // No other node serves the role.
 	Divided      bool     // The user has configured the nodes of the role to divide the input.
 	VolatileAcks bool     // Acks are not durable: a downstream role acks records that exist only in its temporary files.
-	OwnObjects   []string // addresses of the rotated objects that the pipeline itself writes; the tap must not read them
+	OwnObjects   []string // addresses of the objects that the pipeline's own sinks write to an object store; the tap must not read them
 
 	// The remaining fields are for taps that read from a message broker.
 	//
@@ -116,14 +116,14 @@ type UpstreamTaps struct {
 	Fleeting  bool // Some tap's input is transient and cannot be read again, so the sink's output may be the only copy.
 }
 
-// Counted describes the roles downstream of a tap that accumulate state from its lines. A tap needs this to know
-// whether rereading or skipping input would corrupt a result.
+// Counted describes the roles downstream of a tap that accumulate state from its lines, as a count or a sum does. A tap
+// needs this to know whether rereading or skipping input would corrupt a result.
 type Counted struct {
-	// By is the name of the counting role: one downstream whole-input role (mode: whole) that would count reread lines
-	// twice, or "" if there is none. Roles that emit a result for each time period are not considered.
+	// By names a role by which the tap's lines are counted: a downstream whole-input role (mode: whole) that would count
+	// reread lines twice. It is "" if there is none. Roles that emit a result for each time period are not considered.
 	By string
-	// ForEver means that the counting role is cumulative: it retains the lines even after it has emitted its result, because
-	// the next result replaces that one.
+	// ForEver means that the role named by By is cumulative: it retains the lines even after it has emitted its result,
+	// because the next result replaces that one.
 	ForEver bool
 
 	// The remaining fields describe the effect if the tap skips input, by starting after lines that no role has received.
@@ -134,8 +134,8 @@ type Counted struct {
 	Replaces string
 }
 
-// Twice returns the "would count lines twice" error, for a tap that would have to reread input which the role c.By has
-// already counted.
+// Twice returns the error with which a tap stops when it would have to reread input, so that the role named by c.By
+// would count lines twice. reason says why the tap would have to reread.
 func (c Counted) Twice(reason string) error {
 	return &stream.ConfigError{Err: fmt.Errorf("%s, and role %s would count lines twice: "+
 		"start over with --from-start", reason, c.By)}

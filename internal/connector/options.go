@@ -25,7 +25,8 @@ type TapOptions struct {
 }
 
 // Keys declares the options, and binds them to the fields of o. The second argument of Bind says what editing the option
-// means for a pipeline that has already run. EnumBool takes the word that means true, followed by all valid words.
+// means for a pipeline that has already run. For example, TuningOnly means that no result depends on the option.
+// EnumBool takes the word that means true, followed by all valid words.
 func (o *TapOptions) Keys() configkey.Set {
 	return configkey.Set{
 		"follow": configkey.Flag.Bind(&o.Follow, configkey.ChangesRecordIDs,
@@ -46,8 +47,8 @@ func (o *TapOptions) Keys() configkey.Set {
 }
 
 // TextOptions returns the given option names, followed by those that every text tap accepts.
-func TextOptions(own ...string) []string {
-	return append(own, "csv", "json", "format", "multiline", "encoding")
+func TextOptions(kindOptions ...string) []string {
+	return append(kindOptions, "csv", "json", "format", "multiline", "encoding")
 }
 
 // CheckText rejects combinations of options that ask for conflicting interpretations of the input. n is the mapping of
@@ -62,17 +63,17 @@ func (o *TapOptions) CheckText(d *configkey.Decoder, n configkey.Node) error {
 	if o.Events == nil && o.JSON == "" && o.Columns == nil {
 		return nil
 	}
-	seen := configkey.KeyNodes(n)
-	formatKeys := slices.DeleteFunc(TextOptions(), func(key string) bool { return seen[key] == nil || key == "encoding" })
+	keyNodes := configkey.KeyNodes(n)
+	formatKeys := slices.DeleteFunc(TextOptions(), func(key string) bool { return keyNodes[key] == nil || key == "encoding" })
 	switch {
 	case o.Columns != nil && len(formatKeys) > 0:
-		return d.Errorf(seen["columns"], "tap has columns, which is for Parquet, and %s, which is for text: leave one out", formatKeys[0])
+		return d.Errorf(keyNodes["columns"], "tap has columns, which is for Parquet, and %s, which is for text: leave one out", formatKeys[0])
 	case o.Columns != nil && o.Follow:
-		return d.Errorf(seen["columns"], "tap has columns and follow, but a Parquet file does not grow: read new files by glob and watch")
+		return d.Errorf(keyNodes["columns"], "tap has columns and follow, but a Parquet file does not grow: read new files by glob and watch")
 	case len(formatKeys) > 1 && formatKeys[0] != "format":
-		return d.Errorf(seen[formatKeys[1]], "tap has %s and %s, which are two ways to read a text: leave one out", formatKeys[0], formatKeys[1])
+		return d.Errorf(keyNodes[formatKeys[1]], "tap has %s and %s, which are two ways to read a text: leave one out", formatKeys[0], formatKeys[1])
 	case o.JSON != "" && o.Follow:
-		return d.Errorf(seen["json"], "tap has json, which does not go with follow: read a file that grows by {sh: 'tail -n +1 -f PATH', json: '.'}")
+		return d.Errorf(keyNodes["json"], "tap has json, which does not go with follow: read a file that grows by {sh: 'tail -n +1 -f PATH', json: '.'}")
 	}
 	return nil
 }

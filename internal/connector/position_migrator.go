@@ -36,8 +36,9 @@ const (
 // example to a glob pattern, can change the names of the partitions, so their stored positions would otherwise be lost.
 // The runner migrates in three steps:
 //
-//  1. It calls Classify for each stored partition.
-//  2. It ends the generation of each previous partition, by ResumePrevious or AckedHistory.
+//  1. It calls Classify for each stored partition. Those with RelationPrevious are the previous partitions.
+//  2. It ends the generation of each previous partition. Either it reads the generation to its end with the tap from
+//     ResumePrevious, or it takes only what is acked from AckedHistory.
 //  3. It starts the tap's current partitions with the read histories from MergeHistories.
 //
 // In all methods, dir is the directory of the pipeline file, or "".

@@ -61,8 +61,9 @@ func (s rejectingSink) Write(ctx context.Context, records []stream.Record, seen 
 	switch {
 	case failed == nil:
 		return s.Sink.Write(ctx, records, seen)
-	// The caller bisects a failed batch until it finds the bad record. If the only record was rejected as a whole, it has no
-	// other lines to write.
+	// A stream.Poison error marks bad input, which becomes a dead letter. For a batch of several records, the caller
+	// bisects the batch and calls Write again, until it finds the bad record. A single record that was rejected as a whole
+	// has no other lines to write.
 	case len(records) > 1, len(failed[0].Body) == len(records[0].Body):
 		return stream.Poison(failed[0].Err)
 	}
@@ -79,8 +80,9 @@ func (s rejectingSink) Write(ctx context.Context, records []stream.Record, seen 
 	return stream.Poison(failed)
 }
 
-// A LineRejecter is a stream.BufferedSink whose Write succeeds even if it cannot store some lines of a record. The
-// record then enters the dedup set, so its other lines are stored exactly once.
+// A LineRejecter is a sink that buffers its writes until Flush (a stream.BufferedSink), and whose Write succeeds even if
+// it cannot store some lines of a record. The record then enters the dedup set, so its other lines are stored exactly
+// once.
 type LineRejecter interface {
 	// Refused returns the rejected lines of r, which must become dead letters. It is called for each record of a batch,
 	// between Write and Flush. That includes duplicate records, because their dead letters may not have been stored the

@@ -28,8 +28,8 @@ type SeriesEncoding interface {
 	HasColumn(column string) bool
 }
 
-// InferredSchemaPhrase appears in the error message for every line that does not fit inferred columns. A run recognizes
-// such dead letters by this phrase.
+// InferredSchemaPhrase appears in the error message for every line that does not fit inferred columns. weir searches
+// the reasons of dead letters for this phrase, to recognize those that have this cause.
 const InferredSchemaPhrase = "the first rows"
 
 // A RowBuffer collects the rows of one file in memory.
@@ -43,8 +43,8 @@ type RowBuffer interface {
 	Finish() ([]byte, error)
 }
 
-// A ChunkedRowBuffer is a RowBuffer that several cores can fill. Each core fills its own chunk, which is another buffer
-// of the same Encoding, and the chunks are then combined.
+// A ChunkedRowBuffer is a RowBuffer whose rows can be prepared in parallel. Each goroutine fills a separate buffer of
+// the same Encoding, called a chunk, and MoveFrom then combines the chunks.
 type ChunkedRowBuffer interface {
 	RowBuffer
 	// EncodePending does as much of the work of Finish as is possible now. It does not change Size, and more rows may

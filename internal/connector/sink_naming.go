@@ -116,6 +116,6 @@ func columnsType() configkey.Type[[]Column] {
 	})
 }
 
-// NameZone returns the time zone for the dates in the sink's file names. The Zone may log a warning, which each Zone
-// value does at most once, so a sink should call NameZone only once.
+// NameZone returns the time zone for the dates in the sink's file names. Without a configured zone it is UTC, and the
+// returned value warns once if UTC moves a line to another date. A sink should therefore call NameZone only once.
 func (e SinkEnv) NameZone() fileseries.Zone { return fileseries.NewZone(e.Zone, e.Role, e.Log) }

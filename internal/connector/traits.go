@@ -13,7 +13,7 @@ import (
 // open.
 type TapTraits struct {
 	Endless    bool // The tap is unbounded: it never ends by itself.
-	Suspends   bool // The tap stops although its input has not ended. Unfinished work waits for the next run.
+	Suspends   bool // The tap ends the run although its input has not ended. Unfinished work waits for the next run.
 	Resumes    bool // The tap can continue from a stored position, so a crash loses nothing.
 	Rereadable bool // A run can read the input again from its start, and can tell whether it changed.
 	StableIDs  bool // A reread record has the same ID, so sinks can drop the duplicate.
@@ -21,12 +21,13 @@ type TapTraits struct {
 	SkipsOld   bool // Without a stored position, the tap starts at the current end of its input.
 	Commits    bool // The tap also stores its position outside weir, and may continue from there.
 
-	// Spent is set for input that can be consumed only once. It is a message that explains why a second run would read
-	// nothing, and gives the remedy. It is "" if a second run may find more input.
+	// Spent is set if the first run uses up the input, so that a second run would read nothing. It is a message that
+	// explains this, and gives the remedy. It is "" if a second run may find more input.
 	Spent string
 
-	Sharable bool // The role's nodes can divide the input, if the role declares that they all see it.
-	Remote   bool // All nodes see the same input, so it is always shared.
+	// Sharable means that the role's nodes can divide the input among them, if the role declares that they all see it.
+	Sharable bool
+	Remote   bool // The input is on a server that all nodes see, so they divide it without such a declaration.
 	Listens  bool // The tap listens on a port, so only one instance can run per machine.
 	Stdin    bool // The tap reads the command's standard input.
 	Unserved bool // No node serves the tap, because "weir put" supplies its records.
@@ -35,8 +36,8 @@ type TapTraits struct {
 	Headers    bool // Records have keys or headers, which would be lost in a block.
 	Origin     bool // The tap can add headers that tell where each line came from.
 	WholeFiles bool // The tap can make one record of each file.
-	Follows    bool // The tap reads growing files, so a reread would end its blocks at other offsets.
-	Journals   bool // Record IDs are stable only thanks to a journal in the data directory, even for single lines.
+	Follows    bool // The tap reads growing files. Reading one again may group its lines into different blocks.
+	Journals   bool // Even with one line per record, IDs are stable only thanks to a journal in the data directory.
 	Trickles   bool // The input is slow: lines arrive more or less one at a time, and should reach a sink that way.
 
 	Program Program        // the program whose output the tap reads
@@ -70,8 +71,8 @@ type SinkTraits struct {
 	Locks   bool    // The sink holds a lock while it is open, so a node cannot open it twice.
 	Program Program // the program to which the sink writes
 
-	// Clash is a conflict message. It describes the resource on which several nodes of the role would conflict, and gives
-	// the remedy, as in "one stream: name it a-{node}". It is "" if there is no conflict.
+	// Clash is set if several nodes of the role would write to the same resource and conflict. It is a message that names
+	// the resource and gives the remedy, as in "one stream: name it a-{node}". It is "" if there is no conflict.
 	Clash string
 	// Warning is a lint warning that completes the sentence "role NAME ...", or "".
 	Warning string
@@ -99,12 +100,14 @@ type SinkTraits struct {
 	Topic   string   // the topic that the sink writes, which may contain placeholders
 }
 
-// IsHiddenFromGlob reports whether a tap with this glob pattern excludes all files that match the sink's name template,
-// so that the pipeline does not read its own output. A template such as {json:app}.jsonl also matches an input such as
-// in-1.jsonl, so it counts only if the pattern would match the file for an arbitrary value.
+// IsHiddenFromGlob reports whether a tap with this glob pattern must skip the files that match the sink's name template,
+// so that the pipeline does not read its own output.
+//
+// A template that is named after a field of the line, such as {json:app}.jsonl, also matches input files, such as
+// in-1.jsonl. Its files are therefore skipped only if the pattern would match the output for an arbitrary field value.
 func (t SinkTraits) IsHiddenFromGlob(pattern string) bool {
 	if fileseries.HasField(t.File) && !t.Rotates {
-		// Fill the placeholders with a fixed sample value (Typical), and test whether the glob can match the result (Meets).
+		// Typical fills the placeholders with a fixed example value, and Meets reports whether the glob can match the result.
 		return fileseries.Series{Name: t.File}.Typical().Meets(glob.Regexp(pattern))
 	}
 	return t.File != "" && (t.Rotates || t.ByLine)

@@ -1,14 +1,16 @@
 package fieldprune
 
-// This file covers pruning in Parquet taps, which skip the columns that no later step reads. A Gate is the switch for
-// pruning: it starts open, and is closed for good when something needs complete lines.
+// This file covers pruning in Parquet taps. To prune is to leave out the fields, here the columns, that no later step
+// reads. A Gate is the switch for pruning. While it is open, taps prune. It starts open, and is closed for good when
+// something needs complete lines.
 //
 // A Parquet tap converts rows to lines of JSON text, and its positions are byte offsets in that text. Pruning changes
 // the offsets, so each time a run reads a file it must prune the same rows, even after the Gate has been closed. The
-// Gate therefore records, for each file, the offset up to which the text is pruned.
+// Gate therefore records each file's pruned range, which runs from the start of its text to the offset prunedUntil.
 
-// MaxNumberedLines is the most lines that a pruned block may have. Error messages identify a pruned line by its number,
-// so a filter that drops lines passes on the numbers of the rest. They travel as a bitmap in a header of limited size.
+// MaxNumberedLines is the most lines that a pruned block may have. An error message cannot quote a pruned line in full,
+// and identifies it by its line number. A filter that drops lines must therefore pass on the numbers of the remaining
+// lines. It does so as a bitmap in a record header, whose size is limited.
 const MaxNumberedLines = 9 << 10
 
 // prunedRangeStepBytes is how far Extend extends a file's pruned range at a time.
@@ -18,8 +20,8 @@ const prunedRangeStepBytes = 64 << 10
 type Columns struct {
 	Gate   *Gate
 	Fields []string
-	// Merges means that a jq step may merge objects that are nested in Fields. The member order of the result then depends
-	// on the entire line.
+	// Merges is set if a jq step may combine objects that are nested in Fields. The order of the members in the combined
+	// object then depends on the entire line.
 	Merges bool
 }
 
@@ -41,9 +43,9 @@ func (g *Gate) Covers(file string, offset int64) bool {
 	return offset < g.prunedUntil[file]
 }
 
-// Lasts reports whether pruning persists after the gate has closed, which is the case once any Parquet file has a
-// pruned range. Such a file may be read again, so pruned blocks can appear even after Gate.Wait has seen the last one
-// in flight acked.
+// Lasts reports whether taps may still emit pruned blocks after the gate has closed. That is the case once any Parquet
+// file has a pruned range, because the file may be read again. It is then not enough to wait, with Gate.Wait, until the
+// pruned blocks in flight are acked.
 func (g *Gate) Lasts() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()

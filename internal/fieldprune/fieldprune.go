@@ -24,12 +24,13 @@ import (
 // Header is the record header that marks a block whose lines may lack fields.
 const Header = "weir-pruned"
 
-// ExcerptBytes is how much of a line an error message quotes if the line number is unknown. To keep such messages the
-// same, a line is pruned only in a way that preserves either that excerpt or its line number.
+// ExcerptBytes is how many leading bytes of a line an error message quotes if the line number is unknown. Pruning must
+// not change such messages, so a line is pruned only if either those bytes or its line number are preserved.
 const ExcerptBytes = 40
 
-// HasAllFields reports whether a JSON line has all the named members. A block's lines are left complete until one has
-// them all. A missing member may be a typo, and the warning about it needs the other fields to suggest a similar name.
+// HasAllFields reports whether a JSON line has all the named members. Within a block, pruning starts only once a line has
+// had all the fields that later steps read. Until then, a name may be a typo, and the warning about it needs the other
+// fields to suggest a similar name.
 func HasAllFields(line []byte, names []string) bool {
 	missing := slices.Clone(names)
 	for member := range fieldpath.Members(line) {
@@ -46,8 +47,9 @@ type Gate struct {
 	mu       sync.Mutex // protects the fields below
 	inFlight int        // marked blocks that are not yet acked or abandoned
 	closed   bool
-	// prunedUntil maps each Parquet file to the offset in its JSON text up to which the tap omits columns. A file that is
-	// read again must be pruned identically, or its offsets would change.
+	// prunedUntil serves taps that convert Parquet files to JSON lines, and prune by skipping columns. It maps each file to
+	// the offset in that JSON text up to which columns are skipped. A file that is read again must be pruned identically, or
+	// its offsets would change.
 	prunedUntil map[string]int64
 }
 

@@ -25,14 +25,14 @@ type Finding struct {
 	Cause    Cause     `json:"cause"`
 	Evidence string    `json:"evidence"`
 	Since    time.Time `json:"since"`
-	Out      bool      `json:"out,omitempty"`   // ejected: the node receives only probes
-	Over     bool      `json:"over,omitempty"`  // resolved: the node has recovered
-	Times    int       `json:"times,omitempty"` // ejection count
-	Move     bool      `json:"move,omitempty"`  // reassignment needed: the node owns slots of a keyed edge
+	Out      bool      `json:"out,omitempty"`   // the node is ejected, and receives only probes
+	Over     bool      `json:"over,omitempty"`  // the problem has ended, and the node has recovered
+	Times    int       `json:"times,omitempty"` // how often the node has been ejected
+	Move     bool      `json:"move,omitempty"`  // the node owns slots of a keyed edge, which must move to other nodes
 }
 
 // MarkLocal marks an error whose cause may be specific to this machine, such as a missing program or a broken disk. The
-// run continues if another node can do the work, so the error must not put any acked data in doubt.
+// run continues if another node can do the work, so do not mark an error after which acked data may be lost or damaged.
 func MarkLocal(err error) error { return scopedError{err, true} }
 
 // MarkNonLocal overrides MarkLocal for an error that has left damaged output, which no other node can repair.
@@ -55,8 +55,8 @@ func (e scopedError) Unwrap() error { return e.error }
 // nodes. A sink should then undo as much of that write as it can.
 var ErrAbandoned = errors.New("the write is abandoned, since the node is taken out of its role")
 
-// MarkWorkStarted marks a local error for a record that has only one attempt, and whose processing may have started. No
-// node may run that record again.
+// MarkWorkStarted marks an error of this machine that occurred when the processing of a record may already have started.
+// It is for records that are allowed only one attempt: no node may run such a record again.
 func MarkWorkStarted(err error) error { return workStartedError{err} }
 
 // IsWorkStarted reports whether err was marked by MarkWorkStarted.

@@ -14,8 +14,8 @@ const (
 	// SlowWriteThreshold is the latency from which log writes count as slow. A spinning disk needs about 30 ms for the
 	// two syncs of a write.
 	SlowWriteThreshold = 100 * time.Millisecond
-	// HungWriteThreshold is the duration from which a single write is sufficient evidence. After 5 s, the node would
-	// exit.
+	// HungWriteThreshold is the duration from which a single write proves that the disk is bad. It is well below the 5 s
+	// after which a node gives up on a write to its Raft log and exits.
 	HungWriteThreshold = 2 * time.Second
 	// slowVoterFactor is how many times longer than the other voters a slow voter takes.
 	slowVoterFactor = 5
@@ -31,7 +31,7 @@ type LeaderStats struct {
 	Write     time.Duration   // latency of its log writes over the last few seconds
 	Pending   time.Duration   // how long its current write has been running
 	Stalled   time.Duration   // time since the last step of its orchestrator
-	Slack     time.Duration   // extra time that it allows other nodes, because its own CPU is overloaded
+	Slack     time.Duration   // margin that it adds to its timeouts, because its own CPU is overloaded
 	Voters    int             // number of voters, including itself and unresponsive ones
 	Followers []FollowerStats // the other voters that respond
 }

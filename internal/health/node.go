@@ -21,14 +21,14 @@ const (
 )
 
 const (
-	// MinFailureStreak is the number of consecutive failures from which a node can become suspect.
+	// MinFailureStreak is how many consecutive failures, called a streak, a node must have before it can become suspect.
 	MinFailureStreak = 2
 	// suspectProbability and ejectProbability are how improbable a streak must be, at a peer's failure rate, for the
 	// node to become suspect and to be ejected.
 	suspectProbability = 1e-4
 	ejectProbability   = 1e-8
-	// keyedSuspectProbability replaces suspectProbability for a node that fails MinFailedKeys of its keys. It may own
-	// no further keys, in which case its streak cannot grow.
+	// keyedSuspectProbability replaces suspectProbability on a keyed edge, once a node has failed on records of
+	// MinFailedKeys different keys. The node may own no further keys, in which case its streak cannot grow.
 	keyedSuspectProbability = 1e-2
 	// minSucceededElsewhere is how many of a node's failed records must succeed elsewhere to prove that the node is at
 	// fault.
@@ -36,17 +36,18 @@ const (
 	// minFailedProbes is how many probes must fail instead if records have only one attempt, and so cannot be tried
 	// elsewhere.
 	minFailedProbes = 4
-	// Keyed records cannot be tried elsewhere either. Their owner must fail MinFailedKeys keys while a peer keeps
-	// succeeding. If the peers are idle, it must fail manyFailedKeys, or have no success for keyedStallTimeout.
+	// Keyed records cannot be tried elsewhere either. To be ejected, their owner must fail on MinFailedKeys different keys
+	// while a peer keeps succeeding. If the peers are idle, it must fail on manyFailedKeys keys, or have no success for
+	// keyedStallTimeout.
 	MinFailedKeys     = 3
 	manyFailedKeys    = 8
 	keyedStallTimeout = 5 * time.Second
-	// peerLagAllowance is the time that peers get to run into the same failures. similarStreakPeriod is how much
-	// earlier a peer's streak may have ended and still count as the same.
-	peerLagAllowance    = time.Second
+	// peerLagAllowance is the time that peers get to run into the same failures.
+	peerLagAllowance = time.Second
+	// similarStreakPeriod is how long before a node's streak that of a peer may have ended, and still count as simultaneous.
 	similarStreakPeriod = 5 * time.Second
-	// A peer's streak explains a node's streak only if the latter is less than similarStreakFactor times as long. Short
-	// streaks are common when some records are bad.
+	// A peer's streak suggests that the records are to blame only if the node's own streak is less than
+	// similarStreakFactor times as long. Short streaks are common when some records are bad.
 	similarStreakFactor = 4
 
 	// A write counts as hung after HungWriteTimeout if a peer has completed a write meanwhile, and after
@@ -71,13 +72,13 @@ type Vitals struct {
 	Streak         uint64  // failed calls since the last success; on a keyed edge, each key counts once
 	Rate           float64 // fraction of recent calls that failed
 	BlameRate      float64 // fraction of recent calls that failed and used up one of a record's attempts
-	Later          bool    // retry requested: the last failure asked for a later retry, which uses no attempt
+	Later          bool    // the last failure asked for a later retry, which does not use up an attempt
 	Reason         string  // why the last call failed, or why a write is being retried
 
 	Stored  uint64        // number of writes that a sink has completed
 	Slowest time.Duration // duration of the slowest recent write
 	Hung    time.Duration // duration of the current write so far; 0 during its first second
-	Refused bool          // rejected: that write is being retried, for a reason that may lie with the store
+	Refused bool          // the current write was rejected and is being retried; the store rather than the node may be at fault
 }
 
 // Troubled reports whether the stats show a failure streak or a hung write, which calls for a comparison with the
@@ -107,7 +108,7 @@ type NodeState struct {
 	longestAt    time.Time // when it last had a streak of Longest
 	PassedAt     time.Time // time of its last successful call
 	StoredAt     time.Time // time of its last completed write
-	Through      time.Time // progress mark: it has handled all records that were sent before this time
+	Through      time.Time // the node has handled all records that were sent to it before this time
 }
 
 // Update records a node's latest health stats.
@@ -139,7 +140,7 @@ func (n *NodeState) Update(v Vitals, now time.Time) {
 // EdgeTraits describes the properties of an edge that limit the available evidence.
 type EdgeTraits struct {
 	Keyed bool // a record goes only to the owner of its key
-	Once  bool // single attempt: a record that fails is not retried
+	Once  bool // records have a single attempt, so one that fails is not retried
 }
 
 // Evaluation is the result of Evaluate. Cause and Evidence are set only for Ejected.
@@ -227,8 +228,9 @@ func hangEvidence(n, peer *NodeState, otherEjected bool, now time.Time) string {
 	return ""
 }
 
-// consumesAttemptsUnlikePeer reports whether a node uses up attempts while the peer does not. A peer that is waiting for a
-// service proves nothing against the node, but it does not show that the records are bad either.
+// consumesAttemptsUnlikePeer reports whether a node's failures use up the attempts of records while the peer's do not.
+// Such a peer may be failing too, but asking for later retries because a service is down. That is no evidence against
+// the node, but it does not show that the records are bad either.
 func consumesAttemptsUnlikePeer(n, peer *NodeState, edge EdgeTraits) bool {
 	// On a keyed edge, the sender holds back a suspect node's records that are on their last attempt. If the suspicion
 	// lapsed even briefly, they would all be sent and might become dead letters. A much shorter streak of the peer
@@ -253,11 +255,11 @@ func failureEvidence(n, peer *NodeState, edge EdgeTraits, now time.Time) string 
 		return fmt.Sprintf("it failed %d times in a row, on records that then succeeded on other nodes", n.Streak)
 	}
 	// Since no record was tried on both nodes, the peer must at least have processed the same part of the input.
-	comparableAt := n.FailingSince.Add(peerLagAllowance)
-	if now.Before(comparableAt) || peer.Through.Before(comparableAt) || peer.Streak > 0 || peerFailedSimilarly(n, peer, peer.StreakAt) {
+	peerCaughtUpAt := n.FailingSince.Add(peerLagAllowance)
+	if now.Before(peerCaughtUpAt) || peer.Through.Before(peerCaughtUpAt) || peer.Streak > 0 || peerFailedSimilarly(n, peer, peer.StreakAt) {
 		return ""
 	}
-	peerWorks := peer.PassedAt.After(comparableAt)
+	peerWorks := peer.PassedAt.After(peerCaughtUpAt)
 	persistent := n.Passed == 0 || n.Streak >= manyFailedKeys || n.isStuck(edge, now)
 	if edge.Keyed && n.FailsKeys() && (peerWorks || persistent) || edge.Once && peerWorks && n.Probes >= minFailedProbes {
 		return fmt.Sprintf("it failed %d times in a row, while %s did not", n.Streak, peer.Name)

@@ -20,20 +20,20 @@ const (
 	// maxRecentSamples is how many samples go into a peer's average.
 	maxRecentSamples = 16
 	// laggingSamples is how many consecutive slow samples mark a node as lagging: slow enough to get less work, but not yet
-	// reported to the user. As many normal samples clear a report.
+	// reported to the user. The same number of consecutive normal samples withdraws a report.
 	laggingSamples = 3
-	// slowSamplesToReport is how many consecutive slow samples cause a node to be reported. Two suffice from
-	// extremeSlowFactor on, which even records whose costs vary a hundredfold cannot explain.
+	// slowSamplesToReport is how many consecutive slow samples cause a node to be reported. Two suffice if the node is at
+	// least extremeSlowFactor times slower than its peers, which even records whose costs vary a hundredfold cannot explain.
 	slowSamplesToReport = 10
 	extremeSlowFactor   = 150
-	// Samples of rareSampleTime or more arrive too rarely to wait for slowSamplesToReport. Fewer suffice if the peers
-	// have had minSteadySamples, all of about the same duration.
+	// If a record takes rareSampleTime or more, samples arrive too rarely to wait for slowSamplesToReport. Fewer then
+	// suffice, provided that the peers have at least minSteadySamples samples, all of about the same duration.
 	rareSampleTime   = 100 * time.Millisecond
 	minSteadySamples = 32
 	// A lagging node may delay the end of a burst of work by 1/maxTailDelayDivisor of the burst's duration.
 	maxTailDelayDivisor = 10
-	// coolDownFactor limits the cool-down, the time in which a lagging node gets no records, to this multiple of its time
-	// per record, for each slow sample up to laggingSamples.
+	// coolDownFactor limits the cool-down, the time in which a lagging node gets no records. The limit is the node's time
+	// per record, times coolDownFactor, times the number of consecutive slow samples (at most laggingSamples).
 	coolDownFactor = 4
 )
 
@@ -49,12 +49,12 @@ type SpeedSample struct {
 type SpeedTracker struct {
 	first        SpeedSample // includes the program's start-up time
 	recent       []SpeedSample
-	count        uint64
+	count        uint64        // total number of samples
 	maxMean      time.Duration // highest Mean since the programs finished starting
 	minMean      time.Duration // lowest Mean since then
 	slowStreak   int           // consecutive slow samples
 	normalStreak int           // consecutive samples that were not slow
-	evidence     string
+	evidence     string        // the text of the report that the node is slow; "" if it is not reported
 }
 
 // AddSample records a sample, and compares it with the samples of the node's peers.
@@ -83,8 +83,8 @@ func (s *SpeedTracker) AddSample(sample SpeedSample, peers []*SpeedTracker) {
 	}
 	s.normalStreak = 0
 	s.slowStreak++
-	// The slowness is sustained if it covers all samples, or lasts so long that the peers would have received some of the
-	// same run of expensive lines.
+	// The slowness is sustained if all samples so far were slow, or if it has lasted so long that a series of expensive
+	// lines would have reached the peers too.
 	sustained := uint64(s.slowStreak) == s.count || s.slowStreak >= slowSamplesToReport/2
 	conclusive := sample.Least/peerTime >= extremeSlowFactor || sustained && peersAreSteady(sample, peers)
 	if s.evidence == "" && (s.slowStreak >= slowSamplesToReport || s.slowStreak > 1 && conclusive) {

@@ -16,9 +16,9 @@ const (
 	// NeedsUpgrade resolves when the other nodes have been upgraded.
 	NeedsUpgrade = "it keeps state, which needs all nodes to run release 0.4.0 or later: upgrade the others"
 
-	// Some roles run on a limited number of nodes. Any further node reports a reason with one of these endings, from
-	// state.Pipeline.MayServe. The first two mean that the node is a standby, which may take the role over later. The last
-	// is permanent: the role keeps the set of nodes that it started with.
+	// Some roles run on a limited number of nodes. Any further node reports a reason that ends with one of these suffixes.
+	// The first two mean that the node is a standby, which may take the role over later. The last is permanent: the role
+	// keeps the set of nodes that it started with. state.Pipeline.MayServe writes these reasons.
 	standbySuffix      = ", and stands by"
 	takeoverSuffix     = ": this node takes over when that one is gone"
 	fixedNodeSetSuffix = " nodes that it began with"

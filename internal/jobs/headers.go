@@ -17,10 +17,10 @@ import (
 // The hook receives the input record, the headers of an output, and the time at which processing started. It returns
 // those headers with two additions:
 //
-//   - the job headers of the input, and of its parts if it is a merged record;
+//   - the job headers, whose names start with "weir-job", of the input and, if it is a merged record, of its parts;
 //   - a timing header for this role, with the value "NODE START_MS DURATION_MS".
 //
-// The sink later reports the timing headers with the job. Records that belong to no job are left unchanged.
+// The sink later stores the timings in the job's status. Records that belong to no job are left unchanged.
 func JobHeaderHook(role, node string) func(*stream.Record, map[string]string, time.Time) map[string]string {
 	return func(input *stream.Record, header map[string]string, start time.Time) map[string]string {
 		result := make(map[string]string, len(header)+1)
@@ -57,13 +57,14 @@ func trimTimingHeaders(header map[string]string) {
 	if fits() {
 		return
 	}
-	for steps := parseTimings(&stream.Record{Out: stream.Out{Header: header}}); len(steps) > 0 && !fits(); steps = steps[1:] {
-		delete(header, headerTimingPrefix+steps[0].Role)
+	for timings := parseTimings(&stream.Record{Out: stream.Out{Header: header}}); len(timings) > 0 && !fits(); timings = timings[1:] {
+		delete(header, headerTimingPrefix+timings[0].Role)
 	}
 }
 
-// parseTimings returns a JobStep for each timing header of a record, ordered by their start times.
-func parseTimings(r *stream.Record) (steps []consensus.JobStep) {
+// parseTimings decodes the timing headers of a record, ordered by their start times. Each consensus.JobStep says on
+// which node, when and for how long one role processed the record.
+func parseTimings(r *stream.Record) (timings []consensus.JobStep) {
 	for name, value := range r.Header {
 		role, ok := strings.CutPrefix(name, headerTimingPrefix)
 		if !ok {
@@ -74,11 +75,11 @@ func parseTimings(r *stream.Record) (steps []consensus.JobStep) {
 		startMS, startErr := strconv.ParseInt(start, 10, 64)
 		tookMS, tookErr := strconv.ParseInt(took, 10, 64)
 		if startErr == nil && tookErr == nil {
-			steps = append(steps, consensus.JobStep{Role: role, Node: node, StartMS: startMS, TookMS: tookMS})
+			timings = append(timings, consensus.JobStep{Role: role, Node: node, StartMS: startMS, TookMS: tookMS})
 		}
 	}
-	slices.SortFunc(steps, func(a, b consensus.JobStep) int {
+	slices.SortFunc(timings, func(a, b consensus.JobStep) int {
 		return cmp.Or(cmp.Compare(a.StartMS, b.StartMS), cmp.Compare(a.Role, b.Role))
 	})
-	return steps
+	return timings
 }

@@ -7,8 +7,8 @@
 // queue serves clients, package admit decides how many jobs may be open, and package processor calls HTTP workers that
 // register themselves. The state machine is in consensus/state.
 //
-// Each reader of a Tap has three goroutines, which its Close stops. They report ended jobs (reportEndsLoop), release
-// jobs that are due (releaseDueJobs), and adjust the limit on open jobs (adjustOpenLimit).
+// Each reader of a Tap has three goroutines, which its Close stops. They report ended jobs (reportEndsLoop), act on
+// expired timers of jobs in the backlog (releaseDueJobs), and adjust the limit on open jobs (adjustOpenLimit).
 package jobs
 
 import (
@@ -33,8 +33,8 @@ const (
 	headerTimingPrefix = brokermsg.HeaderJobStepPrefix // prefix of the headers that record per-role timings
 )
 
-// jobsPartition is the name of the tap's only partition. More would split the batched commits, because a sink writes
-// the records of one partition at a time, and each Write waits for the log.
+// jobsPartition is the name of the tap's only partition. With several partitions, results would be committed in smaller
+// batches, because a sink writes the records of one partition at a time, and each Write waits for the log.
 const jobsPartition = "jobs"
 
 // Log is the part of the cluster's Raft log that this package uses.
@@ -75,9 +75,12 @@ func hasEnded(jobs *consensus.Jobs, number uint64) bool {
 // proposeRetryDelay is the pause before a failed proposal is repeated.
 const proposeRetryDelay = 100 * time.Millisecond
 
-// proposeUpdates commits job updates (results, failures and ends) to the log, in batches. It retries until ctx is done.
-// Updates that the log rejects permanently, as for a deleted pipeline, are dropped. If the log has no space for a batch
-// of results within spaceTimeout, their jobs fail instead.
+// proposeUpdates commits job updates to the log, in batches. An update reports a result of a job, a failure, or that
+// the job has ended. proposeUpdates retries until ctx is done. Updates that the log rejects permanently, as for a
+// deleted pipeline, are dropped.
+//
+// The space for results in the replicated state is limited, and Propose returns ErrBusy while it is full. If a batch
+// finds no space within spaceTimeout, its jobs fail with the reason NoRoom.
 func proposeUpdates(ctx context.Context, log Log, pipeline string, updates []consensus.News) error {
 	var fullSince time.Time // when the log first had no space for the current batch
 	for len(updates) > 0 {
@@ -106,8 +109,10 @@ func proposeUpdates(ctx context.Context, log Log, pipeline string, updates []con
 const spaceTimeout = 30 * time.Second
 
 // awaitResultSpace waits until the log has space for results, and returns false if it has none within spaceTimeout of
-// *fullSince. While pending callbacks occupy space, it keeps resetting *fullSince, because those finish independently
-// of this sink.
+// *fullSince.
+//
+// A job with a callback, which delivers its outcome to the client, occupies space until the callback is delivered or
+// abandoned. That does not depend on this sink, so while there are such jobs, awaitResultSpace resets *fullSince.
 func awaitResultSpace(ctx context.Context, log Log, fullSince *time.Time) bool {
 	for ctx.Err() == nil && time.Since(*fullSince) < spaceTimeout {
 		changed, s := log.Moved(), log.State()
@@ -130,8 +135,8 @@ func awaitResultSpace(ctx context.Context, log Log, fullSince *time.Time) bool {
 // fits into a log entry.
 const maxUpdateBatchBytes = 512 << 10
 
-// WriteBytes is the recommended size of the results in one Sink.Write. That much fits into one command, even in base64
-// and with step timings.
+// WriteBytes is the recommended size of the results in one Sink.Write. That much fits into one Raft command, even in
+// base64 and with the per-role timings.
 const WriteBytes = maxUpdateBatchBytes / 2
 
 // updateBatchLen returns how many of the leading updates fit into one command.

@@ -16,7 +16,8 @@ const (
 	// minPollInterval and maxPollInterval bound the time between two polls of the workers' load. The interval grows while
 	// the limit on open jobs stays the same.
 	minPollInterval, maxPollInterval = 25 * time.Millisecond, 200 * time.Millisecond
-	// minLookahead and maxLookahead bound how much work is opened in addition to what the workers are processing.
+	// minLookahead and maxLookahead bound the lookahead: how much work, measured in processing time, may queue up for the
+	// workers in addition to what they are processing.
 	minLookahead, maxLookahead = 50 * time.Millisecond, 500 * time.Millisecond
 	// commitsPerJob is the number of log commits that a worker may have to wait for between two jobs: one for the result,
 	// one for the end of the job, and one that was already in progress.
@@ -33,11 +34,12 @@ type loadReporter interface {
 	Loads(context.Context, topology.Pipeline) []admit.Load
 }
 
-// releaser moves jobs from the backlog in the Raft log to the tap. The replicated state machine has no clock and knows
-// nothing about workers, so the node that runs the tap supplies both by proposing Release commands:
+// releaser moves jobs from the backlog in the Raft log to the tap. A job is ready once it is due, and open from when it
+// is handed to the tap until it ends. The replicated state machine has no clock and knows nothing about workers, so the
+// node that runs the tap supplies both by proposing Release commands, which open ready jobs up to a limit:
 //
 //   - releaseDueJobs sends the current time when a scheduled job is due or a waiting job has timed out.
-//   - adjustOpenLimit sends the number of jobs that may be open (handed to the tap and not yet ended).
+//   - adjustOpenLimit sends the number of jobs that may be open.
 //
 // Each runs in its own goroutine, so that polling an unresponsive node does not delay a job that is due.
 type releaser struct {
@@ -55,7 +57,7 @@ type releaser struct {
 
 // queueProgress is a summary that changes when a job is opened or ends, and when nodes or roles change.
 type queueProgress struct {
-	epoch, lastNumber uint64
+	epoch, lastNumber uint64 // the cluster's epoch, and the number of the most recently opened job
 	open              int
 }
 
@@ -121,7 +123,7 @@ func (r *releaser) adjustOpenLimit(ctx context.Context, p consensus.Pipeline) ti
 // computeOpenLimit polls the workers, and updates r.openLimit and the poll interval.
 func (r *releaser) computeOpenLimit(ctx context.Context, p consensus.Pipeline) {
 	commitWait := min(commitsPerJob*r.commitLatency, maxLookahead)
-	// The sample covers draining roles too (Whole). Ahead is the lookahead: how much work may queue up for the workers.
+	// The sample is the sizer's input. Whole is the complete pipeline, with its draining roles, and Ahead is the lookahead.
 	sample := admit.Sample{At: time.Now(), Pipeline: p.Whole(), Ended: r.ackedCount.Load(), Ahead: max(commitWait, minLookahead)}
 	sample.Waiting = p.Jobs.Backlog.Ready() > 0
 	sent := r.lastSent.Load()
@@ -130,6 +132,7 @@ func (r *releaser) computeOpenLimit(ctx context.Context, p consensus.Pipeline) {
 			sample.Flying++ // jobs in flight: emitted, and not yet acked
 		}
 	}
+	// Jobs that are acked, but whose end is not in the Raft log yet, are still open but no longer in flight.
 	sample.Flying = max(sample.Flying-int(r.unreportedAcks.Load()), 0)
 	if log, ok := r.tap.log.(loadReporter); ok {
 		sample.Loads = log.Loads(ctx, sample.Pipeline)
@@ -160,7 +163,7 @@ func (r *releaser) proposeRelease(ctx context.Context, before *consensus.Jobs) {
 	defer cancel()
 	_ = wait.Until(ctx, r.tap.log.Moved, func() bool {
 		after := r.tap.currentJobs()
-		// The limit has changed, or a job has become ready (Turns), been opened (Last), or left the backlog.
+		// Window is the limit, Turns counts the jobs that have become ready, and Last numbers the most recently opened job.
 		return after.Window != before.Window || after.Turns != before.Turns || after.Last != before.Last || after.Backlog.Len() < before.Backlog.Len()
 	})
 }

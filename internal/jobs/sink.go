@@ -37,7 +37,7 @@ func (s *Sink) Load(context.Context, uint64) ([]byte, error) { return nil, nil }
 func (s *Sink) Write(ctx context.Context, records []stream.Record, _ stream.Seen) error {
 	var updates []consensus.News // job updates; here, the results
 	for _, r := range records {
-		number := NumberOf(&r)
+		number := NumberOf(&r) // the job's sequence number, from the record's headers; 0 if they have none
 		switch {
 		case number == 0:
 			return stream.Poison(errors.New("the record is of no job: hand on the headers of the record that it comes from"))
@@ -51,9 +51,10 @@ func (s *Sink) Write(ctx context.Context, records []stream.Record, _ stream.Seen
 		if !ok {
 			return stream.Poison(fmt.Errorf("the result is no JSON: %.80q%s", r.Body, jsonl.ErrorHint(r.Body)))
 		}
-		steps, role := parseTimings(&r), ""
-		if len(steps) > 0 {
-			role = steps[len(steps)-1].Role
+		// The record's headers hold a timing for each role that has processed it, in order. The last role made the result.
+		timings, role := parseTimings(&r), ""
+		if len(timings) > 0 {
+			role = timings[len(timings)-1].Role
 		}
 		first := len(updates)
 		for i, value := range values {
@@ -64,7 +65,7 @@ func (s *Sink) Write(ctx context.Context, records []stream.Record, _ stream.Seen
 		if len(values) == 0 {
 			updates = append(updates, consensus.News{Number: number}) // an empty update, to carry the timings
 		}
-		updates[first].Steps = steps
+		updates[first].Steps = timings
 	}
 	return proposeUpdates(ctx, s.log, s.pipeline, updates)
 }
@@ -80,7 +81,8 @@ func numberFromRecordID(p consensus.Pipeline, id stream.ID) uint64 {
 		if r.Jobs == nil || id.Source != stream.SourceID(p.Name, r.Name, jobsPartition) {
 			continue
 		}
-		// Each recovery of the log starts a new series of job numbers just above Base, and a new generation of the claim.
+		// Each recovery of the Raft log starts a new generation of the tap's claim. It also restarts the job numbers at
+		// Base()+1. Base() is 0 if there was no recovery.
 		if c, ok := p.Claim(r.Name, jobsPartition); ok && c.Gen != id.Gen && p.Jobs.Base() > 0 {
 			return p.Jobs.Base() // the record predates a recovery, so return a number that no job has
 		}
@@ -110,6 +112,7 @@ func WithJobFailures(log Log, node string, next func(context.Context, stream.Let
 				return err
 			}
 		}
+		// Disk is set on a node that has a data directory.
 		if next == nil || number > 0 && !slices.ContainsFunc(log.State().Roster, func(n topology.Node) bool { return n.Disk }) {
 			return nil
 		}

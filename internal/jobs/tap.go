@@ -26,8 +26,8 @@ type Tap struct {
 	pipeline string
 }
 
-// In returns a Tap that is bound to a log and a pipeline. The zero Tap is only a placeholder, which marks a role as the
-// job tap.
+// In returns a Tap that reads the jobs of a pipeline from the given Raft log. It ignores its receiver, a zero Tap that
+// only marks a role as the job tap.
 func (*Tap) In(log Log, pipeline string) stream.Tap { return &Tap{log, pipeline} }
 
 // Shared returns true, because all nodes of the role see the same jobs.
@@ -43,18 +43,20 @@ func (t *Tap) Open(_ context.Context, _ string, after stream.Position) (stream.R
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	// Job numbers start just above Base, which is 0 until the log has gone through a recovery.
-	r := &jobReader{tap: t, lastRead: t.currentJobs().Base(), cancel: cancel, ackSignal: make(chan struct{}, 1)}
+	r := &jobReader{tap: t, lastRead: t.currentJobs().Base(), cancel: cancel, endsDue: make(chan struct{}, 1)}
 	if len(after) > 0 {
 		r.lastRead = binary.BigEndian.Uint64(after)
 	}
 	r.lastSent.Store(r.lastRead)
 	r.group.Go(func() { r.reportEndsLoop(ctx) }) // stopped by Close
-	r.group.Go(func() { r.runReleaser(ctx) })    // stopped by Close
+	// The releaser proposes the log entries that set the limit on open jobs and make scheduled jobs ready. Close stops it.
+	r.group.Go(func() { r.runReleaser(ctx) })
 	return r, nil
 }
 
-// Again reopens the partition from its first job, since the log is always the same input. Without this method, the runner
-// would verify the input by opening it after the first job, which would imply that this job has ended.
+// Again implements stream.Comparer, by which the runner checks whether a tap's input has been replaced. It reopens the
+// partition at its first job. Without this method, the runner would check by opening the partition after the first
+// job, which would wrongly imply that this job has ended.
 func (t *Tap) Again(ctx context.Context, partition string, _ stream.Position) (stream.Reader, error) {
 	return t.Open(ctx, partition, nil)
 }
@@ -69,12 +71,12 @@ func (t *Tap) currentJobs() *consensus.Jobs {
 
 // jobReader is the stream.Reader of a Tap.
 type jobReader struct {
-	tap       *Tap
-	lastRead  uint64 // number of the most recently read job
-	position  [8]byte
-	cancel    context.CancelFunc
-	group     sync.WaitGroup
-	ackSignal chan struct{} // wakes reportEndsLoop
+	tap      *Tap
+	lastRead uint64 // number of the most recently read job
+	position [8]byte
+	cancel   context.CancelFunc
+	group    sync.WaitGroup
+	endsDue  chan struct{} // wakes reportEndsLoop when a job is acked or has timed out
 
 	lastSent       atomic.Uint64 // number of the last job that the outlet has accepted from Next
 	ackedCount     atomic.Uint64 // total number of acked jobs
@@ -94,7 +96,7 @@ func (r *jobReader) Next(ctx context.Context) (stream.Out, stream.Position, erro
 		switch job := jobs.OpenAt(r.lastRead + 1); {
 		case job != nil && isOverdue(job, time.Now()):
 			// Have the timeout committed before skipping the job, because a skipped job would be reported as done.
-			wait.Notify(r.ackSignal)
+			wait.Notify(r.endsDue)
 		case r.lastRead < jobs.Last: // Last is the highest job number assigned so far
 			r.lastRead++
 			binary.BigEndian.PutUint64(r.position[:], r.lastRead)
@@ -123,14 +125,14 @@ func (r *jobReader) Done(p stream.Position, _ error) {
 	r.mu.Lock()
 	r.ackedJobs = append(r.ackedJobs, binary.BigEndian.Uint64(p))
 	r.mu.Unlock()
-	wait.Notify(r.ackSignal)
+	wait.Notify(r.endsDue)
 }
 
 // reportEndsLoop commits the ends of acked and timed-out jobs to the log, in batches, until ctx is done.
 func (r *jobReader) reportEndsLoop(ctx context.Context) {
 	for tick := time.Tick(jobCheckInterval); ; {
 		select {
-		case <-r.ackSignal:
+		case <-r.endsDue:
 		case <-tick:
 		case <-ctx.Done():
 			return

@@ -85,7 +85,7 @@ func (h *trackedHandler) Handle(ctx context.Context, b *stream.Batch) error {
 		if len(r.Parts) > 0 { // a merged record belongs to the job of its parts
 			r = &r.Parts[0]
 		}
-		jobNumbers[i] = NumberOf(r)
+		jobNumbers[i] = NumberOf(r) // the number by which the Raft log knows the record's job, or 0 if it has no job
 		if jobNumbers[i] > 0 {
 			work = append(work, Work{Pipeline: h.pipeline, Job: r.Header[HeaderJob], Role: h.role, Since: time.Now()})
 		}
@@ -103,7 +103,8 @@ func (h *trackedHandler) Handle(ctx context.Context, b *stream.Batch) error {
 	return h.next.Handle(ctx, b)
 }
 
-// cancelWhenEnded polls the State, and calls stop once all the jobs have ended. It returns early if ctx is done.
+// cancelWhenEnded polls the cluster's replicated state, and calls stop once all the jobs have ended. It returns early if
+// ctx is done.
 func (h *trackedHandler) cancelWhenEnded(ctx context.Context, numbers []uint64, stop context.CancelCauseFunc) {
 	for !h.allEnded(numbers) {
 		if wait.Sleep(ctx, jobCheckInterval) != nil {

@@ -2,8 +2,9 @@ package linelimit
 
 import "sync/atomic"
 
-// Calls is a quota of lines for a role that calls a program or an endpoint. It enforces --limit by counting the lines
-// that the role starts to process. Its methods may be called concurrently.
+// Calls is a quota of lines for a role that calls a program or an endpoint. It enforces --limit, the flag that restricts
+// a run to a number of lines, by counting the lines that the role starts to process. Its methods may be called
+// concurrently.
 //
 // Normally the taps enforce --limit, by shortening their last block. They cannot if an earlier run has left blocks in
 // flight: a block that is read again has the same ID, and so must have the same lines. Calls is used in that case.

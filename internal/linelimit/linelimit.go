@@ -19,7 +19,7 @@ import (
 // Tap is the line quota that all partitions of one tap share. Each partition reserves lines with Source.Take before it
 // sends a record, and commits the reservation with Source.Sent. The methods of Tap may be called concurrently.
 type Tap struct {
-	run         *Run // holds the limit and the log of line caps
+	run         *Run // shared by all taps of this run; holds the limit and the log of line caps
 	countsLines bool // Records are blocks, and each of their lines counts. Otherwise each record counts as one.
 	unbounded   bool // The input never ends, so the tap stops as soon as it reaches the limit.
 
@@ -29,8 +29,8 @@ type Tap struct {
 	mu             sync.Mutex // protects the fields below
 	reservedLines  int64      // lines that have been sent, or are about to be
 	sendingSources int        // sources that are between Take and Sent
-	recordRejected bool       // A source has read a record that does not fit in the quota.
-	rejectedLines  int64      // lines of that record if it could not be shortened; 0 if the quota was simply used up
+	quotaExceeded  bool       // A source has read a record that does not fit in the quota.
+	oversizeLines  int64      // lines of that record if it could not be shortened; 0 if the quota was simply used up
 }
 
 // AfterSpent calls f in its own goroutine when the quota is exhausted and the tap must stop, like context.AfterFunc.
@@ -46,7 +46,7 @@ func (t *Tap) Spent() bool { return t.exhaustedCtx.Err() != nil }
 func (t *Tap) Short() (reservedLines, oversizeLines int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.reservedLines, t.rejectedLines
+	return t.reservedLines, t.oversizeLines
 }
 
 // remaining returns how many more lines the tap may reserve.
@@ -57,7 +57,7 @@ func (t *Tap) remaining() int64 {
 }
 
 func (t *Tap) remainingLocked() int64 {
-	if t.recordRejected {
+	if t.quotaExceeded {
 		return 0
 	}
 	return t.run.limit - t.reservedLines
@@ -66,7 +66,7 @@ func (t *Tap) remainingLocked() int64 {
 // maybeExhaustLocked stops the tap if it has reached its limit and no source is still sending. A bounded tap is stopped
 // only once it has read a record beyond the limit. If its input ends exactly at the limit, the run finishes normally.
 func (t *Tap) maybeExhaustLocked() {
-	if t.sendingSources == 0 && (t.recordRejected || t.unbounded && t.reservedLines == t.run.limit) {
+	if t.sendingSources == 0 && (t.quotaExceeded || t.unbounded && t.reservedLines == t.run.limit) {
 		t.markExhausted()
 	}
 }
@@ -153,9 +153,9 @@ func (s *Source) reserve(lines int64) Verdict {
 	case remaining > 0 && s.isNewBlock && s.lineCap > remaining:
 		return Reread
 	case remaining > 0:
-		t.rejectedLines = lines
+		t.oversizeLines = lines
 	}
-	t.recordRejected = true
+	t.quotaExceeded = true
 	t.maybeExhaustLocked()
 	return Stop
 }
@@ -180,15 +180,16 @@ func (s *Source) finishReservation(unsent int64) {
 	t.maybeExhaustLocked()
 }
 
-// Context keys. The quota reaches a reader through the context of its Next method, because the reader is wrapped by
-// several others.
+// These types are context keys. The line cap reaches a reader through the context of its Next method, because the
+// reader is wrapped by several others.
 type (
 	sourceKey         struct{}
 	singleLineKey     struct{}
 	mayBeShortenedKey struct{}
 )
 
-// Opening returns the context for reopening a partition at its start, which makes MayBeShortened true. t may be nil.
+// Opening returns the context to use when a partition is reopened at its start. MayBeShortened reports true for that
+// context, unless t is nil.
 func (t *Tap) Opening(ctx context.Context) context.Context {
 	if t == nil {
 		return ctx

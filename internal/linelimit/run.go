@@ -13,9 +13,11 @@ import (
 	"weir/internal/exitcode"
 )
 
-// Run holds the state of --limit for one run of a pipeline: the limit itself, and the log of line caps in the data
-// directory. A line cap is the most lines that a block was allowed to have. It is logged so that a later run, which may
-// read the block again, ends the block at the same line.
+// Run holds the state of --limit, which stops each tap after a number of lines, for one run of a pipeline.
+//
+// To stop at the exact line, a tap may have to end a block early. The most lines that a block was allowed to have is its
+// line cap. Caps are written to the cap log, a file in the data directory, so that a later run which reads the block
+// again ends it at the same line. A block that is "unlogged" was sent by a run without a limit, which logs no caps.
 type Run struct {
 	limit int64 // lines per tap; 0 in a run that only applies the caps of earlier runs
 	// unloggedBlocksInFlight means that an earlier run may have left blocks in flight without logging their caps. They must
@@ -42,8 +44,8 @@ func Open(path string, limit int64, inFlight bool) (*Run, error) {
 	if path == "" {
 		return r, nil
 	}
-	// The log gets the all-zero entry (see capEntry) if blocks without logged caps are in flight, or if this run has no
-	// limit and so will send some. The final true syncs the file.
+	// If unlogged blocks are in flight, or this run has no limit and so will send some, the log gets an entry of all zeros
+	// to record that. The last argument of Replace makes it sync the file.
 	if err := atomicfile.Replace(path, r.caps.encode(r.unloggedBlocksInFlight || limit == 0), true); err != nil {
 		return nil, diskError(err)
 	}
@@ -54,8 +56,8 @@ func Open(path string, limit int64, inFlight bool) (*Run, error) {
 // HasUnloggedBlocksInFlight reports whether an earlier run without a limit has left records in flight.
 func (r *Run) HasUnloggedBlocksInFlight() bool { return r.unloggedBlocksInFlight }
 
-// NewTap returns the quota for one tap. countsLines means that the tap's records are blocks of lines, and unbounded
-// that its input never ends.
+// NewTap returns a Tap, which tracks how much of the limit one tap has used. countsLines means that the tap's records
+// are blocks of lines, and unbounded that its input never ends.
 func (r *Run) NewTap(countsLines, unbounded bool) *Tap {
 	t := &Tap{run: r, countsLines: countsLines, unbounded: unbounded && r.limit > 0}
 	t.exhaustedCtx, t.markExhausted = context.WithCancel(context.Background()) // canceled when the tap has used up its quota

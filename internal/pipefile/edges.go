@@ -1,7 +1,7 @@
 package pipefile
 
-// This file parses the section edges of a pipeline file, which configures which node receives a record, whether records
-// may be dropped, and how they are compressed.
+// This file parses the `edges:` section of a pipeline file, which configures which node receives a record, whether
+// records may be dropped, and how they are compressed.
 
 import (
 	"cmp"
@@ -14,17 +14,18 @@ import (
 	"weir/topology"
 )
 
-// edgeSettings is one entry of the section edges.
+// edgeSettings is one entry of the `edges:` section.
 type edgeSettings struct {
 	key      topology.Key // routing key; if it is zero, any node may receive a record
 	lossy    topology.Lossy
 	compress topology.Compression // "" if the entry does not set it
-	by       string               // "any", "record", "key", or "" if the entry does not set it
+	by       string               // route to "any" node, or by the entire "record" or its "key"; "" if the entry does not set it
 }
 
 var compressionType = configkey.OneOf(topology.CompressAuto, topology.CompressOff, topology.CompressS2, topology.CompressZstd)
 
-// keySet declares the keys of an entry.
+// keySet declares the YAML keys of an entry. Bind ties each to a field, and states the effect of editing it, such as
+// ChangesRecordIDs.
 func (s *edgeSettings) keySet() configkey.Set {
 	compression := configkey.NewType(configkey.AnyOf(compressionType.Schema, configkey.Schema{"const": false}), readCompression)
 	return configkey.Set{
@@ -36,7 +37,8 @@ func (s *edgeSettings) keySet() configkey.Set {
 	}
 }
 
-// readEdges parses the section edges into p. The name of each entry uses the graph syntax, and may cover several edges.
+// readEdges parses the `edges:` section into p. The name of each entry uses the graph syntax, such as "a -> b -> c", and
+// may cover several edges.
 func readEdges(d *configkey.Decoder, n configkey.Node, p *topology.Pipeline) error {
 	graph, previous := p.Index(), make(map[topology.Edge]edgeSettings)
 	err := d.ForEachPair(n, "edges", func(name string, nameNode, value configkey.Node) error {
@@ -92,7 +94,7 @@ func SortEdgeSettings(p *topology.Pipeline) {
 	slices.SortFunc(p.Compress, func(a, b topology.EdgeCompress) int { return cmp.Compare(a.Edge.String(), b.Edge.String()) })
 }
 
-// readEdge parses one entry of the section edges.
+// readEdge parses one entry of the `edges:` section.
 func readEdge(d *configkey.Decoder, name string, nameNode, n configkey.Node) (s edgeSettings, err error) {
 	err = d.DecodeMapping(n, "the edge "+name, s.keySet())
 	switch keyNode := configkey.KeyNodes(n)["key"]; {

@@ -16,8 +16,9 @@ import (
 // systemDirs lists the path prefixes of system programs, which are allowed to differ between machines.
 var systemDirs = []string{"/bin/", "/sbin/", "/usr/bin/", "/usr/sbin/", "/usr/lib", "/etc/", "/dev/", "/proc/", "/sys/", "/nix/", "/opt/homebrew/"}
 
-// FileDigests returns a content hash for each entry of RequiredFiles, and for any program or script of the user that
-// the role names by another path. Files that are missing or unreadable have no entry.
+// FileDigests returns content hashes of the files that a role's program needs. There is one for each pattern that
+// RequiredFiles returns, which are relative to the pipeline file. There is also one for a program or script that the
+// role's command names by an absolute path outside systemDirs. Files that are missing or unreadable have no entry.
 func (f *File) FileDigests(role string) map[string]string {
 	digests, r := make(map[string]string), f.Roles[role]
 	add := func(key string, names []string) {
@@ -29,11 +30,13 @@ func (f *File) FileDigests(role string) map[string]string {
 		add(pattern, slices.DeleteFunc(f.expandPattern(pattern), func(name string) bool { return strings.Contains(name, "__pycache__/") }))
 	}
 	commandPaths := r.Exec[:min(len(r.Exec), 2)] // The second word may be the script of an interpreter.
+	// The role may instead be a tap or sink that runs a program.
 	if argv := slices.Concat(r.tapTraits().Program.Exec, r.sinkTraits().Program.Exec); len(argv) > 0 {
 		commandPaths = argv[:1]
 	}
 	for i, path := range commandPaths {
 		isSystemPath := slices.ContainsFunc(systemDirs, func(dir string) bool { return strings.HasPrefix(path, dir) })
+		// A program that the pipeline file names by a relative path is already among the RequiredFiles.
 		if filepath.IsAbs(path) && !isSystemPath && (i > 0 || f.relativeProgram(role) == "") {
 			add(filepath.Base(path), []string{path})
 		}

@@ -13,8 +13,8 @@ import (
 
 // A KeyValue is one configuration key that a role sets.
 type KeyValue struct {
-	Path string // dotted path, such as tap.kafka.topic
-	Edit configkey.EditEffect
+	Path string               // dotted path, such as tap.kafka.topic
+	Edit configkey.EditEffect // what changing the key means for a pipeline that has already run
 	// Written is the value as a single line of YAML, and Value is the same with variables expanded. For a key named
 	// url, both contain only the host and the path. The value of any other key may be secret.
 	Written, Value string
@@ -35,6 +35,7 @@ var (
 
 // KeyValues returns the keys that a role sets, sorted by path. It returns nil for a File built in Go.
 func (f *File) KeyValues(role string) (result []KeyValue) {
+	// A role that weir generates, such as the second half of an aggregate, has the keys of the role that the file declares.
 	source := f.sources[f.DeclaredName(role)]
 	if source.node == nil {
 		return nil

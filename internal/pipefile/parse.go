@@ -23,7 +23,7 @@ type fileDecoder struct {
 	file *File
 
 	edgesNode      configkey.Node               // the section edges, which is parsed last because it refers to the graph
-	settingsByRole map[string]map[string]string // the topology.Role.Settings of each role
+	settingsByRole map[string]map[string]string // each role's settings as written, which are stored with the pipeline
 }
 
 // A Resolver completes a parsed File and returns its topology.Problems, to which Parse adds positions in the text.
@@ -188,6 +188,7 @@ func (d *fileDecoder) decodeFile(doc configkey.Node, resolve Resolver) (*File, e
 		}
 	}
 	for i, r := range p.Roles {
+		// A tap that `weir put` feeds also gets its CSV dialect, because a node without the file may receive the input.
 		p.Roles[i].Settings = f.Roles[r.Name].addCSVDialect(d.settingsByRole[r.Name])
 	}
 	f.warnings = slices.Clone(d.Warnings)

@@ -46,7 +46,7 @@ type File struct {
 	sources     map[string]roleSource // the YAML of each role; nil for a File built in Go
 	shippedFrom *shippedSpec          // the spec from which FromShippedRole built the File; otherwise nil
 
-	implicitlyShared []string // taps that are Shared only because any node can read their input
+	implicitlyShared []string // taps whose Role.Shared was set by default, because any node can read their input
 
 	positions      map[string]configkey.Pos // where each role's name appears; nil for a File built in Go
 	asWritten      map[string]Role          // the roles before variables and Dir were substituted; nil for a File built in Go
@@ -71,12 +71,15 @@ type Role struct {
 
 	Document *worker.Document // how JSON documents are handled; nil if records are arbitrary text
 
-	Merge *Merge
-	Order bool // records must arrive in the order in which their tap read them
+	Merge *Merge // how the role joins the parts of a fork; nil if it is not a merge
+	Order bool   // records must arrive in the order in which their tap read them
 
-	Mode     topology.Kind // how a program is run: KindEach, KindLine, KindFrame or KindWhole; steps with state use KindWhole
-	Nodes    int           // number of nodes to start where one command starts them all; at least 1
-	Capacity int           // records in flight; 0 means what Procs can handle for a program, and otherwise the node's default
+	// Mode is how a program is run: once for each record (KindEach), as a long-running process that exchanges lines
+	// (KindLine) or records with their metadata (KindFrame), or once over all input (KindWhole). Steps with state also use
+	// KindWhole.
+	Mode     topology.Kind
+	Nodes    int           // number of nodes that a command such as weir up starts for the role; at least 1
+	Capacity int           // limit on records in flight; 0 means enough to keep Procs processes busy, or without a program the node's default
 	Procs    int           // concurrent processes; 0 means one per CPU
 	OK       []int         // exit codes that ack a record, sorted and including 0; only for KindEach and KindWhole
 	Every    time.Duration // for KindWhole, the period whose lines each invocation gets; 0 means once, over all lines
@@ -88,10 +91,10 @@ type Role struct {
 	Needs    []string      // tags that a node must have to serve the role, sorted
 	Records  string        // output framing of a tap, a step or a role in mode: whole: line, block or file; otherwise ""
 	Block    int           // fixed size of a tap's blocks in bytes; 0 lets them grow with the input; not settable in YAML
-	Send     topology.Send // "" means copy
+	Send     topology.Send // whether each record goes to every downstream role (copy) or to only one (split); "" means copy
 	Origin   bool          // a tap adds headers that identify where each record came from
 	Shared   bool          // all nodes of a tap see the same input
-	Takeover time.Duration // failover delay of a shared tap; see topology.Role
+	Takeover time.Duration // for a Shared tap, how long a partition waits for an unresponsive reader before another node resumes it
 
 	Batch *worker.Batch `json:",omitempty"` // nil if a program or an endpoint gets records as they arrive
 
@@ -106,10 +109,11 @@ type Role struct {
 	// Feeds describes, for a stateful step, how event time advances in each upstream role. plan.Resolve sets it.
 	Feeds map[string]window.Feed `json:",omitempty"`
 
-	AnyRecords bool // the framing is flexible: plan.Resolve chose Records, and both line and block would work
+	AnyRecords bool // plan.Resolve chose the value of Records, and both line and block would work
 }
 
-// Load reads the file at path and parses it like Parse.
+// Load reads the file at path and parses it like Parse. overrides holds the variable values from --set. resolve fills in
+// the settings that depend on the graph; callers pass plan.Resolve.
 func Load(path string, overrides map[string]string, resolve Resolver) (*File, error) {
 	f, err := os.Open(path)
 	switch {
@@ -164,8 +168,8 @@ func (f *File) FillDefaults() {
 	}
 }
 
-// DeclaredRoles returns the roles that the user declared, in graph order. It omits the generated second role of each
-// aggregate.
+// DeclaredRoles returns the roles that the user declared, in graph order. It omits the role that weir generates for each
+// aggregate, which combines the partial results.
 func (f *File) DeclaredRoles() []string {
 	return slices.DeleteFunc(f.Pipeline.Graph.Roles(), func(name string) bool { return f.DeclaredName(name) != name })
 }

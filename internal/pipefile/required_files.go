@@ -16,7 +16,7 @@ import (
 	"weir/internal/configkey"
 )
 
-// readFilePatterns parses the key files, whose patterns must stay within the directory of the pipeline file.
+// readFilePatterns parses the YAML key "files", whose patterns must stay within the directory of the pipeline file.
 func readFilePatterns(d *configkey.Decoder, n configkey.Node, _ string) ([]string, error) {
 	return configkey.DecodeList(d, configkey.AsList(n), "files", "[model.bin, 'lib/**']", func(v configkey.Node) (string, error) {
 		pattern, err := d.Text(v, "a name of files")
@@ -37,8 +37,8 @@ func readFilePatterns(d *configkey.Decoder, n configkey.Node, _ string) ([]strin
 }
 
 // RequiredFiles returns the patterns, relative to Dir, of the files that a role's program needs: those listed under the
-// key files, and each file that its command or env names by a relative path. The inputs of taps and the outputs of
-// sinks are always excluded. For a lookup step, it returns the file of the lookup table.
+// YAML key "files", and each file that its command or env names by a relative path. The inputs of taps and the outputs
+// of sinks are always excluded. For a lookup step, it returns the file of the lookup table.
 func (f *File) RequiredFiles(role string) (patterns []string) {
 	r := f.Roles[role]
 	if !r.runsProgram() {
@@ -112,7 +112,8 @@ func (f *File) isShellGlob(r Role, word string) bool {
 	return r.Sh != "" && found && literal && dir != ".." && strings.Contains(word, "*") && glob.Validate(word) == nil && len(f.expandPattern(word)) > 0
 }
 
-// relativeProgram returns the program of the key exec if the file names it by a relative path, and "" otherwise.
+// relativeProgram returns the program in a role's "exec" setting if the pipeline file names it by a relative path, and
+// "" otherwise.
 func (f *File) relativeProgram(role string) string {
 	r := f.Roles[role]
 	if len(r.Exec) == 0 {

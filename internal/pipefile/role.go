@@ -25,11 +25,12 @@ const (
 	MaxCapacity = 4096
 	// maxDeadline is the longest time that one record may take without progress.
 	maxDeadline = 24 * time.Hour
-	// maxPeriod is the longest value of the key every. Nobody wants to wait more than a week for a result.
+	// maxPeriod is the longest value of the key `every`, the time between two results. Nobody wants to wait over a week.
 	maxPeriod = 7 * 24 * time.Hour
 	// maxAttempts is the largest number of attempts for a record. More would block the records after it indefinitely.
 	maxAttempts = 100
-	// maxTakeoverDelay is the longest finite value of the key takeover. Users who want longer can write never.
+	// maxTakeoverDelay is the longest finite value of the key `takeover`, which says how long a tap's other nodes wait
+	// before they take over the files of an unresponsive one. Users who want longer can write `never`.
 	maxTakeoverDelay = time.Hour
 	// MaxProcs is the largest number of processes of a role on one node: one for each record in flight.
 	MaxProcs = MaxCapacity
@@ -41,7 +42,11 @@ var unimplementedRoleKeys = []string{
 }
 
 // keySet declares all keys of a role, and binds them to the fields of r. The second argument of Bind is the effect of
-// editing the key after the pipeline has run.
+// editing the key after the pipeline has run. TuningOnly means that no result changes, and GroupsKeys that the key only
+// contains other keys, whose own effects apply.
+//
+// In the help texts and errors, a program that "stays" is long-running: it handles many records, and exchanges either
+// lines or frames, which are records with their metadata. An "answer" is a program's or endpoint's response.
 func (r *Role) keySet() configkey.Set {
 	text := configkey.TextSchema
 	modes := configkey.OneOf(topology.KindEach, topology.KindLine, topology.KindFrame, topology.KindWhole)
@@ -129,7 +134,9 @@ func checkKindSpecificKeys(d *configkey.Decoder, subject string, r Role, keyNode
 		}
 	}
 	if r.stepTraits().Sums {
-		r.Mode = topology.KindWhole // Validate an aggregate like its second role, which runs in that mode.
+		// An aggregate runs as two roles, and the second, which adds up partial sums, is a whole-input role. So apply the
+		// rules of that mode.
+		r.Mode = topology.KindWhole
 	}
 	if n := keyNodes["records"]; n != nil && (r.Mode != topology.KindWhole && r.Step == nil || r.Records == "file") {
 		return d.Errorf(n, "%s has records, which goes with tap, or as line or block with mode: whole or a built-in step", subject)
@@ -160,7 +167,8 @@ var primaryKeys = append([]string{"exec", "sh", "http", "tap", "sink", "merge"},
 // anyBuiltInStep stands for all of stepNames in restrictedKeys, and appears in error messages.
 const anyBuiltInStep = "a built-in step"
 
-// restrictedKeys lists the keys that are allowed only together with certain primary keys.
+// restrictedKeys lists the keys that are allowed only together with certain primary keys. "go" is not a key of the file,
+// but names a role whose handler is a Go function.
 var restrictedKeys = []struct{ keys, allowedWith []string }{
 	{[]string{"procs"}, []string{"exec", "sh", "go"}},
 	{[]string{"ok", "mode", "files"}, []string{"exec", "sh"}},

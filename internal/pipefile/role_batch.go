@@ -23,8 +23,9 @@ const (
 	defaultConcurrentRequests = 50
 )
 
-// batchType parses the key batch of a role, which makes a program or an endpoint receive several lines per call. The
-// batch size is limited by MaxCapacity, because a node must be able to hold one record for each line.
+// batchType parses the `batch` setting of a role, which makes a program or an endpoint receive several lines per call.
+// Each line may be a record of its own, so a batch is limited to MaxCapacity, the most records that a role can process
+// concurrently on one node. TuningOnly declares that changing a setting does not affect the pipeline's results.
 var batchType = configkey.Object[worker.Batch]{
 	Keys: func(b *worker.Batch) configkey.Set {
 		return configkey.Set{

@@ -21,6 +21,7 @@ func (r Role) sinkTraits() connector.SinkTraits { return kinds.SinkTraits(r.Sink
 // has the YAML node of each key that is present.
 func checkTapKeys(d *configkey.Decoder, subject string, r Role, keyNodes map[string]configkey.Node) error {
 	switch t := r.tapTraits(); {
+	// The key origin asks for headers that say where each record came from. Each trait says whether the tap supports a key.
 	case r.Origin && !t.Origin:
 		return d.Errorf(keyNodes["origin"], "%s has origin, which goes with %s: no other tap knows where a line comes from",
 			subject, kinds.FormatTapKinds(func(t connector.TapTraits) bool { return t.Origin }))
@@ -42,9 +43,12 @@ func checkTapKeys(d *configkey.Decoder, subject string, r Role, keyNodes map[str
 			subject)
 	case r.Records == "file" && r.Tap.Encoding != "":
 		return d.Errorf(keyNodes["records"], "%s has records: file, which passes on the exact bytes, and its tap has encoding: leave one out", subject)
+	// Messages means that the input consists of messages, each of which is one record.
 	case keyNodes["records"] != nil && t.Messages:
 		return d.Errorf(keyNodes["records"], "%s has records, which goes with taps of text: each request or entry is a record", subject)
-	case keyNodes["takeover"] != nil && !r.Shared && !t.Remote: // Remote: all nodes see the same input anyway.
+	// The key takeover sets how long a partition waits for an unresponsive node before another one reads it. Remote means
+	// that all nodes see the same input even without the key shared.
+	case keyNodes["takeover"] != nil && !r.Shared && !t.Remote:
 		return d.Errorf(keyNodes["takeover"], "%s has takeover, which goes with shared: true: what only one node can read waits for that node", subject)
 	}
 	return nil
@@ -53,5 +57,6 @@ func checkTapKeys(d *configkey.Decoder, subject string, r Role, keyNodes map[str
 // PartitionsInput reports whether the file explicitly requests that the nodes of a tap divide its input among
 // themselves, by setting nodes above 1 or by setting shared.
 func (f *File) PartitionsInput(role string) bool {
+	// implicitlyShared lists the taps that are Shared without that key, because any node can read their input.
 	return f.Roles[role].Nodes > 1 || f.Roles[role].Shared && !slices.Contains(f.implicitlyShared, role)
 }

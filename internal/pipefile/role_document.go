@@ -7,20 +7,22 @@ import (
 )
 
 // documentKeys declares the keys of a role that treats each record as a JSON document. Such a role can require fields
-// of the document, and can merge its program's response into the document instead of replacing it.
+// of the document, and can merge its program's response (the "answer" of the help texts) into the document instead of
+// replacing it. configkey.ChangesResults marks a key whose edit changes what the role emits.
 func (r *Role) documentKeys() configkey.Set {
 	var doc worker.Document
-	enable := func() {
+	attachDocument := func() {
 		if doc.Merge || doc.Requires != nil {
 			r.Document = &doc
 		}
 	}
 	return configkey.Set{
+		// The key is either replace or merge, and the value merge sets doc.Merge.
 		"output": configkey.EnumBool("merge", "replace", "merge").Bind(&doc.Merge, configkey.ChangesResults,
-			"Whether an answer replaces the document or goes into it (default: replace).").OnPresent(enable),
+			"Whether an answer replaces the document or goes into it (default: replace).").OnPresent(attachDocument),
 		"under": configkey.Text.Bind(&doc.Under, configkey.ChangesResults, "The field that an answer becomes, with output: merge."),
 		"requires": configkey.FieldNames.Bind(&doc.Requires, configkey.ChangesResults,
-			"The fields without which a document is a dead letter.").OnPresent(enable),
+			"The fields without which a document is a dead letter.").OnPresent(attachDocument),
 	}
 }
 

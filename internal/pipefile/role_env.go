@@ -38,6 +38,7 @@ func readEnv(d *configkey.Decoder, n configkey.Node, _ string) (map[string]confi
 		env[name], size = configkey.Secret(value), size+len(name)+len(value)
 		return err
 	})
+	// ShouldValidate is false if the file is being parsed again with placeholders, which would only repeat the check.
 	if err == nil && size > maxEnvBytes && d.ShouldValidate() {
 		err = d.Errorf(n, "env has %d bytes, it can have %d: give the program the path of a file instead", size, maxEnvBytes)
 	}

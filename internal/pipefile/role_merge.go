@@ -15,8 +15,8 @@ const maxMergeTimeout = 24 * time.Hour
 
 // Merge configures how the results that several branches produced from one record are combined into one record.
 type Merge struct {
-	As       string        // object, array or text; or parts, if the role's program combines them
-	Conflict bool          `json:",omitempty"` // for object: two different values for one member are an error
+	As       string        // the form of the result: "object", "array" or "text"; or "parts", if the role's program combines them
+	Conflict bool          `json:",omitempty"` // for "object": it is an error if two branches give one field different values
 	Sep      string        `json:",omitempty"` // for text: the separator
 	Any      bool          `json:",omitempty"` // emit a result even if a branch produced nothing
 	Timeout  time.Duration `json:",omitempty"` // how long to wait for the remaining branches; 0 means no limit
@@ -25,8 +25,9 @@ type Merge struct {
 // mergeAsParts is the value of Merge.As for a role whose program combines the parts.
 const mergeAsParts = "parts"
 
-// mergeAndOrderKeys declares the keys of a merge and of an ordered role. The first argument of EnumBool is the word that
-// means true, and the others are all allowed words.
+// mergeAndOrderKeys declares the keys of a merge and of an ordered role. EnumBool declares a key whose value is one of
+// several words, and is stored as a bool: its first argument is the word that means true, and the remaining arguments
+// list the allowed words. ChangesResults and TuningOnly say whether an edit of a key affects the role's output.
 func (r *Role) mergeAndOrderKeys() configkey.Set {
 	m := &Merge{Sep: "\n"}
 	forms := configkey.OneOf("object", "array", "text", mergeAsParts)

@@ -65,9 +65,10 @@ var (
 	interpreterPattern = regexp.MustCompile(`^((ba|da|z)?sh|python[0-9.]*|node|deno|bun|ruby|perl|php|lua|Rscript|julia)$`)
 )
 
-// RoleFingerprint returns a hash of everything that currently determines the responses of a program or an endpoint, and
-// a function that detects later changes to the program's files. Credentials are excluded, so rotating one does not
-// invalidate the cache. The hash must be identical on every machine and in every release.
+// RoleFingerprint returns the fingerprint of a program or an endpoint, as a Decider. Its Digest is a hash of everything
+// that currently determines the role's responses. Its Changed function returns the name of one of the program's files
+// that has changed since, or "". Credentials are excluded, so rotating one does not invalidate the cache. The hash must
+// be identical on every machine and in every release.
 func (f *File) RoleFingerprint(role string) responsecache.Decider {
 	r := f.withoutCredentials(role)
 	sum := sha256.New()
@@ -104,7 +105,8 @@ func (f *File) RoleFingerprint(role string) responsecache.Decider {
 // withoutCredentials returns a role in a form that is independent of the file's directory, with a placeholder for each
 // variable that is a credential.
 func (f *File) withoutCredentials(role string) Role {
-	// Serialize the role as if for another node, and rebuild it below with the directory "/".
+	// Take the role in the serialized form in which it is shipped to other nodes, and rebuild it below with the directory
+	// "/". If this File was itself shipped here, shippedFrom already has that form, and overrides has its variables.
 	spec, values := f.shippedFrom, maps.Clone(f.overrides)
 	if spec == nil {
 		spec, values = new(f.toShippedSpec(role)), f.Variables(role)
@@ -135,8 +137,9 @@ func stripURLCredentials(url string) string {
 	return scheme + "://" + host + "/" + path + "?" + strings.Join(parameters, "&")
 }
 
-// fingerprintedFiles returns the files that are part of a role's fingerprint: those of RequiredFiles, and any program
-// or script of the user that the command names by an absolute path. It omits files that programs are known to write.
+// fingerprintedFiles returns the files that are part of a role's fingerprint: those that would be shipped with the role
+// (RequiredFiles), and any program or script of the user that the command names by an absolute path. It omits files
+// that programs are known to write.
 func (f *File) fingerprintedFiles(role string) (names []string) {
 	for _, pattern := range f.RequiredFiles(role) {
 		names = append(names, f.expandPattern(pattern)...)

@@ -41,7 +41,7 @@ func (r Role) Sharded() bool {
 	return r.Mode == topology.KindWhole && sharded
 }
 
-// WantsShards reports whether the keys of a role in mode: whole call for shards, and gives the reason for either
+// WantsShards reports whether the settings of a role in mode: whole call for shards, and gives the reason for either
 // result.
 func WantsShards(r Role) (sharded bool, reason string) {
 	switch {
@@ -59,8 +59,8 @@ func WantsShards(r Role) (sharded bool, reason string) {
 	return false, "it has one node and asks for no copy"
 }
 
-// IsFramingStep reports whether a role is a step that can emit its output either as blocks of lines or as one record
-// per line.
+// IsFramingStep reports whether a role is a step whose framing can be chosen: it can emit its output either as blocks of
+// lines or as one record per line.
 func IsFramingStep(r Role) bool { return r.Step != nil && !r.Stateful() && !r.stepTraits().Sums }
 
 // makeStateful makes a step run on the node that owns its state, and process its input in order.
@@ -71,6 +71,7 @@ func (r *Role) makeStateful() {
 
 // MakeStateful turns the step of the named role into a stateful step.
 func (f *File) MakeStateful(name string) {
+	// Update both forms of the role: with variables substituted, and as written in the file.
 	for _, roles := range []map[string]Role{f.Roles, f.asWritten} {
 		if r, ok := roles[name]; ok {
 			r.makeStateful()
@@ -98,22 +99,22 @@ func (f *File) AddTotal(name string) {
 	}
 }
 
-// splitAggregate divides the keys of an aggregate between its two roles. partial gets the keys that concern the input,
-// and total gets those that concern the result rows.
+// splitAggregate divides the settings of an aggregate between its two roles. partial, which computes the partial sums,
+// gets those that concern the input. total gets those that concern the result rows.
 func (r Role) splitAggregate() (partial, total Role) {
 	total = Role{
 		Step: r.Step, Mode: topology.KindWhole, Nodes: r.Nodes, Needs: r.Needs, Every: r.Every, Zone: r.Zone, Records: r.Records, Send: r.Send,
 		Copies: r.Copies,
 	}
 	if r.stepTraits().OneGroup {
-		total.Nodes = 1 // There is only one group, and each additional node would emit an empty result for it.
+		total.Nodes = 1 // The aggregate has no grouping key, and each additional node would emit an empty result for its only group.
 	}
 	r.Every, r.Zone, r.Records, r.Send = 0, "", "", ""
 	return r, total
 }
 
-// splitSettings divides the topology.Role.Settings of an aggregate between its two roles. stepKey is the key that
-// selects the step.
+// splitSettings does the same for the settings in text form, as the Raft log stores them in topology.Role.Settings.
+// stepKey is the YAML key that names the step.
 func splitSettings(stepKey string, settings map[string]string) (partial, total map[string]string) {
 	partial, total = maps.Clone(settings), map[string]string{stepKey: settings[stepKey]}
 	for _, key := range []string{"every", "zone", "copies"} {

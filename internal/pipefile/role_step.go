@@ -11,8 +11,8 @@ import (
 	"weir/internal/step"
 )
 
-// stepNames are the keys that make a role a step. builtInStepKeys are all keys of the steps that are compiled into
-// every node.
+// stepNames are the keys that make a role a step. builtInStepKeys are all keys of the built-in steps, which excludes
+// steps that call the user's own code.
 var stepNames, builtInStepKeys = func() (names, builtIn []string) {
 	for _, k := range step.Kinds {
 		names = append(names, k.Name)
@@ -32,7 +32,7 @@ func (r *Role) stepKeys() configkey.Set {
 	set := make(configkey.Set)
 	for _, k := range step.Kinds {
 		set.With(k.Keys(&s))
-		set[k.Name] = set[k.Name].OnPresent(func() { r.Step = &s })
+		set[k.Name] = set[k.Name].OnPresent(func() { r.Step = &s }) // OnPresent runs the function if the file has the key.
 	}
 	return set
 }

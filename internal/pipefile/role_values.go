@@ -74,7 +74,8 @@ func readZone(d *configkey.Decoder, n configkey.Node, _ string) (string, error) 
 	return name, nil
 }
 
-// readTakeover parses how long the nodes of a shared tap wait for an unresponsive node before they take over its input.
+// readTakeover parses the takeover key of a tap whose partitions several nodes divide among themselves. The value is how
+// long they wait for an unresponsive node before they take over its partitions.
 func readTakeover(d *configkey.Decoder, n configkey.Node, _ string) (time.Duration, error) {
 	if s, ok := configkey.Scalar(n); ok && s == "never" {
 		return topology.TakeoverNever, nil

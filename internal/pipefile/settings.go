@@ -77,6 +77,8 @@ func toFlowYAML(key string, n configkey.Node) string {
 // FromCommand returns a File with a single role that runs argv. The role has no settings of its own, and gets them from
 // the cluster through Adopt.
 func FromCommand(pipeline, role string, argv []string, procs int) *File {
+	// A File also holds each role "as written", with placeholders for its directory and variables. That form is the same on
+	// all machines.
 	asWritten := slices.Clone(argv)
 	if strings.Contains(argv[0], "/") {
 		asWritten[0] = (&configkey.Decoder{Dir: configkey.Placeholder}).ResolvePath(argv[0])
@@ -94,16 +96,17 @@ func FromCommand(pipeline, role string, argv []string, procs int) *File {
 //
 // Some settings cannot be adopted:
 //
-//   - A program is written for one response protocol. Adopt therefore fails if f is a pipeline file whose mode, batch,
-//     output, under or ok differs from logged. A File from FromCommand adopts these too.
+//   - A program is written for one response protocol. If f is a pipeline file, Adopt therefore fails when logged differs
+//     in any of the keys "mode", "batch", "output", "under" and "ok". A File from FromCommand adopts these too.
 //   - A step adopts the filters of logged, but evaluates their variables with the values of f.
-//   - An aggregate must equal that of logged except for late and idle, because its nodes add up each other's partial
-//     sums.
+//   - An aggregate must equal that of logged except for the keys "late" and "idle", because its nodes add up each
+//     other's partial sums.
 func (f *File) Adopt(logged topology.Pipeline, name string) (*File, error) {
 	local := f.Roles[name]
 	clusterRole, _ := logged.Role(name)
 	localRole, inFile := f.Pipeline.Role(name)
-	// A framing step can emit either single lines or blocks of lines, so its choice (Records) must match too.
+	// IsFramingStep identifies a step that can emit either single lines or blocks of lines. For such a step, that choice
+	// (Records) must match too.
 	if inFile && (clusterRole.Settings == nil || localRole.SameSettings(clusterRole) && (!IsFramingStep(local) || localRole.Records == clusterRole.Records)) {
 		return f, nil
 	}
@@ -137,7 +140,7 @@ func (f *File) Adopt(logged topology.Pipeline, name string) (*File, error) {
 	}
 	if !inFile {
 		next.Pipeline.Name, next.Pipeline.RecordMax = logged.Name, logged.RecordMax
-		adopted.Records, adopted.AnyRecords = clusterRole.Records, true
+		adopted.Records, adopted.AnyRecords = clusterRole.Records, true // AnyRecords: either framing would work
 		adopted.Nodes = clusterRole.Nodes
 	}
 	if IsFramingStep(adopted) {
@@ -158,7 +161,7 @@ func checkStepsCompatible(localRole, clusterRole topology.Role) error {
 			"or weir apply this one", localStep)
 	}
 	for _, k := range slices.Backward(step.Kinds) {
-		// Keeps is "" for a stateless step, whose settings may differ.
+		// Keeps describes the state that a kind of step keeps. It is "" for a stateless step, whose settings may differ.
 		if k.Keeps != "" && localRole.Settings[k.Name] != clusterRole.Settings[k.Name] && !HaveCompatibleState(localRole, clusterRole) {
 			return fmt.Errorf("its file has another %s than the cluster's pipeline: start it with the pipeline's file", k.Name)
 		}
@@ -173,8 +176,8 @@ func StatefulStepFromLog(logged topology.Role) (Role, error) {
 	return r, err
 }
 
-// HaveCompatibleState reports whether two roles in the Raft log are both a window or a dedupe, and one can continue
-// with the state of the other. They may differ in late and idle, for example.
+// HaveCompatibleState reports whether two roles in the Raft log are both windowed aggregates or stateful steps, and one
+// can continue with the state of the other. They may differ in the keys "late" and "idle", for example.
 func HaveCompatibleState(a, b topology.Role) bool {
 	var formats []string
 	for _, logged := range []topology.Role{a, b} {
@@ -216,7 +219,9 @@ func parseClusterSettings(d *configkey.Decoder, local Role, clusterRole topology
 	if fileErr, ok := errors.AsType[*configkey.Error](cmp.Or(err, errors.Join(d.Unset...))); ok {
 		err = errors.New(fileErr.Text) // The position refers to no real file.
 	}
-	if local.IsTotal() && r.stepTraits().Sums { // The role is the generated second role of an aggregate, so take that half of the settings.
+	// An aggregate (Sums) is split into two roles: the first computes partial results, and a generated "total" role
+	// combines them. A total role takes only its own half of the settings.
+	if local.IsTotal() && r.stepTraits().Sums {
 		_, r = r.splitAggregate()
 	}
 	r.Order = clusterRole.Gather == topology.GatherOrder
@@ -226,8 +231,8 @@ func parseClusterSettings(d *configkey.Decoder, local Role, clusterRole topology
 	return r, err
 }
 
-// withSettingsOf returns a role that has the settings of the argument, and the values of r for all keys that stay
-// local.
+// withSettingsOf returns a role that has the settings of the argument. From r it takes the keys that stay local, and
+// the fields that planning derives from the graph, such as Expires and Feeds.
 func (r Role) withSettingsOf(settings Role) Role {
 	settings.Exec, settings.Sh, settings.HTTP, settings.Tap, settings.Sink, settings.Env = r.Exec, r.Sh, r.HTTP, r.Tap, r.Sink, r.Env
 	settings.Files, settings.Local = r.Files, r.Local
@@ -258,8 +263,8 @@ func (r Role) responseProtocolDiff(other Role) string {
 	return ""
 }
 
-// addCSVDialect adds the CSV dialect of a tap that weir put feeds to settings, as JSON. Any node may receive that
-// input, including a node without the pipeline file.
+// addCSVDialect adds the role's CSV dialect to settings, as JSON, if the role is a tap for the input of "weir put". No
+// node is assigned to such a tap (Unserved). Any node may receive its input, including one without the pipeline file.
 func (r Role) addCSVDialect(settings map[string]string) map[string]string {
 	if r.tapTraits().Unserved && r.Tap.Dialect != nil {
 		text, _ := json.Marshal(r.Tap.Dialect) // cannot fail for a dialect

@@ -30,15 +30,15 @@ type shippedSpec struct {
 	Env  []string `json:",omitempty"` // variables that the program receives under their own names
 
 	Variables []string `json:",omitempty"` // the variable names that Text and Env use, sorted
-	Writers   []string `json:",omitempty"` // the sinks directly downstream that write a single file or stdout
+	Writers   []string `json:",omitempty"` // the sinks directly downstream that store the role's output byte for byte, in one file or on stdout
 }
 
 // keysShippedAsText are the keys whose values may contain variables or paths, which the receiving node must resolve
 // itself.
 var keysShippedAsText = slices.Concat([]string{"exec", "sh", "http", "env"}, builtInStepKeys)
 
-// EncodeSpec returns the topology.Role.Spec of a shippable role. verbatimSinks are the sinks that may receive its
-// result byte for byte.
+// EncodeSpec returns the topology.Role.Spec of a shippable role. verbatimSinks are the sinks directly downstream that
+// may store the role's output byte for byte.
 func (f *File) EncodeSpec(name string, verbatimSinks []string) (string, error) {
 	s := f.toShippedSpec(name)
 	s.Writers = verbatimSinks
@@ -60,6 +60,7 @@ func IsShippedWithCache(r topology.Role) bool { return strings.HasPrefix(r.Spec,
 // shipped, and neither can an endpoint of a File built in Go.
 func (f *File) IsShippable(name string) bool {
 	r := f.Roles[name]
+	// f.sources holds the YAML of each role. It is nil for a File built in Go.
 	return r.Tap == nil && r.Sink == nil && r.stepTraits().Func == "" && (r.HTTP == nil || f.sources != nil)
 }
 
@@ -78,6 +79,7 @@ func (f *File) toShippedSpec(name string) shippedSpec {
 		}
 		return s
 	}
+	// DeclaredName differs from name only for a role that weir has added, which uses the YAML of the role it was added for.
 	s.Role.Step, s.Variables = nil, f.sources[f.DeclaredName(name)].variables
 	var lines []string
 	for key, value := range configkey.Pairs(f.sources[f.DeclaredName(name)].node) {
@@ -111,9 +113,10 @@ func (f *File) Variables(role string) map[string]string {
 	return values
 }
 
-// FromShippedRole returns a File from which a shipped role can be assembled, with dir as the working directory of its
-// program. The other roles are stubs that have only their kind, and what else the shipped role depends on. If the role
-// uses variables, fetchValues is called once to get them.
+// FromShippedRole returns a File from which this node can build the shipped role called name, with dir as the working
+// directory of its program. logged is the pipeline as the Raft log has it. The other roles in the File are stubs: they
+// have only their kind, and the few settings that affect their neighbors. If the role uses variables, fetchValues is
+// called once to get them.
 func FromShippedRole(logged topology.Pipeline, name, dir string, fetchValues func(names []string) (map[string]string, error)) (*File, error) {
 	role, _ := logged.Role(name)
 	var s shippedSpec
@@ -138,10 +141,11 @@ func FromShippedRole(logged topology.Pipeline, name, dir string, fetchValues fun
 	for _, other := range logged.Roles {
 		f.Roles[other.Name] = stubRole(other, slices.Contains(s.Writers, other.Name))
 	}
-	// The log may retain the framing (lines or blocks) that the pipeline started with.
+	// Take the framing from the log, which may retain the one that the pipeline started with. Records is the framing (lines
+	// or blocks), and AnyRecords says that either would work.
 	shippedRole.Records, shippedRole.AnyRecords = role.Records, role.AnyRecords
 	// A pipeline has an Owner if a command such as weir run started it. That run must survive the loss of a node, even
-	// if the role has only one.
+	// if only one node serves the role so far. Copies, the number of replicas of its state, thus defaults to the maximum.
 	if logged.Owner != "" {
 		shippedRole.Copies = cmp.Or(shippedRole.Copies, MaxCopies)
 	}
@@ -180,7 +184,8 @@ func (s shippedSpec) toRole(name, dir string, values map[string]string) (Role, e
 	return r, err
 }
 
-// stubRole returns as much of a role in the Raft log as its neighbors depend on.
+// stubRole converts a role in the Raft log to a stub, which has only the settings that affect its neighbors.
+// writesVerbatim is set for a sink that stores its input byte for byte, which the stub represents as a sink to stdout.
 func stubRole(role topology.Role, writesVerbatim bool) Role {
 	r := Role{Records: role.Records, Nodes: role.Nodes}
 	r.Deadline, _ = time.ParseDuration(role.Settings["deadline"]) // 0 if there is none
@@ -194,6 +199,7 @@ func stubRole(role topology.Role, writesVerbatim bool) Role {
 	default:
 		r.Mode = role.Kind
 	}
+	// The log represents a stateful step as a whole-input role with ordered input (GatherOrder).
 	if role.Kind == topology.KindWhole && role.Gather == topology.GatherOrder && step.KindOfRole(role).Name != "" {
 		r.Step = new(step.Settings)
 		r.makeStateful()

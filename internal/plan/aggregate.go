@@ -22,7 +22,8 @@ import (
 func splitAggregates(f *pipefile.File) (problems topology.Problems) {
 	for _, name := range slices.Sorted(maps.Keys(f.Roles)) {
 		r, total := f.Roles[name], name+pipefile.TotalSuffix
-		// Skip the roles that are not aggregates (Sums), that run as a single role with state, or that are already split.
+		// Skip a role that is not an aggregate (the trait Sums marks those). Also skip an aggregate that is in mode: whole
+		// itself, and so runs as a single role with state, and one that already has its total.
 		if !step.TraitsOf(r.Step).Sums || r.Mode == topology.KindWhole || f.TotalOf(name) != "" {
 			continue
 		}

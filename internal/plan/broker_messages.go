@@ -1,7 +1,8 @@
 package plan
 
-// Messages from a broker such as Kafka have properties that plain lines lack: they may be tombstones, and they have a
-// key and headers, which jq filters read as $meta. This file decides where in the graph these properties are preserved.
+// Messages from a broker such as Kafka have properties that plain lines lack. They may be tombstones, which here means
+// messages without a value. They also have a key and headers, which jq filters read as $meta. This file decides where
+// in the graph these properties are preserved.
 
 import (
 	"fmt"
@@ -28,6 +29,8 @@ func (p *Plan) tombstonePorts(name string) (ports []string) {
 	}
 	carriesTombstones := func(e topology.Edge) bool {
 		to := p.role(e.To)
+		// A result edge carries regular output, not dead letters or stderr. Of the roles with state, only a stateful step such
+		// as dedupe passes tombstones on.
 		return isResultEdge(e) && (!to.kind.HasState() || to.stepTraits.Stateful)
 	}
 	// Search backward from the sinks. roles grows during the loop.
@@ -54,11 +57,13 @@ func (p *Plan) PassesTombstones(name string) bool {
 // assumes that the tap emits blocks, in which each line comes from a different message. Only built-in steps keep track
 // of which line belongs to which message, and an edge with a per-line routing key loses that by splitting blocks.
 func (p *Plan) roleLosingMeta(tap string) string {
-	if !p.role(tap).tapTraits.Headers {
+	if !p.role(tap).tapTraits.Headers { // The tap's records have no $meta.
 		return ""
 	}
-	// Taps and roles in mode: whole run no filter on the tap's lines, except for stateful steps (KindOperator).
+	// Records originate at taps and at roles with state. Of these, only a stateful step (KindOperator) runs filters on the
+	// tap's own lines.
 	ignoresMeta := func(name string) bool { return p.isRecordSource(name) && p.role(name).kind != KindOperator }
+	// Find the roles that the tap's lines reach. The search stops at roles that create new lines, such as aggregates.
 	downstream := p.index.Downstream(p.createsNewLines, tap)
 	names := slices.Sorted(maps.Keys(downstream))
 	metaReaders := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return ignoresMeta(name) || !step.SourceUsage(p.role(name).Step).Meta })

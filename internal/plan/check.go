@@ -8,11 +8,12 @@ import (
 )
 
 // CheckFile returns all problems of a parsed file. Every subcommand that runs, tests or simulates a file rejects it if
-// one of them is an error. To give the same result for all run modes, it always checks the plan for long-running nodes,
-// which use the file unmodified.
+// one of them is an error. To give the same result for all run modes, CheckFile always checks the plan for a cluster of
+// long-running nodes, because that mode uses the file unmodified.
 func CheckFile(f *pipefile.File) []Problem {
 	p := New(f, RunMode{}) // The zero RunMode means long-running nodes.
 	problems := p.Lint()
+	// A pipeline that runs on a schedule must be able to produce correct totals in its later runs.
 	if err := p.CheckSchedule(); err != nil {
 		problems = append(problems, Problem{Pos: configkey.Pos{File: f.Position(p.DeclaredRoles()[0]).File}, Severity: SeverityError, Text: err.Error()})
 	}

@@ -37,7 +37,8 @@ type CompareResult struct {
 }
 
 // Compare decides whether a pipeline that has made progress under oldPlan still produces correct results if it
-// continues under newPlan. It applies each rule to each role, and reports the first rejection.
+// continues under newPlan. It applies each rule to each role, and reports the first rejection. Every rejection also
+// offers the flag --from-start, which discards all progress.
 func Compare(oldPlan Fingerprint, progress Progress, newPlan Fingerprint) CompareResult {
 	d := newPlanDiff(oldPlan, progress, newPlan)
 	result := CompareResult{Basis: newPlan}
@@ -98,8 +99,9 @@ func (d *planDiff) hasProgress(name string) bool { return slices.Contains(d.prog
 // resumes reports whether a role of the new plan continues from its own earlier progress.
 func (d *planDiff) resumes(name string) bool { return d.inBothPlans(name) && d.hasProgress(name) }
 
-// changedKey returns the path of a role's first configuration key that has changed and whose declared effect is one of
-// effects, or "" if there is none.
+// changedKey returns the path of a role's first configuration key that has changed in a way that matters to the caller,
+// or "" if there is none. Each key declares what editing it does, such as invalidating the role's state. Only keys that
+// declare one of effects are considered.
 func (d *planDiff) changedKey(name string, effects ...configkey.EditEffect) string {
 	oldKeys, newKeys := d.oldPlan.Roles[name].Keys, d.newPlan.Roles[name].Keys
 	for _, path := range slices.Sorted(slices.Values(slices.Concat(slices.Collect(maps.Keys(oldKeys)), slices.Collect(maps.Keys(newKeys))))) {
@@ -132,7 +134,8 @@ func (d *planDiff) upstream(name string, stop func(string) bool) []string {
 	return reachable(name, func(role string) []string { return d.newPlan.Roles[role].From }, stop)
 }
 
-// resumingTap returns a tap upstream of a role that will not reread its earlier input, or "" if there is none.
+// resumingTap returns a tap that is upstream of the named role and will not reread its earlier input, or "" if there is
+// none.
 func (d *planDiff) resumingTap(name string) string {
 	for _, tap := range d.upstream(name, neverStop) {
 		if d.resumes(tap) && len(d.newPlan.Roles[tap].Inputs) > 0 { // Only a tap that stores a position has Inputs.
@@ -163,8 +166,9 @@ func (d *planDiff) getsEntireInput(name string) bool {
 
 func neverStop(string) bool { return false }
 
-// declaredName returns the name under which the file declares a role. It maps the generated second role of an aggregate
-// (its total) to the aggregate.
+// declaredName returns the name under which the pipeline file declares a role. An aggregate in the file becomes two
+// roles in the plan: the first computes partial results, and a generated one of KindTotal adds them up. declaredName
+// maps the second to the first.
 func (f Fingerprint) declaredName(name string) string {
 	if f.Roles[name].Kind == KindTotal {
 		return strings.TrimSuffix(name, pipefile.TotalSuffix)

@@ -1,7 +1,12 @@
 package plan
 
 // This file has the rules of Compare for taps and sinks. They reject an edit of the pipeline file after which input
-// would be processed twice, or existing output would be damaged. A Fingerprint is the stored summary of a plan.
+// would be processed twice, or existing output would be damaged.
+//
+// The rules work on a planDiff, which holds summaries (Fingerprints) of the plans before and after the edit, and lists
+// the roles that have made progress. Its check methods return the reason for a rejection, or "" if the edit is safe.
+// In the summary of a role, Records is its framing, and Writes says how a sink treats existing output. With
+// WriteOwnedFile, a sink appends to a file that the same role created, and replaces any other file.
 
 import (
 	"cmp"
@@ -60,9 +65,11 @@ func (d *planDiff) checkRereads(tap string) string {
 	if edit == "" {
 		return ""
 	}
+	// Visit the roles downstream of the tap. Stop at a dedupe that would filter out all the repeated lines.
 	for _, name := range reachable(tap, d.successors, d.isCompleteDedupe) {
 		r := d.newPlan.Roles[name]
-		// Keeps is the kind of state that the role retains. The keys of a dedupe are not harmed by a repeated line.
+		// hasCounted means that the role's state already reflects the input, as an aggregate's does. Keeps is the kind of that
+		// state. The keys of a dedupe are not harmed by a repeated line.
 		hasCounted := d.inBothPlans(name) && d.holdsState(name) && r.Keeps != RetainDedupeKeys
 		previousSink := d.previousWriter(name)
 		hasStored := previousSink != "" && (r.Writes == WriteAppend || r.Writes == WriteOwnedFile && d.inBothPlans(previousSink) && previousSink == name)
@@ -74,12 +81,14 @@ func (d *planDiff) checkRereads(tap string) string {
 }
 
 // checkFramingChange rejects switching an unbounded tap between lines and blocks, because a position is valid for only
-// one framing. For other taps, only the Raft log records whether they stopped in the middle of their input.
+// one framing. Bounded taps are not checked here, because the fingerprint does not say whether they stopped in the
+// middle of their input. Only the Raft log does.
 func (d *planDiff) checkFramingChange(tap string) string {
 	oldRole, newRole := d.oldPlan.Roles[tap], d.newPlan.Roles[tap]
 	// Feed describes the tap's input. Streams and followed files never end, unless until: end makes the tap stop at
 	// their current end (Suspends).
 	unbounded := oldRole.Feed != nil && !oldRole.Feed.Suspends && (oldRole.Feed.Kind == window.KindStream || oldRole.Feed.Kind == window.KindFollowed)
+	// Pending lists the roles that may have unfinished input.
 	stoppedMidInput := unbounded && len(oldRole.Inputs) > 0 && d.resumes(tap) && slices.Contains(d.progress.Pending, tap)
 	if !stoppedMidInput || newRole.Kind != KindTap || oldRole.Records == newRole.Records || newRole.AnyRecords {
 		return ""
@@ -113,7 +122,7 @@ func (d *planDiff) positionLosingEdit(tap string) (edit, remedy string) {
 			return fmt.Sprintf("role %s has taken the place of role %s", tap, other), "leave that input to a role named " + other
 		}
 	}
-	// Check the taps that earlier edits removed, too.
+	// Retired lists the taps that earlier edits removed. Check those too.
 	for _, retired := range d.oldPlan.Retired {
 		if newlyReads(retired.Inputs) {
 			return fmt.Sprintf("role %s lost its position when it was removed", retired.Role), "keep role " + tap + " from that input"
@@ -122,8 +131,8 @@ func (d *planDiff) positionLosingEdit(tap string) (edit, remedy string) {
 	return "", ""
 }
 
-// isCompleteDedupe reports whether a role is a dedupe that resumes with the keys of all lines that its taps have read.
-// A dedupe is marked with Forgets if its keys expire, or if it has missed earlier lines.
+// isCompleteDedupe reports whether a role is a dedupe that resumes with the keys of all lines that its taps have read,
+// and so drops every line that is read again. Forgets is set if a dedupe's keys expire, or if it has missed earlier lines.
 func (d *planDiff) isCompleteDedupe(name string) bool {
 	return d.resumes(name) && d.newPlan.Roles[name].Keeps == RetainDedupeKeys && !d.newPlan.Roles[name].Forgets && !d.oldPlan.Roles[name].Forgets
 }
@@ -187,6 +196,7 @@ func (d *planDiff) replacesFile(name string) bool {
 	newRole := d.newPlan.Roles[name]
 	ownsFile := d.inBothPlans(name) && d.oldPlan.Roles[name].Output == newRole.Output ||
 		slices.Contains(d.oldPlan.LeftFiles, AbandonedFile{name, newRole.Output})
+	// resumingTap names an upstream tap that continues from its position, and so delivers only new input.
 	return newRole.Writes == WriteOwnedFile && !ownsFile && d.resumingTap(name) != ""
 }
 

@@ -1,8 +1,11 @@
 package plan
 
-// This file has the rules of Compare for records in flight. After a crash, unacked records are redelivered, and a sink
-// or a role with state drops those that it already has by their IDs. An ID depends on the path that the record takes
-// and on its framing (single lines or blocks of lines), so an edit of either would cause duplicates.
+// Compare decides whether a run can resume after its pipeline file was edited. It compares the Fingerprint that the
+// earlier run stored, a summary of its plan, with that of the new plan. This file has the rules for records in flight.
+//
+// After a crash, unacked records are redelivered, and a sink or a role with state drops those that it already has by
+// their IDs. An ID depends on the path that the record takes and on its framing (single lines or blocks of lines), so an
+// edit of either would cause duplicates.
 
 import (
 	"cmp"
@@ -14,9 +17,12 @@ import (
 )
 
 // checkRecordIDs rejects an edit after which records in flight would reach dest, a sink or a role with state, under
-// different IDs.
+// different IDs. It returns the reason, or "" if the edit is safe.
 func (d *planDiff) checkRecordIDs(dest string) string {
+	// previousDest is the role that wrote to the same output in the old plan, which may have had another name.
 	newRole, previousDest := d.newPlan.Roles[dest], cmp.Or(d.previousWriter(dest), dest)
+	// Duplicates are impossible or harmless if dest has no records in flight, is new, is a dedupe that still has the keys of
+	// all earlier lines, or is a sink that writes idempotently or to a different output.
 	if !slices.Contains(d.progress.InFlight, previousDest) || !d.inBothPlans(dest) && previousDest == dest || d.isCompleteDedupe(dest) ||
 		newRole.Kind == KindSink && (newRole.Writes == WriteIdempotent || newRole.Output != d.oldPlan.Roles[previousDest].Output) {
 		return ""
@@ -46,9 +52,10 @@ func (d *planDiff) checkRecordIDs(dest string) string {
 	return ""
 }
 
-// CheckFraming returns r, extended by a finding for each role that must continue to emit blocks although these break an
-// order downstream. framingOf returns the framing that a role will use. The finding is a rejection if the edit caused
-// the problem, and a warning if the pipeline already ran that way. oldPlan is zero if no fingerprint was stored.
+// CheckFraming adds warnings to r, or replaces it with a rejection, for roles that began with blocks and cannot switch
+// to single lines, although blocks break the order of lines downstream. framingOf returns the framing that a role will
+// use. The result is a rejection if the edit caused the problem, and a warning if the pipeline already ran that way.
+// oldPlan is zero if no fingerprint was stored.
 func (r CompareResult) CheckFraming(oldPlan Fingerprint, framingOf func(role string) string) CompareResult {
 	// Basis is the fingerprint of the new plan. LinesFor is the reason why a role should emit single lines, if any.
 	for _, name := range slices.Sorted(maps.Keys(r.Basis.Roles)) {
@@ -65,8 +72,8 @@ func (r CompareResult) CheckFraming(oldPlan Fingerprint, framingOf func(role str
 	return r
 }
 
-// mayDuplicateLines reports whether a role has changed while its results for a block may be partly stored. A sink
-// detects a recomputed result only if that has the ID of a record which the sink already has.
+// mayDuplicateLines reports whether a role has changed while its results for a block may be partly stored. The block is
+// then processed again, and a sink drops a new result only if it has the same ID as one that is already stored.
 func (d *planDiff) mayDuplicateLines(name string) bool {
 	if !d.inBothPlans(name) || !d.hasChangedLogic(name) {
 		return false
@@ -89,7 +96,8 @@ func (d *planDiff) hasChangedLogic(name string) bool {
 // idChangingEdit describes the edit of a role that changes the IDs of its records on their path to dest. It returns ""
 // if there is no such edit.
 func (d *planDiff) idChangingEdit(name, dest string) string {
-	oldRole, newRole, declared := d.oldPlan.Roles[name], d.newPlan.Roles[name], d.newPlan.declaredName(name)
+	// The declared name is the one in the user's file, which differs from name for a role that weir has generated.
+	oldRole, newRole, declaredName := d.oldPlan.Roles[name], d.newPlan.Roles[name], d.newPlan.declaredName(name)
 	effects := []configkey.EditEffect{configkey.ChangesRecordIDs}
 	switch {
 	case newRole.Kind == KindTap:
@@ -99,14 +107,14 @@ func (d *planDiff) idChangingEdit(name, dest string) string {
 	}
 	switch key := d.changedKey(name, effects...); {
 	case !d.inBothPlans(name):
-		return "role " + declared + " is new"
+		return "role " + declaredName + " is new"
 	case key != "":
-		return "role " + declared + " has another " + key
+		return "role " + declaredName + " has another " + key
 	case oldRole.Edges != newRole.Edges && (name == dest || newRole.Keeps == ""):
-		return "role " + declared + " has other edges"
-	// Records is the framing, and AnyRecords means that the old one still works.
+		return "role " + declaredName + " has other edges"
+	// Records is the framing. AnyRecords means that the role can use either framing, and so can keep the old one.
 	case oldRole.Records != newRole.Records && !newRole.AnyRecords && name != dest:
-		return "role " + declared + " has records: " + newRole.Records
+		return "role " + declaredName + " has records: " + newRole.Records
 	}
 	return ""
 }

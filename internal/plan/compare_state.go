@@ -1,8 +1,11 @@
 package plan
 
-// This file has the rules of Compare for roles with state. They reject an edit of the pipeline file that would lose
-// stored state, or make a total wrong. A "total" is also the name of the generated second role of an aggregate, which
-// adds up its partial sums.
+// Compare decides whether a pipeline can resume after an edit of its file. This file has its rules for roles with
+// state, which reject an edit that would lose stored state or make a result wrong. Each check method returns the
+// rejection message, or "" to accept the edit.
+//
+// An aggregate over bounded input runs as two roles. The first computes partial sums, and a generated second role, its
+// "total", adds them up. Messages use a role's declared name, which is the name that the user wrote in the file.
 
 import (
 	"fmt"
@@ -14,14 +17,16 @@ import (
 	"weir/internal/pipefile"
 )
 
-// holdsState reports whether a role of the old plan has state on which later results depend.
+// holdsState reports whether a role of the old plan has state on which later results depend. A role has progress if it
+// may have read, stored or written a line. d.progress.InFlight lists the roles that may have stored unacked records,
+// and d.progress.Pending those that may hold input whose result they have not emitted.
 func (d *planDiff) holdsState(name string) bool {
 	switch d.oldPlan.Roles[name].Keeps { // what the role retains between runs
 	case "":
 		return false
-	case RetainPeriod:
+	case RetainPeriod: // the input of the current time period
 		return d.hasProgress(name) && slices.Contains(d.progress.InFlight, name)
-	case RetainUntilEmitted, RetainUntilFinal:
+	case RetainUntilEmitted, RetainUntilFinal: // the input, until its result has been emitted
 		return d.hasProgress(name) && slices.Contains(d.progress.Pending, name)
 	}
 	return d.hasProgress(name)
@@ -81,16 +86,18 @@ func (d *planDiff) checkStateLocation(name string) string {
 	return ""
 }
 
-// checkPartialUpsert rejects a role that would overwrite the result of the entire input in an upsert table with the
-// result of only a part of it.
+// checkPartialUpsert rejects an edit after which a role would see only a part of the input, and would overwrite the
+// result of the entire input in an upsert table, a database table whose rows a sink replaces by key.
 func (d *planDiff) checkPartialUpsert(name string) string {
 	oldRole, newRole, declared := d.oldPlan.Roles[name], d.newPlan.Roles[name], d.newPlan.declaredName(name)
 	// These two retention modes are used only by roles whose results go to an upsert table.
 	upserts := newRole.Keeps == RetainAllInput || newRole.Keeps == RetainUntilFinal || newRole.Upserts
 	total := name + pipefile.TotalSuffix
-	// A live window is an aggregate over unbounded input. It runs as one role, so it lacks the sums of the former total.
+	// A live window is an aggregate over unbounded input. It runs as a single role, so it lacks the sums that the
+	// aggregate's total held before the edit.
 	becameLiveWindow := newRole.Keeps == RetainRunningState && d.hasProgress(total) &&
 		slices.Contains([]Retention{RetainAllInput, RetainUntilFinal}, d.oldPlan.Roles[total].Keeps)
+	// tap is an upstream tap that resumes, and so does not deliver its earlier input again.
 	tap := d.resumingTap(name)
 	var edit string
 	switch {
@@ -130,8 +137,9 @@ func (d *planDiff) windowsChanged(name string) bool {
 	return false
 }
 
-// rolesToStore returns the roles of the fingerprint that is stored after the edit. It sets Forgets on each dedupe that
-// has missed earlier lines, because that dedupe lacks their keys permanently.
+// rolesToStore returns the descriptions of the roles that are stored after the edit, and with which the next edit is
+// compared. It sets the flag Forgets on each dedupe role that has never seen some of the earlier lines of its taps,
+// because that role lacks their keys permanently.
 func (d *planDiff) rolesToStore() map[string]StoredRole {
 	roles := maps.Clone(d.newPlan.Roles)
 	for name, r := range roles {

@@ -20,11 +20,11 @@ import (
 type TapConfig struct {
 	// Env lacks the fields that only a node can fill in: where it runs, stdin, and the files that sinks have written.
 	Env connector.TapEnv
-	// NamesFiles is true if each record must carry the name of its file. ListsFiles is true if a window downstream also
-	// needs the list of all files.
+	// NamesFiles is true if the tap must attach the name of its file to each record. ListsFiles is true if the tap must also
+	// report the list of all its files, because a downstream window keeps a watermark for each.
 	NamesFiles, ListsFiles bool
-	// Pruned and Columns allow the tap to omit the fields that no later step reads. Each describes the chain of steps
-	// after the tap, and the fields that they read. Pruned applies to text input, and Columns to Parquet files.
+	// Pruned and Columns allow the tap to omit the fields that no later step reads: Pruned for text input, and Columns for
+	// Parquet files. Each is a PruningChain, which lists the steps after the tap and the fields that they read.
 	Pruned, Columns PruningChain
 }
 
@@ -46,12 +46,12 @@ func (p *Plan) TapConfig(name, framing string) TapConfig {
 	}
 	result := TapConfig{Pruned: p.textPruningChain(name), Columns: p.parquetPruningChain(name), Env: connector.TapEnv{
 		Text: cfg,
-		// No other node serves the tap. That is known only if all nodes are in this process (Memory is set), or if this
-		// process feeds a cluster.
+		// Alone means that no other node serves the tap. That is known only if all nodes are in this process (the run mode sets
+		// Memory only then), or if the tap runs in this process and feeds a cluster (Spread or RemoteCluster).
 		Alone:        r.Nodes < 2 && (p.runMode.Memory != 0 || p.runMode.Spread || p.runMode.Place == RemoteCluster),
-		Divided:      p.file.PartitionsInput(name), // The tap's nodes partition its input.
-		Counted:      p.downstreamTotals(name),     // the roles that would count a reread line twice
-		VolatileAcks: p.hasVolatileAcks(name),
+		Divided:      p.file.PartitionsInput(name),                      // The tap's nodes partition its input.
+		Counted:      p.downstreamTotals(name),                          // the roles that would count a reread line twice
+		VolatileAcks: p.hasVolatileAcks(name),                           // A crash can lose lines that were already acked.
 		OwnObjects:   p.NumberedObjectOutputs(),                         // the pipeline's own output, which the tap must not read
 		AnyRecords:   r.AnyRecords,                                      // Either lines or blocks will do.
 		Documents:    cfg.Block && cfg.JSON || p.needsOneLineJSON(name), // Put each JSON document on a single line.
@@ -60,11 +60,12 @@ func (p *Plan) TapConfig(name, framing string) TapConfig {
 	for downstream := range p.Downstream(name) {
 		uses := step.SourceUsage(p.role(downstream).Step)
 		result.NamesFiles = result.NamesFiles || uses.Filename
-		result.Env.Meta = result.Env.Meta || uses.Meta
+		result.Env.Meta = result.Env.Meta || uses.Meta // A jq filter reads a message's metadata as $meta.
 	}
 	for _, other := range p.roles {
-		// Growing (followed) files and newly arriving (watched) files may overlap in event time. A dedupe whose keys
-		// expire (Forgets) therefore tracks the time of each file, and a window needs a watermark for each.
+		// Feeds says how event time advances in each upstream role. Growing (followed) files and newly arriving (watched) files
+		// may overlap in event time. A dedupe whose keys expire (Forgets) therefore tracks the time of each file, and a window
+		// over unbounded input (a live window) needs a watermark for each.
 		if kind := other.Feeds[name].Kind; kind == window.KindFollowed || kind == window.KindWatched {
 			result.NamesFiles = result.NamesFiles || other.stepTraits.Forgets
 			result.ListsFiles = result.ListsFiles || other.isLiveWindow()

@@ -50,7 +50,8 @@ func (p *Plan) baseLoadLimits(name string) LoadLimits {
 	// A built-in step has no side effects, so another node may repeat its work. That excludes stateful steps
 	// (KindOperator), the user's Go functions, and lookups, because each node has its own version of the table.
 	repeatable := r.Step != nil && r.kind != KindOperator && r.stepTraits.Func == "" && r.stepTraits.Table == nil
-	// With work stealing (Sharing), idle nodes may process some lines of a block, or repeat work that is taking long.
+	// With work stealing (Sharing), idle nodes may process some lines of a block (Lines), or repeat work that is taking long
+	// (Speculate). Blocks, which is set below, is like Lines for a program that is started once for each block.
 	l.Sharing = stream.Sharing{Lines: r.Mode == topology.KindLine && r.Document == nil, Speculate: r.Speculate || repeatable}
 	switch r.kind {
 	case KindSink:
@@ -65,6 +66,7 @@ func (p *Plan) baseLoadLimits(name string) LoadLimits {
 		case topology.KindLine:
 			defaultCapacity = min(l.Procs*lineRecordsPerProcess, pipefile.MaxCapacity)
 			l.HandlerLoops = l.Procs // A process handles one batch at a time.
+		// In `mode: frame`, a long-running program exchanges records together with their metadata.
 		case topology.KindFrame:
 			defaultCapacity *= worker.WindowRecords // how many records a process may read ahead of its responses
 		}
@@ -87,7 +89,9 @@ func (p *Plan) lingerOf(name string) time.Duration {
 		return 0
 	}
 	for upstream := range p.Upstream(name) {
-		if tap := p.role(upstream).tapTraits; tap.Messages || tap.Unserved { // A client waits for each request or entry, and so does weir put (Unserved).
+		// With Messages, the tap receives individual requests or entries, and a client waits for each. Unserved means that no
+		// node runs the tap, because `weir put` supplies its records and waits for their acks.
+		if tap := p.role(upstream).tapTraits; tap.Messages || tap.Unserved {
 			return 0
 		}
 	}

@@ -23,7 +23,8 @@ func (p *Plan) StepConfig(name string) step.Config {
 		Deadline: r.Deadline, RecordMax: p.file.Pipeline.RecordMax, Attempts: r.Attempts, Backoff: stream.Backoff(r.Backoff),
 		// OneToOne makes each output line a separate record. Unnumbered omits the header with the input line numbers.
 		OneToOne: r.Records == Lines, Unnumbered: !p.EmitsLineNumbers(name), Tombstones: p.tombstonePorts(name),
-		// Interleaves emits outputs in line order, not port by port. Endless tells a dedupe that its input is unbounded.
+		// Interleaves emits outputs in line order, not port by port. Endless tells a dedupe that its input is unbounded, which
+		// is when its keys may expire (r.Expires). Pruning lets the step omit the fields that no later step reads.
 		Interleaves: p.interleavesPorts(name), Endless: r.Expires, Pruning: p.stepPruning(name),
 	}
 }
@@ -31,10 +32,12 @@ func (p *Plan) StepConfig(name string) step.Config {
 // ProgramConfig returns the configuration of a role's program. It lacks the node's name and logger.
 func (p *Plan) ProgramConfig(name string) worker.Config {
 	r := p.role(name)
+	// OK lists the exit codes that count as success.
 	cfg := worker.Config{Exec: r.Exec, Sh: r.Sh, Dir: p.file.Dir, Env: r.Environ(), OK: r.OK, Pipeline: p.file.Pipeline.Name, Role: name}
 	if r.kind == KindWhole {
 		return cfg
 	}
+	// In the modes line and frame the program keeps running, and exchanges plain lines or JSON Lines with weir.
 	cfg.Line = r.Mode == topology.KindLine
 	cfg.Frame = r.Mode == topology.KindFrame
 	cfg.Deadline = r.Deadline
@@ -52,6 +55,7 @@ func (p *Plan) ProgramConfig(name string) worker.Config {
 // EndpointConfig returns the configuration of a role that sends HTTP requests.
 func (p *Plan) EndpointConfig(name string) worker.HTTPConfig {
 	r := p.role(name)
+	// Dead and Retry list the HTTP status codes that make a record a dead letter, or cause a retry.
 	return worker.HTTPConfig{
 		URL: string(r.HTTP.URL), Header: r.HTTP.Headers(), Method: r.HTTP.Method, Timeout: r.HTTP.Timeout, Dead: r.HTTP.Dead, Retry: r.HTTP.Retry,
 		Role: name, Document: r.Document, Batch: r.Batch, Attempts: r.Attempts, Capacity: r.Requests(),
@@ -68,24 +72,30 @@ func (p *Plan) MergeConfig(name string) worker.MergeConfig {
 	}
 }
 
-// ByteExactOutput decides how the results of a role in mode: whole are written. exact is true if only files and stdout
-// receive them, each one unsplit, so that they can be written byte for byte. sharesSink is true if those sinks receive
-// several results. The two values become the fields Exact and Beside of whole.Config.
+// ByteExactOutput decides how the output of a whole-input role is written. A "result" is the output of one invocation
+// of its program. The role has several results if it runs on several nodes, by key, or once per period (r.Every).
+//
+// exact is true if the results can be written byte for byte, because only files and stdout receive them, and no edge
+// splits them. sharesSink is true if those sinks receive several results. The two values become the fields Exact and
+// Beside of whole.Config.
 func (p *Plan) ByteExactOutput(name string) (exact, sharesSink bool) {
 	r := p.role(name)
 	splitsByKey := func(e topology.Edge) bool {
 		key, keyed := p.index.Key(e)
-		return keyed && !key.Gathers() // The implicit key of a merge or an ordered role splits nothing.
+		// Gathers is true for the implicit key of a merge or an ordered role, which splits nothing.
+		return keyed && !key.Gathers()
 	}
 	for _, e := range p.index.Out(name) {
 		to := p.role(e.To)
-		// A sink that the file lacks is supplied by the caller. Together means that it stores each result contiguously.
+		// missingRole stands for a sink that is not in the pipeline file, but is supplied by the calling command.
+		// runMode.Together means that this sink stores each result contiguously.
 		writesStream := to.writesVerbatim() || to == missingRole && p.runMode.Together
 		if e.Port == "" && (!writesStream || splitsByKey(e) || p.index.LossyOf(e) != "" || len(p.index.In(e.To)) > 1) {
 			return false, false
 		}
 	}
 	hasSeveralResults := r.Nodes > 1 || slices.ContainsFunc(p.index.In(name), splitsByKey)
+	// KindTotal is the final stage of an aggregate, whose output is never written byte for byte.
 	return r.kind != KindTotal && (p.runMode.Together || !hasSeveralResults), hasSeveralResults || r.Every > 0
 }
 
@@ -98,32 +108,33 @@ func (r *roleInfo) writesVerbatim() bool {
 // program, built-in step, endpoint and merge into topology.Role.Spec, so that the Raft log carries it to those nodes.
 func Ship(f *pipefile.File) error {
 	p := buildPlan(f, RunMode{})
-	for i, logged := range f.Pipeline.Roles {
-		if !f.IsShippable(logged.Name) {
+	for i, role := range f.Pipeline.Roles {
+		if !f.IsShippable(role.Name) {
 			continue
 		}
 		var verbatimSinks []string
-		for _, e := range p.index.Out(logged.Name) {
-			if logged.Kind == topology.KindWhole && p.role(e.To).writesVerbatim() {
+		for _, e := range p.index.Out(role.Name) {
+			if role.Kind == topology.KindWhole && p.role(e.To).writesVerbatim() {
 				verbatimSinks = append(verbatimSinks, e.To)
 			}
 		}
 		slices.Sort(verbatimSinks)
-		spec, err := f.EncodeSpec(logged.Name, verbatimSinks)
+		spec, err := f.EncodeSpec(role.Name, verbatimSinks)
 		if err != nil {
-			return fmt.Errorf("role %s: %w", logged.Name, err)
+			return fmt.Errorf("role %s: %w", role.Name, err)
 		}
 		f.Pipeline.Roles[i].Spec = spec
 	}
-	// Each rerun of a pipeline (a pass) has a numbered name, which is valid only if the pipeline has an owning node. That
-	// is not set yet, so validate the pipeline under its name without the number.
+	// A command may run a pipeline repeatedly. Each such pass has a numbered name, which is valid only once the pipeline
+	// names the command's node as its owner. That is not set yet, so validate the pipeline under its name without the
+	// number.
 	firstPass := f.Pipeline
 	firstPass.Name = topology.FirstPass(firstPass.Name)
 	return firstPass.Validate()
 }
 
 // Adopt returns a plan in which the named role uses the settings of logged, the pipeline in the Raft log, instead of
-// those of the local file; see pipefile.File.Adopt. It returns p itself if the role needs no change.
+// those of the local file. It returns p itself if the role needs no change.
 func (p *Plan) Adopt(logged topology.Pipeline, name string) (*Plan, error) {
 	f, err := p.file.Adopt(logged, name)
 	switch {

@@ -19,7 +19,7 @@ func (p *Plan) Explain() string {
 	table := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "ROLE\tKIND\tGETS\tSTATE\tACKS END AT\tORDER\tIN A SECOND RUN IT")
 	for _, name := range p.Roles() {
-		r := p.Summary(name)
+		r := p.Summary(name) // the plan's decisions for the role, each with its reason in a field that ends in Why
 		var inputLabels []string
 		for _, recordKind := range r.Gets { // the kinds of records that the role receives
 			inputLabels = append(inputLabels, recordKindLabels[recordKind])
@@ -36,7 +36,8 @@ func (p *Plan) Explain() string {
 		}
 		fmt.Fprintln(table, strings.Join(cells, "\t"))
 
-		if r.Emits == Lines || r.Emits != "" && r.Kind != KindStep { // A step that emits blocks preserves the framing of its input.
+		// Say why the role emits this framing. Omit that for a step that emits blocks, which only keeps its input's framing.
+		if r.Emits == Lines || r.Emits != "" && r.Kind != KindStep {
 			fmt.Fprintf(&reasons, "Role %s emits %s, since %s.\n", name, recordKindLabels[r.Emits], r.EmitsWhy)
 		}
 		if r.State != StorageNone {
@@ -58,9 +59,9 @@ func (p *Plan) Explain() string {
 // describeKind returns the entry of a role in the KIND column.
 func (p *Plan) describeKind(name string) string {
 	switch r := p.role(name); {
-	case r.kind == KindTotal: // the generated second role of an aggregate
+	case r.kind == KindTotal: // An aggregate runs as two roles. This is the second, which adds up the partial sums of the first.
 		return "total of " + p.file.DeclaredName(name)
-	case r.kind == KindOperator && r.stepTraits.Window != nil: // a windowed aggregate over unbounded input
+	case r.kind == KindOperator && r.stepTraits.Window != nil: // an aggregate that emits each window as it closes
 		return "live window"
 	case r.kind == KindStep && r.stepTraits.Sums: // the first role of an aggregate
 		return "partial sums"
@@ -83,7 +84,7 @@ func (p *Plan) explainWithoutDataDir() string {
 		if behavior := withoutDir.rerunBehavior(name); behavior != p.rerunBehavior(name) {
 			fmt.Fprintf(&text, "In a second run without --data-dir, role %s %s.\n", name, behavior)
 		}
-		if !withoutDir.originatesAcks(name) && p.originatesAcks(name) {
+		if !withoutDir.originatesAcks(name) && p.originatesAcks(name) { // A role originates acks if it acks without waiting for other roles.
 			fmt.Fprintf(&text, "Without --data-dir, role %s acks a record only after the roles downstream have.\n", name)
 		}
 	}

@@ -16,13 +16,15 @@ type PruningChain struct {
 	pruner string   // the first role that produces JSON, which omits the fields
 	Fields []string // the fields that the later roles read
 	Last   string   // the step that ends the chain
-	Merges bool     // a step may merge objects among Fields, so the order of members in its result depends on the entire line
+	// Merges is set if a step may merge JSON objects that it finds in Fields. The order of the members in its result then
+	// depends on the entire line.
+	Merges bool
 }
 
 // mayPrune reports whether r is a bounded tap of files, in a run that stores neither positions nor dead letters. Dead
 // letters need complete lines.
 func (p *Plan) mayPrune(r *roleInfo) bool {
-	return p.runMode.Prune && !p.runMode.DataDir && r.readsFiles() && !r.tapTraits.Endless
+	return p.runMode.Prune && !p.runMode.DataDir && r.readsFiles() && !r.tapTraits.Endless // Prune: the run mode allows pruning
 }
 
 // textPruningChain returns the chain that starts at a role, for text input.
@@ -60,8 +62,11 @@ func (p *Plan) textPruningChain(name string) (c PruningChain) {
 }
 
 // parquetPruningChain returns the chain that applies to those files of a tap that turn out to be Parquet. There is no
-// chain if pruning would be visible: in the offsets that the key origin reports, or in error messages. Those quote a
-// line if its number is unknown, as it is in ranges shared among nodes and in blocks that span files.
+// chain if the user could notice the pruning:
+//
+//   - With the `origin` setting (Origin), the tap reports the offsets of its lines.
+//   - An error message quotes a line if its number is unknown. That is the case if several nodes divide the input
+//     (Shared), or if blocks of a fixed size (Block) may span files.
 func (p *Plan) parquetPruningChain(name string) PruningChain {
 	from := p.role(name)
 	if !p.mayPrune(from) || from.Origin || from.Shared || from.Block > 0 {
@@ -83,8 +88,9 @@ func (p *Plan) parquetPruningChain(name string) PruningChain {
 	return PruningChain{}
 }
 
-// nextChainStep returns the step that continues a chain after a role, or "" if there is none. That step must receive
-// all blocks (records of many lines) of the role unchanged, have no other input, and have no edge for failed lines.
+// nextChainStep returns the step that continues a chain after a role, or "" if there is none. The role must send blocks
+// rather than single lines or files. The step must receive all those blocks unchanged, have no other input, and have no
+// edge from a named port, such as the one for failed lines.
 func (p *Plan) nextChainStep(name string) string {
 	out := p.index.Out(name)
 	if len(out) != 1 || p.role(name).Records == Lines || p.role(name).Records == Files {

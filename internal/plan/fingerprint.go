@@ -46,8 +46,8 @@ type StoredRole struct {
 	// role could use either lines or blocks.
 	Records    string `json:"records,omitempty"`
 	AnyRecords bool   `json:"any_records,omitempty"`
-	// LinesFor is the reason why the role should emit single lines: it explains which order downstream blocks would
-	// break. It is "" if they would break none.
+	// LinesFor is the reason why the role should emit single lines. It describes the order of lines that would be lost
+	// downstream if the role emitted blocks, and is "" if none would.
 	LinesFor string `json:"lines_for,omitempty"`
 	// Divides is true if the role emits one record for each line of a block, so that a crash may leave the results for
 	// a block partly stored.
@@ -58,10 +58,11 @@ type StoredRole struct {
 
 	// Keeps is the state that the role retains between runs. It is "" for a stateless role.
 	Keeps Retention `json:"keeps,omitempty"`
-	// Upserts is true for a live window (an aggregate over unbounded input) whose rows go to an upsert table.
+	// Upserts is true for a windowed aggregate over unbounded input whose rows go to an upsert table, in which a new row
+	// replaces the one with the same key.
 	Upserts bool `json:"upserts,omitempty"`
-	// Forgets marks an incomplete dedupe. It lacks the keys of some earlier lines, because keys expire or because those
-	// lines were read before the dedupe was added.
+	// Forgets is true for a dedupe step that lacks the keys of some earlier lines, because keys expire or because those
+	// lines were read before the step was added.
 	Forgets bool `json:"forgets,omitempty"`
 	// State is a digest of the settings that define the role's state. Unlike Keys, it ignores how values are spelled.
 	State string `json:"state,omitempty"`
@@ -73,8 +74,8 @@ type StoredRole struct {
 	// Inputs lists the paths, patterns or topics of a tap that stores a position. Any other input appears as a digest.
 	Inputs []string `json:"inputs,omitempty"`
 
-	// Feed describes how event time advances in a tap. An aggregate over unbounded input reads it from here, because
-	// the pipeline file on the aggregate's node may not contain that tap.
+	// Feed is a tap's event-time description: how event time advances in its input. An aggregate over unbounded input reads
+	// it from here, because the pipeline file on the aggregate's node may not contain that tap.
 	Feed *window.Feed `json:"feed,omitempty"`
 
 	// Output is a digest of a sink's destination, and Writes is how the sink treats existing output there.
@@ -98,7 +99,8 @@ type AbandonedFile struct {
 type Retention string
 
 const (
-	// RetainPeriod retains the input of the current period (the key every), and emits its result when the role stops.
+	// RetainPeriod is for a role that emits a result at the interval set by the key `every`. It retains the input of the
+	// current interval, and emits its result when the role stops.
 	RetainPeriod Retention = "period"
 	// RetainUntilEmitted retains the input until its result has been emitted.
 	RetainUntilEmitted Retention = "pending"
@@ -109,7 +111,7 @@ const (
 	RetainAllInput Retention = "all"
 	// RetainDedupeKeys retains the keys by which a dedupe drops the lines that it has already seen.
 	RetainDedupeKeys Retention = "keys"
-	// RetainRunningState retains the effect of each line, such as the running counts of a live window.
+	// RetainRunningState retains the effect of each line, such as the running counts of an aggregate over unbounded input.
 	RetainRunningState Retention = "counts"
 )
 
@@ -125,8 +127,9 @@ const (
 	WriteOwnedFile WriteMode = "own"
 )
 
-// Fingerprint returns the fingerprint of the plan. The nodes of a LongRunning cluster may each have different values
-// for the ${NAME} variables, so for that target it is computed from the file as written, without those values.
+// Fingerprint returns the fingerprint of the plan. In the run mode LongRunning, as under weir start, each node may have
+// different values for the ${NAME} variables. The fingerprint is then computed from the file as written, without those
+// values.
 func (p *Plan) Fingerprint() Fingerprint {
 	fingerprint := Fingerprint{Pipeline: p.file.Pipeline.Name, Roles: make(map[string]StoredRole, len(p.names))}
 	for _, name := range p.names {
@@ -144,16 +147,17 @@ func (p *Plan) storedRole(name string) StoredRole {
 	var location []string // paths and values of the keys that identify the role's input or output
 	for _, kv := range p.file.KeyValues(name) {
 		value := kv.Value
-		// Written is the value before variables are expanded. A key that resets the position is also taken as written: a
-		// different value of a variable in it names different input, and does not cause the same input to be read again.
+		// kv.Edit is the effect of editing the key, and kv.Written is its value before variables are expanded. A key whose edit
+		// makes a tap reread its input (ResetsPosition) is always taken as written, because a new value of a variable in it
+		// names other input, and so causes no rereading.
 		if p.runMode.Place == LongRunning || kv.Edit == configkey.ResetsPosition {
 			value = kv.Written
 		}
 		switch kv.Edit {
-		case configkey.TuningOnly, configkey.GroupsKeys:
+		case configkey.TuningOnly, configkey.GroupsKeys: // such keys do not affect results, or only contain other keys
 			continue
 		case configkey.ChangesFormat:
-			if r.sinkTraits.Rotates && !r.Sink.CSV { // Each file of such a series is self-contained.
+			if r.sinkTraits.Rotates && !r.Sink.CSV { // A rotating sink starts new files, each of which is self-contained.
 				continue
 			}
 		case configkey.ChangesLocation:
@@ -195,8 +199,8 @@ func (p *Plan) addEdgeInfo(name string, stored *StoredRole) {
 	for _, e := range p.index.In(name) {
 		key, _ := p.index.Key(e)
 		stored.From = append(stored.From, e.From)
-		// A line's content picks the node if the edge routes each line by its key (OfLines), and the role if the edge
-		// starts at a named port.
+		// A line's content picks the node if the edge routes each line by its key (OfLines). It picks the role if the edge starts
+		// at a named port and is a result edge, that is, carries neither dead letters nor stderr.
 		stored.Splits = stored.Splits || key.OfLines() && p.role(name).Nodes > 1 || e.Port != "" && isResultEdge(e)
 		edges = append(edges, fmt.Sprint(e, key, p.index.LossyOf(e)))
 	}
@@ -219,9 +223,10 @@ func (p *Plan) retention(name string) Retention {
 		return RetainDedupeKeys
 	case r.kind == KindOperator: // a stateful step
 		return RetainRunningState
-	case !p.IsTotaling(name):
+	case !p.IsTotaling(name): // the role emits a result per period, and not one for its entire input
 		return RetainPeriod
 	}
+	// What the role must retain depends on how a second run treats new input.
 	switch p.LateInputPolicy(name) {
 	case RerunCumulativeResult:
 		return RetainAllInput
@@ -285,6 +290,7 @@ func (p *Plan) tapInputs(name string) (inputs []string) {
 // relativePath returns a canonical form of path that stays the same when the pipeline file's directory moves.
 func (p *Plan) relativePath(path string) string {
 	path = filepath.Clean(path)
+	// Placeholder stands in for the directory where that differs between machines.
 	for _, dir := range []string{p.file.Dir, configkey.Placeholder} {
 		path = strings.TrimPrefix(path, dir+"/")
 	}
@@ -294,6 +300,8 @@ func (p *Plan) relativePath(path string) string {
 // writeMode returns how the role, which must be a sink, treats existing output.
 func (r *roleInfo) writeMode() WriteMode {
 	switch s := r.sinkTraits; {
+	// Results is a sink that returns records to the submitters of jobs. RecordName is the name template of a sink that
+	// writes a file per record; without {id} in it, a repeated record overwrites the same file.
 	case s.Upserts, s.Stdout, s.Results, r.Sink.Discard, s.RecordName != "" && !strings.Contains(s.RecordName, "{id}"):
 		return WriteIdempotent
 	case s.File != "" && !s.Rotates && !r.Sink.Append:

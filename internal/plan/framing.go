@@ -33,10 +33,11 @@ type framing struct {
 // originate first and the steps second, because the framing of a step depends on that of its taps.
 func (p *Plan) setDefaultFramings() {
 	// Kind().Reads() is true where records originate: at taps, and at roles in mode: whole.
-	for _, isInPass := range []func(*roleInfo) bool{func(r *roleInfo) bool { return r.Kind().Reads() }, (*roleInfo).isFramingStep} {
+	for _, isInGroup := range []func(*roleInfo) bool{func(r *roleInfo) bool { return r.Kind().Reads() }, (*roleInfo).isFramingStep} {
 		for name, r := range p.roles {
-			if isInPass(r) && r.Records == "" {
+			if isInGroup(r) && r.Records == "" {
 				chosen := p.defaultFraming(name)
+				// AnyRecords stores that either framing would work.
 				r.Records, r.AnyRecords = chosen.records, chosen.isFlexible
 			}
 		}
@@ -58,7 +59,8 @@ func (p *Plan) framingReason(name string) string {
 }
 
 // inputFramings returns the distinct kinds of records that a role receives: a framing, or the port name dead or err. A
-// step that emits blocks only keeps the lines of each input record together, so the search continues upstream of it.
+// step that emits blocks forms no new ones, but emits one record for each input record. Its output thus has the framing
+// of its input, and the search continues upstream of it.
 func (p *Plan) inputFramings(name string) (framings []string) {
 	seen := make(map[string]bool)
 	for queue := []string{name}; len(queue) > 0; queue = queue[1:] {
@@ -77,21 +79,24 @@ func (p *Plan) inputFramings(name string) (framings []string) {
 	return configkey.SortedUnique(framings)
 }
 
-// defaultFraming returns the default framing of a tap, a whole-input role (mode: whole) or a step. If branches rejoin
-// before an ordered role, it picks lines but leaves the choice flexible: releases up to 0.4.0 used blocks there, and a
-// pipeline that started with blocks must be able to continue.
+// defaultFraming returns the default framing of a tap, a whole-input role (mode: whole) or a step.
+//
+// linesNeededFor lists the roles upstream of a fork whose branches meet again before an ordered role. Such a role gets
+// lines, but the choice stays flexible: releases up to 0.4.0 used blocks there, and a pipeline that started with blocks
+// must be able to continue.
 func (p *Plan) defaultFraming(name string) framing {
-	accepted := p.preferredFraming(name)
-	if cause, needed := p.linesNeededFor[name]; needed && accepted.isFlexible {
+	preferred := p.preferredFraming(name)
+	if cause, needed := p.linesNeededFor[name]; needed && preferred.isFlexible {
 		return framing{Lines, true, cause.String()} // true: the choice is flexible
 	}
-	return accepted
+	return preferred
 }
 
 // preferredFraming picks blocks if every role directly downstream accepts them, and lines otherwise. A whole-input role
 // that runs a program emits blocks regardless of what those roles prefer. The boolean in each result is isFlexible.
 func (p *Plan) preferredFraming(name string) framing {
 	r := p.role(name)
+	// A step that receives blocks must keep them intact if a merge is downstream. blockSourceOf names their origin, if any.
 	if r.isFramingStep() && p.feedsMerge[name] && p.blockSourceOf(name) != "" {
 		return framing{Blocks, false, "a merge downstream goes by the numbers of the lines in a block"}
 	}
@@ -122,7 +127,7 @@ func (p *Plan) downstreamLinesReason(name string) string {
 	if p.feedsMerge[name] {
 		return "a merge downstream, or a role with a document, needs a record for each line"
 	}
-	// An assembly is a merge or an ordered role. An edge that routes each line by its key splits blocks before it.
+	// An edge that routes each line by its key would split the blocks before they reach a merge or an ordered role.
 	if e := p.blockSplittingEdge[name]; e != nil {
 		return fmt.Sprintf("the key of %s would take a block apart before a merge or an order", e)
 	}
@@ -137,13 +142,17 @@ func (p *Plan) tapLinesReason(name string) string {
 	r := p.role(name)
 	isSplitByKey := func(tap string) bool { return p.blockSplittingEdge[tap] != nil }
 	switch t := r.tapTraits; {
+	// The step's records come from a source whose blocks a keyed edge splits. "keyed" only names the search.
 	case r.isFramingStep() && p.findUpstreamSource(name, "keyed", isSplitByKey) != "":
 		return "a key divides the lines of its tap before a merge or an order"
-	// A tap that follows growing files needs a journal to reproduce its blocks. Journals means that it has one anyway.
+	// A tap that follows growing files needs a journal of block boundaries to form the same blocks after a crash. Unless it
+	// has a journal anyway (t.Journals), it gets one only if it feeds only steps and several nodes do not divide its input
+	// (r.Shared).
 	case t.Follows && !t.Journals && (r.Shared || !p.feedsOnlySteps(name)):
 		return "the blocks of a growing file would end elsewhere when it is read again"
 	case t.Messages: // The tap receives separate requests or entries.
 		return "each request or entry is a record"
+	// roleLosingMeta names a role where blocks would lose the message metadata that a later jq filter reads as $meta.
 	case t.Headers && p.mayUseHeaders(name), p.roleLosingMeta(name) != "":
 		return "a role downstream may use the key or the headers of each message"
 	case r.Tap != nil && r.Origin:
@@ -163,6 +172,7 @@ func (p *Plan) mayUseHeaders(role string) bool {
 	roles := p.index.Downstream(nil, role)
 	for name := range roles {
 		r := p.role(name)
+		// Sinks that store plain text ignore headers. So do built-in steps, unless they call a Go function of the user.
 		if r.sinkTraits.Stores != connector.StoresText && (r.Step == nil || r.stepTraits.Func != "") {
 			return true
 		}
@@ -196,10 +206,10 @@ func (p *Plan) edgeLinesReason(e topology.Edge) string {
 // postsEachRecord reports whether the role sends one HTTP request per record, even if the record is a block.
 func (r *roleInfo) postsEachRecord() bool { return r.HTTP != nil || r.sinkTraits.Posts }
 
-// EmitsLineNumbers reports whether the records of a tap or a step carry the number of their first line in the input. A
-// built-in step directly downstream uses it to identify a line that fails, and so does an unordered table sink that
-// receives a tap's blocks. The number is omitted if it could mislead a step: when a routing key splits blocks, or when
-// a program passes the header on to its own output.
+// EmitsLineNumbers reports whether the records of a tap or a step carry a header with the number of their first line in
+// the input. A built-in step directly downstream uses it to identify a line that fails, and so does an unordered table
+// sink that receives a tap's blocks. The header is omitted if a step could get a wrong number: when a keyed edge splits
+// the blocks, or when a program copies the header to its own output, which has different lines.
 func (p *Plan) EmitsLineNumbers(role string) (needed bool) {
 	for _, e := range p.index.Out(role) {
 		key, _ := p.index.Key(e)

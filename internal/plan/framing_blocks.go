@@ -27,16 +27,18 @@ func (p *Plan) blockSizing(name string) (workers, maxBlockBytes int) {
 	for _, e := range index.Out(name) {
 		_, keyed := index.Key(e)
 		to := p.role(e.To)
-		// Large blocks must go unsplit, over an edge that drops nothing, to a program that starts once for each record.
+		// Large blocks must go unsplit, over an edge that drops nothing, to a program in mode: each (KindEach), which starts
+		// once for each record. A role with Document takes one JSON document at a time instead.
 		allowLarge = allowLarge && !keyed && index.LossyOf(e) == "" && to.Kind() == topology.KindEach && to.runsProgram() && to.Document == nil
 	}
 	workers = 1
 	rateLimited := false
+	// The walk downstream stops at roles where new records originate.
 	for downstream := range index.Downstream(p.isRecordSource, name) {
 		r := p.role(downstream)
 		concurrency := p.processCount(r)
 		if r.HTTP != nil {
-			concurrency = cmp.Or(r.Capacity, stream.CapacityDefault)
+			concurrency = cmp.Or(r.Capacity, stream.CapacityDefault) // Capacity is the number of records in flight.
 		}
 		workers = max(workers, concurrency, r.Nodes*r.Procs)
 		rateLimited = rateLimited || r.Rate > 0

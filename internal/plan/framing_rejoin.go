@@ -1,10 +1,9 @@
 package plan
 
 // A rejoin is a fork in the graph whose branches meet again before an ordered role. That role sorts entire records: it
-// receives everything that one branch made of a record before anything that the next branch made of it. If the record
-// is a block of many lines, those lines therefore arrive out of order. To prevent this, records must be single lines
-// where they fork. This file finds the rejoins, and the roles whose framing must be one record per line because of
-// them.
+// receives all outputs of a record from one branch before any of its outputs from the next branch. If the record is a
+// block of many lines, those lines therefore arrive out of order. To prevent this, records must be single lines where
+// they fork. This file finds the rejoins, and the roles that must emit one record per line because of them.
 
 import (
 	"fmt"
@@ -33,14 +32,16 @@ func (j rejoin) String() string {
 	return fmt.Sprintf("the branches of role %s meet again before role %s, which needs an order", j.forkRole, j.orderedRole)
 }
 
-// findRejoins fills in p.rejoins and p.linesNeededFor. It skips live windows (windowed aggregates over unbounded
-// input), because only some of their inputs need an order; windowAfterFork handles those.
+// findRejoins fills in p.rejoins, and p.linesNeededFor, which maps each role that must emit single lines to the rejoin
+// that requires it. It skips live windows, which are windowed aggregates over unbounded input. Only some of their inputs
+// need an order, so the plan checks them separately.
 func (p *Plan) findRejoins() {
 	for _, name := range p.names {
 		if !p.needsOrder(name) || p.role(name).isLiveWindow() {
 			continue
 		}
-		// Search upstream as far as the record sources: the taps and the roles in mode: whole, where records originate.
+		// Search upstream as far as the record sources, where records originate: taps, whole-input roles and stateful steps.
+		// The first argument of Upstream selects the roles at which the search stops.
 		upstream := p.index.Upstream(p.isRecordSource, name)
 		leadsToOrdered := func(e topology.Edge) bool { return e.To == name || upstream[e.To] && !p.isRecordSource(e.To) }
 		possibleForks := p.index.Upstream(func(role string) bool { return p.isRecordSource(role) || p.role(role).Merge != nil }, name)
@@ -61,15 +62,19 @@ func (p *Plan) findRejoins() {
 }
 
 // needsOrder reports whether a role needs its input in the order in which the tap read it. A node that got its role from
-// the cluster, and not from a file, lacks the settings of the other roles, so the Raft log's pipeline is consulted too.
+// the cluster, and not from a file, lacks the settings of the other roles. So needsOrder also consults the role as the
+// Raft log describes it.
 func (p *Plan) needsOrder(name string) bool {
-	logged, _ := p.file.Pipeline.Role(name)
-	return p.role(name).Order || logged.Gather == topology.GatherOrder
+	roleInLog, _ := p.file.Pipeline.Role(name)
+	return p.role(name).Order || roleInLog.Gather == topology.GatherOrder
 }
 
 // forkKinds returns how a role forks, considering only the edges for which include returns true. With send: split, all
-// edges of one port count as a single branch. The port dead is ignored where single lines would cost one process each,
-// and where dead letters are emitted before all other output, as in a stateful step.
+// edges of one port count as a single branch.
+//
+// The port dead does not count as a branch in two cases. A role in mode: each starts a process for every record, so
+// single lines would be too costly. A record source, such as a stateful step, emits its dead letters before all other
+// output anyway.
 func (p *Plan) forkKinds(name string, include func(topology.Edge) bool) (result []forkKind) {
 	r := p.role(name)
 	edgesByPort := make(map[string]int)
@@ -77,7 +82,7 @@ func (p *Plan) forkKinds(name string, include func(topology.Edge) bool) (result 
 	for _, e := range p.index.Out(name) {
 		switch {
 		case !include(e):
-		case isResultEdge(e):
+		case isResultEdge(e): // the edge carries regular output, and not dead letters or stderr
 			edgesByPort[e.Port]++
 			forksCopies = forksCopies || edgesByPort[e.Port] > 1 && r.Send != topology.SendSplit
 		case e.Port == topology.PortDead:
@@ -100,10 +105,11 @@ func (p *Plan) forkKinds(name string, include func(topology.Edge) bool) (result 
 // choose its framing, and otherwise the nearest roles upstream that can.
 func (p *Plan) rolesForcedToLines(j rejoin) []string {
 	choosesFraming := func(name string) bool {
+		// Some built-in steps can emit either blocks or lines. A step that runs a Go function of the user (Func) cannot choose.
 		return p.isRecordSource(name) || p.role(name).isFramingStep() && p.role(name).stepTraits.Func == ""
 	}
 	switch {
-	case j.kind == forkByPort && p.Kind(j.forkRole) == KindOperator: // A stateful step ends a record wherever the port changes.
+	case j.kind == forkByPort && p.Kind(j.forkRole) == KindOperator: // KindOperator is a stateful step. It already starts a new record wherever the port changes.
 		return nil
 	case j.kind != forkByDeadLetter && choosesFraming(j.forkRole):
 		return []string{j.forkRole}
@@ -117,7 +123,7 @@ func (p *Plan) rolesForcedToLines(j rejoin) []string {
 func (p *Plan) upstreamForcedToLines(name string) string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	// The search is cached under the name "rejoined", and stops at record sources.
+	// The result of the search is cached under the name "rejoined". The argument true stops it at record sources.
 	return p.firstUpstreamLocked(name, searchKey{"rejoined", true}, func(from string) bool {
 		_, needed := p.linesNeededFor[from]
 		return needed && p.role(from).Records == Lines && p.role(from).AnyRecords // AnyRecords: blocks would otherwise work too.
@@ -137,7 +143,7 @@ func (p *Plan) orderLossReason(name string) string {
 	if !needed || j.kind == forkByDeadLetter || !p.isRecordSource(name) && !slices.Contains(p.inputFramings(name), Blocks) {
 		return ""
 	}
-	return p.withDeclaredNames(j.String())
+	return p.withDeclaredNames(j.String()) // omits the names of roles that weir has generated
 }
 
 // lintRejoin rejects a role that emits blocks although a rejoin needs single lines.
@@ -160,6 +166,7 @@ func (p *Plan) lintStateBypass(name string) []string {
 		if !p.role(statefulStep).stepTraits.Stateful {
 			continue
 		}
+		// Search up to the roles that create lines, passing through steps such as dedupe, which only forward theirs.
 		upstream := p.index.Upstream(p.createsNewLines, statefulStep)
 		for _, other := range sources {
 			if other != statefulStep && (upstream[other] || p.role(other).stepTraits.Stateful && p.sharesSource(statefulStep, other)) {
@@ -182,16 +189,17 @@ func (p *Plan) sharesSource(a, b string) bool {
 	return false
 }
 
-// WithOriginalFraming returns a plan in which each role with a flexible framing uses the one that it started with, so
-// that its record IDs do not change. original maps role names to those framings. Taps and whole-input roles always
-// retain theirs, because a position is valid for only one framing. Steps retain theirs only if records are in flight.
+// WithOriginalFraming returns a plan in which each role that may emit either lines or blocks (AnyRecords) uses the
+// framing that it started with, so that its record IDs do not change. original maps role names to those framings. Taps
+// and whole-input roles always retain theirs, because a position is valid for only one framing. Steps retain theirs
+// only if records are in flight.
 func (p *Plan) WithOriginalFraming(original map[string]string, inFlight bool) *Plan {
 	f := p.file.Clone()
-	for i, logged := range f.Pipeline.Roles {
-		if previous := original[logged.Name]; logged.AnyRecords && (previous == Lines || previous == Blocks) && (inFlight || p.isRecordSource(logged.Name)) {
-			r := f.Roles[logged.Name]
+	for i, role := range f.Pipeline.Roles {
+		if previous := original[role.Name]; role.AnyRecords && (previous == Lines || previous == Blocks) && (inFlight || p.isRecordSource(role.Name)) {
+			r := f.Roles[role.Name]
 			r.Records = previous
-			f.Roles[logged.Name] = r
+			f.Roles[role.Name] = r
 			f.Pipeline.Roles[i].Records = previous
 		}
 	}

@@ -23,15 +23,17 @@ type graphFacts struct {
 
 	// downstreamOfMode maps a program mode to the set of roles downstream of any program in that mode.
 	downstreamOfMode map[topology.Kind]map[string]bool
-	// feedsMerge is the set of roles whose records reach a merge, or a role that processes JSON documents.
+	// feedsMerge is the set of roles whose records reach a merge, or a role with the key document, which processes JSON
+	// documents.
 	feedsMerge map[string]bool
-	// blockSplittingEdge maps a record source to an edge that routes each of its lines by key, and so splits its blocks
-	// of lines, on their path to a merge or an ordered role.
+	// blockSplittingEdge maps a record source to a keyed edge on the path from it to a merge or an ordered role. Only an
+	// edge that routes each line separately counts, because it splits the source's blocks.
 	blockSplittingEdge map[string]*topology.Edge
 
 	// rejoins lists the forks whose branches meet again before an ordered role.
 	rejoins []rejoin
-	// linesNeededFor maps a role to the rejoin that requires it to emit one record per line.
+	// linesNeededFor has the roles that must emit one record per line, instead of blocks, because of one of those forks.
+	// The value is that fork.
 	linesNeededFor map[string]rejoin
 }
 
@@ -47,19 +49,20 @@ func (p *Plan) computeGraphFacts() {
 	rolesByMode := make(map[topology.Kind][]string)
 	for _, name := range p.names {
 		r := p.role(name)
-		if !r.stepTraits.Stateful { // A stateful step has mode: whole too, but its output follows its input record by record.
+		if !r.stepTraits.Stateful { // A stateful step is classed as mode: whole too, but unlike such a program it emits as each record arrives.
 			rolesByMode[r.Mode] = append(rolesByMode[r.Mode], name)
 		}
 		if path := r.sinkTraits.Sample; path != "" {
 			facts.sinkFiles = append(facts.sinkFiles, sinkFile{path, name})
 		}
+		// Rotates means that the sink writes a series of files, and ByLine that it chooses the file or the encoding for each line.
 		if s := r.sinkTraits; (s.Rotates || s.ByLine) && fileseries.HasTime(s.File) {
 			facts.datedSinkFiles = append(facts.datedSinkFiles, sinkFile{s.File, name})
 		}
 		if len(r.tapTraits.Brokers) > 0 {
 			facts.topicTaps = append(facts.topicTaps, name)
 		}
-		if r.sinkTraits.ByLine { // The sink routes or encodes each line.
+		if r.sinkTraits.ByLine {
 			facts.perLineSinks = append(facts.perLineSinks, name)
 		}
 		if r.Merge != nil || r.Document != nil {
@@ -68,7 +71,7 @@ func (p *Plan) computeGraphFacts() {
 		if r.isLiveWindow() {
 			facts.liveWindows = append(facts.liveWindows, name)
 		}
-		if r.assemblyMode() != "" {
+		if r.assemblyMode() != "" { // The role is a merge or an ordered role.
 			mergeOrOrderRoles = append(mergeOrOrderRoles, name)
 		}
 	}
@@ -77,6 +80,7 @@ func (p *Plan) computeGraphFacts() {
 		facts.downstreamOfMode[mode] = index.Downstream(nil, roles...) // nil: no role stops the search
 	}
 	p.findRejoins()
+	// Upstream returns the roles that reach the given ones. It does not search past a role that satisfies its first argument.
 	facts.feedsMerge = index.Upstream(p.isRecordSource, mergingRoles...)
 	feedsMergeOrOrder := index.Upstream(p.isRecordSource, mergeOrOrderRoles...)
 	visited := make(map[string]bool) // All record sources upstream of these roles already have their edge.
@@ -108,8 +112,8 @@ func (p *Plan) findUpstreamTap(role, searchName string, matches func(tap string)
 	return p.firstUpstreamLocked(role, searchKey{searchName, false}, func(from string) bool { return p.role(from).Tap != nil && matches(from) })
 }
 
-// findUpstreamSource is like findUpstreamTap, but considers the record sources at which the role's records originate:
-// taps, and roles in mode: whole.
+// findUpstreamSource returns the alphabetically first record source that satisfies matches, among those at which the
+// role's records originate, or "" if there is none. Results are cached under searchName.
 func (p *Plan) findUpstreamSource(role, searchName string, matches func(from string) bool) string {
 	p.mu.Lock()
 	defer p.mu.Unlock()

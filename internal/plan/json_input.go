@@ -25,6 +25,8 @@ func (p *Plan) SkipsBlankLines(role string) bool {
 		}
 	}
 	index, reachesMerge := p.index, false
+	// feedsMerge has the roles upstream of those merges. The search stops at record sources, which are taps and whole-input
+	// roles, because their outputs are new records.
 	feedsMerge := index.Upstream(p.isRecordSource, merges...)
 	for _, e := range index.Out(role) {
 		switch to := p.role(e.To); {
@@ -38,6 +40,7 @@ func (p *Plan) SkipsBlankLines(role string) bool {
 }
 
 func (r *roleInfo) readsJSON() bool {
+	// A role with Document set passes its records to a program or an endpoint as JSON objects.
 	return r.Document != nil || r.stepTraits.ReadsJSON || r.sinkTraits.ReadsJSON || r.mergesJSON()
 }
 

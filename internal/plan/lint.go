@@ -2,6 +2,10 @@ package plan
 
 // Lint finds configurations that are valid, but would fail at run time or surprise the user. Each lintXxx method checks
 // one role, and returns messages that complete the sentence "role NAME ...". A block is a record of many lines.
+//
+// Many checks depend on the mode of a role's program. In mode: each, a new process starts for each record. In mode: line
+// and mode: frame, a long-running process responds to one line or one record at a time. In mode: whole, the program
+// runs once over all input.
 
 import (
 	"fmt"
@@ -52,14 +56,14 @@ func (p *Plan) Lint() (problems []Problem) {
 		r := p.role(name)
 		add := func(severity Severity, format string, args ...any) {
 			problems = append(problems, Problem{p.file.Position(name), severity, p.file.DeclaredName(name),
-				p.withDeclaredNames("role " + name + " " + fmt.Sprintf(format, args...))})
+				p.withDeclaredNames("role " + name + " " + fmt.Sprintf(format, args...))}) // Use the names from the user's file, where the plan has generated others.
 		}
 		tap, sink := r.tapTraits, r.sinkTraits
 		switch {
 		case r.Nodes < 2:
 		case tap.Unserved: // The tap's records come from weir put, and not from a node.
 			add(SeverityError, "is a tap that weir put feeds: no node serves it, so leave nodes out")
-		case tap.Sharable && !r.Shared:
+		case tap.Sharable && !r.Shared: // Several nodes could divide the input, but the user has not asked for that.
 			add(SeverityError, "is a tap with %d nodes, and each would read everything: set nodes: 1, or shared: true", r.Nodes)
 		case tap.Listens:
 			add(SeverityError, "is a tap with %d nodes that would listen on one port: set nodes: 1", r.Nodes)
@@ -105,7 +109,9 @@ func (p *Plan) Lint() (problems []Problem) {
 // lintWholeInput returns the errors of a role that needs its entire input before it can emit a result.
 func (p *Plan) lintWholeInput(name string) (messages []string) {
 	r, action := p.role(name), "runs its program"
-	if r.kind != KindWhole && r.kind != KindTotal { // neither a program in mode: whole nor the second role of an aggregate
+	// Only two kinds need their entire input. An aggregate is planned as two roles, of which KindTotal adds up the partial
+	// results of the other.
+	if r.kind != KindWhole && r.kind != KindTotal {
 		return nil
 	}
 	if r.kind == KindTotal {
@@ -133,8 +139,8 @@ func (p *Plan) lintCrossLineCommands(name string) (messages []string) {
 				"tee -a do, or write sink: {file: %s}", file, file)}
 		}
 		for _, c := range shellcmd.Commands(program.Exec, program.Sh) {
-			// Across marks a command that combines several lines, and Doubt one of which that is only suspected. A dd
-			// that gets here appends; otherwise it was reported above.
+			// Across marks a command whose output depends on several lines, and Doubt means that this is only suspected. dd is
+			// exempt, because it appends here: one that overwrites its file was reported above.
 			if c.Across && !c.Doubt && c.Name != "dd" {
 				return []string{fmt.Sprintf("runs %s for each batch of lines, not for all of them (%s): move it to a role of "+
 					"mode: whole upstream", c.Name, c.Why)}
@@ -183,7 +189,8 @@ func (r *roleInfo) lintProgram() []string {
 	commands := shellcmd.Commands(r.Exec, r.Sh)
 	var filterCommands []string
 	for _, c := range commands {
-		if len(c.OK) > 0 && !slices.Contains(filterCommands, c.Name) { // A command such as grep has extra success exit codes, because it may drop all lines.
+		// OK lists the nonzero exit codes that mean success. Only commands that drop lines, such as grep, have any.
+		if len(c.OK) > 0 && !slices.Contains(filterCommands, c.Name) {
 			filterCommands = append(filterCommands, c.Name)
 		}
 	}
@@ -213,6 +220,7 @@ func (p *Plan) lintInput(name string) (messages []string) {
 		}
 	}
 	// If applies is true, warnAboutTap warns about the first upstream tap that matches. format takes that tap's name.
+	// searchName is the key under which the results of the search are cached.
 	warnAboutTap := func(applies bool, searchName string, matches func(from string, source *roleInfo) bool, format string) {
 		if !applies {
 			return
@@ -221,9 +229,10 @@ func (p *Plan) lintInput(name string) (messages []string) {
 			warn(format, tap)
 		}
 	}
-	// A rejoin is a fork whose branches meet again before an ordered role. It needs single lines to preserve the order.
+	// Where the branches of a fork meet again before an ordered role (a rejoin), the order can only be restored if each
+	// record is a single line. linesNeededFor has the roles that must emit single lines for that reason.
 	emitsLinesForRejoin := func(from string) bool { return p.linesNeededFor[from] != rejoin{} }
-	alwaysGetsLines := r.Rate > 0 || r.Remember != nil
+	alwaysGetsLines := r.Rate > 0 || r.Remember != nil // A rate limit and the response cache work on single lines.
 	if from := p.upstreamForcedToLines(name); from != "" && r.Mode == topology.KindEach && !alwaysGetsLines {
 		warn("starts a process for each line, since %s, and that limits it to about 200 lines a second: use mode: line with a program that "+
 			"prints one line for each input line", p.linesNeededFor[from])

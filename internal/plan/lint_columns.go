@@ -12,6 +12,7 @@ import (
 // its input is unbounded, or each of its nodes sees different rows.
 func (p *Plan) lintInferredColumns(name string) []string {
 	r := p.role(name)
+	// key is the setting under which the sink's columns can be listed.
 	key := kinds.ColumnDeclarationKey(r.Sink)
 	if key == "" {
 		return nil

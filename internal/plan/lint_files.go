@@ -1,7 +1,11 @@
 package plan
 
-// This file has the lint checks for input and output names: records that are entire files, the templates by which sinks
-// name their files, and sinks whose output a tap of the same pipeline would read back.
+// This file has the lint checks for input and output names. They concern the templates by which sinks name their files,
+// sinks whose output a tap of the same pipeline would read back, and whole-file records, each of which holds an entire
+// file. The latter are unrelated to whole-input roles (`mode: whole`, KindWhole), which process all their input at once.
+//
+// In the traits of a tap or sink, Objects holds the patterns or the address of its S3 objects. The string that is
+// passed to findUpstreamTap only names the search, so that its results can be cached.
 
 import (
 	"fmt"
@@ -40,19 +44,19 @@ func (p *Plan) lintFiles(role string) (messages []string) {
 		report("looks up rows in a file that role %s writes: give each its own", writer)
 	}
 	afterWholeInput := p.downstreamOfMode[topology.KindWhole][role]
-	// The rest checks the name template of a sink that writes one file per record. Placeholders such as {name} need the
-	// headers of a whole-file record, which a program in mode: frame can also set.
+	// The rest checks RecordName, the name template of a sink that writes one file per record. Placeholders such as {name}
+	// need the headers of a whole-file record. A program in mode: frame, which prints JSON messages, can also set those.
 	if r.sinkTraits.RecordName == "" || fileTap != "" && !afterWholeInput || p.downstreamOfMode[topology.KindFrame][role] {
 		return messages
 	}
-	const seriesRemedy = "end the address with a name such as part-{n}.gz for objects of many lines"
+	const numberedObjectsRemedy = "end the address with a name such as part-{n}.gz for objects of many lines"
 	onlyLines := afterWholeInput || p.findUpstreamTap(role, "lines", func(tap string) bool { return !p.role(tap).tapTraits.WholeFiles }) != ""
 	remedy := "set records: file at the tap, or use {id}"
 	switch {
 	case r.sinkTraits.Objects != "" && onlyLines:
-		remedy = seriesRemedy
+		remedy = numberedObjectsRemedy
 	case r.sinkTraits.Objects != "":
-		remedy = seriesRemedy + ", or set records: file at the tap"
+		remedy = numberedObjectsRemedy + ", or set records: file at the tap"
 	case afterWholeInput:
 		remedy = "what mode: whole makes is none, so use {id}"
 	case onlyLines:
@@ -115,8 +119,9 @@ func (p *Plan) fileSinksMatching(globs []string) (sinks []string) {
 				sinks = append(sinks, p.sinkFiles[i].role)
 			}
 		}
-		// For a name that contains a time, fill the other placeholders with sample values (Typical), and test whether
-		// any name that the template can then produce matches the glob (Meets).
+		// datedSinkFiles are the sinks whose file names contain a time, so that no single name represents them. A Series is
+		// the set of names that a template can produce. Typical fills its placeholders other than the time with sample
+		// values, and Meets reports whether any of the remaining names matches a regular expression.
 		for _, sink := range p.datedSinkFiles {
 			names := fileseries.Series{Name: sink.path}.Typical()
 			prefixesOverlap := strings.HasPrefix(literal, names.Prefix()) || strings.HasPrefix(names.Prefix(), literal)
@@ -133,6 +138,7 @@ func (p *Plan) fileSinksMatching(globs []string) (sinks []string) {
 // name of an input of r, sorted. A tap skips everything that is named like an output, so it would miss that input.
 func (p *Plan) sinksHidingInput(r *roleInfo) (sinks []string) {
 	for _, pattern := range pipefile.ExpandBraces(slices.Concat(r.tapTraits.Globs, r.tapTraits.Objects)) {
+		// perLineSinks are the sinks that choose the file name or the encoding for each line.
 		for _, role := range p.perLineSinks {
 			s := p.role(role).sinkTraits
 			hidesFiles := s.File != "" && templateOverlapsPattern(pattern, s.File) && s.IsHiddenFromGlob(pattern)
@@ -189,7 +195,8 @@ func (p *Plan) tapsReadingSinkTopic(sink string, certainOnly bool) (taps []strin
 		return nil
 	}
 	topics := fileseries.Series{Name: s.Topic}
-	// A name that starts with a field could be almost anything, so replace the fields with sample values there too.
+	// A topic name may contain fields of the line. If it starts with one, it could be almost anything, so the fields are
+	// replaced with sample values even without certainOnly.
 	if certainOnly || topics.Prefix() == "" {
 		topics = topics.Typical()
 	}

@@ -23,7 +23,7 @@ func (r *roleInfo) lintURL() []string {
 	return []string{fmt.Sprintf("has {%s} in its URL, which is sent as it is: write {json:%[1]s} for that field of each line", m[1])}
 }
 
-// lintWildcardInPath warns about a tap whose key file contains a wildcard. Only the key glob expands wildcards.
+// lintWildcardInPath warns about a wildcard in a tap's "file" setting. Only the "glob" setting expands wildcards.
 func (p *Plan) lintWildcardInPath(name string) []string {
 	if !strings.ContainsAny(strings.TrimPrefix(p.role(name).tapTraits.File, p.file.Dir), "*?") {
 		return nil

@@ -75,13 +75,15 @@ func (p *Plan) lintBatch(name string) []string {
 // lintMergeAndOrder returns the errors that would keep a merge or an ordered role from collecting its input.
 func (p *Plan) lintMergeAndOrder(name string) (messages []string) {
 	r := p.role(name)
+	// blockSplittingEdge is a keyed edge that splits this role's blocks into lines on their way to a merge or an ordered
+	// role.
 	if e := p.blockSplittingEdge[name]; e != nil && r.Records == Blocks {
 		messages = append(messages, fmt.Sprintf("cuts blocks, which the key of %s takes apart before a merge or an order: set records: line", e))
 	}
 	if r.sinkTraits.Upserts && r.Nodes > 1 {
 		messages = append(messages, fmt.Sprintf("has upsert and %d nodes, but the later line can win only where one node writes in order: set nodes: 1",
 			r.Nodes))
-	} else if r.Order && r.Nodes > 1 && r.kind != KindOperator { // The further nodes of a stateful step only hold its replica, or stand by.
+	} else if r.Order && r.Nodes > 1 && r.kind != KindOperator { // KindOperator is a stateful step, whose further nodes only hold its replica or stand by.
 		messages = append(messages, fmt.Sprintf("has order: source and %d nodes, and each would have a part of the order: set nodes: 1", r.Nodes))
 	}
 	return messages
@@ -100,13 +102,15 @@ func (p *Plan) lintDocuments(role string) (messages []string) {
 // lintDedupe warns if the result of a dedupe depends on timing, or if its state grows without bound.
 func (p *Plan) lintDedupe(name string) (messages []string) {
 	r := p.role(name)
-	if !r.stepTraits.DropsRepeats {
+	if !r.stepTraits.DropsRepeats { // the role is not a dedupe step
 		return nil
 	}
-	if r.Expires && !r.stepTraits.Forgets { // The input is unbounded (Expires), but the dedupe has no time span after which it drops keys (Forgets).
+	// Expires means that the role's input is unbounded. Forgets means that the dedupe drops its keys after some time.
+	if r.Expires && !r.stepTraits.Forgets {
 		messages = append(messages, "keeps each key on disk for ever, and its input never ends: set within and time")
 	}
 	const timingWarning = "so timing decides which of their lines with one key is the first"
+	// Find where the role's records originate: the nearest taps and whole-input roles upstream.
 	sources := slices.Sorted(maps.Keys(p.index.Upstream(p.isRecordSource, name)))
 	sources = slices.DeleteFunc(sources, func(from string) bool { return !p.isRecordSource(from) })
 	switch {
@@ -137,8 +141,8 @@ func (p *Plan) lintCSVComparisons(name string) (messages []string) {
 		filters := p.role(e.To).stepTraits.Filters
 		for _, match := range numericComparisonPattern.FindAllStringSubmatchIndex(filters, -1) {
 			field, before := filters[max(match[2], match[4]):max(match[3], match[5])], filters[:match[0]]
-			converted := strings.Contains(before, "tonumber") || strings.Contains(before, "fromjson") || strings.Contains(before, "length")
-			if !slices.Contains(dialect.Numbers, field) && !(converted && strings.Count(before, field) > 0) {
+			mayBeNumeric := strings.Contains(before, "tonumber") || strings.Contains(before, "fromjson") || strings.Contains(before, "length")
+			if !slices.Contains(dialect.Numbers, field) && !(mayBeNumeric && strings.Count(before, field) > 0) {
 				stepByField[field] = e.To
 			}
 		}

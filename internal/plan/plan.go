@@ -51,14 +51,14 @@ type Plan struct {
 	file    *pipefile.File
 	runMode RunMode
 	// index looks up the edges and neighbors of a role.
-	index *topology.Index
-	roles map[string]*roleInfo
-	names []string // names of all roles, sorted
-	graphFacts
+	index      *topology.Index
+	roles      map[string]*roleInfo
+	names      []string // names of all roles, sorted
+	graphFacts          // results that need a traversal of the entire graph, computed once
 
 	mu sync.Mutex
-	// searchCache memoizes firstUpstreamLocked: for each search, the match that was found for each role. Protected by
-	// mu.
+	// searchCache memoizes searches for an upstream role that satisfies some condition. For each condition, it maps the
+	// role at which a search started to the role that was found. Protected by mu.
 	searchCache map[searchKey]map[string]string
 }
 
@@ -72,7 +72,7 @@ type roleInfo struct {
 	stepTraits step.Traits
 }
 
-// New returns the plan of a resolved file for a run mode. It does not modify f.
+// New returns the plan of a file for a run mode. The file must have been through Resolve. New does not modify it.
 func New(f *pipefile.File, runMode RunMode) *Plan {
 	f = f.Clone()
 	runMode.adaptFile(f)
@@ -162,8 +162,9 @@ func (r *roleInfo) inputPatterns() []string {
 // readsFiles reports whether the role is a tap of files or objects.
 func (r *roleInfo) readsFiles() bool { return r.tapTraits.File != "" || len(r.inputPatterns()) > 0 }
 
-// assemblyMode returns which records the role waits for before it processes one: the other parts of a merge, or the
-// records that the tap read earlier. It returns "" for a role that waits for neither.
+// assemblyMode returns which records the role waits for before it processes one. A merge waits for the other parts of
+// the fork (GatherParts), and an ordered role for the records that the tap read earlier (GatherOrder). The result is ""
+// for a role that waits for neither.
 func (r *roleInfo) assemblyMode() topology.Gather {
 	switch {
 	case r.Merge != nil:

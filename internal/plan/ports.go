@@ -1,8 +1,7 @@
 package plan
 
-// This file validates the edges that start at the ports (named outputs) of built-in steps. The Raft log represents a
-// step as a role written in Go, which may use any port, so only the pipeline file has enough information for these
-// checks.
+// This file validates the edges that start at the ports (named outputs) of built-in steps. The graph in the Raft log
+// does not say which ports a step has, so only the pipeline file has enough information for these checks.
 
 import (
 	"cmp"
@@ -19,11 +18,14 @@ import (
 func (p *Plan) checkPorts() (problems topology.Problems) {
 	for _, name := range p.names {
 		r, edges := p.role(name), p.index.Out(name)
+		// A whole-input program with ordered input has no named ports.
 		if i := slices.IndexFunc(edges, func(e topology.Edge) bool { return e.Port != "" }); i >= 0 &&
 			r.runsProgram() && r.Mode == topology.KindWhole && r.Order {
 			problems = append(problems, topology.Problem{Role: name, Text: "role " + name + " has no port " + edges[i].Port + ": it has none"})
 		}
-		if r.Step == nil || r.kind == KindTotal || len(edges)+len(p.index.In(name)) == 0 { // KindTotal is the generated second role of an aggregate.
+		// Skip roles that are not steps or have no edges. Also skip KindTotal, the role that weir generates to combine the
+		// partial results of an aggregate.
+		if r.Step == nil || r.kind == KindTotal || len(edges)+len(p.index.In(name)) == 0 {
 			continue
 		}
 		if text := cmp.Or(stepEdgeProblem(r.stepTraits, name, edges), p.jobResultProblem(name)); text != "" {
@@ -39,11 +41,12 @@ func (p *Plan) jobResultProblem(name string) string {
 	s := p.role(name).stepTraits
 	isResultSink := func(role string) bool { return p.role(role).sinkTraits.Results }
 	switch {
-	case !s.Sums && !s.Stateful, !slices.ContainsFunc(slices.Collect(maps.Keys(p.Downstream(name))), isResultSink): // Sums marks an aggregate.
+	// Sums marks an aggregate, and Stateful another step with state.
+	case !s.Sums && !s.Stateful, !slices.ContainsFunc(slices.Collect(maps.Keys(p.Downstream(name))), isResultSink): // Sums marks an aggregate, and Stateful another step with state.
 		return ""
 	case s.Sums:
 		return "is an aggregate, whose rows belong to no job, and leads to sink: result: use a jq filter within the job's document"
-	case s.DropsRepeats:
+	case s.DropsRepeats: // a dedupe step
 		return "has dedupe, whose lines belong to no job, and leads to sink: result: use unique_by in a jq filter within the job's document"
 	}
 	return "has " + s.Name + ", whose lines belong to no job, and leads to sink: result: use a jq filter within the job's document"
@@ -67,7 +70,9 @@ func (p *Plan) GoRoles() []string {
 
 // stepEdgeProblem describes the first problem with the outgoing edges of a step, or returns "" if there is none.
 func stepEdgeProblem(s step.Traits, role string, edges []topology.Edge) string {
-	ports := s.Routes // the ports that the step's routes define; each needs an edge, unlike those in s.Ports
+	// Routes lists the ports to which the user's conditions send lines, and each of them needs an edge. s.Ports lists the
+	// ports that are built into the step, whose edges are optional.
+	ports := s.Routes
 	used := make(map[string]bool)
 	for _, e := range edges {
 		used[e.Port] = true

@@ -1,11 +1,19 @@
 package plan
 
-// weir apply can change a pipeline's graph while nodes are running. The pipeline in the cluster's Raft log (called
-// logged here) then differs from the file that a node read at startup. The methods in this file derive decisions from
-// the logged graph. They take the details of taps from the node's file, or from the plan fingerprint that is stored in
-// the log.
+// weir apply can change a pipeline's graph while nodes are running. The pipeline in the cluster's Raft log, called the
+// logged pipeline here, then differs from the file that a node read at startup. The methods in this file derive
+// decisions from the logged graph. They take the details of taps from the node's file, or from the Fingerprint in the
+// log, which summarizes the plan of the file that was applied.
 //
-// A feed (window.Feed) describes how event time advances in one input of a stateful step.
+// A feed (window.Feed) describes how event time advances in one input of a stateful step. Its Kind is one of:
+//
+//   - KindStream: one unbounded sequence of lines.
+//   - KindBounded: finite input, which holds all windows open until it ends.
+//   - KindFollowed: several files that grow concurrently.
+//   - KindWatched: files that are complete when they arrive.
+//   - KindWindowRows: the result rows of an upstream window.
+//
+// The log represents a stateful step as a whole-input role (topology.KindWhole) that is ordered (topology.GatherOrder).
 
 import (
 	"fmt"
@@ -23,8 +31,9 @@ import (
 func (p *Plan) LoggedFeeds(logged topology.Pipeline, name string) map[string]window.Feed {
 	index := logged.Index()
 	fingerprint, _ := ParseFingerprint(logged.Basis) // Basis is the encoded fingerprint. Without one, only the node's file describes the taps.
-	// Records originate at taps and at roles in mode: whole, for which Kind.Reads is true.
+	// Kind.Reads is true for the roles at which records originate: taps, whole-input roles and stateful steps.
 	isRecordSource := func(role string) bool { return loggedRole(logged, role).Kind.Reads() }
+	// Of those, a dedupe only forwards the lines that it receives, so the search for feeds continues upstream of it.
 	createsNewLines := func(role string) bool {
 		return isRecordSource(role) && !step.KindOfRole(loggedRole(logged, role)).Stateful
 	}
@@ -33,22 +42,23 @@ func (p *Plan) LoggedFeeds(logged topology.Pipeline, name string) map[string]win
 	for from := range index.Upstream(createsNewLines, name) {
 		var feed window.Feed
 		switch r := loggedRole(logged, from); {
-		// If the log has no settings, each node's file decides, except for a tap that weir put feeds.
+		// If the log has no settings for a role, the node's file decides. The exception is a tap whose records clients push
+		// with the command `weir put` (r.Put).
 		case !isRecordSource(from), r.Settings == nil && !r.Put:
 			continue
 		case r.Kind == topology.KindTap:
 			feed = p.loggedTapFeed(fingerprint, r, name)
 		case !createsNewLines(from):
-			feed.Dedupes = true
+			feed.Dedupes = true // The input is a dedupe step.
 		case isLoggedStatefulStep(r) && sendsOnlyRows(index, isRecordSource, from, name):
 			feed.Kind = window.KindWindowRows
-		case !isLoggedStatefulStep(r) && r.Settings["every"] == "":
+		case !isLoggedStatefulStep(r) && r.Settings["every"] == "": // a whole-input role that emits once, not periodically
 			feed.Kind = window.KindBounded
 		}
 		localFeed, inLocalFile := p.role(name).Feeds[from]
 		loggedSuspends, inFingerprint := fingerprint.suspendsAtEnd(index, from)
-		// Suspends means that the input's end is only a pause until the next run. If the file and the log disagree about
-		// that, the pause may never come (MayRunOn).
+		// Suspends means that the input's end is only a pause until the next run. MayRunOn means that the input may continue
+		// without that pause, because the file and the log disagree about Suspends.
 		feed.Suspends = localFeed.Suspends || loggedSuspends || feed.Suspends
 		feed.MayRunOn = inLocalFile && inFingerprint && localFeed.Suspends != loggedSuspends
 		feeds[from] = feed
@@ -86,6 +96,8 @@ func (f Fingerprint) suspendsAtEnd(index *topology.Index, name string) (suspends
 // and either may be newer. In that case it returns the feed that cannot stall a window.
 func (p *Plan) loggedTapFeed(fingerprint Fingerprint, tap topology.Role, to string) window.Feed {
 	localFeed, known := p.role(to).Feeds[tap.Name]
+	// The node's file may define the tap without connecting it to that role. Use that definition if the tap resumes from a
+	// checkpoint, or is or may be unbounded.
 	if t := p.role(tap.Name); !known && (t.tapTraits.Resumes || t.tapTraits.Endless || t.mayBeUnbounded()) {
 		localFeed = p.TapFeed(tap.Name)
 		known = true
@@ -96,12 +108,13 @@ func (p *Plan) loggedTapFeed(fingerprint Fingerprint, tap topology.Role, to stri
 	case storedFeed != nil:
 		return *storedFeed
 	}
-	// The partitions of a tap that weir put feeds never appear in the Raft log (Unclaimed).
+	// Unclaimed means that no node claims the tap's partitions, so they never appear in the Raft log. That is so if its
+	// records come from `weir put`.
 	return window.Feed{Kind: window.KindStream, Unclaimed: tap.Put}
 }
 
-// LoggedKeysExpire reports whether the keys of a dedupe expire while input arrives. It is pipefile.Role.Expires for the
-// logged pipeline, which may have gained an unbounded tap.
+// LoggedKeysExpire reports whether the keys of a dedupe expire while input arrives. They do if the node's file implies it
+// (Role.Expires), or if the logged pipeline has gained an unbounded tap upstream of the dedupe.
 func (p *Plan) LoggedKeysExpire(logged topology.Pipeline, name string) bool {
 	fingerprint, _ := ParseFingerprint(logged.Basis)
 	for from := range logged.Index().Upstream(nil, name) {
@@ -115,8 +128,9 @@ func (p *Plan) LoggedKeysExpire(logged topology.Pipeline, name string) bool {
 }
 
 // LoggedHoldsAcks reports whether a stateful step of the logged pipeline must delay each ack until the roles downstream
-// have acked; see HoldsAcks. A window infers from a tap's acks that it has received a complete file, so a dedupe between
-// the two must not ack before the window does.
+// have acked. It must if there is no data directory, or if an ack signals completion: of a job, or of a file. A window
+// infers from a tap's acks that it has received a complete file, so a dedupe between the two must not ack before the
+// window does.
 func (p *Plan) LoggedHoldsAcks(logged topology.Pipeline, name string) bool {
 	downstream := logged.Index().Downstream(nil, name)
 	feedsWindow := slices.ContainsFunc(logged.Roles, func(r topology.Role) bool {
@@ -125,8 +139,9 @@ func (p *Plan) LoggedHoldsAcks(logged topology.Pipeline, name string) bool {
 	return p.HoldsAcks(name, ReceivesJobsIn(logged, name) || feedsWindow && hasAckTerminatedFeed(p.LoggedFeeds(logged, name)))
 }
 
-// WithLoggedStatefulSteps returns a plan in which a tap of several files provides the file headers that the stateful
-// steps of the logged pipeline need. It returns p itself if the tap already provides them.
+// WithLoggedStatefulSteps returns a plan in which a tap of several files provides the record headers that the stateful
+// steps of the logged pipeline need: the name of each record's file, and the list of all files. It returns p itself if
+// the tap already provides them.
 func (p *Plan) WithLoggedStatefulSteps(logged topology.Pipeline, tap string) *Plan {
 	if kind := p.TapFeed(tap).Kind; p.Kind(tap) != KindTap || kind != window.KindFollowed && kind != window.KindWatched {
 		return p
@@ -159,7 +174,7 @@ func (p *Plan) fileHeaderFlags(tap string) [2]bool {
 // The runner restarts the role when this string changes.
 func (p *Plan) StartupDependencies(logged topology.Pipeline, name string) string {
 	switch p.Kind(name) {
-	case KindOperator:
+	case KindOperator: // a stateful step
 		return fmt.Sprint(loggedRole(logged, name).Settings, p.LoggedKeysExpire(logged, name), p.LoggedHoldsAcks(logged, name), ReceivesJobsIn(logged, name))
 	case KindTap:
 		return fmt.Sprint(p.WithLoggedStatefulSteps(logged, name).fileHeaderFlags(name))

@@ -3,6 +3,9 @@ package plan
 // This file decides what each role does when a pipeline runs a second time, restarts, or replays dead letters. The hard
 // case is a totaling role, which computes one result from its entire input, as an aggregate or sort does: it must
 // neither count a line twice nor replace a complete total with a partial one.
+//
+// An aggregate in the pipeline file becomes two roles in the plan. The first computes partial results. The second, of
+// KindTotal, adds them up, and so is the aggregate's "state owner". Any other role is its own state owner.
 
 import (
 	"fmt"
@@ -32,7 +35,7 @@ const (
 	// Behaviors of totaling roles. They also apply to replayed dead letters.
 	RerunSeparateResult   RerunBehavior = "gives a result of the new lines"
 	RerunCumulativeResult RerunBehavior = "gives a result of all lines so far"
-	RerunRejectsInput     RerunBehavior = "refuses new lines" // Neither of the other two would be correct for all sinks.
+	RerunRejectsInput     RerunBehavior = "refuses new lines" // Neither a separate nor a cumulative result would be correct for all sinks.
 
 	// Behaviors of sinks.
 	RerunAppends           RerunBehavior = "appends"
@@ -51,7 +54,7 @@ func (p *Plan) rerunBehavior(name string) RerunBehavior {
 		return RerunReadsOnlyNew
 	case r.kind == KindTap && (r.tapTraits.Resumes && p.runMode.DataDir || p.commitsExternally(name)):
 		return RerunResumes
-	case r.tapTraits.SkipsOld:
+	case r.tapTraits.SkipsOld: // Without a stored position, the tap starts at the current end of its input.
 		return RerunReadsOnlyNew
 	case r.kind == KindTap:
 		return RerunStartsOver
@@ -65,17 +68,17 @@ func (p *Plan) rerunBehavior(name string) RerunBehavior {
 		return p.LateInputPolicy(name)
 	case r.sinkTraits.Upserts:
 		return RerunUpserts
-	case r.kind != KindSink, r.Sink.Discard, r.sinkTraits.Results:
+	case r.kind != KindSink, r.Sink.Discard, r.sinkTraits.Results: // A Results sink only returns each record to the submitter of its job.
 		return RerunStateless
-	case r.sinkTraits.RecordName != "":
+	case r.sinkTraits.RecordName != "": // The sink writes a file or object for each record.
 		return RerunAddsFiles
 	case r.sinkTraits.File == "", r.sinkTraits.Rotates, r.Sink.Append, p.runMode.DataDir:
 		return RerunAppends
 	case p.runMode.Keep: // The user asked to keep the file of the earlier run.
 		return RerunRenamesFile
-	case p.upstreamTaps(name).Continues:
+	case p.upstreamTaps(name).Continues: // A tap continues from an offset that is stored outside weir.
 		return RerunAppends
-	case fileseries.HasField(r.sinkTraits.File):
+	case fileseries.HasField(r.sinkTraits.File): // The file name contains a field of the line, so there is a file for each value.
 		return RerunReplacesSomeFiles
 	}
 	return RerunReplacesFile
@@ -88,8 +91,8 @@ func (p *Plan) MayRepeatInput(name string) bool {
 	return r.kind == KindTap && !r.tapTraits.Resumes && !r.tapTraits.Endless
 }
 
-// IsTotaling reports whether a role computes one result from its entire input: it is the second role of an aggregate or
-// has mode: whole, and it has no period (the key every).
+// IsTotaling reports whether a role computes one result from its entire input. Such a role is the second role of an
+// aggregate or has mode: whole, and does not emit periodically, as it would with the setting "every".
 func (p *Plan) IsTotaling(name string) bool {
 	r := p.role(name)
 	return (r.kind == KindTotal || r.kind == KindWhole) && r.Every == 0
@@ -99,6 +102,7 @@ func (p *Plan) IsTotaling(name string) bool {
 // input before they have emitted a result for it.
 func (p *Plan) FeedsWholeInputRole(name string) bool {
 	for downstream := range p.Downstream(name) {
+		// stepTraits.Stateful marks the other kind of role with state: a stateful step, such as dedupe.
 		if r := p.role(downstream); r.kind.HasState() && !r.stepTraits.Stateful {
 			return true
 		}
@@ -117,8 +121,9 @@ func (p *Plan) commitsExternally(tap string) bool {
 	return p.role(tap).tapTraits.Commits && !p.hasVolatileAcks(tap)
 }
 
-// upstreamTaps summarizes how the taps upstream of a sink behave in a second run without stored positions: whether some
-// cannot deliver their lines again (Fleeting), continue from an offset outside weir, or restart from the beginning.
+// upstreamTaps summarizes how the taps upstream of a sink behave in a second run without stored positions. Fleeting
+// means that some cannot deliver their lines again. Continues means that some continue from an offset outside weir, and
+// Restarts that some read from the beginning again.
 func (p *Plan) upstreamTaps(sink string) (taps connector.UpstreamTaps) {
 	taps.Fleeting = p.hasUnrepeatableInput(sink)
 	for name := range p.Upstream(sink) {
@@ -206,7 +211,8 @@ func (p *Plan) downstreamTotals(tap string) (c connector.Counted) {
 	return c
 }
 
-// declaredRoleOf returns the user-declared role whose state stateOwner holds. It is the inverse of StateOwner.
+// declaredRoleOf returns the role in the pipeline file that a state owner belongs to. For the second role of an
+// aggregate, that is the first. It is the inverse of StateOwner.
 func (p *Plan) declaredRoleOf(stateOwner string) string {
 	if p.Kind(stateOwner) == KindTotal {
 		return p.index.In(stateOwner)[0].From

@@ -12,12 +12,14 @@ import (
 )
 
 // IrreversibleOutputs describes the output that --from-start cannot undo. That flag discards a pipeline's progress and
-// its files of lines, but not rows in a table or messages in a topic. There is one message for each such sink.
+// the text files that its sinks wrote, but not rows in a table or messages in a topic. There is one message for each
+// such sink.
 func (p *Plan) IrreversibleOutputs() (messages []string) {
 	const twice = "so it gets the same lines again"
 	for _, name := range p.Roles() {
 		var output string
 		switch r := p.role(name); {
+		// These sinks leave nothing to report. Results marks a sink that returns records to the submitters of jobs.
 		case r.kind != KindSink, r.sinkTraits.File != "", r.sinkTraits.Stdout, r.sinkTraits.Results, r.Sink.Discard:
 			continue
 		case r.sinkTraits.Upserts:
@@ -26,6 +28,7 @@ func (p *Plan) IrreversibleOutputs() (messages []string) {
 			output = fmt.Sprintf("the rows in %s, %s", kinds.DescribeDestination(r.Sink), twice)
 		case r.sinkTraits.Topic != "":
 			output = fmt.Sprintf("the records in topic %s, %s", r.sinkTraits.Topic, twice)
+		// RecordName is set if each record becomes a file or an object. Objects is an address in an object store.
 		case r.sinkTraits.RecordName != "" && r.sinkTraits.Objects != "":
 			output = fmt.Sprintf("the objects at %s: this run replaces those with the same key, and no others", r.sinkTraits.Objects)
 		case r.sinkTraits.RecordName != "":
@@ -47,7 +50,8 @@ func (p *Plan) hasUnrepeatableInput(sink string) bool {
 	s := p.role(sink)
 	accumulatesRuns := s.kind == KindSink && (s.Sink.Append || s.sinkTraits.Rotates)
 	for name := range p.Upstream(sink) {
-		// Jobs are not repeated, nor is the input of a tap that starts at its current end (SkipsOld).
+		// Submitted jobs are never delivered again. Neither is the input of a tap that starts at its current end (SkipsOld), or
+		// of an unbounded tap that stores no position to resume from.
 		if r := p.role(name); r.kind == KindTap && (r.tapTraits.Jobs != nil || r.tapTraits.SkipsOld ||
 			!r.tapTraits.Resumes && (r.tapTraits.Endless || accumulatesRuns)) {
 			return true
@@ -68,9 +72,9 @@ func (p *Plan) DeadLetterNotice(count int) string {
 	return fmt.Sprintf("the dead letters of earlier runs are dropped, %d in all, since their lines are read again", count)
 }
 
-// MultiFileSnapshotSinks returns the sinks that write several files or objects which, in a run without stored
-// positions, are meant to hold the result of exactly one pass over the entire input. Files left by an earlier run would
-// be stale.
+// MultiFileSnapshotSinks returns the sinks whose output is a snapshot that consists of several files or objects. A
+// snapshot is the result of reading the entire input exactly once. When a run starts without stored positions, any files
+// that an earlier run left in such an output are therefore stale.
 func (p *Plan) MultiFileSnapshotSinks() []string {
 	return slices.DeleteFunc(p.Roles(), func(name string) bool {
 		r := p.role(name)
@@ -79,8 +83,10 @@ func (p *Plan) MultiFileSnapshotSinks() []string {
 		writesSeveralFiles := filePerRecord || r.sinkTraits.Objects != "" ||
 			r.sinkTraits.File != "" && (r.sinkTraits.Shown != r.sinkTraits.File || strings.Contains(r.sinkTraits.File, "{node}"))
 		taps := p.upstreamTaps(name)
-		// No tap rereads its input, so each run may deliver different lines, as with stdin.
+		// Restarts is true if some tap delivers all its input again. Without one, each run may bring different lines, as with
+		// stdin, so the files of several runs belong together.
 		accumulatesRuns := (r.sinkTraits.Rotates || filePerRecord) && !taps.Restarts
+		// Continues is true if some tap may resume from a position that it committed outside weir, such as a Kafka offset.
 		return !writesSeveralFiles || r.Sink.Append || taps.Continues || accumulatesRuns
 	})
 }

@@ -2,6 +2,9 @@ package plan
 
 // The queries in this file help a run decide whether it can finish the work that an interrupted run left in its data
 // directory, and whether a run with failing roles produced any output at all.
+//
+// weir splits each aggregate into two roles. The first computes partial sums. The second, its "total" (KindTotal), stores
+// them and adds them up at the end of the input, or at the end of each period if the key `every` sets one.
 
 import (
 	"crypto/sha256"
@@ -20,13 +23,13 @@ import (
 func (p *Plan) ResumeHashes() (idHash, totalsHash string, upstreamHashes map[string]string) {
 	idInputs, totals := []any{p.file.Pipeline.Graph.String()}, []any{}
 	upstreamHashes = make(map[string]string)
-	for _, logged := range p.file.Pipeline.Roles {
-		name, r := logged.Name, p.role(logged.Name)
-		idInputs = append(idInputs, name, logged.Send)
+	for _, graphRole := range p.file.Pipeline.Roles {
+		name, r := graphRole.Name, p.role(graphRole.Name)
+		idInputs = append(idInputs, name, graphRole.Send)
 		if r.Step != nil {
 			idInputs = append(idInputs, r.Step, r.Records)
 		}
-		if r.kind == KindTotal && r.Every == 0 { // the second role of an aggregate, without a period
+		if r.kind == KindTotal && r.Every == 0 { // a total that emits only at the end of its input
 			totals = append(totals, name, r.Step)
 		}
 		if r.kind == KindSink || r.kind.HasState() {
@@ -74,7 +77,8 @@ func (p *Plan) DownstreamUntilTotals(tap string) []string {
 // CountsIncrementally reports whether a role adds each line to its state on arrival, as a window over unbounded input
 // does.
 func (p *Plan) CountsIncrementally(name string) bool {
-	return p.Kind(name) == KindOperator && !p.role(name).stepTraits.DropsRepeats // any stateful step but a dedupe
+	// KindOperator is a stateful step that emits while input arrives. DropsRepeats marks a dedupe, which does not count.
+	return p.Kind(name) == KindOperator && !p.role(name).stepTraits.DropsRepeats
 }
 
 // AllPathsPassThrough reports whether every path from a tap to a sink contains one of the roles. It is false for no

@@ -1,7 +1,8 @@
 package plan
 
-// An upsert replaces a row, but can neither add to it nor delete it. A table of totals therefore becomes wrong if a
-// later run sees only part of the input, or no longer produces a row. Package upsertcheck detects both cases at run
+// A total is a result that a role computes from its entire input, such as a count for each key. A sink may upsert totals
+// into a table. An upsert replaces a row, but can neither add to it nor delete it. The table therefore becomes wrong if
+// a later run sees only part of the input, or no longer produces a row. Package upsertcheck detects both cases at run
 // time, and this file finds the roles that it must observe.
 
 import (
@@ -29,19 +30,22 @@ func (p *Plan) UpsertInputs(sink string) (u UpsertInputs) {
 		return u
 	}
 	rereadsAll := true
+	// Visit the roles upstream of the sink, without searching beyond a role that computes a total (IsTotaling).
 	for _, name := range slices.Sorted(maps.Keys(p.index.Upstream(p.IsTotaling, sink))) {
 		switch {
-		case p.IsTotaling(name) && p.reachableVia(name, isResultEdge)[sink]:
+		case p.IsTotaling(name) && p.reachableVia(name, isResultEdge)[sink]: // Its regular output reaches the sink, not just its dead letters or stderr.
 			u.Totals = append(u.Totals, name)
-			// A program may omit a row, and so may any role between a total and the sink.
+			// The program of a whole-input role (KindWhole) may omit a row, and so may any role between a total and the sink.
 			u.MayLose = u.MayLose || p.Kind(name) == KindWhole || slices.ContainsFunc(p.index.Out(name), func(e topology.Edge) bool { return e.To != sink })
-			rereadsAll = rereadsAll && p.LateInputPolicy(name) == RerunSeparateResult // The role keeps no lines of earlier runs.
+			// RerunSeparateResult means that the role keeps no lines of earlier runs, so each run gives a result of its own.
+			rereadsAll = rereadsAll && p.LateInputPolicy(name) == RerunSeparateResult
 		case p.Kind(name) == KindTap: // The lines of this tap bypass the roles in Totals.
 			rereadsAll = false
 		}
 	}
 	if rereadsAll && u.Totals != nil {
 		upstream := p.Upstream(sink)
+		// RepeatingTaps are the taps that store no position, such as stdin. Keep those that feed this sink.
 		u.Repeaters = slices.DeleteFunc(p.RepeatingTaps(), func(tap string) bool { return !upstream[tap] })
 		u.MayLose = true
 	}
@@ -49,7 +53,8 @@ func (p *Plan) UpsertInputs(sink string) (u UpsertInputs) {
 }
 
 // NeedsInputSample reports whether a tap must store a sample of its lines, so that a later run can verify that it
-// received them again. That applies to the Repeaters of any sink.
+// received them again. That applies if the totals of any upsert sink rely on the tap to deliver its entire input in
+// each run (UpsertInputs.Repeaters).
 func (p *Plan) NeedsInputSample(tap string) bool {
 	return p.MayRepeatInput(tap) && slices.ContainsFunc(p.names, func(sink string) bool { return slices.Contains(p.UpsertInputs(sink).Repeaters, tap) })
 }

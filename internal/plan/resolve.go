@@ -19,6 +19,7 @@ import (
 //
 // A non-nil error is of type topology.Problems.
 func Resolve(f *pipefile.File) error {
+	// A live window is a windowed aggregate over unbounded input.
 	for _, name := range buildPlan(f, RunMode{}).findLiveWindows() {
 		f.MakeStateful(name)
 	}
@@ -35,8 +36,8 @@ func Resolve(f *pipefile.File) error {
 	}
 	for _, name := range p.names {
 		r := p.role(name)
-		r.Expires = p.keysExpire(name)
-		if r.kind == KindOperator { // a stateful step
+		r.Expires = p.keysExpire(name) // whether the keys of a dedupe expire while input arrives
+		if r.kind == KindOperator {    // a stateful step
 			r.Feeds = p.upstreamFeeds(name) // how event time advances in each upstream role
 		}
 		if r.tapTraits.Schedule.Cron != "" {
@@ -50,19 +51,19 @@ func Resolve(f *pipefile.File) error {
 
 // toTopologyRole returns the role in the form that the Raft log stores.
 func (r *roleInfo) toTopologyRole(name string) topology.Role {
-	logged := topology.Role{
+	role := topology.Role{
 		Name: name, Kind: r.Kind(), Records: r.Records, AnyRecords: r.AnyRecords,
 		Send: r.Send, Needs: r.Needs, Gather: r.assemblyMode(),
-		Shared: r.Shared, Takeover: r.Takeover, Put: r.tapTraits.Unserved, // Put: the tap's records come from weir put.
-		Jobs: r.tapTraits.Jobs, Origin: r.Origin && r.tapTraits.Unserved, CSV: r.tapTraits.Unserved && r.Tap.CSV,
+		Shared: r.Shared, Takeover: r.Takeover, Put: r.tapTraits.Unserved, // A tap that no node serves (Unserved) gets its records from weir put.
+		Jobs: r.tapTraits.Jobs, Origin: r.Origin && r.tapTraits.Unserved, CSV: r.tapTraits.Unserved && r.Tap.CSV, // Origin: records say where in the input they came from.
 	}
 	switch r.kind { // Nodes is the number of nodes over which the role's keys are partitioned.
 	case KindOperator:
-		logged.Nodes = 1 // Additional nodes hold the replica, or stand by.
-	case KindWhole, KindTotal:
-		logged.Nodes = r.Nodes
+		role.Nodes = 1 // Additional nodes hold the replica, or stand by.
+	case KindWhole, KindTotal: // a whole-input role, or the role that computes an aggregate's total
+		role.Nodes = r.Nodes
 	}
-	return logged
+	return role
 }
 
 // validate returns all problems of the pipeline as topology.Problems, without duplicates, or nil if there are none.
@@ -70,6 +71,7 @@ func (p *Plan) validate() error {
 	graphProblems, _ := errors.AsType[topology.Problems](p.file.Pipeline.Validate())
 	var problems topology.Problems
 	for _, problem := range slices.Concat(graphProblems, p.checkPorts()) {
+		// Report the problem under the role names that the user wrote, and not those that splitting an aggregate has generated.
 		problem = topology.Problem{Role: p.file.DeclaredName(problem.Role), Text: p.withDeclaredNames(problem.Text)}
 		if !slices.Contains(problems, problem) {
 			problems = append(problems, problem)

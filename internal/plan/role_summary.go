@@ -25,8 +25,8 @@ type RoleSummary struct {
 	State    Storage
 	StateWhy string
 
-	// AcksEnd lists the origins of the role's acks: the roles whose acks it waits for before it acks, sorted. It
-	// contains only the role itself if acks originate there.
+	// AcksEnd lists the roles at which the role's wait for acks ends, sorted. Those are the sinks and roles with state that
+	// ack a record without waiting for any other role. If the role is itself one of them, it is the only entry.
 	AcksEnd []string
 
 	Order    Order
@@ -122,7 +122,7 @@ func (p *Plan) chooseStorage(name string) (_ Storage, reason string) {
 		return StorageNone, ""
 	case r.kind == KindOperator:
 		return StorageShards, "it stores its state and its output in one commit"
-	// The role does not set copies, so the cluster's nodes give it two; see pipefile.FromShippedRole.
+	// On a remote cluster, a role that sets neither `copies` nor `local` gets two replicas, which requires shards.
 	case p.runMode.Place == RemoteCluster && r.Copies == 0 && !r.Local:
 		return StorageShards, "a run on a cluster outlives the loss of a node"
 	}
@@ -134,15 +134,19 @@ func (p *Plan) chooseStorage(name string) (_ Storage, reason string) {
 }
 
 // HoldsAcks reports whether a stateful step, such as dedupe, acks a line only after the roles downstream have acked it.
-// It must do so without a data directory, because nothing else would have the line after a crash. It must also do so if
-// acksSignalCompletion is true, which means that an ack finishes a job or signals to a window that a file is complete.
+// It must do so without a data directory, because nothing else would have the line after a crash.
+//
+// It must also do so if acksSignalCompletion is true, which means that an early ack would falsely report work as
+// complete. An ack may finish a job, or tell a windowed aggregate downstream that all lines of a file have arrived.
 func (p *Plan) HoldsAcks(name string, acksSignalCompletion bool) bool {
 	return p.role(name).stepTraits.Stateful && (acksSignalCompletion || !p.runMode.DataDir)
 }
 
 // acksSignalCompletion computes the argument of HoldsAcks from the graph of the file.
 func (p *Plan) acksSignalCompletion(name string) bool {
-	feedsWindow := p.index.Upstream(nil, p.liveWindows...)[name] // A live window is a windowed aggregate over unbounded input.
+	// The live windows are the windowed aggregates over unbounded input. Feeds describes the inputs that reach this role.
+	// An input is ack-terminated if such an aggregate relies on acks to detect that a part of it, such as a file, has ended.
+	feedsWindow := p.index.Upstream(nil, p.liveWindows...)[name]
 	return p.ReceivesJobs(name) || feedsWindow && hasAckTerminatedFeed(p.role(name).Feeds)
 }
 

@@ -35,17 +35,18 @@ type RunMode struct {
 	RunName string
 	// DataDir is true if the nodes have data directories.
 	DataDir bool
-	// Trial is true if the taps deliver only samples, which no later run continues, as under --dry and weir sim.
+	// Trial is true for a trial run, as under --dry and weir sim. Its taps deliver only samples, and no later run resumes it.
 	Trial bool
-	// Keep is true if a sink renames the file of an earlier run instead of replacing it.
+	// Keep is true if a sink keeps the output file of an earlier run under another name, instead of replacing it.
 	Keep bool
 	// Memory is the memory of each node in bytes if all nodes are in this process, and 0 otherwise. If it is set, taps
 	// size their blocks (records of many lines) for this machine.
 	Memory int64
-	// Spread is true if the taps feed a cluster, and size their blocks for its workers. Such a run is never resumed.
+	// Spread is true if the taps in this process send their records to the workers of a cluster, and size their blocks for
+	// those. Such a run is never resumed.
 	Spread bool
-	// Prune allows roles to omit the fields that no later step reads. It requires a single node that runs all roles
-	// exactly as they were assembled.
+	// Prune allows roles to omit the fields that no later step reads. It requires that a single node runs all roles, and
+	// that the caller does not alter them after package assemble has built them.
 	Prune bool
 	// Together is true if output is contiguous: the caller supplies sinks that store the records of each source one
 	// after another, without interleaving, as the sink of weir mapreduce does.
@@ -63,7 +64,8 @@ type Machine struct {
 // adaptFile modifies f so that it can run in this mode.
 func (m RunMode) adaptFile(f *pipefile.File) {
 	f.Pipeline.Name = cmp.Or(m.RunName, f.Pipeline.Name)
-	// The other targets run the pipeline once, immediately, so remove a schedule that would start runs.
+	// Only long-running nodes follow a schedule. The other targets run the pipeline once, immediately, so remove a schedule
+	// that starts runs (Reads), as opposed to one that submits jobs.
 	if m.Place != LongRunning && f.Pipeline.Schedule.Reads() {
 		f.Pipeline.Schedule = topology.Schedule{}
 	}
@@ -78,8 +80,8 @@ func (m RunMode) adaptFile(f *pipefile.File) {
 // AdaptToSingleNode modifies f so that one node with the given number of CPUs can serve all roles.
 //
 // A program or an endpoint may spend its time waiting, so its role gets the combined processes and capacity of all the
-// nodes that the file requests. The exception is a long-running program with keyed input, which may rely on receiving
-// all records of a key. A program in mode: whole runs once, over all keys.
+// nodes that the file requests. The exception is a program with keyed input that is not restarted for each record
+// (KindEach), since it may rely on receiving all records of a key. A program in mode: whole runs once, over all keys.
 func AdaptToSingleNode(f *pipefile.File, cpus int) {
 	for name, r := range f.Roles {
 		keyed := slices.ContainsFunc(f.Pipeline.Keys, func(k topology.EdgeKey) bool { return k.To == name })
@@ -91,12 +93,12 @@ func AdaptToSingleNode(f *pipefile.File, cpus int) {
 			r.Procs = min(r.Nodes*cmp.Or(r.Procs, cpus), pipefile.MaxProcs)
 			r.Capacity = min(r.Nodes*r.Capacity, pipefile.MaxCapacity)
 		}
-		r.Nodes, r.Needs = 1, nil
-		r.Local = true // All nodes are in one process, so the role needs no replica.
+		r.Nodes, r.Needs = 1, nil // Needs lists the tags that a node must have to serve the role.
+		r.Local = true            // All nodes are in one process, so the role needs no replica.
 		f.Roles[name] = r
 	}
-	// A single node has all groups of an aggregate, so partial sums need not be routed by key to its second role, the
-	// total.
+	// An aggregate has a generated second role, the total (KindTotal), which combines its partial sums. A single node has all
+	// groups, so those sums need not be routed by key.
 	f.Pipeline.Keys = slices.DeleteFunc(f.Pipeline.Keys, func(k topology.EdgeKey) bool { return kindOf(f.Roles[k.To]) == KindTotal })
 	for i := range f.Pipeline.Roles {
 		r := &f.Pipeline.Roles[i]
@@ -138,8 +140,10 @@ func (p *Plan) LocalNodes(voters int) []LocalNode {
 	usedIDs := make(map[string]bool)
 	for _, name := range p.Roles() {
 		r := p.role(name)
+		// Two kinds of role need no node of their own: the tap of weir put (Unserved), whose input any node accepts, and the
+		// total of an aggregate, which the aggregate's nodes serve.
 		if r.tapTraits.Unserved || r.kind == KindTotal {
-			continue // Any node accepts weir put, and the nodes of an aggregate also serve its total.
+			continue
 		}
 		n := max(r.Nodes, 1)
 		for i := range n {

@@ -13,6 +13,8 @@ import (
 // IsReplicated reports whether the state of a user-declared role has a replica, provided that a second node serves the
 // role.
 func (p *Plan) IsReplicated(name string) bool {
+	// The state of an aggregate is held by a second, generated role. Copies is the number of nodes that hold the state,
+	// where 0 means two.
 	stateOwner := p.StateOwner(name)
 	return p.Storage(stateOwner) == StorageShards && p.role(stateOwner).Copies != 1
 }
@@ -42,13 +44,16 @@ func (p *Plan) ReachesAppendingSink(name string) bool {
 	return false
 }
 
-// ClockDependentRoles returns the roles downstream of any role that emits a result for each wall-clock period.
+// ClockDependentRoles returns the roles downstream of any role that emits a result for each wall-clock period. Every is
+// the length of that period, or 0 if the role has none.
 func (p *Plan) ClockDependentRoles() map[string]bool {
 	return p.Downstream(slices.DeleteFunc(slices.Clone(p.names), func(name string) bool { return p.role(name).Every == 0 })...)
 }
 
-// HasTimingDependentInput reports whether a role adds up the partial sums of an aggregate that is downstream of a
-// stateful step. Timing decides how that step's output is divided into blocks, and therefore what the partial sums are.
+// HasTimingDependentInput reports whether a role is the final stage of an aggregate (KindTotal), and is downstream of a
+// stateful step (KindOperator). The first stage of an aggregate computes partial sums for each block, and the final
+// stage adds them up. Timing decides how a stateful step's output is divided into blocks, and therefore what the
+// partial sums are.
 func (p *Plan) HasTimingDependentInput(name string) bool {
 	if p.Kind(name) != KindTotal {
 		return false
@@ -61,8 +66,8 @@ func (p *Plan) HasTimingDependentInput(name string) bool {
 	return false
 }
 
-// ExtraPartitions returns how many partitions reach a role in addition to those of its taps, because whole-input roles
-// (mode: whole) upstream have several shards.
+// ExtraPartitions returns how many partitions reach a role in addition to those of its taps. A whole-input role
+// (mode: whole) upstream that is sharded over n nodes emits the result of each shard as a partition, which adds n-1.
 func (p *Plan) ExtraPartitions(name string) (n int) {
 	for upstream := range p.Upstream(name) {
 		if p.Kind(upstream) != KindOperator && p.Storage(upstream) == StorageShards {

@@ -16,15 +16,15 @@ type Subgraph struct {
 	Pipeline topology.Pipeline
 	// Reached is the set of roles that receive records.
 	Reached map[string]bool
-	// Starved is the set of merges that get no input on some branch, because input is injected after their fork. They
-	// become sinks.
+	// Starved is the set of merges that can never complete: input is injected after their fork, so some branch gets
+	// none. In Pipeline they are replaced by sinks.
 	Starved map[string]bool
 }
 
 // Emits reports whether a role sends records downstream within the subgraph.
 func (s Subgraph) Emits(name string) bool {
-	logged, _ := s.Pipeline.Role(name)
-	return s.Reached[name] && logged.Kind != topology.KindSink
+	role, _ := s.Pipeline.Role(name)
+	return s.Reached[name] && role.Kind != topology.KindSink
 }
 
 // SubgraphFrom returns the subgraph that starts at the roles in entries.
@@ -70,6 +70,8 @@ func (p *Plan) InjectedInput(name string) (framing string, key topology.Key, key
 	}
 	key, keyed = p.index.Key(in[0])
 	keyed = keyed && !key.Gathers() // Ignore the implicit key of a merge or an ordered role.
+	// A role's Records field is the framing of its output. Taps and whole-input roles choose theirs. Any other role that
+	// does not emit lines passes on the framing of its own input, so look further upstream.
 	framing = p.role(in[0].From).Records
 	if !p.isRecordSource(in[0].From) && framing != Lines {
 		framing, _, _ = p.InjectedInput(in[0].From)
@@ -80,12 +82,12 @@ func (p *Plan) InjectedInput(name string) (framing string, key topology.Key, key
 // Ports returns the named ports of a role, sorted.
 func (p *Plan) Ports(name string) (ports []string) {
 	switch r := p.role(name); r.kind {
-	case KindTap, KindSink, KindWhole, KindTotal:
+	case KindTap, KindSink, KindWhole, KindTotal: // KindTotal is the role that adds up an aggregate's partial sums.
 		return nil
 	case KindOperator:
 		ports = append(ports, r.stepTraits.Ports...)
 	case KindProgram:
-		ports = append(ports, topology.PortErr)
+		ports = append(ports, topology.PortErr) // the program's stderr
 	}
 	for _, e := range p.index.Out(name) {
 		if e.Port != "" {
@@ -105,7 +107,8 @@ func (p *Plan) PreservesOrder(name string) bool {
 	return r.kind == KindWhole && !p.hasKeyedInput(name) // The output of a single invocation is forwarded byte for byte.
 }
 
-// SplitsAtPort reports whether an additional edge at a port would take records away from the existing edges.
+// SplitsAtPort reports whether an additional edge at a port would take records away from the existing edges. That is so
+// under `send: split`, where each record goes to only one edge.
 func (p *Plan) SplitsAtPort(name, port string) bool {
 	return p.role(name).Send == topology.SendSplit && len(p.DownstreamOfPort(name, port)) > 0
 }

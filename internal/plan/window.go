@@ -3,6 +3,9 @@ package plan
 // A windowed aggregate over unbounded input is a live window: a stateful step that emits each row when its window
 // closes. To advance its watermark, it needs a feed (window.Feed) for each input, which describes how event time
 // advances there. This file finds the live windows, computes their feeds, and lints them.
+//
+// An aggregate over bounded input runs as two roles instead. The first computes partial sums, and the second, of
+// KindTotal, adds them up when the input has ended.
 
 import (
 	"fmt"
@@ -22,6 +25,7 @@ func (r *roleInfo) hasUnboundedInput() bool { return r.tapTraits.Endless || r.ta
 // SuspendsAtEnd reports whether a role is a tap with until: end, or downstream of one. Such a tap stops at the current
 // end of its input, and a later run continues from there.
 func (p *Plan) SuspendsAtEnd(name string) bool {
+	// The second argument of findUpstreamTap is only a key under which it caches its results.
 	return p.role(name).tapTraits.Suspends || p.findUpstreamTap(name, "suspends", func(tap string) bool { return p.role(tap).tapTraits.Suspends }) != ""
 }
 
@@ -29,8 +33,8 @@ func (p *Plan) SuspendsAtEnd(name string) bool {
 // ends, because the source could be tail -f.
 func (r *roleInfo) mayBeUnbounded() bool { return r.tapTraits.Stdin || r.tapTraits.Program.IsSet() }
 
-// findLiveWindows returns the windows whose input is unbounded. A window with the key late or idle declares that its
-// input from stdin or a program is unbounded.
+// findLiveWindows returns the windows whose input is unbounded. By giving a window the setting `late` or `idle`, the
+// user declares that its input from stdin or a program is unbounded (Window.Live).
 func (p *Plan) findLiveWindows() []string {
 	var unbounded, maybeUnbounded []string
 	for name, r := range p.roles {
@@ -51,8 +55,8 @@ func (p *Plan) findLiveWindows() []string {
 	})
 }
 
-// keysExpire reports whether a role is a step such as dedupe whose keys may expire while lines arrive. That is the case
-// if its input is unbounded, or if a live window downstream treats stdin or a program as unbounded.
+// keysExpire reports whether a role is a step such as dedupe whose stored record keys may expire while lines arrive.
+// That is the case if its input is unbounded, or if a live window downstream treats stdin or a program as unbounded.
 func (p *Plan) keysExpire(name string) bool {
 	if !p.role(name).stepTraits.Stateful {
 		return false
@@ -63,11 +67,13 @@ func (p *Plan) keysExpire(name string) bool {
 }
 
 // PersistsOpenWindows reports whether open windows are left for the next run when a tap with until: end stops. It is
-// false if there will be no next run, as in a test.
+// false if there will be no next run: without a data directory, or if the taps deliver only sample input, as under
+// --dry. The latter is what runMode.Trial means.
 func (p *Plan) PersistsOpenWindows() bool { return p.runMode.DataDir && !p.runMode.Trial }
 
-// MaySplitWindows reports whether a role adds up the windows of an aggregate over local files, and would emit a second
-// row for a window to which a later run adds lines.
+// MaySplitWindows reports whether a window may get two rows from two runs. That happens to the role that adds up a
+// windowed aggregate over local files (IsTotaling), if a later run emits a separate result for the lines that are new
+// (RerunSeparateResult).
 func (p *Plan) MaySplitWindows(name string) bool {
 	readsLocalFiles := func(tap string) bool { return p.role(tap).tapTraits.File != "" || len(p.role(tap).tapTraits.Globs) > 0 }
 	return p.role(name).stepTraits.Window != nil && p.IsTotaling(name) && p.LateInputPolicy(name) == RerunSeparateResult &&
@@ -90,10 +96,11 @@ func (p *Plan) EndsWithStdin() bool {
 	return p.runMode.Memory != 0 && !p.Endless() && !slices.ContainsFunc(p.names, runsProgram) // Memory is set only if all nodes are in this process.
 }
 
-// upstreamFeeds returns the feeds of a stateful step, keyed by upstream role. Resolve stores them in the file, because
-// a node to which the step is shipped does not know the taps.
+// upstreamFeeds returns the feeds of a stateful step, keyed by upstream role. They are stored in the step's part of the
+// parsed pipeline file, because a node to which the step is shipped does not know the taps.
 func (p *Plan) upstreamFeeds(name string) map[string]window.Feed {
 	feeds := make(map[string]window.Feed)
+	// The search stops at roles that create new lines, and so continues through a dedupe step, which only forwards lines.
 	for from := range p.index.Upstream(p.createsNewLines, name) {
 		if p.isRecordSource(from) {
 			feed := p.feedBetween(from, name)
@@ -104,18 +111,18 @@ func (p *Plan) upstreamFeeds(name string) map[string]window.Feed {
 	return feeds
 }
 
-// feedBetween describes how event time advances in the records that the role to receives from the role from, which is a
-// tap or runs in mode: whole.
+// feedBetween describes how event time advances in the records that one role (from) sends to another (to). The sender
+// is a tap or runs in mode: whole.
 func (p *Plan) feedBetween(from, to string) window.Feed {
 	r := p.role(from)
 	switch {
 	case r.Tap != nil:
 		return p.TapFeed(from)
-	case r.stepTraits.Stateful:
+	case r.stepTraits.Stateful: // a dedupe step, whose lines keep the event time of their upstream partition
 		return window.Feed{Dedupes: true}
 	case r.isLiveWindow() && sendsOnlyRows(p.index, p.isRecordSource, from, to):
 		return window.Feed{Kind: window.KindWindowRows}
-	case r.kind == KindOperator, r.Every > 0:
+	case r.kind == KindOperator, r.Every > 0: // another stateful step, or a role that emits a result every period
 		return window.Feed{Kind: window.KindStream}
 	}
 	return window.Feed{Kind: window.KindBounded}
@@ -138,8 +145,8 @@ func (p *Plan) TapFeed(name string) window.Feed {
 	return feed
 }
 
-// sendsOnlyRows reports whether the role to receives only the result rows of the window from, and none of its late or
-// failed lines.
+// sendsOnlyRows reports whether a window (from) sends only its result rows to a role (to), and none of its late or
+// failed lines, which leave through named ports.
 func sendsOnlyRows(index *topology.Index, isRecordSource func(role string) bool, from, to string) bool {
 	between := index.Upstream(isRecordSource, to)
 	return !slices.ContainsFunc(index.Out(from), func(e topology.Edge) bool {
@@ -217,8 +224,8 @@ func (p *Plan) firstUnboundedTap() string {
 	return ""
 }
 
-// lintIdleTimeout warns about a live window without the key idle that follows several files. One file that stops
-// growing would hold back its watermark forever.
+// lintIdleTimeout warns about a live window that follows several files and lacks the `idle` setting, the time after
+// which it stops waiting for a silent input. One file that stops growing would hold back its watermark forever.
 func (r *roleInfo) lintIdleTimeout() (messages []string) {
 	for _, from := range slices.Sorted(maps.Keys(r.Feeds)) {
 		if r.isLiveWindow() && r.stepTraits.Window.Idle == 0 && r.Feeds[from].Kind == window.KindFollowed {

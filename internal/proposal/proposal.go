@@ -36,8 +36,9 @@ type Proposer struct {
 // elapses or ctx is done before that, Propose still returns nil, because the command is committed.
 func (p Proposer) Propose(ctx context.Context, cmd consensus.Command, isVisible func(*consensus.State) bool) error {
 	err := p.Log.Propose(ctx, cmd)
-	// The state machine rejected the command. NotYet is HTTP 409: the current state does not allow it, but a later one may.
-	// ErrBusy, which means that a job does not fit into the State, is left to Explain.
+	// A Refusal means that the state machine rejected the command. It becomes api.NotYet, HTTP 409: the current state does
+	// not allow the command, but a later one may. ErrBusy, a rejection because the State has no capacity for another job, is
+	// left to Explain.
 	if rejection, ok := errors.AsType[consensus.Refusal](err); ok && !errors.Is(err, consensus.ErrBusy) {
 		return api.NotYet.Errorf("%s", string(rejection))
 	}

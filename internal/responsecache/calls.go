@@ -5,13 +5,13 @@ import (
 	"sync/atomic"
 )
 
-// Calls counts the work of a program or an endpoint, in the same unit as its rate limit: requests for an endpoint
-// without batch, and lines otherwise.
+// Calls counts the work of a role's program or HTTP endpoint, in the unit of the role's rate limit. A call is one
+// request for an endpoint that is not configured for batches. In all other cases, each line counts as a call.
 type Calls struct {
 	Made       uint64 `json:"made,omitempty"`
 	Repeated   uint64 `json:"repeated,omitempty"`   // discarded plus redelivered calls (see Repeats); includes Reused
-	Reused     uint64 `json:"reused,omitempty"`     // calls that were counted as discarded, but whose result a retry used
-	Remembered uint64 `json:"remembered,omitempty"` // cache hits: calls saved by the response cache or the output journal
+	Reused     uint64 `json:"reused,omitempty"`     // calls counted as discarded whose result a retry used after all, so that they were not made again
+	Remembered uint64 `json:"remembered,omitempty"` // calls that were avoided, because the response cache or the output journal had the result
 }
 
 // Plus returns the sum of c and o.
@@ -40,7 +40,8 @@ func (r *Repeats) AddDiscarded(calls uint64) { r.discarded.Add(calls) }
 // AddRedelivered counts calls that a lost node may have made too.
 func (r *Repeats) AddRedelivered(calls uint64) { r.redelivered.Add(calls) }
 
-// Certain returns the exact part of the count: the discarded calls whose result was not reused.
+// Certain returns the number of calls that are known to have been repeated: the discarded calls whose result was not
+// reused.
 func (r *Repeats) Certain() uint64 {
 	reused := r.reused.Load()
 	discarded := r.discarded.Load()
@@ -72,7 +73,7 @@ func (a *Attempt) Reset(repeats *Repeats, redelivered bool) {
 	a.pending.Store(0)
 }
 
-// ForLine returns a separate Attempt for one line of the record.
+// ForLine returns a new Attempt with the same settings and no pending calls, to track one line of a block separately.
 func (a *Attempt) ForLine() *Attempt {
 	if a == nil {
 		return nil
@@ -102,8 +103,8 @@ func (a *Attempt) AddRepeated(calls uint64) {
 	}
 }
 
-// Reuse records that this node still has the result of a call that an earlier attempt counted as discarded. The call no
-// longer counts as repeated, and is pending again.
+// Reuse records that this node still has the result of a call that an earlier attempt counted as discarded. The call is
+// pending again. It is also counted as reused, which readers subtract from the repeated calls.
 func (a *Attempt) Reuse() {
 	if a != nil {
 		a.repeats.reused.Add(1)

@@ -12,9 +12,9 @@ import (
 	"time"
 )
 
-// SlowLineThreshold is the processing time per line from which a role counts as slow, and gets a Journal. A journal on
-// the role's own node costs about a hundredth of that. Only tests change it, before any node starts, so that the
-// machine's load does not decide which roles are slow.
+// SlowLineThreshold is the processing time per line from which a role counts as slow, and gets a Journal. Journaling a
+// line on the role's own node takes about a hundredth of this time. Only tests change the threshold, before any node
+// starts, so that the machine's load does not decide which roles are slow.
 var SlowLineThreshold = time.Millisecond
 
 // MaxResponseBytes limits the size of a cached response, and of all journal chunks of one record. It equals the size of
@@ -42,7 +42,8 @@ type Memory interface {
 	Release(key Key)
 }
 
-// Record identifies a record in a Journal by its ID and the hash of its body.
+// Record identifies a record in a Journal. Source, Gen and Seq are the partition, generation and sequence number of its
+// root. Path is a hash of how it was derived from that root, and Sum is the hash of its body.
 type Record struct{ Source, Gen, Seq, Path, Sum uint64 }
 
 // Piece is a chunk of the output journal: a role's outputs for some adjacent lines of a record.

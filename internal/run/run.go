@@ -21,8 +21,8 @@ import (
 	"weir/topology"
 )
 
-// ErrTimedOut is the context cause of an interrupt by a timeout. Unlike with Ctrl-C, no user will send a second
-// interrupt, so a target waits only briefly for the records in flight.
+// ErrTimedOut is the cause with which a run's context is canceled when a timeout expires. After Ctrl-C, a user can cut
+// the drain short by a second interrupt. Nobody will do so here, so a target waits only briefly for records in flight.
 var ErrTimedOut = fmt.Errorf("%w", exitcode.ErrInterrupted)
 
 // TimeoutError is an ErrTimedOut with a longer drain. CallWait is the extra time that the target allows for the calls
@@ -94,16 +94,16 @@ func watchPipeline(ctx context.Context, src runmonitor.StatusSource, pipeline st
 	return err
 }
 
-// newNode creates the node with the given number in this process, counting from 1. The node serves each role that is
-// configured with at least that many nodes, except for roles that are shipped to the machines of a cluster.
+// newNode creates one of the nodes of this process. number says which, counting from 1. The node serves each role whose
+// setting "nodes" is at least number, except for roles that are shipped to the machines of a cluster.
 //
-// On a cluster, each tap may also get a block sizer (tap.Spread), which adapts the tap's block size to the number of
-// workers. The caller must keep that number up to date in the returned blockSizers.
+// On a cluster, each tap may also get a block sizer, whose type is tap.Spread. It adapts the tap's block size to the
+// number of workers, so the caller must keep that number up to date in the returned blockSizers.
 func (cfg Config) newNode(number int) (n *node.Node, blockSizers []*tap.Spread, err error) {
 	nodeCfg, env := cfg.Node, cfg.Env
 	env.Node, env.DataDir, env.Log = nodeCfg.ID, nodeCfg.DataDir, nodeCfg.Log
-	// Caller is the data directory of a run on a cluster. The node has a new ID in each such run, so its roles store
-	// their files under a fixed name.
+	// Caller is set if this is the temporary node with which "weir run --join --data-dir" joins a cluster, and describes
+	// that command's data directory. The node has a new ID in each run, so its roles store their files under a fixed name.
 	if nodeCfg.Caller.Path != "" {
 		env.Node, env.DataDir = callerdir.NodeName, nodeCfg.Caller.Path
 	}
@@ -114,7 +114,8 @@ func (cfg Config) newNode(number int) (n *node.Node, blockSizers []*tap.Spread, 
 		if r.Nodes < number || onCluster && f.IsShippable(name) || kinds.TapTraits(r.Tap).Unserved {
 			continue
 		}
-		// The block sizer starts from the number of bytes that the tap has left to read, or 0 if that is unknown.
+		// RunMode.Spread says whether taps get block sizers. A sizer starts from the number of bytes that the tap has left to
+		// read, or 0 if that is unknown.
 		if onCluster && r.Tap != nil && cfg.Plan.RunMode().Spread {
 			size := tap.Size(r.Tap)
 			if kinds.TapTraits(r.Tap).Stdin {
@@ -128,7 +129,8 @@ func (cfg Config) newNode(number int) (n *node.Node, blockSizers []*tap.Spread, 
 			return nil, nil, err
 		}
 		if nodeCfg.Caller.Path != "" {
-			// Pass is the pipeline's name on the cluster, with a suffix for this run. FirstPass strips that suffix.
+			// The cluster knows each run from this directory as a separate pipeline, whose name is in Pass. Later runs add a
+			// suffix to the name, which FirstPass strips, so the role has the same name in every run.
 			role.Name = topology.FirstPass(nodeCfg.Caller.Pass) + "/" + name
 		}
 		if cfg.Adapt != nil {

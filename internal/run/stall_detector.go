@@ -14,19 +14,20 @@ import (
 	"weir/topology"
 )
 
-// This file decides from a status whether the nodes of a cluster can do the work of a run. It performs no I/O.
+// This file decides from a cluster's status report whether its nodes can do the work of a run. It performs no I/O.
 
 // stallGracePeriod is how long a stall must last before it is reported or ends the run. Roles start in far less time,
 // and more nodes may be about to join.
 const stallGracePeriod = 3 * time.Second
 
-// isRemoteRole reports whether a role is shipped to the nodes with --allow-exec, instead of running in the process
-// that started the run. Such a role carries its definition (Spec) or its shell command (Sh).
+// isRemoteRole reports whether a role is shipped to other nodes, instead of running in the process that started the
+// run. Only nodes that were started with --allow-exec accept such a role. The role carries its definition (Spec) or its
+// shell command (Sh).
 func isRemoteRole(r topology.Role) bool { return r.Spec != "" || r.Sh != "" }
 
 // EligibleNodes returns the live nodes that can serve the remote role r: those with --allow-exec and all the tags that
-// r needs. A suspect node, which is late with one response, counts as live while there is a leader, because the leader
-// evicts dead nodes.
+// r needs. In gossip's state "suspect", a node is merely late with one response. Such a node counts as live while there
+// is a leader, because the leader would evict a dead one.
 func EligibleNodes(r topology.Role, st api.Status) []api.Node {
 	return slices.DeleteFunc(slices.Clone(st.Nodes), func(n api.Node) bool {
 		isLive := n.State == "alive" || n.State == "suspect" && st.Quorum
@@ -55,7 +56,7 @@ func checkRolesHaveNodes(p topology.Pipeline, st api.Status) error {
 // stallGracePeriod.
 type stallDetector struct {
 	notify       func(msg string)
-	usesSSHHosts bool // the nodes are hosts of --on, and ssh.Fleet reports their loss itself
+	usesSSHHosts bool // the nodes were started over SSH for the flag --on, and that code reports their loss itself
 
 	reason         string // why the run is stalled; "" if it is not
 	stalledAt      time.Time
@@ -100,7 +101,8 @@ func unstartableRoleReason(p topology.Pipeline, st api.Status) string {
 		}
 		nodes, key := EligibleNodes(r, st), p.Name+"/"+r.Name
 		if !isRemoteRole(r) {
-			// Only the node that started the run serves this role. That node is the pipeline's Owner, or else has its name.
+			// Only the node that started the run serves this role. p.Owner is the ID of that node. If p.Owner is empty, the node
+			// has the same name as the pipeline.
 			nodes = slices.DeleteFunc(slices.Clone(st.Nodes), func(n api.Node) bool { return n.ID != cmp.Or(string(p.Owner), p.Name) })
 		}
 		// NotRunning gives, for each role, the reason why the node does not run it.
@@ -124,7 +126,8 @@ func lostInputReason(p topology.Pipeline, st api.Status) string {
 	}
 	for _, r := range p.Roles {
 		shards, claims := shardsOf(current, r.Name), 0
-		// A whole-input role reads its collected input as partitions, so the status lists its claims among the taps.
+		// A whole-input role reads the input that it has collected as a tap would: each node claims one partition. The status
+		// therefore lists those claims among the taps.
 		for _, t := range current.Taps {
 			if r.Kind != topology.KindWhole || t.Role != r.Name || t.Node == "" {
 				continue
@@ -132,7 +135,7 @@ func lostInputReason(p topology.Pipeline, st api.Status) string {
 			claims++
 			hasBackup := slices.ContainsFunc(shards, func(sh api.Shard) bool { return sh.Partition == t.Partition && !hasDeparted(sh.Backup) })
 			// A node may have reported its partition as done, and died before that was committed to the log. Whole-input roles
-			// downstream then keep waiting for it.
+			// downstream then keep waiting for it, which the status shows only in the text of the pipeline's Reason.
 			awaited := strings.Contains(current.Reason, t.Partition+" of role "+t.Role+" waits for node ")
 			if hasDeparted(t.Node) && !hasBackup && (!t.Done || awaited) {
 				return "node " + t.Node + " is gone, and no other node has a copy of its input of role " + r.Name

@@ -55,18 +55,20 @@ func UniquePipelineName(pipeline string) string {
 	return string(node.NewID(pipeline[:min(len(pipeline), maxNamePrefixBytes)]))
 }
 
-// Cluster is the Target that runs a pipeline on other machines, for --join and --on. A run has these steps:
+// Cluster is the Target that runs a pipeline on other machines: on an existing cluster (--join), or on hosts that it
+// starts through ssh (--on). A run has these steps:
 //
 //  1. A node in this process, called the caller, joins the cluster.
-//  2. The caller applies the pipeline and becomes its owner. Remote roles, which carry their definition or a command,
-//     run on the cluster's nodes with --allow-exec. The caller serves all other roles.
+//  2. The caller applies the pipeline and becomes its owner, so the pipeline is removed if the caller leaves. Remote
+//     roles, which carry their definition or a command, run on the nodes that were started with --allow-exec. The
+//     caller serves all other roles.
 //  3. The run polls the status until the pipeline ends, and then removes the pipeline.
 //
-// The pipeline's name must come from UniquePipelineName. If the run has a data directory (node.Config.Caller), the
-// pipeline is named Caller.Pass instead: a name that is fixed for the directory, plus a suffix that numbers this run.
-// topology.FirstPass strips that suffix.
+// The pipeline's name must come from UniquePipelineName. A run with a data directory (node.Config.Caller.Path) uses
+// the name in Caller.Pass instead. There, "pass" means one run from that directory: the name is fixed for the
+// directory, except for a suffix that numbers the run. topology.FirstPass strips that suffix.
 //
-// An interrupt with the cause io.EOF means that all results have arrived.
+// To end the run successfully once all results have arrived, cancel its context with the cause io.EOF.
 type Cluster struct {
 	Seeds  []string
 	Secret []byte
@@ -82,8 +84,8 @@ type Cluster struct {
 	// Fit is a callback that may adapt the pipeline to the cluster, or reject it, before it is applied. It may be nil.
 	Fit func(*topology.Pipeline, api.Status) error
 
-	// Shipment is the bundle of files that the roles need on the other nodes. Spreads are the block sizers, which adapt
-	// the block size of the taps to the number of workers. Only code that runs without a plan sets these two fields.
+	// Shipment is the bundle of files that the roles need on the other nodes. Each of Spreads adapts the block size of a
+	// tap to the number of workers. A run with a plan builds both itself, so only code without a plan sets them.
 	Shipment *node.Shipment
 	Spreads  []*tap.Spread
 }
@@ -97,9 +99,10 @@ type clusterRun struct {
 	applied    bool       // the pipeline may be in the replicated log
 	lastStatus api.Status // zero until the first poll
 	stopCause  error      // why the taps were stopped; nil until an interrupt
-	// halted is set if, before lastStatus was polled, the only records left were those that slow roles had not started.
+	// halted is set if a halt had completed before lastStatus was polled: slow roles have finished their calls, and the
+	// only records left are those that they have not started.
 	halted bool
-	stalls stallDetector
+	stalls stallDetector // reports a run that makes no progress, and ends it if the cause is permanent
 
 	warningCounts    map[topology.NodeID]int // number of warnings fetched so far from each node
 	warningsPolledAt time.Time
@@ -130,7 +133,7 @@ func (c Cluster) run(ctx context.Context, cfg Config) (err error) {
 		return err
 	}
 	r.node, r.Spreads = n, append(spreads, c.Spreads...)
-	defer r.node.Offer(r.Shipment)() // serves the bundle to the other nodes until the run ends
+	defer r.node.Offer(r.Shipment)() // Offer serves the bundle to the other nodes, until the deferred call of its result.
 	runCtx, stop := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer stop(nil)
 	nodeCtx, markNodeExited := context.WithCancel(context.WithoutCancel(ctx))
@@ -221,8 +224,8 @@ func (r *clusterRun) removeLeftoverPipelines(ctx context.Context, st api.Status)
 	return nil
 }
 
-// awaitHosts waits until enough hosts of --on have joined the cluster, and adapts the pipeline to them. The hosts are
-// treated as having every tag, as this machine is in a local run. A whole-input role cannot add nodes later, so
+// awaitHosts waits until enough hosts of --on have joined the cluster, and adapts the pipeline to them. It drops the
+// tags that roles require of their nodes (Needs), as a local run does. A whole-input role cannot add nodes later, so
 // awaitHosts waits a while for as many nodes as the role is configured with, and then continues with fewer.
 func (r *clusterRun) awaitHosts(ctx context.Context) error {
 	if r.Hosts == nil {
@@ -237,10 +240,10 @@ func (r *clusterRun) awaitHosts(ctx context.Context) error {
 		}
 	}
 	for {
-		ids, more := r.Hosts.Nodes()
+		ids, moreMayJoin := r.Hosts.Nodes()
 		roster := r.node.View().Roster
 		allAdmitted := !slices.ContainsFunc(ids, func(id topology.NodeID) bool { return !slices.Contains(roster, id) })
-		if allAdmitted && (len(ids) >= want || len(ids) > 0 && !more) {
+		if allAdmitted && (len(ids) >= want || len(ids) > 0 && !moreMayJoin) {
 			r.pipeline.Roles = slices.Clone(r.pipeline.Roles)
 			for i, role := range r.pipeline.Roles {
 				r.pipeline.Roles[i].Needs, r.pipeline.Roles[i].Nodes = nil, min(role.Nodes, len(ids))
@@ -283,6 +286,7 @@ func (r *clusterRun) monitor(ctx, nodeCtx context.Context) error {
 		},
 		Ready: true, // The first poll needs no delay.
 		Ended: nodeCtx.Done(),
+		// Drain is called after an interrupt. It starts to drain the pipeline, or returns false to abort the run.
 		Drain: func() bool {
 			r.stopCause = context.Cause(ctx)
 			// Without a data directory, no later run can use the work that a drain would finish.
@@ -316,7 +320,7 @@ func (r *clusterRun) checkStatus(ctx, nodeCtx context.Context, st api.Status) er
 		return cmp.Or(r.stopCause, fmt.Errorf("pipeline %s was removed, by hand or since this command was suspended or cut off: run this again", p.Name))
 	}
 	r.updateWorkerCount(st)
-	// Look is the status handler of the run.
+	// cfg.Look is the callback that the run's user supplies to inspect each status.
 	switch err := r.cfg.Look(st); {
 	case r.Shipment.Err() != nil:
 		return exitcode.Wrap(exitcode.Config, r.Shipment.Err())
@@ -369,8 +373,8 @@ func (r *clusterRun) reportUnhealthyNodes(ctx context.Context) {
 	}
 }
 
-// updateWorkerCount passes the number of worker processes of the widest remote role to the taps, which size their
-// blocks by it. Nodes that have not started the role yet are included in the estimate.
+// updateWorkerCount finds the remote role with the most worker processes, and passes their number to the taps, which
+// size their blocks by it. Nodes that have not started the role yet are included in the estimate.
 func (r *clusterRun) updateWorkerCount(st api.Status) {
 	workers := 0
 	for _, role := range r.pipeline.Roles {
@@ -393,13 +397,13 @@ func (r *clusterRun) updateWorkerCount(st api.Status) {
 	}
 }
 
-// removePipeline removes the pipeline from the cluster, and reports whether it succeeded. Unless done is set, the
+// removePipeline removes the pipeline from the cluster, and reports whether it succeeded. Unless finished is set, the
 // pipeline's programs are aborted first.
-func (r *clusterRun) removePipeline(ctx context.Context, done bool) bool {
+func (r *clusterRun) removePipeline(ctx context.Context, finished bool) bool {
 	if quorum := r.node.View().Quorum; !quorum || !r.applied {
 		return quorum
 	}
 	ctx, cancel := context.WithTimeout(ctx, removeTimeout)
 	defer cancel()
-	return r.node.Dismiss(ctx, r.pipeline.Name, !done) == nil
+	return r.node.Dismiss(ctx, r.pipeline.Name, !finished) == nil
 }

@@ -59,20 +59,21 @@ func (t InProcess) run(ctx context.Context, cfg Config) (err error) {
 		defer context.AfterFunc(ctx, func() { kill(errors.Join(context.Cause(ctx), node.ErrKilled)) })()
 		runCtx = killCtx
 	}
-	p, started, nodes := cfg.pipeline(), 1, 1
+	p, startedNodes, wantedNodes := cfg.pipeline(), 1, 1
 	for _, name := range cfg.roleNames() {
-		nodes = max(nodes, cfg.Plan.File().Roles[name].Nodes)
+		wantedNodes = max(wantedNodes, cfg.Plan.File().Roles[name].Nodes)
 	}
 	cfg.Node = StandaloneConfig(p, cfg.Node)
 	cfg.Node.Pipelines, cfg.Node.Join = nil, []string{t.Node.Addr()} // The additional nodes join the first one.
 	extraCtx, stopExtra := context.WithCancelCause(context.WithoutCancel(ctx))
 	var g errgroup.Group
-	// RunToEnd runs the node under runmonitor.Watch. Only package node can wake that loop when the node's log changes.
+	// RunToEnd runs the node until the pipeline ends, and calls this function with each status that it polls. It is in
+	// package node because only that package can trigger a poll as soon as the node's Raft log changes.
 	err = node.RunToEnd(runCtx, t.Node, p.Name, cmp.Or(t.Every, inProcessPollInterval), func(st api.Status) error {
 		// Start the additional nodes once the pipeline appears in the status. Before that, there is no cluster to join.
-		for ; started < nodes && runmonitor.PipelineOf(st, p.Name).State != ""; started++ {
-			cfg.Node.ID = topology.NodeID(fmt.Sprintf("%s-%d", t.Node.ID(), started+1))
-			n, _, err := cfg.newNode(started + 1)
+		for ; startedNodes < wantedNodes && runmonitor.PipelineOf(st, p.Name).State != ""; startedNodes++ {
+			cfg.Node.ID = topology.NodeID(fmt.Sprintf("%s-%d", t.Node.ID(), startedNodes+1))
+			n, _, err := cfg.newNode(startedNodes + 1)
 			if err != nil {
 				return err
 			}

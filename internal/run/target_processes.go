@@ -34,12 +34,13 @@ const (
 // LocalProcesses is the Target that runs each node in a child process on this machine, as `weir up` does. With this
 // target, Run must be called on the main thread: see supervisor.Run.
 type LocalProcesses struct {
-	// Config configures the supervisor, which starts and stops the processes. Run fills in its Plan and Watch.
+	// Config configures the supervisor, which starts and stops the processes. Run fills in its Plan, and its Watch, the
+	// function that polls the pipeline until it ends.
 	supervisor.Config
 	Signals chan os.Signal // The first signal drains the nodes, and the second one kills them.
 
-	// Seen is the supervisor's latest information about the processes. It is updated before each call of the status
-	// handler, Config.Look.
+	// Seen is the supervisor's latest information about the processes. It is updated before each polled status is passed to
+	// the caller's callback, which is the field Look of this package's Config.
 	Seen    supervisor.ProcessInfo
 	Outcome supervisor.Outcome // Run sets it before it returns.
 }
@@ -85,6 +86,7 @@ func (t *LocalProcesses) statusSource(sup *supervisor.Supervisor) runmonitor.Sta
 		if err != nil {
 			return st, err
 		}
+		// Update the process information from the status.
 		t.Seen, err = sup.Observe(ctx, st)
 		wasFinished := finished
 		finished = runmonitor.PipelineOf(st, t.Plan.File().Pipeline.Name).State == "finished"

@@ -18,8 +18,8 @@ import (
 	"weir/topology"
 )
 
-// MustRouteByID reports whether a record's ID must select among e and the other edges that start at the same port
-// (output) of its role.
+// MustRouteByID reports whether the branch that a record takes must be chosen by the record's ID. The branches in
+// question are e and the other edges that start at the same port (output) of the same role.
 func MustRouteByID(p topology.Pipeline, e topology.Edge) bool {
 	if from, _ := p.Role(e.From); from.Send != topology.SendSplit {
 		return false
@@ -72,9 +72,9 @@ func portTargets(index *topology.Index, e topology.Edge) (targets []string) {
 	return targets
 }
 
-// areInterchangeable reports whether each role is a complete branch by itself: it has a single input, does not
-// terminate records, and has the same outbound edges as the others. No two such roles receive the same record, so
-// their outputs can share IDs.
+// areInterchangeable reports whether each of the roles forms an entire branch, after which the branches converge. Each
+// must have a single input, pass its records on, and have the same outbound edges as the others. No two such roles
+// receive the same record, so their outputs can share IDs.
 func areInterchangeable(p topology.Pipeline, index *topology.Index, roles []string) bool {
 	for _, name := range roles {
 		// Kind.Ends is true of sinks and whole-input roles, at which records terminate.

@@ -2,8 +2,8 @@
 // are transferred outside the Raft log. A Bundle is a manifest together with the files that it lists, and a Store
 // is a node's cache of bundles. No byte is used before its hash has been verified, and no file is held in memory.
 //
-// Every node creates one Store, which does no I/O until it is used, and registers it with the node's QUIC transport
-// (mux.Mux) before that runs:
+// Every node creates one Store, which does no I/O until it is used. The node registers the Store with its QUIC
+// transport, the mux.Mux m below, before it starts that transport:
 //
 //	store := ship.New(ship.Config{
 //		Dir:   dir, // "" selects the user's cache directory

@@ -125,9 +125,9 @@ func (d *bundleDownload) missingBytes() int64 {
 
 // runRound tries each peer that has the bundle, and returns only errors that must end the download.
 //
-// A client may serve a bundle directly from the user's original files. If it hashes one again and finds it edited, the
-// bundle fails permanently. Peers that sent a bad file are therefore told to rehash it (opRehashFiles) only if no other peer
-// could supply it.
+// The peer may be the user's CLI process, which serves the bundle directly from the user's original files. If that
+// process hashes a file again and finds it edited, the bundle fails permanently. Peers that sent a bad file are therefore
+// told to rehash it (opRehashFiles) only if no other peer could supply it.
 func (d *bundleDownload) runRound(ctx context.Context) error {
 	d.badFiles = make(map[topology.NodeID][]fileRequest)
 	for id := range d.peersWithBundle(ctx) {
@@ -146,7 +146,7 @@ func (d *bundleDownload) runRound(ctx context.Context) error {
 	}
 	for id, files := range d.badFiles {
 		for batch := range slices.Chunk(files, maxFilesPerRequest) {
-			if err := d.roundTrip(ctx, id, opRehashFiles, batch, readCheckResponse); errors.Is(err, ErrRejected) {
+			if err := d.roundTrip(ctx, id, opRehashFiles, batch, readRehashResponse); errors.Is(err, ErrRejected) {
 				return err
 			}
 		}
@@ -154,9 +154,9 @@ func (d *bundleDownload) runRound(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// readCheckResponse reads the response to opRehashFiles. It returns a permanent error if the peer reports that a file has
-// changed.
-func readCheckResponse(in *bufio.Reader) error {
+// readRehashResponse reads the response to opRehashFiles. It returns a permanent error if the peer reports that a file
+// has changed.
+func readRehashResponse(in *bufio.Reader) error {
 	text, err := io.ReadAll(io.LimitReader(in, maxErrorTextBytes))
 	if err == nil && len(text) > 1 && text[0] == statusChanged {
 		return rejectionError(text[1:])

@@ -75,7 +75,7 @@ func (s *Store) Handle(ctx context.Context, conn net.Conn) {
 	}
 	out := bufio.NewWriterSize(c, streamBufferBytes)
 	var err error
-	if b := s.findOffer(req.Bundle); b != nil {
+	if b := s.findOffer(req.Bundle); b != nil { // the Bundle that this node has built, if any
 		err = b.serveRequest(out, req)
 	} else if cache, cacheErr := s.locateCache(false); cacheErr == nil { // does not create the directory
 		err = cache.serveRequest(out, req)

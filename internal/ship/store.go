@@ -84,8 +84,8 @@ func (s *Store) findOffer(hash string) *Bundle {
 	return nil
 }
 
-// Fetch is like Pin, but also creates a directory with a verified working copy of the bundle. The copy is private
-// to the caller, and programs may write to it. release removes it.
+// Fetch downloads and protects a bundle as Pin does, and also creates a directory with a verified working copy of it.
+// The copy is private to the caller, and programs may write to it. release removes it.
 func (s *Store) Fetch(ctx context.Context, hash string) (dir string, release func(), err error) {
 	l, err := s.acquireBundle(ctx, hash, true) // with a working copy
 	if err != nil {
@@ -95,8 +95,8 @@ func (s *Store) Fetch(ctx context.Context, hash string) (dir string, release fun
 }
 
 // Pin downloads any missing files of a bundle into the cache, from whichever nodes have them. The bundle is
-// protected from eviction until release is called or the process exits. ErrRejected describes which errors are
-// permanent.
+// protected from eviction until release is called or the process exits.
+// See ErrRejected for the errors that a retry cannot fix.
 func (s *Store) Pin(ctx context.Context, hash string) (release func(), err error) {
 	l, err := s.acquireBundle(ctx, hash, false) // without a working copy
 	if err != nil {
@@ -160,7 +160,7 @@ func (c cacheDir) importFile(ctx context.Context, in *bufio.Reader, e manifestEn
 	case status != statusOK:
 		return fileChangedError(e.name)
 	}
-	c.verifyOrRemove(e.hash)
+	c.verifyOrRemove(e.hash) // Remove a cached copy if it is corrupt.
 	// Lock the temporary file that receives the content. p is nil if the file is already cached.
 	p, err := c.lockPartial(ctx, e)
 	if err != nil {

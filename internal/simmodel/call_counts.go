@@ -11,15 +11,16 @@ import (
 // cached if the node has a data directory.
 
 // isCostly reports whether the calls of the handler's role are counted. That is the case for endpoints, and for
-// programs that cache their responses (the key "remember"), are rate-limited, or take longer than the default time.
-func (h *observedHandler) isCostly() bool {
+// programs that cache their responses (the key "remember"), are rate-limited, or take longer than the default time. An
+// instrumentedHandler is the simulator's wrapper around a role's handler on one node.
+func (h *instrumentedHandler) isCostly() bool {
 	r := h.run.pipeline.File.Roles[h.role]
 	kind := h.run.pipeline.plan.Kind(h.role)
 	return kind == plan.KindEndpoint || kind == plan.KindProgram && (r.Remember != nil || r.Rate > 0 || h.serviceTime > DefaultHandlerTime)
 }
 
 // countCalls counts each line of records as a first call, a repeated call, or a hit in the response cache.
-func (h *observedHandler) countCalls(records []stream.Record) {
+func (h *instrumentedHandler) countCalls(records []stream.Record) {
 	if !h.isCostly() {
 		return
 	}
@@ -33,6 +34,7 @@ func (h *observedHandler) countCalls(records []stream.Record) {
 		// Identify the record by its origin and content, so that a redelivery has the same key.
 		key := deliveryKey{h.role, r.sourceRecordLocked(record.ID), record.ID.Path, hashRecord(record)}
 		lines := max(stream.Lines(record.Body), 1)
+		// The map has an entry once the call has started, and the entry becomes true once the response is cached.
 		cached, started := r.responseCached[key]
 		switch {
 		case cached:
@@ -50,7 +52,7 @@ func (h *observedHandler) countCalls(records []stream.Record) {
 
 // cacheResponseLocked records that the response for a record is cached, if the node is running and has a data directory.
 // The caller must hold Run.mu.
-func (h *observedHandler) cacheResponseLocked(key deliveryKey) {
+func (h *instrumentedHandler) cacheResponseLocked(key deliveryKey) {
 	if h.isCostly() && h.node.durable && !h.node.stopped {
 		h.run.responseCached[key] = true
 	}

@@ -20,11 +20,16 @@ import (
 const dataDirRemedy = "start the nodes with --data-dir (in a scenario: disks)"
 
 // A differenceCause is a setting of the pipeline that, together with the faults of a run, allows certain differences
-// from the reference run. Its Finding explains that to the user.
+// from the reference run. Its Finding is the text and the remedy that explain this to the user.
 //
-// A difference concerns the lines that one source record has produced at one role, or in that role's dead letters (if
-// dead is set). Its field input numbers the record's partition from 1. The output of a whole-input role derives from no
-// single record, and has input 0.
+// A difference compares the lines that one source record has produced at one role with those of the reference run:
+//
+//   - Lost, Repeated and Changed count the lines that are missing, duplicated or altered.
+//   - dead is set if the lines are the role's dead letters, and unexpected if the reference run does not have them.
+//   - input numbers the source record's partition from 1. It is 0 for the output of a whole-input role, which derives
+//     from no single record.
+//   - got describes what the role received. got.redelivered counts the lines of records whose ID it had seen before, and
+//     got.inOtherStore those of them that went to a different store than the first time.
 type differenceCause struct {
 	Finding
 	allows              func(*difference) bool // reports whether the cause allows a difference; nil allows none
@@ -45,7 +50,7 @@ func (c *differenceCause) explains(d *difference) bool {
 // attributeDifference records that c is the cause of d, and adjusts the counts of d accordingly.
 func (c *differenceCause) attributeDifference(d *difference) {
 	c.reported = true
-	// Missing lines are only delayed. An unexpected line has left through a "dead" port, and is no duplicate.
+	// Under such a cause, missing lines are only delayed. An unexpected line is a dead letter, and so is no duplicate.
 	if c.countsLossAsWaiting && d.Changed == 0 && (d.Lost > 0 || d.unexpected) {
 		d.Counts = Counts{Waiting: d.Lost}
 	}
@@ -76,7 +81,7 @@ func (r *Run) possibleCauses(differences []difference) []*differenceCause {
 		all = append(all, r.stateTimingCause(role))
 	}
 	all = append(all, r.deadLetterCause(differences))
-	// With Options.Exact, only the causes that lose data are accepted.
+	// Options.Exact demands exact output, so only the causes that are known to lose data (Loses) still excuse a difference.
 	all = slices.DeleteFunc(all, func(c *differenceCause) bool { return c == nil || r.pipeline.opt.Exact && !c.Loses })
 	for _, c := range all {
 		c.plan = r.pipeline.plan
@@ -166,7 +171,7 @@ func (r *Run) tapDuplicatesCause(role string) *differenceCause {
 	case tap == nil:
 	case recoveryModeOf(tap) == recoverByRetry:
 		return r.newRoleCause(role, "gives new IDs to what its client sends again", "use a sink with upsert, or a tap that resumes", hasNewID)
-	case !r.incarnations[0].durable:
+	case !r.incarnations[0].durable: // the nodes have no data directory
 		return r.newRoleCause(role, "has lost its checkpoint, and has read its input again", dataDirRemedy, hasNewID)
 	}
 	return nil
@@ -186,7 +191,8 @@ func (r *Run) stallCauses(end Ending) (all []*differenceCause) {
 		inputUnreachable := slices.ContainsFunc(r.inputs, func(in *inputPartition) bool { return in.role == name && in.node != "" && !r.isNodeUp(in.node) })
 		hasNodeDown := slices.ContainsFunc(r.cfg.Nodes[name], func(node string) bool { return !r.isNodeUp(node) })
 		switch {
-		case inputUnreachable && kinds.TapTraits(role.Tap).Sharable: // the tap could read its input from several nodes
+		// Sharable means that several nodes could divide the tap's input.
+		case inputUnreachable && kinds.TapTraits(role.Tap).Sharable:
 			all = append(all, r.newRoleCause(name, "has input that only its lost node sees", r.pipeline.sharedInputRemedy(name), nil))
 		case inputUnreachable:
 			all = append(all, r.newRoleCause(name, "has input that only its lost node sees", "use a tap that two nodes share, such as kafka", nil))

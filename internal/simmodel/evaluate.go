@@ -14,7 +14,8 @@ import (
 	"weir/sim/check"
 )
 
-// The codes of the properties that Run.Judge checks, in addition to those of package check.
+// These codes identify, in reports, the two properties that Run.Judge checks in addition to those of package check: the
+// output equals that of the reference run, and the pipeline finishes.
 const (
 	ruleSameOutput = "U1"
 	ruleFinishes   = "U2"
@@ -75,7 +76,7 @@ func (f Finding) String() string {
 type Outcome struct {
 	Counts
 	Compared uint64 // lines of output in the reference run
-	Unused   uint64 // lines of the longest sample that the run was too short to read
+	Unused   uint64 // lines that the run was too short to read, of the longest sample input that the user gave for a tap
 	Stuck    string // why the pipeline has not finished; empty if it has
 	Findings []Finding
 	Calls    []api.RoleCalls // by expensive role: the calls that it has made and repeated
@@ -102,8 +103,9 @@ type Judgment struct {
 // A difference is one way in which the lines at a destination differ from those in the reference run. Exactly one of
 // its counts is set.
 //
-// A destination is a role, or its dead letters if dead is set, together with the source record from which the lines
-// derive. Its field input numbers that record's partition from 1, and is 0 for the output of a whole-input role.
+// A destination says where lines ended up and where they came from. They ended up in a role or, if dead is set, in its
+// dead letters. They derive from one source record, which is identified by the fields input and record. input numbers
+// the record's partition from 1, and is 0 for the output of a whole-input role, which has no single source record.
 type difference struct {
 	destination
 	Counts
@@ -118,7 +120,8 @@ type difference struct {
 //
 //  1. For each source record, it compares the lines that have reached each destination. A lost line of one record
 //     therefore cannot cancel out a duplicate of another.
-//  2. It attributes each difference to the first cause that allows it. Such causes are reported as findings.
+//  2. It attributes each difference to the first cause that allows it. A cause is a setting or an event under which weir
+//     does not promise the same output, such as a lossy edge. Such causes are reported as findings.
 //  3. It reports a violation for each difference without a cause, and for a pipeline that is stuck without one.
 func (r *Run) Judge(end Ending) Judgment {
 	r.mu.Lock()
@@ -164,7 +167,7 @@ func (r *Run) Judge(end Ending) Judgment {
 	j.Tally.Duplicates = j.Repeated
 	for _, in := range r.inputs {
 		j.Tally.Read += uint64(in.next * in.blockLines) // records read, times lines per record
-		if !r.pipeline.opt.Exact {                      // With Exact, the samples are generated, so unused lines do not matter.
+		if !r.pipeline.opt.Exact {                      // Exact is set for a pipeline whose sample input is generated, so unused lines do not matter.
 			j.Unused = max(j.Unused, uint64(max(len(in.sample)-len(in.acked)*in.blockLines, 0)))
 		}
 	}

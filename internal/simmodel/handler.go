@@ -29,7 +29,9 @@ var errBroken = errors.New("the scenario has broken this node")
 type deliveryKey struct {
 	role string
 	sourceRecord
-	lineageHash, contentHash uint64 // stream.ID.Path, which hashes the record's descent, and hashRecord of the record
+	// lineageHash is stream.ID.Path, a hash of how the record descends from its source record. contentHash comes from
+	// hashRecord.
+	lineageHash, contentHash uint64
 }
 
 // hashRecord returns a hash of the body of a record and, for the input of a merge, of the part from each branch.
@@ -42,9 +44,9 @@ func hashRecord(r *stream.Record) uint64 {
 	return sum
 }
 
-// observedHandler wraps the handler of a role on a simulated node. It applies the faults that the scenario injects,
+// instrumentedHandler wraps the handler of a role on a simulated node. It applies the faults that the scenario injects,
 // such as stalls and slowdowns, and records all outputs in order to detect a role that is not deterministic.
-type observedHandler struct {
+type instrumentedHandler struct {
 	roleInstance
 	inner     stream.Handler
 	isProgram bool // inner runs an external program, and must be called in real time
@@ -52,7 +54,7 @@ type observedHandler struct {
 
 // Run runs the background work of the inner handler, such as the processes of a long-running program, until ctx is
 // done.
-func (h *observedHandler) Run(ctx context.Context) error {
+func (h *instrumentedHandler) Run(ctx context.Context) error {
 	runner, ok := h.inner.(stream.HandlerRunner)
 	switch {
 	case ok && h.isProgram:
@@ -64,14 +66,14 @@ func (h *observedHandler) Run(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-func (h *observedHandler) Handle(ctx context.Context, b *stream.Batch) error {
+func (h *instrumentedHandler) Handle(ctx context.Context, b *stream.Batch) error {
 	// Run the batch under the faults that the scenario currently injects into this role.
 	return h.faults.Work(ctx, func() error {
-		h.countCalls(b.Records)
+		h.countCalls(b.Records) // for the report: is each line a first call, a repeated call, or a hit in the response cache?
 		if err := wait.Sleep(ctx, h.serviceTime); err != nil {
 			return err
 		}
-		if h.faults.Broken() {
+		if h.faults.Broken() { // The scenario makes this node fail every batch.
 			return errBroken
 		}
 		return h.handleAndRecord(ctx, b)
@@ -80,7 +82,7 @@ func (h *observedHandler) Handle(ctx context.Context, b *stream.Batch) error {
 
 // handleAndRecord calls the inner handler with a recordingEmitter for each record, and checks the outputs of the
 // records that succeed.
-func (h *observedHandler) handleAndRecord(ctx context.Context, b *stream.Batch) (err error) {
+func (h *instrumentedHandler) handleAndRecord(ctx context.Context, b *stream.Batch) (err error) {
 	recorders := make([]recordingEmitter, b.Len())
 	emitters := make([]stream.Emitter, b.Len())
 	for i := range recorders {
@@ -112,14 +114,14 @@ func (h *observedHandler) handleAndRecord(ctx context.Context, b *stream.Batch) 
 
 // checkDeterminism stores the role's output for a record. If the role has produced a different output for the same
 // record before, in this run or in the reference run without faults, the role is marked as nondeterministic.
-func (h *observedHandler) checkDeterminism(record *stream.Record, output []byte) {
+func (h *instrumentedHandler) checkDeterminism(record *stream.Record, output []byte) {
 	r := h.run
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	src := r.sourceRecordLocked(record.ID)
 	r.addEventLocked(check.EventHandled, h.node, h.role, src, record)
 	key := deliveryKey{h.role, src, record.ID.Path, hashRecord(record)}
-	h.cacheResponseLocked(key)
+	h.cacheResponseLocked(key) // models the response cache, so that a redelivery counts as a hit
 	prev, known := r.outputs[key]
 	if !known && r.cfg.Reference != nil {
 		prev, known = r.cfg.Reference.outputs[key]
@@ -152,7 +154,9 @@ func quoteExcerpt(text string) string {
 // fullEmitter has all the optional methods that handlers look for on their stream.Emitter.
 type fullEmitter interface {
 	stream.Emitter
-	stream.Noter                      // EmitNoted: emits an output with an annotation for the merge downstream
+	// Noter provides EmitNoted, which emits an output together with a note. A note is a short byte string that a role on a
+	// branch of a fork passes to the merge, and that no other role sees.
+	stream.Noter
 	ForkLines() (lines, nonBlank int) // how many lines the fork upstream of a merge has sent, and how many were not blank
 	Branch(part int) int              // the index of the branch through which a part has reached the merge
 }
@@ -174,7 +178,7 @@ type recordingEmitter struct {
 // bufferedOutput holds the arguments of a call to Emit or EmitNoted.
 type bufferedOutput struct {
 	stream.Out
-	note    []byte // the annotation passed to EmitNoted
+	note    []byte // the bytes for the merge that were passed to EmitNoted
 	hasNote bool
 }
 
@@ -186,6 +190,7 @@ func (r *recordingEmitter) EmitNoted(ctx context.Context, o stream.Out, note []b
 	return r.record(bufferedOutput{o, note, true}, func() error { return r.fullEmitter.EmitNoted(ctx, o, note) })
 }
 
+// Offer is the form of Emit that does not wait for credit.
 func (r *recordingEmitter) Offer(o stream.Out) error {
 	return r.record(bufferedOutput{Out: o}, func() error { return r.fullEmitter.Offer(o) })
 }

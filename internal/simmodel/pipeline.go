@@ -1,13 +1,13 @@
 // Package simmodel lets the simulator run the roles of a user's pipeline file, and evaluates what the sinks hold at the
 // end.
 //
-//	sample ──> modelled tap ──> real steps and programs ──> modelled sink ──> compared with the reference run
+//	sample input ──> modelled tap ──> real steps and programs ──> modelled sink ──> compared with the reference run
 //
 // The reference run, also called the undisturbed run, processes the same input without faults.
 //
 // Every role is built by assemble.BuildRole, as on a real node, so a new step needs no code here. Taps and sinks are models
 // that open nothing, and behave as the traits of their connector say, such as whether it can resume or drop duplicates.
-// The only goroutines that the package starts are those of a RealTime.
+// The package starts goroutines only in the type RealTime, which runs real programs outside virtual time.
 package simmodel
 
 import (
@@ -59,7 +59,8 @@ type Options struct {
 	Programs bool                // run the real programs and Go functions, even those that have a mock
 	Funcs    node.Funcs
 	Notes    []string // lines that Describe appends to its result
-	Exact    bool     // excuse no difference from the reference run, except by data loss, such as of all replicas of some state
+	// Exact makes every difference from the reference run a violation, unless data was lost, such as all replicas of some state.
+	Exact bool
 }
 
 // SamplesFromTests extracts simulation input from a pipeline's test cases: the input for each tap, and the reply of the
@@ -149,14 +150,14 @@ func numberedSample() (lines []stream.Out) {
 }
 
 // declaredRoles returns the roles that the pipeline file declares, in the order of the graph. It omits the roles that
-// the plan adds, such as the total of an aggregate.
+// the plan adds, such as the one that combines the partial results of an aggregate.
 func (p *Pipeline) declaredRoles() []string {
 	g, _ := p.plan.DeclaredGraph()
 	return g.Roles()
 }
 
-// PlanOf returns the plan of a pipeline file for simulated nodes with data directories. Trial tells the planner that the
-// taps deliver only samples, which no later run continues.
+// PlanOf returns the plan of a pipeline file for simulated nodes with data directories. RunMode.Trial has nothing to do
+// with isolation runs: it tells the planner that the taps deliver only sample input, which no later run continues.
 func PlanOf(f *spec.File) *plan.Plan {
 	return plan.New((*pipefile.File)(f), plan.RunMode{Machine: assemble.ThisMachine(), DataDir: true, Trial: true})
 }
@@ -251,7 +252,7 @@ func (p *Pipeline) Rate() int {
 			rate = min(rate, int(r.Rate/2))
 		}
 		switch {
-		case p.implOf(name) != implRealProgram:
+		case p.implOf(name) != implRealProgram: // implOf says whether the role is real, or what stands in for it.
 		case r.Mode == topology.KindEach && hasSingleRecords: // the program is started once for each record
 			rate = min(rate, maxProcessRate)
 		default:
@@ -266,6 +267,7 @@ func (p *Pipeline) Rate() int {
 func DescribeSynthetic(f *spec.File) []string {
 	text := []string{"modelled: all roles, on numbered records; with a test's input for a tap or --input FILE, the real steps run"}
 	for _, name := range f.Pipeline.Graph.Roles() {
+		// A finding is a caveat for the report. This one says that the real tap can lose input.
 		if finding, ok := tapLossFinding(name, f.Roles[name].Tap); ok {
 			text = append(text, "not covered by this verdict: "+finding.String())
 		}
@@ -319,8 +321,8 @@ func (p *Pipeline) HasInput() bool { return len(p.opt.Samples) > 0 }
 // declaredName returns the name under which a role of the plan appears in the pipeline file.
 func (p *Pipeline) declaredName(role string) string { return p.plan.File().DeclaredName(role) }
 
-// Reference returns the reference run for a load. If none is cached, it calls run to perform one, and concurrent
-// callers wait for that.
+// Reference returns the reference run for l, which says how fast and how long the taps read. If none is cached, it
+// calls run to perform one, and concurrent callers wait for that.
 func (p *Pipeline) Reference(l Load, run func() (*Run, error)) (*Run, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

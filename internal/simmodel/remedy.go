@@ -10,8 +10,8 @@ import (
 // restartRemedy is the remedy for a role that only one node can serve.
 const restartRemedy = "only one node can serve it, so keep its --data-dir on a disk that outlives the machine"
 
-// acceptsTwoNodes reports whether the role would be valid with "nodes: 2", and also with "shared: true" if shared is
-// set.
+// acceptsTwoNodes reports whether the role would be valid with "nodes: 2". If shared is set, the role also gets
+// "shared: true", which makes the nodes of a tap divide input that all of them can see.
 func (p *Pipeline) acceptsTwoNodes(name string, shared bool) bool {
 	r := p.File.Roles[name]
 	r.Nodes = max(r.Nodes, 2)
@@ -27,7 +27,8 @@ func (p *Pipeline) redundancyRemedy(name string) string {
 		return "serve it on two nodes (nodes: 2)"
 	case kinds.TapTraits(r.Tap).Sharable: // several nodes could divide the tap's input
 		return p.sharedInputRemedy(name)
-	case r.Order && !p.WritesLocally(name): // an ordered role is active on one node at a time
+	// An ordered role is active on one node at a time, so a standby can take over, unless the output is on the local disk.
+	case r.Order && !p.WritesLocally(name):
 		return "start a second node with this role, which stands by"
 	case sink.Clash != "" && !r.Order: // several nodes would write to the same file or stream
 		return "serve it on two nodes (nodes: 2), with {node} in its name"

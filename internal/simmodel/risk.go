@@ -8,21 +8,22 @@ import (
 	"weir/node/spec"
 )
 
-// Risk reports what can happen in principle when one node of a role dies, judging only by the kind of its tap or sink.
+// Risk reports what can happen in principle when one node of a role dies, based only on the kind of its tap or sink.
 // A single simulated run may be lucky and not show it. nodes is the number of nodes of the role, and durable says
 // whether they have data directories.
 //
-// If the finding has Loses set, the risk is data loss, and otherwise it is duplicates. Risk returns false if neither
-// can happen.
+// The Finding describes the risk and its remedy for the user. If it has Loses set, the risk is data loss, and otherwise
+// it is duplicates. Risk returns false if neither can happen.
 func (p *Pipeline) Risk(name string, nodes int, durable bool) (Finding, bool) {
-	// The run is empty, because it serves only to produce the texts of the findings.
+	// The methods that explain a loss or a duplicate belong to Run. An empty Run is enough to get their findings.
 	role, emptyRun := p.File.Roles[name], &Run{pipeline: p}
 	sink := kinds.SinkTraits(role.Sink)
 	switch {
 	case role.Tap != nil && recoveryModeOf(role.Tap) == recoverByRetry: // the tap's clients resend unacked records, under new IDs
-		if p.plan.ReachesAppendingSink(name) {
+		if p.plan.ReachesAppendingSink(name) { // A downstream sink appends, and so would store both copies.
 			return emptyRun.tapDuplicatesCause(name).Finding, true
 		}
+	// The nodes of a Shared tap take over each other's partitions, without the data directory of the previous reader.
 	case mayReframeBlocks(role) && (!durable || role.Shared && nodes > 1):
 		return reframingFinding(name), true
 	case role.Tap != nil:

@@ -16,8 +16,9 @@ import (
 )
 
 // A roleImpl says how a role of the user's pipeline is implemented in a simulation. Built-in steps run for real. Taps
-// and sinks are replaced by models. Whatever would reach outside the simulation is replaced by a mock or a stub, except
-// for programs and Go functions if Options.Programs is set.
+// and sinks are replaced by in-memory models. A model tap emits the sample, which is the example input that the user
+// has supplied. Whatever would reach outside the simulation is replaced by a mock or a stub, except for programs and Go
+// functions if Options.Programs is set.
 type roleImpl int
 
 const (
@@ -59,8 +60,8 @@ func (p *Pipeline) isRemoteLookup(name string) bool {
 }
 
 // buildRole builds the named role as a real node would, with the implementation that implOf chooses. For a tap or a
-// sink it builds a placeholder, which the caller replaces. The caller replaces the program of a whole-input role
-// through env.Whole.
+// sink it builds a placeholder, which the caller replaces. To replace the program of a whole-input role, the caller
+// sets the field env.Whole.
 func (p *Pipeline) buildRole(name string, env assemble.Env) (node.Role, error) {
 	r, nodePlan := p.File.Roles[name], p.nodePlan(env.DataDir)
 	env.Funcs = p.opt.Funcs
@@ -120,12 +121,14 @@ func (p *Pipeline) passThroughHandler(name string) stream.Handler {
 	})
 }
 
-// Miscast checks that the pass-through stubs leave something to test. It returns an error if the entire sample has
-// become dead letters downstream of a stub, because faults would then have no output to affect.
+// Miscast returns an error if a pass-through stub is an unsuitable substitute for its role, so that nothing is left to
+// test. That is the case if the entire sample has become dead letters downstream of a stub, because faults would then
+// have no output to affect.
 func (r *Run) Miscast() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	// Decide nothing until one full pass over each partition's sample has been acked.
+	// Decide nothing until each partition has emitted its entire sample once, in records of blockLines lines, and those
+	// records have been acked.
 	for _, in := range r.inputs {
 		if slices.Contains(in.acked[:min(len(in.sample)/in.blockLines+1, len(in.acked))], false) {
 			return nil

@@ -34,41 +34,46 @@ type Config struct {
 	Load
 	Roles     []load.Role // supplies the capacities and service times
 	History   *check.History
-	RealTime  *RealTime
-	Reference *Run // the run without faults to compare with; nil if this is that run
+	RealTime  *RealTime // runs real programs outside virtual time
+	Reference *Run      // the run without faults to compare with; nil if this is that run
 }
 
 // A Run models everything outside the nodes during one simulation: the inputs that the taps read, and the stores that
 // the sinks write. These outlive the nodes, which the simulator kills and restarts.
 //
-// The simulator calls Equip before each start of a node, End when a node stops, and Judge at the end. In between, the
-// Run records which lines each source record has produced at each destination. A Run is safe for concurrent use.
+// The simulator calls Equip to set up a node before each start, End when a node stops, and finally Judge, which compares
+// the result with that of the reference run. In between, the Run records which lines each source record has produced at
+// each destination: a sink, a stateful role, or a role's dead letters. A Run is safe for concurrent use.
 type Run struct {
 	pipeline  *Pipeline
 	cfg       Config
 	startedAt time.Time
 
 	// mu protects the fields below.
-	mu                 sync.Mutex
-	inputs             []*inputPartition
-	incarnations       []*incarnation                 // of all nodes, in the order of their starts
-	readers            map[sourceGen]*partitionReader // the reader that has produced the records of each source
-	stores             map[string]*sinkStore          // by the name that modelSink.storeLocked returns
-	stored             map[destination]*storedLines
-	interned           map[string]string               // lets equal lines share their memory
-	storedLineCount    int                             // total number of lines in stored
-	outputs            map[deliveryKey]string          // the first output of each role for each record
-	wholeResults       map[string]map[string]string    // by whole-input role, then node or shard: the last result
-	nondeterministic   map[string]string               // by role: an example of two outputs for the same input
-	highestSeq         map[orderedSource]uint64        // the highest sequence number that has arrived
-	splitDeliveries    map[string]map[deliveryKey]bool // by role after a "send: split", which picks one branch per record: those received
-	responseCached     map[deliveryKey]bool            // for costly roles: false once the call has started, true once cached
-	calls              map[string]api.RoleCalls        // by role with expensive calls, such as an endpoint (see isCostly)
-	sawMultipleOutputs bool                            // some role has emitted several outputs for one record
+	mu               sync.Mutex
+	inputs           []*inputPartition
+	incarnations     []*incarnation                 // of all nodes, in the order of their starts
+	readers          map[sourceGen]*partitionReader // the reader that has produced the records of each source
+	stores           map[string]*sinkStore          // what the modelled sinks have written, by the name of the store
+	stored           map[destination]*storedLines
+	interned         map[string]string            // lets equal lines share their memory
+	storedLineCount  int                          // total number of lines in stored
+	outputs          map[deliveryKey]string       // the first output of each role for each record
+	wholeResults     map[string]map[string]string // by whole-input role, then node or shard: the last result
+	nondeterministic map[string]string            // by role: an example of two outputs for the same input
+	highestSeq       map[orderedSource]uint64     // the highest sequence number that has arrived
+	// splitDeliveries holds the records that each role has received, for the roles downstream of a "send: split". Such a
+	// split sends each record along only one of its edges.
+	splitDeliveries map[string]map[deliveryKey]bool
+	// responseCached tracks the records of roles with expensive calls: endpoints, and programs that are slow, rate-limited
+	// or cached. An entry is false once the call has started, and true once its response is cached.
+	responseCached     map[deliveryKey]bool
+	calls              map[string]api.RoleCalls // for each of those roles: how many calls it has made and repeated
+	sawMultipleOutputs bool                     // some role has emitted several outputs for one record
 	ackedLines         uint64
 	lastProgressAt     time.Time
 	stuckTimeout       time.Duration
-	endState           Ending
+	endState           Ending // the state of the cluster at the end of the run
 }
 
 // A sourceGen is a source, which is one partition of a tap, and one of its generations. A new generation begins when the
@@ -96,7 +101,7 @@ type incarnation struct {
 
 	stopped    bool
 	readers    map[string]*partitionReader // by partition: the newest reader
-	spools     map[string]stream.SpoolTap  // by whole-input role: the tap that reads its buffered input's result
+	spools     map[string]stream.SpoolTap  // by whole-input role: the tap that reads its program's output
 	heldInput  map[string]bool             // by whole-input role: it still held input when the node stopped
 	ownedShard map[string]bool             // by role: the node has run one of its shards
 }
@@ -145,7 +150,7 @@ func (r *Run) Pipeline() topology.Pipeline {
 	if len(r.pipeline.opt.Samples) == 0 { // Generated numbers do not have the fields that the user's keys refer to.
 		p.Keys = slices.Clone(p.Keys)
 		for i, k := range p.Keys {
-			if !k.Key.Gathers() { // leave the implicit keys of merges and ordered roles alone
+			if !k.Key.Gathers() { // Gathers is true of the implicit keys of merges and ordered roles, which stay unchanged
 				p.Keys[i].Key = topology.Key{Kind: topology.KeyField, Field: 1, Sep: "\t", Whole: k.Key.Whole}
 			}
 		}
@@ -153,8 +158,9 @@ func (r *Run) Pipeline() topology.Pipeline {
 	return p
 }
 
-// Equip configures a node that is about to start. It adds to cfg each role that has an entry in faults, through which the
-// scenario stalls, slows or breaks the role's work, and installs the hooks by which the Run observes the node.
+// Equip configures a node that is about to start. faults has an entry for each role that the node serves: a load.Pace,
+// through which the scenario stalls, slows or breaks the role's work. Equip adds those roles to cfg, and installs the
+// hooks by which the Run observes the node.
 func (r *Run) Equip(cfg *node.Config, faults map[string]*load.Pace, disk *fault.Mount) error {
 	inc := &incarnation{
 		id: cfg.ID, name: check.NameOf(cfg.ID), disk: disk, durable: cfg.DataDir != "",
@@ -205,7 +211,7 @@ type roleInstance struct {
 // build builds the role for the node that cfg describes, and wraps it for the simulation.
 func (ri *roleInstance) build(cfg *node.Config) (built node.Role, err error) {
 	p := ri.run.pipeline
-	env := assemble.Env{Node: cfg.ID, DataDir: cfg.DataDir, Log: cfg.Log, Whole: ri}
+	env := assemble.Env{Node: cfg.ID, DataDir: cfg.DataDir, Log: cfg.Log, Whole: ri} // as Whole, ri adapts the configuration of whole-input roles, such as their disk
 	build := func() { built, err = p.buildRole(ri.role, env) }
 	if p.implOf(ri.role) == implRealProgram && p.File.Roles[ri.role].Mode != topology.KindWhole {
 		ri.run.cfg.RealTime.execute(build) // The program's channels must not belong to virtual time.
@@ -230,7 +236,7 @@ func (ri roleInstance) wrap(built *node.Role) {
 		// The model rejects the same lines as the real sink.
 		built.Sink = ri.run.pipeline.rejectFunc(ri.role).WrapStub(&modelSink{ri})
 	case built.Handler != nil:
-		built.Handler = &observedHandler{roleInstance: ri, inner: built.Handler, isProgram: impl == implRealProgram}
+		built.Handler = &instrumentedHandler{roleInstance: ri, inner: built.Handler, isProgram: impl == implRealProgram}
 	default:
 		ri.observeStatefulRole(built)
 	}
@@ -252,7 +258,7 @@ func (r *Run) sourceRecordLocked(id stream.ID) sourceRecord {
 	switch reader := r.readers[sourceGen{id.Source, id.Gen}]; {
 	case reader == nil:
 		return sourceRecord{}
-	case reader.in.recovery == recoverByResume:
+	case reader.in.recovery == recoverByResume: // the tap resumes from its checkpoint, so Seq is the record's index
 		return sourceRecord{reader.in.number, int(id.Seq)}
 	default:
 		return sourceRecord{reader.in.number, reader.emitted[id.Seq]}
@@ -267,6 +273,7 @@ func (r *Run) addEventLocked(kind check.EventKind, inc *incarnation, role string
 	}
 	if src.input > 0 {
 		line := r.inputs[src.input-1].firstLine(src.record)
+		// In this event, N is the attempt and M is the generation.
 		r.cfg.History.Add(check.Event{Kind: kind, Node: inc.id, Record: line, N: uint64(record.Attempt), M: record.ID.Gen, Text: role})
 	}
 }

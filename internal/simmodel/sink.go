@@ -19,11 +19,11 @@ import (
 )
 
 const (
-	// DefaultSinkTime is the default time from a sink's write to its ack. Taps emit a burst every burstInterval, so most
-	// faults hit records which are stored but not yet acked, as they would under full load.
+	// DefaultSinkTime is the default time from a sink's write to its ack. Simulated taps emit their records in bursts, one
+	// every burstInterval. With this delay, most faults hit records which are stored but not yet acked, as they would
+	// under full load.
 	DefaultSinkTime = burstInterval * 3 / 4
-	// catchUpPeriod is how long after such a slow write further writes take no time, so that the sink keeps up with any
-	// rate.
+	// catchUpPeriod is how long after a delayed write further writes take no time, so that the sink keeps up with any rate.
 	catchUpPeriod = burstInterval / 8
 	// maxStoredLines limits the lines that all sinks of a run hold together, to a few hundred MiB.
 	maxStoredLines = 10_000_000
@@ -57,26 +57,28 @@ func (p *Pipeline) rejectFunc(name string) connector.RejectFunc {
 	return reject
 }
 
-// A sinkStore is the state of a sink that survives a restart of its node.
+// A sinkStore stands for the place, such as a file, to which a sink writes on one node. It holds the state that
+// survives a restart of the node. The lines themselves are kept in the Run.
 type sinkStore struct {
 	seen           map[uint64][]byte // by source partition: the encoded set of stored record IDs, which weir uses to drop duplicates
 	slowWriteEndAt time.Time         // when the last write with a delay ended
 }
 
-// A destination identifies where lines that derive from one source record end up: in a role (a sink, or the input of a
-// stateful role), or among the role's dead letters. Runs are compared destination by destination. The source record's
-// field input is 0 for the output of a whole-input role, which derives from no single record.
+// A destination identifies where the lines that derive from one source record end up: in a role (a sink, or the input
+// of a stateful role), or among the role's dead letters. Runs are compared destination by destination.
 type destination struct {
 	role string
 	dead bool // the lines are dead letters of the role
+	// sourceRecord identifies the source record by the number of its partition (input) and its index there. It is zero for
+	// the output of a whole-input role, which derives from no single record.
 	sourceRecord
 }
 
 // storedLines holds the lines that have arrived at one destination.
 type storedLines struct {
 	lines       []string
-	ids         map[stream.ID]string // by record: the name of the first store that received it
-	firstSource sourceGen            // the source of the first record
+	ids         map[stream.ID]string // by record: the name of the first sinkStore that received it
+	firstSource sourceGen            // the partition and generation of the first record
 
 	redelivered   int  // lines of records whose ID was already there
 	inOtherStore  int  // those redelivered lines that went to a different store
@@ -89,23 +91,23 @@ func (r *Run) isOrdered(dest destination) bool {
 	return dest.input > 0 && !dest.dead && r.pipeline.File.Roles[dest.role].Order
 }
 
-// storeRecordLocked adds the lines of a record to dest. With dedup, it drops a record whose ID is already there. The
-// caller must hold r.mu.
+// storeRecordLocked adds the lines of a record to dest. store names the sinkStore that received it. With dedup, a
+// record whose ID is already there is dropped. The caller must hold r.mu.
 func (r *Run) storeRecordLocked(dest destination, record *stream.Record, store string, dedup bool) {
 	id := record.ID
 	id.Sum = hashRecord(record)
-	from := sourceGen{id.Source, id.Gen}
+	source := sourceGen{id.Source, id.Gen}
 	stored := r.stored[dest]
 	if stored == nil {
-		stored = &storedLines{ids: make(map[stream.ID]string), firstSource: from}
+		stored = &storedLines{ids: make(map[stream.ID]string), firstSource: source}
 		r.stored[dest] = stored
 		if r.isOrdered(dest) {
-			key := orderedSource{dest.role, from}
+			key := orderedSource{dest.role, source}
 			stored.outOfOrder = id.Seq < r.highestSeq[key]
 			r.highestSeq[key] = max(r.highestSeq[key], id.Seq)
 		}
 	}
-	first, known := stored.ids[id]
+	firstStore, known := stored.ids[id]
 	if known && dedup {
 		return
 	}
@@ -117,14 +119,14 @@ func (r *Run) storeRecordLocked(dest destination, record *stream.Record, store s
 		stored.lines = append(stored.lines, r.internLocked(line))
 	}
 	r.storedLineCount += len(lines)
-	stored.hasSeveralIDs = stored.hasSeveralIDs || stored.firstSource != from && dest.input > 0
+	stored.hasSeveralIDs = stored.hasSeveralIDs || stored.firstSource != source && dest.input > 0
 	if !known {
 		stored.ids[id] = store
 		r.lastProgressAt = time.Now()
 		return
 	}
 	stored.redelivered += len(lines)
-	if first != store {
+	if firstStore != store {
 		stored.inOtherStore += len(lines)
 	}
 }
@@ -182,9 +184,9 @@ func (s *modelSink) Load(_ context.Context, source uint64) ([]byte, error) {
 // succeeds, because the sink cannot take them back.
 func (s *modelSink) Write(ctx context.Context, records []stream.Record, seen stream.Seen) error {
 	stored := false
-	// Write under the faults that the scenario currently injects into this role.
+	// Work runs the function under the faults that the scenario currently injects into this role.
 	err := s.faults.Work(ctx, func() error {
-		if t := s.traits(); cmp.Or(t.File, t.Directory, t.Database) != "" {
+		if t := s.traits(); cmp.Or(t.File, t.Directory, t.Database) != "" { // the real sink writes to the local disk
 			if err := s.touchDisk(); err != nil {
 				return stream.Retry(0, err) // 0 lets the sender choose the delay
 			}
@@ -236,7 +238,8 @@ func (s *modelSink) storeBatch(records []stream.Record, seen stream.Seen) (time.
 		r.storeRecordLocked(destination{s.role, false, src}, &records[i], name, repeats == connector.DuplicatesNever)
 		r.addEventLocked(check.EventSunk, s.node, s.role, src, &records[i]) // a sink has written the record
 	}
-	// A sink that deduplicates stores weir's set of record IDs. An update is either a snapshot (Whole) or a delta.
+	// A sink that drops duplicates, at least on each node, stores the dedup set. seen is an update to that set: either a
+	// snapshot (Whole) or a delta.
 	if repeats >= connector.DuplicatesOnOtherNode {
 		if seen.Whole {
 			st.seen[seen.Source] = nil

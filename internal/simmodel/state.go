@@ -15,9 +15,22 @@ import (
 	"weir/topology"
 )
 
-// This file covers stateful roles. It observes their input, and lists the causes that allow their output to differ from
-// that of the reference run, which has no faults. An operator is a stateful step, such as dedupe, that emits while input
-// still arrives. An incarnation is one run of a node's process. The methods of Run in this file require Run.mu to be held.
+// This file covers stateful roles in the simulator. It records their input, and explains why their output may differ
+// from that of the reference run, which has no faults.
+//
+// Each explanation is a differenceCause: a setting of the pipeline that, together with the run's faults, makes certain
+// differences legitimate. A cause has these fields:
+//
+//   - Finding is the text and the remedy for the user. Its field Loses means that the setting can lose data.
+//   - allows reports whether the cause accounts for a difference.
+//   - reported puts the finding into the run's outcome.
+//   - mayBlock means that the cause may keep the pipeline from finishing.
+//
+// A difference d concerns the lines that one source record has produced at one role, or in that role's dead letters if
+// d.dead is set. d.Lost counts the missing lines. Run.endState describes the cluster at the end of the run, and its field
+// Stuck says why the pipeline did not finish, if it did not.
+//
+// The methods of Run in this file require Run.mu to be held.
 
 // HasState reports whether a role is a whole-input role, an aggregate, or another stateful step.
 func (p *Pipeline) HasState(role string) bool { return p.plan.Kind(p.plan.StateOwner(role)).HasState() }
@@ -28,12 +41,14 @@ func (p *Pipeline) Copied(role string) bool { return p.plan.IsReplicated(role) }
 // Portable reports whether a node on another machine can take over the work of a role.
 func (p *Pipeline) Portable(role string) bool {
 	if r := p.File.Roles[role]; r.Tap != nil {
-		return r.Shared || recoveryModeOf(r.Tap) == recoverByRetry // all nodes see the input, or clients resend to any node
+		// Shared means that all nodes see the input. With recoverByRetry, clients resend it to any node.
+		return r.Shared || recoveryModeOf(r.Tap) == recoverByRetry // Shared means that all nodes see the input. With recoverByRetry, clients resend to any node.
 	}
 	return !p.HasState(role) || p.Copied(role)
 }
 
-// observeShards wraps the function that opens a role's shards, so that the Run records the input of each shard.
+// observeShards wraps the function that opens a role's shards, so that the Run records the input of each shard. An open
+// shard consists of a sink, which takes the role's input, and a tap, which reads the role's output.
 func (ri roleInstance) observeShards(open shardhost.Open) shardhost.Open {
 	return func(st keyed.Store, shard shardhost.Shard) (stream.SpoolTap, stream.Sink, error) {
 		tap, sink, err := open(st, shard)
@@ -47,6 +62,7 @@ func (ri roleInstance) observeShards(open shardhost.Open) shardhost.Open {
 		if ri.run.pipeline.plan.Kind(ri.role) != plan.KindOperator {
 			return tap, input, nil
 		}
+		// The sink of an operator, a stateful step such as dedupe, must also keep the methods of StepSink.
 		return tap, struct {
 			stream.Sink
 			state.StepSink
@@ -59,7 +75,8 @@ func (ri roleInstance) observeShards(open shardhost.Open) shardhost.Open {
 type passThroughStep struct{}
 
 func openPassThroughShard(st keyed.Store, shard shardhost.Shard) (stream.SpoolTap, stream.Sink, error) {
-	return operator.New(st, passThroughStep{}, operator.Config{Role: shard.Role, Kept: shard.Kept, HasEdge: func(string) bool { return false }})
+	// Kept reports whether the store is durable.
+	return operator.New(st, passThroughStep{}, operator.Config{Role: shard.Role, Kept: shard.Kept, HasEdge: func(string) bool { return false }}) // Kept reports whether the store is durable.
 }
 
 func (passThroughStep) Apply(_ context.Context, tx *operator.Tx, records []stream.Record) error {
@@ -84,20 +101,20 @@ func (r *Run) stateLossCause(role string) (c *differenceCause) {
 		if r.isRunning(inc.id) || c != nil && c.Loses {
 			continue
 		}
-		// The shard's owner had a store for it, and no backup is running.
-		orphaned := slices.ContainsFunc(r.endState.Shards, func(sh consensus.Shard) bool {
+		// The replica is lost if this node owned the shard and had created a store for it, and no backup is running.
+		replicaLost := slices.ContainsFunc(r.endState.Shards, func(sh consensus.Shard) bool {
 			return sh.Role == role && sh.Owner.Node == inc.id && sh.Owner.Store != 0 && !r.isRunning(sh.Backup.Node)
 		})
 		// Anew means that the only node has restarted without a data directory, and has thus created a new cluster.
 		clusterReset := inc.ownedShard[role] && r.endState.Anew
 		// hadSpool means that the node buffered the input of a whole-input role, and heldInput that the buffer was not empty.
 		heldInput, hadSpool := inc.heldInput[role]
-		if !orphaned && !clusterReset && !hadSpool {
+		if !replicaLost && !clusterReset && !hadSpool {
 			continue
 		}
 		isDownstream := r.downstreamOfRole(role)
 		c = r.describeStateLoss(inc, role)
-		// Only output that derives from state, and so from no single source record (input 0), may differ.
+		// Only output that derives from state may differ. It descends from no input partition, so its d.input is 0.
 		c.allows = func(d *difference) bool {
 			// A shard that the Raft log knows is never restarted empty. The pipeline stops instead, so rows may be
 			// missing, but none may be wrong.
@@ -138,6 +155,7 @@ func (r *Run) outdatedStateCause() *differenceCause {
 // describeStateLoss returns a cause that explains why the state of a role did not survive the incarnation inc.
 func (r *Run) describeStateLoss(inc *incarnation, role string) *differenceCause {
 	const inMemory = "loses its state when its node ends without a data directory"
+	// orCopy is a second remedy, which is to replicate the state.
 	orCopy := ", or " + r.pipeline.replicationRemedy(r.pipeline.declaredName(role))
 	switch name := r.pipeline.declaredName(role); {
 	case inc.durable && r.pipeline.Copied(name) && len(r.cfg.Nodes[name]) > 1:
@@ -154,18 +172,18 @@ func (r *Run) describeStateLoss(inc *incarnation, role string) *differenceCause 
 // returns nil for other roles.
 func (r *Run) stateTimingCause(name string) *differenceCause {
 	p := r.pipeline.plan
-	if p.Kind(name) != plan.KindOperator || r.pipeline.implOf(name) != implRealStep {
+	if p.Kind(name) != plan.KindOperator || r.pipeline.implOf(name) != implRealStep { // The role is no operator, or a stub has replaced it.
 		return nil
 	}
 	upstream := p.Upstream(name)
 	inputs := slices.DeleteFunc(slices.Clone(r.inputs), func(in *inputPartition) bool { return !upstream[in.role] })
-	partitions := len(inputs) + p.ExtraPartitions(name)
+	partitions := len(inputs) + p.ExtraPartitions(name) // ExtraPartitions counts those that come from the shards of upstream whole-input roles.
 	isDownstream := r.downstreamOfRole(name)
 	switch traits := p.StepTraits(name); {
 	case traits.DropsRepeats && partitions > 1: // a dedupe step
 		const remedy = "give lines with one key to one partition, or choose one with min_by in an aggregate"
 		return r.newRoleCause(name, "passes whichever line of a key comes first from its partitions", remedy, func(d *difference) bool {
-			// Unless keys expire, each key passes exactly once, so the number of lines directly downstream must not
+			// Unless keys expire (Forgets), each key passes exactly once, so the number of lines directly downstream must not
 			// change.
 			countIsFixed := !traits.Forgets && slices.ContainsFunc(p.OutEdges(name), func(e plan.OutEdge) bool { return e.To == d.role })
 			return isDownstream(d) && (!countIsFixed || d.dead || len(d.got.lines) == d.wantLines)

@@ -39,29 +39,29 @@ func recoveryModeOf(tap *kinds.Tap) recoveryMode {
 	switch t := kinds.TapTraits(tap); {
 	case t.Resumes:
 		return recoverByResume
-	case t.Listens, t.Unserved: // a server, or a tap that "weir put" feeds
+	case t.Listens, t.Unserved: // the tap is a server, or no node serves it because clients push its records with "weir put"
 		return recoverByRetry
 	}
 	return noRecovery
 }
 
-// An inputPartition is one partition of a modelled tap. Its content is the tap's sample, repeated as often as
-// necessary. Run.mu protects the fields below the blank line.
+// An inputPartition is one partition of a modelTap, the simulator's stand-in for a real tap. Its content is the tap's
+// sample input, repeated as often as necessary. Run.mu protects the fields below the blank line.
 type inputPartition struct {
 	number       int // index in Run.inputs, plus 1
 	role         string
 	partition    string
 	node         string // the only node that sees the partition; empty if all nodes of the role do
 	recovery     recoveryMode
-	sample       []stream.Out
-	numbered     bool // each block (a record of several lines) has a header with the number of its first line
+	sample       []stream.Out // the example lines, or files, that stand for the tap's real input
+	numbered     bool         // each block (a record of several lines) has a header with the number of its first line
 	lineInterval time.Duration
 	burstLines   int // lines per burst
 	blockLines   int // lines per record
 
-	acked        []bool // by record; its length is the number of records in the partition
-	next         int    // all records before this index have been read
-	openCount    uint64
+	acked        []bool           // by record; its length is the number of records in the partition
+	next         int              // all records before this index have been read
+	openCount    uint64           // how many readers have opened the partition
 	clientTarget *partitionReader // with recoverByRetry: the reader to which the client currently sends
 }
 
@@ -73,13 +73,14 @@ func (p *Pipeline) partitionNodes(role string, l Load) []string {
 		return nil
 	case recoveryModeOf(r.Tap) == recoverByRetry:
 		return []string{""}
-	case r.Shared:
+	case r.Shared: // all nodes of the tap see the same input
 		return make([]string, r.Nodes)
 	}
 	return l.Nodes[role]
 }
 
-// createInputs creates the partitions of all taps, and divides the load evenly among them.
+// createInputs creates the partitions of all taps. l gives the total rate in lines per second, which is divided evenly
+// among the partitions, and the duration of the input.
 func (p *Pipeline) createInputs(l Load) (all []*inputPartition) {
 	for _, role := range p.declaredRoles() {
 		for i, node := range p.partitionNodes(role, l) {
@@ -119,6 +120,7 @@ func (in *inputPartition) record(n int) stream.Out {
 	}
 	out.Body = out.Body[:len(out.Body)-1]
 	if in.numbered {
+		// HeaderAt gives the block's location in the input, as a line number.
 		out.Header = map[string]string{stream.HeaderAt: strconv.Itoa(n*in.blockLines + 1)}
 	}
 	return out
@@ -128,8 +130,10 @@ func (in *inputPartition) record(n int) stream.Out {
 // of a node it behaves like the real connector, as described by its recoveryMode.
 type modelTap struct{ roleInstance }
 
+// Shared reports whether all nodes of the role see the same input.
 func (t *modelTap) Shared() bool { return t.run.pipeline.File.Roles[t.role].Shared }
 
+// Replayable reports whether the tap can read its records again after a crash.
 func (t *modelTap) Replayable() bool {
 	return recoveryModeOf(t.run.pipeline.File.Roles[t.role].Tap) == recoverByResume
 }
@@ -138,6 +142,7 @@ func (t *modelTap) Replayable() bool {
 // which has no faults and only one node, that node sees all partitions.
 func (t *modelTap) Partitions(context.Context) (names []string, err error) {
 	for _, in := range t.run.inputs {
+		// cfg.Reference is the run to compare with, so it is nil in the reference run itself.
 		if in.role == t.role && (in.node == "" || in.node == t.node.name || t.run.cfg.Reference == nil) {
 			names = append(names, in.partition)
 		}
@@ -177,7 +182,7 @@ func (t *modelTap) Again(ctx context.Context, partition string, _ stream.Positio
 type partitionReader struct {
 	roleInstance
 	in         *inputPartition
-	openNumber uint64 // how often the partition had been opened, including for this reader
+	openNumber uint64 // 1 for the first reader that opened the partition, 2 for the second, and so on
 
 	next    int   // index of the next record
 	emitted []int // the indexes of the records returned so far, in order

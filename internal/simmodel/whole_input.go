@@ -15,12 +15,17 @@ import (
 )
 
 // Adapt prepares a whole-input role (mode: whole), which spools all its input and then runs a program over it, for the
-// simulation. It makes the spool's real files subject to the faults of the node's simulated disk. It also replaces the
-// program by a function that produces the result: from the real step or program, from a mock, or from the input itself.
+// simulation. ri is that role on one simulated node, and ri.run is the Run, which records what all nodes have done.
+//
+// Adapt makes the spool's real files subject to the faults of the node's simulated disk. It also replaces the program
+// by a function that produces the result from the real step, the real program or the fixed reply of a mock. If the role
+// has none of these, the function returns its input.
 func (ri *roleInstance) Adapt(cfg *whole.Config) {
 	cfg.Disk = ri.node.disk.System()
-	// Print is a program that is a function in this process, and takes precedence over Run, an external one.
+	// The role's work is either a Go function in this process (Print) or an external program (Run). Print takes
+	// precedence, so setting it below replaces both.
 	builtinStep, program := cfg.Print, cfg.Run
+	// cfg.Node names the holder of the input, a node or a shard. NameOf strips the suffix that counts a node's restarts.
 	nodeOrShard := check.NameOf(topology.NodeID(cfg.Node))
 	cfg.Print = func(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 		text, err := io.ReadAll(stdin) // Virtual time stands still until this pipe has been drained.
@@ -73,8 +78,9 @@ func (ri *roleInstance) runWholeProgram(ctx context.Context, nodeOrShard string,
 	return text, nil
 }
 
-// observeStatefulRole lets the Run record what input a stateful role receives and holds. All simulated nodes support
-// shards, so a role that can be sharded always is.
+// observeStatefulRole wraps parts of built, so that the Run can record what input a stateful role receives and holds.
+// built.Shard is set if the role can keep its state in shards. It then always does, because all simulated nodes support
+// them. Otherwise the role has a spool, which its Sink writes and its Tap reads.
 func (ri roleInstance) observeStatefulRole(built *node.Role) {
 	if built.Shard != nil {
 		built.Shard = ri.observeShards(built.Shard)
@@ -102,7 +108,8 @@ type observedInput struct {
 // Write records the input before passing it on, because the role may keep part of a write that fails.
 func (in *observedInput) Write(ctx context.Context, records []stream.Record, seen stream.Seen) error {
 	return in.faults.Work(ctx, func() error {
-		// Wait as long as a sync takes, unless the disk is full or hung (StateDisk fails), which the store detects itself.
+		// Since the store bypasses the simulated disk, imitate the delay of a sync here. Skip that if the disk is full or hung,
+		// which StateDisk reports as an error, because the store detects those faults itself.
 		if in.sharded && in.node.disk.StateDisk() == nil {
 			in.node.disk.AwaitSync()
 		}
@@ -110,8 +117,10 @@ func (in *observedInput) Write(ctx context.Context, records []stream.Record, see
 		r.mu.Lock()
 		for i := range records {
 			src := r.sourceRecordLocked(records[i].ID)
-			// Record the lines as input of the role, not as dead letters. They belong to no sink's store, and are deduplicated.
+			// Record the lines as input of the role. The arguments mean that they are not dead letters (false), that they belong to
+			// no sink's store (""), and that a record with a known ID is dropped (true).
 			r.storeRecordLocked(destination{in.role, false, src}, &records[i], "", true)
+			// EventSunk is the history's event for a record that a sink writes.
 			r.addEventLocked(check.EventSunk, in.node, in.role, src, &records[i])
 		}
 		r.mu.Unlock()

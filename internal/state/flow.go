@@ -6,8 +6,8 @@ import "time"
 // distinguish an idle partition from one whose records are delayed on their way. The snapshot has no data from nodes
 // that did not respond, or that run release 0.4.0, which does not report progress.
 type Flow struct {
-	// Asked is the time of the poll that produced the snapshot. The data is at least that recent. It is zero before the
-	// first response.
+	// Asked is when the nodes were polled for this snapshot, so the data is at least that recent. It is zero until a poll
+	// has had a response.
 	Asked   time.Time `json:"-"`
 	Heads   []Head    // the read and ack progress of each source that has unacked records
 	Cursors []Cursor  // the receive progress of stateful roles, for each source

@@ -2,11 +2,12 @@ package state
 
 import "weir/stream"
 
-// NewSpoolRole returns the Role for a role that keeps its input and its results in spool files on its own node. Unlike
-// state in shards, such state cannot move to another node.
+// NewSpoolRole returns the state (a Role) of a role that keeps its input and its results in spool files on its own node.
+// Unlike state in shards, such state cannot move to another node.
 //
-// Package node/whole creates a pair: a sink that collects the input, and a tap that reads the result. tap must be the
-// tap of such a pair, and in must write to its sink. Either may be wrapped.
+// Such a role has two halves, which package node/whole creates as a pair: a sink that collects the input in the spool,
+// and a tap that reads the result. in must write to the sink of such a pair, and tap must be the tap of the same pair.
+// Either may be wrapped.
 func NewSpoolRole(in Input, tap stream.WholeTap) Role {
 	if tap, ok := tap.(stream.SpoolTap); ok {
 		return spoolRole{in, tap}
@@ -14,8 +15,8 @@ func NewSpoolRole(in Input, tap stream.WholeTap) Role {
 	return spoolRole{in, wholeTapAdapter{tap}}
 }
 
-// spoolRole implements Role with a single partition. It never reports a stall, drops no duplicates, and has no windows
-// and so no watermark.
+// spoolRole implements Role with a single partition. It never reports a long wait (Stalled), drops no duplicate lines
+// (Dropped), and has no windows and so no watermark.
 type spoolRole struct {
 	Input
 	stream.SpoolTap
@@ -27,15 +28,15 @@ func (spoolRole) Stalled() string              { return "" }
 func (spoolRole) Dropped() uint64              { return 0 }
 func (spoolRole) Watermark() *Watermark        { return nil }
 
-// wholeTapAdapter adapts a plain stream.WholeTap, the output of a whole-input role, to the larger stream.SpoolTap. Such
-// a tap accepts no input after its end, produces no periodic output and stores no metadata, so most of the added methods
-// do nothing.
+// wholeTapAdapter turns a stream.WholeTap, which reads the output of a whole-input role, into a stream.SpoolTap. That
+// larger interface adds three abilities: to accept more input after its end, to produce output periodically, and to store
+// metadata. A plain WholeTap has none of them, so most of the added methods do nothing.
 type wholeTapAdapter struct{ stream.WholeTap }
 
 // Ending returns the function that signals the end of the input.
 func (t wholeTapAdapter) Ending() func() { return t.End }
 
-// Late returns a nil channel, because no records arrive after the end of the input.
+// Late would return a channel that signals records that arrive after the end of the input. None do, so it returns nil.
 func (wholeTapAdapter) Late() <-chan struct{} { return nil }
 
 // Holds reports that the tap has neither input that is still being collected nor unread output.

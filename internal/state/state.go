@@ -1,6 +1,6 @@
 // Package state defines the contract between a node and a role that keeps state, such as an aggregate, a dedupe
-// step or a program with `mode: whole`. Such a role has two halves: an input that stores records, and taps that
-// read its output.
+// step or a program with `mode: whole`. Such a role has two halves: an input that stores records like a sink, and taps
+// that read its output.
 //
 //	records ──> Input ──> one commit: the records' IDs, the state, the output ──> a tap for each partition ──> records
 //
@@ -30,12 +30,12 @@ type Input interface {
 	Begin(ctx context.Context) error
 	// Run does the input's background work until ctx is done or that work fails. It must be called after Begin.
 	Run(ctx context.Context) error
-	// TakeLate makes the input accept late records, or stop doing so. A record is late if it arrives after its source
-	// record was acked, as it can over a lossy edge. See [stream.SinkHandler].
+	// TakeLate sets whether the input accepts records that arrive after their source record was acked, as they can over a
+	// lossy edge. See [stream.SinkHandler].
 	TakeLate(on bool)
 	// Handlers returns the handler of each partition, for its statistics. It may return none until Begin has returned.
 	Handlers() []*stream.SinkHandler
-	// Missing returns, by field, how many lines lacked a field that the role needs.
+	// Missing returns, for each JSON field that the role reads, how many lines lacked it.
 	Missing() []fieldpath.Count
 	// Close closes both halves. The stored state is retained.
 	Close() error
@@ -49,14 +49,13 @@ type Role interface {
 	// Tap returns the tap that reads the output of a partition. It may return nil until Begin has returned.
 	Tap(partition string) stream.SpoolTap
 
-	// The methods from Kept to Cut are those of [stream.SpoolTap], combined over all partitions.
-	//
-	// Kept reports whether the state is durable, so that it survives a restart of the node.
+	// Kept reports whether the state is durable, so that it survives a restart of the node. This method and the next five
+	// have the same names as in [stream.SpoolTap], and combine the results of all partitions.
 	Kept() bool
 	// Waits returns the pending work for status output: the size of the queued input, a description of when it will be
 	// processed, and any error that is being retried.
 	Waits() (bytes int64, schedule, failure string)
-	// Late returns a channel that is signaled when records arrive after the end of the input.
+	// Late returns a channel that is signaled when more records arrive although the role's input had already ended.
 	Late() <-chan struct{}
 	// Holds reports the unfinished work: whether input is still being collected, and whether output is yet to be read.
 	Holds() (openInput, unreadOutput bool)
@@ -79,7 +78,7 @@ type Role interface {
 // Watermark describes up to which event time the windows of a role are closed, and what keeps that time from advancing.
 type Watermark struct {
 	Time   time.Time // zero if there is no watermark yet
-	HeldBy string    // the input that holds the watermark back; "" if all input has ended or is idle
+	HeldBy string    // the upstream input that keeps the watermark from advancing; "" if all have ended or are idle
 	Silent bool      // the input named by HeldBy has delivered no line
 	Late   uint64    // how many lines have arrived too late for their window
 }
@@ -96,10 +95,11 @@ type StepSink interface {
 	// Dropped is as in Role.
 	Dropped() uint64
 
-	// A [stream.SinkHandler] calls the remaining methods to collect the step's dead letters, and to delay the acks of
-	// its input until the output is acked.
+	// Prepare is called before each Write. origins says where each record comes from in the pipeline's input, and
+	// canDeadLetter whether dead letters can be stored.
 	//
-	// Prepare precedes each Write. It gives each record's location in the input, and whether dead letters can be stored.
+	// A [stream.SinkHandler] calls Prepare and the methods below it, to collect the step's dead letters and to delay the
+	// acks of its input until the output is acked.
 	Prepare(origins []string, canDeadLetter bool)
 	// Failed returns the lines of a written record that must become dead letters.
 	Failed(stream.ID) (stream.FailedLines, error)

@@ -16,19 +16,22 @@ import (
 
 // aggregateKind declares the aggregate step, which groups lines and computes one row per group.
 //
-// The step normally runs in two phases: combineProcessor turns each record into partial results, and a Total reduces
-// those to rows. With a window over unbounded input, it runs as a windowOperator instead.
+// The step normally runs in two phases. First, combineProcessor turns each record into partial results. Then a second,
+// generated role reduces those to rows. With a window over unbounded input, the step runs as a single stateful
+// windowOperator instead.
 var aggregateKind = Kind{
 	Name: "aggregate",
 	Keys: func(s *Settings) configkey.Set {
 		return configkey.Set{"aggregate": aggregateType.Bind(&s.Aggregate, configkey.InvalidatesState, "Groups lines and gives a row for each group.")}
 	},
-	// Refuses lists the role keys that this step rejects, and Keeps is what messages call its state.
+	// Refuses lists the YAML keys that a role with this step may not have. Keeps is the word for the step's state in
+	// messages to the user.
 	Refuses: []RejectedKeys{{Keys: []string{"order"}, Why: "the result of an aggregate does not depend on the order of its lines"}},
 	Keeps:   "windows",
 	isSet:   func(s *Settings) bool { return s.Aggregate != nil },
 	traits:  aggregateTraits,
-	// The next two functions report whether the filters use $meta or input_filename, and which fields they read.
+	// sourceUsage reports whether the step's jq filters use $meta or input_filename, which tell where a line came from.
+	// fieldsRead reports which fields they read.
 	sourceUsage: func(s *Settings) jq.SourceUsage {
 		if mayUseSource(fmt.Sprint(s.Aggregate, s.Aggregate.Window)) {
 			if a, err := aggregate.Compile(*s.Aggregate); err == nil {
@@ -43,7 +46,9 @@ var aggregateKind = Kind{
 		}
 		return jq.Reads{}
 	},
-	stateSettings: func(s Settings) Settings { // A window's late and idle settings may change between runs.
+	// stateSettings returns the settings that the stored state depends on. It clears the window's late and idle settings,
+	// which may change between runs.
+	stateSettings: func(s Settings) Settings {
 		a, w := *s.Aggregate, *s.Aggregate.Window
 		w.Late = 0
 		w.HasLate = false
@@ -72,7 +77,8 @@ func aggregateTraits(s *Settings) Traits {
 	t := Traits{ReadsJSON: true, Sums: true, OneGroup: len(s.Aggregate.By) == 0}
 	if w := s.Aggregate.Window; w != nil {
 		t.Ports = []string{portLate}
-		// Live means that the window is meant for unbounded input, the only kind to which late and idle apply.
+		// Live means that the window is meant for unbounded input. That is inferred from the settings late (the allowed
+		// lateness) and idle (the timeout for silent partitions), which apply only to such input.
 		t.Window = &Window{Live: w.HasLate || w.Late+w.Idle > 0, Idle: w.Idle, Sessions: w.Gap > 0}
 	}
 	return t
@@ -95,7 +101,7 @@ func aggregateKeys(a *aggregate.Spec, expressions map[string]kind.Expression) co
 				}
 				e, err := kind.ReadExpression(d, v, key+" "+name)
 				expressions[name] = e
-				// Warn about = in place of == in a nested condition. false: the expression as a whole is not a condition.
+				// Warn if a condition inside the expression has = in place of ==. false says that e itself is not a condition.
 				e.WarnOfAssignment(d, false)
 				all = append(all, aggregate.Field{Name: name, Expr: e.Text})
 				return err
@@ -169,7 +175,7 @@ func readAggregate(d *configkey.Decoder, n configkey.Node, key string) (*aggrega
 // a record.
 type combineProcessor struct {
 	*aggregate.Combiner
-	flushesEachLine bool // every line gets partial results of its own; see combineRecord
+	flushesEachLine bool // every line gets partial results of its own, to find one whose result is too large
 }
 
 // processLine adds a line to its groups. The partial results normally stay in the Combiner until the record ends.
@@ -197,6 +203,7 @@ func (c *combineProcessor) combineRecord(ctx context.Context, w *worker) error {
 		w.defaultOutput.text = text
 		return err
 	}
+	// The second time, skip the lines that have already become dead letters.
 	c.flushesEachLine, w.linesToSkip = true, w.failedLines
 	err = w.processLines(ctx)
 	c.flushesEachLine, w.linesToSkip = false, nil

@@ -13,8 +13,8 @@ import (
 // maxStoredWindows is the number of windows that are stored. Those that end last are kept. Each takes 24 bytes.
 const maxStoredWindows = 1 << 16
 
-// windowSpan identifies a window as the interval [Start, End). For a session, that is its time range within one group.
-// Fixed windows are numbered consecutively, and window n is [n, n+1) for all groups.
+// windowSpan identifies a window as the interval [Start, End). For a session window, that is its time range within one
+// group of the aggregate. Fixed windows are numbered consecutively, and window n is [n, n+1) for all groups.
 type windowSpan struct {
 	Group      uint64 // hash of the group key
 	Start, End int64

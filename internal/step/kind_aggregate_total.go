@@ -22,8 +22,8 @@ type Total struct {
 	// AddUp is the reduce function. It merges partial results into rows, and spills the groups that do not fit in memory to
 	// files in dir.
 	AddUp func(ctx context.Context, partials io.Reader, rows io.Writer, dir string) error
-	// AddUpWindows is AddUp for a windowed aggregate. It also records the window of each row in emitted, which holds
-	// the windows of earlier runs.
+	// AddUpWindows is the reduce function of a windowed aggregate. It works like AddUp, and also adds the time window of each
+	// row to emitted, the set of windows whose rows this run or an earlier one has emitted.
 	AddUpWindows func(ctx context.Context, partials io.Reader, rows io.Writer, dir string, emitted *EmittedWindows) error
 }
 

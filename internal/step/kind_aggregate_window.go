@@ -22,8 +22,11 @@ import (
 const maxRowBlockBytes = 64 << 10
 
 // windowOperator runs a windowed aggregate over unbounded input. It connects window.Windows, which holds the open
-// windows and the watermark, to the operator runtime: Apply feeds it lines, and Advance turns the rows of closed
-// windows into records. It is also the lineProcessor of its single worker.
+// windows and the watermark, to the operator runtime: Apply feeds it lines, and Advance turns the results of closed
+// windows, one row for each group, into records.
+//
+// A line is late if its window has already closed, and then leaves through portLate. The operator has one worker, a
+// helper that splits records into lines and calls processLine with each.
 type windowOperator struct {
 	*window.Windows
 	fieldpath.MissingCounter
@@ -70,13 +73,14 @@ func (op *windowOperator) processLine(ctx context.Context, w *worker, line []byt
 
 // Advance implements operator.Operator. It moves the watermark, and emits some of the rows of closed windows.
 func (op *windowOperator) Advance(ctx context.Context, tx *operator.Tx) (more bool, err error) {
-	// An upstream window sends its watermark as an annotation ("stamp") in the positions of its output. Collect the newest
-	// annotation of each source.
+	// An upstream window attaches its encoded watermark, here called a stamp, to the positions of its output. Collect the
+	// newest stamp of each source.
 	input := window.AdvanceInput{Now: time.Now(), Ended: tx.InputEnded(), Stamps: make(map[uint64][]byte)}
 	for _, m := range tx.LowWaterMarks() {
 		input.Stamps[m.Source] = operator.AnnotationOf(m.Position)
 	}
-	// Flow reports the records in flight, so that a partition whose lines are only delayed is not taken for idle.
+	// A partition that is silent for Window.Idle no longer holds the watermark back. cfg.Flow reports the records in flight,
+	// so that a partition whose lines are only delayed does not count as silent.
 	if op.cfg.Flow != nil && op.cfg.Aggregate.Window.Idle > 0 {
 		input.Flow = op.cfg.Flow()
 	}
@@ -131,6 +135,7 @@ func (b *rowBatcher) EmitRow(line []byte, header string, tooLarge error) error {
 	if tooLarge != nil {
 		return b.onTooLarge(row, tooLarge)
 	}
+	// OneToOne is set if each row must be a record of its own.
 	if b.cfg.OneToOne || header != b.header || len(b.text)+len(row) > min(b.cfg.RecordMax, maxRowBlockBytes) {
 		b.flush()
 	}
@@ -180,7 +185,7 @@ func (d *windowFeedDestination) emit(ctx context.Context, i int, out stream.Out)
 	clear(d.header)
 	maps.Copy(d.header, out.Header)
 	d.header[brokermsg.HeaderSource] = window.SourceHeader(&d.records[i])
-	// The zeros ask whether the headers fit as they are, with none added. HeaderAt holds the line numbers.
+	// The zeros ask whether the headers fit as they are, with none added. stream.HeaderAt holds the line numbers.
 	if !headersFit(d.header, 0, 0) {
 		delete(d.header, stream.HeaderAt)
 	}

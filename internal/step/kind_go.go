@@ -30,8 +30,8 @@ var goKind = Kind{
 	},
 }
 
-// funcProcessor is the lineProcessor of the go step. It runs without the watchdog that guards jq filters, because the
-// watchdog restarts a slow line and a Go function may have side effects.
+// funcProcessor runs the go step for one line at a time. Unlike a jq filter, it has no watchdog, which would restart a
+// slow line, because a Go function may have side effects.
 type funcProcessor struct {
 	cfg  *Config
 	emit func([]byte) // the method value of bufferOutput, allocated once
@@ -49,7 +49,7 @@ func newFuncProcessor(cfg *Config) lineProcessor {
 }
 
 // processLine calls the function until it succeeds, returns an error that is not a stream.Retry, or runs out of
-// attempts.
+// attempts. It appends the outputs to w, which collects the output of the record that the line belongs to.
 func (f *funcProcessor) processLine(ctx context.Context, w *worker, line []byte) error {
 	for attempt := 1; ctx.Err() == nil; attempt++ {
 		err := cmp.Or(f.callOnce(ctx, line), f.outputErr)

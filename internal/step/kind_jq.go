@@ -22,7 +22,8 @@ var jqKind = Kind{
 	Refuses: []RejectedKeys{{Keys: []string{"output", "under"}, Why: "a filter adds fields by itself, as in '. + {n: (.items | length)}'"}},
 	isSet:   func(s *Settings) bool { return s.JQ != "" },
 	traits:  func(s *Settings) Traits { return Traits{ReadsJSON: true, Filters: s.JQ} },
-	// The next two functions report whether the filter uses $meta or input_filename, and which fields it reads.
+	// sourceUsage reports whether the filter uses $meta or input_filename, which tell where a line came from. fieldsRead
+	// reports which fields of a line it reads.
 	sourceUsage: func(s *Settings) jq.SourceUsage { return sourceUsageOf(s.JQ) },
 	fieldsRead: func(s *Settings) jq.Reads {
 		if p, err := jq.Compile(s.JQ); err == nil {
@@ -51,8 +52,8 @@ func (c *Config) compileFilters(filters ...string) (*jq.Program, error) {
 
 // jqProcessor is the lineProcessor of the jq step.
 type jqProcessor struct {
-	machine *jq.Machine
-	raw     bool // emit strings without quotes, like jq -r
+	machine *jq.Machine // runs the compiled filter
+	raw     bool        // emit strings without quotes, like jq -r
 }
 
 // SetSource sets the provider of $meta and input_filename for the filter.
@@ -82,7 +83,7 @@ func (p jqProcessor) processLine(ctx context.Context, w *worker, line []byte) er
 		text = append(text, '\n')
 	}
 	// The output for a record that is an entire file cannot be split: records with the same file name would overwrite each
-	// other. With OneToOne, each output line is its own record anyway.
+	// other. The limit does not apply with OneToOne, the setting that emits each output line as a record of its own.
 	if w.isWholeFile && !w.cfg.OneToOne && len(text)-1 > w.cfg.RecordMax {
 		return outputTooLongError(len(text)-1, w.cfg.RecordMax)
 	}

@@ -33,7 +33,8 @@ var lookupKind = Kind{
 	Keys: func(s *Settings) configkey.Set {
 		return configkey.Set{"lookup": lookupType.Bind(&s.Lookup, configkey.ChangesResults, "Adds the matching row of a file or a table to each line.")}
 	},
-	Refuses: []RejectedKeys{{Keys: []string{"output", "under"}, Why: "a lookup adds its row under the field that into names"}}, // role keys that this step rejects
+	// Refuses lists the keys of a role that this step rejects.
+	Refuses: []RejectedKeys{{Keys: []string{"output", "under"}, Why: "a lookup adds its row under the field that into names"}},
 	isSet:   func(s *Settings) bool { return s.Lookup != nil },
 	traits: func(s *Settings) Traits {
 		// Path("") is the table's file as written in the pipeline file, not resolved against a directory.
@@ -75,19 +76,19 @@ var lookupType = configkey.Object[lookup.Spec]{
 
 func checkLookup(d *configkey.Decoder, n configkey.Node, s *lookup.Spec) error {
 	s.Match = cmp.Or(s.Match, s.Key)
-	seen := configkey.KeyNodes(n)
-	sources := slices.DeleteFunc([]string{"file", "postgres", "sqlite"}, func(key string) bool { return seen[key] == nil })
+	keyNodes := configkey.KeyNodes(n)
+	sources := slices.DeleteFunc([]string{"file", "postgres", "sqlite"}, func(key string) bool { return keyNodes[key] == nil })
 	switch {
 	case len(sources) != 1:
 		return d.Errorf(n, "lookup needs exactly one of file, postgres and sqlite")
 	case strings.Contains(s.File, "://"):
-		return d.Errorf(seen["file"], "the file of a lookup must be local: download it first")
+		return d.Errorf(keyNodes["file"], "the file of a lookup must be local: download it first")
 	case s.CSV && s.File == "":
-		return d.Errorf(seen["csv"], "lookup has csv, which goes with file")
+		return d.Errorf(keyNodes["csv"], "lookup has csv, which goes with file")
 	case s.File == "" && d.ShouldValidate() && s.Column() == "":
-		return d.Errorf(seen["key"], "the key of a table must be one column, as in .id: compute others in a view")
+		return d.Errorf(keyNodes["key"], "the key of a table must be one column, as in .id: compute others in a view")
 	case strings.HasPrefix(s.Into, "."):
-		return d.Errorf(seen["into"], "into is the name of a field, not a filter: leave out the dot")
+		return d.Errorf(keyNodes["into"], "into is the name of a field, not a filter: leave out the dot")
 	}
 	return nil
 }
@@ -110,8 +111,8 @@ type lookupProcessor struct {
 // SetSource sets the provider of $meta and input_filename for the filter.
 func (p *lookupProcessor) SetSource(s jq.LineSource) { p.machine.SetSource(s) }
 
-// prefetchRows fetches the rows for the worker's entire batch. A database is therefore queried only once, and all
-// lines of a block see the same version of a file.
+// prefetchRows fetches the rows for the entire batch of w, the handler loop that runs the step. A database is therefore
+// queried only once, and all lines of a block see the same version of a file.
 func (p *lookupProcessor) prefetchRows(ctx context.Context, w *worker) (err error) {
 	p.missingHasEdge = w.batch.HasEdge(portMissing)
 	if w.cfg.Lookup.File == "" {
@@ -144,6 +145,7 @@ func (p *lookupProcessor) processLine(ctx context.Context, w *worker, line []byt
 	}
 	p.objectBuf = append(p.objectBuf[:0], p.objectPrefix...)
 	p.objectBuf = append(append(p.objectBuf, cmp.Or(row, "null")...), '}')
+	// Append the line to the output, with the field of objectBuf added to it.
 	text, err := p.machine.AppendMerged(w.defaultOutput.text, p.objectBuf)
 	if err != nil {
 		return err

@@ -88,7 +88,8 @@ func checkParseSpec(d *configkey.Decoder, n configkey.Node, f *parse.Spec) error
 	return nil
 }
 
-// parseProcessor is the lineProcessor of a parse step that parses entire lines. All workers share one.
+// parseProcessor is the per-line logic of a parse step that parses entire lines. A worker here is the state of one
+// goroutine that runs the step. All workers share one parseProcessor.
 type parseProcessor struct {
 	*parse.Parser
 	warned *atomic.Bool // the warning about invalid UTF-8 has been logged
@@ -98,6 +99,7 @@ func (p parseProcessor) processLine(ctx context.Context, w *worker, line []byte)
 	if !w.isWholeFile && p.HasCRLineEndings(ctx, line) {
 		return errors.New(`it is several lines that end in CR alone: convert the input first, as with tr '\r' '\n'`)
 	}
+	// Append the JSON object to the output buffer of the default port.
 	text, err := p.Append(ctx, w.defaultOutput.text, line)
 	if err != nil {
 		return err

@@ -34,7 +34,8 @@ var routeKind = Kind{
 		}
 		return t
 	},
-	sourceUsage: func(s *Settings) jq.SourceUsage { return sourceUsageOf(filtersOf(s.Routes)...) }, // whether they use $meta or input_filename
+	// sourceUsage reports whether the filters ask where a line came from, through $meta or input_filename.
+	sourceUsage: func(s *Settings) jq.SourceUsage { return sourceUsageOf(filtersOf(s.Routes)...) },
 	compile: func(cfg *Config) (func() lineProcessor, error) {
 		p, err := cfg.compileFilters(filtersOf(cfg.Routes)...)
 		return func() lineProcessor { return routeProcessor{p.NewMachine(cfg.maxLineOutputBytes()), cfg.Routes} }, err
@@ -58,7 +59,8 @@ func readRoutes(d *configkey.Decoder, n configkey.Node, _ string) (routes []Rout
 			return d.Errorf(portNode, "a route cannot be named %s, since that port has a meaning of its own: choose another name", port)
 		}
 		if err := topology.CheckName(port); err != nil {
-			// A null value suggests an unquoted filter that YAML split at a comma. CommaHint then advises quoting it.
+			// YAML splits an unquoted filter at a comma, and its rest then looks like a port without a value. In that case,
+			// CommaHint returns the advice to quote the filter.
 			return d.Errorf(portNode, "a route: %v%s", err, kind.CommaHint(v))
 		}
 		filter, err := kind.Filter.Read(d, v, "route "+port)

@@ -30,7 +30,7 @@ var Kinds = []Kind{
 }
 
 // Settings selects the kind of a step and holds its configuration. Exactly one field is set, not counting Raw. The
-// JSON encoding of Settings is part of the program hash, the fingerprint of what a role runs.
+// JSON encoding of Settings is part of the hash that identifies what a role runs.
 type Settings struct {
 	JQ        string           `json:",omitempty"` // a jq filter whose outputs are emitted
 	Raw       bool             `json:",omitempty"` // with JQ: emit strings without quotes, like jq -r
@@ -70,23 +70,24 @@ type Kind struct {
 
 	isSet  func(*Settings) bool
 	traits func(*Settings) Traits
-	// sourceUsage reports whether the filters use $meta or input_filename. It is nil if they cannot.
+	// sourceUsage reports whether the step's jq filters ask where a line came from, with $meta or input_filename. It is nil
+	// if they cannot.
 	sourceUsage func(*Settings) jq.SourceUsage
 	// fieldsRead reports which fields of a line the step reads. It is nil if the step needs the entire line.
 	fieldsRead func(*Settings) jq.Reads
 	// stateSettings returns only the settings that stored state depends on; the rest may change without invalidating
 	// the state. It is set whenever newOperator is.
 	stateSettings func(Settings) Settings
-	// compile prepares a stateless step, and returns a factory that creates one lineProcessor per worker.
+	// compile prepares a stateless step. It returns a factory for lineProcessors, which each run the step on one goroutine.
 	compile func(*Config) (newProcessor func() lineProcessor, err error)
 	// newOperator compiles the stateful form of the step. It is nil if there is none.
 	newOperator func(*Config) (operator.Operator, error)
 }
 
-// newStatefulKind adapts a kind.Kind to an entry of Kinds. S is the type of the kind's settings, and Found is the data
-// that it extracts from a line. field locates the kind's settings within Settings. If field is nil, they are stored in
-// Settings.Other.
-func newStatefulKind[S, Found any](k kind.Kind[S, Found], field func(*Settings) **S) Kind {
+// newStatefulKind converts kind.Kind, the generic declaration that a stateful step's package exports, to an entry of
+// Kinds. S is the type of the step's settings, and Extracted is the data that it extracts from a line. field locates
+// those settings within Settings. If field is nil, they are stored in Settings.Other.
+func newStatefulKind[S, Extracted any](k kind.Kind[S, Extracted], field func(*Settings) **S) Kind {
 	get := func(s *Settings) *S { return *field(s) }
 	set := func(s *Settings, settings *S) { *field(s) = settings }
 	if field == nil {
@@ -128,6 +129,7 @@ func newStatefulKind[S, Found any](k kind.Kind[S, Found], field func(*Settings) 
 				return nil, err
 			}
 			env := kind.Env{Endless: cfg.Endless, SpillDir: cfg.SpillDir, Log: cfg.Log.With("role", cfg.Role)}
+			// The operator passes the lines to the step in input order.
 			return newOrderedOperator(cfg, p, k.Open(settings, env)), nil
 		},
 	}

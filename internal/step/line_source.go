@@ -28,9 +28,11 @@ func sourceUsageOf(filters ...string) jq.SourceUsage {
 	return jq.SourceUsage{}
 }
 
-// loadLineSource decodes the line numbers and the broker message metadata of the worker's current record.
+// loadLineSource decodes the line numbers and the broker message metadata of the record that w is processing. In this
+// package, a worker is what runs a built-in step over the lines of one record at a time.
 func (w *worker) loadLineSource() {
-	w.numbering.parse(w.dest.At(w.recordIndex)) // At returns the header with the record's line numbers
+	// At returns the header that says which file and line numbers the record's lines came from.
+	w.numbering.parse(w.dest.At(w.recordIndex))
 	// Outputs carry no line numbers if the record is an entire file, if the config turns them off (Unnumbered), or if they
 	// are the partial results of an aggregate (combiner).
 	w.tracksLineNumbers = w.numbering.first > 0 && !w.isWholeFile && !w.cfg.Unnumbered && w.combiner == nil

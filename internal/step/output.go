@@ -19,8 +19,9 @@ func outputTooLongError(size, recordMax int) error {
 	return fmt.Errorf("its output has %d bytes, and a record at most %d: raise record-max", size, recordMax)
 }
 
-// portBuffer accumulates the output lines for one port, until the worker emits them as one or more records. A worker
-// has one buffer per port, and empties all of them at the end of each input record.
+// portBuffer accumulates the output lines for one port, until the worker emits them as one or more records. A worker, in
+// this package, is the state with which one goroutine runs a built-in step over the lines of a record. It has one buffer
+// per port, and empties all of them at the end of each input record.
 type portBuffer struct {
 	port string
 	// sharedPrefixLen avoids copying lines that pass through unchanged. If it is positive, the output is the first
@@ -84,9 +85,10 @@ func (w *worker) flushOnPortChange(ctx context.Context) error {
 	return nil
 }
 
-// NumberedPorts returns the order of ports in which package stream numbers the outputs of a record. It returns nil
-// unless the step emits in input order, interleaving its ports. Releases up to 0.4.0 emitted port by port, and an
-// output's ID depends on its number, so this order preserves the IDs that a sink may have stored.
+// NumberedPorts keeps output IDs compatible with releases up to 0.4.0. An output's ID depends on its number among the
+// outputs of its record, and those releases emitted one port after another. A step that emits in input order interleaves
+// its ports, so package stream numbers its outputs as if they had been emitted in the returned order of ports. That
+// preserves the IDs that a sink may have stored. For other steps the result is nil.
 func (s *stepHandler) NumberedPorts() []string {
 	if !s.cfg.Interleaves {
 		return nil
@@ -128,10 +130,11 @@ func (w *worker) emitBuffer(ctx context.Context, o *portBuffer, flushAll bool) e
 			lines = int(stream.Lines(text[:end]))
 		}
 		out := stream.Out{Body: text[:end], Port: o.port}
-		if w.combiner == nil { // partial results of an aggregate combine many lines, so they inherit no key or headers
+		if w.combiner == nil { // Only an aggregate has a combiner. Its outputs combine many lines, so they inherit no key or headers.
 			out.Key, out.Header = w.record.Key, w.outputHeaders(numbers[:lines])
 		}
-		// HeaderValue tells a sink to reassemble the lines into one broker message, which is wrong once they have changed.
+		// A broker message with several lines carries HeaderValue, which tells a sink to join them into one message again. That
+		// is wrong once the lines have changed.
 		if out.Header[brokermsg.HeaderValue] != "" && bytes.Contains(out.Body, newline) && !bytes.Equal(out.Body, w.record.Body) {
 			out.Header = maps.Clone(out.Header)
 			delete(out.Header, brokermsg.HeaderValue) // Each output line becomes a broker message of its own.
@@ -183,6 +186,8 @@ func (w *worker) outputHeaders(numbers []uint64) map[string]string {
 	if !w.tracksLineNumbers {
 		return w.record.Header
 	}
+	// If the lines came from broker messages, HeaderMessages lists the offset, key and so on of the message behind each
+	// line. Rebuild it for the lines of this output.
 	if w.messages.IsPerLine() {
 		clear(w.headerBuf)
 		maps.Copy(w.headerBuf, w.record.Header)

@@ -22,7 +22,7 @@ type Pruning struct {
 	// outputs its input lines unchanged.
 	Prunes bool
 	Fields []string
-	Ends   bool // pruning ends at this step: its outputs lack no field, so it removes the pruning header
+	Ends   bool // the step's outputs are complete even if its input was pruned, so it removes fieldprune.Header from them
 }
 
 const (
@@ -36,8 +36,8 @@ const (
 // A pruningProcessor chooses, for each line, between the full and the pruning variant of a step's lineProcessor.
 //
 // Lines are processed in full until the record has its first output. The rest are pruned only if that output has all
-// the wanted fields. A missing field may be misspelled, and the warning about it searches the line's other fields for a
-// similar name to suggest.
+// the wanted fields. If one is missing, the user may have misspelled it. A later step then warns and suggests a similar
+// name from the line's other fields, so those must still be there.
 type pruningProcessor struct {
 	full, pruned lineProcessor
 	maxLineBytes int // longer lines are not pruned, because they must fail if their full output exceeds record-max
@@ -51,7 +51,8 @@ type pruningProcessor struct {
 func (c *Config) withPruning(newProcessor func() lineProcessor) func() lineProcessor {
 	var projection jq.Projection
 	if c.JQ != "" {
-		// In a jq step, fieldCounter is the compiled filter itself.
+		// In a jq step, the counter of missing fields is the compiled filter itself. Project derives from it a Projection,
+		// which writes only the given fields of a line.
 		projection = c.fieldCounter.(*jq.Program).Project(c.Pruning.Fields)
 	}
 	maxLineBytes := c.RecordMax / maxJSONExpansion
@@ -63,7 +64,7 @@ func (c *Config) withPruning(newProcessor func() lineProcessor) func() lineProce
 		p := &pruningProcessor{full: newProcessor(), maxLineBytes: maxLineBytes}
 		switch full := p.full.(type) {
 		case parseProcessor:
-			p.pruned = parseProcessor{full.SelectMembers(c.Pruning.Fields), full.warned} // Only returns a parser that omits all other fields
+			p.pruned = parseProcessor{full.SelectMembers(c.Pruning.Fields), full.warned} // The new parser omits all other fields.
 		case jqProcessor:
 			p.pruned = projectingProcessor{full, projection}
 		}
@@ -71,7 +72,8 @@ func (c *Config) withPruning(newProcessor func() lineProcessor) func() lineProce
 	}
 }
 
-// preparePruning checks whether the current record is marked for pruning, and removes the mark if pruning ends here.
+// preparePruning checks whether the current record is marked for pruning, and removes the mark if Pruning.Ends is set.
+// A worker is the state of one goroutine that runs the step. Its defaultOutput collects the lines for the default port.
 func (w *worker) preparePruning() {
 	marked := w.record.Header[fieldprune.Header] != ""
 	if p, ok := w.processor.(*pruningProcessor); ok {

@@ -1,7 +1,8 @@
 package step
 
-// Stateful steps run as an operator.Operator, not as a stream.Handler. This file lets them use the same worker as
-// stateless steps to split records into lines, buffer outputs and create dead letters.
+// Stateful steps run as an operator.Operator, not as a stream.Handler. This file lets both kinds of step use the type
+// worker, which splits records into lines, buffers outputs and creates dead letters. In this package a worker is that
+// in-process helper, and not an external program.
 
 import (
 	"cmp"
@@ -28,7 +29,8 @@ func NewOperator(cfg Config) (operator.Operator, error) {
 // destination receives the outputs and dead letters that a worker produces. i is the index of the input record in its
 // batch.
 type destination interface {
-	// At returns the line numbers that the record's lines had in the input, as a stream.HeaderAt.
+	// At returns the value of the header stream.HeaderAt for record i, which gives the line numbers that the record's
+	// lines had in the input.
 	At(i int) string
 	emit(ctx context.Context, i int, out stream.Out) error
 	// PoisonLine makes one line of the record a dead letter.
@@ -72,7 +74,7 @@ func (g workerGroup) forEach(ctx context.Context, n int, work func(w *worker, i 
 	var next atomic.Int64
 	errs := make([]error, len(g))
 	run := func(k int) {
-		g[k].watchdog.start(ctx)
+		g[k].watchdog.start(ctx) // The watchdog interrupts the worker when ctx ends, or when a line takes too long.
 		defer g[k].watchdog.stop()
 		for errs[k] == nil {
 			i := int(next.Add(1)) - 1

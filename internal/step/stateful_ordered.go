@@ -21,17 +21,19 @@ import (
 // A stateful step must see its lines in order, but most of its work is parsing JSON and running filters, which can be
 // done in parallel. Each batch is therefore processed in two passes:
 //
-//  1. firstPass calls Step.Read, which extracts data of type Found from a line, for every line and on all cores.
+//  1. firstPass calls Step.Read for every line, on all cores. Read extracts what the step needs from the line, such as
+//     its key. The type parameter Found is the type of that result.
 //  2. secondPass calls Step.Take, which applies a line to the state, for every line that was read successfully. It does
 //     so in order, on one goroutine.
 //
-// Only the second pass changes state or emits output.
+// Only the second pass changes state or emits output. Both passes use the type worker, which splits a record into
+// lines, hands each to a lineProcessor, and sends the outputs and failed lines to a destination.
 type orderedOperator[Found any] struct {
 	kind.Step[Found]
-	fieldpath.MissingCounter
-	readWorkers workerGroup
-	readResults []readResult[Found] // indexed like the records of the batch
-	applyPass   *secondPass[Found]
+	fieldpath.MissingCounter // counts how often the fields that the filters read were missing
+	readWorkers              workerGroup
+	readResults              []readResult[Found] // indexed like the records of the batch
+	secondPass               *secondPass[Found]
 }
 
 // readResult is the outcome of the first pass for one record.
@@ -47,12 +49,12 @@ type parsedLine[Found any] struct {
 }
 
 func newOrderedOperator[Found any](cfg *Config, p *jq.Program, s kind.Step[Found]) *orderedOperator[Found] {
-	o := &orderedOperator[Found]{Step: s, MissingCounter: p, applyPass: &secondPass[Found]{step: s}}
+	o := &orderedOperator[Found]{Step: s, MissingCounter: p, secondPass: &secondPass[Found]{step: s}}
 	o.readWorkers = newWorkerGroup(cfg, func() lineProcessor {
 		return &firstPass[Found]{step: s, doc: kind.Document{Machine: p.NewMachine(cfg.maxLineOutputBytes())}}
 	})
-	o.applyPass.worker = newWorker(cfg, o.applyPass)
-	o.applyPass.line.Output = &o.applyPass.lineOutput
+	o.secondPass.worker = newWorker(cfg, o.secondPass)
+	o.secondPass.line.Output = &o.secondPass.lineOutput
 	return o
 }
 
@@ -65,7 +67,7 @@ func (o *orderedOperator[Found]) Apply(ctx context.Context, tx *operator.Tx, rs 
 			tx.FailLine(i, l)
 		}
 	}
-	p, cfg := o.applyPass, o.applyPass.worker.cfg
+	p, cfg := o.secondPass, o.secondPass.worker.cfg
 	p.tx = tx
 	p.dropped = 0
 	p.portHasEdge = p.portHasEdge[:0]
@@ -73,7 +75,8 @@ func (o *orderedOperator[Found]) Apply(ctx context.Context, tx *operator.Tx, rs 
 		p.portHasEdge = append(p.portHasEdge, tx.HasEdge(port))
 	}
 	var dest destination = txDestination{tx}
-	// If a window is downstream, tag each output with the partition that its line came from.
+	// If a windowed aggregate is downstream, tag each output with the partition that its line came from. The aggregate
+	// tracks event time for each partition.
 	if cfg.Inputs != nil && cfg.Inputs().FeedsWindow {
 		dest = &windowFeedDestination{txDestination{tx}, rs, make(map[string]string)}
 	}

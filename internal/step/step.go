@@ -74,7 +74,7 @@ type Config struct {
 
 	// The fields from here to SpillDir apply only to stateful steps.
 	//
-	// Inputs describes the partitions that feed the role. It is optional for dedupe.
+	// Inputs describes the partitions that feed the role, from which a step derives its watermark. It is optional for dedupe.
 	Inputs func() *window.Inputs
 	// Flow reports which records are in flight to the role. It may be nil.
 	Flow func() *window.Flow
@@ -103,7 +103,8 @@ func (c *Config) setDefaults() {
 func (c *Config) maxLineOutputBytes() int { return max(c.RecordMax, minLineOutputLimit) }
 
 // stepHandler runs a stateless step as a stream.Handler. Each concurrent call of Handle takes a worker from the pool,
-// so calls share no buffers. cfg is read-only after New.
+// so calls share no buffers. A worker here is neither a program nor a goroutine: it holds the buffers and the line
+// processor for one call. cfg is read-only after New.
 type stepHandler struct {
 	cfg       Config
 	workers   sync.Pool

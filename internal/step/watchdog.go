@@ -11,7 +11,8 @@ import (
 const (
 	// checksPerDeadline is the minimum number of progress checks within one deadline.
 	checksPerDeadline = 8
-	// maxCheckInterval bounds how long a non-terminating filter keeps running after the context of Handle is cancelled.
+	// maxCheckInterval bounds how long a non-terminating filter keeps running after the step's Handle method, which
+	// processes a batch of lines, is cancelled.
 	maxCheckInterval = 100 * time.Millisecond
 )
 
@@ -26,7 +27,7 @@ const (
 //     the timer may have fired for the previous line, or while the worker was waiting for credit. Only the second
 //     attempt gets the full deadline and can fail the line.
 type watchdog struct {
-	deadline     time.Duration
+	deadline     time.Duration // how long a filter may take for one line
 	linesStarted atomic.Uint64
 	ctx          context.Context // passed to the filters; used only by the worker's goroutine
 	parent       context.Context // parent of ctx; never cancelled

@@ -29,16 +29,21 @@ type lineProcessor interface {
 	processLine(ctx context.Context, w *worker, line []byte) error
 }
 
-// worker is the part of a step that all kinds share. It splits a record into lines, passes each line to the kind's
-// lineProcessor, turns failed lines into dead letters, and packs the outputs into records.
+// worker is the part of a step that all kinds share; it is unrelated to the workers that run programs. It splits a
+// record into lines, passes each line to the kind's lineProcessor, turns failed lines into dead letters, and packs the
+// outputs into records.
 //
-// One goroutine uses a worker at a time. Workers are reused across calls of Handle, along with their jq machine and
+// Two kinds may process a record twice. A lookup, which adds rows from an external store to lines, first collects the
+// keys of a whole batch in order to query them together. An aggregate may start a record over, and then skips the lines
+// that have already become dead letters.
+//
+// One goroutine uses a worker at a time. Workers are reused across batches, along with their jq interpreter and their
 // buffers.
 type worker struct {
 	cfg           *Config
 	processor     lineProcessor
 	combiner      *combineProcessor // the processor, if this is an aggregate; otherwise nil
-	watchdog      watchdog
+	watchdog      watchdog          // cancels a line that takes too long
 	outputs       []portBuffer      // one for each named port, followed by the default (unnamed) port
 	defaultOutput *portBuffer       // the last element of outputs
 	headerBuf     map[string]string // reused for outputs whose headers differ from the input's
@@ -71,9 +76,11 @@ type worker struct {
 func newWorker(cfg *Config, processor lineProcessor) *worker {
 	w := &worker{cfg: cfg, processor: processor, headerBuf: make(map[string]string)}
 	w.combiner, _ = processor.(*combineProcessor)
+	// A processor with jq filters asks the worker where the current line came from.
 	if filters, ok := processor.(interface{ SetSource(jq.LineSource) }); ok {
 		filters.SetSource(w)
 	}
+	// Ports are the step's optional outputs, and Routes the outputs that its settings define.
 	for _, port := range slices.Concat(cfg.traits.Ports, cfg.traits.Routes) {
 		w.outputs = append(w.outputs, portBuffer{port: port})
 	}
@@ -87,7 +94,7 @@ func newWorker(cfg *Config, processor lineProcessor) *worker {
 func (w *worker) handleBatch(ctx context.Context, b *stream.Batch) {
 	w.batch = b
 	w.dest = batchDestination{b}
-	if w.cfg.Func == nil {
+	if w.cfg.Func == nil { // Func is set if the step is a Go function.
 		w.watchdog.start(ctx)
 		defer w.watchdog.stop()
 	}
@@ -136,6 +143,8 @@ func (w *worker) processRecord(ctx context.Context, dest destination, rs []strea
 		return w.forwardTombstone(ctx)
 	}
 	w.isWholeFile = w.record.IsFile()
+	// Decode the record's line numbers and broker metadata. Then check whether the record is marked for field pruning, which
+	// omits the fields that no later step reads.
 	w.loadLineSource()
 	w.preparePruning()
 	if w.combiner != nil {
@@ -180,8 +189,8 @@ func (w *worker) processLines(ctx context.Context) error {
 // splitDocuments returns the JSON documents of a record that starts with a multi-line document, as an HTTP request or
 // the output of a program may. It returns nil if the record should be read line by line.
 func (w *worker) splitDocuments() [][]byte {
-	// Read line by line if the step parses plain text, or if it is a Go function and a tap has numbered the lines. A record
-	// that is an entire file is never split.
+	// Read line by line if the step parses plain text into JSON, or if it is a Go function and a tap has numbered the lines.
+	// A record that is an entire file is never split.
 	if w.cfg.traits.MakesJSON && !w.cfg.traits.ReadsJSON || w.isWholeFile || w.cfg.Func != nil && w.numbering.first > 0 {
 		return nil
 	}
@@ -269,7 +278,8 @@ func (w *worker) isBlank(line []byte) bool {
 		return false
 	}
 	p := w.cfg.Parse
-	// The exception is a parse step that splits entire lines at the separator Sep, if the line contains it.
+	// The exception is a parse step that splits the line itself, rather than one of its fields (From), at the separator
+	// Sep. A line that contains the separator has fields.
 	return p == nil || p.From != "" || p.Sep == "" || !bytes.Contains(line, []byte(p.Sep))
 }
 
@@ -293,7 +303,8 @@ func (w *worker) deadLetterLine(ctx context.Context, line []byte, reason error) 
 		l.Err = fmt.Errorf("line %d of %s: %w", number, cmp.Or(w.numbering.file, "the input"), reason)
 		text, numbering := strconv.FormatUint(number, 10), w.numbering.encodeHeader([]uint64{number})
 		if w.canAddHeaders(2, len(stream.HeaderLine)+len(text)+len(stream.HeaderAt)+len(numbering)) {
-			// Store the line number in headers, so that a replay that fails again reports the same line.
+			// Store the line number in headers, so that a replay that fails again reports the same line. HeaderLine is the plain
+			// number, and HeaderAt the encoded line numbering.
 			l.Header = map[string]string{stream.HeaderLine: text, stream.HeaderAt: numbering}
 		}
 	case len(line) > maxExcerptBytes:

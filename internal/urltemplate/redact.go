@@ -41,7 +41,8 @@ func CollectSecrets(rawURL string, values ...string) Secrets {
 		values = append(values, t.parsedURL.User.Username(), t.parsedURL.EscapedPath(), t.parsedURL.RawQuery)
 	}
 	for _, value := range values {
-		// Split at URL separators and spaces, and at fieldSentinel, which stands for a {json:FIELD} placeholder.
+		// Split at URL separators and spaces. Also split at fieldSentinel, the marker that Parse puts in place of each
+		// {json:FIELD} placeholder.
 		for word := range strings.FieldsFuncSeq(strings.ReplaceAll(value, fieldSentinel, "/"),
 			func(c rune) bool { return strings.ContainsRune("/&= ", c) }) {
 			if len(word) >= minSecretWordLength || len(word) >= minSecretWordLength/2 && strings.ContainsAny(word, "0123456789") {

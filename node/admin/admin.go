@@ -34,7 +34,7 @@ type Config struct {
 	Version   string // version of the weir binary
 	DataDir   string // empty if the node has no data directory
 	Simulated bool   // the node runs in a simulation, so the host's CPU stats do not describe it
-	// Expects enables automatic bootstrap: the node creates a cluster once the expected number of peers is up.
+	// Expects enables automatic bootstrap: the node waits for an expected number of peers, and then creates a cluster.
 	Expects   bool
 	Consensus *consensus.Consensus
 	Gossip    *gossip.Gossip
@@ -86,7 +86,7 @@ type Admin struct {
 	events   *eventLog
 	tailer   tailer // streams records and log lines to clients
 	tokens   tokenStore
-	surveys  surveyBatcher // lets callers of InputEnded share one poll of all nodes
+	surveys  surveyBatcher // lets concurrent checks of whether a role's input has ended share one poll of all nodes
 }
 
 // New returns the Admin of a node.
@@ -101,7 +101,8 @@ func New(cfg Config) *Admin {
 	}
 }
 
-// Answers returns the RPC handlers for requests from other nodes, keyed by RPC name.
+// Answers returns the handlers for RPCs from other nodes, keyed by RPC name. In package peers, an Answer is such a
+// handler, and has nothing to do with the response cache.
 func (a *Admin) Answers() map[string]peers.Answer {
 	// peers.Once adapts a function with a single response. The other handlers may stream several.
 	handlers := map[string]peers.Answer{

@@ -33,6 +33,7 @@ func (a *Admin) addBackupRoutes(t *api.Table) {
 	type restoreRequest struct{ api.Feed } // api.Feed is a streamed request body
 	api.AddBackup(t, a.checkBackup, a.writeBackup)
 	api.Add(t, api.RightAdmin, "GET /v1/cluster/backup/omissions", "List the state that a backup does not contain",
+		// api.Answer is a response body, and api.Reply builds one.
 		func(ctx context.Context, _ *struct{}) (*api.Answer[[]string], error) {
 			st, err := a.Status(ctx)
 			return api.Reply(backupOmissions(a.cfg.Consensus.State(), st), err)

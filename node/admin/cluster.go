@@ -15,11 +15,11 @@ import (
 	"weir/topology"
 )
 
-// initTimeout bounds Init, which queries the seed nodes and then waits for a single-voter election.
+// initTimeout bounds Init, which queries the node's peers and then waits for a single-voter election.
 const initTimeout = 5 * time.Second
 
 // Init bootstraps a new cluster with this node as its first member. It returns an *api.Error if the node is ephemeral
-// (and so never votes), or if the node or one of its seeds already belongs to a cluster.
+// (and so never votes), or if the node or one of the peers that it has found by gossip already belongs to a cluster.
 func (a *Admin) Init(ctx context.Context) (api.Cluster, error) {
 	if slices.Contains(a.cfg.Self.Tags, topology.TagEphemeral) {
 		return api.Cluster{}, api.Conflict.Errorf("node %s is ephemeral, so it never votes: make the cluster on another node", a.cfg.Self.ID)
@@ -63,17 +63,17 @@ func (a *Admin) Evict(ctx context.Context, req api.Evict) (api.Evicted, error) {
 			boot = m.Boot
 		}
 	}
-	// The node may also be among those outside the roster that store dead letters, even if gossip has dropped it.
+	// Absent lists the nodes outside the roster that may store dead letters. It includes those that gossip has dropped.
 	if slices.Contains(a.cfg.Letters.Absent(""), id) {
 		knownIDs = append(knownIDs, id)
 	}
 	failures := make(map[string]string) // pipeline name -> reason for its failure
-	for _, p := range s.Sharded() {
+	for _, p := range s.Sharded() {     // all pipelines, and the response cache, which also has shards
 		for _, sh := range p.Shards {
 			knownIDs = append(knownIDs, sh.Owner.Node, sh.Backup.Node)
 		}
 	}
-	// s.Answers holds the shards of the response cache, which roles with `remember` use.
+	// s.Answers holds the shards of the response cache, which roles with `remember` use. Notes are warnings for the user.
 	if s.Answers != nil && len(rolesLosingState(s, *s.Answers, id)) > 0 {
 		out.Notes = append(out.Notes, fmt.Sprintf("node %s had the last copy of the remembered answers: roles will ask for them again", id))
 	}
@@ -84,11 +84,13 @@ func (a *Admin) Evict(ctx context.Context, req api.Evict) (api.Evicted, error) {
 		for _, c := range p.Claims {
 			knownIDs = append(knownIDs, c.Holder)
 			switch r, _ := p.Role(c.Role); {
-			case c.Holder != id || c.Shared || c.Done || p.Failed != nil || len(p.ShardsOf(c.Role)) > 0: // unaffected by the eviction, or covered above
+			// The claim needs no warning if it is another node's, if other nodes can read its partition too (Shared), or if its
+			// partition is finished or its pipeline has failed. Roles with shards were covered above.
+			case c.Holder != id || c.Shared || c.Done || p.Failed != nil || len(p.ShardsOf(c.Role)) > 0:
 			case r.Kind == topology.KindWhole:
-				failures[p.Name] = orchestrator.LostWith(p, id)
+				failures[p.Name] = orchestrator.LostWith(p, id) // LostWith returns the reason for the failure.
 				out.Notes = append(out.Notes, fmt.Sprintf("pipeline %s fails: %s", p.Name, failures[p.Name]))
-			case p.Owner == "" && a.allNodesUpgraded(s):
+			case p.Owner == "" && a.allNodesUpgraded(s): // A pipeline without an Owner is long-running, and not tied to a CLI command.
 				out.Notes = append(out.Notes, fmt.Sprintf("only node %s sees %s of role %s in pipeline %s: it is retired, and nothing waits for its "+
 					"further lines; if that node comes back soon it reads on, else it begins as a new node", id, c.Partition, c.Role, p.Name))
 			default:
@@ -125,8 +127,8 @@ func (a *Admin) Evict(ctx context.Context, req api.Evict) (api.Evicted, error) {
 // rolesLosingState returns the unfinished roles of p for which node id holds the only remaining copy of a state shard.
 func rolesLosingState(s *consensus.State, p consensus.Pipeline, id topology.NodeID) (roles []string) {
 	for _, sh := range p.Shards {
-		// A shard has no state to lose until its owner has opened a store. Nor is the state needed once all of the shard's
-		// output is emitted and acked.
+		// A shard has no state to lose until its owner has opened a store, whose ID is Owner.Store. Nor is the state needed
+		// once the shard's input has ended and all its output is acked, which Emitted reports. GaveUp means declared lost.
 		noBackup := sh.Owner.Store != 0 && (sh.Backup.Node == "" || s.GaveUp(sh.Backup.Node))
 		if sh.Owner.Node == id && noBackup && p.Failed == nil && !p.Emitted(sh) {
 			roles = append(roles, sh.Role)
@@ -137,7 +139,8 @@ func rolesLosingState(s *consensus.State, p consensus.Pipeline, id topology.Node
 
 // allNodesUpgraded reports whether every node supports this binary's newest feature version.
 func (a *Admin) allNodesUpgraded(s *consensus.State) bool {
-	// Rules is the feature version. The false means that a node which gossip has not seen counts as not upgraded.
+	// Rules is the cluster's feature version. AllKnow reports whether all nodes support a version, and its argument false
+	// makes a node that gossip has not seen count as not upgraded.
 	return s.Rules >= consensus.NewestRules() || orchestrator.AllKnow(consensus.NewestRules(), s, a.cfg.Gossip.Members(), false)
 }
 

@@ -26,16 +26,20 @@ func (a *Admin) addDeprecatedRoutes(t *api.Table) {
 		"drain": api.Typed(func(ctx context.Context, d api.Drained) (api.Drained, error) {
 			return a.Drain(ctx, api.Drain{Node: d.Node})
 		}),
+		// Letters is the service for dead letters.
 		"dead/list": api.Typed(a.cfg.Letters.List),
 		"dead/show": api.Typed(a.cfg.Letters.Show),
 		"dead/drop": api.Typed(a.cfg.Letters.Drop),
 	}, api.Flows{
 		"dead/replay": func(ctx context.Context, q url.Values, _ api.Body, send func(any) error) error {
+			// A Pick selects the dead letters.
 			return a.cfg.Letters.Replay(ctx, api.Pick{IDs: q["id"], Name: q.Get("name")}, sendEach[api.Replayed](send))
 		},
 		"put": func(ctx context.Context, q url.Values, body api.Body, send func(any) error) error {
+			// Feed is the stream of records to put into the pipeline.
 			return a.Put(ctx, &api.PutTo{Pipeline: q.Get("to"), Feed: body}, sendEach[api.Put](send))
 		},
+		// The tailer streams samples of records (peek) and the logs of roles.
 		"peek": a.tailer.peekFlow, "logs": a.tailer.logsFlow, "events": a.events.eventsFlow,
 	})
 }

@@ -30,7 +30,7 @@ func (a *Admin) Drain(ctx context.Context, req api.Drain) (d api.Drained, _ erro
 	if !known && id != a.cfg.Self.ID {
 		return d, names.NoNode(s, d.Node) // "no such node" error
 	}
-	if !req.Force && !a.cfg.Consensus.Quorum() {
+	if !req.Force && !a.cfg.Consensus.Quorum() { // Quorum reports whether the cluster has a quorum.
 		if err := a.checkSafeToDrain(ctx, s, id); err != nil {
 			return d, err
 		}
@@ -41,7 +41,7 @@ func (a *Admin) Drain(ctx context.Context, req api.Drain) (d api.Drained, _ erro
 		return d, nil
 	}
 	if err := a.requestDrain(ctx, id); err != nil {
-		return d, api.NoAnswer.Errorf("node %s does not answer: %v", id, err)
+		return d, api.NoAnswer.Errorf("node %s does not answer: %v", id, err) // NoAnswer is the class of API errors for a node that does not respond.
 	}
 	return d, nil
 }
@@ -66,8 +66,8 @@ func (a *Admin) resolveNode(name string) topology.NodeID {
 // checkSafeToDrain returns an error if node id is a responding voter, or the last responding node that serves some
 // role. It is only called while there is no quorum, when neither a vote nor a role can be moved to another node.
 func (a *Admin) checkSafeToDrain(ctx context.Context, s *consensus.State, id topology.NodeID) error {
-	// Find the roles that have no responding node, first as things are and then without node id. p.Whole includes removed
-	// roles that are still draining.
+	// Find the roles that have no responding node, first as things are and then without node id. report.Deserted lists
+	// such roles. p.Whole is the pipeline together with its removed roles that are still draining.
 	survey := a.monitor.pollNodes(ctx, s)
 	voters, responded := survey.Voters(s), survey.Answered
 	alreadyDown := make(map[string][]string)
@@ -99,7 +99,8 @@ func (a *Admin) checkSafeToDrain(ctx context.Context, s *consensus.State, id top
 func (a *Admin) hasSuccessor(s *consensus.State, n topology.Node) bool {
 	return slices.ContainsFunc(a.cfg.Gossip.Members(), func(m gossip.Member) bool {
 		peer, inRoster := s.Node(m.ID)
-		// TagCaller marks the node of a CLI command, and Rules is a node's feature version.
+		// Disk means that the node has a data directory. TagCaller marks the node of a CLI command, and Rules is a node's
+		// feature version.
 		canStore := inRoster && peer.Disk && !slices.Contains(peer.Tags, topology.TagCaller) && (n.Ephemeral() || !peer.Ephemeral())
 		return canStore && m.ID != n.ID && m.State == gossip.StateAlive && m.Rules >= consensus.NewestRules()
 	})
@@ -107,7 +108,7 @@ func (a *Admin) hasSuccessor(s *consensus.State, n topology.Node) bool {
 
 // deadLetterWarnings returns a warning if n stores dead letters that no other node can take over.
 func (a *Admin) deadLetterWarnings(s *consensus.State, n topology.Node) []string {
-	if !a.cfg.Letters.Keeps(n.ID) || a.hasSuccessor(s, n) {
+	if !a.cfg.Letters.Keeps(n.ID) || a.hasSuccessor(s, n) { // Keeps reports whether a node stores dead letters.
 		return nil
 	}
 	return []string{fmt.Sprintf("no other lasting node of this release has a data directory: the dead letters of node %s stay in its own", n.ID)}

@@ -70,7 +70,7 @@ func eventsBetween(old, cur *consensus.State) (events []api.Event) {
 	add := func(kind, name, text string, args ...any) {
 		events = append(events, api.Event{Index: cur.Index, Kind: kind, Name: name, Text: fmt.Sprintf(text, args...)})
 	}
-	if cur.Began != old.Began { // the log's first index changes with each quorum recovery
+	if cur.Began != old.Began { // Began is the index at which this log began, which changes with each recovery from quorum loss
 		add("log", "", "was recovered with the vote of %s", joinIDs(cur.Voters))
 	}
 	if r := cur.Rotation; r.Step != old.Rotation.Step { // a rotation of the cluster's secret has advanced
@@ -99,7 +99,7 @@ func eventsBetween(old, cur *consensus.State) (events []api.Event) {
 	}
 	for _, prev := range old.Roster {
 		switch _, present := cur.Node(prev.ID); {
-		case present, cur.GaveUp(prev.ID): // nodes that were declared lost are reported below
+		case present, cur.GaveUp(prev.ID): // GaveUp means declared lost; such nodes are reported below
 		case cur.HasLeft(prev.ID, prev.Boot):
 			add("node", string(prev.ID), "left")
 		default:
@@ -139,7 +139,8 @@ func eventsBetween(old, cur *consensus.State) (events []api.Event) {
 	return events
 }
 
-// processorsOnlyIn returns the names of the processors (external job workers) that are available in s but not in other.
+// processorsOnlyIn returns the names of the processors that are available in s but not in other. A processor is an HTTP
+// endpoint that has registered itself with the cluster to do the work of a role.
 func processorsOnlyIn(s, other *consensus.State) (names []string) {
 	for _, p := range s.Processors {
 		i, known := slices.BinarySearchFunc(other.Processors, p, consensus.Processor.Compare)
@@ -161,6 +162,7 @@ func addPipelineEvents(old, cur consensus.Pipeline, add func(name, text string, 
 	case old.Failed != nil && cur.Failed == nil:
 		add(cur.Name, "runs again")
 	}
+	// Runs.Last lists the most recent runs of a pipeline that runs on a schedule.
 	for _, run := range cur.Runs.Last {
 		if !slices.Contains(old.Runs.Last, run) {
 			add(cur.Name, "run %d: %s", run.Number, strings.TrimSuffix(string(run.State)+": "+run.Reason, ": "))
@@ -206,9 +208,9 @@ func addClaimEvents(old, cur consensus.Pipeline, add func(name, text string, arg
 			add(name, "nobody reads %s", c.Partition)
 		}
 		role, _ := cur.Role(c.Role)
-		// A new generation usually means that the partition is read from the start. There are two exceptions: after a scheduled
-		// run has finished with the partition (Delivered), the next reads only new input, and a role with state retains its
-		// position.
+		// A new generation usually means that the partition is read from the start. There are two exceptions. If Delivered is
+		// set, a scheduled run has finished with the partition, and the next run reads only new input. And a role with state,
+		// which the log marks as KindWhole, retains its position.
 		resumes := prev.Delivered || role.Kind == topology.KindWhole
 		if known && prev.Gen != 0 && prev.Gen != c.Gen && !resumes {
 			add(name, "%s is read from its start again", c.Partition)
@@ -279,7 +281,8 @@ func (l *eventLog) serveEvents(ctx context.Context, in *eventsParams, send api.S
 			if i+1 < len(events) && events[i+1].Index == e.Index {
 				id = "" // a client that reconnects in the middle of an entry gets all its events again
 			}
-			// A health event can be recorded after the client has seen the other events with the same index.
+			// Skip the events that the client has seen. An event about a node's health is sent again if it has the last seen index,
+			// because it can be recorded after the client has received the other events with that index.
 			if e.Index < lastSeen() || e.Index == lastSeen() && e.Kind != kindHealth {
 				continue
 			}

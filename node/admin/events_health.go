@@ -12,9 +12,10 @@ import (
 	"weir/node/peers"
 )
 
-// This file produces the events about unhealthy ("sick") nodes. Each sender evaluates the health of the nodes that it
-// sends records to. Its findings, such as "node X is ejected from role R", never enter the Raft log, from which all
-// other events are derived. Instead, the sender's node broadcasts them to all nodes.
+// This file adds events about unhealthy ("sick") nodes to the cluster's event log, which users can read. Each sender
+// evaluates the health of the nodes that it sends records to. A finding is one of its conclusions, such as "node X is
+// ejected from role R". Findings never enter the Raft log, from which all other events are derived. Instead, the
+// sender's node broadcasts them to all nodes.
 
 const (
 	// kindHealth is both the kind of these events and the name of the RPC that broadcasts them.
@@ -32,7 +33,7 @@ func (a *Admin) broadcastHealth(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		// Slack is a margin that is added to the timeouts of requests to peers.
+		// AskAll sends one request to each node. Slack is extra time for timeouts while this machine is overloaded.
 		peers.AskAll[struct{}](ctx, a.cfg.Peers, a.cfg.Peers.Roster(), kindHealth, findings, reportTimeout+a.cfg.Slack())
 	}
 }
@@ -59,7 +60,8 @@ type lastFinding struct {
 	reportedAt time.Time
 }
 
-// newEvents returns an event for each finding that does not repeat one from the last healthDedupWindow.
+// newEvents returns an event for each finding that does not repeat one from the last healthDedupWindow. index is the
+// Raft log index that the events carry.
 func (h *healthDeduper) newEvents(pipeline string, findings []api.SickNode, index uint64, now time.Time) (events []api.Event) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

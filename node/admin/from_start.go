@@ -49,9 +49,10 @@ type forgotten struct {
 	Said []string `json:"said" doc:"what the roles have removed, and what they have left"`
 }
 
-// resetRoles makes the nodes that serve the given taps and sinks delete their files and offsets. It takes two rounds.
-// The first waits until the roles have stopped on all nodes, because a running tap could commit an offset again. The
-// second deletes. With Check set, resetRoles only verifies that the nodes are reachable and run the expected programs.
+// resetRoles makes the nodes that serve the given taps and sinks delete their files and offsets. It sends each node two
+// requests. The first waits until the roles have stopped on all nodes, because a running tap could commit an offset
+// again. The second deletes. With Check set, resetRoles only verifies that the nodes are reachable, and that they have
+// the same definitions of these roles as the request.
 func (a *Admin) resetRoles(ctx context.Context, in *forgetRequest) (*api.Answer[forgotten], error) {
 	s, out := a.cfg.Consensus.State(), forgotten{Said: []string{}}
 	rounds, timeout := []resetRequest{{}}, resetCheckTimeout
@@ -80,7 +81,8 @@ func (a *Admin) resetRoles(ctx context.Context, in *forgetRequest) (*api.Answer[
 }
 
 // checkSamePrograms returns an error if a node is configured with a different tap or sink than the pipeline file has.
-// Such a node would read the old input again, or write the new result to the old location.
+// Such a node would read the old input again, or write the new result to the old location. A role's "program" is here a
+// hash of its definition, also for a tap or a sink. survey holds the status reports of all nodes.
 func checkSamePrograms(s *consensus.State, in *forgetRequest, survey report.Survey) error {
 	for _, role := range in.Body.Roles {
 		for _, n := range s.Roster {

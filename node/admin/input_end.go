@@ -11,8 +11,9 @@ import (
 )
 
 const (
-	// surveyDelayPerRole is how long a survey (a poll of all nodes) waits for more callers to share it, per role of the
-	// pipeline. It is several times the cost of reporting on one role.
+	// surveyDelayPerRole sets how long a survey, a poll of all nodes, is delayed so that more callers can use its result.
+	// The delay grows by this much for each role of the pipeline. That is several times what it costs a node to report on
+	// one role.
 	surveyDelayPerRole = 400 * time.Microsecond
 	// rolesWithoutDelay is the number of roles that add nothing to that wait, so that a small pipeline finishes promptly.
 	rolesWithoutDelay = 16

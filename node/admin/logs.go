@@ -89,7 +89,7 @@ type logQuery struct {
 }
 
 // handleLogs handles a peer's "logs" request. It sends the role's most recent lines on this node. With Follow, it then
-// sends new lines until the caller disconnects.
+// sends new lines until the caller disconnects. The receiver, a tailer, is the part of the node that serves `weir logs`.
 func (t tailer) handleLogs(ctx context.Context, in json.RawMessage, send func(any) error) error {
 	var q logQuery
 	if err := json.Unmarshal(in, &q); err != nil {

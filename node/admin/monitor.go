@@ -30,8 +30,9 @@ import (
 const (
 	// reportTimeout is how long a node may take to send its report.
 	reportTimeout = time.Second
-	// sampleTimeout is how long a node may take to send its sample, which is its activity during the sampling period of
-	// `weir why` (why.Window). It lets that command finish within a second even if a node is dead.
+	// sampleTimeout is how long a node may take to respond to `weir why`, the command that finds bottlenecks. The response
+	// is a sample: the node's activity during a short sampling period (why.Window). The timeout lets the command finish
+	// within a second even if a node is dead.
 	sampleTimeout = why.Window + 400*time.Millisecond
 	// cpuStatsTimeout is how long a sample waits for CPU stats after the sampling period has ended. Listing many processes
 	// is slow on a busy machine.
@@ -93,7 +94,8 @@ func (m *monitor) fetchReports(ctx context.Context, ids []topology.NodeID, req r
 func (m *monitor) localReport() report.Node {
 	raft := m.cfg.Consensus
 	// Held and Memory are the bytes of the records in flight and their limit. Heard is the time since the last contact with
-	// a leader. Dead counts dead letters, and Paths has the network stats per peer.
+	// a leader. Dead counts dead letters, and Paths has the network stats per peer. Server is the Raft server ID, and
+	// LogWrite is how long writes to the Raft log take.
 	r := report.Node{
 		ID: m.cfg.Self.ID, Boot: m.cfg.Self.Boot, PID: os.Getpid(), CPU: platform.CPUTime().Seconds(), RSS: platform.ResidentBytes(),
 		Held: m.cfg.Budget.Held(), Memory: m.cfg.Budget.Max(),
@@ -128,7 +130,8 @@ func (m *monitor) pollNodes(ctx context.Context, s *consensus.State) report.Surv
 // a departed node has handed over its dead letters, they are removed from its report so that they are not counted
 // twice.
 func (m *monitor) mergeHistory(s *consensus.State, fresh map[topology.NodeID]report.Node) report.Survey {
-	survey := m.history.Keep(s, fresh) // Last has each node's latest report, and Answered says which are fresh
+	// Keep stores the reports. In its result, Last has each node's latest report, and Answered says which are fresh.
+	survey := m.history.Keep(s, fresh)
 	for id, last := range survey.Last {
 		if m.cfg.Letters.HandedOver(id, last.Boot) {
 			last.Dead = nil
@@ -149,8 +152,8 @@ func allNodes(s *consensus.State) []topology.NodeID {
 	return ids
 }
 
-// findBottlenecks implements [Admin.Why]. The result also lists the nodes that died and dropped out of the roster,
-// unless they are ephemeral.
+// findBottlenecks serves `weir why`. It collects a sample from every node, and explains what limits the throughput. The
+// result also lists the nodes that died and dropped out of the roster, unless they are ephemeral.
 func (m *monitor) findBottlenecks(ctx context.Context, pipeline string) (api.Why, error) {
 	if pipeline != "" {
 		if err := names.Pipeline(m.cfg.Consensus.State(), pipeline); err != nil {

@@ -28,14 +28,15 @@ func (t tailer) handlePeek(ctx context.Context, in json.RawMessage, send func(an
 	if err := json.Unmarshal(in, &target); err != nil {
 		return err
 	}
-	// peek captures the records on the edge, and running is a context that is done when the role stops.
+	// peek captures the records on the edge until they are taken from it. running is a context that is done when the role
+	// stops.
 	peek, running, err := t.cfg.Runner.Peek(target.Pipeline, target.Edge)
-	if peek == nil { // the role does not run here, or not yet; peers.Follow will retry
+	if peek == nil { // the role does not run here, or not yet; the requesting node will retry
 		return err
 	}
 	defer peek.Close()
 	// Taps may prune the fields that no role reads. The user should see complete records, so turn that off.
-	pruned := len(stopPruning(t.cfg)) > 0
+	wasPruning := len(stopPruning(t.cfg)) > 0
 	for lastSentAt := time.Now(); ; {
 		select {
 		case <-time.After(peekInterval):
@@ -44,15 +45,15 @@ func (t tailer) handlePeek(ctx context.Context, in json.RawMessage, send func(an
 		case <-running.Done():
 			return nil
 		}
-		seen, missed := peek.Take()
-		// With nothing to report, send an empty batch as a keepalive only once per FollowEvery.
-		if len(seen) == 0 && missed == 0 && time.Since(lastSentAt) < peers.FollowEvery {
+		captured, missed := peek.Take()
+		// If there is nothing to report, send an empty batch as a keepalive, but at most once per interval peers.FollowEvery.
+		if len(captured) == 0 && missed == 0 && time.Since(lastSentAt) < peers.FollowEvery {
 			continue
 		}
 		lastSentAt = time.Now()
-		batch := make([]api.Peeked, 0, len(seen)+1)
-		for _, r := range seen {
-			if pruned && r.Header[fieldprune.Header] != "" { // pruned before the peek started
+		batch := make([]api.Peeked, 0, len(captured)+1)
+		for _, r := range captured {
+			if wasPruning && r.Header[fieldprune.Header] != "" { // pruned before the peek started
 				missed++
 				continue
 			}
@@ -84,7 +85,8 @@ func (t tailer) servePeek(ctx context.Context, in *peekParams, send func(...api.
 	if err != nil {
 		return err
 	}
-	// Send the request to every node, and pass on their records as they arrive. With true, it does so until ctx is done.
+	// Follow sends the request to every node, and passes on their responses as they arrive. The argument true makes it
+	// continue until ctx is done. missed counts the records that were dropped because the client was too slow.
 	return peers.Follow(ctx, t.cfg.Peers, "peek", target, true, func(batch []api.Peeked, missed uint64) error {
 		if missed > 0 {
 			batch = append(batch, api.Peeked{Node: string(t.cfg.Self.ID), Missed: missed})

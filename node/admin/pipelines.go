@@ -14,8 +14,8 @@ import (
 )
 
 // pauseApplyTimeout is how long a busy node may take to apply a pause that it has proposed. Pause has to wait for that,
-// because clients next call Quiesce to wait for the records in flight, and it rejects a pipeline that is not paused in
-// the local state.
+// because clients next call Admin.Quiesce, which waits for the records in flight. Quiesce rejects a pipeline that is
+// not paused in the local state.
 const pauseApplyTimeout = 4 * time.Second
 
 // Pause pauses or resumes the target, which is "pipeline" or "pipeline/role". The taps of a paused pipeline read
@@ -34,7 +34,8 @@ func (a *Admin) Pause(ctx context.Context, target string, paused bool) error {
 	// Wait until the entry is applied locally, even if it changes nothing. A pause command carries the index of the
 	// state that it is based on, so this node's next pause or resume would otherwise be rejected as outdated.
 	proposer := a.proposer
-	proposer.Wait = pauseApplyTimeout + a.cfg.Slack() // Slack is a margin for timeouts
+	// Slack is extra time that is allowed while the machine is overloaded.
+	proposer.Wait = pauseApplyTimeout + a.cfg.Slack()
 	return proposer.Propose(ctx, consensus.Pause(name, role, paused, s.Index), func(cur *consensus.State) bool {
 		p, _ := cur.Pipeline(name)
 		return p.PausedAt > s.Index // PausedAt is a Raft index
@@ -57,7 +58,8 @@ func (a *Admin) Remove(ctx context.Context, r api.Remove) (api.Removed, error) {
 		return api.Removed{}, api.Conflict.Errorf(
 			"%s is paused: weir resume it first, so that what is in flight can end", strings.Join(paused, " and "))
 	}
-	// Opened lists the files of the sinks. Unfinished lists the whole-input roles whose collected input will be lost.
+	// Files counts the files that the sinks have opened. Lose lists the unfinished whole-input roles, whose collected input
+	// will be lost.
 	out := api.Removed{Name: p.Name, Partitions: len(p.Claims), Files: len(p.Opened), Lose: p.Unfinished(), Jobs: jobs.BacklogLen(p)}
 	// Count the pipeline's dead letters in the latest report of each node.
 	for _, last := range a.monitor.pollNodes(ctx, s).Last {

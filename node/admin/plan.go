@@ -24,13 +24,16 @@ import (
 )
 
 // Plan is the dry run of `weir apply`. It compares a revision (a new definition of a pipeline) with the version in the
-// cluster, and returns the differences and whatever the nodes are missing to run it. An invalid revision is an error. A
-// valid one that cannot be applied to the existing pipeline yields a plan with the reason in Refused.
+// cluster. The resulting api.Plan, which is unrelated to package plan, lists the differences (Changes), what the nodes
+// are missing to run the revision (Lacks), and the version number that it would get (Next).
+//
+// An invalid revision is an error. A valid one that cannot be applied to the existing pipeline yields a plan with the
+// reason in Refused. Unsafe is then set if records or state would not survive the edit.
 func (a *Admin) Plan(ctx context.Context, r api.Revision) (api.Plan, error) {
 	if err := cmp.Or(r.Pipeline.Validate(), checkCron(r.Pipeline.Schedule)); err != nil {
 		return api.Plan{}, api.BadConfig.Errorf("%s", err.Error())
 	}
-	// Basis is the plan fingerprint: a summary of what the pipeline's stored positions and state depend on.
+	// Basis is the pipeline's fingerprint: a summary of what its stored positions and state depend on.
 	if len(r.Pipeline.Basis) > topology.BasisBytesMax {
 		return api.Plan{}, api.BadConfig.Errorf("the basis has %d bytes, it can have %d", len(r.Pipeline.Basis), topology.BasisBytesMax)
 	}
@@ -39,7 +42,7 @@ func (a *Admin) Plan(ctx context.Context, r api.Revision) (api.Plan, error) {
 		return api.Plan{}, api.BadConfig.Errorf("only POST /action makes pipelines with processors or a home")
 	}
 	s := a.cfg.Consensus.State()
-	if s.LogID == 0 {
+	if s.LogID == 0 { // This node has no Raft log yet.
 		return api.Plan{}, proposal.NoLeaderError(a.cfg.Consensus, a.cfg.Gossip)
 	}
 	if err := checkRememberSupported(r.Pipeline, s, a.cfg.Gossip.Members()); err != nil {
@@ -47,9 +50,9 @@ func (a *Admin) Plan(ctx context.Context, r api.Revision) (api.Plan, error) {
 	}
 	old, _ := s.Pipeline(r.Pipeline.Name)
 	var shardNotes []string
-	r.Pipeline, shardNotes = capShardCounts(s, r.Pipeline)
+	r.Pipeline, shardNotes = capShardCounts(s, r.Pipeline) // A role that continues with its state keeps its number of shards.
 	plan := api.Plan{Pipeline: r.Pipeline.Name, Version: old.Version, Changes: diffPipelines(old, r.Pipeline), Lacks: []string{}}
-	result, _ := compareVersions(s, old, r.Pipeline)
+	result, _ := compareVersions(s, old, r.Pipeline) // checks whether the stored positions and state remain valid
 	if result.Refusal != "" {
 		plan.Next, plan.Refused = old.Version+1, "pipeline "+old.Name+" cannot go on: "+result.Refusal
 		plan.Unsafe = true
@@ -106,6 +109,8 @@ func (a *Admin) Apply(ctx context.Context, r api.Revision) (api.Plan, error) {
 	case plan.Refused != "":
 		return plan, api.Conflict.Errorf("%s", plan.Refused)
 	}
+	// Taps may omit the fields that no role reads. A new edge could lead to a role that needs them, so wait until the
+	// records without those fields are acked.
 	if err := a.drainPrunedRecords(ctx, r.Pipeline); err != nil {
 		return plan, err
 	}
@@ -158,14 +163,15 @@ func checkCron(s topology.Schedule) (err error) {
 	return err
 }
 
-// editChangesProgramHash reports whether applying the new settings of r will by itself change the program hash that
-// running nodes report. If so, a mismatch with their current hash does not mean that their files differ. Whole-input
-// roles (`mode: whole`) do not adopt settings while they run, except for live windows and dedupes.
+// editChangesProgramHash reports whether running nodes will report a different program hash merely because they adopt
+// the new settings of r. Each node reports that hash for each role, so that different programs can be detected. If the
+// edit changes it, a mismatch with a node's current hash does not mean that the node's files differ.
 func editChangesProgramHash(prev, r topology.Role) bool {
 	k := step.KindOfRole(r)
-	// A built-in step that processes its input in order is live: it emits results while the input arrives.
+	// A built-in step that takes its input in order, such as a window or a dedupe, is live: it emits results while the
+	// input arrives. Unlike other whole-input roles, it adopts new settings while it runs.
 	live := r.Gather == topology.GatherOrder && k.Name != ""
-	// Sources and sinks, which both include whole-input roles, keep their program.
+	// Kind.Reads is true for taps, Kind.Ends for sinks, and both for whole-input roles. These keep their program.
 	if prev.Settings == nil || r.Settings == nil || prev.Kind != r.Kind || (r.Kind.Reads() || r.Kind.Ends()) && !live {
 		return false
 	}
@@ -198,11 +204,12 @@ func (a *Admin) nodeProblems(ctx context.Context, s *consensus.State, r api.Revi
 			programs, idle := reports[n.ID].Programs, reports[n.ID].Idle[p.Name+"/"+role.Name]
 			got := cmp.Or(programs[p.Name+"/"+role.Name], programs[role.Name])
 			switch want := r.Programs[role.Name]; {
-			case got == runner.ProgramBehind: // a marker in place of the hash
+			case got == runner.ProgramBehind: // sent in place of the hash by a node that runs outdated settings
 				list = append(list, fmt.Sprintf("%s: role %s runs with the settings of an earlier version: start the node again", n.ID, role.Name))
 			case got != "" && want != "" && got != want && !editChangesProgramHash(prev, role):
 				list = append(list, fmt.Sprintf("%s: role %s runs another program than this file: start the node again with it", n.ID, role.Name))
-			// A role that is limited to some nodes is idle on all others. Those are standbys, and not a problem.
+			// A role that is limited to some nodes is idle on all others. Those are standbys, and not a problem. MayServe
+			// returns nil for a node that is allowed to run the role.
 			case idle != "" && sameSettings && stored.MayServe(role, n.ID) == nil:
 				list = append(list, fmt.Sprintf("%s: role %s does not run: %s", n.ID, role.Name, idle))
 			}

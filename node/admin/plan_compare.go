@@ -35,14 +35,15 @@ func compareVersions(s *consensus.State, old consensus.Pipeline, p topology.Pipe
 }
 
 // pipelineProgress derives from the replicated state which roles have handled input, and which of them have emitted
-// their results. No record counts as in flight, because a removed edge stays open until its records are acked.
+// their results. It reports no records as in flight: the edit cannot lose any, because an edge that it removes stays
+// open until its records are acked.
 func pipelineProgress(p consensus.Pipeline, fingerprint plan.Fingerprint) (progress plan.Progress) {
-	claimed, read := make(map[string]bool), make(map[string]bool)
+	claimed, hasRead := make(map[string]bool), make(map[string]bool)
 	// Retired claims are those of partitions whose input no longer exists.
 	for _, c := range slices.Concat(p.Claims, p.Retired.Claims) {
 		claimed[c.Role] = true
 		// A tap has read something if it has an acked sequence number (Next), a position, or a read history (Ledger).
-		read[c.Role] = read[c.Role] || c.Next > 0 || len(c.Position) > 0 || len(c.Ledger) > 0
+		hasRead[c.Role] = hasRead[c.Role] || c.Next > 0 || len(c.Position) > 0 || len(c.Ledger) > 0
 	}
 	for _, shard := range p.Shards {
 		claimed[shard.Role] = true
@@ -51,15 +52,20 @@ func pipelineProgress(p consensus.Pipeline, fingerprint plan.Fingerprint) (progr
 	for name, r := range fingerprint.Roles {
 		// Inputs lists the inputs for which a tap stores positions. Without any, the state cannot show whether it has read
 		// anything, so assume that it has.
-		hadInput = hadInput || r.Kind == plan.KindTap && (read[name] || len(r.Inputs) == 0)
+		hadInput = hadInput || r.Kind == plan.KindTap && (hasRead[name] || len(r.Inputs) == 0)
 	}
-	// Pending lists the whole-input roles that have not emitted their results, regardless of any failure.
+	// Pending lists the whole-input roles that have not emitted their results. Clear the failure in this copy of the
+	// pipeline, so that it does not affect the list.
 	p.Failed = nil
 	progress.Pending = p.Unfinished()
 	for name, r := range fingerprint.Roles {
 		switch {
-		// Skip a role that has seen no input. That is all of them if no partition was claimed and no sink has opened a file.
-		case !hadInput, len(p.Claims)+len(p.Retired.Claims)+len(p.Opened) == 0, r.Kind == plan.KindTap && !read[name], r.Kind.HasState() && !claimed[name]:
+		// Skip a role that has seen no input. That is the case if:
+		//   - no tap has read anything;
+		//   - no partition was claimed and no sink has opened a file (Opened);
+		//   - the role is a tap that has read nothing;
+		//   - the role has state, but neither a claim nor a shard.
+		case !hadInput, len(p.Claims)+len(p.Retired.Claims)+len(p.Opened) == 0, r.Kind == plan.KindTap && !hasRead[name], r.Kind.HasState() && !claimed[name]:
 			continue
 		case !slices.Contains(progress.Pending, name):
 			progress.Emitted = append(progress.Emitted, name)

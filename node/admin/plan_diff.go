@@ -16,8 +16,8 @@ import (
 	"weir/topology"
 )
 
-// kindName returns the kind of a role as a plan shows it. A built-in step is stored with the same kind as a role that
-// is written in Go, so it is shown under the name of the setting that defines it.
+// kindName returns the kind of a role as `weir apply` and `weir plan` print it. A built-in step is stored with the same
+// kind as a role that is written in Go, so it is shown under the name of the setting that defines it, such as jq.
 func kindName(r topology.Role) string {
 	if k := step.KindOfRole(r); k.Name != "" && !k.UserCode {
 		return k.Name
@@ -40,8 +40,8 @@ func diffPipelines(old consensus.Pipeline, p topology.Pipeline) []string {
 			{"kind", kindName(prev), kindName(r)},
 			{"records", cmp.Or(prev.Records, "default"), cmp.Or(r.Records, "default")},
 			{"send", string(cmp.Or(prev.Send, topology.SendCopy)), string(cmp.Or(r.Send, topology.SendCopy))},
-			{"gathers", cmp.Or(string(prev.Gather), "nothing"), cmp.Or(string(r.Gather), "nothing")}, // merging or ordering
-			{"needs", cmp.Or(strings.Join(prev.Needs, " "), "nothing"), cmp.Or(strings.Join(r.Needs, " "), "nothing")},
+			{"gathers", cmp.Or(string(prev.Gather), "nothing"), cmp.Or(string(r.Gather), "nothing")},                   // merging or ordering
+			{"needs", cmp.Or(strings.Join(prev.Needs, " "), "nothing"), cmp.Or(strings.Join(r.Needs, " "), "nothing")}, // the tags that a node must have
 			{"nodes", strconv.Itoa(prev.Nodes), strconv.Itoa(r.Nodes)},
 			{"command", cmp.Or(prev.Sh, "none"), cmp.Or(r.Sh, "none")},
 			{"shared", strconv.FormatBool(prev.Shared), strconv.FormatBool(r.Shared)},
@@ -54,6 +54,7 @@ func diffPipelines(old consensus.Pipeline, p topology.Pipeline) []string {
 			}
 		}
 		list = append(list, diffSettings(prev, r)...)
+		// The spec is the role's definition as it is shipped to nodes.
 		if change := diffSpec(prev, r); change != "" {
 			add("~ role %s: %s", r.Name, change)
 		}
@@ -139,7 +140,8 @@ func diffEdges(old *topology.Index, oldGraph topology.Graph, p topology.Pipeline
 // diffBranchOrder describes the roles whose branches are still the same but in a different order. It only considers
 // branches that lead to a merge or an ordered role, because there the order affects the output.
 func diffBranchOrder(old, p topology.Pipeline) (list []string) {
-	// paths has each edge's place in the sequence paths. Way is nonzero for a branch that leads to an assembling role.
+	// paths says how each edge contributes to its records' sequence paths. Its field Way is nonzero if the edge leads to a
+	// merge or an ordered role.
 	paths, before, after := p.AllTrails(), old.Index(), p.Index()
 	for _, r := range p.Roles {
 		branches := func(x *topology.Index) (to []string) {
@@ -157,8 +159,8 @@ func diffBranchOrder(old, p topology.Pipeline) (list []string) {
 	return list
 }
 
-// formatTakeover formats a role's `takeover` setting, in the syntax of a pipeline file. That is how long a shared
-// partition waits for its unresponsive reader before another node resumes it.
+// formatTakeover formats a role's `takeover` setting, in the syntax of a pipeline file. That is how long a partition
+// that any node can read waits for its unresponsive reader before another node resumes it.
 func formatTakeover(t time.Duration) string {
 	switch t {
 	case 0:

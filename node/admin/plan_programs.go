@@ -30,10 +30,10 @@ func (a *Admin) handleDigests(_ context.Context, pipeline string) (map[string]ma
 	return a.cfg.Runner.Digests(pipeline), nil
 }
 
-// fileMismatches describes the nodes whose local copies of a role's files differ from those of the revision. It only
-// queries nodes that have just responded.
+// fileMismatches describes the nodes whose local copies of a role's files differ from those in r, the pipeline that the
+// user wants to apply. It only queries nodes that have just responded.
 func (a *Admin) fileMismatches(ctx context.Context, s *consensus.State, r api.Revision, responded map[topology.NodeID]bool) (list []string) {
-	// File hashes have keys of the form "role/file". Without any, there is nothing to compare.
+	// In r.Programs, the hash of a file has a key of the form "role/file". Without any, there is nothing to compare.
 	if !slices.ContainsFunc(slices.Collect(maps.Keys(r.Programs)), func(key string) bool { return strings.Contains(key, "/") }) {
 		return nil
 	}
@@ -61,16 +61,17 @@ func (a *Admin) fileMismatches(ctx context.Context, s *consensus.State, r api.Re
 
 // isShippedTo reports whether node n serves role r from its shipped Spec, and not from a local pipeline file.
 func isShippedTo(n topology.Node, r topology.Role) bool {
-	// The node must allow shipped programs (TagExec), and miss none of the tags that the role requires.
+	// TagExec marks a node that allows shipped programs. r.Lacks returns a tag that the role requires and the node lacks.
 	return r.Spec != "" && slices.Contains(n.Tags, topology.TagExec) && r.Lacks(n) == ""
 }
 
 // startFailure returns the reason why node id cannot run a role that is shipped to it, according to its last report. It
-// returns "" if the node runs the role or is expected to.
+// returns "" if the node runs the role or is expected to. stored is the pipeline in the log, and p is its new version.
 func startFailure(stored consensus.Pipeline, p topology.Pipeline, r topology.Role, id topology.NodeID, last report.Node) string {
 	prev, _ := stored.Role(r.Name)
 	reason := last.Idle[p.Name+"/"+r.Name] // why the role does not run there
-	// Ignore a temporary reason, one that concerns the previous definition or files, and a node that is only a standby.
+	// Ignore a temporary reason, and one that concerns the previous definition or files. Also ignore a standby, for which
+	// MayServe fails because the role already has all its nodes.
 	if !idlereason.IsPermanent(reason) || prev.Spec != r.Spec || stored.Bundle != p.Bundle || stored.MayServe(r, id) != nil {
 		return ""
 	}

@@ -14,8 +14,8 @@ import (
 // fields that no role reads. It is shorter than the client's timeout.
 const prunedDrainTimeout = 5 * time.Second
 
-// stopPruning makes this node's taps emit complete lines from here on. It returns the gate of each tap that could
-// prune, which is its switch for pruning and tracks the pruned records that are still in flight.
+// stopPruning makes this node's taps emit complete lines from here on, and returns their gates. Each tap that can prune
+// has a gate, which switches pruning off when it is closed, and tracks the pruned records that are still in flight.
 func stopPruning(cfg *Config) (gates []*fieldprune.Gate) {
 	for _, r := range cfg.Runner.Roles {
 		if r.Pruning != nil {
@@ -37,7 +37,8 @@ func (a *Admin) drainPrunedRecords(ctx context.Context, p topology.Pipeline) err
 	ctx, cancel := context.WithTimeout(ctx, prunedDrainTimeout)
 	defer cancel()
 	for _, gate := range stopPruning(&a.cfg) {
-		// Pruning of Parquet columns outlasts the switch: a pruned range of a file may be read again.
+		// Lasts reports that the tap has pruned Parquet columns. Waiting does not help then, because a pruned range of a file
+		// may be read again.
 		if gate.Lasts() {
 			return api.Conflict.Errorf("pipeline %s has skipped unread columns of Parquet, so its edges cannot change: run the new file instead", p.Name)
 		}

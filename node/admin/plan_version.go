@@ -12,15 +12,17 @@ import (
 
 // checkRememberSupported returns an error if p ships a role with `remember` while a live node runs a release before
 // 0.5.0. The cluster-wide response cache that the role needs is only created once all nodes support it, so no node
-// could run the role. The check passes if that cache (s.Answers) already exists, or if p has an Owner, which is the
-// node of the command that runs it and stores the responses itself.
+// could run the role.
+//
+// The check passes if that cache (s.Answers) already exists. It also passes if a command such as weir run is running
+// the pipeline. p.Owner is then that command's own node, which stores the responses itself.
 func checkRememberSupported(p topology.Pipeline, s *consensus.State, members []gossip.Member) error {
 	i := slices.IndexFunc(p.Roles, pipefile.IsShippedWithCache)
 	if i < 0 || p.Owner != "" || s.Answers != nil {
 		return nil
 	}
 	for _, m := range members {
-		// Rules is a node's feature version. The releases before 0.5.0 have RulesQueue at most.
+		// Rules is a node's feature version. RulesQueue is the highest version that a release before 0.5.0 has.
 		if m.State == gossip.StateAlive && m.Rules <= consensus.RulesQueue {
 			return api.BadConfig.Errorf("role %s has remember, which needs release 0.5.0 on all nodes, and node %s has an older one: upgrade it first",
 				p.Roles[i].Name, m.ID)

@@ -21,20 +21,22 @@ import (
 // Put serves `weir put`, which feeds a pipeline through a role with `tap: put`. It splits the request body into records
 // as that tap is configured to, injects them into the pipeline from this node, and sends progress updates until all of
 // them are acked. Backpressure reaches the client: the body is read no faster than the links accept records.
-func (a *Admin) Put(ctx context.Context, to *api.PutTo, send func(...api.Put) error) error {
-	inj, cfg, err := a.findPutTap(api.Place{Pipeline: to.Pipeline, Role: to.Role}.Name())
+func (a *Admin) Put(ctx context.Context, req *api.PutTo, send func(...api.Put) error) error {
+	// inj is the injection: the request that makes this node's runner emit the records on behalf of the tap.
+	inj, cfg, err := a.findPutTap(api.Place{Pipeline: req.Pipeline, Role: req.Role}.Name())
 	if err != nil {
 		return err
 	}
-	if cfg.CSV && to.Files > 1 {
+	if cfg.CSV && req.Files > 1 {
+		// Misplaced is the error class for a request that does not apply to this pipeline.
 		return api.Misplaced.Errorf("role %s reads CSV, whose first row has the names: put one file at a time", inj.Tap)
 	}
 	// If the tap labels records with their origin, use the client's host and file path.
 	if cfg.Origin != nil {
-		cfg.Origin = &tap.Origin{Host: to.Host, Path: to.Path}
+		cfg.Origin = &tap.Origin{Host: req.Host, Path: req.Path}
 	}
 	// The stdin tap does the framing. It has a single partition, which here is the request body.
-	t, err := tap.Stdin(to, cfg)
+	t, err := tap.Stdin(req, cfg)
 	if err != nil {
 		return err
 	}
@@ -46,7 +48,8 @@ func (a *Admin) Put(ctx context.Context, to *api.PutTo, send func(...api.Put) er
 	if err != nil {
 		return err
 	}
-	pr := &putReader{Reader: reader, injection: inj, interrupt: to.Stop}
+	// req is also the reader of the request body, and req.Stop makes a blocked read fail.
+	pr := &putReader{Reader: reader, injection: inj, interrupt: req.Stop}
 	inj.Reader = pr
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -59,7 +62,7 @@ func (a *Admin) Put(ctx context.Context, to *api.PutTo, send func(...api.Put) er
 	for running := true; running; {
 		if err := send(pr.progress()); err != nil { // the client has disconnected
 			cancel()
-			to.Stop()
+			req.Stop()
 			<-done
 			return errors.Join(err, injectErr)
 		}
@@ -78,7 +81,7 @@ func (a *Admin) Put(ctx context.Context, to *api.PutTo, send func(...api.Put) er
 	last := pr.progress()
 	// Once the records have a generation, count the dead letters that they have produced in the cluster.
 	if inj.ID.Gen != 0 {
-		last.Letters = a.cfg.Letters.Of(context.WithoutCancel(ctx), inj.ID)
+		last.Letters = a.cfg.Letters.Of(context.WithoutCancel(ctx), inj.ID) // Of counts the dead letters of that source and generation.
 	}
 	return errors.Join(send(last), err)
 }
@@ -100,7 +103,6 @@ func (a *Admin) findPutTap(name string) (*runner.Injection, tap.Config, error) {
 	}
 	switch {
 	case len(taps) == 0 && role != "":
-		// Misplaced is the error class for a request that does not apply to this pipeline.
 		return nil, tap.Config{}, api.Misplaced.Errorf("role %s takes nothing from weir put: only one with tap: put does", name)
 	case len(taps) == 0:
 		return nil, tap.Config{}, api.Misplaced.Errorf("pipeline %s takes nothing from weir put: no role of it has tap: put", name)
@@ -122,16 +124,16 @@ func (a *Admin) findPutTap(name string) (*runner.Injection, tap.Config, error) {
 	return &runner.Injection{Pipeline: pipeline, Tap: r.Name}, cfg, nil
 }
 
-// putReader wraps the reader of a request body, and counts the records and lines that have been read and acked. The
-// position of each record is its number of lines, so that Done can count them. A read error is reported as the end of
-// the input, so that the records before it are still processed.
+// putReader wraps the reader of a request body, and counts the records and lines that have been read and acked. Done
+// receives only a record's position, so Next encodes the record's number of lines as its position. A read error is
+// reported as the end of the input, so that the records before it are still processed.
 type putReader struct {
 	stream.Reader
 	injection *runner.Injection
 	// interrupt makes a blocked read of the body fail.
 	interrupt func()
-	// unregister stops the cancellation of Next's context from calling interrupt. It is nil before the first call of
-	// Next.
+	// unregister undoes the context.AfterFunc that calls interrupt when Next's context ends. It is nil before the first call
+	// of Next.
 	unregister func() bool
 
 	mu       sync.Mutex // guards the fields below

@@ -71,7 +71,8 @@ func (a *Admin) awaitIdle(ctx context.Context, target string) (inFlight string, 
 		if err != nil {
 			return "", err
 		}
-		// A node that does not respond has no reply, and so does not count as idle. Slack is a margin for timeouts.
+		// A node that does not respond has no reply, and so does not count as idle. Slack returns extra time to allow for each
+		// request.
 		replies, _ := peers.AskAll[quiesce.Answer](rpcCtx, a.cfg.Peers, others, "quiesce", q, quiesceRPCTimeout+a.cfg.Slack())
 		replies[a.cfg.Self.ID] = a.cfg.Runner.Quiesce(q)
 		if inFlight = detector.Observe(append(others, a.cfg.Self.ID), replies); inFlight == "" {
@@ -118,7 +119,7 @@ func newQuiesceQuery(s *consensus.State, target string) (quiesce.Question, error
 	case err != nil:
 	case p.Failed != nil:
 		err = api.Conflict.Errorf("pipeline %s has failed, and cannot finish its records: weir status says why", name)
-	case role == "" && !p.Paused, role != "" && !p.Pauses(r):
+	case role == "" && !p.Paused, role != "" && !p.Pauses(r): // Pauses reports whether the role is paused
 		err = api.Conflict.Errorf("%s is not paused, or was resumed meanwhile: weir pause it", target)
 	}
 	return quiesce.Question{Pipeline: name, Role: role, PausedAt: p.PausedAt}, err // PausedAt identifies the pause by its Raft index

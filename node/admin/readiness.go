@@ -27,7 +27,7 @@ const promotionTimeout = 15 * time.Second
 // readinessProbe serves GET /readyz, which tells Kubernetes and load balancers whether this node is ready. A node is
 // ready once it is in the cluster's roster and runs its roles, and until it drains.
 type readinessProbe struct {
-	monitor   *monitor
+	monitor   *monitor // gives access to the node's configuration and its status report
 	createdAt time.Time
 	// rolesStarted is set once the node's roles have caught up with a state whose roster lists this incarnation of the
 	// node. It is never cleared.
@@ -107,7 +107,7 @@ func (p *readinessProbe) awaitsPromotion(s *consensus.State, self topology.Node)
 func hasVoterVacancy(s *consensus.State, self topology.Node, target int) bool {
 	eligible := 0
 	for _, n := range s.Roster {
-		if !n.Ephemeral() && !slices.Contains(n.Tags, topology.TagCaller) { // these, and CLI nodes, never vote
+		if !n.Ephemeral() && !slices.Contains(n.Tags, topology.TagCaller) { // Ephemeral nodes, and those embedded in a CLI command, never vote.
 			eligible++
 		}
 	}
@@ -124,7 +124,7 @@ type readinessState struct {
 	inCluster  bool // the node has a Raft log
 	bootstraps bool // the node bootstraps a cluster by itself once enough peers are up
 	admitted   bool // the roster lists this incarnation of the node
-	started    bool // the node's roles have caught up with its admission
+	started    bool // the node has started the roles that the state assigns to this incarnation
 	draining   bool
 	leaderless bool     // the node has no leader, and leaderlessGracePeriod has passed
 	rejections []string // one message per role that the node was assigned but does not run
@@ -141,9 +141,9 @@ type readinessCheck struct {
 
 // evaluate runs all readiness checks. It is a pure function.
 //
-// Only a leader can admit a node, but the nodes that would elect the leader may not be started until this one is ready.
-// To avoid that deadlock, a node that is waiting for a leader is ready regardless of its saved state. That state may be
-// outdated, and without a leader nothing could update it.
+// Only a leader can add a node to the roster. But Kubernetes may not start the nodes that would elect a leader until
+// this one is ready. To avoid that deadlock, a node that is waiting for a leader is ready regardless of its saved state.
+// That state may be outdated, and without a leader nothing could update it.
 func (s readinessState) evaluate() []readinessCheck {
 	awaitsLeader := s.leaderless && !s.admitted
 	roles := readinessCheck{"roles", "it has not started its roles yet", s.started || awaitsLeader}

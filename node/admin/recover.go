@@ -27,12 +27,13 @@ const (
 // quorumRecovery revives a cluster that has permanently lost a majority of its voters, by starting a new Raft log with
 // this node as the only voter:
 //
-//  1. Poll all nodes, and verify that the quorum is really lost.
+//  1. Poll all nodes for their status reports, and verify that the quorum is really lost.
 //  2. Verify that no other node is running a recovery.
 //  3. Fetch the replicated state from the surviving voters, and from the node that has the newest.
 //  4. Start the new log from those states.
 //
-// A node runs one recovery at a time. It sets running before it polls, and its report shows that flag to other nodes.
+// A node runs one recovery at a time. It sets the flag running before it polls, and its status report shows that flag
+// to other nodes.
 type quorumRecovery struct {
 	cfg       *Config
 	pollNodes func(context.Context, *consensus.State) report.Survey
@@ -48,7 +49,7 @@ func (r *quorumRecovery) run(ctx context.Context, req api.Recover) (api.Recovery
 	out := api.Recovery{Cluster: r.cfg.clusterName(), Node: string(r.cfg.Self.ID)}
 	if req.Cluster != "" {
 		if req.Cluster != out.Cluster {
-			return out, api.Misplaced.Errorf("this is cluster %s, not %s: nothing is changed", out.Cluster, req.Cluster)
+			return out, api.Misplaced.Errorf("this is cluster %s, not %s: nothing is changed", out.Cluster, req.Cluster) // Misplaced is the error class of a request that was meant for another cluster
 		}
 		if r.running.Swap(true) {
 			return out, errRecoveryRunning(r.cfg.Self.ID)
@@ -105,6 +106,7 @@ func checkQuorumLost(s *consensus.State, survey report.Survey) error {
 			return api.Conflict.Errorf("the quorum is not lost: node %s has just heard of a leader", id)
 		}
 	}
+	// survey.Voters lists the voters that have responded and still have their Raft state.
 	if voters := survey.Voters(s); 2*len(voters) > len(s.Voters) {
 		return api.Conflict.Errorf("the quorum is not lost: %d of %d voters answer (%s), and elect a leader within seconds",
 			len(voters), len(s.Voters), strings.Join(voters, ", "))
@@ -112,8 +114,9 @@ func checkQuorumLost(s *consensus.State, survey report.Survey) error {
 	return nil
 }
 
-// describeNodes lists all voters and roster nodes. For those that respond, it includes the time since their last
-// contact with a leader, which shows how stale their state may be.
+// describeNodes lists all voters and roster nodes, each as an api.Left, which describes what is left of a node after the
+// loss. For those that respond, it includes the time since their last contact with a leader, which shows how stale
+// their state may be.
 func describeNodes(s *consensus.State, survey report.Survey) (nodes []api.Left) {
 	voters := survey.Voters(s)
 	for _, id := range slices.Sorted(slices.Values(allNodes(s))) {
@@ -129,8 +132,9 @@ func describeNodes(s *consensus.State, survey report.Survey) (nodes []api.Left) 
 	return nodes
 }
 
-// staleShardWarnings returns a warning for each role that would continue from only one of the two replicas of a state
-// shard. That replica may be outdated: the other one may have continued alone, which only the lost voters had recorded.
+// staleShardWarnings returns a warning for each role that has a shard of which only one of the two replicas responds.
+// That replica may be outdated: the missing one may have gone on accepting writes alone, and only the lost voters would
+// have recorded that.
 func staleShardWarnings(s *consensus.State, survey report.Survey) (warnings []string) {
 	for _, p := range s.Pipelines {
 		for _, sh := range p.Shards {
@@ -181,7 +185,8 @@ func (r *quorumRecovery) fetchStates(ctx context.Context, s *consensus.State, su
 }
 
 // handleState handles the "state" request of a recovering peer by sending this node's newest state. If the state has
-// job backlogs, which can be very large, it sends null, and the peer uses consensus.Consensus.NewestOf instead.
+// job backlogs, which can be very large, it sends null. The peer then downloads the state separately, with
+// consensus.Consensus.NewestOf.
 func (r *quorumRecovery) handleState(_ context.Context, _ json.RawMessage, send func(any) error) error {
 	s := r.cfg.Consensus.State()
 	if s.BacklogBytes() == 0 {

@@ -15,7 +15,7 @@ import (
 type clearCacheParams struct {
 	Pipeline string `path:"pipeline"`
 	Role     string `query:"role" required:"true"`
-	// Decider is the role's fingerprint, a hash of its program, in hex. It may be empty.
+	// Decider is the role's fingerprint: a hash, in hex, of the program that determines its responses. It may be empty.
 	Decider string `query:"decider" pattern:"^([0-9a-f]{32})?$" doc:"a digest of the role's program, whose answers go too, in case the role was renamed"`
 }
 

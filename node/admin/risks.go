@@ -55,7 +55,7 @@ func failureDomains(set map[string]bool) []string {
 
 // losesQuorum reports whether a majority of the voters responds at present, but would not without the lost nodes.
 func losesQuorum(st *api.Status, lost func(topology.NodeID) bool) bool {
-	// VotersThere lists the voters that responded and can still vote.
+	// VotersThere lists the voters that are present: they have responded, and can still vote.
 	remaining := slices.DeleteFunc(slices.Clone(st.VotersThere), func(id string) bool { return lost(topology.NodeID(id)) })
 	majority := len(st.Voters)/2 + 1
 	return len(st.VotersThere) >= majority && len(remaining) < majority

@@ -13,11 +13,14 @@ type targetParams struct {
 	Role     string `query:"role" doc:"only this role"`
 }
 
-// target returns "pipeline" or "pipeline/role".
+// target returns "pipeline" or "pipeline/role". api.Place has the same fields, and formats them.
 func (p targetParams) target() string { return api.Place(p).Name() }
 
 // Routes registers the node's administrative HTTP routes in t. Each route declares the right (permission) that a
 // client's token must have. RightLook is the lowest: it shows only names and stats, and needs no token.
+//
+// api.Add registers a route with one JSON response, whose type is an api.Answer. AddText registers one that responds
+// with plain text, and AddStream and AddEvents register routes that stream their responses.
 func (a *Admin) Routes(t *api.Table) {
 	a.addMonitoringRoutes(t)
 	a.jobs.Routes(t)
@@ -26,12 +29,12 @@ func (a *Admin) Routes(t *api.Table) {
 	a.addNodeRoutes(t)
 	a.addBackupRoutes(t)
 	a.tokens.addRoutes(t)
-	a.jobs.CarbontubeRoutes(t, a) // endpoints that are compatible with another system, carbontube
+	a.jobs.CarbontubeRoutes(t, a) // routes that imitate the HTTP API of another system, named carbontube, for its clients
 	a.cfg.Letters.Routes(t)       // dead letters
 	a.addDeprecatedRoutes(t)
 }
 
-// addMonitoringRoutes adds the read-only routes for probes, metrics, bottlenecks, events, records and logs.
+// addMonitoringRoutes adds the read-only routes for readiness checks, metrics, bottlenecks, events, records and logs.
 func (a *Admin) addMonitoringRoutes(t *api.Table) {
 	type whyParams struct {
 		Pipeline string `query:"pipeline" doc:"only this pipeline"`

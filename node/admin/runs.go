@@ -28,7 +28,7 @@ func (a *Admin) Trigger(ctx context.Context, pipeline string) (api.Run, error) {
 		return api.Run{}, err
 	}
 	if err := p.MayStart(); err != nil { // the error says why no run can start
-		return api.Run{}, api.NotYet.Errorf("%v", err) // 409, worth retrying later
+		return api.Run{}, api.NotYet.Errorf("%v", err) // NotYet is HTTP 409 for a request that is worth retrying later.
 	}
 	number, nowMS := p.Runs.Newest().Number+1, time.Now().UnixMilli()
 	var run api.Run
@@ -64,13 +64,14 @@ func (a *Admin) WaitRun(ctx context.Context, pipeline string, number uint64) (ru
 // scheduledPipeline looks up a pipeline, and returns an error unless it has a schedule.
 func scheduledPipeline(s *consensus.State, name string) (consensus.Pipeline, error) {
 	p, known := s.Pipeline(name)
-	switch err := names.Check(s, name); {
+	switch err := names.Check(s, name); { // names.Check accepts the name of a pipeline or of a role.
 	case err != nil:
 		return p, err
 	case !known:
 		return p, api.Invalid.Errorf("%s is a role: only a whole pipeline has runs", name)
 	case p.Schedule.Cron == "":
-		return p, api.Misplaced.Errorf("pipeline %s has no schedule: add the key schedule to its file, and weir apply it", name) // 409, does not apply
+		// Misplaced is HTTP 409 for a request that does not apply to this pipeline.
+		return p, api.Misplaced.Errorf("pipeline %s has no schedule: add the key schedule to its file, and weir apply it", name) // Misplaced is HTTP 409 for a request that does not apply here.
 	}
 	return p, nil
 }
@@ -81,7 +82,7 @@ func findRun(s *consensus.State, pipeline string, number uint64) (api.Run, error
 	if err != nil {
 		return api.Run{}, err
 	}
-	for _, run := range p.Runs.Last {
+	for _, run := range p.Runs.Last { // the most recent runs
 		if run.Number == number {
 			return report.Run(run), nil
 		}

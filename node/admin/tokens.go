@@ -21,9 +21,11 @@ import (
 const secretPrefix = "weir_"
 
 // tokenStore creates, looks up and revokes the bearer tokens of the HTTP API. Tokens are part of the replicated state,
-// so each node can verify them locally. Only the SHA-256 hash of a secret is stored.
+// so each node can verify them locally. Only the SHA-256 hash of a secret is stored. proposer reads that state, and
+// submits changes to it through Raft.
 type tokenStore struct{ proposer proposal.Proposer }
 
+// addRoutes registers the token routes. Each requires the permission level api.RightAdmin.
 func (ts tokenStore) addRoutes(t *api.Table) {
 	api.Add(t, api.RightAdmin, "POST /v1/tokens", "Create a token", ts.create)
 	api.Add(t, api.RightAdmin, "GET /v1/tokens", "List tokens", ts.list)
@@ -42,17 +44,19 @@ func (ts tokenStore) findBySecret(secret string) (found api.Token, ok bool) {
 	return found, ok
 }
 
-// create serves POST /v1/tokens. Its response is the only place where the secret ever appears.
+// create serves POST /v1/tokens. Its response is the only place where the secret ever appears. api.Answer is the
+// wrapper for a response body, and api.Reply builds one unless it is given an error.
 func (ts tokenStore) create(ctx context.Context, in *struct{ Body api.NewToken }) (*api.Answer[api.Token], error) {
 	req := in.Body
 	if err := topology.CheckName(req.Name); err != nil {
 		return nil, api.Invalid.Errorf("the name of the token: %v", err)
 	}
 	if _, exists := ts.proposer.Log.State().Token(req.Name); exists {
-		return nil, api.Misplaced.Errorf("there is a token %s already: choose another name, or revoke that token", req.Name) // 409 Conflict
+		// api.Misplaced is the error class with the status 409 Conflict.
+		return nil, api.Misplaced.Errorf("there is a token %s already: choose another name, or revoke that token", req.Name)
 	}
 	if req.Pipeline != "" {
-		if err := names.Pipeline(ts.proposer.Log.State(), req.Pipeline); err != nil {
+		if err := names.Pipeline(ts.proposer.Log.State(), req.Pipeline); err != nil { // fails if there is no such pipeline
 			return nil, err
 		}
 	}

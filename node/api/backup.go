@@ -34,7 +34,7 @@ type Restored struct {
 	Notes []string `json:"notes,omitempty" doc:"what does not simply go on, and what to do about it"`
 }
 
-// Sealed returns a copy of b with Format and the SHA256 checksum filled in.
+// Sealed returns a copy of b that is ready to be written: Format and the SHA256 checksum are filled in.
 func (b Backup) Sealed() Backup {
 	b.Format = backupFormat
 	sum := b.newChecksum()
@@ -46,7 +46,8 @@ func (b Backup) Sealed() Backup {
 // ReadBackup reads a backup into memory and verifies its checksum. Error messages refer to the input as name.
 func ReadBackup(r io.Reader, name string) (b Backup, err error) {
 	var state []byte
-	b, err = ScanBackup(r, name, func(r io.Reader) { state, _ = io.ReadAll(r) }) // ScanBackup also returns any read error
+	// ScanBackup parses the file as a stream, and hands the state to the function. It also returns any read error.
+	b, err = ScanBackup(r, name, func(r io.Reader) { state, _ = io.ReadAll(r) })
 	b.State = state
 	return b, err
 }

@@ -119,9 +119,9 @@ func Do(ctx context.Context, addr, route string, body, out any) error {
 	return nil
 }
 
-// Stream is the client for routes that were registered with AddStream. It sends body, which may be nil, while it reads
-// the response, and calls onValue for every value in the response. The error is an *UnreachableError if the node cannot
-// be reached or the connection breaks.
+// Stream is the client for routes whose response is a stream of JSON values. It sends body, which may be nil, while it
+// reads the response, and calls onValue for every value in the response. The error is an *UnreachableError if the node
+// cannot be reached or the connection breaks.
 func Stream(ctx context.Context, addr, route string, body io.Reader, onValue func(json.RawMessage) error) error {
 	if body != nil {
 		body = io.NopCloser(body) // keep the transport from closing the caller's reader

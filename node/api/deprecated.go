@@ -15,7 +15,7 @@ import (
 const (
 	// statusAtEndRoute is the deprecated form of GET /v1/status/end.
 	statusAtEndRoute = "GET /v1/status?at=end"
-	// replayRoute is served both by a deprecated Flow and by a current OpenAPI operation.
+	// replayRoute replays dead letters. It has both a deprecated streaming handler (Flow) and a current one.
 	replayRoute = "POST /v1/dead/replay"
 )
 
@@ -45,7 +45,7 @@ type Flow func(ctx context.Context, q url.Values, body Body, send func(any) erro
 // Deprecated: Use a [Table].
 type Flows map[string]Flow
 
-// Body is a request body that is read as it arrives. It is the former name of Feed.
+// Body is a request body that is read as it arrives. Feed is the current name of the type.
 //
 // Deprecated: Use [Feed].
 type Body = Feed
@@ -76,8 +76,8 @@ func Typed[In, Out any](f func(context.Context, In) (Out, error)) Call {
 	}
 }
 
-// AddCalls registers calls and flows. They are only served on the Unix socket, because they do not declare which right
-// a token would need for them.
+// AddCalls registers calls and flows. They are only served on the Unix socket, because they do not declare which
+// permission (Right) an access token would need for them.
 //
 // Deprecated: Use [Add] and [AddStream].
 func (t *Table) AddCalls(calls Calls, flows Flows) {
@@ -114,7 +114,7 @@ func (t *Table) handlerFor(r *http.Request) http.Handler {
 }
 
 // isFlowRequest reports whether a request for replayRoute comes from an old client that expects the Flow. Only the Flow
-// has the parameter "name". Old clients also send an empty chunked body, whereas Stream sends no body.
+// has the parameter "name". Old clients also send an empty chunked body, whereas current clients send no body.
 func isFlowRequest(r *http.Request) bool {
 	q := r.URL.Query()
 	named := q.Has("name")
@@ -123,8 +123,8 @@ func isFlowRequest(r *http.Request) bool {
 	return len(q) == 0 && (named || r.ContentLength < 0) // the Flow would ignore other filters, and replay too much
 }
 
-// serve handles one request. An error response has the fields of both Error and Problem, so that clients of every
-// release can decode it.
+// serve handles one request. Old clients expect an error in the field "error", and current ones expect a Problem, the
+// error body of the current API. An error response has both, so that clients of every release can decode it.
 func (c Call) serve(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
 	body, err := io.ReadAll(io.LimitReader(r.Body, maxBodyBytes+1))

@@ -23,7 +23,7 @@ func (b *JobBatch) UnmarshalJSON(text []byte) error {
 	return d.Decode((*body)(b))
 }
 
-// BatchJob is one job in a JobBatch. It is the JSON form of Submit.
+// BatchJob is one job in a JobBatch. It has the same options as a Submit, the request for a single job.
 type BatchJob struct {
 	Doc          json.RawMessage `json:"doc" doc:"any JSON of up to 64 KiB"`
 	ID           string          `json:"id,omitempty" doc:"what is submitted twice with one id is one job; the default is random"`
@@ -51,7 +51,7 @@ type JobOutcome struct {
 // OutcomeOf converts the result of submitting a job to a JobOutcome. It omits the job's document.
 func OutcomeOf(job Job, err error) JobOutcome {
 	if err != nil {
-		return JobOutcome{Error: new(asError(err).asProblem())}
+		return JobOutcome{Error: new(asError(err).asProblem())} // a Problem is the JSON form of an API error
 	}
 	job.Doc = nil
 	return JobOutcome{Job: &job}

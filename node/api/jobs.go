@@ -42,7 +42,7 @@ type Submit struct {
 	// ended, this job becomes its next attempt. If it is running, the submit fails with a Conflict.
 	Replace bool
 	// RandomID indicates that ID was generated only to make an immediate retry of the request safe. The cluster does
-	// not retain such an ID after the job has dropped out of the history.
+	// not retain such an ID after the job has been deleted from the bounded history of ended jobs.
 	RandomID bool
 }
 
@@ -58,7 +58,7 @@ func (s Submit) Check() error {
 	err := json.Unmarshal(s.Doc, &v)
 	switch {
 	case len(s.Doc) > DocBytesMax:
-		return Errorf(http.StatusRequestEntityTooLarge, 65, "the document has %d bytes, at most %d are allowed: keep it in a file or a store, "+
+		return Errorf(http.StatusRequestEntityTooLarge, 65, "the document has %d bytes, at most %d are allowed: keep it in a file or a store, "+ // 65 is the exit code for bad data, EX_DATAERR.
 			"and submit its place", len(s.Doc), DocBytesMax)
 	case err != nil:
 		return BadData.Errorf("the document is no JSON: %v", err)

@@ -6,8 +6,9 @@ import (
 	"time"
 )
 
-// Lag is the amount of a tap's input that has not been acked yet, like consumer lag in Kafka. The zero value means that
-// the lag is unknown, which differs from a lag of 0.
+// Lag is the amount of a tap's input that has not been acked yet, like consumer lag in Kafka. It describes either one
+// partition or the sum over several; the doc tags say "of a sum" for the latter. The zero value means that the lag is
+// unknown, which differs from a lag of 0.
 type Lag struct {
 	Unit string `json:"unit" doc:"bytes, offsets, entries or rows"`
 	// Behind is the lag itself, in Unit.

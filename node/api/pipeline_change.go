@@ -15,8 +15,8 @@ type Place struct {
 // Name returns "PIPELINE/ROLE", "PIPELINE" or "ROLE", depending on which fields are set.
 func (p Place) Name() string { return strings.Trim(p.Pipeline+"/"+p.Role, "/") }
 
-// Revision is the request body of plan and apply: a pipeline as its file defines it. Plan is the dry run, which reports
-// what apply would change in the cluster.
+// Revision is a pipeline as its file defines it. It is the request body of `weir apply`, and of `weir plan`, the dry run
+// that reports what apply would change in the cluster.
 type Revision struct {
 	Pipeline topology.Pipeline `json:"pipeline"`
 	// Programs maps each role to a hash of the program that the file wants it to run.

@@ -52,7 +52,7 @@ var (
 	NotYet       = Refusal{http.StatusConflict, 75}             // the current state does not allow it, but a later one may
 	Busy         = Refusal{http.StatusTooManyRequests, 75}      // a queue is full
 	Unavailable  = Refusal{http.StatusServiceUnavailable, 75}   // there is no leader, or the node is not ready
-	NoAnswer     = Refusal{http.StatusBadGateway, 69}           // another node or a processor does not respond
+	NoAnswer     = Refusal{http.StatusBadGateway, 69}           // another node, or an HTTP worker that processes jobs, does not respond
 	Unauthorized = Refusal{http.StatusUnauthorized, exitDenied} // the token is missing or invalid
 	Forbidden    = Refusal{http.StatusForbidden, exitDenied}    // the client lacks permission
 )
@@ -62,7 +62,8 @@ func (r Refusal) Errorf(format string, args ...any) error {
 	return Errorf(r.Status, r.Exit, format, args...)
 }
 
-// ErrLeft is the error for requests that are still in progress when their node stops. Exit code 69 is EX_UNAVAILABLE.
+// ErrLeft is the error for requests that are still in progress when their node stops, and so leaves the cluster. Exit
+// code 69 is EX_UNAVAILABLE.
 var ErrLeft = Errorf(http.StatusServiceUnavailable, 69, "the node that was asked has left")
 
 // Errorf returns an *Error with the given HTTP status code and exit code.
@@ -76,10 +77,12 @@ func (e *Error) Error() string { return e.Text }
 func (e *Error) ExitCode() int { return e.Exit }
 
 // Temporary reports whether a retry of the same request may succeed, for example because the pipeline was busy or there
-// was no leader. A 429 that stands in for a permission error is not temporary.
+// was no leader.
+//
+// One kind of 429 is not temporary. A server that has rejected too many unauthorized requests stops explaining why, and
+// responds with a 429 whose exit code is exitDenied.
 func (e *Error) Temporary() bool {
 	return e.Status == http.StatusServiceUnavailable || e.Status == http.StatusTooManyRequests && e.Exit != exitDenied
-	// When too many requests are rejected, the server hides the reason behind a 429 with the exit code exitDenied.
 }
 
 // GetStatus implements huma.StatusError.

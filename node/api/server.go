@@ -22,7 +22,8 @@ const (
 	// maxHeaderBytes limits the size of the request line and headers.
 	maxHeaderBytes = 16 << 10
 	// shutdownTimeout is how long pending responses may take once the server stops. Clients can wait for the node's final
-	// status, which takes one second to collect from the other nodes, and another to write.
+	// status, which is the cluster's status at the moment when this node stops. That takes one second to collect from the
+	// other nodes, and another to write.
 	shutdownTimeout = 2 * time.Second
 	// maxExitWaiters limits the clients that may wait for the node's final status concurrently. A CLI command that
 	// supervises the node needs only one.
@@ -35,7 +36,7 @@ const (
 func Serve(ctx context.Context, l net.Listener, t *Table) error {
 	srv := &http.Server{
 		Handler:                      t.rootHandler(l),
-		ErrorLog:                     log.New(t.auth, "", 0), // the authorizer rate-limits the log lines about failed TLS handshakes
+		ErrorLog:                     log.New(t.auth, "", 0), // t.auth, which authenticates requests, also rate-limits the log lines about failed TLS handshakes
 		DisableGeneralOptionsHandler: true,
 		ReadHeaderTimeout:            readTimeout,
 		ReadTimeout:                  readTimeout,
@@ -68,13 +69,14 @@ func Serve(ctx context.Context, l net.Listener, t *Table) error {
 // addStatusRoutes registers the routes for the current and the final status. ctx is done when the node stops, which
 // also cancels the contexts of all requests.
 func (t *Table) addStatusRoutes(ctx context.Context, src Source) {
-	// RightLook is the permission level that needs no token. Reply wraps the result as the response body (Answer).
+	// Add registers a route with the permission that it requires. RightLook needs no token, and RightRead needs one. Reply
+	// wraps the result in an Answer, which is the response body.
 	Add(t, RightLook, "GET /v1/status", "Show the cluster", func(ctx context.Context, _ *struct{}) (*Answer[Status], error) {
 		return Reply(src.Status(ctx))
 	})
 	AddStream(t, RightRead, "GET /v1/status/end", "Wait until this node stops, and show its last status", finalStatusHandler(ctx, src))
-	// The deprecated route needs no token. It gets its own handler, so that anonymous clients cannot use up the waiter
-	// slots of the route above.
+	// Also register the deprecated route for the final status, which needs no token. It gets its own handler, so that
+	// anonymous clients cannot use up the maxExitWaiters of the route above.
 	t.addStatusAtEndRoute(RightLook, finalStatusHandler(ctx, src))
 }
 
@@ -107,7 +109,7 @@ func finalStatusHandler(ctx context.Context, src Source) func(context.Context, *
 // rootHandler returns the handler for all requests on l. It applies write deadlines and security headers, checks the
 // Host and Origin headers of TCP requests, and then dispatches to the route.
 func (t *Table) rootHandler(l net.Listener) http.Handler {
-	checker, _ := l.(namedListener)
+	checker, _ := l.(namedListener) // knows the host names under which the node may be addressed
 	return http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
 		w := deadlineWriter{ResponseWriter: out, rc: http.NewResponseController(out)}
 		if isProxied(r) {

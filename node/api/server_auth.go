@@ -41,11 +41,11 @@ const (
 // authorizer enforces access control and request limits on the API's TCP port. Requests on the Unix socket bypass it,
 // because the socket's file mode protects them. Its methods may be called concurrently.
 //
-// Every route requires a Right. Routes that require RightLook show only names and stats, and are open to GET requests
-// without a token. All other routes need a bearer token with that right. The authorizer holds the state that all routes
-// share, and each route has a routeAuthorizer.
+// Every route requires a Right, which is a permission level. The lowest is RightLook. Its routes show only names and
+// stats, and are open to GET requests without a token. All other routes need a bearer token that has their right. The
+// authorizer holds the state that all routes share, and each route has a routeAuthorizer.
 type authorizer struct {
-	tokenOf     func(secret string) (Token, bool)
+	tokenOf     func(secret string) (Token, bool) // looks up the token that a client presents
 	log         *slog.Logger
 	rejectLimit *rate.Limiter // limits how many rejections are logged and explained
 	unlogged    atomic.Uint64 // rejections since the last one that was logged
@@ -122,7 +122,7 @@ func (a *routeAuthorizer) serveAnonymous(w http.ResponseWriter, r *http.Request,
 	case inFlight > maxAnonymousRequests:
 		a.reject(w, r, Busy.Errorf("%d others ask for this without a token: try again, or send one", maxAnonymousRequests))
 	case a.anonLimit.Wait(r.Context()) != nil:
-		Refuse(w, ErrLeft) // respond with "the node has left": it is stopping, or the client has disconnected
+		Refuse(w, ErrLeft) // writes the error "the node has left"; the wait fails only if the node stops or the client disconnects
 	default:
 		next(r.Context())
 	}

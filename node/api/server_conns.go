@@ -16,7 +16,7 @@ const maxConns = 1024
 // that has waited longest for a request. Clients that send slowly or not at all (Slowloris) therefore cannot lock
 // others out.
 type connLimiter struct {
-	auth *authorizer // logs evictions, subject to its rate limit
+	auth *authorizer // used only to log closed connections, because its log of rejected requests is rate-limited
 
 	mu sync.Mutex
 	// idleSince records when each connection started to wait for a request. The time is zero while a request is being

@@ -41,7 +41,8 @@ type rawAnswer struct {
 	Body        []byte
 }
 
-// addProfileRoutes registers the routes that list and take profiles of this process.
+// addProfileRoutes adds the routes that list and take profiles of this process to the API's table of routes. huma is
+// the library that serves them and generates their OpenAPI description.
 func (t *Table) addProfileRoutes() {
 	const text, binary = "text/plain", "application/octet-stream"
 	list := t.newOperation(RightAdmin, "GET /debug/pprof/", "List the profiles")
@@ -78,7 +79,7 @@ func (in *profileRequest) writeProfile(ctx context.Context, w io.Writer) error {
 		return Invalid.Errorf("a CPU profile cannot be text: leave debug out, and read it with go tool pprof")
 	}
 	if err := pprof.StartCPUProfile(w); err != nil {
-		return NotYet.Errorf("another CPU profile of this process is being taken: try again when it has ended") // 409
+		return NotYet.Errorf("another CPU profile of this process is being taken: try again when it has ended") // NotYet is HTTP status 409
 	}
 	defer pprof.StopCPUProfile()
 	_ = wait.Sleep(ctx, time.Duration(in.Seconds)*time.Second)

@@ -78,6 +78,8 @@ func (l namedListener) checkHostAndOrigin(r *http.Request) error {
 		return Errorf(http.StatusMisdirectedRequest, exitDenied,
 			"host %.100q is no name of this node: ask for its address, or start the node with --http-name", host)
 	}
+	// The scripts of the node's web page are exempt. They contain no cluster data, and without them the page could not
+	// display the rejection.
 	if origin := r.Header.Get("Origin"); origin != "" && !l.isSameOrigin(r, origin) && !isPageScript(r) {
 		return Forbidden.Errorf(
 			"a page of %.100q may not ask this node: open the node's own page, or give a proxy's HOST:PORT to --http-name", origin)

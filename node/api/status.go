@@ -83,9 +83,11 @@ type Node struct {
 // Role is the status of one role on one node. Totals count from the start of the role on that node. Together, the busy,
 // blocked and idle times grow by one second per second for each handler.
 type Role struct {
-	Pipeline       string  `json:"pipeline"`
-	Role           string  `json:"role"`
-	Kind           string  `json:"kind"` // tap, sink, each, line, frame, http, whole, merge
+	Pipeline string `json:"pipeline"`
+	Role     string `json:"role"`
+	// Kind is tap, sink, merge, or the way in which the role's program is run: each (a process for each record), line or
+	// frame (long-lived processes that exchange lines or frames), http (an endpoint), or whole (once over all input).
+	Kind           string  `json:"kind"`
 	Node           string  `json:"node"`
 	Handlers       int     `json:"handlers"`        // concurrency; for a tap, the number of partitions that it reads
 	BusySeconds    float64 `json:"busy_seconds"`    // time spent working
@@ -142,16 +144,17 @@ type Edge struct {
 
 // Pipeline is the status and progress of one pipeline.
 type Pipeline struct {
-	Name       string   `json:"name"`
-	Version    uint64   `json:"version"`
-	Graph      string   `json:"graph"` // in the syntax of a pipeline file
-	Roles      []string `json:"roles"`
-	State      string   `json:"state"`            // waiting, running, scheduled (between runs), paused, ending, finished or failed
-	Reason     string   `json:"reason,omitempty"` // why it is waiting or has failed, or a remark on how it is running
-	ExitCode   int      `json:"exit_code,omitempty"`
-	GoesOn     bool     `json:"goes_on,omitempty"` // after a failure: whether an apply resumes it (true) or starts it over (false)
-	Paused     []string `json:"paused,omitempty"`  // targets for `weir resume`: the pipeline, or pipeline/role
-	Ending     []string `json:"ending,omitempty"`  // edges and roles of earlier versions that still have records in flight
+	Name     string   `json:"name"`
+	Version  uint64   `json:"version"`
+	Graph    string   `json:"graph"` // in the syntax of a pipeline file
+	Roles    []string `json:"roles"`
+	State    string   `json:"state"`            // waiting, running, scheduled (between runs), paused, ending, finished or failed
+	Reason   string   `json:"reason,omitempty"` // why it is waiting or has failed, or a remark on how it is running
+	ExitCode int      `json:"exit_code,omitempty"`
+	// GoesOn is set after a failure if `weir apply` would resume the pipeline, and not start it over.
+	GoesOn     bool     `json:"goes_on,omitempty"`
+	Paused     []string `json:"paused,omitempty"` // targets for `weir resume`: the pipeline, or pipeline/role
+	Ending     []string `json:"ending,omitempty"` // edges and roles of earlier versions that still have records in flight
 	LinesIn    uint64   `json:"lines_in"`
 	LinesOut   uint64   `json:"lines_out"`
 	BytesIn    uint64   `json:"bytes_in"`
@@ -238,7 +241,7 @@ type Files struct {
 	New      int `json:"new"`         // read for the first time
 	Resumed  int `json:"resumed"`     // read from the position where an earlier read had stopped
 	Replaced int `json:"replaced"`    // read from the start again, because their content had been replaced
-	Passed   int `json:"passed_over"` // skipped: present, but not read
+	Passed   int `json:"passed_over"` // passed over: present, but not read
 
 	Unreadable int `json:"unreadable,omitempty"` // files and directories that cannot be opened, and are left for a later run
 }

@@ -25,7 +25,7 @@ const (
 )
 
 // Feed is a streamed request body, which the handler reads as it arrives, possibly while it writes the response. To
-// receive one, embed Feed in the In type of AddStream.
+// receive one, embed Feed in the In type of AddStream. huma, the HTTP framework, calls Resolve before the handler.
 type Feed struct {
 	io.Reader
 	rc *http.ResponseController
@@ -51,9 +51,10 @@ func (f *Feed) Stop() {
 
 var feedType = reflect.TypeFor[Feed]()
 
-// AddStream is like Add, but registers an operation with a streamed response. f calls send with values, and each value
-// becomes one line of JSON. Calling send without values writes an empty line as a keepalive. The response ends when f
-// returns, and ctx is cancelled if the client disconnects.
+// AddStream registers a route with a streamed response in the route table t. right is the permission level that a client
+// needs, and In holds the request's parameters. f calls send with values, and each value becomes one line of JSON.
+// Calling send without values writes an empty line as a keepalive. The response ends when f returns, and ctx is
+// cancelled if the client disconnects.
 //
 // If f returns an error before it has sent anything, the client gets a normal error response. Later, the status code
 // has already been written, so the error becomes the last line of the stream.
@@ -72,7 +73,7 @@ func AddStream[In, Out any](
 	huma.Register(t.api, op, func(_ context.Context, in *In) (*huma.StreamResponse, error) {
 		return &huma.StreamResponse{Body: func(ctx huma.Context) {
 			_, w := humago.Unwrap(ctx)
-			w.Header().Set("Content-Type", ndjsonContentType) // an error response (Refuse) overrides this
+			w.Header().Set("Content-Type", ndjsonContentType) // an error response overrides this
 			started := false
 			send := func(values ...Out) error {
 				started = true
@@ -96,7 +97,7 @@ func AddStream[In, Out any](
 			case err != nil && started:
 				_ = writeJSON(w, asError(err).asProblem()) // an RFC 9457 error object; a write error means that the client has disconnected
 			case err != nil:
-				Refuse(w, err)
+				Refuse(w, err) // writes a normal error response
 			}
 		}}, nil
 	})
@@ -106,8 +107,8 @@ func AddStream[In, Out any](
 // event sends only a keepalive.
 type SendEvent[E any] func(id string, e *E) error
 
-// AddEvents is like Add, but registers an operation that responds with server-sent events. f sends events until it
-// returns. Its context is cancelled if the client disconnects.
+// AddEvents is like AddStream, but the route responds with server-sent events. f sends events until it returns. Its
+// context is cancelled if the client disconnects.
 func AddEvents[In, E any](t *Table, right Right, route, summary string, f func(context.Context, *In, SendEvent[E]) error) {
 	op := t.newOperation(right, route, summary)
 	op.Responses["200"] = t.newResponse("events as they come, each with this JSON as its data", sseContentType, reflect.TypeFor[E]())

@@ -20,8 +20,11 @@ import (
 )
 
 // Table is the route table of a node's HTTP API. It is built on the huma framework, which decodes and validates
-// requests and generates the OpenAPI document from the handlers' Go types. Every route declares the Right that a client
-// needs. All routes must be added before the Table is served.
+// requests and generates the OpenAPI document from the handlers' Go types. All routes must be added before the Table is
+// served.
+//
+// Every route declares the Right, or permission level, that a client's token must grant. RightLook is the lowest: it
+// allows viewing names and statistics, and needs no token. RightAdmin is the highest.
 type Table struct {
 	mux  *http.ServeMux
 	api  huma.API
@@ -54,11 +57,12 @@ func NewTable(ctx context.Context, deps Config) *Table {
 	format := huma.Format{Marshal: huma.DefaultJSONFormat.Marshal, Unmarshal: decodeBody}
 	cfg.Formats = map[string]huma.Format{"application/json": format, "json": format}
 	cfg.RejectUnknownQueryParameters = true
+	// A "problem" is the standard JSON body of an error response (RFC 9457).
 	cfg.Transformers = []huma.Transformer{func(_ huma.Context, _ string, v any) (any, error) { return errorToProblem(v), nil }}
 	t := &Table{mux: http.NewServeMux(), auth: newAuthorizer(deps), deprecated: &deprecatedRoutes{}}
 	t.api = humago.New(t.mux, cfg)
 	t.Plain("/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		// Unknown paths get a 404 error response.
+		// Unknown paths get a 404. Refuse writes an error as the response.
 		Refuse(w, NotFound.Errorf("there is no %.10s %.100s: GET /openapi.json lists what there is", r.Method, r.URL.Path))
 	}))
 	document := sync.OnceValues(t.api.OpenAPI().MarshalJSON)
@@ -105,16 +109,16 @@ func schemaName(t reflect.Type, hint string) string {
 // Plain registers a plain http.Handler, for a route that is not part of the OpenAPI document, such as a file of the web
 // page. A GET needs no token. The pattern has the syntax of http.ServeMux.
 func (t *Table) Plain(pattern string, h http.Handler) {
-	auth := t.auth.forRoute(RightLook) // the lowest permission level, which is open to everyone
+	auth := t.auth.forRoute(RightLook)
 	t.mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 		auth.authorize(w, r, "", func(context.Context) { h.ServeHTTP(w, r) }) // "": not scoped to a pipeline
 	})
 }
 
-// Answer is a handler's response that has a body and sets no headers.
+// Answer is the response type for a handler that returns a body and sets no headers.
 type Answer[T any] struct{ Body T }
 
-// Reply wraps the results of a function call as the results of a handler.
+// Reply converts the results of an ordinary function call, a value and an error, into the results of a handler.
 func Reply[T any](body T, err error) (*Answer[T], error) {
 	if err != nil {
 		return nil, err
@@ -141,7 +145,7 @@ func Add[In, Out any](t *Table, right Right, route, summary string, f func(conte
 	huma.Register(t.api, op, func(ctx context.Context, in *In) (*Out, error) {
 		out, err := f(ctx, in)
 		if _, isAPIErr := errors.AsType[*Error](err); !isAPIErr && ctx.Err() != nil && errors.Is(err, context.Cause(ctx)) {
-			err = ErrLeft // "the node has left": it is stopping, or the client has disconnected
+			err = ErrLeft // the request was canceled, because the node is stopping or the client has disconnected
 		}
 		return out, err
 	})
@@ -190,6 +194,7 @@ func (t *Table) newOperation(right Right, route, summary string) huma.Operation 
 			// huma reads an oversized body up to the limit before it rejects it, so that a client that is still writing
 			// receives the response. Reject only far larger bodies up front.
 			if limit := ctx.Operation().MaxBodyBytes; limit > 0 && r.ContentLength > 2*maxBodyBytes {
+				// The 2 is the exit code with which a weir command reports this error.
 				auth.reject(w, r, Errorf(http.StatusRequestEntityTooLarge, 2, "request body is too large: at most %s are allowed", Size(limit)))
 				return
 			}

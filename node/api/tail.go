@@ -8,7 +8,7 @@ import "time"
 // records passed without being captured.
 type Peeked struct {
 	Node   string            `json:"node"`
-	ID     string            `json:"id,omitempty"` // the record's ID in hex: source, generation, sequence number and sequence path
+	ID     string            `json:"id,omitempty"` // the record's ID in hex: its root's source, generation and sequence number, and a hash of its derivation
 	Key    []byte            `json:"key,omitempty"`
 	Header map[string]string `json:"header,omitempty"`
 	Body   []byte            `json:"body,omitempty"`  // truncated to 4 KiB

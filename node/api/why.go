@@ -1,9 +1,9 @@
 package api
 
-// Why is the response of GET /v1/why, which `weir why` displays. It has the load on the cluster during a half-second
-// sample, and the bottleneck of each pipeline.
+// Why is the response of GET /v1/why, which `weir why` displays. It has the load on the cluster, measured for half a
+// second, and the bottleneck of each pipeline. The doc tags describe the fields in the OpenAPI document.
 type Why struct {
-	// Limits has the bottlenecks.
+	// Limits has the bottlenecks. In this file, "to limit" means to be the bottleneck.
 	Limits []Limit    `json:"limits" doc:"one for each pipeline"`
 	Roles  []RoleLoad `json:"roles" doc:"the roles that limit first, then the busiest"`
 	Edges  []EdgeLoad `json:"edges" doc:"in the order of the roles that they lead to"`
@@ -23,11 +23,15 @@ type Why struct {
 // Limit is the bottleneck of a pipeline: the reason why it does not run faster.
 type Limit struct {
 	Pipeline string `json:"pipeline"`
-	Cause    Cause  `json:"cause" doc:"a word that stays the same; none: nothing limits"`
-	Role     string `json:"role,omitempty" doc:"that limits, or to which the edge leads that does"`
-	Text     string `json:"text" doc:"what limits, with the figures"`
-	Advice   string `json:"advice,omitempty" doc:"what to do"`
-	Lags     string `json:"lags,omitempty" doc:"the part of text about lags and watermarks, which the status has too"`
+	// Cause is a stable identifier for programs to match on.
+	Cause Cause `json:"cause" doc:"a word that stays the same; none: nothing limits"`
+	// Role is the role that is the bottleneck or, if an edge is, the role to which that edge leads.
+	Role string `json:"role,omitempty" doc:"that limits, or to which the edge leads that does"`
+	// Text describes the bottleneck, with measurements.
+	Text   string `json:"text" doc:"what limits, with the figures"`
+	Advice string `json:"advice,omitempty" doc:"what to do"`
+	// Lags repeats the part of Text that is about the lag of taps and about watermarks.
+	Lags string `json:"lags,omitempty" doc:"the part of text about lags and watermarks, which the status has too"`
 }
 
 // Cause classifies a Limit.
@@ -60,8 +64,8 @@ const (
 	CauseBehind      Cause = "behind" // a tap lags or jobs are waiting, although no role is a bottleneck
 )
 
-// RoleLoad is the load of a role, summed over its nodes. Busy, Blocked and Idle are fractions of its handlers' time,
-// and add up to 1.
+// RoleLoad is the load of a role, summed over its nodes. Busy, Blocked and Idle are the fractions of time that its
+// handlers spend working, waiting to emit, and waiting for input. They add up to 1.
 type RoleLoad struct {
 	Pipeline  string  `json:"pipeline"`
 	Role      string  `json:"role"`
@@ -92,6 +96,6 @@ type NodeLoad struct {
 	ID          string  `json:"id"`
 	CPU         float64 `json:"cpu" doc:"how many CPUs the node and its programs use"`
 	RSSBytes    int64   `json:"rss_bytes"`
-	HeldBytes   int64   `json:"held_bytes"`
-	MemoryBytes int64   `json:"memory_bytes"`
+	HeldBytes   int64   `json:"held_bytes"`   // memory taken up by unacked records
+	MemoryBytes int64   `json:"memory_bytes"` // the memory budget for those records
 }

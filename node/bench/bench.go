@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	// maxLatencySamples is how many latencies, of 8 bytes each, a Sink stores until Lags fetches them.
+	// maxLatencySamples is how many latencies, of 8 bytes each, a Sink stores until they are fetched.
 	maxLatencySamples = 1 << 20
 	// minRandomDataBytes is the minimum size of the data from which NewTap slices records. It is many times the size of the
 	// largest batch, so that no record repeats within a batch.

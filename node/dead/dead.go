@@ -34,9 +34,9 @@ type Letter struct {
 	ID       string            `json:"id"` // 16 hex digits, derived from Pipeline, Role and Record
 	TimeMS   int64             `json:"time_ms"`
 	Pipeline string            `json:"pipeline"`
-	Role     string            `json:"role"`             // the role that failed, at which a replay enters
+	Role     string            `json:"role"`             // the role that failed, to which a replay sends the record
 	Node     string            `json:"node"`             // the node that made the record a dead letter
-	Keeper   string            `json:"keeper,omitempty"` // owner: the node whose disk stores it
+	Keeper   string            `json:"keeper,omitempty"` // the node whose disk stores the dead letter
 	From     string            `json:"from,omitempty"`   // the upstream role
 	Port     string            `json:"port,omitempty"`   // set if Role emitted the record on this port, which has no edge
 	Attempts int               `json:"attempts"`
@@ -63,14 +63,14 @@ type Content struct {
 	Body   []byte
 }
 
-// Of returns the qualified name of the dead letter's role, as pipeline/role.
+// Of returns the qualified name of the role that failed, as pipeline/role.
 func (l Letter) Of() string { return l.Pipeline + "/" + l.Role }
 
 // Filter selects dead letters. The zero value selects all.
 type Filter struct {
 	Name   string `json:"name,omitempty"`   // PIPELINE, or PIPELINE/ROLE
 	Prefix string `json:"prefix,omitempty"` // a prefix of the dead letter's ID
-	Record string `json:"record,omitempty"` // a prefix of the record's ID, which can select an entire source
+	Record string `json:"record,omitempty"` // a prefix of the record's ID; a short one selects all records of a source
 	Limit  int    `json:"limit,omitempty"`  // return only this many, the newest; 0 means no limit
 
 	BeforeMS int64 `json:"before_ms,omitempty"` // only those older than this Unix time in milliseconds; 0 means no limit

@@ -26,6 +26,7 @@ func (s *Store) Moved(letters []Letter) error {
 	for i, l := range letters {
 		ids[i] = l.ID
 	}
+	// The store may show a pipeline under an alias. toStored restores the name under which its dead letters are stored.
 	_, err := s.deleteLetters(ids, func(tx *bbolt.Tx) error { return recordMoved(tx, s.alias.toStored(letters)) })
 	return err
 }

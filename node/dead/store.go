@@ -56,7 +56,7 @@ var ErrGone = errors.New("was removed or replaced while its node ran: put it bac
 type Store struct {
 	db       *bbolt.DB
 	fileInfo os.FileInfo   // identifies the open file, to detect its removal
-	alias    pipelineAlias // optionally shows one pipeline's dead letters under another name
+	alias    pipelineAlias // optional; translates between the pipeline name in the file and the one that callers see
 
 	mu     sync.Mutex
 	counts map[string]int // number of dead letters by pipeline/role; protected by mu
@@ -138,7 +138,8 @@ func (s *Store) loadCounts() error {
 		}
 		return tx.Bucket(bucketLetters).ForEach(func(id, _ []byte) error {
 			l, err := readLetter(tx, id)
-			// A Part is not a dead letter, but another branch's result that a merge has stored for a replay.
+			// The store also holds parts. When one branch of a fork fails, the merge stores the other branches' results here, so
+			// that a replay can complete. An entry with Part set is such a result, and is not counted as a dead letter.
 			if !l.Part {
 				s.counts[l.Of()]++ // Of returns pipeline/role
 			}
@@ -150,9 +151,9 @@ func (s *Store) loadCounts() error {
 // Close closes the file.
 func (s *Store) Close() error { return s.db.Close() }
 
-// Put stores a dead letter, unless the same record already has one or its ID is retired, which means that it was
-// replayed or dropped. It returns the ID once the dead letter is durable in the file at the store's path. A failed Put
-// may be retried.
+// Put stores a dead letter, unless the same record already has one or its ID is retired. An ID is retired once its dead
+// letter has been replayed or dropped. Put returns the ID once the dead letter is durable in the file at the store's
+// path. A failed Put may be retried.
 func (s *Store) Put(l Letter, c Content) (id string, err error) {
 	ids, err := s.PutAll([]Letter{l}, []Content{c})
 	if err != nil {
@@ -260,7 +261,8 @@ func (s *Store) Each(f Filter, visit func(Letter)) error {
 	})
 }
 
-// Newest returns the n newest dead letters, newest first, including those that have moved to another store.
+// Newest returns the n newest dead letters, newest first. It includes those that were handed over to another store, of
+// which this store retains the metadata.
 func (s *Store) Newest(n int) (letters []Letter, err error) {
 	err = s.db.View(func(tx *bbolt.Tx) error {
 		cursor := tx.Bucket(bucketTimes).Cursor()

@@ -7,9 +7,10 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// Ticket is the record ID that a replay has assigned to a dead letter: a source, its generation, and a sequence number.
-// If the replay is interrupted, the next one reuses the ID, so that sinks can deduplicate the record. A ticket never
-// leaves its store, and is deleted with its dead letter.
+// Ticket is the record ID that a replay has assigned to a dead letter. A replay sends dead letters into the pipeline
+// again, and numbers them as a tap would: by a source ID, a generation, and a sequence number. If the replay is
+// interrupted, the next one reuses the ID, so that sinks can deduplicate the record. A ticket is never sent to another
+// node's Store, and is deleted with its dead letter.
 type Ticket struct {
 	Source uint64 `json:"source"`
 	Gen    uint64 `json:"gen"`

@@ -48,6 +48,6 @@ func MeasureCPU(d time.Duration) (used float64, saturated bool) {
 	elapsed := time.Since(startedAt)
 	used = max(processTreeCPUSeconds()-cpuBefore, 0) / elapsed.Seconds()
 	busyNow, idleNow := machineCPUSeconds()
-	quota := float64(platform.WorkerCount()) // the Go runtime derives it from the cgroup
+	quota := float64(platform.WorkerCount()) // the number of CPUs that may be used, which the Go runtime derives from the cgroup
 	return used, idleNow-idle < minIdleFraction*(busyNow-busy+idleNow-idle) || used > (1-minIdleFraction)*quota
 }

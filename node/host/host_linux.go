@@ -52,7 +52,7 @@ func machineCPUSeconds() (busy, idle float64) {
 	return busy, idle
 }
 
-// listProcesses implements Processes with /proc.
+// listProcesses returns the resource usage of this process and its descendants, as read from /proc.
 func listProcesses() (all []api.Process) {
 	for _, p := range readProcessTree() {
 		started, _ := p.StartTime()

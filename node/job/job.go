@@ -12,8 +12,8 @@ const (
 )
 
 type (
-	// Tap is a stream.Tap that reads the jobs submitted to a pipeline. All nodes of the role see the same jobs. Use the
-	// zero value, a placeholder: the node calls its method In to get a tap that is bound to the cluster's log.
+	// Tap is a stream.Tap that reads the jobs submitted to a pipeline. All nodes of the role see the same jobs. Use the zero
+	// value, which is a placeholder: when the role starts, the node replaces it with a tap that reads the cluster's log.
 	Tap = jobs.Tap
 	// Sink is a stream.Sink that commits each JSON value in a record as a result of the record's job. As with Tap, use the
 	// zero value.
@@ -24,16 +24,16 @@ type (
 	// Hands is a tracker of the jobs that are in progress on a node. Its method Handler wraps a role's handler to track
 	// that role's jobs, and All lists them as Work values.
 	Hands = jobs.Hands
-	// Work describes a job in progress: Role of Pipeline has been working on the job with the ID Job since the time Since,
-	// by the node's clock.
+	// Work describes a job in progress. Its fields are the job's ID (Job), the Pipeline and Role that are working on it, and
+	// the time at which they began (Since), by the node's clock.
 	Work = jobs.Work
 )
 
 var (
 	// NumberOf returns the number of a record's job, or 0 if the record belongs to no job.
 	NumberOf = jobs.NumberOf
-	// Stamp returns a function that builds the headers of a role's outputs. It copies the job's headers, and adds the
-	// role's timing.
+	// Stamp returns a function that builds the headers of a role's outputs. That function copies the job's headers from the
+	// input, and adds the role's timing for the job.
 	Stamp = jobs.JobHeaderHook
 	// Failed wraps a function that stores dead letters, so that it also records the failure of their jobs.
 	Failed = jobs.WithJobFailures

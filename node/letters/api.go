@@ -68,7 +68,8 @@ func (ls *Letters) Routes(t *api.Table) {
 		})
 }
 
-// List returns the dead letters of the cluster that p selects, newest first.
+// List returns the dead letters of the cluster that the filter p selects, newest first. p.Name is PIPELINE or
+// PIPELINE/ROLE.
 func (ls *Letters) List(ctx context.Context, p api.Pick) (api.Letters, error) {
 	out := api.Letters{Letters: []dead.Letter{}}
 	limit := min(cmp.Or(p.Limit, maxListedLetters), maxListedLetters)
@@ -76,7 +77,7 @@ func (ls *Letters) List(ctx context.Context, p api.Pick) (api.Letters, error) {
 	out.Silent = nodeNames(unreachable) // the nodes that did not respond
 	seen := make(map[string]bool)
 	for _, id := range slices.Sorted(maps.Keys(lists)) {
-		out.More += lists[id].More
+		out.More += lists[id].More // the number of matches beyond the limit
 		for _, l := range lists[id].Letters {
 			if !seen[l.ID] { // Two nodes may not have removed their duplicates yet.
 				seen[l.ID] = true
@@ -101,6 +102,7 @@ func (ls *Letters) List(ctx context.Context, p api.Pick) (api.Letters, error) {
 // respond, including those outside the roster.
 func (ls *Letters) listOnAllNodes(ctx context.Context, f dead.Filter) (lists map[topology.NodeID]listResponse, unreachable []topology.NodeID) {
 	s := ls.State()
+	// Each response also names, in Absent, the nodes outside the roster that may store dead letters.
 	lists, unreachable = peers.AskAll[listResponse](ctx, ls.Peers, ls.Peers.Roster(), "dead/list", f, requestTimeout)
 	for _, l := range lists {
 		unreachable = append(unreachable, l.Absent...)
@@ -108,8 +110,8 @@ func (ls *Letters) listOnAllNodes(ctx context.Context, f dead.Filter) (lists map
 	unreachable = slices.DeleteFunc(unreachable, func(id topology.NodeID) bool {
 		_, responded := lists[id]
 		node, admitted := s.Node(id)
-		diskless := admitted && !node.Disk && s.Rules > 0          // Release 0.1.0 does not report whether it has a disk.
-		storesNone := node.Ephemeral() && !ls.Keeps(id)            // Keeps: the node has announced that it stores some
+		diskless := admitted && !node.Disk && s.Rules > 0          // Release 0.1.0, with feature version (Rules) 0, does not report whether it has a disk.
+		storesNone := node.Ephemeral() && !ls.Keeps(id)            // Keeps reports whether the node has announced that it stores dead letters.
 		return responded || diskless || storesNone || s.GaveUp(id) // GaveUp: the node was declared lost
 	})
 	slices.Sort(unreachable)
@@ -159,7 +161,8 @@ func (ls *Letters) Drop(ctx context.Context, p api.Pick) (out api.Dropped, err e
 // findOwners returns the nodes that store the dead letters which p selects, each with the IDs that it stores. If p
 // selects by name instead of by ID, the ID lists are nil.
 func (ls *Letters) findOwners(ctx context.Context, p api.Pick) (owners map[topology.NodeID][]string, unreachable []string, err error) {
-	// The dead letters and stored parts of one forked record must be on one node to be dropped or replayed together.
+	// When one branch of a fork fails, the merge stores the outputs of the other branches. Move those and the dead letter to
+	// one node, so that they are dropped or replayed together.
 	ls.collectForks(ctx, p.Name)
 	if len(p.IDs) > 0 {
 		owners, err = ls.resolveIDs(ctx, p)
@@ -256,7 +259,8 @@ func (ls *Letters) replayBefore(ctx context.Context, p api.Pick, beforeMS int64,
 		out := api.Replayed{Silent: slices.Clone(unreachable)}
 		for _, owner := range slices.Sorted(maps.Keys(progress)) {
 			r := progress[owner]
-			// Letters were replayed, Again failed once more, and Of is the total to replay.
+			// Letters counts the replayed dead letters, Again those that failed once more, and Of all that are to be replayed. Notes
+			// says why some were not replayed, and Partial that a node stopped or failed during the replay.
 			out.Letters, out.Again, out.Of = out.Letters+r.Letters, out.Again+r.Again, out.Of+r.Of
 			out.Notes, out.Partial = append(out.Notes, r.Notes...), out.Partial || r.Partial
 		}

@@ -14,10 +14,15 @@ import (
 	"weir/topology"
 )
 
-// A fork is a record that was copied to the branches of a merge. When it fails, it leaves several pieces: dead letters
-// from the failed branches, and the parts that reached the merge. Each node stores the pieces that it produces, but a
-// replay or a drop needs them together. They are therefore first moved to the node with the lowest ID among those that
-// have any. Deduplication also favors the lowest ID, so two nodes never both delete the same piece.
+// This file brings together on one node what is stored of a failed fork, so that the fork can be replayed or dropped.
+//
+// A fork here is a record that was copied to several branches, whose outputs a merge joins. When it fails, it leaves
+// dead letters from the failed branches, and the outputs of the other branches that reached the merge. Both are stored
+// like dead letters, and both are called pieces here.
+//
+// Each node stores the pieces that it produces. They are moved to the node with the lowest ID among those that have any.
+// Where two nodes store the same piece, the removal of duplicates also keeps the copy at the lowest ID, so they never
+// both delete it.
 
 // collectTimeout is how long a node may take to move its pieces.
 const collectTimeout = 10 * time.Minute
@@ -28,34 +33,35 @@ type collectRequest struct {
 	To       topology.NodeID `json:"to,omitempty"`
 }
 
-// collectForks moves the pieces of a pipeline's forks to one node. name is PIPELINE, PIPELINE/ROLE, or "" for all.
+// collectForks moves the pieces of a pipeline's forks to one node. target is PIPELINE, PIPELINE/ROLE, or "" for all.
 // Errors are ignored, because a replay reports the forks that remain incomplete.
-func (ls *Letters) collectForks(ctx context.Context, name string) {
-	pipeline, _, _ := strings.Cut(name, "/")
+func (ls *Letters) collectForks(ctx context.Context, target string) {
+	pipeline, _, _ := strings.Cut(target, "/")
 	hasMerge := func(p consensus.Pipeline) bool {
 		selected := pipeline == "" || p.Name == pipeline
-		return selected && slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return r.Gather == topology.GatherParts })
+		return selected && slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return r.Gather == topology.GatherParts }) // GatherParts marks a merge
 	}
 	if !slices.ContainsFunc(ls.State().Pipelines, hasMerge) {
 		return
 	}
-	has, _ := peers.AskAll[bool](ctx, ls.Peers, ls.Peers.Roster(), "dead/unite", collectRequest{Pipeline: pipeline}, requestTimeout)
-	maps.DeleteFunc(has, func(_ topology.NodeID, hasPieces bool) bool { return !hasPieces })
-	if holders := slices.Sorted(maps.Keys(has)); len(holders) > 1 {
+	// "dead/unite" is the RPC that handleCollect serves. The first call finds the nodes with pieces, and the second moves them.
+	hasPiecesByNode, _ := peers.AskAll[bool](ctx, ls.Peers, ls.Peers.Roster(), "dead/unite", collectRequest{Pipeline: pipeline}, requestTimeout)
+	maps.DeleteFunc(hasPiecesByNode, func(_ topology.NodeID, hasPieces bool) bool { return !hasPieces })
+	if holders := slices.Sorted(maps.Keys(hasPiecesByNode)); len(holders) > 1 {
 		peers.AskAll[bool](ctx, ls.Peers, holders[1:], "dead/unite", collectRequest{pipeline, holders[0]}, collectTimeout)
 	}
 }
 
-// handleCollect reports whether this node has pieces, and moves them if requested. A replay stores a ticket, the record
-// ID that it uses, with what it sends. A fork with a ticket stays, because it is complete and its replay has already
-// started here.
+// handleCollect reports whether this node has pieces, and moves them if requested. It does not move a fork whose replay
+// has already started here, since that fork is complete. Such a fork is recognized by a ticket: the record ID that a
+// replay assigns to a dead letter and stores with it.
 func (ls *Letters) handleCollect(ctx context.Context, req collectRequest) (has bool, _ error) {
-	// A node with an OwnPipeline belongs to a command, and already has all dead letters of that pipeline.
+	// OwnPipeline is set on the temporary node of a CLI command, which already has all dead letters of its pipeline.
 	if ls.Store == nil || ls.OwnPipeline != "" {
 		return false, nil
 	}
 	var pieces []lockedLetter
-	err := ls.Store.Each(dead.Filter{Name: req.Pipeline, Parts: true}, func(l dead.Letter) {
+	err := ls.Store.Each(dead.Filter{Name: req.Pipeline, Parts: true}, func(l dead.Letter) { // Parts includes the stored outputs of branches
 		if l.Fork != "" {
 			pieces = append(pieces, newLockedLetter(l))
 		}
@@ -63,7 +69,7 @@ func (ls *Letters) handleCollect(ctx context.Context, req collectRequest) (has b
 	if err != nil || req.To == "" || req.To >= ls.Self {
 		return len(pieces) > 0, err
 	}
-	pieces, _ = ls.lockAll(pieces)
+	pieces, _ = ls.lockAll(pieces) // keeps a concurrent replay or drop from using them
 	defer ls.unlock(pieces)
 	tickets, err := ls.Store.Tickets()
 	if err != nil {

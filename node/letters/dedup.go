@@ -18,12 +18,14 @@ import (
 // duplicates by comparing IDs with each other, without a leader. There are two rules:
 //
 //   - If any node has retired (replayed or dropped) a dead letter, all copies of it are retired too.
-//   - Of two copies, the one on the node with the higher ID is deleted, unless a replay has already claimed it.
+//   - Of two copies, the one on the node with the higher ID is deleted, unless that node is already replaying it.
 //
 // A copy is only ever deleted in favor of one on a lower node ID, so the last copy survives. Nodes compare when dead
-// letters are added or removed, when the roster changes, and before a replay. A node replays nothing until all nodes
-// with a disk in its roster have responded. Only a majority can change the roster, so of two nodes that cannot reach
-// each other, at most one replays.
+// letters are added or removed, when the roster changes, and before a replay. In one round, a node sends the IDs that
+// need comparing to every other node with a disk. A node replays nothing until all nodes with a disk in its roster have
+// responded. Only a majority can change the roster, so of two nodes that cannot reach each other, at most one replays.
+//
+// A node that is ephemeral or leaving moves its dead letters to another node. That is called a handover.
 
 const (
 	// maxCompareIDs limits the IDs in one request.
@@ -31,7 +33,8 @@ const (
 	// minCompareInterval is the minimum time between two rounds of Run. compareRetryDelay is the time after a round in
 	// which a node did not respond.
 	minCompareInterval, compareRetryDelay = 100 * time.Millisecond, time.Second
-	// briefCompareTimeout is how long a request waits for a round. It is a third of the timeout of a listing.
+	// briefCompareTimeout is how long a user's request, such as one to list dead letters, waits for a round. It is a third
+	// of that request's own timeout.
 	briefCompareTimeout = requestTimeout / 3
 	// agreementTimeout is how long a replay waits for another node to respond or to be removed from the roster, which
 	// takes a few seconds for a dead node.
@@ -45,19 +48,23 @@ type inventory struct {
 	Held      []string        `json:"held,omitempty"` // the IDs that the node stores
 	Retired   []string        `json:"retired,omitempty"`
 	Replaying []string        `json:"replaying,omitempty"` // only in a response
-	Stamp     handoverSeq     `json:"stamp,omitzero"`      // the node's last handover of dead letters, by which an outdated inventory is recognized
+	// Stamp counts the node's handovers so far. An inventory from before a handover lists copies that the node no longer
+	// has, so the receiver of the handover must not delete its own in favor of them.
+	Stamp handoverSeq `json:"stamp,omitzero"`
 }
 
-// compareBacklog is what this node has yet to compare with other nodes.
-type compareBacklog struct {
+// pendingComparisons, the type of Letters.backlog, tracks what this node has yet to compare with other nodes.
+type pendingComparisons struct {
 	idsChanged chan struct{} // signals that Letters.changedIDs is not empty
 	lock       chan struct{} // capacity 1; held during a round, and protects the fields below
 
 	epoch   uint64                       // the roster epoch in which all stored IDs were last added to pending
 	pending map[topology.NodeID][]string // for each node, the IDs for which it has not responded
 
-	announcedRoles []string // the roles for which this node last told the others that it has dead letters
-	handedOverAll  bool     // the next such announcement says that all dead letters have moved to another node
+	// A round also announces to all nodes for which roles this node stores dead letters. announcedRoles are the roles in
+	// the last announcement.
+	announcedRoles []string
+	handedOverAll  bool // the next such announcement says that all dead letters have moved to another node
 }
 
 // Run removes duplicates between this node and the others until ctx is done. changed returns a channel that signals the
@@ -67,11 +74,11 @@ func (ls *Letters) Run(ctx context.Context, changed func() <-chan struct{}) erro
 		stateChanged := changed()
 		if s := ls.State(); s.Epoch != epoch {
 			epoch = s.Epoch
-			ls.owners.observeRoster(s)
+			ls.owners.observeRoster(s) // Update the set of nodes that may store dead letters.
 		}
 		var retry <-chan time.Time
 		if ls.Store != nil {
-			offloaded := ls.offloadIfEphemeral(ctx)
+			offloaded := ls.offloadIfEphemeral(ctx) // An ephemeral node attempts a handover; false means retry.
 			if !ls.compareRound(ctx) || !offloaded {
 				retry = time.After(compareRetryDelay)
 			}
@@ -79,7 +86,7 @@ func (ls *Letters) Run(ctx context.Context, changed func() <-chan struct{}) erro
 		select {
 		case <-stateChanged:
 		case <-retry:
-		case <-ls.backlog.idsChanged:
+		case <-ls.uncompared.idsChanged:
 			_ = wait.Sleep(ctx, minCompareInterval) // The loop condition checks ctx.
 		case <-ctx.Done():
 		}
@@ -92,7 +99,7 @@ func (ls *Letters) markChanged(ids ...string) {
 	ls.mu.Lock()
 	ls.changedIDs = append(ls.changedIDs, ids...)
 	ls.mu.Unlock()
-	wait.Notify(ls.backlog.idsChanged)
+	wait.Notify(ls.uncompared.idsChanged)
 }
 
 // retire permanently deletes dead letters: on this node immediately, and on other nodes in the next round. It returns
@@ -102,9 +109,10 @@ func (ls *Letters) retire(ids []string) (int, error) {
 	return ls.Store.Retire(ids...)
 }
 
-// compareRound compares the backlog with every other node that has a disk. It reports whether all of them responded.
+// compareRound sends the IDs that need comparing to every other node that has a disk. It reports whether all of them
+// responded.
 func (ls *Letters) compareRound(ctx context.Context) bool {
-	b := &ls.backlog
+	b := &ls.uncompared
 	if wait.Acquire(ctx, b.lock) != nil {
 		return false
 	}
@@ -209,7 +217,8 @@ func (ls *Letters) handleCompare(_ context.Context, theirs inventory) (ours inve
 	if ours.Node = ls.Self; ls.Store == nil {
 		return ours, nil
 	}
-	// Check for replays before reading the store, because a replay retires a dead letter before it releases it.
+	// Check for replays before reading the store. A replay retires a dead letter before it removes it from ls.replaying, so
+	// in this order at least one of the two is seen.
 	replaying, err := ls.applyInventory(theirs)
 	if err != nil {
 		return ours, err
@@ -225,7 +234,7 @@ func (ls *Letters) applyInventory(theirs inventory) (replaying []string, err err
 	if len(theirs.Retired) > 0 {
 		_, err = ls.Store.Retire(theirs.Retired...)
 	}
-	ls.dedupLock <- struct{}{}
+	ls.dedupLock <- struct{}{} // keeps a replay from taking a copy that is being deleted
 	defer func() { <-ls.dedupLock }()
 	var droppable []string
 	ls.mu.Lock()
@@ -269,8 +278,9 @@ func (ls *Letters) compareBeforeReplay(ctx context.Context, ids []string) (repla
 	}
 }
 
-// claimForReplay returns those of the locked dead letters that this node must replay. busy counts those that another
-// node is replaying. The rest were duplicates, and have been deleted.
+// claimForReplay takes the dead letters that a replay request has locked on this node. It returns those that this node
+// must replay, and adds them to ls.replaying. busy counts those that another node is replaying. The rest were
+// duplicates, and have been deleted.
 func (ls *Letters) claimForReplay(ctx context.Context, locked []lockedLetter) (claimed []lockedLetter, busy int, err error) {
 	if len(locked) == 0 {
 		return nil, 0, nil

@@ -14,13 +14,14 @@ import (
 	"weir/topology"
 )
 
-// A departing node hands its dead letters over to a node that stays. An ephemeral node hands them to a persistent one
-// as soon as there is one. The sender deletes each batch after the receiver has stored it. A crash in between leaves
-// two copies, which deduplication later reduces to one (dedup.go).
+// A departing node hands its dead letters over to a node that stays, its successor. An ephemeral node hands them to a
+// persistent one as soon as there is one. The sender deletes each batch after the receiver has stored it. A crash in
+// between leaves two copies. Deduplication (dedup.go) later reduces them to one: nodes compare their inventories, the
+// lists of IDs that they store, and delete the surplus copies.
 //
 // Deduplication must not delete the receiver's copy in favor of the one that the sender is about to delete. The sender
-// therefore omits the batch from its inventories, the lists of stored IDs that nodes compare. The receiver in turn
-// ignores any inventory that the sender took before its last batch.
+// therefore omits the batch from its inventories. The receiver in turn ignores any inventory that the sender took
+// before its last batch.
 
 const (
 	// lockedLetterTimeout is how long a departing node waits for dead letters that a replay or a drop has locked.
@@ -34,7 +35,7 @@ const (
 // errNoSuccessor explains why dead letters remain on a departing node.
 var errNoSuccessor = errors.New("no other node with a data dir takes them")
 
-// errStaleInventory means that a comparison must be repeated.
+// errStaleInventory means that an inventory predates its node's last handover, so deduplication must request it again.
 var errStaleInventory = errors.New("the node has handed letters over since it was asked")
 
 // handoverSeq is a sequence number that orders a node's inventories relative to the batches that it hands over.
@@ -50,27 +51,28 @@ func (s handoverSeq) before(o handoverSeq) bool {
 // handoverRequest carries a batch of dead letters to a successor. An empty one only asks whether the node accepts any.
 type handoverRequest struct {
 	Node    topology.NodeID `json:"node"`
-	Stamp   handoverSeq     `json:"stamp"`
+	Stamp   handoverSeq     `json:"stamp"` // orders this batch relative to the sender's inventories
 	Letters []wireLetter    `json:"letters,omitempty"`
 }
 
-// ExpectHeir requires a successor: it records that a client relies on Leave to hand all dead letters over to one.
+// ExpectHeir records that a client relies on Leave to hand all dead letters over to a successor.
 func (ls *Letters) ExpectHeir() { ls.handoverExpected.Store(true) }
 
-// Stranded signals a failed handover. Its channel is closed if ExpectHeir was called and Leave has left dead letters
-// behind.
+// Stranded returns a channel that is closed when a required handover has failed: ExpectHeir was called, and Leave has
+// left dead letters on this node.
 func (ls *Letters) Stranded() <-chan struct{} { return ls.handoverFailed }
 
 // Leave hands all dead letters of this node over to another one, and stops accepting more. If that fails, they remain
 // on disk until the node starts again. Leave must be called only once.
 func (ls *Letters) Leave(ctx context.Context) {
-	// A node with an OwnPipeline belongs to a command. It keeps that pipeline's dead letters, and takes no others.
+	// OwnPipeline is set on the temporary node of a command such as `weir run --join`. Such a node keeps the dead letters
+	// of the pipeline that the command runs, and takes no others.
 	if ls.Store == nil || ls.OwnPipeline != "" {
 		return
 	}
-	successors := ls.candidateOwners(isPersistent)
+	successors := ls.candidateSuccessors(isPersistent)
 	if ls.Ephemeral {
-		successors = append(successors, ls.candidateOwners(topology.Node.Ephemeral)...)
+		successors = append(successors, ls.candidateSuccessors(topology.Node.Ephemeral)...)
 	}
 	ls.setWritesClosed(ctx, len(successors) > 0)
 	moved, err := ls.handOver(ctx, successors)
@@ -84,9 +86,11 @@ func (ls *Letters) Leave(ctx context.Context) {
 			_ = wait.Sleep(ctx, failureExitDelay) // The node exits in any case.
 		}
 	}
-	if moved > 0 && wait.Acquire(ctx, ls.backlog.lock) == nil { // The lock ensures that no older announcement is in flight.
-		defer func() { <-ls.backlog.lock }()
-		ls.backlog.handedOverAll = err == nil
+	// Tell all nodes for which roles this one still stores dead letters. ls.backlog is the pending work of deduplication,
+	// not a job backlog, and its lock ensures that no older announcement is in flight.
+	if moved > 0 && wait.Acquire(ctx, ls.uncompared.lock) == nil {
+		defer func() { <-ls.uncompared.lock }()
+		ls.uncompared.handedOverAll = err == nil
 		ls.announce(ctx, true) // true: announce as if the roster had changed
 	}
 }
@@ -97,7 +101,7 @@ func (ls *Letters) offloadIfEphemeral(ctx context.Context) bool {
 	if !ls.Ephemeral || ls.OwnPipeline != "" {
 		return true
 	}
-	successors := ls.candidateOwners(isPersistent)
+	successors := ls.candidateSuccessors(isPersistent)
 	if len(successors) == 0 {
 		return true
 	}
@@ -110,14 +114,14 @@ func (ls *Letters) offloadIfEphemeral(ctx context.Context) bool {
 
 func isPersistent(n topology.Node) bool { return !n.Ephemeral() }
 
-// candidateOwners returns the other matching nodes in the roster that can store the cluster's dead letters, voters
+// candidateSuccessors returns the other matching nodes in the roster that can store the cluster's dead letters, voters
 // first.
-func (ls *Letters) candidateOwners(matches func(topology.Node) bool) []topology.NodeID {
+func (ls *Letters) candidateSuccessors(matches func(topology.Node) bool) []topology.NodeID {
 	s := ls.State()
 	var voters, others []topology.NodeID
 	for _, n := range s.Roster {
 		switch {
-		case !n.Disk || n.ID == ls.Self || slices.Contains(n.Tags, topology.TagCaller) || !matches(n): // TagCaller marks the node of a command.
+		case !n.Disk || n.ID == ls.Self || slices.Contains(n.Tags, topology.TagCaller) || !matches(n): // TagCaller marks the temporary node of a command.
 		case s.Votes(n.ID):
 			voters = append(voters, n.ID)
 		default:
@@ -178,8 +182,9 @@ func (ls *Letters) handOver(ctx context.Context, successors []topology.NodeID) (
 
 // transferAll moves dead letters to another node until none is left.
 func (ls *Letters) transferAll(ctx context.Context, to topology.NodeID) (moved int, _ error) {
-	// A ticket is the record ID that an interrupted replay has used, and is not handed over. If the store is broken, IDs
-	// reports that below.
+	// A ticket stores the record ID that an interrupted replay gave a dead letter, so that the next replay can reuse it and
+	// sinks can drop the duplicate. Tickets are not handed over. The error is ignored, because Store.IDs below reports a
+	// broken store.
 	if tickets, _ := ls.Store.Tickets(); len(tickets) > 0 {
 		ls.Log.Warn("dead letters of an interrupted replay are handed over: the next replay may deliver them twice", "letters", len(tickets))
 	}
@@ -254,7 +259,8 @@ func (ls *Letters) endTransfer() {
 	ls.inTransfer = nil
 }
 
-// takeInventory returns which of the IDs this node stores or has retired, omitting the batch in transfer.
+// takeInventory returns which of the IDs this node stores, omitting the batch in transfer. It also returns which are
+// retired, that is, were replayed or dropped here.
 func (ls *Letters) takeInventory(ids []string) (ours inventory, err error) {
 	ls.mu.Lock()
 	ours = inventory{Node: ls.Self, Stamp: ls.handoverSeq}

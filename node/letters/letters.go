@@ -1,9 +1,13 @@
 // Package letters stores, lists, replays and drops dead letters, which are records that a role could not process.
 // Programs that use weir do not need this package.
 //
-// A node with a data directory stores its own dead letters until it leaves. A node without one, or an ephemeral node
-// such as a spot instance, sends them to a node that has one. A node that stores a dead letter is called its owner.
-// Any node can list, replay and drop the dead letters of the entire cluster.
+// A node with a data directory stores its own dead letters until it leaves. It then moves them to another node, which
+// is called a handover. A node without a data directory, or an ephemeral node such as a spot instance, sends them to a
+// node that has one. A node that stores a dead letter is called its owner. Any node can list, replay and drop the dead
+// letters of the entire cluster.
+//
+// The same dead letter may end up on two owners. For deduplication, owners therefore compare their dead letters with
+// each other in the background, and drop the extra copies.
 //
 // Write runs in the goroutine of the handler that failed. A replay starts a goroutine for each role, and deduplication
 // starts one for each other node. Both wait for their goroutines.
@@ -37,7 +41,8 @@ const (
 	// minRetryDelay and maxRetryDelay bound the backoff between attempts to store a dead letter.
 	minRetryDelay = 100 * time.Millisecond
 	maxRetryDelay = 5 * time.Second
-	// maxRecentLetters is how many dead letters are read when a role starts. It equals the number that an inlet tracks.
+	// maxRecentLetters is how many dead letters are read when a role starts, so that it does not retry their records if
+	// they are redelivered. It equals the number that an inlet tracks.
 	maxRecentLetters = 4096
 )
 
@@ -51,8 +56,8 @@ type Config struct {
 	Kept   func(stream.Letter) // called after each dead letter from this node is stored; may be nil
 	Log    *slog.Logger
 
-	// OwnPipeline is set on a caller with a Store. A caller is the node of a command that runs its own pipeline. It
-	// stores all dead letters of that pipeline, and no others.
+	// OwnPipeline is set if this node is embedded in a CLI command that runs a pipeline, and has a Store. It names that
+	// pipeline. The node stores all dead letters of that pipeline, and no others.
 	OwnPipeline string
 
 	Boot      uint64 // the incarnation number of Self
@@ -63,15 +68,15 @@ type Config struct {
 // other nodes. Its methods may be called concurrently.
 type Letters struct {
 	Config
-	backlog compareBacklog // what deduplication has yet to compare with other nodes
-	owners  ownerTracker
+	uncompared pendingComparisons // what deduplication has yet to compare with other nodes
+	owners     ownerTracker       // which other nodes store dead letters
 	// dedupLock is held while duplicates are dropped, and while a replay claims its dead letters, so that no replay uses
 	// a copy that is being dropped. It is a channel of capacity 1 instead of a mutex, because a drop waits for a timer,
 	// and the virtual time of tests does not advance while a goroutine waits for a mutex.
 	dedupLock     chan struct{}
 	writeQueue    *groupcommit.Queue[*pendingWrite] // dead letters that wait to be stored
 	handoverLock  chan struct{}                     // capacity 1; held during a handover to another node
-	activeReplays atomic.Int64                      // replays that this node coordinates, on whichever owners they run
+	activeReplays atomic.Int64                      // replays that this node coordinates, wherever their dead letters are stored
 
 	handoverExpected atomic.Bool   // a client is waiting for this node's drain, and relies on the handover
 	handoverFailed   chan struct{} // closed when that handover has failed
@@ -84,7 +89,7 @@ type Letters struct {
 	locked      map[string]bool           // IDs that are being replayed, dropped or moved
 
 	replaying  map[string]bool // the subset of locked that a replay has claimed
-	changedIDs []string        // IDs added or removed since the last deduplication round
+	changedIDs []string        // IDs added or removed since deduplication last compared them
 
 	writesClosed bool        // the node is leaving, and stores no more dead letters
 	activeWrites int         // batches that are being stored
@@ -97,7 +102,7 @@ type Letters struct {
 // New returns the dead-letter service for a node.
 func New(cfg Config) *Letters {
 	return &Letters{
-		Config: cfg, backlog: compareBacklog{idsChanged: make(chan struct{}, 1), lock: make(chan struct{}, 1)}, dedupLock: make(chan struct{}, 1),
+		Config: cfg, uncompared: pendingComparisons{idsChanged: make(chan struct{}, 1), lock: make(chan struct{}, 1)}, dedupLock: make(chan struct{}, 1),
 		writeQueue: groupcommit.NewQueue(newBatchLimiter), waitReasons: make(map[*stream.Letter]string), locked: make(map[string]bool),
 		replaying: make(map[string]bool), handoverLock: make(chan struct{}, 1), handoverSeq: handoverSeq{Boot: cfg.Boot}, handoverFailed: make(chan struct{}),
 		owners: ownerTracker{
@@ -116,8 +121,9 @@ type wireLetter struct {
 // Write stores a dead letter on the disk of this node or of another one. It retries until it succeeds or ctx is done,
 // and status shows why it is waiting. Concurrent calls share their writes.
 func (ls *Letters) Write(ctx context.Context, l stream.Letter) error {
-	// Fork, Trail (the sequence path) and Part are set for a record from a branch of a merge. A part is not a failure, but
-	// the output of a successful branch, which is stored so that a replay can complete the merge.
+	// Fork, Trail (the sequence path) and Part are set for a record on a branch between a fork and its merge. If Part is
+	// true, the record has not failed. It is the output of a successful branch, and is stored so that a replay of the
+	// failed branch can complete the merge.
 	w := wireLetter{
 		Letter: dead.Letter{
 			TimeMS: time.Now().UnixMilli(), Pipeline: l.Pipeline, Role: l.Role, Node: string(ls.Self), From: l.Record.From, Port: l.Record.Port,
@@ -126,7 +132,8 @@ func (ls *Letters) Write(ctx context.Context, l stream.Letter) error {
 		},
 		Record: dead.Content{Key: l.Record.Key, Header: l.Record.Header, Body: l.Record.Body}.Encode(),
 	}
-	// Make the name unique to these lines, because another attempt may reject other lines of the same block.
+	// If only some lines of a block have failed, add their checksum to the record's name (its ID as text), because another
+	// attempt may reject other lines of the same block.
 	if l.Record.Port == "" && l.Record.Header[stream.HeaderLine] != "" {
 		w.Letter.Record += fmt.Sprintf("-%08x", crc32.ChecksumIEEE(l.Record.Body))
 	}

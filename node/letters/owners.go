@@ -12,9 +12,11 @@ import (
 	"weir/topology"
 )
 
-// A node that is not in the roster cannot be queried, but its dead letters are still on its disk. A listing must warn
-// that it may be incomplete. Each node therefore tracks the owners (nodes that store dead letters) that it has seen,
-// and owners announce the roles for which they have any.
+// A node that is not in the roster cannot be queried, but its dead letters are still on its disk. A listing of dead
+// letters must then warn that it may be incomplete. Each node therefore tracks the owners (nodes that store dead
+// letters) that it has seen, and owners announce the roles for which they have any.
+//
+// A node that leaves gracefully first tries a handover: it moves its dead letters, in batches, to a node that stays.
 //
 // An owner counts as absent if it left with dead letters, or if it died, because it may have stored one at the last
 // moment. It stays absent until it returns or is evicted. An ephemeral node seldom stores any, so it counts as absent
@@ -36,7 +38,7 @@ type ownerTracker struct {
 	announcedRoles map[topology.NodeID][]string // the roles for which each node has dead letters
 
 	lastHandover     map[topology.NodeID]handoverSeq // the last batch that each node handed over to this one
-	handedOverInBoot map[topology.NodeID]uint64      // each node's announcement of Emptied
+	handedOverInBoot map[topology.NodeID]uint64      // for each node, the boot number in which it handed over all its dead letters
 }
 
 // observeRoster adds the possible owners in the roster, and discards what is known about nodes that left or were
@@ -45,7 +47,7 @@ func (t *ownerTracker) observeRoster(s *consensus.State) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, n := range s.Roster {
-		// Skip the node of a command (TagCaller), because its pipeline ends with it.
+		// Skip the temporary node of a CLI command (TagCaller), because its pipeline ends with it.
 		if n.Disk && isPersistent(n) && !slices.Contains(n.Tags, topology.TagCaller) {
 			t.ownerBoots[n.ID] = n.Boot
 		}
@@ -65,8 +67,9 @@ func (t *ownerTracker) recordHandover(id topology.NodeID, seq handoverSeq) {
 	}
 }
 
-// predatesHandover reports whether a node has handed dead letters over to this one since it took the given inventory.
-// An inventory from an older release has no sequence number, and never counts as outdated.
+// predatesHandover reports whether another node's inventory, its list of the dead letters that it stores, is outdated.
+// That is so if the node has since handed dead letters over to this one. Stamp is the sequence number of its last
+// handover when it made the list. An inventory from an older release has no Stamp, and never counts as outdated.
 func (t *ownerTracker) predatesHandover(theirs inventory) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -112,14 +115,16 @@ func (ls *Letters) Absent(name string) []topology.NodeID {
 		}
 	}
 	return slices.DeleteFunc(ids, func(id topology.NodeID) bool {
-		_, admitted := s.Node(id)
-		return admitted
+		_, inRoster := s.Node(id)
+		return inRoster
 	})
 }
 
 // announce tells all nodes for which roles this node stores dead letters, if that or the roster has changed. It is
-// enough that one node receives it, because a listing asks every node who is absent. The caller must hold
-// backlog.lock.
+// enough that one node receives it, because a listing asks every node who is absent.
+//
+// The caller must hold ls.backlog.lock. ls.backlog has nothing to do with jobs: it tracks what this node has yet to
+// tell other nodes about its dead letters.
 func (ls *Letters) announce(ctx context.Context, rosterChanged bool) {
 	self, _ := ls.State().Node(ls.Self)
 	if slices.Contains(self.Tags, topology.TagCaller) {
@@ -127,12 +132,13 @@ func (ls *Letters) announce(ctx context.Context, rosterChanged bool) {
 	}
 	roles := slices.Sorted(maps.Keys(ls.Store.Counts()))
 	a := ownerAnnouncement{Node: ls.Self, Roles: roles}
-	if ls.backlog.handedOverAll {
-		ls.backlog.handedOverAll = false
+	if ls.uncompared.handedOverAll {
+		ls.uncompared.handedOverAll = false
 		a.Emptied = ls.Boot
-	} else if slices.Equal(roles, ls.backlog.announcedRoles) && (!rosterChanged || len(roles) == 0) {
+	} else if slices.Equal(roles, ls.uncompared.announcedRoles) && (!rosterChanged || len(roles) == 0) {
 		return
 	}
-	ls.backlog.announcedRoles = roles
+	ls.uncompared.announcedRoles = roles
+	// Send the announcement to all nodes in the roster. The timeout is short, because a listing may be waiting.
 	peers.AskAll[struct{}](ctx, ls.Peers, ls.Peers.Roster(), "dead/announce", a, briefCompareTimeout)
 }

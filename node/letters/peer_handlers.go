@@ -33,9 +33,13 @@ type listResponse struct {
 func (ls *Letters) Answers() map[string]peers.Answer {
 	// peers.Once adapts a handler that sends a single response. A replay streams several.
 	return map[string]peers.Answer{
+		// Store a dead letter, list those on this node, or fetch one.
 		"dead/keep": peers.Once(ls.handleStore), "dead/list": peers.Once(ls.handleList), "dead/get": peers.Once(ls.handleGet),
+		// Delete dead letters, replay them, or exchange lists of IDs to find duplicates.
 		"dead/drop": peers.Once(ls.handleDrop), "dead/replay": ls.handleReplay, "dead/compare": peers.Once(ls.handleCompare),
+		// Store several dead letters, or learn for which roles another node stores some.
 		"dead/keep-all": peers.Once(ls.handleStoreBatch), "dead/announce": peers.Once(ls.owners.handleAnnouncement),
+		// Move all that is stored for a fork to one node, or take over dead letters that another node is about to delete.
 		"dead/unite": peers.Once(ls.handleCollect), "dead/inherit": peers.Once(ls.handleHandover),
 	}
 }
@@ -45,7 +49,8 @@ func (ls *Letters) handleList(ctx context.Context, f dead.Filter) (resp listResp
 	if ls.Store == nil {
 		return resp, nil
 	}
-	ls.compareBriefly(ctx) // so that duplicates on other nodes are not counted
+	// Compare IDs with the other nodes first, under a short timeout, so that duplicates stored there are not counted.
+	ls.compareBriefly(ctx)
 	f.Limit = min(cmp.Or(f.Limit, maxListedLetters), maxListedLetters)
 	resp.Letters, resp.More, err = ls.Store.List(f)
 	for i := range resp.Letters {
@@ -60,11 +65,12 @@ func (ls *Letters) handleGet(_ context.Context, id string) (wireLetter, error) {
 	}
 	l, c, err := ls.Store.Get(id)
 	l.Keeper = string(ls.Self)
-	return wireLetter{l, c.Encode()}, err
+	return wireLetter{l, c.Encode()}, err // the dead letter's metadata and its encoded content
 }
 
 func (ls *Letters) handleDrop(_ context.Context, sel letterSelector) (resp api.Dropped, err error) {
-	// Also drop the parts that a merge has stored for these dead letters.
+	// When a record fails in one branch of a fork, the merge stores the outputs of the other branches for a replay. Drop
+	// those parts too.
 	locked, busy, err := ls.lockSelected(sel, func(other dead.Letter) bool { return other.Part })
 	if err != nil {
 		return resp, err
@@ -72,19 +78,21 @@ func (ls *Letters) handleDrop(_ context.Context, sel letterSelector) (resp api.D
 	defer ls.unlock(locked)
 	resp.Busy = busy
 	if len(locked) > 0 {
-		resp.Letters, err = ls.retire(idsOf(locked))
+		resp.Letters, err = ls.retire(idsOf(locked)) // deletes them here now, and on other nodes at the next comparison
 	}
 	return resp, err
 }
 
-// lockedLetter is the little that a drop or replay holds in memory of a dead letter, because entire ones are large.
+// lockedLetter describes a dead letter that a drop or a replay has reserved. It holds only a few fields, because entire
+// dead letters are large.
 type lockedLetter struct {
 	id   string
 	role runner.Key
 
-	// The remaining fields are set for a piece of a fork, which is a record that was copied to the branches of a merge.
-	fork         string // the fork's ID
-	sequencePath []byte // the piece's position in the fork
+	// The remaining fields are set only for a record from within a fork: a dead letter of one branch, or the output of
+	// another branch that was stored with it.
+	fork         string
+	sequencePath []byte // the record's position in the fork
 	isPart       bool   // not a failure, but the output of a successful branch that the merge has stored
 }
 
@@ -93,9 +101,9 @@ func newLockedLetter(l dead.Letter) lockedLetter {
 }
 
 // lockSelected reserves the selected dead letters, so that nobody else replays or drops them, and returns them oldest
-// first. It also reserves the other pieces of their forks for which includePiece is true. busy is the number of dead
-// letters that were already reserved.
-func (ls *Letters) lockSelected(sel letterSelector, includePiece func(dead.Letter) bool) (locked []lockedLetter, busy int, err error) {
+// first. It also reserves the other stored records of the same forks for which includeRelated is true. busy is the
+// number of dead letters that were already reserved.
+func (ls *Letters) lockSelected(sel letterSelector, includeRelated func(dead.Letter) bool) (locked []lockedLetter, busy int, err error) {
 	if ls.Store == nil {
 		return nil, 0, nil
 	}
@@ -115,7 +123,7 @@ func (ls *Letters) lockSelected(sel letterSelector, includePiece func(dead.Lette
 	}
 	if err == nil && len(forks) > 0 {
 		err = ls.Store.Each(dead.Filter{Parts: true}, func(l dead.Letter) {
-			if forks[l.Fork] && !selected[l.ID] && includePiece(l) {
+			if forks[l.Fork] && !selected[l.ID] && includeRelated(l) {
 				add(l)
 			}
 		})
@@ -127,8 +135,8 @@ func (ls *Letters) lockSelected(sel letterSelector, includePiece func(dead.Lette
 	return locked, busy, nil
 }
 
-// lockAll reserves dead letters that are given newest first, as the store lists them. For the results, see
-// lockSelected.
+// lockAll reserves dead letters that are given newest first, as the store lists them. It returns those that it has
+// reserved, oldest first, and the number that were already reserved.
 func (ls *Letters) lockAll(all []lockedLetter) (locked []lockedLetter, busy int) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()

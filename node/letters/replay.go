@@ -34,8 +34,11 @@ const (
 // localReplay sends dead letters that this node stores through their roles again. It deletes each one when its record
 // is acked end to end. A record that fails again becomes a new dead letter.
 //
-// Before a dead letter is sent, its record ID is stored with it as a dead.Ticket. If the replay is interrupted, the
-// next one reuses that ID, so that sinks can drop the duplicates.
+// Before a dead letter is sent, the record ID that it is sent under is stored with it. That stored ID is its ticket. If
+// the replay is interrupted, the next one reuses the ticket, so that sinks can drop the duplicates.
+//
+// If a record failed in a branch of a fork, the merge has stored the parts from the other branches. They are replayed
+// and deleted together with the dead letter.
 type localReplay struct {
 	letters     *Letters
 	tickets     map[string]dead.Ticket // left by interrupted replays, by dead letter ID
@@ -44,7 +47,7 @@ type localReplay struct {
 	mu         sync.Mutex // protects the fields below
 	stats      api.Replayed
 	acked      []string // IDs of dead letters that are acked but not deleted yet
-	ackedParts []string // IDs of the parts that a merge had stored for them
+	ackedParts []string // IDs of the stored parts that belong to those dead letters
 }
 
 // handleReplay replays the selected dead letters of this node. It streams its progress to send until all are acked or
@@ -57,11 +60,14 @@ func (ls *Letters) handleReplay(ctx context.Context, in json.RawMessage, send fu
 	if ls.Store == nil {
 		return send(api.Replayed{})
 	}
+	// Lock the dead letters and all their stored parts. busy counts those that another request has locked.
 	locked, busy, err := ls.lockSelected(sel, func(dead.Letter) bool { return true })
 	if err != nil {
 		return err
 	}
 	defer ls.unlock(locked)
+	// Several nodes may have a copy of a dead letter. This node replays those in claimed, and elsewhere counts those that
+	// another node is replaying.
 	claimed, elsewhere, err := ls.claimForReplay(ctx, locked)
 	if err != nil {
 		return err
@@ -74,7 +80,7 @@ func (ls *Letters) handleReplay(ctx context.Context, in json.RawMessage, send fu
 	busy += elsewhere
 	r.stats.Of = busy // Of is the total number of dead letters to replay.
 	for _, l := range claimed {
-		r.stats.Of += l.letterCount()
+		r.stats.Of += l.letterCount() // 1 for a dead letter, and 0 for a stored part
 	}
 	if busy > 0 {
 		r.warnf("%d are being replayed or dropped already", busy)
@@ -118,7 +124,8 @@ func (ls *Letters) handleReplay(ctx context.Context, in json.RawMessage, send fu
 			}
 		case <-finished:
 			r.deleteAcked()
-			ls.compareBriefly(ctx) // Have other nodes retire their copies now, because this node may exit next.
+			// Compare dead letters with the other nodes, so that they delete their copies now, because this node may exit next.
+			ls.compareBriefly(ctx)
 			return send(r.progress())
 		}
 	}
@@ -134,25 +141,28 @@ func (r *localReplay) replayRole(ctx context.Context, key runner.Key, ids []stri
 	r.inject(ctx, key, ids, func(lr *letterReader) stream.Reader { return lr })
 }
 
-// inject sends a record into the pipeline for each dead letter, and counts those that fail again. wrapReader may
-// replace the reader of these records.
+// inject sends a record into the pipeline for each dead letter, and counts those that fail again. The records enter
+// through a runner.Injection, a temporary source with its own links to the role. Dead letters whose tickets have the
+// same source and generation share an injection, and those without tickets get a new one. wrapReader may replace the
+// reader of these records.
 func (r *localReplay) inject(ctx context.Context, key runner.Key, ids []string, wrapReader func(*letterReader) stream.Reader) {
-	resumable := make(map[uint64]bool)
+	ticketSources := make(map[uint64]bool) // the source IDs of interrupted replays, which a new injection must avoid
 	for _, t := range r.tickets {
-		resumable[t.Source] = true
+		ticketSources[t.Source] = true
 	}
 	var sources []stream.ID
 	for _, g := range groupByGeneration(ids, r.tickets) {
-		in := &runner.Injection{Pipeline: key.Pipeline, Role: key.Role, ID: g.id, Partial: g.partial, Resumable: &resumable}
-		lr := &letterReader{replay: r, injection: in, replayGeneration: g}
-		in.Reader = wrapReader(lr)
-		err := r.letters.Runner.Inject(ctx, in)
+		// g.partial means that the generation also has dead letters that were not selected for this replay.
+		injection := &runner.Injection{Pipeline: key.Pipeline, Role: key.Role, ID: g.id, Partial: g.partial, Resumable: &ticketSources}
+		lr := &letterReader{replay: r, injection: injection, replayGeneration: g}
+		injection.Reader = wrapReader(lr)
+		err := r.letters.Runner.Inject(ctx, injection)
 		r.deleteAcked()
-		if err == nil && !g.partial && lr.next == len(g.ids) {
-			r.letters.Runner.Replayed(in) // deletes the replay's entries from the output journals
+		if err == nil && !g.partial && lr.next == len(g.letterIDs) {
+			r.letters.Runner.Replayed(injection) // deletes the replay's entries from the output journals
 		}
-		if in.Port != "" { // The injection has started.
-			sources = append(sources, in.ID)
+		if injection.Port != "" { // The injection has started.
+			sources = append(sources, injection.ID)
 		}
 		if ctx.Err() != nil {
 			break
@@ -163,7 +173,8 @@ func (r *localReplay) inject(ctx context.Context, key runner.Key, ids []string, 
 		}
 	}
 	for _, id := range sources {
-		// A record that failed again is now a dead letter with this replay's source and generation.
+		// A record that failed again is now a dead letter with this replay's source and generation. Of counts those on all
+		// nodes.
 		failedAgain := r.letters.Of(context.WithoutCancel(ctx), id)
 		r.mu.Lock()
 		r.stats.Again += failedAgain
@@ -212,13 +223,13 @@ func (r *localReplay) deleteAcked() {
 	if len(ids) == 0 {
 		return
 	}
-	if _, err := r.letters.retire(slices.Concat(ids, parts)); err != nil {
+	if _, err := r.letters.retire(slices.Concat(ids, parts)); err != nil { // retire deletes them here, and later on the other nodes.
 		r.warnf("%d were replayed and are still there: %v", len(ids), err)
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.stats.Letters += len(ids)
+	r.stats.Letters += len(ids) // the number of dead letters that were replayed
 }
 
 func (r *localReplay) progress() api.Replayed {
@@ -250,7 +261,7 @@ type letterReader struct {
 // Next returns the record of the next dead letter. In a new generation, it first stores the tickets of each batch.
 func (lr *letterReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
 	seq, store := lr.next, lr.replay.letters.Store
-	if seq == len(lr.ids) {
+	if seq == len(lr.letterIDs) {
 		return stream.Out{}, nil, io.EOF
 	}
 	if ctx.Err() != nil {
@@ -258,19 +269,19 @@ func (lr *letterReader) Next(ctx context.Context) (stream.Out, stream.Position, 
 	}
 	if lr.id == (stream.ID{}) && seq%maxBatchLetters == 0 {
 		first := dead.Ticket{Source: lr.injection.ID.Source, Gen: lr.injection.ID.Gen, Seq: uint64(seq)}
-		if err := store.Issue(first, lr.ids[seq:min(seq+maxBatchLetters, len(lr.ids))]); err != nil { // stores consecutive tickets durably
+		if err := store.Issue(first, lr.letterIDs[seq:min(seq+maxBatchLetters, len(lr.letterIDs))]); err != nil { // stores consecutive tickets durably
 			return stream.Out{}, nil, err
 		}
 	}
 	lr.next++
 	out, position := stream.Out{Port: lr.injection.Port}, binary.AppendUvarint(nil, uint64(seq))
 	// An empty ID marks a dead letter that was deleted or is not selected. ErrGap skips its sequence number.
-	if lr.ids[seq] == "" {
+	if lr.letterIDs[seq] == "" {
 		return out, position, stream.ErrGap
 	}
-	l, c, err := store.Get(lr.ids[seq])
-	if errors.Is(err, dead.ErrNone) { // Another node has retired it meanwhile.
-		lr.ids[seq] = ""
+	l, c, err := store.Get(lr.letterIDs[seq])
+	if errors.Is(err, dead.ErrNone) { // It was deleted meanwhile, at another node's request.
+		lr.letterIDs[seq] = ""
 		return out, position, stream.ErrGap
 	}
 	return stream.Out{Body: c.Body, Key: c.Key, Header: withLetterID(c.Header, l.ID), Port: lr.injection.Port}, position, err
@@ -294,11 +305,11 @@ func withLetterID(h map[string]string, id string) map[string]string {
 // Done queues an acked dead letter for deletion.
 func (lr *letterReader) Done(pos stream.Position, _ error) {
 	seq, _ := binary.Uvarint(pos)
-	if lr.ids[seq] == "" {
+	if lr.letterIDs[seq] == "" {
 		return
 	}
 	lr.replay.mu.Lock()
-	lr.replay.acked = append(lr.replay.acked, lr.ids[seq])
+	lr.replay.acked = append(lr.replay.acked, lr.letterIDs[seq])
 	lr.replay.mu.Unlock()
 	wait.Notify(lr.replay.ackReceived)
 }

@@ -15,10 +15,14 @@ import (
 	"weir/topology"
 )
 
-// A fork is a record that was copied to several branches, whose outputs a merge joins again. If a branch fails, the
-// fork is stored as pieces: a dead letter for each failed branch, and a part for each output that had reached the
-// merge. The merge can complete only with all of them, so the pieces of a fork are replayed together. This file
-// selects and reads them. The mechanism that sends them is in stream/assemble_replay.go.
+// This file replays the dead letters that arose between a fork and its merge. Here, a fork is one record that was copied
+// to several branches, whose outputs a merge joins again. If a branch fails, the fork is stored as pieces of two kinds:
+//
+//   - a dead letter for each failed branch;
+//   - a stored part for each output that had reached the merge.
+//
+// Both kinds have the type dead.Letter, whose field Part tells them apart. The merge can complete only with all pieces,
+// so they are replayed together. This file selects and reads them, and package stream sends them.
 
 // forkPlanner decides which forks of a pipeline can be replayed. It is pure.
 type forkPlanner struct {
@@ -51,10 +55,11 @@ func (fp *forkPlanner) planFork(fork []dead.Letter) (ids []string, merge string)
 	for i, l := range fork {
 		pieces[i].Trail = l.Trail // the sequence path, which shows whether a piece is missing
 	}
+	// CompleteFork returns the indexes of pieces that fill each position of the fork exactly once, or nil if one is missing.
 	for _, i := range stream.CompleteFork(pieces) {
 		merges := fp.mergesOf(fork[i].Role)
 		outer := slices.DeleteFunc(slices.Clone(merges), func(m string) bool { return len(fp.mergesOf(m)) > 1 })
-		// The piece must still lie within as many merges as it has nested forks.
+		// Forks is the number of nested forks that contained the piece. The graph must still have a merge for each of them.
 		if len(merges) != pieces[i].Forks() || len(outer) != 1 || merge != "" && merge != outer[0] {
 			return nil, ""
 		}
@@ -64,8 +69,8 @@ func (fp *forkPlanner) planFork(fork []dead.Letter) (ids []string, merge string)
 	return ids, merge
 }
 
-// Stranded counts the unreplayable dead letters of a pipeline: those whose merge could not complete. all has the
-// pipeline's dead letters and stored parts.
+// Stranded counts the dead letters of a pipeline that cannot be replayed, because their merge could not complete. The
+// argument all holds the pipeline's dead letters and stored parts.
 func Stranded(p topology.Pipeline, all []dead.Letter) (count int) {
 	fp, forks := newForkPlanner(p), make(map[string][]dead.Letter)
 	for _, l := range all {
@@ -99,21 +104,24 @@ type forkReplay struct {
 	letters, parts []string // all pieces, which are deleted when the fork is acked
 }
 
-// replayForks replays the forks of one pipeline. claimed has their pieces, oldest first.
-func (r *localReplay) replayForks(ctx context.Context, pipeline string, claimed []lockedLetter) {
+// replayForks replays the forks of one pipeline. locked holds their pieces, oldest first, which this replay has locked.
+func (r *localReplay) replayForks(ctx context.Context, pipeline string, locked []lockedLetter) {
 	p, _ := r.letters.State().Pipeline(pipeline)
 	var names []string
 	pieces := make(map[string][]dead.Letter)
-	for _, l := range claimed {
+	for _, l := range locked {
 		if pieces[l.fork] == nil {
 			names = append(names, l.fork)
 		}
 		pieces[l.fork] = append(pieces[l.fork], dead.Letter{ID: l.id, Role: l.role.Role, Trail: l.sequencePath, Part: l.isPart})
 	}
 	fp, incomplete := newForkPlanner(p.Pipeline), 0
-	// Each fork is represented by one lead piece, with which the replay stores the record ID that it uses (a dead.Ticket). A
-	// piece that has a ticket from an interrupted replay is preferred, so that the ID stays the same.
-	forks := make(map[string]forkReplay) // by the ID of the lead piece
+	// A replay stores the record ID that it assigns, called a ticket, so that a later replay can reuse the ID after an
+	// interruption. The ticket of a fork is stored with one of its pieces, the lead piece. A piece that already has a ticket
+	// is preferred as the lead, so that the ID stays the same.
+	//
+	// forks is keyed by the ID of the lead piece.
+	forks := make(map[string]forkReplay)
 	leadIDs := make(map[string][]string) // by merge
 	for _, name := range names {
 		f := forkReplay{letters: filterIDs(pieces[name], false), parts: filterIDs(pieces[name], true)}
@@ -130,12 +138,13 @@ func (r *localReplay) replayForks(ctx context.Context, pipeline string, claimed 
 		}
 	}
 	if incomplete > 0 {
-		// MergeAgain is the advice on what to do instead.
+		// runner.MergeAgain is a sentence that tells the user what to do instead.
 		r.warnf("%s: %d cannot be replayed, since no node that answers has the other parts of their records: %s", pipeline, incomplete, runner.MergeAgain)
 	}
 	var group sync.WaitGroup
 	for _, merge := range slices.Sorted(maps.Keys(leadIDs)) {
 		group.Go(func() { // runs until all records are acked, or ctx is done
+			// inject sends one record into the pipeline for each lead piece, from a temporary source.
 			r.inject(ctx, runner.Key{Pipeline: pipeline, Role: merge}, leadIDs[merge], func(lr *letterReader) stream.Reader {
 				return &forkReader{letterReader: lr, forks: forks}
 			})
@@ -144,8 +153,9 @@ func (r *localReplay) replayForks(ctx context.Context, pipeline string, claimed 
 	group.Wait()
 }
 
-// forkReader yields one placeholder record for each fork of a replayGeneration. The outlet calls Pieces to get the real
-// records behind each placeholder.
+// forkReader is the reader of a replay's temporary source. It yields one placeholder record for each fork. The outlet
+// then calls Pieces to get the real records that the placeholder stands for. The embedded letterReader iterates over
+// ids, the IDs of the lead pieces, and a record's sequence number is its index there.
 type forkReader struct {
 	*letterReader
 	forks  map[string]forkReplay
@@ -159,12 +169,12 @@ func (fr *forkReader) Next(ctx context.Context) (stream.Out, stream.Position, er
 	if err != nil {
 		return out, position, err
 	}
-	out.Body = []byte(fr.ids[seq])
+	out.Body = []byte(fr.letterIDs[seq])
 	fr.pieces = nil
-	for _, id := range fr.forks[fr.ids[seq]].piecesToSend {
+	for _, id := range fr.forks[fr.letterIDs[seq]].piecesToSend {
 		l, c, err := fr.replay.letters.Store.Get(id)
-		if errors.Is(err, dead.ErrNone) { // Another node has retired it meanwhile.
-			fr.ids[seq] = ""
+		if errors.Is(err, dead.ErrNone) { // The piece no longer exists: another node has had it deleted meanwhile.
+			fr.letterIDs[seq] = ""
 			return out, position, stream.ErrGap // skips this sequence number
 		}
 		if err != nil {
@@ -179,13 +189,13 @@ func (fr *forkReader) Next(ctx context.Context) (stream.Out, stream.Position, er
 	return out, position, nil
 }
 
-// Pieces returns the pieces behind the last placeholder, for stream.OutletConfig.Pieces.
+// Pieces returns the pieces that the last placeholder stands for.
 func (fr *forkReader) Pieces() []stream.Letter { return fr.pieces }
 
 // Done queues all pieces of an acked fork for deletion.
 func (fr *forkReader) Done(pos stream.Position, _ error) {
 	seq, _ := binary.Uvarint(pos)
-	f := fr.forks[fr.ids[seq]]
+	f := fr.forks[fr.letterIDs[seq]]
 	fr.replay.mu.Lock()
 	fr.replay.acked = append(fr.replay.acked, f.letters...)
 	fr.replay.ackedParts = append(fr.replay.ackedParts, f.parts...)

@@ -35,32 +35,37 @@ type pendingWrite struct {
 }
 
 // tryStore makes one attempt to store a dead letter, and returns its ID.
+//
+// A pipeline belongs either to the cluster or to a CLI command such as "weir run --join". Such a command has its own
+// temporary node, which stores all dead letters of its pipeline and no others. On that node, ls.OwnPipeline names the
+// pipeline. Messages call the command the pipeline's caller.
 func (ls *Letters) tryStore(ctx context.Context, letter wireLetter) (id string, err error) {
-	commandNode, err := ls.commandNodeOf(letter.Letter.Pipeline)
+	cliNode, err := ls.commandNodeOf(letter.Letter.Pipeline)
 	if err != nil {
 		return "", err
 	}
-	if commandNode != "" && commandNode != ls.Self {
+	if cliNode != "" && cliNode != ls.Self {
 		reqCtx, cancel := context.WithTimeout(ctx, storeTimeout)
 		defer cancel()
-		return peers.AskOne[string](reqCtx, ls.Peers, commandNode, "dead/keep", letter)
+		return peers.AskOne[string](reqCtx, ls.Peers, cliNode, "dead/keep", letter)
 	}
 	w := &pendingWrite{wireLetter: letter, done: make(chan struct{})}
 	ls.writeQueue.Do(ctx, w, w.done, func(batch []*pendingWrite) { ls.commitBatch(ctx, batch) })
-	if !wait.Poll(w.done) {
+	if !wait.Poll(w.done) { // Poll checks the channel without blocking.
 		return "", context.Cause(ctx)
 	}
 	return w.id, w.err
 }
 
-// commandNodeOf returns the node of the command that runs a pipeline, which stores that pipeline's dead letters. It returns
-// "" if the pipeline belongs to the cluster.
+// commandNodeOf returns the node of the CLI command that runs a pipeline. It returns "" if the pipeline belongs to the
+// cluster.
 func (ls *Letters) commandNodeOf(pipeline string) (topology.NodeID, error) {
 	if ls.State == nil {
 		return "", nil
 	}
 	p, known := ls.State().Pipeline(pipeline)
-	// Only a command's later runs of a pipeline have a suffixed name, which FirstPass strips.
+	// When a CLI command runs a pipeline again, the name gets a suffix, which FirstPass strips. An unknown name with such a
+	// suffix therefore belonged to a command that has ended.
 	if !known && pipeline != topology.FirstPass(pipeline) {
 		return "", errors.New("the run of its caller has ended")
 	}
@@ -96,14 +101,14 @@ func (ls *Letters) commitBatch(ctx context.Context, batch []*pendingWrite) {
 func (ls *Letters) storeAnywhere(ctx context.Context, letters []wireLetter) (ids []string, err error) {
 	if ls.Store != nil {
 		ids, err = ls.handleStoreBatch(ctx, letters)
-		// The node of a command (OwnPipeline is set) never passes its dead letters on.
+		// The node of a CLI command never hands its dead letters to another node.
 		if err != errNoStorageNode || ls.OwnPipeline != "" {
 			return ids, err
 		}
 	}
 	s := ls.State()
 	ls.mu.Lock()
-	nodes := slices.Concat([]topology.NodeID{ls.lastOwner}, s.Voters)
+	nodes := slices.Concat([]topology.NodeID{ls.lastOwner}, s.Voters) // lastOwner stored the last batch
 	ls.mu.Unlock()
 	for _, node := range s.Roster {
 		nodes = append(nodes, node.ID)
@@ -159,14 +164,15 @@ func (ls *Letters) handleStore(ctx context.Context, letter wireLetter) (id strin
 	return ids[0], nil
 }
 
-// handleStoreBatch stores dead letters on this node. It rejects them if the node is leaving, or if the node is
-// ephemeral and a persistent node has a disk.
+// handleStoreBatch stores dead letters on this node. It rejects them if the node has no store or is leaving, or if it
+// belongs to a CLI command that runs another pipeline. An ephemeral node also rejects the cluster's dead letters while
+// some persistent node can store them.
 func (ls *Letters) handleStoreBatch(_ context.Context, batch []wireLetter) (ids []string, err error) {
-	foreign := func(w wireLetter) bool { return ls.OwnPipeline != "" && w.Letter.Pipeline != ls.OwnPipeline }
-	if ls.Store == nil || slices.ContainsFunc(batch, foreign) {
+	isOtherPipeline := func(w wireLetter) bool { return ls.OwnPipeline != "" && w.Letter.Pipeline != ls.OwnPipeline }
+	if ls.Store == nil || slices.ContainsFunc(batch, isOtherPipeline) {
 		return nil, errNoStorageNode
 	}
-	if ls.Ephemeral && ls.OwnPipeline == "" && len(ls.candidateOwners(isPersistent)) > 0 || !ls.beginWrite() {
+	if ls.Ephemeral && ls.OwnPipeline == "" && len(ls.candidateSuccessors(isPersistent)) > 0 || !ls.beginWrite() {
 		return nil, errNoStorageNode
 	}
 	defer ls.endWrite()

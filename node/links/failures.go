@@ -16,7 +16,8 @@ import (
 )
 
 const (
-	// minReportedOutage is how long a link must have been failing before status reports it.
+	// minReportedOutage is how long a link must have been failing before status reports it. It equals stream.Silence, the
+	// time after which a link that carries nothing is closed.
 	minReportedOutage = stream.Silence
 	// maxFailureGap is the longest time between two errors that count as the same outage. It exceeds one attempt plus
 	// the backoff before it.
@@ -76,7 +77,7 @@ func (op *Opener) recordFailure(l topology.Link, err error, start, now time.Time
 	}
 }
 
-// clearFailure deletes the record of a link that is no longer needed.
+// clearFailure forgets the failure of a link that is no longer needed.
 func (op *Opener) clearFailure(l topology.Link) {
 	op.mu.Lock()
 	defer op.mu.Unlock()
@@ -89,7 +90,7 @@ func (op *Opener) clearFailure(l topology.Link) {
 
 // Troubles describes the links of a role that do not work although gossip considers their peers alive. edges has the
 // stats of the role's edges. Links of lossy edges are listed separately, because the role does not wait for them.
-func (op *Opener) Troubles(pipeline, role string, edges []stream.EdgeStats) (needed, lossy []string) {
+func (op *Opener) Troubles(pipeline, role string, edges []stream.EdgeStats) (lossless, lossy []string) {
 	now := time.Now()
 	alive := make(map[topology.NodeID]bool)
 	for _, m := range op.cfg.Members() {
@@ -101,7 +102,7 @@ func (op *Opener) Troubles(pipeline, role string, edges []stream.EdgeStats) (nee
 	for l, f := range failures {
 		// Carrying lists the peers whose links are responding.
 		works := func(st stream.EdgeStats) bool { return st.Edge == l.Edge && slices.Contains(st.Carrying, l.To) }
-		list := &needed
+		list := &lossless
 		if slices.ContainsFunc(edges, func(st stream.EdgeStats) bool { return st.Edge == l.Edge && st.Lossy }) {
 			list = &lossy
 		}
@@ -112,9 +113,9 @@ func (op *Opener) Troubles(pipeline, role string, edges []stream.EdgeStats) (nee
 			*list = append(*list, fmt.Sprintf("link %s to %s carries nothing: %s", l.Edge, l.To, f.reason))
 		}
 	}
-	slices.Sort(needed)
+	slices.Sort(lossless)
 	slices.Sort(lossy)
-	return needed[:min(len(needed), maxReportedLinks)], lossy[:min(len(lossy), maxReportedLinks)]
+	return lossless[:min(len(lossless), maxReportedLinks)], lossy[:min(len(lossy), maxReportedLinks)]
 }
 
 // explainFailure describes why a link to a live peer does not work. A timeout most likely means that the network path

@@ -33,15 +33,16 @@ const (
 // Config holds what an Opener needs from its node.
 type Config struct {
 	Self    topology.Node
-	Mux     *mux.Mux
+	Mux     *mux.Mux // the node's QUIC transport
 	AddrOf  func(topology.NodeID) string
 	State   func() *consensus.State
 	Members func() []gossip.Member
 	Hooks   *stream.Hooks // for the simulator; may be nil
 	Log     *slog.Logger
 
-	// Resting reports the node's idle mode, in which it sends no heartbeats. It returns nil while the node is active, and
-	// otherwise a channel that is closed when idle mode ends. If Resting is nil, the node has no idle mode.
+	// Resting reports whether the node is in idle mode, in which it holds no records and so sends no heartbeats. It returns
+	// nil while the node is active, and otherwise a channel that is closed when idle mode ends. If Resting is nil, the node
+	// has no idle mode.
 	Resting func() <-chan struct{}
 
 	// FirstRelease reports whether a node runs release 0.1.0, which encodes records differently. A nil function means
@@ -55,7 +56,7 @@ const BugDeaf stream.Bug = "heartbeat that never fires"
 // Opener opens the links that start at this node, and tracks their failures. Its methods may be called concurrently.
 type Opener struct {
 	cfg        Config
-	generation atomic.Uint64 // counts connection attempts, so that a receiver can fence older ones
+	generation atomic.Uint64 // counts connection attempts, so that a receiver can reject an attempt older than one it has seen
 
 	mu       sync.Mutex
 	failures map[sourceRole]map[topology.Link]linkFailure // protected by mu
@@ -66,8 +67,9 @@ func New(cfg Config) *Opener {
 	return &Opener{cfg: cfg, failures: make(map[sourceRole]map[topology.Link]linkFailure)}
 }
 
-// Set manages a group of links, and the heartbeats with their peers. A node has one Set for the links of its roles, and
-// one for each injection (weir put, or a replay of dead letters). A Set must not be used concurrently.
+// Set manages a group of links, and the heartbeats with their peers. A node has one Set for the links of its roles. It
+// has another for each temporary source of records, which is a `weir put` or a replay of dead letters. A Set must not
+// be used concurrently.
 type Set struct {
 	opener     *Opener
 	group      sync.WaitGroup
@@ -95,8 +97,8 @@ func (s *Set) Open(ctx context.Context, o *stream.Outlet, l topology.Link) {
 	previous := s.links[l]
 	ml := &managedLink{drain: make(chan struct{}), done: make(chan struct{})}
 	s.links[l] = ml
-	// Tell the outlet that a link of this edge is being opened, so that it does not take the first node that connects for
-	// the role's only one.
+	// Tell the outlet that a link of this edge is being opened. Otherwise it would assume that the first node to connect
+	// is the only node of the downstream role.
 	unregister := o.Want(l.Edge)
 	s.group.Go(func() { // runs until the link is drained or ctx is done
 		defer close(ml.done)
@@ -116,7 +118,8 @@ func (s *Set) Drain(l topology.Link) {
 	}
 }
 
-// Want makes the set match want. It opens the missing links, drains all others, and updates the heartbeats.
+// Want reconciles the set with want, the links that should exist. It opens the missing links, drains all others, and
+// updates the heartbeats.
 func (s *Set) Want(ctx context.Context, o *stream.Outlet, want map[topology.Link]bool) {
 	for l := range s.links {
 		if !want[l] {
@@ -173,6 +176,7 @@ func (op *Opener) reconnectLoop(ctx context.Context, o *stream.Outlet, l topolog
 		start := time.Now()
 		err := op.connectAndServe(ctx, o, l, drain)
 		if errors.Is(err, stream.ErrDrained) {
+			// Sometimes is a coverage probe: it reports to the simulator that a rare branch was taken.
 			op.cfg.Hooks.Sometimes("a link is drained")
 			op.cfg.Log.Debug("link drained", "link", l.Edge, "peer", l.To)
 			return
@@ -186,7 +190,7 @@ func (op *Opener) reconnectLoop(ctx context.Context, o *stream.Outlet, l topolog
 		delay := backoff.Next()
 		op.recordFailure(l, err, start, time.Now())
 		if errors.Is(err, stream.ErrSilent) {
-			// Large packets may be getting lost. On loopback, this switches to smaller ones.
+			// The peer has not responded, so large packets may be getting lost. On loopback, Narrow switches to smaller ones.
 			op.cfg.Mux.Narrow(l.To, op.cfg.AddrOf(l.To))
 		}
 		op.cfg.Log.Info("link broken, trying again", "link", l.Edge, "peer", l.To, "after", delay, "err", err)
@@ -247,6 +251,7 @@ func (op *Opener) Beat(ctx context.Context, id topology.NodeID) {
 	for ctx.Err() == nil {
 		start, err := time.Now(), error(nil)
 		if _, ok := op.cfg.State().Node(id); ok {
+			// BeatUnless exchanges heartbeats until the peer is found dead, and pauses them while this node is in idle mode.
 			err = op.cfg.Mux.BeatUnless(ctx, id, op.cfg.AddrOf(id), op.cfg.Resting)
 		}
 		if time.Since(start) > maxRetryDelay {

@@ -216,9 +216,9 @@ func (out sampleWriter) writeNode(s *consensus.State, n report.Node) {
 	}
 	for pipeline, peers := range unhealthy {
 		for _, peer := range peers {
-			_, admitted := s.Node(topology.NodeID(peer.Node))
-			// The gauge is 0 once the peer has recovered or left. Times counts its ejections.
-			out.boolGauge(peerUnhealthy, admitted && !peer.Over(), id, pipeline, peer.Role, peer.Node, peer.Cause)
+			_, inRoster := s.Node(topology.NodeID(peer.Node))
+			// The gauge is 0 once the problem is over, because the peer has recovered or left. Times counts its ejections.
+			out.boolGauge(peerUnhealthy, inRoster && !peer.Over(), id, pipeline, peer.Role, peer.Node, peer.Cause)
 			out.counter(peerEjections, float64(peer.Times), id, pipeline, peer.Role, peer.Node)
 		}
 	}

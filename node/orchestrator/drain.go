@@ -11,11 +11,12 @@ import (
 
 // finishDraining completes the removal of roles and edges. When a pipeline is removed, or a new version drops some of
 // its roles or edges, these are first only marked as leaving, and keep running so that in-flight records are not lost.
-// Once every node involved has seen the change and reports nothing in flight, finishDraining proposes Settle, which
-// deletes them.
+// Once every node involved has seen the change and reports nothing in flight, finishDraining proposes the command
+// Settle, which deletes them.
 func (o *Orchestrator) finishDraining(ctx context.Context) {
-	s := o.cfg.Ledger.State() // Ledger is the Raft log.
-	// Keep the pipelines that are being removed, or that have leaving roles or edges.
+	// Here, Ledger is the Raft log, and not a read history.
+	s := o.cfg.Ledger.State()
+	// Select the pipelines for which Ends is true: those that are being removed, or that have leaving roles or edges.
 	draining := slices.DeleteFunc(slices.Clone(s.Pipelines), func(p consensus.Pipeline) bool { return !p.Ends() })
 	if len(draining) == 0 {
 		return
@@ -28,7 +29,7 @@ func (o *Orchestrator) finishDraining(ctx context.Context) {
 	reports := o.cfg.Reports(ctx, slices.Compact(ids))
 	for _, p := range draining {
 		fresh, complete := reportsAtEpoch(reports, nodesWithRecords(s, p), s.Epoch)
-		// A removed pipeline must also have delivered the callbacks of its ended jobs.
+		// A removed pipeline must also have delivered the HTTP callbacks of its ended jobs.
 		if !complete || !isDrained(p, fresh) || p.Removed && p.Jobs.AwaitsCallbacks() {
 			continue
 		}
@@ -41,8 +42,11 @@ func (o *Orchestrator) finishDraining(ctx context.Context) {
 }
 
 // nodesWithRecords returns the nodes that may hold records of p. In general that is every node, because any node can
-// accept a `weir put`. But a pipeline that a CLI command runs from its temporary node, p.Owner, does not wait for the
-// temporary nodes of other commands: in a busy cluster, one of those is always starting or has just gone.
+// accept records from `weir put`.
+//
+// The exception concerns client nodes, the temporary nodes with which commands such as `weir run --join` join the
+// cluster. A pipeline that belongs to such a node, p.Owner, does not wait for the client nodes of other commands: in a
+// busy cluster, one of those is always starting or has just gone.
 func nodesWithRecords(s *consensus.State, p consensus.Pipeline) (ids []topology.NodeID) {
 	graph := p.Whole() // includes the leaving roles and edges
 	for _, n := range s.Roster {
@@ -81,7 +85,7 @@ func isDrained(p consensus.Pipeline, reports []report.Node) bool {
 			if _, has := graph.Role(role.Role); role.Pipeline != p.Name || !has { // A role that has been deleted may still be reported.
 				continue
 			}
-			// A leaving tap must have finished reading, with all its records acked.
+			// A leaving tap must be Over, which means that it has finished reading and all its records are acked.
 			if role.Tap && p.Leaves(role.Role) && !role.Over {
 				return false
 			}

@@ -18,14 +18,14 @@ const ephemeralTimeout = time.Minute
 type ephemeralNode struct {
 	boot         uint64    // its incarnation number
 	lastSeenAt   time.Time // when it was last in the roster, or when this leader first learned of it
-	declaredLost bool      // tracked here because the log lists only the most recently lost nodes
+	declaredLost bool      // tracked here because the log remembers only a limited number of lost nodes
 }
 
 // expireEphemeralNodes declares ephemeral nodes lost once they have been absent for ephemeralTimeout. An ephemeral
 // node, such as a spot instance, may disappear for good. Other nodes are expected to return, so the cluster waits for
-// the data on them until an operator evicts them.
+// the data on them until an administrator evicts them.
 func (o *Orchestrator) expireEphemeralNodes(ctx context.Context, members map[topology.NodeID]memberInfo, now time.Time) {
-	s := o.cfg.Ledger.State() // Ledger is the Raft log.
+	s := o.cfg.Ledger.State() // cfg.Ledger is the Raft log here, not a read history, and cfg.Log is the logger.
 	o.trackEphemeralNodes(s, members, now)
 	for id, e := range o.ephemerals {
 		m, inGossip := members[id]
@@ -88,7 +88,8 @@ func (o *Orchestrator) declareLost(ctx context.Context, s *consensus.State, id t
 func LostWith(p consensus.Pipeline, id topology.NodeID) string {
 	for _, c := range p.Claims {
 		r, _ := p.Role(c.Role)
-		// A whole-input role claims its spool on each node as a partition. A role that has shards uses no spool.
+		// A whole-input role claims its spool on each node as a partition. Such a claim is local to its holder, unlike a
+		// Shared one, which any node of the role could take over. A role that has shards uses no spool.
 		if c.Holder == id && r.Kind == topology.KindWhole && !c.Shared && !c.Done && p.Failed == nil && len(p.ShardsOf(c.Role)) == 0 {
 			return fmt.Sprintf("role %s: node %s was evicted, and the lines that it held are lost: weir apply starts the run again", c.Role, id)
 		}

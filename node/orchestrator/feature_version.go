@@ -16,8 +16,8 @@ import (
 // on any node. The feature version, State.Rules, determines which commands the log may contain. Once it is raised,
 // older releases can no longer take part.
 //
-// skipUnseen ignores the nodes that the log lists but whose current incarnation gossip has not seen, and the voters
-// that gossip does not know.
+// Nodes announce their version by gossip, so it is unknown for a voter that gossip has not seen, and for a node of the
+// roster whose current incarnation it has not seen. If skipUnseen is set, such nodes are assumed to support the version.
 func AllKnow(version int, s *consensus.State, members []gossip.Member, skipUnseen bool) bool {
 	seen := clusterMembers(members, s.LogID)
 	for _, n := range s.Roster {
@@ -58,9 +58,11 @@ func CheckRelease(p topology.Pipeline, s *consensus.State, members []gossip.Memb
 
 // targetFeatureVersion returns the feature version that the cluster should have.
 //
-// A pipeline that accepts jobs needs RulesQueue. Its first job would raise the version too, but by then a voter may be
-// dead and no node may remember its release. Pipelines whose jobs would crowd each other out need the newest version,
-// which reserves capacity for each of them.
+// A pipeline that accepts jobs needs RulesQueue, so the version is raised as soon as the pipeline exists. Waiting for
+// its first job could be too late: a voter may be dead by then, with no node remembering which version it supports.
+//
+// If the jobs of one pipeline use up the space that others need, the cluster needs the newest version, which reserves
+// space for each pipeline.
 func targetFeatureVersion(s *consensus.State, members map[topology.NodeID]memberInfo) int {
 	takesJobs := func(p consensus.Pipeline) bool { return jobs.HasJobTap(p.Pipeline) }
 	switch {

@@ -15,11 +15,12 @@ func (o *Orchestrator) isAwaitingGroup(now time.Time) bool {
 	return o.cfg.Together > 0 && now.Sub(o.startedAt) < groupStartTimeout
 }
 
-// admissionBaseline returns the members that nodesToAdmit compares with: a node is added to the roster only if it is
-// unchanged from this baseline. Normally these are the members in the orchestrator's previous reconciliation round.
+// admissionBaseline returns the members against which new nodes are checked. The orchestrator periodically compares the
+// members with the roster, and adds a node only if its entry is unchanged from this baseline. Normally the baseline is
+// the members at the previous comparison, so a node must be seen twice.
 //
-// While a group is starting, the baseline is nil, which admits no other node, until the last one has appeared. Then it
-// is the current members, which admits all immediately. No record thus flows before every node has found the cluster.
+// While a group is starting, the baseline is nil until the last node has appeared, so no other node is added. Then it is
+// the current members, so all are added immediately. No record thus flows before every node has found the cluster.
 func (o *Orchestrator) admissionBaseline(members map[topology.NodeID]memberInfo, now time.Time) map[topology.NodeID]memberInfo {
 	switch {
 	case !o.isAwaitingGroup(now):

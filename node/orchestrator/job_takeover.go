@@ -29,6 +29,7 @@ func (o *Orchestrator) takeOverJobs(ctx context.Context, members map[topology.No
 	}
 	o.jobTakeoverTerm = s.Term
 	prevLeader := s.Recent[len(s.Recent)-2].Leader
+	// s.Votes reports whether a node is a voter.
 	if prevLeader == o.cfg.Self || !s.Votes(prevLeader) {
 		return
 	}
@@ -37,7 +38,8 @@ func (o *Orchestrator) takeOverJobs(ctx context.Context, members map[topology.No
 	}
 	deadline := time.Now().Add(prevLeaderTimeout + o.cfg.Slack()) // Slack is extra time while this machine is overloaded.
 	for _, p := range s.Pipelines {
-		// Plan as if the previous leader had been down long enough, and keep only the job partitions that it held.
+		// Plan the claims as if the previous leader had been down for jobsTakeoverDelay, after which its job partitions move to
+		// another node. Then keep only the claims for the job partitions that it held.
 		claims := planAssignments(s, p, alive, func(topology.NodeID) time.Duration { return jobsTakeoverDelay })
 		claims = slices.DeleteFunc(claims, func(c consensus.Claim) bool {
 			role, _ := p.Role(c.Role)
@@ -53,7 +55,7 @@ func (o *Orchestrator) takeOverJobs(ctx context.Context, members map[topology.No
 // respondsBy reports whether a voter has just responded to this leader's raft RPCs, or does so before the deadline.
 func (o *Orchestrator) respondsBy(ctx context.Context, id topology.NodeID, deadline time.Time) bool {
 	for {
-		// Answered returns the time of the voter's last response.
+		// Electorate manages the voters, and its method Answered returns the time of a voter's last response.
 		if respondedAt, _ := o.cfg.Electorate.Answered(id); time.Since(respondedAt) < voterResponseTimeout {
 			return true
 		}

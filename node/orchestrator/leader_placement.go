@@ -35,9 +35,9 @@ const (
 	// stepDownExclusionPeriod is how long a leader that stepped down because of a slow disk or a stall is not given the
 	// leadership again.
 	stepDownExclusionPeriod = 10 * time.Minute
-	// maxVoteCandidates is the most nodes that one round considers as a new voter. Each candidate costs a voter
-	// selection over the entire roster.
-	maxVoteCandidates = 8
+	// maxNewVoterCandidates is the most nodes that one placement attempt considers as a new voter. Each candidate costs a
+	// voter selection over the entire roster.
+	maxNewVoterCandidates = 8
 )
 
 // lossImpact ranks how badly the failure of a node disrupts the flow of records. Lower is better.
@@ -76,7 +76,7 @@ func lossImpactOf(s *consensus.State, id topology.NodeID) lossImpact {
 			switch {
 			case !slices.ContainsFunc(s.Roster, isPeer):
 				return impactStopsRole
-			case r.Kind == topology.KindTap && !r.Shared && r.Jobs == nil: // Each node reads its own local input.
+			case r.Kind == topology.KindTap && !r.Shared && r.Jobs == nil: // Without Shared, each node reads its own local input.
 				impact = max(impact, impactStopsPartitions)
 			// The role reads partitions (a tap or a whole-input role), assembles records, or receives a keyed edge.
 			case r.Kind.Reads(), r.Gather != "", slices.ContainsFunc(p.Keys, isKeyedInput):
@@ -94,7 +94,7 @@ func betterLeaders(s *consensus.State, self topology.NodeID, available func(topo
 	if own == impactNone {
 		return nil, nil
 	}
-	// A cluster with a single voter keeps it: moving the vote to another node would add a second point of failure.
+	// A cluster with a single voter keeps it: making another node the voter would add a second point of failure.
 	needsNewVoter := len(s.Voters) > 1 && !slices.ContainsFunc(s.Voters, func(id topology.NodeID) bool {
 		return !available(id) || lossImpactOf(s, id) != impactStopsRole
 	})
@@ -127,12 +127,13 @@ func betterLeaders(s *consensus.State, self topology.NodeID, available func(topo
 // nextPlacement returns the next step of leader placement: a leadership transfer, or one additional voter. The change
 // is empty if there is no better leader.
 func (o *Orchestrator) nextPlacement(s *consensus.State, members map[topology.NodeID]memberInfo, now time.Time) consensus.Change {
+	// storeLost has the nodes that have lost their stored Raft state.
 	alive, _, storeLost, unresponsive := o.classifyNodes(s, members, now)
 	available := func(id topology.NodeID) bool {
 		return alive[id] && !unresponsive[id] && !steppedDownRecently(s, id, now)
 	}
 	voters, nonVoters := betterLeaders(s, o.cfg.Self, available)
-	for _, id := range nonVoters[:min(len(nonVoters), maxVoteCandidates)] {
+	for _, id := range nonVoters[:min(len(nonVoters), maxNewVoterCandidates)] {
 		if members[id].featureVersion <= consensus.RulesQueue { // RulesQueue is the feature version of release 0.4.0.
 			continue // a leader of release 0.4.0 selects voters by other criteria, and could undo the change
 		}
@@ -175,7 +176,7 @@ func (o *Orchestrator) placeLeader(ctx context.Context, s *consensus.State, memb
 	reports := o.cfg.Reports(ctx, targets)
 	isUnsuitable := func(id topology.NodeID) bool {
 		r, responded := reports[id]
-		return !responded || r.Draining || r.LogWrite >= health.SlowWriteThreshold
+		return !responded || r.Draining || r.LogWrite >= health.SlowWriteThreshold // LogWrite is the latency of writes to the Raft log.
 	}
 	c.Add, c.Transfer = slices.DeleteFunc(c.Add, isUnsuitable), slices.DeleteFunc(c.Transfer, isUnsuitable)
 	if now.Sub(o.nextPlacementAt) > placementResetDelay {

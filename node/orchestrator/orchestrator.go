@@ -1,16 +1,18 @@
 // Package orchestrator makes the cluster-wide decisions on the Raft leader, like the controller of a Kafka cluster.
 // Programs that use weir do not need this package.
 //
-// In each round, the leader compares the replicated State with what gossip and the nodes report, and proposes commands
-// to reconcile the two. It:
+// The leader runs a loop, each pass of which is called a round. It compares the replicated State with what gossip and
+// the nodes report, and proposes commands to reconcile the two. It:
 //
 //   - keeps the roster, the log's list of nodes, in step with gossip, and chooses the voters (this file);
 //   - decides whether a voter that has stopped keeps its vote (voters_stopped.go);
-//   - moves the leadership away from nodes that the flow of records depends on (leader_placement.go);
-//   - assigns shared partitions (partitions_assign.go) and shards (shards_placement.go) to nodes;
+//   - moves the leadership away from nodes that the flow of records depends on, which is called leader placement
+//     (leader_placement.go);
+//   - assigns shared partitions, those that any node of a tap can read, to nodes (partitions_assign.go);
+//   - assigns shards to nodes (shards_placement.go);
 //   - removes the roles and edges that a new version of a pipeline lacks, once they have drained (drain.go);
 //   - starts and ends scheduled runs (schedule.go);
-//   - removes the pipelines whose owning command has gone (pipeline_owner.go);
+//   - removes an owned pipeline, one that exists only for a CLI command, once that command has gone (pipeline_owner.go);
 //   - declares absent ephemeral nodes lost (ephemeral.go);
 //   - raises the cluster's feature version (feature_version.go).
 //
@@ -96,8 +98,9 @@ type Config struct {
 	// Places returns the zone and machine of each node, over which voters and shard replicas are spread. If it is nil,
 	// all nodes are treated alike.
 	Places func() map[topology.NodeID]topology.Place
-	// Together is the group size: the number of nodes that are launched at the same time, including this one, or 0 if
-	// unknown. It requires MembersChanged, which returns a channel that is closed on the next membership change.
+	// Together is the size of this node's launch group: the number of nodes that one command starts at the same time,
+	// including this one, or 0 if unknown. The leader admits such a group all at once. Together requires MembersChanged,
+	// which returns a channel that is closed on the next membership change.
 	Together       int
 	MembersChanged func() <-chan struct{}
 }
@@ -116,19 +119,21 @@ type Orchestrator struct {
 	promotionFailedAt map[topology.NodeID]time.Time  // when a node last failed to become a voter
 	holderDownSince   map[topology.NodeID]time.Time  // since when the holder of a shared partition has been unreachable
 	problemSince      map[pipelineProblem]time.Time  // since when a CLI command's pipeline has been ownerless or unable to start
-	offerWaitSince    map[pendingOffer]time.Time     // since when the leader has waited for a node's offer to host shards
-	membersChangedAt  time.Time                      // when gossip or the roster last changed
-	stableWaitSince   time.Time                      // when the wait for stable membership started
-	prevEpoch         uint64                         // State.Epoch in the previous round
+	// offerWaitSince is since when the leader has waited for each offer. An offer is the log entry by which a node states
+	// that it can run a role and host its shards.
+	offerWaitSince   map[pendingOffer]time.Time
+	membersChangedAt time.Time // when gossip or the roster last changed
+	stableWaitSince  time.Time // when the wait for stable membership started
+	prevEpoch        uint64    // State.Epoch in the previous round
 
-	ephemerals map[topology.NodeID]ephemeralNode // see ephemeral.go
+	ephemerals map[topology.NodeID]ephemeralNode // what the leader knows of each ephemeral node, to decide when it is lost
 
 	// Leader placement does nothing before nextPlacementAt. Both fields are kept across terms, so that they limit the
 	// rate of elections.
 	nextPlacementAt  time.Time
 	placementBackoff wait.Backoff
 
-	jobTakeoverTerm uint64 // the last term in which takeOverJobs has run
+	jobTakeoverTerm uint64 // the last Raft term in which this node reassigned the previous leader's job partitions
 
 	runReports   report.History // reports from the nodes of scheduled runs
 	runsPolledAt time.Time      // when the nodes of all scheduled runs were last polled
@@ -178,7 +183,7 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 			}
 		}
 		membersChanged = nil
-		if o.isAwaitingGroup(time.Now()) {
+		if o.isAwaitingGroup(time.Now()) { // the other nodes of the launch group may still be starting
 			membersChanged = o.cfg.MembersChanged()
 		}
 		if o.cfg.Ledger.IsLeader() {
@@ -207,7 +212,8 @@ func (o *Orchestrator) reconcile(ctx context.Context, now time.Time) {
 	}
 	s := o.cfg.Ledger.State()
 	members := clusterMembers(o.cfg.Members.Members(), s.LogID)
-	o.takeOverJobs(ctx, members)
+	o.takeOverJobs(ctx, members) // reassigns the job partitions that the previous leader was reading, if it does not respond
+	// The baseline is normally the members of the previous round. It differs while a launch group is starting.
 	toAdmit := nodesToAdmit(s, members, o.admissionBaseline(members, now), o.cfg.Self)
 	if len(toAdmit) > 0 || o.prevMembers != nil && (s.Epoch != o.prevEpoch || !maps.EqualFunc(members, o.prevMembers, sameMember)) {
 		o.membersChangedAt = now
@@ -356,6 +362,7 @@ func (o *Orchestrator) classifyNodes(s *consensus.State, members map[topology.No
 		case departed:
 			left[id] = true
 		case m.state == gossip.StateAlive || now.Sub(o.probedAliveAt[id]) < probeValidity:
+			// A client node is the temporary node of a CLI command. It will soon be gone, so it is never made a voter.
 			alive[id] = s.Votes(id) || now.Sub(o.promotionFailedAt[id]) >= probeValidity && !isClientNode(s, id)
 		}
 	}

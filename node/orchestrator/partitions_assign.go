@@ -11,9 +11,9 @@ import (
 	"weir/topology"
 )
 
-// defaultTakeoverDelay is how long the node that reads a shared partition, its holder, may be unreachable before the
-// partition is reassigned, unless the role sets `takeover`. A node that is alive but cut off stops reading 6 s after its
-// last contact with a leader.
+// defaultTakeoverDelay is how long the node that reads a partition, its holder, may be unreachable before the partition
+// is reassigned to another node, unless the role sets `takeover`. A node that is alive but cut off stops reading 6 s
+// after its last contact with a leader.
 const defaultTakeoverDelay = 10 * time.Second
 
 // jobsTakeoverDelay replaces defaultTakeoverDelay for `tap: jobs`, where clients are waiting. It is safe even if the
@@ -25,10 +25,11 @@ const jobsTakeoverDelay = time.Second
 // coordinator. A shared partition is a part of a tap's input that any node of the tap's role can read. It is assigned
 // through a claim in the log, which names the holder and acts as a fencing token.
 //
-// Before that, it retires the node-local partitions that no node can read any more.
+// Before that, it retires, that is, stops waiting for, the partitions that only a node which was declared lost could read.
 func (o *Orchestrator) assignPartitions(ctx context.Context, members map[topology.NodeID]memberInfo, now time.Time) {
 	o.retirePartitions(ctx, members)
-	s := o.cfg.Ledger.State() // Ledger is the Raft log.
+	s := o.cfg.Ledger.State() // This Ledger is the Raft log, not a read history.
+	// A node is alive if gossip says so, or if it has recently responded to a direct ping from the orchestrator.
 	alive := func(id topology.NodeID) bool {
 		return id == o.cfg.Self || members[id].state == gossip.StateAlive || now.Sub(o.probedAliveAt[id]) < probeValidity
 	}

@@ -9,9 +9,9 @@ import (
 	"weir/topology"
 )
 
-// retirePartitions retires the partitions of a tap's input that were local to a node that has been declared lost, such
-// as files on its disk. No other node can read them, so their claims, the log's records of who reads them, move to the
-// pipeline's list of retired claims. That requires the newest feature version, so nothing is retired while any node
+// retirePartitions stops pipelines from waiting for input that was local to a node that has been declared lost, such as
+// files on its disk. No other node can read those partitions, so it retires them: their claims move from the pipeline's
+// active claims to a separate list. That requires the newest feature version (Rules), so nothing is retired while any node
 // runs an older release.
 func (o *Orchestrator) retirePartitions(ctx context.Context, members map[topology.NodeID]memberInfo) {
 	s := o.cfg.Ledger.State() // Ledger is the Raft log.
@@ -33,14 +33,15 @@ func (o *Orchestrator) retirePartitions(ctx context.Context, members map[topolog
 	}
 }
 
-// claimsToRetire returns the claims on the local input of nodes that have been declared lost. A pipeline that a CLI
-// command runs, which has an Owner, keeps such claims, because the command must not succeed with only part of its input.
+// claimsToRetire returns the claims on the local input of nodes that have been declared lost. If p.Owner is set, a CLI
+// command has started the pipeline and waits for it. Such a pipeline keeps those claims, because the command must not
+// succeed with only part of its input.
 func claimsToRetire(s *consensus.State, p consensus.Pipeline) (claims []consensus.Claim) {
 	if p.Owner != "" {
 		return nil
 	}
 	for _, c := range p.Claims {
-		// Skip partitions that other nodes can read, and those whose node has not been declared lost.
+		// Shared means that other nodes can read the partition too. Orphaned means that the claim's node was declared lost.
 		if c.Shared || !s.Orphaned(c) {
 			continue
 		}

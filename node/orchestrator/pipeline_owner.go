@@ -49,6 +49,7 @@ func (o *Orchestrator) checkOwnedPipelines(ctx context.Context, members map[topo
 		// An owner that is draining has left the roster, but is still working.
 		m, known := members[p.Owner]
 		absent := !known || m.state != gossip.StateAlive
+		// Remove the pipeline immediately if gossip or the log shows that the owner has left, and otherwise after ownerGrace.
 		if absent && (m.state == gossip.StateLeft || s.HasLeft(p.Owner, m.node.Boot) || problemAge(pipelineProblem{p.Created, false}) >= ownerGrace) {
 			o.removeOwnerlessPipeline(ctx, p, m)
 		}
@@ -66,11 +67,11 @@ type pipelineProblem struct {
 func (o *Orchestrator) removeOwnerlessPipeline(ctx context.Context, p consensus.Pipeline, owner memberInfo) {
 	var err error
 	if owner.state != gossip.StateLeft {
-		err = o.cfg.Ledger.Propose(ctx, consensus.GiveUp(p.Owner, owner.node.Boot))
+		err = o.cfg.Ledger.Propose(ctx, consensus.GiveUp(p.Owner, owner.node.Boot)) // GiveUp declares this incarnation of the node lost.
 	}
 	cmd := consensus.Remove(p.Name, p.Version)
-	// The pipeline is already being removed, and is waiting for in-flight records whose sinks are gone with the owner.
-	// Settle deletes it without waiting further.
+	// Removed means that an earlier removal is still waiting for in-flight records, whose sinks are gone with the owner.
+	// The command Settle deletes the pipeline without waiting further.
 	if p.Removed {
 		cmd = consensus.Settle(p.Name, p.Version)
 	}
@@ -95,9 +96,10 @@ func (o *Orchestrator) unstartableReason(ctx context.Context, s *consensus.State
 		// A role that already has partitions or shards has started somewhere.
 		canRun := len(p.Partitions(r.Name)) > 0 || len(p.ShardsOf(r.Name)) > 0
 		for _, n := range s.Roster {
-			// Consider the nodes that agree to run shipped commands, and have all tags that the role requires.
+			// Consider the nodes that agree to run shipped commands (TagExec), and lack none of the tags that the role requires.
 			if slices.Contains(n.Tags, topology.TagExec) && r.Lacks(n) == "" {
 				ids = append(ids, n.ID)
+				// A node that serves the role shows that it can start, except for a whole-input role.
 				canRun = canRun || r.Kind != topology.KindWhole && p.ServedBy(n, r.Name)
 			}
 		}

@@ -9,13 +9,14 @@ import (
 	"weir/topology"
 )
 
-// Steps returns a progress counter: the number of rounds, proposals, report fetches and voter changes that the
-// orchestrator has started. If the counter stalls on a leader, the orchestrator is stuck, and package consensus makes
-// the leader step down. Steps is safe for concurrent use.
+// Steps returns a progress counter. The orchestrator runs a reconciliation loop, and the counter is the number of loop
+// iterations, Raft proposals, fetches of the nodes' status reports and voter changes that it has started. If the counter
+// stalls on a leader, the orchestrator is stuck, and package consensus makes the leader step down. Steps is safe for
+// concurrent use.
 func (o *Orchestrator) Steps() uint64 { return o.progress.Load() }
 
 // installProgressCounters wraps the dependencies in the config so that each proposal and each fetch of reports counts
-// as progress. Counting only reconciliation rounds would not do, because one round can contain any number of these.
+// as progress. Counting only loop iterations would not do, because one iteration can contain any number of these.
 func (o *Orchestrator) installProgressCounters() {
 	o.cfg.Ledger = proposalCountingLog{o.cfg.Ledger, &o.progress}
 	reports := o.cfg.Reports
@@ -25,7 +26,7 @@ func (o *Orchestrator) installProgressCounters() {
 	}
 }
 
-// proposalCountingLog wraps the Raft log, Ledger, to count each proposal as progress.
+// proposalCountingLog counts each proposal as progress. In this package, Ledger is the interface to the Raft log.
 type proposalCountingLog struct {
 	Ledger
 	progress *atomic.Uint64

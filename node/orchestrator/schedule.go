@@ -41,7 +41,7 @@ func dueCommand(p consensus.Pipeline, now time.Time) (_ consensus.Command, due b
 		return consensus.Fail(p.Name, err.Error(), 1), p.Failed == nil // exit code 1
 	case !hasNext:
 		from := max(now.UnixMilli(), p.Runs.Newest().StartedMS) // The previous leader's clock may have been ahead.
-		// Record the first start time of the new or changed schedule.
+		// Arm records the first start time of a new or changed schedule.
 		return state.Arm(p, schedule.Next(time.UnixMilli(from)).UnixMilli()), true
 	}
 	latest := schedule.Latest(time.UnixMilli(p.Runs.NextMS), now)
@@ -56,7 +56,8 @@ func (o *Orchestrator) endCompletedRuns(ctx context.Context) {
 	var toPoll []consensus.Pipeline
 	for _, p := range s.Pipelines {
 		switch {
-		case !p.Schedule.Reads() || !p.Runs.Running(): // Skip schedules that submit jobs instead of reading taps.
+		// Reads is false for a schedule that submits jobs instead of running the pipeline's taps.
+		case !p.Schedule.Reads() || !p.Runs.Running():
 		case p.Failed != nil:
 			o.proposeRunChange(ctx, state.EndRun(p, time.Now().UnixMilli(), "")) // The pipeline's failure serves as the reason.
 		case pollAll || !slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool { return !c.Done }):
@@ -85,7 +86,8 @@ func (o *Orchestrator) finishRun(ctx context.Context, name string) {
 	s := o.cfg.Ledger.State()
 	p, _ := s.Pipeline(name)
 	if reports := o.fetchRunReports(ctx, s, p); reports.RunFinished(s, p) {
-		// The run fails if it has skipped any input, such as unreadable files. Otherwise the result is zero.
+		// A run fails if it has skipped any input, such as unreadable files. RunLacks returns the reason and the exit code for
+		// that, or zero values if nothing was skipped.
 		skippedInput := reports.RunLacks(s, p)
 		c := state.EndRun(p, time.Now().UnixMilli(), skippedInput.Reason)
 		c.Run.ExitCode = skippedInput.ExitCode
@@ -93,7 +95,8 @@ func (o *Orchestrator) finishRun(ctx context.Context, name string) {
 	}
 }
 
-// fetchRunReports fetches the status reports of all nodes that take part in the given pipelines.
+// fetchRunReports fetches the status reports of all nodes that take part in the given pipelines. A report.Survey is
+// such a set of reports.
 func (o *Orchestrator) fetchRunReports(ctx context.Context, s *consensus.State, pipelines ...consensus.Pipeline) report.Survey {
 	var ids []topology.NodeID
 	for _, n := range s.Roster {

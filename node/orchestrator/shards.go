@@ -12,16 +12,16 @@ import (
 
 const (
 	// initialPlacementTimeout is how long new shards wait for all the nodes that their role expects. Nodes that come
-	// later get their share through rebalancing.
+	// later get shards through rebalancing.
 	initialPlacementTimeout = 3 * time.Second
-	// hostOfferTimeout is how long a restarted node keeps its replicas without offering again to host them.
+	// hostOfferTimeout is how long a restarted node keeps its replicas without a new offer. An offer is the log entry by
+	// which a node states that it can run a role and host its shards.
 	hostOfferTimeout = 5 * time.Second
 )
 
-// pendingOffer identifies an offer that the leader is waiting for. An offer is the log entry by which a node states
-// that it can run a role and host its shards.
+// pendingOffer identifies an offer that the leader is waiting for.
 type pendingOffer struct {
-	shardSetID uint64          // identifies the role's shards by their creation, consensus.Shard.Born
+	shardSetID uint64          // identifies the role's shards by the log index at which they were created
 	node       topology.NodeID // "" stands for all the nodes that the role expects
 }
 
@@ -35,7 +35,8 @@ func (o *Orchestrator) reconcileShards(ctx context.Context, now time.Time) {
 		return now.Sub(o.offerWaitSince[offer]) - o.cfg.Slack() // Slack is extra time while this machine is overloaded.
 	}
 	responds := o.newCachingProber(ctx)
-	// Visit every pipeline that can have shards, including the response cache. Ledger is the Raft log.
+	// Visit every pipeline that can have shards. That includes the response cache, which is stored like a pipeline. In
+	// this package, cfg.Ledger is the Raft log, and cfg.Places returns the zone and machine of each node.
 	for _, p := range o.cfg.Ledger.State().Sharded() {
 		for _, shard := range p.Shards {
 			// Shard 0 stands for its role, so that each role is planned once.
@@ -60,7 +61,8 @@ func (o *Orchestrator) reconcileShards(ctx context.Context, now time.Time) {
 	}
 }
 
-// placeNewShards places new shards between two rounds, so that a short run does not have to wait for the next round.
+// placeNewShards assigns owners to new shards immediately, so that a short run does not have to wait for the
+// orchestrator's next periodic reconciliation.
 func (o *Orchestrator) placeNewShards(ctx context.Context) {
 	for _, p := range o.cfg.Ledger.State().Sharded() {
 		if slices.ContainsFunc(p.Shards, func(sh consensus.Shard) bool { return sh.Owner.Node == "" }) && o.cfg.Ledger.IsLeader() {
@@ -77,7 +79,7 @@ func (o *Orchestrator) newCachingProber(ctx context.Context) func(topology.NodeI
 		if _, probed := results[id]; !probed {
 			ctx, cancel := context.WithTimeout(ctx, ProbeWait+o.cfg.Slack())
 			defer cancel()
-			o.progress.Add(1)
+			o.progress.Add(1) // shows that the leader is not stalled, so that it does not step down
 			results[id] = o.cfg.Ledger.Probe(ctx, id) == nil
 		}
 		return results[id]

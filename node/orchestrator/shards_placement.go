@@ -9,12 +9,13 @@ import (
 	"weir/topology"
 )
 
-// shardPlanner decides which nodes should hold the shards of one stateful role, in one round of the orchestrator. It
-// does no I/O of its own.
+// shardPlanner decides which nodes should hold the shards of one stateful role. It does no I/O of its own. The
+// orchestrator runs it in each iteration of its loop, and proposes the resulting changes to the Raft log.
 //
 // Each shard has an owner, which serves it, and usually a backup, which has everything that the owner has committed. It
 // may also have a candidate, a node that is still copying the state. A node becomes eligible for shards by recording an
-// offer in the log, which states that it can run the role. Moving a shard takes several rounds:
+// offer in the log, which states that it can run the role. Such a node is a host of the role, and Pipeline.Host returns
+// its offer. Moving a shard takes several iterations:
 //
 //  1. ShardCopy makes the target the candidate.
 //  2. When the copy is complete, the owner reports it, and the candidate becomes the backup.
@@ -27,8 +28,9 @@ type shardPlanner struct {
 	role      string
 	locations map[topology.NodeID]topology.Place
 	waitedFor func(pendingOffer) time.Duration // how long the leader has been waiting for an offer
-	// responds probes a node. It is called before a shard is reduced to a single replica: nodes that die together are
-	// evicted one by one, and either of them may be the one that returns.
+	// responds probes a node. Before a shard drops one of its two replicas, the planner checks that the other responds.
+	// Nodes that die together are evicted one by one, so the one still in the roster may be dead too, and the evicted one
+	// may be the one that returns.
 	responds func(topology.NodeID) bool
 
 	// countLoad sets the remaining fields.
@@ -95,10 +97,12 @@ func (pl *shardPlanner) countLoad() {
 }
 
 // nextChange returns the most urgent change for a shard, and the node that it applies to. An empty node ID means that
-// there is nothing to do. Until its first owner has created a store for it, a shard can be placed freely, by ShardPlace.
+// there is nothing to do. Besides ShardCopy and ShardSwap, the changes are:
 //
-// ShardDrop removes a failed backup or candidate. ShardLost removes a replica without marking its node as failed, and
-// the backup succeeds an owner that is removed this way.
+//   - ShardPlace sets the owner. It is possible only until an owner has created a store for the shard.
+//   - ShardDrop removes a backup or candidate, and marks its node as failed.
+//   - ShardLost removes a replica without marking its node as failed. If that replica is the owner, the backup succeeds
+//     it. Despite the name, the shard itself is lost (sh.Lost) only if no replica remains.
 func (pl *shardPlanner) nextChange(sh consensus.Shard) (consensus.ShardChangeKind, topology.NodeID) {
 	owner, backup := sh.Owner.Node, sh.Backup.Node
 	hasStore, ownerStays := sh.Owner.Store != 0, pl.mayKeepReplica(sh, owner)
@@ -110,7 +114,8 @@ func (pl *shardPlanner) nextChange(sh consensus.Shard) (consensus.ShardChangeKin
 		}
 	case pl.pipeline.Failed != nil: // The nodes of a failed pipeline do not copy state.
 	case !hasStore:
-		// The first placement waits for all nodes of the role, up to a timeout. sh.Born identifies the role's set of shards.
+		// The first placement waits for the offers of all nodes of the role, up to a timeout. sh.Born, the log index at which
+		// the role's shards were created, serves as their ID.
 		if !ownerStays && (owner != "" || pl.allHostsOffered() || pl.waitedFor(pendingOffer{shardSetID: sh.Born}) >= initialPlacementTimeout) {
 			return consensus.ShardPlace, pl.bestOwner(pl.eligible)
 		}
@@ -135,8 +140,8 @@ func (pl *shardPlanner) nextChange(sh consensus.Shard) (consensus.ShardChangeKin
 // log's list of nodes. If the shard has no backup, its pipeline then fails.
 func (pl *shardPlanner) shouldAbandonOwner(sh consensus.Shard) bool {
 	backup := sh.Backup.Node
-	// The shard's input has ended and all its output is acked. Leave the pipeline finished, unless the backup can take over
-	// and finish it again.
+	// Emitted means that the shard's input has ended and all its output is acked. Leave the pipeline finished, unless the
+	// backup can take over and finish it again.
 	if pl.pipeline.Emitted(sh) {
 		return slices.Contains(pl.eligible, backup) && pl.responds(backup)
 	}

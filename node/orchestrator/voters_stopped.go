@@ -16,8 +16,8 @@ import (
 // The number of voters shrinks only in these cases:
 //
 //  1. The stopped voter has no data directory, so it cannot return with its raft state.
-//  2. A voter is leaving, and the remaining nodes would not be a majority of the voters. It waits while voters are
-//     removed until they are. A crash at that point would have cost the quorum.
+//  2. A voter is shutting down, and the remaining nodes would not be a majority of the voters. The voter delays its exit
+//     until enough voters have been removed to make them one. Had it crashed instead, the quorum would have been lost.
 //  3. Two of five voters have been stopped for stoppedVoterGracePeriod. Without them, the other three can tolerate a
 //     failure again.
 
@@ -30,14 +30,14 @@ const (
 )
 
 // votersToRemove returns the voters that are to be removed even if no node replaces them (cases 1 and 3 above). It
-// picks them from left, the set of nodes that have shut down cleanly or are doing so.
-func votersToRemove(s *consensus.State, members map[topology.NodeID]memberInfo, left map[topology.NodeID]bool,
+// picks them from stopped, the set of nodes that have shut down cleanly or are doing so.
+func votersToRemove(s *consensus.State, members map[topology.NodeID]memberInfo, stopped map[topology.NodeID]bool,
 	now time.Time) map[topology.NodeID]bool {
 	toRemove := make(map[topology.NodeID]bool)
 	var expired []topology.NodeID
 	for _, id := range s.Voters {
 		switch m := members[id]; {
-		case !left[id]:
+		case !stopped[id]:
 		case !m.node.Disk || m.node.Ephemeral():
 			toRemove[id] = true
 		case m.state != gossip.StateAlive && now.Sub(m.since) >= stoppedVoterGracePeriod:
@@ -54,16 +54,16 @@ func votersToRemove(s *consensus.State, members map[topology.NodeID]memberInfo, 
 
 // targetVoterCount returns how many voters the cluster should have, which is normally the configured number. While a
 // voter is leaving, it is capped at the largest number of which the remaining live nodes are a majority (case 2 above).
-func targetVoterCount(s *consensus.State, members map[topology.NodeID]memberInfo, alive, left map[topology.NodeID]bool, configured int) int {
+func targetVoterCount(s *consensus.State, members map[topology.NodeID]memberInfo, alive, stopped map[topology.NodeID]bool, configured int) int {
 	live, voterIsLeaving := 0, false
 	for id, isAlive := range alive {
-		if node, admitted := s.Node(id); isAlive && !left[id] && !node.Ephemeral() && (admitted || s.Votes(id)) {
+		if node, admitted := s.Node(id); isAlive && !stopped[id] && !node.Ephemeral() && (admitted || s.Votes(id)) {
 			live++
 		}
 	}
 	for _, id := range s.Voters {
 		// The voter has announced its departure, but is still running.
-		voterIsLeaving = voterIsLeaving || left[id] && members[id].state == gossip.StateAlive
+		voterIsLeaving = voterIsLeaving || stopped[id] && members[id].state == gossip.StateAlive
 	}
 	if !voterIsLeaving {
 		return configured

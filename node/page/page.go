@@ -27,11 +27,14 @@ const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
 // wideLayout and narrowLayout are the dimensions for drawing a graph, in pixels. They leave space for the statistics
-// that the page shows in the boxes and on the edges.
+// that the page shows in the boxes and on the edges. The fields are:
 //
-// Box and Port are the heights of the boxes of a role and of a port, and Row is the distance from a role to its port.
-// Char is the width of a character, Least the minimum width of a role's box, and Gutter the gap between columns or
-// levels. Down draws the edges from top to bottom.
+//   - Box and Port: the height of a role's box and of a port's box.
+//   - Row: the distance from a role to its port.
+//   - Char: the width of a character.
+//   - Least: the minimum width of a role's box.
+//   - Gutter: the gap between columns or levels.
+//   - Down: whether edges run from top to bottom.
 var (
 	wideLayout   = topology.Measures{Row: 56, Box: 60, Port: 22, Char: 7.9, Padding: 12, Least: 132, Gutter: 130, Margin: 4}
 	narrowLayout = topology.Measures{Down: true, Box: 60, Port: 22, Char: 7.9, Padding: 12, Least: 132, Gutter: 76, Margin: 4}

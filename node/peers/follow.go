@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// FollowEvery is the interval at which Follow calls new nodes, and at which Await sends an empty keep-alive response
-	// to detect a caller that has disconnected.
+	// FollowEvery is the interval of two periodic tasks. Follow starts its RPC on nodes that are new in the roster. Await
+	// sends an empty keep-alive response, to detect a caller that has disconnected.
 	FollowEvery = time.Second
 	// FollowedMax is the maximum number of values that are buffered for a slow client. Further values are dropped and
 	// counted: if Follow stopped reading instead, it would block other calls to the same peers.
@@ -23,10 +23,10 @@ const (
 
 // followBuffer holds the values received from peers until the client consumes them.
 type followBuffer[T any] struct {
-	mu     sync.Mutex
-	values []T
-	missed uint64        // values dropped since the last takeAll
-	ready  chan struct{} // capacity 1; signaled after each add
+	mu      sync.Mutex
+	values  []T
+	dropped uint64        // values dropped since the last takeAll
+	ready   chan struct{} // capacity 1; signaled after each add
 }
 
 func (f *followBuffer[T]) add(v T) {
@@ -34,18 +34,18 @@ func (f *followBuffer[T]) add(v T) {
 	if len(f.values) < FollowedMax {
 		f.values = append(f.values, v)
 	} else {
-		f.missed++
+		f.dropped++
 	}
 	f.mu.Unlock()
 	wait.Notify(f.ready)
 }
 
-func (f *followBuffer[T]) takeAll() (values []T, missed uint64) {
+func (f *followBuffer[T]) takeAll() (values []T, dropped uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	values, missed = f.values, f.missed
-	f.values, f.missed = nil, 0
-	return values, missed
+	values, dropped = f.values, f.dropped
+	f.values, f.dropped = nil, 0
+	return values, dropped
 }
 
 // Follow merges a stream of values from every node in the roster, as weir logs and weir peek need. It makes the named
@@ -75,6 +75,7 @@ func Follow[T any](ctx context.Context, ps *Peers, name string, in any, forever 
 			}
 			calling[id] = true
 			group.Go(func() { // stopped by cancel
+				// Ask makes the RPC with the request in, and passes each response, a JSON array of values, to the function.
 				err := ps.Ask(ctx, id, name, in, func(b json.RawMessage) error {
 					var vs []T
 					err := json.Unmarshal(b, &vs)
@@ -83,7 +84,7 @@ func Follow[T any](ctx context.Context, ps *Peers, name string, in any, forever 
 					}
 					return err
 				})
-				// An API error's class is recognized by its exit code. Busy means that the peer has reached its limit.
+				// Each class of API error has its own exit code, Exit. The class Busy means that the peer has reached its limit.
 				if apiErr, ok := errors.AsType[*api.Error](err); ok && apiErr.Exit == api.Busy.Exit {
 					cancel(err) // fail, or the client would silently miss all of this node's values
 					return

@@ -4,6 +4,9 @@
 //	caller → {"name": "dead/list", "in": {…}}
 //	peer   → {"out": {…}}, …, then {"error": {…}} if the call failed, then the end of the stream
 //
+// Most calls are short. Long-running calls, such as those with which Follow streams logs or records from all nodes to
+// a client, have their own connections and limits.
+//
 // A handler runs in the goroutine of its stream. AskAll and Follow start one goroutine for each peer, and wait for
 // all of them.
 //
@@ -34,7 +37,8 @@ const (
 	// maxMessageBytes limits the size of a request and of each response. The largest message carries a dead letter: a
 	// record of 64 MiB in base64, with its headers and its failure reason.
 	maxMessageBytes = topology.RecordBytesCeiling/3*4 + 1<<20
-	// maxShortCalls is how many short calls a node serves concurrently. All nodes may request its report at the same time.
+	// maxShortCalls is how many short calls a node serves concurrently. It allows for all other nodes requesting this node's
+	// status report at the same time.
 	maxShortCalls = 256
 	// AnswerWait is the timeout for a peer to send its request, and to read each response. It allows for the largest
 	// message on a slow connection.
@@ -261,7 +265,7 @@ func (ps *Peers) openStream(ctx context.Context, to topology.NodeID, name string
 	if !longRunningCalls[name] {
 		return ps.cfg.Mux.Open(ctx, to, ps.cfg.AddrOf(to), mux.KindCall)
 	}
-	c, err := ps.cfg.Mux.OpenLasting(ctx, to, ps.cfg.AddrOf(to))
+	c, err := ps.cfg.Mux.OpenLasting(ctx, to, ps.cfg.AddrOf(to)) // opens a long-running stream
 	if errors.Is(err, mux.ErrTooManyCalls) {
 		err = tooManyCallsError(to)
 	}

@@ -53,9 +53,9 @@ func withFD(f any, fn func(fd uintptr)) {
 	}
 }
 
-// maxLargePipePermits limits, across all processes of a user, both the number of Leases and the number of pipes that Grow
-// has enlarged. Together those pipes hold 24 MiB. That is well below the 64 MiB after which Linux gives tiny pipes to
-// every program of the user (pipe-user-pages-soft).
+// maxLargePipePermits is the size of two semaphores that all processes of a user share. One counts Leases, each for two
+// pipes, and the other counts the pipes that Grow has enlarged. Together those pipes hold 24 MiB. That is well below the
+// 64 MiB after which Linux gives tiny pipes to every program of the user (pipe-user-pages-soft).
 const maxLargePipePermits = 8
 
 // Lease is a permit to enlarge the stdin and stdout pipes of one child process. A nil Lease enlarges nothing, which is

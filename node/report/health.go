@@ -19,14 +19,17 @@ import (
 // takes a second or two.
 const longWriteThreshold = 3 * time.Second
 
-// unhealthyNodes returns the unhealthy ("sick") nodes of a pipeline. Each sender evaluates the nodes that it sends
-// records to, and ejects those that fail or hang: they then receive only probes. Some ejections are also recorded in
-// the Raft log. unhealthyNodes merges both sources into one entry per role and node.
+// unhealthyNodes returns the unhealthy ("sick") nodes of a pipeline. The Survey v is the result of polling all nodes:
+// v.Last has each node's latest report, and v.Answered says whether the node responded to this poll.
+//
+// Each sender evaluates the nodes that it sends records to, and reports a finding about each one that fails or hangs.
+// It ejects those nodes, which then receive only probes. Some ejections are also recorded in the Raft log.
+// unhealthyNodes merges the findings and the log into one entry per role and node.
 func (v Survey) unhealthyNodes(s *consensus.State, p consensus.Pipeline) []api.SickNode {
 	all := v.senderFindings(s, p.Name)
 	for _, e := range p.Ejected {
-		// A node that cannot start a role ejects itself, so there may be no sender that knows about it. Idle has the node's own
-		// reason. The entry is marked as resolved (Over), so that any finding from a sender takes precedence in the merge.
+		// A node that cannot start a role ejects itself, so there may be no sender that knows about it. Its report gives the
+		// reason in Idle. Setting Over marks the finding as past, so that any finding from a sender takes precedence.
 		evidence := cmp.Or(v.Last[e.Node].Idle[p.Name+"/"+e.Role], "weir logs "+e.Role+" says why")
 		all = append(all, healthreport.FromFinding(e.Role,
 			health.Finding{Node: string(e.Node), Cause: health.CauseFailing, Evidence: evidence, Over: true, Times: 1}))
@@ -70,7 +73,7 @@ func (v Survey) senderFindings(s *consensus.State, pipeline string) (all []api.S
 // are none.
 func (v Survey) describeLongWrites(s *consensus.State, pipeline string) string {
 	var texts []string
-	// v.Last has each node's latest report, which is fresh if v.Answered is set. Hung is the duration of the current write.
+	// Hung is how long the role's current write has been running.
 	for _, node := range s.Roster {
 		for _, r := range v.Last[node.ID].Roles {
 			if r.Pipeline == pipeline && r.Hung >= longWriteThreshold && v.Answered[node.ID] {
@@ -97,7 +100,7 @@ func (v Survey) SickDisks() (all []api.SickDisk) {
 func (v Survey) AwaitedDisk(s *consensus.State, p consensus.Pipeline, role string) (api.SickDisk, bool) {
 	for _, disk := range v.SickDisks() {
 		id := topology.NodeID(disk.Node)
-		owns := func(sh consensus.Shard) bool { return sh.Owner.Node == id && !p.Emitted(sh) } // and the shard has output left
+		owns := func(sh consensus.Shard) bool { return sh.Owner.Node == id && !p.Emitted(sh) } // Emitted reports that the shard has no output left to send.
 		if slices.ContainsFunc(p.ShardsOf(role), owns) || v.cachesResponses(p.Name, role) && storesResponseCache(s, p, id) {
 			return disk, true
 		}
@@ -108,7 +111,7 @@ func (v Survey) AwaitedDisk(s *consensus.State, p consensus.Pipeline, role strin
 // cachesResponses reports whether any node reports that the role uses the response cache.
 func (v Survey) cachesResponses(pipeline, role string) bool {
 	for _, r := range v.roleReports(pipeline) {
-		if r.Role == role && r.Remembers && !r.Past { // a Past report only has the counters of earlier incarnations
+		if r.Role == role && r.Remembers && !r.Past { // A Past report only has the counters of earlier incarnations of the role.
 			return true
 		}
 	}
@@ -129,7 +132,7 @@ func storesResponseCache(s *consensus.State, p consensus.Pipeline, id topology.N
 // describeCacheWaits describes the roles that have stopped making calls, because an unhealthy disk could not store the
 // responses.
 func (v Survey) describeCacheWaits(s *consensus.State, p consensus.Pipeline) (reasons []string) {
-	afterLossy := p.LossyRoles()
+	afterLossy := p.LossyRoles() // the roles downstream of a lossy edge, which hold up nothing else
 	for _, r := range p.Roles {
 		disk, waits := v.AwaitedDisk(s, p, r.Name)
 		if waits && v.cachesResponses(p.Name, r.Name) && !afterLossy[r.Name] {

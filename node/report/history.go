@@ -11,7 +11,7 @@ import (
 )
 
 // History caches the last report of each node, so that the totals in `weir status` do not drop when a node dies or
-// restarts. The zero value is empty and ready to use. Keep may be called concurrently.
+// restarts. The zero value is empty and ready to use. Its methods may be called concurrently.
 type History struct {
 	mu sync.Mutex
 	// last is guarded by mu. Besides real nodes, it has pseudo-nodes that accumulate the counters of earlier

@@ -14,6 +14,9 @@ import (
 // InputEnded reports whether a role has received all the input that it will ever get. A whole-input role
 // (`mode: whole`) waits for this before it runs. It is true once every upstream source has ended, and all its records
 // are acked. A source is a role that originates records: a tap, or another whole-input role.
+//
+// The receiver, a Survey, holds the result of polling all nodes: the latest report of each (Last), and whether it
+// responded to this poll (Answered).
 func (v Survey) InputEnded(s *consensus.State, p consensus.Pipeline, role string) bool {
 	sources := 0
 	for _, name := range p.Upstream(role) {
@@ -32,7 +35,8 @@ func (v Survey) InputEnded(s *consensus.State, p consensus.Pipeline, role string
 // sourceEnded reports whether source r has ended on all nodes. This requires that all of its partitions are done, that
 // no node in the roster is still reading, and that every node which serves r has responded.
 func (v Survey) sourceEnded(s *consensus.State, p consensus.Pipeline, r topology.Role) bool {
-	// If the taps read on a schedule, the partitions are still marked as done from the previous run until r has restarted.
+	// If the taps read on a schedule and a run is in progress, the partitions are still marked as done from the previous run
+	// until r has restarted for this one.
 	if p.Schedule.Reads() && p.Runs.Running() && !v.hasJoinedRun(s, p, r) {
 		return false
 	}
@@ -40,6 +44,7 @@ func (v Survey) sourceEnded(s *consensus.State, p consensus.Pipeline, r topology
 	for _, c := range p.Claims {
 		if c.Role == r.Name {
 			claims++
+			// A partition is abandoned if its node has finished without it, after a restart with a different path.
 			if !c.Done && !v.isAbandoned(p, c) {
 				return false
 			}
@@ -49,8 +54,8 @@ func (v Survey) sourceEnded(s *consensus.State, p consensus.Pipeline, r topology
 	if claims < cmp.Or(len(p.ShardsOf(r.Name)), r.Nodes) {
 		return false
 	}
-	// Require positive evidence, because a source that has not started yet has no unfinished partitions either. A retired
-	// claim is that of a partition whose input no longer exists.
+	// Require positive evidence, because a source that has not started yet has no unfinished partitions either.
+	// p.Retired.Claims are the claims of partitions whose input no longer exists.
 	sawEnd := claims > 0 || slices.ContainsFunc(p.Retired.Claims, func(c consensus.Claim) bool { return c.Role == r.Name && c.Done })
 	// Check the latest report of each node. A Past report only has the counters of earlier incarnations.
 	for id, node := range v.Last {

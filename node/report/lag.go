@@ -8,12 +8,12 @@ import (
 	"weir/node/api"
 )
 
-// Measuring is the lag error of a partition whose first measurement is still in progress.
+// Measuring is the text in api.Tap.LagError while the first measurement of a partition's lag is in progress.
 const Measuring = "no answer yet"
 
-// Estimate returns l with CatchUpSeconds filled in. A lag is the amount of a tap's input that is not acked yet. For
-// bounded input, the estimate is based on the ack rate, and for unbounded input on the rate at which the lag shrinks. A
-// stale lag (Old) has no trend, and so no estimate.
+// Estimate returns l with CatchUpSeconds filled in. A lag is the amount of a tap's input that is not acked yet, and
+// l.Behind is that amount. For bounded input, whose size is l.Total, the estimate is based on the ack rate. For unbounded
+// input it is based on the rate at which the lag shrinks. l.Old marks a stale measurement, which gives no estimate.
 func Estimate(l api.Lag) api.Lag {
 	l.CatchUpSeconds = 0
 	switch {
@@ -21,15 +21,15 @@ func Estimate(l api.Lag) api.Lag {
 		l.AckedPerSecond, l.GrowthPerSecond = 0, 0
 	case l.Partial: // some partitions are not measured, so the true lag is unknown
 	case l.Total > 0 && l.AckedPerSecond > 0:
-		l.CatchUpSeconds = float64(l.Behind) / l.AckedPerSecond // Behind is the lag itself
+		l.CatchUpSeconds = float64(l.Behind) / l.AckedPerSecond
 	case l.GrowthPerSecond < 0:
 		l.CatchUpSeconds = float64(l.Behind) / -l.GrowthPerSecond
 	}
 	return l
 }
 
-// Lag returns the total lag of the partitions that the role's node measures. failed reports that one of them has no
-// lag, or that its measurement returned an error.
+// Lag returns the total lag of the partitions that the role's node measures. Each api.Tap describes one partition.
+// failed reports that the lag of one of them is unknown, or that its measurement returned an error.
 func (r Role) Lag() (sum api.Lag, failed bool) {
 	measured := slices.DeleteFunc(slices.Clone(r.Taps), func(t api.Tap) bool { return !t.Lag.Known() && t.LagError == "" })
 	if sums := sumLags(measured); len(sums) > 0 {
@@ -60,7 +60,7 @@ func sumLags(taps []api.Tap) (sums []api.Lag) {
 		sum.Files += l.Files
 		sum.AckedPerSecond += l.AckedPerSecond
 		sum.GrowthPerSecond += l.GrowthPerSecond
-		// The sum is far behind (Far) or stale (Old) if any partition is.
+		// Far marks a lag that is large enough to report as far behind. The sum is Far, or stale, if any partition is.
 		sum.Far, sum.Old, sum.AgeSeconds = sum.Far || l.Far, sum.Old || l.Old, max(sum.AgeSeconds, l.AgeSeconds)
 	}
 	for i, sum := range sums {

@@ -22,7 +22,7 @@ func (b Blocks) Plus(o Blocks) Blocks {
 }
 
 // refineProgress improves the progress and the remaining time in the status of a pipeline that has one tap with bounded
-// input.
+// input. The Survey holds the status reports of all nodes.
 //
 // The lag only shrinks when an entire block is acked. With a slow role downstream, that can take an hour, and a single
 // late line holds back the tap's position. So lines that have reached the sinks are counted as done. The estimate is
@@ -56,8 +56,9 @@ func (v Survey) refineProgress(out *api.Pipeline, p topology.Pipeline) {
 	perLine := float64(blocks.Read) / float64(blocks.Lines)
 	// Estimate the input lines that are finished: those written or deduplicated per sink, plus those that failed.
 	stored := min((out.LinesOut+out.Duplicates)/sinks+out.FailedLines, out.LinesIn)
-	// Done is the stored part of the unacked input (Behind): the amount in flight, minus the estimated size
-	// of the lines that are not stored yet. It stays below Behind, so that only the final ack shows 100 %.
+	// Behind is the amount of input that is not acked, and Done is the part of it that is already stored. Estimate Done as
+	// the amount in flight, minus the size of the lines that are not stored yet. It stays below Behind, so that only the
+	// final ack shows 100 %.
 	lag.Done = min(blocks.InFlight-int64(float64(out.LinesIn-stored)*perLine), lag.Behind-1)
 	if lag.Done <= 0 {
 		return

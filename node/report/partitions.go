@@ -13,9 +13,9 @@ import (
 // maxListedPartitions limits how many unread partitions a status message names, to keep it readable.
 const maxListedPartitions = 3
 
-// partitionStatus returns the status of each partition of a pipeline's taps, sorted. It merges the nodes' reports with
-// the claims in the Raft log, which record the node that holds each partition and whether it is done. A shard of a
-// stateful role is a partition too, since the role emits its results like a tap.
+// partitionStatus returns the status of each partition of a pipeline's taps, sorted. It merges the nodes' reports, which
+// the Survey has collected, with the claims in the Raft log, which record the node that holds each partition and whether
+// it is done. A shard of a stateful role is a partition too, since the role emits its results like a tap.
 func (v Survey) partitionStatus(s *consensus.State, p consensus.Pipeline) []api.Tap {
 	type key struct{ role, partition string }
 	taps := make(map[key]api.Tap)
@@ -38,32 +38,33 @@ func (v Survey) partitionStatus(s *consensus.State, p consensus.Pipeline) []api.
 			}
 			for _, t := range role.Taps {
 				k := key{role.Role, t.Partition}
-				sum, known := taps[k]
+				merged, known := taps[k]
 				if !known && v.isPermanentlyLost(s, p, id) {
 					continue
 				}
 				if !known {
-					sum.Node = string(id)
+					merged.Node = string(id)
 				}
-				sum.Read += t.Read
-				sum.Acked += t.Acked
-				// OpenBytes is the size of an incomplete last line, and SetAside counts skipped bad items. For messages, max picks
-				// a non-empty one, and the same in any order of nodes.
-				sum.OpenBytes = max(sum.OpenBytes, t.OpenBytes)
-				sum.Idle = max(sum.Idle, t.Idle)
-				sum.SetAside += t.SetAside
-				sum.SetAsideReason = max(sum.SetAsideReason, t.SetAsideReason)
-				// All nodes of a shared tap see the same files, so count those only once. Passed counts the files that were not read.
-				present := max(sum.Files.Read()+sum.Files.Passed, t.Files.Read()+t.Files.Passed)
-				unreadable := max(sum.Files.Unreadable, t.Files.Unreadable)
-				sum.Files = sum.Files.Plus(t.Files)
-				sum.Files.Unreadable, sum.Unreadable = unreadable, max(sum.Unreadable, t.Unreadable)
-				sum.Files.Passed = max(0, present-sum.Files.Read())
+				merged.Read += t.Read
+				merged.Acked += t.Acked
+				// OpenBytes is the size of an incomplete last line. Idle is a message that says what the tap waits for. SetAside counts
+				// the bad items that it has skipped. For a message, max picks a non-empty one, regardless of the order of the nodes.
+				merged.OpenBytes = max(merged.OpenBytes, t.OpenBytes)
+				merged.Idle = max(merged.Idle, t.Idle)
+				merged.SetAside += t.SetAside
+				merged.SetAsideReason = max(merged.SetAsideReason, t.SetAsideReason)
+				// When several nodes divide a tap's input, each of them sees all the files, so count those only once. Passed counts the
+				// files that are present but were not read.
+				present := max(merged.Files.Read()+merged.Files.Passed, t.Files.Read()+t.Files.Passed)
+				unreadable := max(merged.Files.Unreadable, t.Files.Unreadable)
+				merged.Files = merged.Files.Plus(t.Files)
+				merged.Files.Unreadable, merged.Unreadable = unreadable, max(merged.Unreadable, t.Unreadable)
+				merged.Files.Passed = max(0, present-merged.Files.Read())
 				if owner, sharded := owners[k]; !sharded || owner == id {
-					sum.Done = sum.Done || t.Done
+					merged.Done = merged.Done || t.Done
 				}
-				mergeLag(&sum, t, string(id), v.Answered[id]) // Answered: the report is fresh
-				taps[k] = sum
+				mergeLag(&merged, t, string(id), v.Answered[id]) // Answered: the report is fresh
+				taps[k] = merged
 			}
 		}
 	}
@@ -78,17 +79,19 @@ func (v Survey) partitionStatus(s *consensus.State, p consensus.Pipeline) []api.
 	return list
 }
 
-// isPermanentlyLost reports whether node id is gone for good. Its last report may then mention partitions that were
-// retired, which means removed from the state because their input was lost with the node. That is certain if the node
-// was declared lost (GaveUp), but the state does not record that forever. So once p has retired partitions, it is
-// assumed of every unresponsive node outside the roster.
+// isPermanentlyLost reports whether node id is gone for good. The last report of such a node may mention retired
+// partitions, which were removed from the state because their input was lost with the node.
+//
+// GaveUp reports that a node was declared lost, but the state does not record that forever. So once p has retired any
+// partition, every unresponsive node outside the roster is assumed to be lost too.
 func (v Survey) isPermanentlyLost(s *consensus.State, p consensus.Pipeline, id topology.NodeID) bool {
 	_, inRoster := s.Node(id)
 	return !inRoster && !v.Answered[id] && (s.GaveUp(id) || !p.Retired.IsZero())
 }
 
 // isAbandoned reports whether nobody will ever finish the partition of claim c. That is the case if its holder has read
-// all of its input and does not know the partition, because it was restarted with a different path.
+// all of its input and does not know the partition, because it was restarted with a different path. A claim with Shared
+// set is never abandoned, since any node of the role can take it over.
 func (v Survey) isAbandoned(p consensus.Pipeline, c consensus.Claim) bool {
 	return !c.Done && !c.Shared && len(p.ShardsOf(c.Role)) == 0 && slices.ContainsFunc(v.Last[c.Holder].Roles, func(r Role) bool {
 		return r.Pipeline == p.Name && r.Role == c.Role && r.Done &&
@@ -127,5 +130,5 @@ func describeUnread(s *consensus.State, p consensus.Pipeline) (reasons []string)
 			reasons = append(reasons, fmt.Sprintf("%s of role %s waits for node %s", c.Partition, c.Role, c.Holder))
 		}
 	}
-	return append(reasons, describeOrphanedShards(s, p)...)
+	return append(reasons, describeOfflineShards(s, p)...)
 }

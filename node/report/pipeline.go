@@ -13,18 +13,20 @@ import (
 	"weir/topology"
 )
 
-// Pipeline computes the status of one pipeline from the replicated state and the nodes' reports. It adds up the
-// counters of all roles, and derives the pipeline's state. The first of these that applies wins:
+// Pipeline computes the status of one pipeline from the replicated state and from v, the result of polling all nodes
+// for their reports. v.Last has the latest report of each node, and v.Answered the nodes that responded to this poll.
+// Pipeline adds up the counters of all roles, and derives the pipeline's state. The first of these that applies wins:
 //
-//	failed     the replicated state records a failure
-//	finished   all taps are done, and all sinks have opened their output
-//	ending     the pipeline is being removed
-//	paused     the pipeline or one of its roles is paused
-//	scheduled  the pipeline is between two runs of its schedule
-//	waiting    a role that the taps depend on runs nowhere, or is waiting for something
-//	running    none of the above
+//	failed      the replicated state records a failure
+//	finished    all taps are done, and all sinks have opened their output
+//	ending      the pipeline is being removed
+//	paused      the pipeline or one of its roles is paused
+//	scheduled   the pipeline is between two runs of its schedule
+//	waiting     a role that the taps depend on runs nowhere, or is waiting for something
+//	running     none of the above
 //
-// unreachable has a message for each role whose nodes do not respond. These count as reasons to wait.
+// A wait, below, is a message that says what a role is waiting for. unreachable has one for each role whose nodes do not
+// respond.
 func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, unreachable []string) api.Pipeline {
 	// Ending lists the parts that are draining, Dead the dead letter counts, and Sick the unhealthy nodes.
 	out := api.Pipeline{
@@ -36,21 +38,21 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, unreachable [
 	out.Watermarks = v.roleWatermarks(p)
 	out.Calls = v.roleCalls(p.Pipeline)
 	out.Shards = Shards(s, p)
-	out.NoCopy = describeUnderReplicated(p, out.Shards)
-	// terminals collects the sources and sinks whose reports count as evidence that the pipeline has finished.
+	out.NoCopy = describeUnderReplicated(p, out.Shards) // the shards that lack a backup
+	// terminals collects the taps, sinks and whole-input roles whose reports count as evidence that the pipeline has finished.
 	terminals, unfinished := make(map[string]bool), slices.ContainsFunc(out.Taps, func(t api.Tap) bool { return !t.Done })
 	waits := slices.Concat(describeUnread(s, p), unreachable, v.describeCacheWaits(s, p))
 	afterLossy := p.LossyRoles()
 	var minorWaits []string // waits that block no other role
 	for id, r := range v.roleReports(p.Name) {
 		_, inRoster := s.Node(id)
-		// A node that has just responded (Answered) counts even outside the roster, because its report may be newer than s.
+		// A node that has just responded counts even outside the roster, because its report may be newer than s.
 		active := inRoster || v.Answered[id] && !v.Last[id].Draining
 		role, known := p.Role(r.Role)
 		if known {
 			addCounters(&out, role.Kind, r)
 		}
-		if r.Past { // only the counters of earlier incarnations
+		if r.Past { // The report has only the counters of earlier incarnations of the role.
 			continue
 		}
 		if inRoster {
@@ -58,8 +60,8 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, unreachable [
 		}
 		switch {
 		case !inRoster && !v.Answered[id]: // the node has departed, so its waits no longer matter
-		// A wait blocks no other role if the role is behind a lossy edge, or if other nodes have replaced this ejected one. The
-		// exception is an ejected node that still has dead letters to store (DeadWaits).
+		// A wait blocks no other role if the role is downstream of a lossy edge, or if this node is ejected and others have
+		// replaced it. The exception is an ejected node that cannot yet store its dead letters, which DeadWaits then explains.
 		case afterLossy[r.Role], r.DeadWaits == "" && isReplaced(s, p, out.Sick, r.Role, id):
 			minorWaits = append(minorWaits, r.waitReasons(id, inRoster)...)
 		default:
@@ -68,7 +70,7 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, unreachable [
 		switch {
 		case !known:
 		case r.Tap && !active && !r.Done && !v.claimedSinceStart(p, r.Role, id): // the node may not have checked for new input yet
-		case r.Tap && !r.Done && v.isPermanentlyLost(s, p, id): // its input is retired, but was not read to the end
+		case r.Tap && !r.Done && v.isPermanentlyLost(s, p, id): // The node was declared lost before it had read its input to the end.
 		case r.Tap:
 			terminals[r.Role] = true
 			unfinished = unfinished || active && !r.Done // the tap may know partitions that are not in the Raft log yet
@@ -95,6 +97,8 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, unreachable [
 	case reason != "":
 		out.State, out.Reason = "waiting", reason
 	default:
+		// Explain what a running pipeline is doing. Among other things, a whole-input role may be collecting its input, and a
+		// sink may be buffering records for an upload.
 		out.Reason = cmp.Or(v.describeNotRunning(s, lossy), strings.Join(minorWaits, "; "), v.describeStartFailures(s, p), v.describeLongWrites(s, p.Name),
 			v.describeRateLimited(p), v.describeCollecting(p), v.describeBuffering(p))
 	}
@@ -162,10 +166,10 @@ func addCounters(out *api.Pipeline, kind topology.Kind, r Role) {
 // notRunningReasons returns the reasons that nodes report for each role which some of them serve, but none runs.
 func (v Survey) notRunningReasons(s *consensus.State, p topology.Pipeline) (all []string) {
 	stored, _ := s.Pipeline(p.Name)
-	// A shard is orphaned if none of its replicas is in the roster.
+	// An orphaned shard is one that has no replica in the roster. AwaitedFor then names the node that it waits for.
 	isOrphaned := func(sh consensus.Shard) bool { return AwaitedFor(stored, sh, s.Roster) != "" }
 	for _, role := range p.Roles {
-		if slices.ContainsFunc(stored.ShardsOf(role.Name), isOrphaned) { // its nodes are standbys; describeOrphanedShards gives the cause
+		if slices.ContainsFunc(stored.ShardsOf(role.Name), isOrphaned) { // The role's nodes are only standing by. The real cause, the orphaned shard, is reported separately.
 			continue
 		}
 		runs := false

@@ -7,12 +7,13 @@ import (
 	"weir/topology"
 )
 
-// restartGapThreshold is how much later than the first tap or sink another one must start to count as restarted. It
-// applies to pipelines whose checkpoints cannot show a restart: those without any, and those that read on a schedule.
+// restartGapThreshold serves to detect restarts in pipelines whose checkpoints cannot show one: those without checkpoints,
+// and those that read on a schedule. A tap or sink counts as restarted if it started this much later than the earliest.
 const restartGapThreshold = 5 * time.Second
 
-// countedSince returns since when a pipeline's totals of records read and written are complete. The counters live in
-// the memory of each node, so a restart resets them, and the status would otherwise suggest that records were lost.
+// countedSince returns the times from which a pipeline's totals of records read and written have been counted. The
+// counters live in the memory of each node, so a restart resets them, and the status would otherwise suggest that records
+// were lost. v holds the latest status report of each node.
 //
 // The results are the latest start of a tap and the latest start of a sink, in Unix milliseconds. Both are 0 if no tap
 // or sink has started in the middle of the pipeline's work.
@@ -36,7 +37,8 @@ func (v Survey) countedSince(p consensus.Pipeline) (inMS, outMS int64) {
 		}
 		resumed = resumed || r.Resumed // the pipeline had already acked input when r started
 	}
-	// Without claims there are no checkpoints, and taps that read on a schedule resume from one in every run.
+	// r.Resumed says nothing in two cases. A pipeline without claims has no checkpoints to resume from. One whose taps read on
+	// a schedule (Schedule.Reads) resumes from a checkpoint in every run.
 	if len(p.Claims) == 0 || p.Schedule.Reads() {
 		resumed = max(inMS, outMS)-firstMS > restartGapThreshold.Milliseconds()
 	}

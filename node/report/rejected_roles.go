@@ -5,9 +5,9 @@ import (
 	"weir/internal/idlereason"
 )
 
-// Refused returns the roles that node n was assigned but rejects, as a map from "pipeline/role" to the reason. A node
+// Refused returns the roles that node n was assigned but cannot run, as a map from "pipeline/role" to the reason. A node
 // with such a role fails its readiness probe. Pipelines that have failed or are being removed do not count, since a
-// failed one runs nowhere. Nor does a pipeline with an Owner, which is the concern of the command that runs it.
+// failed one runs nowhere. Nor does a pipeline with an Owner: it belongs to one CLI command, which reports its problems.
 func Refused(s *consensus.State, n Node) map[string]string {
 	reasons := make(map[string]string)
 	entry, _ := s.Node(n.ID)
@@ -17,8 +17,8 @@ func Refused(s *consensus.State, n Node) map[string]string {
 		}
 		for _, r := range p.Roles {
 			name := p.Name + "/" + r.Name
-			// A role is assigned if the node lists it, or has all its tags. The tags matter because a role's shell command is also
-			// sent to nodes that lack them.
+			// A role is assigned to the node if the node serves it, or lacks none of the tags that the role requires. A shipped role
+			// also reaches the nodes that lack those tags, but they are not expected to run it.
 			assigned := entry.Serves(p.Name, r.Name) || r.Lacks(entry) == ""
 			if assigned && idlereason.IsNodeFault(n.Idle[name]) { // Idle has the reason why a role does not run
 				reasons[name] = n.Idle[name]

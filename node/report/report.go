@@ -59,11 +59,12 @@ type Node struct {
 // Path holds the stats of the network path between two nodes, such as round-trip time and packet loss.
 type Path = mux.Path
 
-// Role is the report of one role on one node.
+// Role is the report of one role on one node. Its JSON keys are shared with earlier releases, so some of them differ
+// from the field names.
 type Role struct {
 	// Halted means that a slow role starts no new calls, because its node or its run is stopping.
 	Halted bool `json:"halted,omitempty"`
-	// Ahead means that a sink may have stored the results of records that a restart would read again.
+	// Ahead means that a sink may be ahead of the checkpoint: it has stored results of records that a restart would reread.
 	Ahead bool `json:"ahead,omitempty"`
 	// CallWait is how long a leaving node would wait for a slow role's call in progress.
 	CallWait time.Duration `json:"call_wait,omitempty"`
@@ -80,25 +81,27 @@ type Role struct {
 	Lines       uint64    `json:"lines,omitempty"`
 	Bytes       uint64    `json:"bytes,omitempty"`    // bytes read or received
 	Written     uint64    `json:"written,omitempty"`  // sink: bytes written
-	Buffered    uint64    `json:"buffered,omitempty"` // sink: records held until their object is closed
+	Buffered    uint64    `json:"buffered,omitempty"` // sink: records held until the file or object that contains them is complete
 	Dups        uint64    `json:"dups,omitempty"`     // sink: duplicate records dropped
 	Deduped     uint64    `json:"deduped,omitempty"`  // lines dropped by a dedupe step
-	Others      uint64    `json:"others,omitempty"`   // nondeterministic records: those that were redelivered with different content, and written
+	Others      uint64    `json:"others,omitempty"`   // sink: records that were redelivered with different content, and so were written again
 	Waits       string    `json:"waits,omitempty"`    // why the role is retrying something
 	Idle        string    `json:"idle,omitempty"`     // why its tap has no input
 	DeadWaits   string    `json:"buries,omitempty"`   // why its dead letters have not been stored yet
 	Stuck       int       `json:"stuck,omitempty"`    // handlers past their deadline; only set if no other handler is free
 	Links       []string  `json:"links,omitempty"`    // a message for each of its links that carries no records
 	RateLimited bool      `json:"rests,omitempty"`    // records are waiting because of its rate limit
-	Gathered    int64     `json:"gathered,omitempty"` // whole-input role: bytes of input collected for its program
-	Gathers     string    `json:"gathers,omitempty"`  // whole-input role: when its program will run
+	// A whole-input role collects all its input before its program runs. Gathered is the number of bytes collected so far,
+	// and Gathers says in words when the program will run.
+	Gathered int64  `json:"gathered,omitempty"`
+	Gathers  string `json:"gathers,omitempty"` // whole-input role: when its program will run
 
 	LossyLinks []string `json:"lossy_links,omitempty"` // like Links, but for its lossy edges
 	ErrLost    uint64   `json:"err_lost,omitempty"`    // lines of stderr that did not reach port err
 
 	Hung time.Duration `json:"hung,omitempty"` // sink: duration of the current write, once that reaches 1 s
 
-	Blocks Blocks `json:"blocks,omitzero"` // only set for a tap
+	Blocks Blocks `json:"blocks,omitzero"` // tap: counters from which its progress within a block is estimated
 
 	Watermark *api.Watermark `json:"watermark,omitempty"` // Role and Text are left empty
 
@@ -106,22 +109,22 @@ type Role struct {
 
 	Interpreted []string `json:"interpreted,omitempty"` // parts of its jq filters that are interpreted instead of compiled
 
-	Times       stream.Times `json:"times"`
+	Times       stream.Times `json:"times"`                  // how long its handlers were busy, blocked and idle
 	Handled     uint64       `json:"handled,omitempty"`      // records passed to a handler; taps and sinks count theirs in Records
 	Dead        uint64       `json:"dead,omitempty"`         // dead letters created
 	FailedLines uint64       `json:"failed_lines,omitempty"` // lines in those dead letters that have been stored
-	NoSuccess   bool         `json:"no_success,omitempty"`   // no line has succeeded, and the role is certain of that
+	NoSuccess   bool         `json:"no_success,omitempty"`   // it is known that no line has succeeded; false if one has, or if that is unknown
 	LacksMemory bool         `json:"lacks_memory,omitempty"` // the last time that it blocked, it was waiting for memory
 
 	Calls     responsecache.Calls `json:"calls,omitzero"`      // calls to its program or endpoint
 	Remembers bool                `json:"remembers,omitempty"` // the role caches responses, and makes no call whose response cannot be stored
 
-	Round uint64 `json:"round,omitempty"` // identifies the scheduled run for which the role started
+	Round uint64 `json:"round,omitempty"` // for a pipeline with a cron schedule: the run that this report belongs to
 
 	StartedMS int64 `json:"started_ms,omitempty"` // when the role started, and with it its counters, in Unix milliseconds
 	Resumed   bool  `json:"resumed,omitempty"`    // the pipeline had already acked input when the role started
 
-	Past bool `json:"-"` // a summary of earlier incarnations of the node, in which only the counters are valid
+	Past bool `json:"-"` // the report only sums the counters of the node's earlier incarnations; other fields are invalid
 }
 
 // Taken returns the number of records that a tap has read, or that any other role has handled.
@@ -169,7 +172,8 @@ func NewEdge(pipeline string, st stream.EdgeStats) Edge {
 	for _, f := range st.Sick {
 		e.Sick = append(e.Sick, healthreport.FromFinding(st.Edge.To, f))
 	}
-	e.Keys = fieldpath.Count{Lines: st.KeyLines, Missing: st.NoKey, Near: st.NearKey} // Near: a similar name that did occur
+	// Near is a field name that did occur and resembles the missing key, which suggests a typo.
+	e.Keys = fieldpath.Count{Lines: st.KeyLines, Missing: st.NoKey, Near: st.NearKey}
 	if !st.FirstRedelivered.IsZero() {
 		e.FirstRedeliveredMS = st.FirstRedelivered.UnixMilli()
 	}

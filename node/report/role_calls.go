@@ -16,7 +16,8 @@ const (
 )
 
 // roleCalls returns, for `weir status`, how many calls each expensive role has made to its program or HTTP endpoint, in
-// graph order. A role is expensive if it is slow, has a rate limit, or caches its responses with `remember`.
+// graph order. It adds up the status reports of all nodes, which v holds. A role is expensive if it is slow, has a rate
+// limit, or caches its responses with `remember`.
 func (v Survey) roleCalls(p topology.Pipeline) (all []api.RoleCalls) {
 	sums := make(map[string]responsecache.Calls)
 	busy := make(map[string]time.Duration)
@@ -32,7 +33,8 @@ func (v Survey) roleCalls(p topology.Pipeline) (all []api.RoleCalls) {
 		}
 		slow := sum.Made > 0 && busy[name] >= max(minBusyTime, time.Duration(sum.Made)*slowCallThreshold)
 		if slow || sum.Remembered > 0 || role.Settings["remember"] != "" || role.Settings["rate"] != "" { // Remembered counts cache hits
-			// Reused counts the calls that were expected to be repeated, but whose result a retry could use after all.
+			// Repeated counts the calls whose results were discarded, or whose records were redelivered. Reused counts those among
+			// them whose result a retry could use after all.
 			repeated := min(sum.Repeated-sum.Reused, sum.Made)
 			all = append(all, api.RoleCalls{Role: name, Made: sum.Made, Repeated: repeated, Remembered: sum.Remembered})
 		}

@@ -15,10 +15,11 @@ import (
 
 // This file decides when a run of a scheduled pipeline has finished, or cannot start. The Raft log alone cannot show
 // that: when a run starts, all partitions are still marked as done from the previous run, until a tap has checked for
-// new input. So the decision also needs the nodes' reports.
+// new input. So the decision also needs a Survey, the result of polling all nodes for their status reports.
+// Survey.Last holds the latest report of each node.
 
-// CannotStart returns the message prefix with which a node reports, in Node.Idle, that it could not create a role for
-// the current run.
+// CannotStart returns the message prefix with which a node reports that it could not create a role for the current
+// run. The message goes into Node.Idle, which gives the reason for each role that is not running.
 func CannotStart(p consensus.Pipeline) string {
 	return fmt.Sprintf("it cannot start for run %d", p.Runs.Newest().Number)
 }
@@ -32,20 +33,22 @@ func TakesPart(n topology.Node, p consensus.Pipeline) bool {
 // not responded to the poll (v.Answered), or while a part of p is draining (p.Ends).
 func (v Survey) RunFinished(s *consensus.State, p consensus.Pipeline) bool {
 	unresponsive := func(n topology.Node) bool { return TakesPart(n, p) && !v.Answered[n.ID] }
-	isActiveSource := func(r topology.Role) bool { return r.Kind.Reads() && !v.sourceEnded(s, p, r) }
+	isActiveSource := func(r topology.Role) bool { return r.Kind.Reads() && !v.sourceEnded(s, p, r) } // Reads is true of taps and whole-input roles
 	return p.Runs.Running() && !p.Ends() && !slices.ContainsFunc(s.Roster, unresponsive) && !slices.ContainsFunc(p.Roles, isActiveSource)
 }
 
 // hasJoinedRun reports whether role r has started for the current run on at least one node, and on every node that may
 // have input of its own.
 func (v Survey) hasJoinedRun(s *consensus.State, p consensus.Pipeline, r topology.Role) bool {
-	inRun := func(o Role) bool { return o.Pipeline == p.Name && o.Role == r.Name && o.Round == p.Round() } // Round identifies the run
+	// Round is a counter that changes with each run of the pipeline, so it shows which run a role was started for.
+	inRun := func(o Role) bool { return o.Pipeline == p.Name && o.Role == r.Name && o.Round == p.Round() }
 	started := false
 	for _, n := range s.Roster {
 		switch {
 		case slices.ContainsFunc(v.Last[n.ID].Roles, inRun):
 			started = true
-		// A node that serves a role which is not shared has its own partitions, unless it is only a standby (MayServe fails).
+		// Unless the role is Shared, each of its nodes has partitions of its own, and so must start it. The exception is a
+		// spare node, for which MayServe fails because the role already has all the nodes that it may have.
 		case p.ServedBy(n, r.Name) && !r.Shared && p.MayServe(r, n.ID) == nil:
 			return false
 		}
@@ -54,8 +57,8 @@ func (v Survey) hasJoinedRun(s *consensus.State, p consensus.Pipeline, r topolog
 }
 
 // Unstartable returns the reason why the current run cannot start, or "" if there is none. A run cannot start if a role
-// has failed to start and no other node can do its work. Another node cannot stand in for a tap that is not shared,
-// because each node has its own input.
+// has failed to start and no other node can do its work. A node can stand in for another one's tap only if the tap is
+// Shared, which means that all nodes see the same input.
 func (v Survey) Unstartable(s *consensus.State, p consensus.Pipeline) string {
 	for _, r := range p.Roles {
 		reason, hasFallback := "", false
@@ -74,8 +77,8 @@ func (v Survey) Unstartable(s *consensus.State, p consensus.Pipeline) string {
 	return ""
 }
 
-// RunLacks returns the failure of a finished run that is incomplete, because files were unreadable or lines failed. It
-// returns the zero Failure if the run is complete.
+// RunLacks checks whether a finished run lacks any output, because files were unreadable or lines failed. It returns
+// the Failure to record for such a run, or the zero Failure if the run is complete.
 func (v Survey) RunLacks(s *consensus.State, p consensus.Pipeline) consensus.Failure {
 	status := v.Pipeline(s, p, nil)
 	for _, t := range status.Taps {
@@ -98,7 +101,9 @@ func Schedule(p consensus.Pipeline) *api.Schedule {
 		Cron: p.Schedule.Cron, Zone: cmp.Or(p.Schedule.Zone, "UTC"), NextMS: p.Runs.NextMS, LastSuccessMS: p.Runs.SucceededMS, Runs: []api.Run{},
 	}
 	for _, r := range slices.Backward(p.Runs.Last) {
-		if r.Job != "" && r.State == state.RunFailed { // the status needs no token, and a job's failure may quote its document
+		// The run has submitted a job, whose failure reason may quote its document. Hide that reason, because the status can
+		// be read without an API token.
+		if r.Job != "" && r.State == state.RunFailed {
 			r.Reason = "its job did not succeed"
 		}
 		out.Runs = append(out.Runs, Run(r))

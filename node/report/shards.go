@@ -39,7 +39,7 @@ func describeUnderReplicated(p consensus.Pipeline, shards []api.Shard) (msgs []s
 		suffix := ": start another node that serves it"
 		if sh.Candidate != "" {
 			suffix = " until node " + sh.Candidate + " has caught up"
-		} else if len(p.Takers(sh.Role)) > 1 { // another node can accept a replica
+		} else if len(p.Takers(sh.Role)) > 1 { // Takers are the nodes that can accept a replica.
 			suffix = " yet"
 		} else if other := unavailableHost(p, sh); other != "" {
 			suffix = " while node " + other + " takes none"
@@ -52,7 +52,7 @@ func describeUnderReplicated(p consensus.Pipeline, shards []api.Shard) (msgs []s
 // unavailableHost returns a node that could hold a replica of the shard if it were not unhealthy or leaving, or "" if
 // there is none.
 func unavailableHost(p consensus.Pipeline, sh api.Shard) string {
-	for _, h := range p.Hosts { // the nodes that serve a role with shards
+	for _, h := range p.Hosts { // A host is a node that serves a role with shards. Leaving means that it accepts no replicas.
 		if h.Role == sh.Role && h.Leaving && string(h.Node) != sh.Owner {
 			return string(h.Node)
 		}
@@ -61,8 +61,11 @@ func unavailableHost(p consensus.Pipeline, sh api.Shard) string {
 }
 
 // AwaitedFor returns the nodes that a shard is waiting for, such as "a or b". One of them must come back before the
-// shard can continue. It returns "" if the shard is not waiting: it has no state yet (no store), has emitted all
-// its output, or has a replica in the roster.
+// shard can continue. It returns "" if the shard is not waiting, which is so in three cases:
+//
+//   - The shard has no state yet, because its owner has not created a store (Owner.Store is 0).
+//   - All its output is acked (Emitted), and no more input is to come.
+//   - It has a replica on a node in the roster.
 func AwaitedFor(p consensus.Pipeline, sh consensus.Shard, roster []topology.Node) string {
 	hasReplica := func(n topology.Node) bool { return n.ID == sh.Owner.Node || n.ID == sh.Backup.Node }
 	switch {
@@ -80,8 +83,8 @@ func hasUnreadUpstream(p consensus.Pipeline, role string) bool {
 	return slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool { return !c.Done && slices.Contains(upstream, c.Role) })
 }
 
-// describeOrphanedShards describes the shards that have no replica on any node in the roster.
-func describeOrphanedShards(s *consensus.State, p consensus.Pipeline) (reasons []string) {
+// describeOfflineShards describes the shards that have no replica on any node in the roster.
+func describeOfflineShards(s *consensus.State, p consensus.Pipeline) (reasons []string) {
 	for _, sh := range p.Shards {
 		if nodes := AwaitedFor(p, sh, s.Roster); nodes != "" && len(reasons) < maxListedPartitions {
 			reasons = append(reasons, fmt.Sprintf("%s of role %s waits for node %s", sh.Partition(), sh.Role, nodes))

@@ -10,18 +10,18 @@ import (
 	"weir/topology"
 )
 
-// Arriving is the "awaiting files" reason in Node.Idle, which says why a role does not run: the files of a shipped role
-// have not reached the node yet. A shipped role is one whose definition (Spec) the cluster distributes, so that nodes
-// can run it without a pipeline file of their own.
+// Arriving is the reason that a node reports for not running a shipped role whose files have not reached it yet. Such
+// reasons are listed by role in Node.Idle. A shipped role is one whose definition (Spec) the cluster distributes, so
+// that nodes can run it without a pipeline file of their own.
 const Arriving = idlereason.AwaitingFiles
 
 // describeStartFailures describes the nodes that cannot start a role which is shipped to them, and why. It returns ""
-// if there are none.
+// if there are none. A Survey is the result of polling all nodes, and its field Last holds the latest report of each.
 func (v Survey) describeStartFailures(s *consensus.State, p consensus.Pipeline) string {
 	var reasons []string
 	for _, r := range p.Roles {
 		for _, n := range s.Roster {
-			// Check each node's latest report. Skip a node that is only a standby for the role, for which MayServe fails.
+			// MayServe returns an error for a node that is only a standby for the role. Such a node is not expected to run it.
 			if reason := v.Last[n.ID].Idle[p.Name+"/"+r.Name]; r.Spec != "" && idlereason.IsPermanent(reason) && p.MayServe(r, n.ID) == nil {
 				reasons = append(reasons, fmt.Sprintf("role %s does not run on %s: %s", r.Name, n.ID, reason))
 			}
@@ -37,7 +37,8 @@ func (v Survey) rolesOfNode(s *consensus.State, n topology.Node) []string {
 	for _, r := range v.Last[n.ID].Roles {
 		p, _ := s.Pipeline(r.Pipeline)
 		role, _ := p.Whole().Role(r.Role) // Whole includes removed roles that are still draining
-		// A role is shipped as a definition or as a shell command (Sh). A tap for `weir put` (Put) is never assigned to a node.
+		// A role is shipped as a definition (Spec) or as a shell command (Sh). Put marks the tap that `weir put` writes to,
+		// which is never assigned to a node. Serves is true for the roles that the node was started with.
 		if (role.Spec != "" || role.Sh != "") && !role.Put && !n.Serves(r.Pipeline, r.Role) {
 			shipped = append(shipped, r.Pipeline+"/"+r.Role)
 		}

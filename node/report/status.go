@@ -52,8 +52,10 @@ func (v Survey) Status(s *consensus.State, self topology.NodeID, members []gossi
 	for _, p := range s.Pipelines {
 		var unreachable []string
 		if !quorum { // without a leader, nothing removes dead nodes from the roster
-			needed, _ := splitLossy(p.Whole()) // the roles whose acks the taps wait for, including draining ones
-			for _, role := range Deserted(s, needed, v.Answered) {
+			// Consider only the roles whose acks the taps wait for, which excludes those downstream of a lossy edge. p.Whole is
+			// the pipeline together with its removed roles that are still draining.
+			needed, _ := splitLossy(p.Whole())
+			for _, role := range Deserted(s, needed, v.Answered) { // roles none of whose nodes responded
 				unreachable = append(unreachable, fmt.Sprintf("no node of role %s answers", role))
 			}
 		}
@@ -98,6 +100,7 @@ func (v Survey) nodeStatus(s *consensus.State, self topology.NodeID, all []gossi
 		out := api.Node{
 			ID: string(id), Addr: node.Addr, Roles: v.rolesOfNode(s, node), Tags: node.Tags, State: "alive",
 			Voter: s.Votes(id), Leader: s.Leader == id,
+			// last.Held is the memory of unacked records, and last.Idle says why assigned roles are not running.
 			PID: last.PID, CPUSeconds: last.CPU, RSSBytes: last.RSS, HeldBytes: last.Held, MemoryBytes: last.Memory, NotRunning: last.Idle,
 		}
 		if m, ok := members[id]; ok && id != self {
@@ -129,7 +132,8 @@ func (v Survey) Roles(s *consensus.State) []api.Role {
 			role, _ := full.Role(name)
 			for _, node := range s.Roster {
 				for _, r := range v.Last[node.ID].Roles {
-					if r.Past || r.Pipeline != p.Name || r.Role != name { // a Past report only has the counters of earlier incarnations
+					// Past marks a report that only has the counters of the role's earlier incarnations.
+					if r.Past || r.Pipeline != p.Name || r.Role != name { // Past marks a report that only has the counters of the role's earlier incarnations.
 						continue
 					}
 					// Ahead means that a sink may have stored results beyond the checkpoint.
@@ -204,14 +208,15 @@ func Deserted(s *consensus.State, p topology.Pipeline, responded map[topology.No
 func Unserved(s *consensus.State, p topology.Pipeline) (roles []string) {
 	for _, r := range p.Roles {
 		if r.Put {
-			continue // `weir put` can use any node
+			continue // Clients push this tap's records with `weir put`, through any node, so no node serves it.
 		}
+		// Serves checks only that a node is configured with the role. ServedBy also checks the node's tags.
 		isListed := slices.ContainsFunc(s.Roster, func(n topology.Node) bool { return n.Serves(p.Name, r.Name) })
 		switch {
 		case slices.ContainsFunc(s.Roster, func(n topology.Node) bool { return p.ServedBy(n, r.Name) }):
 		case isListed:
 			roles = append(roles, fmt.Sprintf("role %s with --tag %s", r.Name, strings.Join(r.Needs, " --tag ")))
-		case r.Spec != "":
+		case r.Spec != "": // The role's definition is shipped, so any node that allows that could serve it.
 			roles = append(roles, fmt.Sprintf("role %s with %s", r.Name, strings.Join(append([]string{"--allow-exec"}, r.Needs...), " --tag ")))
 		default:
 			roles = append(roles, "role "+r.Name)

@@ -9,11 +9,12 @@ import (
 )
 
 // roleWatermarks returns the event-time watermark of each role that computes windows over unbounded input, for
-// `weir status`. It only uses the reports of nodes that responded.
+// `weir status`. A Survey holds the status reports that were collected from all nodes. Only those of nodes that
+// responded to the latest poll (v.Answered) are used.
 func (v Survey) roleWatermarks(p consensus.Pipeline) (all []api.Watermark) {
 	byRole := make(map[string]api.Watermark)
 	for id, r := range v.roleReports(p.Name) {
-		// A Past report only has the counters of earlier incarnations of a node.
+		// A report with Past set summarizes earlier incarnations of a node, and has only counters.
 		if r.Watermark != nil && !r.Past && v.Answered[id] {
 			byRole[r.Role] = *r.Watermark
 		}
@@ -36,7 +37,7 @@ func describeWatermark(w api.Watermark) string {
 	if w.HeldBy != "" {
 		text += ", and is held back by " + w.HeldBy
 	}
-	if w.Silent { // that input has produced no line yet
+	if w.Silent { // the input in HeldBy has produced no line yet
 		text += ", from which no line has come (the window's key idle limits that wait)"
 	}
 	if w.Late > 0 {

@@ -32,7 +32,7 @@ const positionFileVersion = 1
 type savedPositions struct {
 	Version int                 `json:"version"`
 	Claims  []consensus.Claim   `json:"claims"`
-	Opened  []consensus.Opening `json:"opened"`
+	Opened  []consensus.Opening `json:"opened"` // the output files that sinks have already truncated, and must now append to
 }
 
 type partitionKey struct{ role, partition string }
@@ -99,27 +99,27 @@ func (f *positionFile) load(p consensus.Pipeline) (saved savedPositions, _ error
 
 // proposeSaved proposes the content of the file to the log.
 func (f *positionFile) proposeSaved(ctx context.Context) error {
-	saved, err := f.load(f.loggedPipeline())
+	saved, err := f.load(f.replicatedPipeline())
 	if err != nil {
 		return err
 	}
 	for _, o := range saved.Opened {
 		// Restore the entry which tells a sink to append to its file instead of emptying it.
 		err := f.proposeAndWait(ctx, consensus.Open(f.pipeline, o), func(p consensus.Pipeline) bool {
-			_, logged := p.OpenedBy(o.File)
-			return logged
+			_, inRaftLog := p.OpenedBy(o.File)
+			return inRaftLog
 		})
 		if err != nil {
 			return err
 		}
 	}
-	for _, old := range saved.Claims {
-		old.Holder, old.Boot = f.self.ID, f.self.Boot
-		if err := f.proposeClaim(ctx, old); err != nil {
-			return fmt.Errorf("resume %s: %w", old.Partition, err)
+	for _, savedClaim := range saved.Claims {
+		savedClaim.Holder, savedClaim.Boot = f.self.ID, f.self.Boot
+		if err := f.proposeClaim(ctx, savedClaim); err != nil {
+			return fmt.Errorf("resume %s: %w", savedClaim.Partition, err)
 		}
 		f.mu.Lock()
-		f.claims[partitionKey{old.Role, old.Partition}] = old
+		f.claims[partitionKey{savedClaim.Role, savedClaim.Partition}] = savedClaim
 		f.mu.Unlock()
 	}
 	f.mu.Lock()
@@ -129,32 +129,35 @@ func (f *positionFile) proposeSaved(ctx context.Context) error {
 	return nil
 }
 
-// proposeClaim proposes a saved claim, and then its position as a checkpoint. A node that is not a voter learns of a
-// checkpoint only when the partition is next claimed, so proposeClaim then claims it again.
-func (f *positionFile) proposeClaim(ctx context.Context, old consensus.Claim) error {
+// proposeClaim restores a saved claim in three steps. It claims the partition, proposes the saved position as a
+// checkpoint, and claims the partition again. The last step is needed because a node that is not a voter learns of a
+// checkpoint only when the partition is next claimed.
+func (f *positionFile) proposeClaim(ctx context.Context, saved consensus.Claim) error {
 	var current consensus.Claim
 	claim := func() error {
-		old.Number = current.Number
-		return f.proposeAndWait(ctx, consensus.Claims(f.pipeline, old), func(p consensus.Pipeline) bool {
-			current, _ = p.Claim(old.Role, old.Partition)
-			return current.Number > old.Number
+		// A Claims command must name the number of the claim that it replaces, or 0 for a new one.
+		saved.Number = current.Number
+		return f.proposeAndWait(ctx, consensus.Claims(f.pipeline, saved), func(p consensus.Pipeline) bool {
+			current, _ = p.Claim(saved.Role, saved.Partition)
+			return current.Number > saved.Number
 		})
 	}
 	if err := claim(); err != nil {
 		return err
 	}
-	old.Number = current.Number
-	checkpoint := newCheckpoint(Key{f.pipeline, old.Role}, old, old.Next, old.Position)
-	checkpoint.Done, checkpoint.Ledger = old.Done, old.Ledger // Ledger is the read history.
+	saved.Number = current.Number
+	checkpoint := newCheckpoint(Key{f.pipeline, saved.Role}, saved, saved.Next, saved.Position)
+	checkpoint.Done, checkpoint.Ledger = saved.Done, saved.Ledger // Ledger is the read history.
 	err := f.proposeAndWait(ctx, consensus.Checkpoints(checkpoint), nil)
-	// Nothing is acked yet, so the position is the end of the first record. Only a Begin command stores that.
-	if err == nil && old.Next == 0 && len(old.Position) > 0 {
-		err = f.proposeAndWait(ctx, consensus.Begin(f.pipeline, old), nil)
+	// Next is the sequence number of the first unacked record. If it is 0, nothing is acked, and the position is the end of
+	// the first record, which identifies the input. A checkpoint does not store that position, but the Begin command does.
+	if err == nil && saved.Next == 0 && len(saved.Position) > 0 {
+		err = f.proposeAndWait(ctx, consensus.Begin(f.pipeline, saved), nil)
 	}
 	if err == nil {
 		err = claim()
 	}
-	if err == nil && (!bytes.Equal(current.Position, old.Position) || !bytes.Equal(current.Ledger, old.Ledger)) {
+	if err == nil && (!bytes.Equal(current.Position, saved.Position) || !bytes.Equal(current.Ledger, saved.Ledger)) {
 		return exitcode.Errorf(exitcode.Busy, "the cluster has no room for its position: run this again when other pipelines have ended")
 	}
 	return err
@@ -170,10 +173,10 @@ func (f *positionFile) proposeAndWait(ctx context.Context, cmd consensus.Command
 	if err != nil || applied == nil {
 		return err
 	}
-	return wait.Until(ctx, f.raft.Changed, func() bool { return applied(f.loggedPipeline()) })
+	return wait.Until(ctx, f.raft.Changed, func() bool { return applied(f.replicatedPipeline()) })
 }
 
-func (f *positionFile) loggedPipeline() consensus.Pipeline {
+func (f *positionFile) replicatedPipeline() consensus.Pipeline {
 	p, _ := f.raft.State().Pipeline(f.pipeline)
 	return p
 }
@@ -186,9 +189,9 @@ func (f *positionFile) recordCheckpoint(cp consensus.Checkpoint) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	logged, known := f.loggedPipeline().Claim(cp.Role, cp.Partition)
+	raftClaim, known := f.replicatedPipeline().Claim(cp.Role, cp.Partition)
 	if known {
-		f.mergeClaimLocked(logged)
+		f.mergeClaimLocked(raftClaim)
 	}
 	key := partitionKey{cp.Role, cp.Partition}
 	c, known := f.claims[key]
@@ -207,13 +210,13 @@ func (f *positionFile) recordCheckpoint(cp consensus.Checkpoint) {
 
 // mergeClaimLocked merges a claim from the log. Within one generation it keeps the local position, which is more
 // recent.
-func (f *positionFile) mergeClaimLocked(logged consensus.Claim) {
-	key := partitionKey{logged.Role, logged.Partition}
+func (f *positionFile) mergeClaimLocked(raftClaim consensus.Claim) {
+	key := partitionKey{raftClaim.Role, raftClaim.Partition}
 	c, known := f.claims[key]
-	if !known || c.Gen != logged.Gen {
-		c = logged
+	if !known || c.Gen != raftClaim.Gen {
+		c = raftClaim
 	}
-	c.Number = logged.Number
+	c.Number = raftClaim.Number
 	// The previous claim's number (Before) and the holder mean nothing to a later run, so they are not saved.
 	c.Before = 0
 	c.Holder = ""
@@ -245,7 +248,7 @@ func (f *positionFile) save() error {
 func (f *positionFile) encode() []byte {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	p := f.loggedPipeline()
+	p := f.replicatedPipeline()
 	if !f.restored {
 		return nil
 	}

@@ -26,9 +26,9 @@ const maxBatchHistoryBytes = 128 << 10
 // of each partition, and proposes them in batches once per checkpointInterval. While there is no leader, they stay
 // pending. Its methods may be called concurrently.
 type checkpointProposer struct {
-	log     *slog.Logger
-	propose func(context.Context, consensus.Command) error
-	file    *positionFile // also receives each checkpoint; may be nil
+	log          *slog.Logger
+	propose      func(context.Context, consensus.Command) error
+	positionFile *positionFile // a local file in which checkpoints are saved as well; may be nil
 
 	checkpointAdded chan struct{}      // signals that pending is not empty
 	partitionDone   chan struct{}      // signals that a partition has finished, so run skips its pause
@@ -48,6 +48,8 @@ func newCheckpointProposer(propose func(context.Context, consensus.Command) erro
 	}
 }
 
+// newCheckpoint returns the checkpoint of the partition that is read under claim c. next is the sequence number of the
+// first unacked record.
 func newCheckpoint(key Key, c consensus.Claim, next uint64, position []byte) consensus.Checkpoint {
 	return consensus.Checkpoint{
 		Pipeline: key.Pipeline, Role: key.Role, Partition: c.Partition, Claim: c.Number, Gen: c.Gen, Next: next, Position: position,
@@ -56,7 +58,7 @@ func newCheckpoint(key Key, c consensus.Claim, next uint64, position []byte) con
 
 // add queues a checkpoint for the next proposal. It does not block.
 func (p *checkpointProposer) add(cp consensus.Checkpoint) {
-	p.file.recordCheckpoint(cp)
+	p.positionFile.recordCheckpoint(cp)
 	p.mu.Lock()
 	p.pending[checkpointKey{cp.Pipeline, cp.Role, cp.Partition}] = p.mergedLocked(cp)
 	p.mu.Unlock()
@@ -77,7 +79,7 @@ func (p *checkpointProposer) mergedLocked(cp consensus.Checkpoint) consensus.Che
 		cp.Next, cp.Position = old.Next, old.Position
 	}
 	if cp.Done = cp.Done || old.Done; len(cp.Ledger) == 0 {
-		cp.Ledger = old.Ledger
+		cp.Ledger = old.Ledger // Ledger is the read history
 	}
 	return cp
 }
@@ -123,7 +125,7 @@ func (p *checkpointProposer) run(ctx context.Context) {
 
 // proposePending proposes all pending checkpoints, and requeues those that the log does not accept.
 func (p *checkpointProposer) proposePending(ctx context.Context) {
-	if err := p.file.save(); err != nil {
+	if err := p.positionFile.save(); err != nil {
 		p.log.Warn("positions not saved, trying again", "err", err)
 	}
 	p.mu.Lock()
@@ -184,7 +186,7 @@ func (p *checkpointProposer) resendCommitted() {
 	p.requeue(committed)
 }
 
-// flush has run propose all pending checkpoints immediately, and waits for that attempt or until ctx is done.
+// flush makes the run loop propose all pending checkpoints immediately, and waits for that attempt or until ctx is done.
 func (p *checkpointProposer) flush(ctx context.Context) {
 	flushed := make(chan struct{})
 	select {

@@ -19,14 +19,15 @@ const (
 	// first interval is short because idle links close immediately.
 	minDrainPollInterval = time.Millisecond
 	drainPollInterval    = 20 * time.Millisecond
-	// DrainQuiet is the drain timeout for a role whose records are stuck because a node is missing. A node that restarts
-	// is usually back by then, and docker stop allows 10 s.
+	// DrainQuiet is the drain timeout for a role whose records are stuck because a node is missing. A drain timeout is how
+	// long a node that is shutting down waits for a role before it gives up on it. A node that restarts is usually back by
+	// then, and docker stop allows 10 s.
 	DrainQuiet = 8 * time.Second
-	// DrainIdle is the drain timeout for a role that is not stuck but finishes no record. It equals the time for which a
-	// long-running program may be silent. Afterwards, other nodes reread or resend the records.
+	// DrainIdle is the drain timeout for a role that is not stuck but finishes no record. It equals the default time for
+	// which a long-running program may be silent before it is killed. Afterwards, other nodes reread or resend the records.
 	DrainIdle = worker.DeadlineDefault
 	// DrainLost is the drain timeout that replaces DrainIdle for a tap that cannot reread its input, whose records would
-	// be lost. It equals the time for which a program that is started for each record may be silent.
+	// be lost. It equals the default time for which a program may be silent if it is started once for each record.
 	DrainLost = worker.DeadlineEach
 	// lossyDrainTimeout is how long a draining node waits for its lossy edges after it has finished everything else.
 	lossyDrainTimeout = time.Second
@@ -38,8 +39,8 @@ const (
 )
 
 // Drain finishes the node's work before a graceful shutdown. It returns when all records that this node has read are
-// acked, and no other node sends to it. It does not wait for roles that have timed out, nor for those that Runner.Block
-// has marked as held up by a halted role.
+// acked, and no other node sends to it. It does not wait for roles that have timed out, nor for those whose records are
+// waiting at a halted role, which starts no more calls (Runner.Block marks them).
 //
 //  1. The node's shards move to other nodes.
 //  2. The node leaves the roster, so that it gets no more records. While its taps have unacked records, it does so only
@@ -47,20 +48,22 @@ const (
 //  3. The node drains the links of each finished role. The node at the other end may be leaving too, and be waiting
 //     for that.
 //
-// Meanwhile each role that aggregates its input in time windows closes its open window, and Drain waits for the result
-// (see flushWindows).
+// Meanwhile each role that aggregates its input in time windows closes its open window, and Drain waits for the result.
 //
 // If all nodes stop at the same time, there may be no leader to accept the departure. Drain then returns an error after
 // LeaveTimeout, by which time the nodes that send to this one have stopped too.
 func (rn *Runner) Drain(ctx context.Context) error {
 	rn.awaitShardsMoved(ctx)
-	// The last node skips this: nobody is left to learn of a failure, which would only stop roles that can still finish.
+	// Fail each pipeline whose state exists only on this node. The last node skips this: nobody is left to learn of a
+	// failure, which would only stop roles that can still finish.
 	if len(rn.Consensus.State().Roster) > 1 {
 		rn.failIfStateLost(ctx)
 	}
+	// Roles with time windows get the same check at the end, after they have emitted what they could.
 	defer rn.failIfWindowsLost(ctx)
 	var leaveErr error // why the Raft log did not accept the departure
 	roles := make(map[*roleRunner]*drainProgress)
+	// Injected records come from weir put or from a replay of dead letters, instead of from a running tap.
 	injectionProgress := newDrainProgress(0)
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
@@ -71,11 +74,13 @@ func (rn *Runner) Drain(ctx context.Context) error {
 	for {
 		s := rn.Consensus.State()
 		reading, receiving, done := rn.classifyRoles(s, roles)
-		// Injections are records that come from weir put or from a replay of dead letters, instead of from a running tap.
+		// Wait for injected records for as long as they keep being acked.
 		injecting := rn.injections.isBusy() && injectionProgress.observe(rn.injections.ackedRecords()) <= DrainIdle
 		if injecting {
 			injectionProgress.warnIfStalled(rn.Log, "put", DrainIdle)
 		}
+		// flushing has the roles that are still emitting a time window. leaveBlockers has those that must finish before the node
+		// leaves the roster.
 		leaveBlockers, flushing := rn.flushWindows(s, roles, reading, receiving, injecting, leaveErr != nil)
 		if reading = append(reading, leaveBlockers...); len(flushing) == 0 && (leaveErr != nil || len(reading) == 0 && len(receiving) == 0 && !injecting) {
 			return leaveErr
@@ -224,6 +229,7 @@ func (rr *roleRunner) drainTimeout() time.Duration {
 		base = DrainLost
 	}
 	// Deadline is the handler's limit for making no progress, and Patience is the role's configured drain timeout.
+	// callTimeout is how long the calls that a halted role has already started may take.
 	return max(base, rr.cfg.Deadline, rr.cfg.Patience, time.Duration(rr.halt.callTimeout.Load()))
 }
 
@@ -251,6 +257,8 @@ func (rn *Runner) isStuck(s *consensus.State, rr *roleRunner) bool {
 		}
 		for _, e := range full.Graph.Out(downstream[i]) {
 			to := rn.findRole(Key{p.Name, e.To})
+			// The edges of the role itself (i == 0) were checked through its outlet above. Further downstream, an edge to a role
+			// that no node in the roster serves is stuck, unless both its roles run here and no node in the roster serves either.
 			if i > 0 && e.Port != topology.PortDead && !served(e.To) && (local == nil || to == nil || served(e.From)) {
 				return true
 			}

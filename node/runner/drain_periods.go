@@ -10,9 +10,13 @@ import (
 	"weir/stream"
 )
 
-// This file handles roles with state while their node drains. A periodic role collects its input in windows, and emits
-// a result for each. Before the node leaves, such a role closes its open window and emits the result, so it keeps
-// reading its own output after the taps have stopped. If state would be lost with the node, the pipeline is failed.
+// This file handles roles with state while their node drains. Such a role has two halves: it stores its input like a
+// sink, and emits its results like a tap, by reading them from its state. To stop reading therefore means to stop
+// emitting.
+//
+// A periodic role collects its input in windows, and emits a result for each. Before the node leaves, such a role closes
+// its open window and emits the result, so it keeps reading after the pipeline's taps have stopped. If state would be
+// lost with the node, the pipeline is failed.
 
 // emitsWindows reports whether this is a periodic role that is still reading its output.
 func (rr *roleRunner) emitsWindows() bool {
@@ -24,7 +28,7 @@ func (rr *roleRunner) isComputingWindow() bool {
 	if !rr.emitsWindows() {
 		return false
 	}
-	// The second result says when the program will run, or that it is running.
+	// Waits reports the role's phase. WholeRuns is the phase in which the program of a whole-input role is running.
 	_, phase, _ := rr.state.Waits()
 	return phase == stream.WholeRuns
 }
@@ -32,7 +36,8 @@ func (rr *roleRunner) isComputingWindow() bool {
 // pendingWork reports whether a role with state has lines in its open window, and whether it has closed windows whose
 // results are not acked.
 func (rr *roleRunner) pendingWork() (hasInput, hasResults bool) {
-	// Ask the state before the sources. A result is counted as read before it leaves the state, so this order misses none.
+	// Holds reports both for what is still in the state. Query it before the sources, which read the results from there. A
+	// result is counted as read before it leaves the state, so this order misses none.
 	hasInput, hasResults = rr.state.Holds()
 	rr.mu.Lock()
 	defer rr.mu.Unlock()
@@ -42,30 +47,35 @@ func (rr *roleRunner) pendingWork() (hasInput, hasResults bool) {
 }
 
 // flushWindows closes the window of each periodic role that will receive no more records, and stops its reading once the
-// result is acked. The arguments come from Drain. cannotLeave means that the node has failed to leave the roster, so
-// records will keep coming.
+// result is acked. Drain calls it repeatedly. reading lists the taps with unacked records, and receiving the roles that
+// other nodes still send to. isPutOrReplaying means that weir put or a replay of dead letters is still sending records.
+// cannotLeave means that the node has failed to leave the roster, so records will keep coming.
 //
-// Records stop coming when the node has left the roster, but from then on results cannot be routed back to it either. A
-// role whose results may have to come back therefore also closes its window before the node leaves. So does a role with
-// shards, because the leader may take those from a node that has left.
+// Normally a window is closed once the node has left the roster, because records then stop coming. In two cases it is
+// also closed before that:
+//
+//   - The results may pass through another node and back to this one, which is impossible once it has left.
+//   - The role's state is in shards (hasMovableState), which the leader may take from a node that has left.
 //
 // flushing has the periodic roles that have not finished. leaveBlockers has those that the node must wait for before it
 // leaves the roster.
 func (rn *Runner) flushWindows(s *consensus.State, roles map[*roleRunner]*drainProgress,
-	reading, receiving []*roleRunner, injecting, cannotLeave bool) (leaveBlockers, flushing []*roleRunner) {
+	reading, receiving []*roleRunner, isPutOrReplaying, cannotLeave bool) (leaveBlockers, flushing []*roleRunner) {
 	for _, rr := range rn.allRoles() {
 		progress := roles[rr]
 		if progress == nil {
 			continue
 		}
-		if !rr.emitsWindows() || progress.abandoned { // A role with shards learns only after its start that it has no periods.
+		// A role is abandoned if the drain has stopped waiting for it. A role with shards may turn out not to be periodic only
+		// after it has started.
+		if !rr.emitsWindows() || progress.abandoned {
 			rr.stopReading()
 			continue
 		}
 		p, _ := s.Pipeline(rr.key.Pipeline)
 		upstream := p.Upstream(rr.key.Role)
 		isUpstream := func(o *roleRunner) bool { return o.key.Pipeline == p.Name && slices.Contains(upstream, o.key.Role) }
-		tapsActive := injecting || slices.ContainsFunc(reading, isUpstream)
+		tapsActive := isPutOrReplaying || slices.ContainsFunc(reading, isUpstream)
 		receives := slices.Contains(receiving, rr) || slices.ContainsFunc(receiving, isUpstream)
 		upstreamEmits := slices.ContainsFunc(rn.allRoles(), func(o *roleRunner) bool { return isUpstream(o) && o.emitsWindows() })
 		_, inRoster := s.Node(rn.Self.ID)
@@ -102,6 +112,7 @@ func (rn *Runner) flushWindows(s *consensus.State, roles map[*roleRunner]*drainP
 func (rn *Runner) resultsReturnHere(s *consensus.State, p consensus.Pipeline, rr *roleRunner) bool {
 	return slices.ContainsFunc(rn.allRoles(), func(local *roleRunner) bool {
 		return local.key.Pipeline == p.Name && slices.ContainsFunc(p.Upstream(local.key.Role), func(between string) bool {
+			// Served reports whether a node other than this one serves the role. p.Whole() is the pipeline with its draining roles.
 			return Served(s, p.Whole(), between, rn.Self.ID) && slices.Contains(p.Upstream(between), rr.key.Role)
 		})
 	})
@@ -117,8 +128,9 @@ func (rn *Runner) failIfStateLost(ctx context.Context) {
 	}
 }
 
-// failIfWindowsLost is failIfStateLost for periodic roles, after they have emitted what they could. No other node can
-// take over such a role, so its pipeline also fails if an upstream tap is still running after LeaveTimeout.
+// failIfWindowsLost fails each pipeline in which a periodic role, after emitting what it could, still has input or results
+// that would be lost with this node. No other node can take over such a role, so its pipeline also fails if an upstream
+// tap is still running after LeaveTimeout.
 func (rn *Runner) failIfWindowsLost(ctx context.Context) {
 	for _, rr := range rn.allRoles() {
 		if rr.state == nil || !rr.state.Periodic() || !rr.hasVolatileState() {
@@ -143,7 +155,7 @@ func (rr *roleRunner) hasRemoteTap() bool {
 	p, _ := s.Pipeline(rr.key.Pipeline)
 	return slices.ContainsFunc(p.Upstream(rr.key.Role), func(name string) bool {
 		r, _ := p.Role(name)
-		// Taps and whole-input roles are sources of records. No node runs the tap of weir put.
+		// Kind.Reads is true of taps and whole-input roles. Put marks the tap of weir put, which no node runs.
 		return r.Kind.Reads() && !r.Put && Served(s, p.Whole(), name, rr.Self.ID)
 	})
 }

@@ -10,9 +10,10 @@ import (
 	"weir/internal/connector"
 )
 
-// ForgetOutput is this node's part of weir apply --from-start, and only weir itself calls it. It waits until the roles
-// of the removed pipeline have exited. It then has the taps and sinks of the given roles delete what they have stored
-// outside the data directory, and returns their messages for the user.
+// ForgetOutput deletes the earlier output of a pipeline on this node, for weir apply --from-start. That command removes
+// the pipeline first, so ForgetOutput waits until the pipeline's roles have exited. It then has the taps and sinks of
+// the given roles delete what they have stored outside the data directory, and returns their messages for the user.
+// Only weir itself calls it.
 func (rn *Runner) ForgetOutput(ctx context.Context, pipeline string, roles []string) (messages []string, _ error) {
 	for rn.hasPipeline(pipeline) {
 		if err := wait.Sleep(ctx, minRetryDelay); err != nil {
@@ -24,16 +25,17 @@ func (rn *Runner) ForgetOutput(ctx context.Context, pipeline string, roles []str
 		if i < 0 {
 			continue
 		}
-		clearer, ok := rn.Roles[i].Sink.(connector.StateClearer)
-		if !ok {
-			clearer, ok = rn.Roles[i].Tap.(connector.StateClearer)
+		clearer, canClear := rn.Roles[i].Sink.(connector.StateClearer)
+		if !canClear {
+			clearer, canClear = rn.Roles[i].Tap.(connector.StateClearer)
 		}
+		// inUse reports whether p uses the role that this node has configured as rn.Roles[i].
 		inUse := func(p consensus.Pipeline) bool {
 			r, has := p.Whole().Role(name) // includes roles that an update has removed, but that are still draining
 			return has && rn.configuredIndex(p, r) == i
 		}
 		switch {
-		case !ok:
+		case !canClear:
 		case slices.ContainsFunc(rn.Consensus.State().Pipelines, inUse):
 			return messages, fmt.Errorf("role %s is at work for a pipeline, so its output stays", name)
 		default:

@@ -10,12 +10,12 @@ import (
 	"weir/node/api"
 )
 
-// A node whose disk is full or hung cannot host shards, the movable units of a role's state. It tells the leader that
-// it is leaving as a host, so the leader moves its shards away as it does for a drain. The node reverses this when the
-// disk works again.
+// A node whose disk is full or hung cannot host shards, the movable units of a role's state. It withdraws its offer to
+// host them, so the leader moves its shards away as it does for a drain. The node renews the offer when the disk works
+// again.
 
 // watchDisk keeps diskUnhealthy up to date until ctx is done. The flag stays set for longer each time, because a disk
-// that is almost full may fill up again with each new replica.
+// that is almost full may fill up again with each new replica. The backoff is the one that an ejected node uses.
 func (rn *Runner) watchDisk(ctx context.Context) {
 	var backoff ejectionBackoff
 	// Stores hosts this node's shards. Its Waits method reports that writes are stalled on a full or hung disk.
@@ -24,7 +24,7 @@ func (rn *Runner) watchDisk(ctx context.Context) {
 		backoff.extend(time.Now())
 		rn.Log.Warn("the disk takes no state: other nodes take over where they have a copy", "cause", rn.Stores.Trouble())
 		rn.diskUnhealthy.Store(true)
-		wait.Notify(rn.offersChanged) // has the node tell the leader whether it can host shards
+		wait.Notify(rn.offersChanged) // Wake the goroutine that tells the leader whether this node can host shards.
 		if wait.Sleep(ctx, time.Until(backoff.retryAt)) != nil || wait.Until(ctx, rn.Stores.Changed, isHealthy) != nil {
 			return
 		}

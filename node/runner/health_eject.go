@@ -48,7 +48,8 @@ func (b *ejectionBackoff) extend(now time.Time) {
 
 // allUpgraded reports whether all nodes run a release that supports ejections and shards.
 func (env *nodeEnv) allUpgraded(s *consensus.State) bool {
-	return env.Upgraded != nil && env.Upgraded(s, false) // false: a node that gossip has not seen yet is not ignored
+	// Upgraded checks the releases of all nodes. With false, a node that gossip has not seen yet counts as not upgraded.
+	return env.Upgraded != nil && env.Upgraded(s, false)
 }
 
 // canEject reports whether slots may move away from an unhealthy node. Unlike allUpgraded, it trusts nodes that gossip
@@ -61,7 +62,7 @@ func (env *nodeEnv) canEject(s *consensus.State) bool {
 // need to scan all members.
 func hasSlots(s *consensus.State) bool {
 	return slices.ContainsFunc(s.Pipelines, func(p consensus.Pipeline) bool {
-		full := p.Whole()
+		full := p.Whole() // including the removed roles and edges that are still draining
 		// Records are routed by slot on keyed edges, and into a merge or an ordered role (Gather).
 		return len(full.Keys) > 0 || slices.ContainsFunc(full.Roles, func(r topology.Role) bool { return r.Gather != "" })
 	})
@@ -73,7 +74,9 @@ func pinRoutes(routes map[topology.Edge]topology.Route, s *consensus.State, p co
 	full := p.Whole()
 	for e, route := range routes {
 		to, _ := full.Role(e.To)
-		route.Pinned = to.Kind == topology.KindWhole || route.Owners != nil && (!canEject || countServers(full, e.To, s.Roster) < 2)
+		// The slots of a whole-input role never move. Those of any other keyed edge, which has Owners, can move only if ejection
+		// is possible and at least two nodes serve the role.
+		route.Pinned = to.Kind == topology.KindWhole || route.Owners != nil && (!canEject || countServingNodes(full, e.To, s.Roster) < 2)
 		routes[e] = route
 	}
 	return routes
@@ -122,6 +125,8 @@ func (rn *Runner) reviewEjections(ctx context.Context, s *consensus.State) (poll
 
 // peerEjections returns an ejection for each unhealthy node whose slots a sender on this node wants to move.
 func (rn *Runner) peerEjections(s *consensus.State) (ejections []consensus.Command) {
+	// Besides the roles, the injections have outlets too. An injection is a temporary source of records from outside the
+	// taps: those of weir put, or replayed dead letters.
 	outlets := rn.injections.outlets()
 	for _, rr := range rn.allRoles() {
 		if rr.outlet != nil && rr.ctx.Err() == nil {
@@ -141,7 +146,7 @@ func (rn *Runner) peerEjections(s *consensus.State) (ejections []consensus.Comma
 	return ejections
 }
 
-// outlets returns the outlets of the running injections, each with its pipeline.
+// outlets returns the outlets of the running injections, such as replays of dead letters, each with its pipeline.
 func (reg *injectionRegistry) outlets() map[*stream.Outlet]string {
 	reg.mu.Lock()
 	defer reg.mu.Unlock()
@@ -169,10 +174,12 @@ func (rn *Runner) canRejoin(key Key, ejectionIndex uint64) bool {
 		return false
 	case rr == nil || rr.inlet == nil:
 		return true
-	case rr.ctx.Err() != nil: // Another node runs this ordered role, and this one can be its standby.
+	// The role was stopped here, because it is an ordered role that another node now runs. This node can be its standby once
+	// the role has exited, unless it has left the role after a failure of its sink (a withdrawal).
+	case rr.ctx.Err() != nil:
 		return isClosed(rr.exited) && rr.activeWithdrawal() == nil
 	}
-	return isClosed(rr.ready) && rr.inlet.Stats().Hung == 0 // Hung is the duration of a sink's slow write.
+	return isClosed(rr.ready) && rr.inlet.Stats().Hung == 0 // Hung is how long a sink's write has been stuck, or 0.
 }
 
 func isClosed(c <-chan struct{}) bool {

@@ -25,7 +25,8 @@ type healthFinding struct {
 // signals other goroutines.
 func (env *nodeEnv) healthCallback(pipeline string) func(topology.Edge, health.Finding) {
 	return func(e topology.Edge, f health.Finding) {
-		// If the unhealthy node's slots should be reassigned, wake the runner to propose its ejection.
+		// f.Move is set if the unhealthy node owns slots of a keyed edge, which must move to other nodes. Wake the runner to
+		// propose the node's ejection.
 		if f.Move {
 			wait.Notify(env.reconcileDue)
 		}
@@ -57,6 +58,7 @@ func (env *nodeEnv) logFinding(f healthFinding) {
 	case f.Over: // The node has recovered.
 		log.Info("peer is healthy again")
 	case f.Out: // The node is ejected.
+		// f.Times is how often the node has been ejected.
 		log.Warn("peer is taken out of its role", "cause", f.Cause, "evidence", f.Evidence, "times", f.Times)
 	default:
 		log.Info("peer gets less work", "cause", f.Cause, "evidence", f.Evidence)

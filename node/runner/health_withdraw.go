@@ -12,12 +12,14 @@ import (
 	"weir/stream"
 )
 
-// withdrawal is the cancellation cause of a sink that has failed on this node and left its role to other nodes. The
-// node ejects itself from the role through the Raft log, and retries after a backoff, so that one bad machine does not
-// fail the pipeline. Only the goroutine of Runner.Run uses the flags.
+// A sink that fails on this node can withdraw, which leaves its role to other nodes, so that one bad machine does not
+// fail the pipeline. The node ejects itself from the role through the Raft log, and retries after a backoff.
+//
+// withdrawal is the cause with which the context of such a role is canceled. Only the goroutine of Runner.Run uses the
+// flags.
 type withdrawal struct {
 	error
-	backoffExtended bool // this withdrawal has been counted in the role's ejectionBackoff
+	backoffExtended bool // the delay before the role's next start has been increased for this withdrawal
 	expired         bool // the role may start again
 }
 
@@ -44,6 +46,7 @@ func (rr *roleRunner) tryWithdraw(err error) {
 		s := rr.Consensus.State()
 		return isStateCurrent(s, rr.Self) || s.HasLeft(rr.Self.ID, rr.Self.Boot)
 	})
+	// Propose the ejection until the log has it, the log would not allow it, or some node is too old to support it.
 	_ = rr.Consensus.ProposeUntil(rr.ctx, consensus.Withdraw(rr.key.Pipeline, rr.key.Role, rr.Self), func(s *consensus.State) bool {
 		p, _ := s.Pipeline(rr.key.Pipeline)
 		_, ejected = p.Ejection(rr.key.Role, rr.Self.ID)

@@ -21,15 +21,16 @@ import (
 )
 
 const (
-	// InjectionsMax is how many injections into one role a node runs concurrently. Each reserves one of the ports "put-1",
-	// "put-2" and so on. These names are reused, because receivers remember every source and link for a while.
+	// InjectionsMax is how many injections into one role a node runs concurrently. An injection is a temporary source of
+	// records: those of weir put, or replayed dead letters. Each reserves one of the ports "put-1", "put-2" and so on.
+	// These names are reused, because receivers remember every source and link for a while.
 	InjectionsMax = 16
 	// maxInjectionLinks is the number of a role's nodes to which an injection opens links on an edge without a key.
 	maxInjectionLinks = 8
 	// finalLowWaterTimeout is how long the links may take to deliver the last low-water mark after all records are acked.
 	finalLowWaterTimeout = time.Second
-	// replayClaim is the claim number of replayed dead letters. It fences nothing, but tells slow roles that the
-	// records may be delivered again.
+	// replayClaim is the claim number of replayed dead letters. Unlike a real claim, it is not a fencing token. Being
+	// nonzero, it only tells slow roles that the records may be delivered again.
 	replayClaim = 1
 )
 
@@ -37,9 +38,10 @@ const (
 // other parts.
 const MergeAgain = "drop the letters and give their records to a tap again, or start over with --from-start"
 
-// forkReader is implemented by the Reader of an Injection that replays forks, which are records that were copied to
-// several branches for a later merge. Injection.Role is then that merge. The reader yields one placeholder for each
-// fork, and Pieces returns the dead letters and stored parts for which the last placeholder stands.
+// forkReader is implemented by the Reader of an Injection that replays forked records, which were copied to several
+// branches for a later merge. Injection.Role is then that merge. The reader yields one placeholder for each forked
+// record. Pieces returns what must be sent in place of the latest placeholder: the dead letters of the branches that
+// failed, and the parts that the merge has stored from the other branches.
 type forkReader interface{ Pieces() []stream.Letter }
 
 // Injection is a temporary source that brings records into a pipeline from outside its running taps: the records of
@@ -49,10 +51,10 @@ type Injection struct {
 	Tap      string // the tap that weir put writes to, whose edges the records take; if empty, they enter at Role
 	Role     string
 	Reader   stream.Reader
-	Partial  bool // Reader skips records that a later injection with the same ID will bring
+	Partial  bool // Reader skips some records, which a later injection with the same ID will send
 
-	// Resumable has the source IDs of interrupted injections. A new ID avoids them, because sinks remember only a few
-	// generations of each source. It is a pointer so that Injection stays comparable.
+	// Resumable has the source IDs of interrupted injections, which may be resumed later. A new injection avoids these IDs,
+	// because sinks remember only a few generations of each source. It is a pointer so that Injection stays comparable.
 	Resumable *map[uint64]bool
 
 	// Port is the port of the injection's edges, and is unique among concurrent injections into a role. Inject sets it.
@@ -177,6 +179,7 @@ func (in *Injection) edges(p consensus.Pipeline) (edges []topology.Edge) {
 		}
 		return edges
 	}
+	// Whole returns the complete pipeline, including the roles and edges that are still draining after an edit.
 	for _, e := range p.Whole().Graph.Out(in.Tap) {
 		if !p.Closed(e) { // A closed edge is draining, and takes no new records.
 			edges = append(edges, topology.Edge{From: in.Tap, Port: in.Port, To: e.To})
@@ -188,12 +191,12 @@ func (in *Injection) edges(p consensus.Pipeline) (edges []topology.Edge) {
 // entryRoles returns the roles at which the records of a replay enter. Replayed forks can enter at the merge, and at
 // any role on the branches that lead to it.
 func (in *Injection) entryRoles(p consensus.Pipeline) []string {
-	if _, forks := in.Reader.(forkReader); !forks {
+	if _, replaysForks := in.Reader.(forkReader); !replaysForks {
 		return []string{in.Role}
 	}
 	fork := p.ForkOf(in.Role)
-	within := p.Index().Downstream(nil, fork)
-	branchRoles := slices.DeleteFunc(p.Upstream(in.Role), func(role string) bool { return !within[role] || role == fork })
+	afterFork := p.Index().Downstream(nil, fork)
+	branchRoles := slices.DeleteFunc(p.Upstream(in.Role), func(role string) bool { return !afterFork[role] || role == fork })
 	return append(branchRoles, in.Role)
 }
 
@@ -225,7 +228,7 @@ func (in *Injection) routes(s *consensus.State, p consensus.Pipeline) map[topolo
 func (in *Injection) validate(p consensus.Pipeline, exists bool) error {
 	role := cmp.Or(in.Tap, in.Role)
 	r, has := p.Role(role)
-	_, forks := in.Reader.(forkReader)
+	_, replaysForks := in.Reader.(forkReader)
 	switch {
 	case !exists:
 		return api.NotFound.Errorf("there is no pipeline %s", in.Pipeline)
@@ -235,7 +238,7 @@ func (in *Injection) validate(p consensus.Pipeline, exists bool) error {
 		return api.NotYet.Errorf("pipeline %s is being removed", in.Pipeline)
 	case !has, (r.Kind == topology.KindTap) != (in.Tap != ""), in.Tap != "" && !r.Put:
 		return api.NotFound.Errorf("pipeline %s has no role %s any more that takes these records", in.Pipeline, role)
-	case in.Tap == "" && !forks && p.MergeOf(role) != "":
+	case in.Tap == "" && !replaysForks && p.MergeOf(role) != "":
 		return api.Misplaced.Errorf("merge %s has not kept the other parts of these records: %s", p.MergeOf(role), MergeAgain)
 	}
 	return nil
@@ -271,10 +274,11 @@ func (rn *Runner) Inject(ctx context.Context, in *Injection) error {
 	}
 	defer release()
 	var pieces func() []stream.Letter
-	if r, forks := in.Reader.(forkReader); forks {
+	if r, replaysForks := in.Reader.(forkReader); replaysForks {
 		pieces = r.Pieces
 	}
-	// Slack extends timeouts on an overloaded node. Share limits the outlet's memory to that of one more role.
+	// Slack extends timeouts on an overloaded node. Share is the outlet's part of the node's memory budget, computed as if
+	// the injection were one more role. A partial injection sends no low-water marks, since it skips records.
 	outlet := stream.NewOutlet(stream.OutletConfig{
 		Slack: reg.Slack, Pieces: pieces,
 		Pipeline: in.Pipeline, Role: in.Tap, Budget: reg.Budget, NoLowWater: in.Partial,
@@ -289,12 +293,12 @@ func (rn *Runner) Inject(ctx context.Context, in *Injection) error {
 	source.Pause(true) // until syncLoop has set the outlet's edges and checked whether the pipeline is paused
 	reg.markStarted(in, outlet, source)
 	defer reg.addToTotals(in)
-	set := reg.Links.NewSet()
+	linkSet := reg.Links.NewSet()
 	syncCtx, stopSync := context.WithCancel(workCtx)
 	syncDone := make(chan struct{})
 	go func() { // runs until stopSync, or until the pipeline accepts no more records
 		defer close(syncDone)
-		if err := reg.syncLoop(workCtx, syncCtx, in, set); err != nil {
+		if err := reg.syncLoop(workCtx, syncCtx, in, linkSet); err != nil {
 			cancel(err)
 		}
 	}()
@@ -303,14 +307,14 @@ func (rn *Runner) Inject(ctx context.Context, in *Injection) error {
 	<-syncDone
 	if err == nil { // The links still have to deliver the last low-water mark.
 		drainCtx, stop := context.WithTimeout(workCtx, finalLowWaterTimeout)
-		set.DrainAll(drainCtx)
+		linkSet.DrainAll(drainCtx)
 		stop()
 	}
 	if workCtx.Err() != nil {
 		err = context.Cause(workCtx)
 	}
 	cancel(nil)
-	set.Wait()
+	linkSet.Wait()
 	outlet.Close()
 	if failure, ok := errors.AsType[*pipelineFailure](err); ok {
 		reg.proposeFailure(ctx, in.Pipeline, failure.reason, failure.exitCode)
@@ -320,7 +324,7 @@ func (rn *Runner) Inject(ctx context.Context, in *Injection) error {
 
 // syncLoop keeps the injection's edges and links in line with the cluster state, until syncCtx is done or the pipeline
 // accepts no more records. The links stay open until ctx is done.
-func (reg *injectionRegistry) syncLoop(ctx, syncCtx context.Context, in *Injection, set *links.Set) error {
+func (reg *injectionRegistry) syncLoop(ctx, syncCtx context.Context, in *Injection, linkSet *links.Set) error {
 	for {
 		changed := reg.Consensus.Changed()
 		s := reg.Consensus.State()
@@ -332,7 +336,7 @@ func (reg *injectionRegistry) syncLoop(ctx, syncCtx context.Context, in *Injecti
 			return api.Unavailable.Errorf("%v: bring them again", errUndeliverable)
 		}
 		in.source.Pause(p.Paused || slices.Contains(p.PausedRoles, in.Tap))
-		set.Want(ctx, in.outlet, reg.wantedLinks(s, p, in))
+		linkSet.Want(ctx, in.outlet, reg.wantedLinks(s, p, in)) // opens and closes links to match
 		select {
 		case <-changed:
 		case <-syncCtx.Done():
@@ -344,7 +348,7 @@ func (reg *injectionRegistry) syncLoop(ctx, syncCtx context.Context, in *Injecti
 // updateEdges gives the outlet the pipeline's current edges. It reports false if records remain on an edge that was
 // removed or changed.
 func (in *Injection) updateEdges(s *consensus.State, p consensus.Pipeline, canEject bool) bool {
-	// Slots stay with their owners on routes where no node can be ejected.
+	// If the cluster cannot eject a node from the target role, pinRoutes fixes each slot of the route to its owner.
 	from, _ := p.Role(in.Tap)
 	in.outlet.Route(pinRoutes(in.routes(s, p), s, p, canEject))
 	if !in.outlet.Revise(in.edges(p), from.Send) { // replaces the outlet's edges
@@ -369,7 +373,7 @@ func (reg *injectionRegistry) wantedLinks(s *consensus.State, p consensus.Pipeli
 		}
 		var ids []topology.NodeID
 		for _, node := range s.Roster {
-			// Skip spare links, whose receiver is a standby or has withdrawn from the role.
+			// Spare reports that a link must stay unused, because the role is pinned to other nodes or cannot run on this one.
 			if full.ServedBy(node, e.To) && !s.Spare(topology.Link{Pipeline: p.Name, Edge: e, To: node.ID}) {
 				ids = append(ids, node.ID)
 			}

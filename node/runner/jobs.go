@@ -12,8 +12,8 @@ import (
 	"weir/topology"
 )
 
-// jobTap is implemented by jobs.Tap and by taps that wrap one. Such a tap is only a placeholder, so the interface is not
-// part of connector.TapCapabilities.
+// jobTap is implemented by jobs.Tap and by taps that wrap one. Such a tap is built before the Raft log is available, and
+// is only a placeholder. The interface is therefore not among the optional methods of real taps (connector.TapCapabilities).
 type jobTap interface {
 	// In returns the real tap, which reads the jobs of a pipeline from the Raft log.
 	In(log jobs.Log, pipeline string) stream.Tap
@@ -53,10 +53,8 @@ func (env *nodeEnv) wrapJobHandler(p consensus.Pipeline, role string, h stream.H
 // line.
 const maxStatefulBatchBytes = 1 << 20
 
-// batchLimits returns the size limits of a role's batches, where 0 selects the default.
-//
 // A job cannot finish before its entire batch has been passed on, and the Raft log has space for only a few results of
-// open jobs. A handler therefore gets one job at a time, and the result sink as many as fit into one command.
+// unfinished jobs. A handler therefore gets one job at a time, and the result sink as many as fit into one Raft command.
 func batchLimits(p consensus.Pipeline, r topology.Role, cfg Role) (records, bytes int) {
 	if step.KindOfRole(r).Stateful {
 		return 0, maxStatefulBatchBytes
@@ -71,11 +69,12 @@ func batchLimits(p consensus.Pipeline, r topology.Role, cfg Role) (records, byte
 }
 
 // deadLetterFunc returns the function that stores the dead letters of a pipeline, or nil if they cannot be stored. If a
-// command runs the pipeline (Pipeline.Owner), they can be stored only on that command's node.
+// CLI command such as weir run is running the pipeline, p.Owner is that command's own node, called the caller. The
+// dead letters can then be stored only there.
 func (env *nodeEnv) deadLetterFunc(p consensus.Pipeline) func(context.Context, stream.Letter) error {
 	if p.Owner != "" {
 		owner, _ := env.Consensus.State().Node(p.Owner)
-		// TagKeeps marks a command's node that has a data directory. DeadOfCaller sends dead letters there.
+		// The caller has the tag TagKeeps if it has a data directory. DeadOfCaller sends dead letters to it.
 		if slices.Contains(owner.Tags, topology.TagKeeps) {
 			return env.DeadOfCaller
 		}

@@ -13,8 +13,9 @@ import (
 // loadQueryTimeout is how long a job tap waits for another node's loads. It covers a round trip between continents.
 const loadQueryTimeout = 400 * time.Millisecond
 
-// jobLog is a job tap's view of the cluster: the Raft log, and the current load of each role. The tap uses the loads
-// for admission control, to decide how many queued jobs to start.
+// jobLog is the view of the cluster that a job tap has, the tap that feeds submitted jobs into a pipeline. It offers the
+// Raft log, and the current load of each role: how busy its handlers are, and how many of its outputs are queued. The tap
+// uses the loads for admission control, to decide how many queued jobs to start.
 type jobLog struct {
 	*consensus.Consensus
 	runner *Runner
@@ -69,7 +70,7 @@ func (rn *Runner) AnswerLoads(_ context.Context, pipeline string) ([]admit.Load,
 			load.Occupancy = rr.inlet.Occupancy(!ok || program.Hungry())
 		}
 		if times := startTimes[load.Role]; len(times) > 0 {
-			load.Age = time.Since(times[len(times)/2]) // of the middle job
+			load.Age = time.Since(times[len(times)/2]) // the median time that the role has spent on its current jobs
 		}
 		loads = append(loads, load)
 	}

@@ -31,7 +31,7 @@ func (rn *Runner) HandleLink(ctx context.Context, p mux.Peer, c net.Conn) {
 	}
 	// A peer that runs the first release, 0.1.0, encodes records differently.
 	if l.FirstRelease, err = rn.Links.FirstRelease(ctx, p.ID); err != nil {
-		_ = l.Refuse(wire.CodeStale, err.Error()) // The peer retries even if the rejection is lost.
+		_ = l.Refuse(wire.CodeStale, err.Error()) // CodeStale asks the peer to retry, which it does even if the rejection is lost.
 		return
 	}
 	rr, err := rn.awaitLinkTarget(ctx, l, p.ID)
@@ -40,7 +40,7 @@ func (rn *Runner) HandleLink(ctx context.Context, p mux.Peer, c net.Conn) {
 		code := wire.CodeRefused
 		if errors.Is(err, errStaleState) {
 			code = wire.CodeStale
-			rn.Hooks.Sometimes("a link is refused because our state is behind")
+			rn.Hooks.Sometimes("a link is refused because our state is behind") // Sometimes tells the simulator that a rare branch was reached.
 		}
 		_ = l.Refuse(code, err.Error()) // The peer retries even if the rejection is lost.
 		return
@@ -50,12 +50,14 @@ func (rn *Runner) HandleLink(ctx context.Context, p mux.Peer, c net.Conn) {
 	// link to the old inlet instead of connecting to the new one.
 	defer context.AfterFunc(rr.linkContext(), cancel)()
 	var heartbeats sync.WaitGroup
+	// Whole returns the pipeline's definition including its draining roles and edges.
 	if pipeline, _ := rn.Consensus.State().Pipeline(l.Pipeline); isInjectionLink(pipeline.Whole(), l.From) {
-		// An injection brings records from weir put or from a dead-letter replay. Its link is in no layout, so no other
-		// heartbeat would detect the death of its sender. The goroutine runs until cancel.
+		// An injection feeds records into a pipeline from outside its running roles: from weir put, or from a dead-letter
+		// replay. Its link is not in the layout, so nothing else would detect the death of its sender. Beat exchanges
+		// heartbeats with the sender until cancel.
 		heartbeats.Go(func() { rn.Links.Beat(serveCtx, p.ID) })
 	}
-	// The barrier holds the link back until those of the role's previous incarnation have closed.
+	// If the role has restarted on this node, the barrier holds the link back until the role's earlier links have closed.
 	if rr.barrier.enter(serveCtx) {
 		err = rr.inlet.Serve(serveCtx, l, p.ID)
 		rr.barrier.leave()
@@ -83,7 +85,8 @@ func (rn *Runner) awaitLinkTarget(ctx context.Context, l *stream.Incoming, from 
 		s := rn.Consensus.State()
 		err := rn.validateLink(s, l, from)
 		rr := rn.findRole(Key{l.Pipeline, l.To})
-		if err == nil && rr != nil && rr.inlet != nil && rr.ctx.Err() == nil && rr.isInSameRun(s, l.Epoch) { // Otherwise the role may start soon.
+		// The role must be running, and belong to the same run of the pipeline as the sender. If not, it may start soon.
+		if err == nil && rr != nil && rr.inlet != nil && rr.ctx.Err() == nil && rr.isInSameRun(s, l.Epoch) {
 			return rr, nil
 		}
 		if err != nil && s.Epoch >= l.Epoch {
@@ -102,7 +105,7 @@ func (rn *Runner) awaitLinkTarget(ctx context.Context, l *stream.Incoming, from 
 // validateLink returns an error unless s contains the link's edge, and the nodes at both ends serve their roles.
 func (rn *Runner) validateLink(s *consensus.State, l *stream.Incoming, from topology.NodeID) error {
 	p, ok := s.Pipeline(l.Pipeline)
-	full := p.Whole()
+	full := p.Whole() // includes the draining roles and edges
 	switch {
 	case !ok:
 		return fmt.Errorf("there is no pipeline %s", l.Pipeline)
@@ -134,15 +137,15 @@ func (rn *Runner) validateLink(s *consensus.State, l *stream.Incoming, from topo
 	return nil
 }
 
-// isInjectionLink reports whether a link that starts at the role from belongs to an Injection. The link of a dead-letter
-// replay starts at no role, and that of weir put starts at a tap with Put set.
+// isInjectionLink reports whether a link that starts at the role from carries the records of a dead-letter replay or of
+// weir put. The link of a replay starts at no role, and that of weir put starts at a tap with Put set.
 func isInjectionLink(p topology.Pipeline, from string) bool {
 	tap, _ := p.Role(from)
 	return from == "" || tap.Put
 }
 
-// validateInjectionLink validates the link of an Injection. Its sender must be in the roster, but need not serve a
-// role.
+// validateInjectionLink validates the link of a dead-letter replay or of weir put. Its sender must be in the roster, but
+// need not serve a role.
 func validateInjectionLink(s *consensus.State, p topology.Pipeline, edge topology.Edge, from topology.NodeID) error {
 	to, has := p.Role(edge.To)
 	switch {

@@ -5,9 +5,11 @@ import (
 	"sync"
 )
 
-// linkBarrier keeps the incoming links of successive incarnations of a role from overlapping. After a role restarts,
-// its new inlet serves links only once the links of all earlier inlets have closed. This is needed because an inlet
-// can fence only those generations of a link that it has seen itself.
+// linkBarrier keeps the incoming links of a restarted role from overlapping with those from before the restart. Each
+// start of the role on this node is called an incarnation here, and has its own inlet.
+//
+// When a link is reopened, the inlet shuts out the link's previous stream. It can do that only for streams that it has
+// seen itself. A new inlet therefore serves links only once the links of all earlier inlets have closed.
 type linkBarrier struct {
 	// previousDone is the done channel of the previous incarnation, or nil for the first. done is closed when the links
 	// of this incarnation and of all earlier ones have closed.

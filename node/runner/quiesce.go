@@ -2,8 +2,9 @@ package runner
 
 import "weir/node/internal/quiesce"
 
-// Quiesce reports how many records of a paused pipeline or role are still in flight on this node, and has buffering
-// sinks flush theirs. The admin API polls it until all nodes report none.
+// Quiesce helps a pause wait until its records have come to rest. It reports how many records of a paused pipeline or
+// role are still in flight on this node, and makes sinks that buffer records flush them. The admin API polls it until
+// all nodes report none. Question and Answer are the request and the response of that poll.
 func (rn *Runner) Quiesce(req quiesce.Question) quiesce.Answer {
 	// Behind means that this node's roles have not seen the pause yet. PausedAt is the log index of the pause.
 	resp := quiesce.Answer{Behind: rn.reconciledIndex.Load() < req.PausedAt, Records: make(map[string]int)}
@@ -13,10 +14,10 @@ func (rn *Runner) Quiesce(req quiesce.Question) quiesce.Answer {
 			resp.Progress += rr.finishedRecords()
 		}
 	}
-	// Injections bring records from weir put, or from a replay of dead letters.
-	for _, in := range rn.injections.started() {
-		if req.Covers(in.Pipeline, in.Tap) {
-			resp.Records[in.Tap] += max(in.outlet.Quiesce(), in.source.InFlight())
+	// An injection feeds records into the pipeline in place of a tap: those from `weir put`, or replayed dead letters.
+	for _, injection := range rn.injections.started() {
+		if req.Covers(injection.Pipeline, injection.Tap) {
+			resp.Records[injection.Tap] += max(injection.outlet.Quiesce(), injection.source.InFlight())
 		}
 	}
 	return resp
@@ -28,6 +29,7 @@ func (rr *roleRunner) quiesce(pipelinePaused bool) (records int) {
 	if rr.inlet != nil {
 		records = rr.inlet.Quiesce()
 	}
+	// rr.input is set for a role that stores its input, such as a sink. Count the records that it has yet to store.
 	if rr.input != nil {
 		for _, h := range rr.input.Handlers() {
 			records = max(records, h.RecordsUnstored())
@@ -46,7 +48,7 @@ func (rr *roleRunner) unackedRecords() (records int) {
 	defer rr.mu.Unlock()
 	for _, p := range rr.partitions {
 		switch {
-		case p.run == nil || p.run.source == nil:
+		case p.run == nil || p.run.source == nil: // The partition is not being read.
 		case rr.paused:
 			records += p.run.source.InFlight()
 		default: // The source emits the stored output of a role with state.

@@ -12,16 +12,18 @@ import (
 	"weir/topology"
 )
 
-// A cluster recovery rebuilds the Raft log from what surviving nodes know, and may lose the newest entries. That can
-// separate the taps' positions from the state that they belong to.
+// A cluster recovery rebuilds the Raft log from what surviving nodes know, and may lose the newest entries. The taps'
+// positions may then be ahead of the stored state of the stateful roles.
 //
-// In any one cluster state, the positions match the shard replicas that it names. But a node that saw more of the old
-// log than the recovery did may bring later positions, which match only the replicas named in its own last state.
-// Resuming from older replicas would then silently lose acked input. Before such a node acts on the new log, it
-// compares the two states. It removes outdated backups, and fails a pipeline whose owner replica is outdated.
+// In any one cluster state, the shard replicas that it lists contain all input up to its positions. But a node that saw
+// more of the old log than the recovery did may know later positions. Only the replicas listed in that node's own last
+// cluster state contain the input up to those. Resuming from other, outdated replicas would silently lose acked input.
+//
+// Before such a node acts on the new log, it therefore compares the two cluster states. It removes outdated backups, and
+// fails a pipeline whose owner replica is outdated.
 
-// ownerReturnTimeout is how long the owner of a shard may stay away after its outdated backup was removed. Lost nodes
-// often return together.
+// ownerReturnTimeout is how long to wait for the absent owner of a shard after its outdated backup was removed, before
+// the pipeline fails. Waiting helps because nodes that were lost together often return together.
 const ownerReturnTimeout = 15 * time.Second
 
 // logCorrection is a command that the recovered log needs.
@@ -57,7 +59,7 @@ func (rn *Runner) proposeCorrections(ctx context.Context, old *consensus.State, 
 		}
 		for _, c := range due {
 			if c.failedPipeline != nil {
-				rn.stopPipeline(c.failedPipeline.Whole(), errOutdatedReplica)
+				rn.stopPipeline(c.failedPipeline.Whole(), errOutdatedReplica) // Whole is the definition including draining roles.
 				rn.checkpoints.dropPipeline(c.failedPipeline.Name)
 			}
 		}
@@ -88,7 +90,7 @@ func neededCorrections(old, cur *consensus.State, self topology.Node, timedOut b
 			continue
 		}
 		for _, r := range p.Roles {
-			if r.Kind != topology.KindWhole || !skipsLostInput(old, prev, p, r.Name, self) {
+			if r.Kind != topology.KindWhole || !wouldSkipLostInput(old, prev, p, r.Name, self) { // KindWhole covers all roles with state.
 				continue
 			}
 			outdated, staleBackups := findOutdatedState(cur, prev, p, r.Name, timedOut)
@@ -110,7 +112,7 @@ func neededCorrections(old, cur *consensus.State, self topology.Node, timedOut b
 
 func outdatedReason(p consensus.Pipeline, role string) string {
 	remedy := "read all input again with weir apply --from-start"
-	if p.Owner != "" {
+	if p.Owner != "" { // A CLI command runs the pipeline.
 		remedy = "run this again"
 	}
 	return fmt.Sprintf("role %s: %v: %s", role, errOutdatedReplica, remedy)
@@ -119,8 +121,9 @@ func outdatedReason(p consensus.Pipeline, role string) string {
 // findOutdatedState reports whether the recovered pipeline p resumes a role from other stored state than prev used.
 // staleBackups has the shards of which only the backup is outdated.
 func findOutdatedState(cur *consensus.State, prev, p consensus.Pipeline, role string, timedOut bool) (outdated bool, staleBackups []consensus.Shard) {
-	// State in spool files is outdated if the recovery lost the log entries (State.Lacks) of the role's claim and of the one
-	// before it, and the new log has another generation. A claim's number is its log index.
+	// First check state in spool files. State.Lacks reports whether the recovery lost a log index, and a claim's Number is
+	// the index of its entry. The spool is outdated if the entries of both the role's claim and the previous claim (Before)
+	// were lost, and the new log does not have the same generation.
 	for _, c := range prev.Claims {
 		claimLost := cur.Lacks(c.Number) && (c.Before == 0 || cur.Lacks(c.Before))
 		if c.Role == role && prev.Spooled(role) && claimLost {
@@ -152,14 +155,16 @@ func hasReplica(sh consensus.Shard, r consensus.Replica) bool {
 	return r.Node != "" && (r == sh.Owner || r == sh.Backup || r.Store == 0 && r.Node == sh.Owner.Node)
 }
 
-// skipsLostInput reports whether the pipeline would resume after the input that a role's state has lost, now that this
-// node is back. If not, the taps reread that input from the positions in the recovered log, and no correction is needed.
-func skipsLostInput(old *consensus.State, prev, p consensus.Pipeline, role string, self topology.Node) bool {
+// wouldSkipLostInput reports whether, now that this node is back, the pipeline would resume beyond input that is missing
+// from a role's state. If not, the taps reread that input from the positions in the recovered log, and no correction is
+// needed. prev and p are the pipeline before and after the recovery.
+func wouldSkipLostInput(old *consensus.State, prev, p consensus.Pipeline, role string, self topology.Node) bool {
 	upstream := prev.Upstream(role)
 	return slices.ContainsFunc(prev.Roles, func(r topology.Role) bool {
 		feeds := slices.Contains(upstream, r.Name)
 		switch serves := prev.ServedBy(self, r.Name); {
-		case serves && isStateCurrent(old, self): // This node's roles have kept running, and know later positions.
+		// The old state lists this incarnation of the node, so its roles have kept running and know later positions.
+		case serves && isStateCurrent(old, self):
 			return true
 		case feeds && r.Kind == topology.KindTap: // A tap without claims cannot reread its input.
 			return serves || len(prev.Partitions(r.Name)) == 0

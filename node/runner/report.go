@@ -15,18 +15,22 @@ import (
 )
 
 // Report fills in the runner's part of a node's status report: stats and wait reasons for each role. weir status merges
-// the reports of all nodes. No node serves the tap that weir put writes to, so it is reported by the nodes that have run
-// an injection (a temporary source) for it.
+// the reports of all nodes.
+//
+// The report also covers injections. An injection is a temporary source that feeds records into a pipeline from outside
+// its running taps: the records of weir put, or replayed dead letters. No node serves the tap that weir put writes to,
+// so that tap is reported by the nodes that have run an injection for it.
 func (rn *Runner) Report(r *report.Node) {
 	r.Epoch, r.Draining, r.Idle = rn.reconciledEpoch.Load(), rn.draining.Load(), rn.idleReasonsByName()
 	r.SickDisk = rn.diskProblem()
+	// Programs maps each role to a hash of its program.
 	r.Programs = make(map[string]string)
 	for _, role := range rn.Roles {
 		if role.Program != "" {
 			r.Programs[role.Name] = role.Program
 		}
 	}
-	rn.addAdoptedPrograms(r.Programs)
+	rn.addAdoptedPrograms(r.Programs) // the roles that take their settings from a pipeline in the Raft log
 	for _, rr := range rn.allRoles() {
 		// Omit roles that are not allowed to run, so that the end of the run does not wait for them.
 		if _, idle := r.Idle[rr.key.Pipeline+"/"+rr.key.Role]; !idle && !rr.isFromFailedRun() {
@@ -43,8 +47,8 @@ type successReporter interface{ Succeeded() bool }
 type interpretedReporter interface{ Interpreted() []string }
 
 func (rr *roleRunner) report() report.Role {
-	// DeadWaits is why dead letters cannot be stored yet, Round identifies the scheduled run, and Remembers means that the
-	// role has a response cache.
+	// DeadWaits is why dead letters cannot be stored yet. Round identifies the current run of a pipeline with a cron
+	// schedule. Remembers means that the role has a response cache, and Resumed that it continues an earlier run.
 	out := report.Role{
 		Pipeline: rr.key.Pipeline, Role: rr.key.Role, Tap: rr.cfg.Tap != nil, DeadWaits: rr.DeadWaits(rr.key.Pipeline, rr.key.Role),
 		Round: rr.scheduledRunID, Remembers: rr.cfg.Remembers, StartedMS: rr.startedAt.UnixMilli(), Resumed: rr.resumed,
@@ -55,9 +59,9 @@ func (rr *roleRunner) report() report.Role {
 			out.Edges = append(out.Edges, report.NewEdge(rr.key.Pipeline, st))
 		}
 		out.LacksMemory = rr.outlet.LacksMemory()
-		out.Links, out.LossyLinks = rr.Links.Troubles(rr.key.Pipeline, rr.key.Role, stats)
+		out.Links, out.LossyLinks = rr.Links.Troubles(rr.key.Pipeline, rr.key.Role, stats) // links that do not work, although their peers are alive
 	}
-	if rr.input != nil {
+	if rr.input != nil { // the role is a sink, or has state
 		rr.reportInput(&out)
 	}
 	if h, ok := rr.cfg.Handler.(stream.HandlerWaiter); ok {
@@ -78,16 +82,19 @@ func (rr *roleRunner) report() report.Role {
 	}
 	if rr.inlet != nil {
 		st := rr.inlet.Stats()
+		// Times is how long the handlers have been busy, blocked and idle.
 		out.Times, out.Handled, out.Bytes, out.Dead = rr.inlet.Times(), st.Handled, st.Bytes, st.Dead
 		out.FailedLines = rr.failedLines.Load()
-		out.Hung = st.Hung // duration of a sink's slow write
+		out.Hung = st.Hung // how long a sink's current write has been running, if it is slow
 		rr.reportHalt(&out)
-		// Handlers that missed their deadline (Stuck) are reported only once they keep the role from taking records.
+		// Stuck describes the handlers that have missed their deadline. Report them only once they keep the role from taking
+		// records (Hangs).
 		if st.Hangs {
 			out.Stuck = st.Stuck
 		}
 		out.Waits, out.RateLimited = cmp.Or(out.Waits, st.Waits), st.Rests // Rests: records are waiting for the rate limit
 	}
+	// caps holds the optional methods of the role's tap. Idle explains why it has nothing to read.
 	if rr.caps.Idle != nil {
 		out.Idle = rr.caps.Idle()
 	}
@@ -127,6 +134,7 @@ func (rr *roleRunner) reportState(out *report.Role) {
 	out.Waits = cmp.Or(out.Waits, problem)
 	out.Deduped = rr.state.Dropped()
 	if mark := rr.state.Watermark(); mark != nil {
+		// HeldBy names the input that holds the watermark back, and Late counts the lines that arrived after their window closed.
 		out.Watermark = &api.Watermark{HeldBy: mark.HeldBy, Silent: mark.Silent, Late: mark.Late}
 		if !mark.Time.IsZero() {
 			out.Watermark.Time = mark.Time.Format(time.RFC3339Nano)
@@ -144,13 +152,15 @@ func (rr *roleRunner) reportTap(out *report.Role) {
 	if rr.leaseExpired && !rr.paused {
 		out.Waits = cmp.Or(out.Waits, "no leader is heard, and another node may read its shared partitions by now")
 	}
+	// retiredStats holds the totals of the partitions that the role no longer tracks.
 	out.Records += rr.retiredStats.Read
 	out.Lines += rr.retiredStats.Lines
 	out.Bytes += rr.retiredStats.Bytes
 	for _, p := range rr.partitions {
 		st := p.stats()
 		tapStats := api.Tap{Partition: p.name, Read: st.Read, Acked: st.Acked, Done: p.done, Idle: out.Idle}
-		// A tap that can find more input in a finished partition also counts its files.
+		// A tap that can find more input in a finished partition also counts its files. corrected subtracts those that the
+		// tap has counted twice.
 		if tap := rr.caps.Rereads; tap != nil {
 			tapStats.Files = p.counts.corrected(tap.Input(p.localName))
 		}
@@ -158,16 +168,17 @@ func (rr *roleRunner) reportTap(out *report.Role) {
 			tapStats.Files.Unreadable, tapStats.Unreadable = rr.caps.Unreadable(p.localName)
 		}
 		if rr.caps.OpenBytes != nil && p.done {
-			tapStats.OpenBytes = rr.caps.OpenBytes()
+			tapStats.OpenBytes = rr.caps.OpenBytes() // incomplete lines at the end of the input, which are left for the next run
 		}
 		tapStats.SetAside, tapStats.SetAsideReason = p.skipped.Stats() // bad input that was skipped
 		tapStats.Lag, tapStats.LagError = p.lag.status(st, p.done)
-		// A partition is not far behind if its lag is only what a buffering sink holds unacked.
+		// Lag.Far flags a partition that is far behind. Clear the flag if the lag is only what a downstream sink has buffered
+		// and not yet acked.
 		if tapStats.Lag.Far && rr.outlet.FeedsBuffer() && p.lag.isLagInFlight(st) {
 			tapStats.Lag.Far = false
 		}
-		if p.run != nil {
-			out.Blocks = out.Blocks.Plus(p.lag.lastBlocks())
+		if p.run != nil { // this node is reading the partition
+			out.Blocks = out.Blocks.Plus(p.lag.lastBlocks()) // counters for estimating the progress within large blocks
 		}
 		out.Taps = append(out.Taps, tapStats)
 		out.Records += st.Read
@@ -185,8 +196,9 @@ func (reg *injectionRegistry) markStarted(in *Injection, o *stream.Outlet, s *st
 
 // addToTotals adds the counters of a finished injection to those of earlier ones, and discards its gauges.
 func (reg *injectionRegistry) addToTotals(in *Injection) {
+	// Only an injection for weir put has a tap. A replay of dead letters uses edges that are in no graph, and is not reported.
 	if in.Tap == "" {
-		return // The edges of a replay are in no graph.
+		return
 	}
 	r := in.report()
 	for i := range r.Edges {
@@ -201,7 +213,7 @@ func (reg *injectionRegistry) addToTotals(in *Injection) {
 	if before, known := reg.totals[key]; known {
 		r = before.Plus(r)
 	}
-	r.Over = true
+	r.Over = true // nothing more is being read
 	reg.totals[key] = r
 }
 
@@ -233,7 +245,7 @@ func (in *Injection) report() report.Role {
 	r := report.Role{Pipeline: in.Pipeline, Role: in.Tap, Tap: true, Records: st.Read, Lines: st.Lines, Bytes: st.Bytes}
 	r.Times, r.LacksMemory = in.outlet.Times(), in.outlet.LacksMemory()
 	for _, st := range in.outlet.Stats() {
-		st.Edge.Port = "" // The graph has this edge without the injection's port.
+		st.Edge.Port = "" // The injection sends from a port of its own, which the edge in the graph does not have.
 		r.Edges = append(r.Edges, report.NewEdge(in.Pipeline, st))
 	}
 	return r
@@ -250,6 +262,7 @@ func (rr *roleRunner) countFailedLines(store func(context.Context, stream.Letter
 		if !l.Record.IsFile() {
 			lines = stream.Lines(l.Record.Body)
 		}
+		// For a pipeline with a cron schedule, record in the Raft log that this run has had a dead letter.
 		if err := rr.recordRunHadDeadLetter(ctx); err != nil {
 			return err
 		}

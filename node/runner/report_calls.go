@@ -14,7 +14,8 @@ func callStats(h stream.Handler) responsecache.Calls {
 	return responsecache.Calls{}
 }
 
-// Calls returns the call stats summed over the current handler and all the handlers that it has replaced.
+// Calls returns the call stats summed over the current handler and all the handlers that it has replaced. A
+// swappableHandler lets `weir apply` replace a role's program while the role keeps running.
 func (sw *swappableHandler) Calls() responsecache.Calls {
 	sw.mu.Lock()
 	defer sw.mu.Unlock()

@@ -7,20 +7,21 @@ import (
 	"weir/stream"
 )
 
-// AnswerFlow responds to another node's query for how far the records of a pipeline have advanced on this node. It
-// returns:
-//   - a state.Head for each source with unacked records, which says how far that source is read and acked;
-//   - a state.Cursor for each source record that an ordered role with state expects next.
+// AnswerFlow handles the RPC that asks how far the records of a pipeline have advanced on this node. A windowing step
+// uses the result to tell an idle partition from one whose records are delayed on their way. The state.Flow has:
+//   - a Head for each source with unacked records, which says how far that source is read and acked;
+//   - a Cursor for each source from which an ordered role with state awaits a record, with that record's sequence number.
 func (rn *Runner) AnswerFlow(_ context.Context, pipeline string) (flow state.Flow, _ error) {
 	add := func(role string, source *stream.Source) {
-		// blocked means that the source's outlet is waiting for credit or memory.
+		// next is the ID of the source's next record, and acked is its low-water mark. blocked means that the source's outlet
+		// is waiting for credit or memory.
 		next, acked, blocked := source.Head()
 		if acked < next.Seq {
 			flow.Heads = append(flow.Heads, state.Head{Role: role, Source: next.Source, Gen: next.Gen, Acked: acked, Next: next.Seq, Blocked: blocked})
 		}
 	}
-	for source, tap := range rn.injections.putSources(pipeline) {
-		add(tap, source)
+	for source, tapName := range rn.injections.putSources(pipeline) {
+		add(tapName, source)
 	}
 	for _, rr := range rn.allRoles() {
 		if rr.key.Pipeline != pipeline || rr.ctx.Err() != nil {
@@ -52,7 +53,9 @@ func (rr *roleRunner) activeSources() (all []*stream.Source) {
 	return all
 }
 
-// putSources returns the source of each running weir put into a pipeline, mapped to the name of its tap.
+// putSources returns the source of each `weir put` command that is pushing records into a pipeline, mapped to the name
+// of its tap. The registry tracks all injections, which are temporary sources that bring in records from outside the
+// running taps. The other injections replay dead letters, and have no tap.
 func (reg *injectionRegistry) putSources(pipeline string) map[*stream.Source]string {
 	reg.mu.Lock()
 	defer reg.mu.Unlock()

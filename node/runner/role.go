@@ -15,19 +15,20 @@ import (
 // exception is a whole-input role (package node/whole), which has a Sink that stores its input and a Tap that emits its
 // results.
 //
-// Fields that are "set by the assembler" are filled in when weir builds the role from a pipeline file.
+// Fields that are "set by the assembler" are filled in by package internal/assemble, when weir builds the role from a
+// pipeline file.
 type Role struct {
 	Name         string // "role" matches that role in any pipeline, and "pipeline/role" in only one
 	Capacity     int    // how many records are processed concurrently; 0 means 50
 	HandlerLoops int    // how many calls of Handler run concurrently; 0 means up to Capacity
-	// Procs is the number of processes behind Handler, if each of them works on several records concurrently. 0 means
-	// that the calls of Handler do the work themselves.
+	// Procs is the number of operating system processes that do the Handler's work, if each of them takes several records
+	// at a time. 0 means that the calls of Handler do the work themselves.
 	Procs    int
 	Attempts int // how often a record may fail before it becomes a dead letter; 0 means 3
 	// Backoff is how long a record waits between two attempts. The zero value means 1.5 s to 10 s.
 	Backoff stream.Backoff
-	// Pauses is the total retry delay: the time that a record may spend waiting between attempts, across all roles. When its
-	// node drains, a Tap that cannot reread its input waits this much longer for acks.
+	// Pauses is the total retry delay: the time that a record may spend waiting between attempts, across all roles. It
+	// matters for a Tap that cannot reread its input. When its node drains, such a Tap waits this much longer for acks.
 	Pauses time.Duration
 	// Deadline is how long a Handler may make no progress before its records fail (see stream.InletConfig). 0 means no
 	// limit.
@@ -39,7 +40,7 @@ type Role struct {
 	Rate     stream.Rate    // for a Handler: the limit for all nodes of the role together; zero means none
 	Gather   *stream.Gather // for a Handler or Sink: which records it assembles, to merge or order them; may be nil
 	Sharing  stream.Sharing // for a Handler: how other nodes may steal its work
-	Program  string         // a hash of what the role runs, by which weir plan compares nodes; empty if unknown
+	Program  string         // a hash of what the role runs, so that the command "weir plan" can compare nodes; empty if unknown
 	Handler  stream.Handler
 	Tap      stream.Tap
 	Sink     stream.Sink
@@ -48,19 +49,19 @@ type Role struct {
 	Digests func() map[string]string
 	// Remembers means that the Handler needs a response cache. It is set by the assembler.
 	Remembers bool
-	// Version returns the role fingerprint, a hash of everything that determines the Handler's outputs. It is non-nil
-	// only if calls may be expensive. Such a role has an output journal, and halts when its node leaves. It is set by the
-	// assembler.
+	// Version returns a hash of everything that determines the Handler's outputs. It is non-nil only if calls may be
+	// expensive. Such a role has an output journal, and when its node leaves, it finishes only the calls that it has
+	// started. Version is set by the assembler.
 	Version func() [16]byte
-	// Generation is the first generation of each partition of a Tap, or 0 for a random one. Fixing it lets a later pass
-	// of a pipeline (topology.PassName) give the same input the same record IDs. The value must itself be random, and
-	// the Tap must be replayable.
+	// Generation is the first generation of each partition of a Tap, or 0 for a random one. A caller that runs a pipeline
+	// several times can pass the same value each time, so that the same input gets the same record IDs. The caller must
+	// have chosen that value at random, and the Tap must be able to read its input again.
 	Generation uint64
 	// Counted describes the stateful roles downstream of a Tap, which would count its lines twice if it reread them. It is
 	// set by the assembler.
 	Counted connector.Counted
-	// Pruning allows unread fields to be removed from the blocks of a Tap. If it is nil, blocks stay complete. It is set
-	// by the assembler.
+	// Pruning decides whether the JSON fields that no later step reads may be removed from the blocks of a Tap. If it is
+	// nil, blocks stay complete. It is set by the assembler.
 	Pruning *fieldprune.Gate
 	// Quota limits the lines that a Tap may read in a run with --limit. nil means no limit.
 	Quota *linelimit.Tap
@@ -79,11 +80,12 @@ type Role struct {
 	// Premises returns the role's start-up dependencies: a summary of what it derives from a pipeline when it starts.
 	// The role restarts when the summary changes. It is set by the assembler.
 	Premises func(topology.Pipeline) string
-	// Cut returns the Tap and Sink for a framing, which is "line" or "block". It is nil if the role has only one way to
-	// split its input into records. Only one goroutine calls it.
+	// Cut builds the role's Tap and Sink for the framing that records names, "line" or "block". It is nil if the role has
+	// only one way to split its input into records. Only one goroutine calls it.
 	Cut func(records string) (stream.Tap, stream.Sink, error)
-	// Shard opens the role over a store of keyed state, which may be replicated. Tap and Sink are then optional. They
-	// are used only if the role started without such a store, or runs alongside older nodes. It is set by the assembler.
+	// Shard opens a stateful role on one shard, a key-value store that may be replicated. If Shard is set, Tap and Sink are
+	// optional. They are used only if the role started without shards, or runs alongside nodes of older releases. Shard is
+	// set by the assembler.
 	Shard shardhost.Open
 }
 

@@ -17,7 +17,8 @@ func (rn *Runner) cleanUpRemoved(s *consensus.State) {
 			rn.Log.Info("role ends", "pipeline", rr.key.Pipeline, "role", rr.key.Role)
 			rr.cancel(fmt.Errorf("pipeline %s was removed", rr.key.Pipeline))
 			rn.checkpoints.dropPipeline(rr.key.Pipeline)
-			// Answers stores the pipeline's response caches and output journals.
+			// Answers is the store of both response caches and output journals. Its method Removed deletes this node's journal
+			// entries for the pipeline, in the background.
 			if rn.Answers != nil {
 				rn.Answers.Removed(rr.key.Pipeline)
 			}
@@ -36,10 +37,12 @@ func (rn *Runner) cleanUpRemoved(s *consensus.State) {
 		default: // Keep it: the next role that uses the same tap or sink must wait for it to exit.
 		}
 	}
-	rn.pruneOffersLocked(s) // this node's offers to host shards
+	// Forget this node's proposals to host shards of roles that can no longer have any here.
+	rn.pruneOffersLocked(s)
 	removed := func(key Key) bool {
 		p, _ := s.Pipeline(key.Pipeline)
-		_, has := p.Whole().Role(key.Role) // includes roles that are still draining
+		// Whole returns the complete graph, including roles that were removed but are still draining.
+		_, has := p.Whole().Role(key.Role)
 		return !has
 	}
 	maps.DeleteFunc(rn.idleReasons, func(key Key, _ string) bool { return removed(key) })

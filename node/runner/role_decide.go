@@ -18,9 +18,9 @@ import (
 type roleChanges struct {
 	shardsMoved     bool  // the node owns a different set of the role's shards
 	nextRunStarted  bool  // the pipeline's schedule has started another run
-	rejection       error // why the node may not serve the role: other nodes claimed it first
+	rejection       error // why the node may not serve the role: other nodes took it first; nil if it may
 	undeliverable   bool  // the role has records that the new pipeline version cannot deliver
-	programErr      error // why the role cannot switch to the newly shipped program while running
+	programErr      error // why the role cannot switch to a newly shipped program without a restart; nil if it need not restart
 	settingsChanged bool  // the role must restart to get the pipeline's settings
 }
 
@@ -64,8 +64,8 @@ func hasUndeliverable(closing []topology.Edge, p consensus.Pipeline) bool {
 
 // storageFacts is what a node knows about the state storage of a role that it has built.
 type storageFacts struct {
-	canShard   bool // Role.Shard is set, so the state can be stored in replicated shards
-	canSpool   bool // Role.Tap is set, so the state can be stored in local spool files
+	canShard   bool // the role can store its state in replicated shards
+	canSpool   bool // the role can store its state in local spool files
 	hasShards  bool // the Raft log lists shards for the role
 	hasSpool   bool // the Raft log says that the role started with spool files
 	hasOldNode bool // the cluster has a node whose release may not support shards
@@ -75,11 +75,11 @@ type storageFacts struct {
 type storageKind string
 
 const (
-	// storageUnchanged means that there is nothing to choose: the role has no Shard, or lacks the storage that the log
-	// requires.
+	// storageUnchanged means that there is nothing to choose: the role cannot use shards, or lacks the storage that the
+	// Raft log requires.
 	storageUnchanged storageKind = "no choice"
 	storageSpool     storageKind = "spool"
-	storageShards    storageKind = "shards" // the node offers to host them
+	storageShards    storageKind = "shards" // the node offers to host shards, and the leader decides where they are placed
 )
 
 // These errors explain why a role with shards is not running.

@@ -8,9 +8,11 @@ import (
 	"weir/topology"
 )
 
-// deferToPersistentNodes keeps state off an ephemeral node, such as a spot instance. It returns an error if self is
-// ephemeral and enough persistent nodes could claim the role. The check matters only for state in spool files, which
-// stays with the nodes that claim it first. Shards are placed by the leader.
+// deferToPersistentNodes keeps the state of role r off an ephemeral node, such as a spot instance. It returns an error,
+// which makes the node stand by, if self is ephemeral and enough persistent nodes could claim the role.
+//
+// The check matters only for a whole-input role (KindWhole) with its state in spool files, because that state stays on
+// the nodes that claim the role first. State in shards needs no check, since the leader chooses the nodes for shards.
 func deferToPersistentNodes(s *consensus.State, p consensus.Pipeline, r topology.Role, self topology.Node) error {
 	claimed := slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool { return c.Role == r.Name && c.Holder == self.ID })
 	if !self.Ephemeral() || r.Kind != topology.KindWhole || claimed || len(p.ShardsOf(r.Name)) > 0 {

@@ -16,7 +16,7 @@ type swappableHandler struct {
 	mu       sync.Mutex        // protects the fields below
 	versions []*handlerVersion // oldest first; the last one receives new batches
 
-	pastCalls responsecache.Calls // call stats of the versions that have exited
+	pastCalls responsecache.Calls // counts of the program or endpoint calls that exited versions have made
 }
 
 // handlerVersion is one of the successive handlers of a swappableHandler.
@@ -92,8 +92,7 @@ func (sw *swappableHandler) oldestHandler() *handlerVersion {
 	return sw.versions[0]
 }
 
-// NumberedPorts returns the ports on which the oldest handler's outputs are numbered separately. It implements
-// portNumberer.
+// NumberedPorts forwards to the running handler, if that is a portNumberer.
 func (sw *swappableHandler) NumberedPorts() []string {
 	if h, ok := sw.oldestHandler().Handler.(portNumberer); ok {
 		return h.NumberedPorts()
@@ -101,7 +100,8 @@ func (sw *swappableHandler) NumberedPorts() []string {
 	return nil
 }
 
-// portNumberer is a handler for whose outputs package stream generates IDs separately on each port.
+// portNumberer is a handler whose outputs are numbered port by port, in the order of the returned ports, instead of in the
+// order of emission. The number of an output is part of its record ID.
 type portNumberer interface{ NumberedPorts() []string }
 
 // Waits returns why the running handler cannot work at present, or "". It implements stream.HandlerWaiter.
@@ -128,7 +128,7 @@ func (sw *swappableHandler) Missing() []fieldpath.Count {
 	return nil
 }
 
-// Interpreted returns the parts of the handler's jq filters that are not compiled. It implements interpretedReporter.
+// Interpreted returns the parts of the handler's jq filters that weir cannot compile, and runs in the slower interpreter.
 func (sw *swappableHandler) Interpreted() []string {
 	if h, ok := sw.oldestHandler().Handler.(interpretedReporter); ok {
 		return h.Interpreted()

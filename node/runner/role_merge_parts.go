@@ -17,7 +17,8 @@ func (rr *roleRunner) enablePartStorage(p consensus.Pipeline) {
 	if rr.inlet == nil || store == nil || jobs.HasJobTap(p.Pipeline) {
 		return
 	}
-	// The callback reports whether a role stores its dead letters. It does unless an edge takes them from its port "dead".
+	// KeepParts makes the merge write the parts to store. Its callback reports whether a role stores its dead letters,
+	// which it does unless an edge takes them from its port "dead".
 	rr.inlet.KeepParts(func(role string) bool {
 		latest, _ := rr.Consensus.State().Pipeline(p.Name)
 		return !slices.ContainsFunc(latest.Graph.Edges, func(e topology.Edge) bool { return e.From == role && e.Port == stream.PortDead })

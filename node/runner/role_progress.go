@@ -17,18 +17,18 @@ func (rr *roleRunner) isBusy() bool {
 	if slices.ContainsFunc(edges, func(e stream.EdgeStats) bool { return e.Inflight > 0 && !e.Lossy }) {
 		return true
 	}
-	// A source may be holding one record while it waits for a link. If the tap can reread that record, the node may leave
-	// without delivering it.
-	awaitsLink := !rr.caps.ReadsOnce && slices.ContainsFunc(edges, isDisconnected)
+	// A source may be holding one record while it waits for a link. The node may leave without delivering that record, if
+	// the tap can read it again. A tap whose capabilities (caps) include ReadsOnce cannot.
+	mayDropWaitingRecord := !rr.caps.ReadsOnce && slices.ContainsFunc(edges, isDisconnected)
 	rr.mu.Lock()
 	defer rr.mu.Unlock()
 	return slices.ContainsFunc(rr.partitions, func(p *tapPartition) bool {
-		if p.run == nil || p.run.source == nil {
+		if p.run == nil || p.run.source == nil { // this node is not reading the partition
 			return false
 		}
 		st := p.run.source.Stats()
-		// A source counts as busy unless its only unacked record is that one.
-		return st.Read-st.Acked != 1 || !awaitsLink
+		// A source counts as busy unless its only unacked record is such a waiting record.
+		return st.Read-st.Acked != 1 || !mayDropWaitingRecord
 	})
 }
 
@@ -61,9 +61,10 @@ func (rr *roleRunner) finishedRecords() (n uint64) {
 func (rr *roleRunner) isInputDone() bool {
 	rr.mu.Lock()
 	defer rr.mu.Unlock()
-	if rr.awaitsPartitionsLocked() {
+	if rr.awaitsPartitionsLocked() { // The tap has no partitions left, but may get new ones.
 		return false
 	}
+	// hasListed is set once the tap has listed its partitions. Only a role with state can have pending output.
 	return rr.hasListed && !slices.ContainsFunc(rr.partitions, func(p *tapPartition) bool { return !p.done || rr.hasPendingOutput(p.name) })
 }
 

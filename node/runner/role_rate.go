@@ -18,12 +18,12 @@ func (rn *Runner) updateRateLimits(s *consensus.State, p topology.Pipeline) {
 
 // ratePerNode divides a rate by the number of nodes that serve the role.
 func ratePerNode(rate stream.Rate, p topology.Pipeline, role string, roster []topology.Node) stream.Rate {
-	rate.PerSecond /= float64(max(countServers(p, role, roster), 1))
+	rate.PerSecond /= float64(max(countServingNodes(p, role, roster), 1))
 	return rate
 }
 
-// countServers returns the number of nodes in roster that serve a role.
-func countServers(p topology.Pipeline, role string, roster []topology.Node) (nodes int) {
+// countServingNodes returns the number of nodes in roster that serve a role.
+func countServingNodes(p topology.Pipeline, role string, roster []topology.Node) (nodes int) {
 	for _, n := range roster {
 		if p.ServedBy(n, role) {
 			nodes++

@@ -18,8 +18,8 @@ func (env *nodeEnv) attachResponseCache(key Key, cfg Role) error {
 	if !ok || !cfg.Remembers {
 		return nil
 	}
-	// env.Answers is the node's cache store, and a Memory is one role's response cache in it. The fingerprint is a hash of
-	// everything that determines the role's outputs.
+	// env.Answers is the node's store of response caches, and its Memory method opens the cache of one role. The
+	// fingerprint is a hash of everything that determines the role's outputs.
 	open := func(fingerprint [16]byte, maxAge time.Duration) responsecache.Memory {
 		return env.Answers.Memory(key.Pipeline, key.Role, fingerprint, maxAge)
 	}

@@ -22,11 +22,12 @@ import (
 	"weir/topology"
 )
 
-// routeInputs is what the routes of a role depend on. They are recomputed only when it changes.
+// routeInputs is what the routes of a role depend on. A route says how an outgoing edge distributes records, such as
+// which node owns each slot. The routes are recomputed only when these inputs change.
 type routeInputs struct {
 	epoch    uint64
-	claims   int // the number of claims in the pipeline
-	canEject bool
+	claims   int  // the number of claims in the pipeline
+	canEject bool // whether unhealthy nodes may be ejected from roles
 }
 
 // roleRunner is one incarnation of a role on this node. It connects the role's tap, handler or sink to the data path:
@@ -42,7 +43,7 @@ type roleRunner struct {
 	shipment *shipment                 // for a shipped role, the fetched files of its newest handler; used only by Runner.Run
 	outlet   *stream.Outlet            // nil for a sink
 	inlet    *stream.Inlet             // nil for a tap
-	input    state.Input               // nil for a tap or a handler
+	input    state.Input               // stores the incoming records of a sink or a role with state; otherwise nil
 	state    state.Role                // nil unless the role has state
 	lag      *lagMeter                 // nil unless the role has a tap that can measure its lag
 
@@ -53,7 +54,7 @@ type roleRunner struct {
 	cancel context.CancelCauseFunc
 
 	exited  chan struct{} // closed when run has returned
-	barrier linkBarrier
+	barrier linkBarrier   // delays incoming links until those of the role's previous incarnation have closed
 
 	readCtx     context.Context // lifetime of a tap's reading; canceled before ctx when the node drains
 	stopReading context.CancelFunc
@@ -71,9 +72,9 @@ type roleRunner struct {
 	startedAt time.Time
 	resumed   bool // the pipeline had already acked input at startedAt
 
-	deps  startupDeps // used only by Runner.Run
-	calls slowCallConfig
-	halt  haltState
+	deps  startupDeps    // what the role derived from its pipeline at its start; used only by Runner.Run
+	calls slowCallConfig // settings for a slow role
+	halt  haltState      // whether a slow role has stopped starting new calls
 
 	// mu protects the fields below.
 	mu              sync.Mutex
@@ -84,7 +85,7 @@ type roleRunner struct {
 	retiredStats    stream.SourceStats // totals of the partitions that were dropped
 	paused          bool
 	prevRunFinished *bool  // whether the previous run had finished; nil until an up-to-date state is seen
-	leaseExpired    bool   // no leader is reachable, so another node may have the shared partitions
+	leaseExpired    bool   // no leader is reachable, so another node may have taken over this node's partitions
 	readFailed      bool   // a partition cannot be read
 	claimRejection  string // why the log accepts no claim, or ""
 	blockedReason   string // why the first record of a partition is held back, or ""
@@ -113,7 +114,8 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *consensus.State, p cons
 	caps := connector.TapCapabilitiesOf(cfg.Tap)
 	rr.caps = caps
 	if caps.ReadsOnce {
-		// The drain timeout (Patience) is longer if records would be lost, and also covers their retry delays (Pauses).
+		// The tap cannot reread its input, so a drain that times out loses records. Raise the drain timeout (Patience) to at
+		// least DrainLost, and add the time that records may spend waiting for retries (Pauses).
 		rr.cfg.Patience = max(cfg.Patience, DrainLost) + cfg.Pauses
 	}
 	if caps.Lags != nil {
@@ -123,8 +125,12 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *consensus.State, p cons
 	rr.readCtx, rr.stopReading = context.WithCancel(rr.ctx)
 	rr.resetInboundLinks()
 	if cfg.Sink == nil || cfg.Tap != nil {
-		// Twin is the role name in the IDs of outputs, and Share is the outlet's memory limit. Awaited means that a client waits
-		// for each ack, so buffering sinks must not delay it.
+		// Some of the field names need explaining:
+		//   - Slack extends timeouts while this process is starved of CPU.
+		//   - Twin is the role name that goes into the IDs of outputs.
+		//   - Share is the outlet's memory limit.
+		//   - Stamp records in a job's headers that the job has passed this role.
+		//   - Awaited means that a client waits for each ack, so buffering sinks must not delay it.
 		rr.outlet = stream.NewOutlet(stream.OutletConfig{
 			Slack:    env.Slack,
 			Pipeline: p.Name, Role: r.Name, Twin: sendsplit.CanonicalRole(p.Pipeline, r.Name), Budget: env.Budget,
@@ -136,6 +142,8 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *consensus.State, p cons
 		rr.applyPipeline(s, p, r)
 		return rr
 	}
+	// Claim looks up the newest fencing token of a source, Dead stores a dead letter, and Linger is how long a sink waits
+	// for a batch to grow.
 	in := stream.InletConfig{
 		Role: r.Name, Handler: env.wrapJobHandler(p, r.Name, cfg.Handler), Capacity: cfg.Capacity, HandlerLoops: cfg.HandlerLoops, Procs: cfg.Procs,
 		Outlet: rr.outlet, Attempts: cfg.Attempts, Backoff: cfg.Backoff.OrDefault(), Deadline: cfg.Deadline, Claim: env.claimNumber, Gather: cfg.Gather,
@@ -153,7 +161,7 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *consensus.State, p cons
 	}
 	in.BatchRecords, in.BatchBytes = batchLimits(p, r, cfg)
 	rr.inlet = stream.NewInlet(in)
-	rr.calls.fingerprint = cfg.Version
+	rr.calls.fingerprint = cfg.Version // identifies the handler whose outputs are stored for reuse
 	rr.loadDeadLetters(p)
 	rr.inlet.SetRate(cfg.Rate) // until updateRateLimits sets this node's share
 	rr.applyPipeline(s, p, r)
@@ -167,6 +175,7 @@ func (rr *roleRunner) loadDeadLetters(p consensus.Pipeline) {
 	if !keyed || rr.cfg.Gather != nil || rr.DeadBefore == nil {
 		return
 	}
+	// DeadBefore returns the role's dead letters from before the restart.
 	for _, l := range rr.DeadBefore(p.Name, rr.key.Role) {
 		rr.inlet.Remember(l)
 	}
@@ -182,6 +191,7 @@ func (rr *roleRunner) applyPipeline(s *consensus.State, p consensus.Pipeline, r 
 		return false
 	}
 	if routes := (routeInputs{s.Epoch, len(p.Claims), rr.ejectionEnabled.Load()}); rr.outlet != nil && rr.appliedRoutes != routes {
+		// pinRoutes marks the routes whose slots must stay with their owners, because the target role cannot eject a node.
 		rr.outlet.Route(pinRoutes(p.Routes(r.Name, s.Roster), s, p, routes.canEject))
 		rr.appliedRoutes = routes
 	}
@@ -197,7 +207,7 @@ func (rr *roleRunner) applyPipeline(s *consensus.State, p consensus.Pipeline, r 
 		rr.stopReading()
 	}
 	if rr.input != nil {
-		// Downstream of a lossy edge, records may arrive after their source records were acked.
+		// Downstream of a lossy edge, records may arrive after their source records were acked. Have the input accept them.
 		rr.input.TakeLate(p.Whole().BehindLossy(r.Name))
 	}
 	rr.setPaused(p.Pauses(r))
@@ -264,6 +274,7 @@ func (rr *roleRunner) memoryShare() int64 {
 func (rr *roleRunner) run() {
 	defer close(rr.exited)
 	defer rr.cancel(nil)
+	// If earlier runs saved their taps' positions in a file, wait until the Raft log has those positions.
 	if err := rr.positionFile.restore(rr.ctx); err != nil {
 		rr.failOnError(rr.ctx, err)
 		<-rr.ctx.Done()
@@ -313,10 +324,10 @@ func (rr *roleRunner) runInlet() error {
 	return rr.inlet.Run(rr.ctx)
 }
 
-// generationID returns the ID for a new generation of a source. A generation is one pass over an input, and its ID is
-// part of every record ID.
+// generationID returns the ID for a new generation of a source. A generation is one numbering of a partition's records,
+// and its ID is part of every record ID.
 func (env *nodeEnv) generationID(p consensus.Pipeline) uint64 {
-	if env.Hooks.Has(BugEpochGen) {
+	if env.Hooks.Has(BugEpochGen) { // a planted bug that the simulator must find
 		return p.Version
 	}
 	return randomGeneration()

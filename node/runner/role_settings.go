@@ -7,11 +7,12 @@ import (
 	"weir/topology"
 )
 
-// A role can take its settings from the pipeline in the cluster state instead of from this node's own file (see
-// Role.Adopt). This file decides when such a role must restart because weir apply has changed what it depends on.
+// A role can take its settings from the pipeline in the cluster state instead of from this node's own file. It is then
+// said to adopt them. This file decides when a role must restart because weir apply has changed either those settings,
+// or something else that the role derived from the pipeline when it started: its startup dependencies.
 
-// ProgramBehind means outdated. It replaces the program hash in a report if the role still runs with the settings of an
-// earlier pipeline version.
+// ProgramBehind marks an outdated role in a node's report. The report normally has a hash of what each role runs, and has
+// this value instead if the role still runs with the settings of an earlier pipeline version.
 const ProgramBehind = "behind"
 
 // errSettingsChanged is the cancellation cause of a role that restarts to pick up new settings.
@@ -60,15 +61,15 @@ func (rn *Runner) needsNewSettings(rr *roleRunner, p consensus.Pipeline, r topol
 // startupDeps records what a role derived from its pipeline when it started, and the pipeline version against which
 // that was last checked.
 type startupDeps struct {
-	summary     string // the result of Role.Premises, which summarizes what the role derives
+	summary     string // a summary of the derived values, as computed by the role's function Premises
 	version     uint64
 	storedPlan  string // Pipeline.Basis: what the pipeline's positions, state and output depend on
 	wasDraining bool   // parts of earlier pipeline versions were still draining
 }
 
-// startupDepsChanged reports whether a role must restart because Role.Premises returns something else than at its
-// start. It reports false until the edges of earlier versions have drained, because resent records would take the new
-// edges as well.
+// startupDepsChanged reports whether a role must restart because what it derives from the pipeline differs from what it
+// derived at its start. It reports false until the edges of earlier versions have drained, because resent records would
+// take the new edges as well.
 func (rn *Runner) startupDepsChanged(rr *roleRunner, p consensus.Pipeline, r topology.Role) bool {
 	prev := rr.deps
 	// Ends reports that some part of the pipeline is draining.
@@ -76,9 +77,10 @@ func (rn *Runner) startupDepsChanged(rr *roleRunner, p consensus.Pipeline, r top
 		return false
 	}
 	rr.deps = startupDeps{summary: prev.summary, version: p.Version, storedPlan: p.Basis}
-	if rr.cfg.Premises(p.Whole()) == prev.summary {
+	if rr.cfg.Premises(p.Whole()) == prev.summary { // Whole includes the parts of earlier versions that are still draining.
 		return false
 	}
+	// Do not restart a role that could not adopt the new settings. A role that was shipped with the pipeline adopts none.
 	if adopt := rn.adoptFunc(p, r); adopt != nil && !rn.usesShippedRole(p, r) {
 		if _, err := adopt(p.Whole(), r); err != nil {
 			rn.Log.Warn("role keeps its earlier settings until its node starts again", "pipeline", p.Name, "role", r.Name, "why", err)

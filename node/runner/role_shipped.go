@@ -75,8 +75,9 @@ func (sh *shipment) build(p topology.Pipeline, r topology.Role) (Role, error) {
 	}
 }
 
-// makeSwappable wraps the handler of a shipped role in a swappableHandler, and returns the channel from its swap
-// method. It leaves cfg unchanged if sh is nil or the role has no handler.
+// makeSwappable wraps the handler of a shipped role in a swappableHandler, so that a later version can replace it while
+// the role runs. The channel replaced is closed once that has happened and the handler's files are no longer needed.
+// makeSwappable leaves cfg unchanged if sh is nil or the role has no handler.
 func (sh *shipment) makeSwappable(cfg Role) (_ Role, replaced <-chan struct{}) {
 	if sh != nil && cfg.Handler != nil {
 		sw := new(swappableHandler)
@@ -88,7 +89,7 @@ func (sh *shipment) makeSwappable(cfg Role) (_ Role, replaced <-chan struct{}) {
 // usesShippedRole reports whether this node serves a role from its Spec. That takes precedence over a role of the same
 // name in the node's own pipeline file.
 func (rn *Runner) usesShippedRole(p consensus.Pipeline, r topology.Role) bool {
-	// A pipeline with a Home runs entirely on that node. Lacks returns a required tag that this node does not have.
+	// p.Home, if set, is the one node that runs the entire pipeline. r.Lacks returns a required tag that this node lacks.
 	return r.Spec != "" && rn.Receive != nil && p.Home == "" && r.Lacks(rn.Self) == ""
 }
 
@@ -112,6 +113,7 @@ func (rn *Runner) ensureShipment(ctx context.Context, p consensus.Pipeline, r to
 	rn.group.Go(func() { // runs until sh.cancel
 		defer sh.unref()
 		for backoff := (wait.Backoff{Min: minFetchRetryDelay, Max: maxFetchRetryDelay}); ctx.Err() == nil; {
+			// p.Whole is the complete pipeline, including the roles that are still draining.
 			maker, release, err := receive(ctx, p.Whole(), r)
 			if err != nil && ctx.Err() != nil {
 				return
@@ -136,7 +138,7 @@ func (rn *Runner) ensureShipment(ctx context.Context, p consensus.Pipeline, r to
 // proposeCanStart records in the log whether this node can start a role. It returns when the cluster state agrees, or
 // ctx is done.
 func (env *nodeEnv) proposeCanStart(ctx context.Context, key Key, canStart bool) {
-	// Pipeline.Unfit lists the nodes that cannot start a shipped role.
+	// The command consensus.Unfit adds this node to p.Unfit, the nodes that cannot start a shipped role, or removes it.
 	_ = env.Consensus.ProposeUntil(ctx, consensus.Unfit(key.Pipeline, key.Role, env.Self.ID, !canStart), func(s *consensus.State) bool {
 		p, exists := s.Pipeline(key.Pipeline)
 		return !exists || slices.Contains(p.Unfit, topology.Unfit{Role: key.Role, Node: env.Self.ID}) != canStart
@@ -152,6 +154,7 @@ func (rn *Runner) switchProgram(rr *roleRunner, sh *shipment, p consensus.Pipeli
 	switch {
 	case rr.shipment == sh, rr.cfg.Handler == nil, rn.draining.Load():
 		return nil
+	// The role is no longer shipped, and this node's own pipeline file does not have it either.
 	case sh == nil && rn.configuredIndex(p, r) < 0:
 		return fmt.Errorf("version %d of pipeline %s does not ship it to this node", p.Version, p.Name)
 	case sh == nil, sh.result.Load() != nil && !rr.tryHotSwap(sh, p, r):
@@ -165,7 +168,8 @@ func (rn *Runner) switchProgram(rr *roleRunner, sh *shipment, p consensus.Pipeli
 // may be the fix, so the old one should not be left to finish its records.
 func (rr *roleRunner) tryHotSwap(sh *shipment, p consensus.Pipeline, r topology.Role) bool {
 	sw, ok := rr.cfg.Handler.(*swappableHandler)
-	if !ok || sw.Waits() != "" { // Waits is not empty while the program is failing.
+	// sw.Waits returns why the program cannot take records, and is not empty while the program keeps failing.
+	if !ok || sw.Waits() != "" {
 		return false
 	}
 	cfg, err := sh.build(p.Whole(), r)
@@ -173,6 +177,7 @@ func (rr *roleRunner) tryHotSwap(sh *shipment, p consensus.Pipeline, r topology.
 		return false
 	}
 	rr.retainShipment(sh, sw.swap(cfg.Handler))
+	// cfg.Version computes the fingerprint of the new program, under which a slow role's outputs are journaled.
 	rr.calls = slowCallConfig{fingerprint: cfg.Version}
 	rr.configureSlowCalls()
 	rr.Log.Info("role goes on with the new program", "pipeline", p.Name, "role", r.Name)

@@ -17,6 +17,9 @@ import (
 
 // reconcileRole makes one role match the cluster state s. If the role is running, it applies the new version of its
 // pipeline, and restarts or stops the role if needed. Otherwise it starts the role if this node serves it.
+//
+// A shipment (sh) is the version of a shipped role whose files this node is fetching or has fetched. A maker is a
+// function that builds a role.
 func (rn *Runner) reconcileRole(ctx context.Context, s *consensus.State, p consensus.Pipeline, r topology.Role) {
 	key := Key{p.Name, r.Name}
 	running, sh := rn.findRole(key), rn.ensureShipment(ctx, p, r)
@@ -34,13 +37,15 @@ func (rn *Runner) reconcileRole(ctx context.Context, s *consensus.State, p conse
 		}
 	}
 	maker := rn.makerFor(p, r)
+	// A role of a scheduled pipeline may have to wait until the next scheduled run begins.
 	if maker == nil || ctx.Err() != nil || rn.mustWaitForRun(s, p, r) {
 		rn.mu.Lock()
 		defer rn.mu.Unlock()
 		delete(rn.idleReasons, key)
 		return
 	}
-	// rejection is why this node should not run the role: others have claimed it first, or persistent nodes should.
+	// rejection is why this node should not run the role: other nodes have claimed it first, or it is left to nodes that
+	// are not ephemeral.
 	rejection := cmp.Or(p.MayServe(r, rn.Self.ID), deferToPersistentNodes(s, p, r, rn.Self))
 	cfg, err := rn.prepareRole(maker, s, p, r, rejection)
 	if err != nil {
@@ -55,10 +60,12 @@ func (rn *Runner) reconcileRole(ctx context.Context, s *consensus.State, p conse
 // updateRunningRole applies s to a running role as far as that is possible without a restart, and returns the changes
 // that remain. sh is nil unless the role is shipped.
 func (rn *Runner) updateRunningRole(rr *roleRunner, sh *shipment, s *consensus.State, p consensus.Pipeline, r topology.Role) roleChanges {
+	// Round is a counter that changes with each scheduled run.
 	c := roleChanges{shardsMoved: rr.shardsChanged(p), nextRunStarted: rr.scheduledRunID != p.Round(), rejection: p.MayServe(r, rn.Self.ID)}
 	if c.shardsMoved || c.nextRunStarted {
 		return c
 	}
+	// undeliverable means that the role holds records that the new version of the pipeline cannot deliver.
 	c.undeliverable = !rr.applyPipeline(s, p, r)
 	if c.undeliverable || c.rejection != nil {
 		return c
@@ -71,8 +78,11 @@ func (rn *Runner) updateRunningRole(rr *roleRunner, sh *shipment, s *consensus.S
 // prepareRole builds and validates a role, or returns why it cannot run at present.
 //
 // rejection is why the Raft log does not let this node serve the role, if it does not. In two cases the role is built
-// anyway. The node may have to offer to host the role's shards. Or it is the standby of an ordered role, which builds
-// each version once, so that a rolling upgrade learns that it cannot take over before the active node is stopped.
+// anyway, to find out whether this node could run it:
+//
+//   - The role has shards, and the node must know this before it volunteers to host them (needsOfferCheck).
+//   - The node is the standby of an ordered role. It builds each version once, so that a rolling upgrade learns that the
+//     standby cannot take over before the active node is stopped.
 func (rn *Runner) prepareRole(maker Maker, s *consensus.State, p consensus.Pipeline, r topology.Role, rejection error) (Role, error) {
 	key := Key{p.Name, r.Name}
 	if err := rn.checkWithdrawal(rn.findRole(key)); err != nil {
@@ -97,16 +107,20 @@ func (rn *Runner) prepareRole(maker Maker, s *consensus.State, p consensus.Pipel
 func (rn *Runner) launchRole(ctx context.Context, cfg Role, sh *shipment, s *consensus.State, p consensus.Pipeline, r topology.Role) {
 	key := Key{p.Name, r.Name}
 	rn.drainRoleLinks(key) // The previous incarnation's links have closed, but the layout may still list them.
+	// Connect a tap or sink of jobs to the Raft log, and wrap a shipped handler so that a new version can replace it without
+	// a restart. replaced is closed when that happens.
 	cfg, replaced := sh.makeSwappable(rn.bindJobs(p, cfg))
 	rr, all := newRoleRunner(ctx, rn.nodeEnv, s, p, r, cfg), rn.allRoles()
-	rr.enablePartStorage(p)
-	// Record what the role derives from the pipeline (Premises), the stored plan (Basis), and whether parts of the pipeline
-	// are draining (Ends). The role restarts if what it derives changes.
+	rr.enablePartStorage(p) // lets a merge store the parts of a record whose other branch has produced a dead letter
+	// Record what the role depends on at its start, so that it can be restarted if that changes. Premises summarizes what
+	// the role derives from the pipeline, including its draining roles and edges (Whole). Basis is the stored plan, and Ends
+	// reports whether any part of the pipeline is draining.
 	if cfg.Premises != nil {
 		rr.deps = startupDeps{cfg.Premises(p.Whole()), p.Version, p.Basis, p.Ends()}
 	}
-	rr.initLinkBarrier(rn.findRole(key))
-	// A whole-input role of a long-running pipeline acquires its files for each run instead.
+	rr.initLinkBarrier(rn.findRole(key)) // orders the new links after those of the previous incarnation
+	// Keep the shipped files for as long as the role runs. The exception is a whole-input role, which has no Handler, in a
+	// long-running pipeline, which has no Owner. Such a role acquires its files for each run instead.
 	if sh != nil && (cfg.Handler != nil || p.Owner != "") {
 		rr.retainShipment(sh, replaced)
 	}
@@ -114,13 +128,16 @@ func (rn *Runner) launchRole(ctx context.Context, cfg Role, sh *shipment, s *con
 	delete(rn.idleReasons, key)
 	delete(rn.settings, key)
 	rn.roles[key] = rr
+	// If the role takes its settings from the pipeline, remember them in order to detect changes.
 	if sh == nil && rn.adoptFunc(p, r) != nil {
 		rn.settings[key] = settingsHistory{r, r}
 	}
 	close(rn.rolesChanged)
 	rn.rolesChanged = make(chan struct{})
 	rn.mu.Unlock()
-	if rn.draining.Load() && !rr.hasMovableState() { // StopReading missed this role. Drain stops a role with movable state.
+	// The node began to drain before this role existed, so stop its reading now. A role whose state can move to another
+	// node is stopped later, by Runner.Drain.
+	if rn.draining.Load() && !rr.hasMovableState() {
 		rr.stopReading()
 	}
 	rn.group.Go(func() { // runs until ctx is done, the pipeline fails, or a new version removes the role
@@ -154,13 +171,15 @@ func (rn *Runner) setIdleReason(ctx context.Context, key Key, reason error, harm
 func (rn *Runner) makerFor(p consensus.Pipeline, r topology.Role) func(topology.Pipeline, topology.Role) (Role, error) {
 	i := rn.configuredIndex(p, r)
 	switch {
-	case p.Home == rn.Self.ID: // This node runs all roles of the pipeline, with registered processors.
+	// Home is set if the pipeline uses HTTP workers that register themselves. That one node then runs all its roles.
+	case p.Home == rn.Self.ID:
 		return rn.Process
 	case p.Home != "":
 		return nil
 	case rn.usesShippedRole(p, r):
 		return rn.shipments[Key{p.Name, r.Name}].build
-	case p.Owner != "" && p.Owner != rn.Self.ID && r.Sh == "": // Another command's pipeline: a local role could share only the name.
+	// The pipeline is a one-off run that another node (Owner) has started. A local role could match it only by name.
+	case p.Owner != "" && p.Owner != rn.Self.ID && r.Sh == "":
 		return nil
 	case i >= 0 && rn.Roles[i].Adopt != nil: // Adopt applies the pipeline's settings to the local role.
 		return rn.Roles[i].Adopt

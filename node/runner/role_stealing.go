@@ -7,13 +7,13 @@ import (
 )
 
 // updateWorkStealing tells each local role of a pipeline whether idle nodes may take over its records. That requires
-// another node that serves the role, and no keyed or lossy incoming edge. A key ties records to one node, and a lossy
-// edge would drop the records that a node does not prefetch.
+// another node that serves the role, and no keyed or lossy incoming edge. A key ties records to one node. With work
+// stealing, a node accepts fewer records in advance, and a lossy edge would drop those that it does not accept.
 func (rn *Runner) updateWorkStealing(p topology.Pipeline, roster []topology.Node) {
 	var index *topology.Index
 	for _, r := range p.Roles {
-		rr := rn.findRole(Key{p.Name, r.Name})
-		if rr == nil || rr.cfg.Handler == nil {
+		running := rn.findRole(Key{p.Name, r.Name})
+		if running == nil || running.cfg.Handler == nil {
 			continue
 		}
 		if index == nil {
@@ -24,11 +24,13 @@ func (rn *Runner) updateWorkStealing(p topology.Pipeline, roster []topology.Node
 			return keyed || index.LossyOf(e) != "" // LossyOf returns the edge's drop policy, if it has one.
 		})
 		hasPeers := slices.ContainsFunc(roster, func(n topology.Node) bool { return n.ID != rn.Self.ID && p.ServedBy(n, r.Name) })
-		rr.inlet.Share(hasPeers && !keyedOrLossy) // turns work stealing on or off
+		running.inlet.Share(hasPeers && !keyedOrLossy) // turns work stealing on or off
 	}
 }
 
-// Hungry reports whether the handler is waiting for input, that is, could work on more records than it has.
+// Hungry reports whether the handler could work on more records than it has. A swappableHandler wraps the handler of a
+// role whose program can be replaced, and holds both versions during the replacement. The oldest version is the one
+// whose processes are running, so it gives the answer.
 func (sw *swappableHandler) Hungry() bool {
 	h, ok := sw.oldestHandler().Handler.(interface{ Hungry() bool })
 	return !ok || h.Hungry()

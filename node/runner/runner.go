@@ -45,15 +45,15 @@ import (
 // Config holds what a Runner needs from its node.
 type Config struct {
 	Self topology.Node
-	// Owner is the prefix of the partitions that only this node can see, such as local files. A later node with the same
-	// Owner may resume them.
+	// Owner is the prefix of the names of the partitions that only this node can see, such as local files. A later node with
+	// the same prefix may resume them.
 	Owner     string
 	DataDir   string // empty if the node has no data directory
 	Roles     []Role
 	Consensus *consensus.Consensus
 	Links     *links.Opener
 	Stores    *shardhost.Host // hosts the shards of roles with state; nil if no role sets Shard
-	Budget    *stream.Budget
+	Budget    *stream.Budget  // limits the memory of the records in flight on this node
 	// Slack returns the timeout extension: how much longer to wait because this process is being scheduled late.
 	Slack func() time.Duration
 	// Dead stores a dead letter. If it is nil, the pipeline fails instead.
@@ -66,31 +66,32 @@ type Config struct {
 	DeadBefore func(pipeline, role string) []stream.Letter
 	// DeadOfCaller stores a dead letter on the pipeline's caller, which is the node of the command that runs it.
 	DeadOfCaller func(context.Context, stream.Letter) error
-	// PositionsFile and OwnPipeline are set on a caller's node: the file stores the read positions of that pipeline.
-	// If PositionsFile is empty, only the Raft log has them.
+	// PositionsFile and OwnPipeline are set only on a pipeline's caller. OwnPipeline names that pipeline, and the file stores
+	// its read positions. If PositionsFile is empty, only the Raft log has them.
 	PositionsFile, OwnPipeline string
 	// Answers stores the response caches (for `remember`) and the output journals of roles. It may be nil.
 	Answers *cachestore.Service
-	// Expected has, by role, the number of nodes that start together with this one. See node.Config.
+	// Expected has, by role, the number of nodes that start together with this one.
 	Expected map[string]int
 	// Older reports whether a node runs a release before 0.4.0. A nil function means that none does.
 	Older func(topology.NodeID) bool
-	// Upgraded reports whether all nodes support the feature version consensus.RulesQueue. With skipUnseen, it ignores
-	// nodes that gossip has not seen yet. A nil function means false.
+	// Upgraded reports whether all nodes support at least the feature version consensus.RulesQueue. With skipUnseen, it
+	// ignores nodes that gossip has not seen yet. A nil function means false.
 	Upgraded func(s *consensus.State, skipUnseen bool) bool
 	// KnowNewestRules reports whether all nodes support the newest feature version (consensus.NewestRules). A nil
 	// function means false.
 	KnowNewestRules func(*consensus.State) bool
 	// InputEnded reports whether a role has received all of its input.
 	InputEnded func(ctx context.Context, pipeline, role string) bool
-	// AskLoads calls AnswerLoads on other nodes. It omits the nodes that take longer than wait to respond.
+	// AskLoads asks other nodes how busy the roles of a pipeline are there. It omits the nodes that take longer than wait to
+	// respond.
 	AskLoads func(ctx context.Context, nodes []topology.NodeID, pipeline string, wait time.Duration) map[topology.NodeID][]admit.Load
 	// Exec builds a role whose shell command is stored in the Raft log. If it is nil, the node runs no such commands.
 	Exec func(topology.Pipeline, topology.Role) (Role, error)
-	// Receive fetches the files of a shipped role (one with a Spec), which may take a long time. The files remain until
-	// release is called. If Receive is nil, the node runs no shipped roles.
+	// Receive fetches the files of a shipped role, which may take a long time, and returns a function that builds the role.
+	// The files remain until release is called. If Receive is nil, the node runs no shipped roles.
 	Receive func(context.Context, topology.Pipeline, topology.Role) (maker Maker, release func(), err error)
-	// Process builds a role of a pipeline that runs entirely on this node, because the node is the pipeline's Home.
+	// Process builds a role of a pipeline that runs entirely on this node. Such a node is called the pipeline's Home.
 	Process func(topology.Pipeline, topology.Role) (Role, error)
 	Hooks   *stream.Hooks // for the simulator; may be nil
 	Log     *slog.Logger
@@ -99,7 +100,8 @@ type Config struct {
 // BugEpochGen is a planted bug that the simulator must find: sources use the pipeline's version as their generation.
 const BugEpochGen stream.Bug = "epoch for generation"
 
-// nodeEnv holds the configuration and services that all roles and injections of a node share.
+// nodeEnv holds the configuration and services that all roles and injections of a node share. An injection is a
+// temporary source of records: one weir put, or one replay of dead letters.
 type nodeEnv struct {
 	Config
 	Jobs            jobs.Hands // tracks the jobs that this node's roles are working on
@@ -107,8 +109,8 @@ type nodeEnv struct {
 	positionFile    *positionFile                     // nil if only the Raft log stores positions
 	group           sync.WaitGroup                    // goroutines of roles and their proposals
 	claimNumbers    atomic.Pointer[map[uint64]uint64] // the current claim number of each partition, by source ID
-	ejectionEnabled atomic.Bool                       // the result of canEject for the last state
-	findings        chan healthFinding                // health findings that wait for NextFindings
+	ejectionEnabled atomic.Bool                       // whether, in the last state, slots may move away from an unhealthy node
+	findings        chan healthFinding                // changes in how this node rates the health of downstream nodes, queued for reporting
 	reconcileDue    chan struct{}                     // wakes Runner.Run for a change that is not in the cluster state
 }
 
@@ -124,9 +126,9 @@ type Runner struct {
 	draining        atomic.Bool   // set by StopReading
 	drainRequests   chan Key      // asks Run to drain the links that start at a role
 
-	proposingEjections atomic.Bool   // a proposal from reviewEjections is in flight
-	offersChanged      chan struct{} // wakes offerLoop, which tells the leader what shards this node can host
-	offerOverdue       atomic.Bool   // an offer to host shards has waited too long to learn the releases of other nodes
+	proposingEjections atomic.Bool   // a Raft proposal that ejects nodes from roles or readmits them is in flight
+	offersChanged      chan struct{} // wakes offerLoop, which sends the leader this node's offer: the roles whose shards it can host
+	offerOverdue       atomic.Bool   // an offer has been held back too long, because the releases of other nodes are not known yet
 	diskUnhealthy      atomic.Bool   // the disk is full or hung, or was a moment ago
 
 	// mu protects the fields in this group.
@@ -135,7 +137,7 @@ type Runner struct {
 	roles        map[Key]*roleRunner
 	rolesChanged chan struct{}           // closed and replaced when a role starts
 	idleReasons  map[Key]string          // why a role that this node serves is not running
-	settings     map[Key]settingsHistory // for the roles that set Role.Adopt
+	settings     map[Key]settingsHistory // for the roles that take their settings from the cluster's copy of the pipeline
 	// shardOffers has the roles whose shards this node can host, each with the pipeline version that was checked.
 	shardOffers map[Key]uint64
 
@@ -143,10 +145,10 @@ type Runner struct {
 	lastState       *consensus.State
 	layout          topology.Layout
 	links           *links.Set
-	shipments       map[Key]*shipment
-	startFailed     map[Key]bool // the roles that could not start under the last state
-	backoffs        map[Key]ejectionBackoff
-	checkedVersions map[Key]uint64 // the last pipeline version in which this node could build the role
+	shipments       map[Key]*shipment       // the files of shipped roles that this node is fetching or has fetched
+	startFailed     map[Key]bool            // the roles that could not start under the last state
+	backoffs        map[Key]ejectionBackoff // when this node may try a role again after an ejection
+	checkedVersions map[Key]uint64          // the last pipeline version in which this node could build the role
 }
 
 // Key identifies a role of a pipeline.
@@ -164,7 +166,7 @@ func New(cfg Config) *Runner {
 		findings: make(chan healthFinding, maxQueuedFindings), reconcileDue: make(chan struct{}, 1),
 	}
 	env.positionFile = newPositionFile(cfg)
-	env.checkpoints.file = env.positionFile
+	env.checkpoints.positionFile = env.positionFile
 	return &Runner{
 		nodeEnv: env, injections: newInjectionRegistry(env), links: cfg.Links.NewSet(),
 		drainRequests: make(chan Key), roles: make(map[Key]*roleRunner), rolesChanged: make(chan struct{}), idleReasons: make(map[Key]string),
@@ -191,7 +193,7 @@ func (rn *Runner) Run(ctx context.Context) (err error) {
 		changed := rn.Consensus.Changed()
 		s, old := rn.Consensus.State(), rn.lastState
 		rn.lastState = jobs.StripJobs(s)
-		// Began changes with each cluster recovery, after which the log may have lost entries.
+		// Began is the first log index after the last cluster recovery. A change means a recovery, which may have lost entries.
 		if s.Began != old.Began {
 			rn.checkRecoveredLog(ctx, old)
 			rn.checkpoints.resendCommitted()
@@ -360,7 +362,7 @@ func (rn *Runner) allRoles() []*roleRunner {
 func (rn *Runner) StopReading() bool {
 	first := !rn.draining.Swap(true)
 	for _, rr := range rn.allRoles() {
-		if !rr.emitsWindows() { // A role with a window to emit keeps reading its own output.
+		if !rr.emitsWindows() { // A role that must still emit the result of a time window reads that result like a tap, so it keeps reading.
 			rr.stopReading()
 		}
 	}

@@ -29,15 +29,16 @@ func (rn *Runner) mustWaitForRun(s *consensus.State, p consensus.Pipeline, r top
 	return len(p.Runs.Last) == 0 || r.Kind == topology.KindTap && (p.BetweenRuns() || !isStateCurrent(s, rn.Self))
 }
 
-// buildRole calls maker and attaches the role's response cache. In a scheduled pipeline it marks errors with a prefix,
-// so that the leader ends the run if no other node can start the role either.
+// buildRole creates a role with the factory maker, and attaches its response cache. In a scheduled pipeline, it starts
+// errors with the text from report.CannotStart. The leader recognizes that text, and ends the run if no other node can
+// start the role either.
 func (rn *Runner) buildRole(maker Maker, p consensus.Pipeline, r topology.Role) (Role, error) {
 	cfg, err := maker(p.Whole(), r)
 	if err == nil {
 		err = rn.attachResponseCache(Key{p.Name, r.Name}, cfg)
 	}
 	switch {
-	case !p.Schedule.Reads(), errors.Is(err, errStillFetching):
+	case !p.Schedule.Reads(), errors.Is(err, errStillFetching): // errStillFetching only means that the role's shipped files have not arrived yet.
 	case err != nil:
 		err = fmt.Errorf("%s: %w", report.CannotStart(p), err)
 	case r.Kind == topology.KindWhole && !rn.Self.Disk:
@@ -46,10 +47,12 @@ func (rn *Runner) buildRole(maker Maker, p consensus.Pipeline, r topology.Role) 
 	return cfg, err
 }
 
-// isInSameRun reports whether the role belongs to the same run as a sender whose cluster state has senderEpoch.
+// isInSameRun reports whether this role and an upstream sender belong to the same scheduled run. The role must be of the
+// pipeline's current run, which p.Round identifies, and s must be at least as new as the sender's state, whose epoch is
+// senderEpoch.
 func (rr *roleRunner) isInSameRun(s *consensus.State, senderEpoch uint64) bool {
 	p, _ := s.Pipeline(rr.key.Pipeline)
-	return rr.scheduledRunID == p.Round() && (!p.Schedule.Reads() || s.Epoch >= senderEpoch) // Round identifies the pipeline's current run.
+	return rr.scheduledRunID == p.Round() && (!p.Schedule.Reads() || s.Epoch >= senderEpoch)
 }
 
 // recordRunHadDeadLetter records in the Raft log that the current run has produced a dead letter. The log needs this because a
@@ -59,7 +62,7 @@ func (rr *roleRunner) recordRunHadDeadLetter(ctx context.Context) error {
 		return nil
 	}
 	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
-	// A flaw is a deferred failure: the run continues, and is reported as failed when it ends.
+	// FlawRun records a deferred failure in Runs.Flaw: the run continues, and is reported as failed when it ends.
 	cmd := state.FlawRun(p, consensus.Failure{Reason: "lines failed: see weir dead list", ExitCode: exitcode.Data})
 	return rr.Consensus.ProposeUntil(ctx, cmd, func(s *consensus.State) bool {
 		latest, _ := s.Pipeline(p.Name)

@@ -12,14 +12,16 @@ import (
 	"weir/stream"
 )
 
-// sinkInput adapts a role's Sink to state.Input, the interface through which a roleRunner stores records. It also
-// decides whether a file sink starts with an empty file, and withdraws the node from the role if the sink fails.
+// sinkInput adapts a role's Sink to state.Input, the interface through which a running role (a roleRunner) stores the
+// records that it receives. It also decides whether a file sink starts with an empty file. If the sink fails, it
+// withdraws the node from the role: the role stops here, and other nodes take over its work.
 type sinkInput struct {
 	*stream.SinkHandler
 	role *roleRunner
 }
 
 func newSinkInput(rr *roleRunner) sinkInput {
+	// withLocalFlushErrors marks a failed flush as a problem of this node, so that it withdraws instead of failing the run.
 	cfg := stream.SinkHandlerConfig{Sink: withLocalFlushErrors(rr.cfg.Sink), Log: rr.Log.With("role", rr.key.Role), Hooks: rr.Hooks}
 	return sinkInput{stream.NewSinkHandler(cfg), rr}
 }
@@ -73,16 +75,18 @@ func (in sinkInput) openFile(sink stream.FileSink) error {
 	file := sinkFile{rr.key.Role, path, rr.cfg.Dir}
 	var opened bool
 	var rejection error
-	decided := func(s *consensus.State) bool {
+	isDecided := func(s *consensus.State) bool {
 		p, _ := s.Pipeline(rr.key.Pipeline)
 		if opened = file.wasOpened(p); !opened {
 			rejection = p.MayOpen() // fails if the pipeline has reached its limit of opened files
 		}
 		return opened || rejection != nil
 	}
-	for { // A state loaded from disk may lack the files that the node's previous incarnation opened.
+	// Wait until the state settles the question, or is known to be recent because it mentions this incarnation of the node.
+	// A state loaded from disk may lack the files that the node's previous incarnation opened.
+	for {
 		changed := rr.Consensus.Changed()
-		if s := rr.Consensus.State(); decided(s) || isStateCurrent(s, rr.Self) || s.HasLeft(rr.Self.ID, rr.Self.Boot) {
+		if s := rr.Consensus.State(); isDecided(s) || isStateCurrent(s, rr.Self) || s.HasLeft(rr.Self.ID, rr.Self.Boot) {
 			break
 		}
 		select {
@@ -108,12 +112,14 @@ func (in sinkInput) openFile(sink stream.FileSink) error {
 	if !opened {
 		return in.proposeFileOpened(file)
 	}
-	// A sink that appends does not wait for a leader. The goroutine runs at most until rr.ctx is done.
+	// The file was opened before, so the sink need not wait for a leader. The log may still lack the file's relative path,
+	// which is proposed in the background. The goroutine runs at most until rr.ctx is done.
 	rr.group.Go(func() { _ = in.proposeFileOpened(file) })
 	return nil
 }
 
-// proposeFileOpened records in the log that the sink has opened a file, unless the log already has a complete entry.
+// proposeFileOpened records in the log that the sink has opened a file, unless the log already has the file under both
+// its absolute and its relative path.
 func (in sinkInput) proposeFileOpened(file sinkFile) error {
 	rr := in.role
 	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
@@ -130,5 +136,6 @@ func (in sinkInput) proposeFileOpened(file sinkFile) error {
 		}
 		return logged || rejection != nil
 	})
+	// The position file is this node's local copy of the log's checkpoints and opened files.
 	return errors.Join(err, rejection, rr.positionFile.save())
 }

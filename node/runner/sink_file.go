@@ -11,8 +11,11 @@ import (
 )
 
 // A file sink must empty its file when a pipeline starts from scratch, and append to it after a restart. To tell the
-// two apart, the Raft log has a consensus.Opening for each file that the pipeline has opened. This file computes and
-// looks up those entries. It is pure.
+// two apart, the Raft log has an entry, a consensus.Opening, for each file that the pipeline has opened. This file
+// computes and looks up those entries. It is pure.
+//
+// An entry identifies its file by two hashes. Opening.File covers the absolute path, and is what every release looks
+// for. Opening.By covers the relative path, and so still matches after the directory is moved.
 
 // sinkFile identifies the output file of a role. path is absolute. dir is the directory of the pipeline file, or "".
 type sinkFile struct{ role, path, dir string }
@@ -27,10 +30,8 @@ func (f sinkFile) relativePath() string {
 	return f.path
 }
 
-// missingOpening returns the entry that the log still needs for the file, if any.
-//
-// Opening.File is the hash of the absolute path, which every release looks for, and Opening.By is the hash of the
-// relative path. Releases up to 0.4.0 stored a random By, so a file that they opened gets a second entry.
+// missingOpening returns the entry that the log still needs for the file, if any. Releases up to 0.4.0 stored a random
+// number in By, so a file that they opened gets a second entry, with the hash of the relative path in both fields.
 func (f sinkFile) missingOpening(p consensus.Pipeline) (_ consensus.Opening, missing bool) {
 	ours := consensus.Opening{File: f.hash(f.path), By: f.hash(f.relativePath())}
 	if _, logged := p.OpenedBy(ours.File); !logged { // looks up the entry by its File
@@ -47,8 +48,9 @@ func (f sinkFile) hasRelativeEntry(p consensus.Pipeline) bool {
 }
 
 // wasOpened reports whether this run of the pipeline has opened the file, either at its present path or before its
-// directory was moved. If an older release opened it, the only hints at the previous directory are the paths in the
-// names of partitions, so wasOpened tries each of their parent directories.
+// directory was moved. If a release up to 0.4.0 opened it, the log has only the hash of the old absolute path. The names
+// of a file tap's partitions contain the old paths of its input, so wasOpened tries each of their parent directories as
+// the old directory.
 func (f sinkFile) wasOpened(p consensus.Pipeline) bool {
 	if _, logged := p.OpenedBy(f.hash(f.path)); logged || f.hasRelativeEntry(p) {
 		return true

@@ -12,8 +12,8 @@ import (
 
 const (
 	// A role with state polls all nodes to learn whether its input has ended. The interval is at least inputPollPerPeer
-	// for each other node, and at most maxInputPollInterval. In between it is 2% of the time that the role has been
-	// polling, because the input may never end.
+	// for each other node, and at most maxInputPollInterval. Within these bounds it is 2% of the time that the role has
+	// been polling, so that an input which never ends costs little.
 	inputPollPerPeer     = 20 * time.Millisecond
 	maxInputPollInterval = time.Second
 	// localInputPollInterval is added to the interval for the role's own node, which responds in microseconds.
@@ -24,11 +24,13 @@ const (
 )
 
 // startOutputMonitor prepares one output partition of a role with state for reading. Such a role, for example an
-// aggregate, stores its input like a sink, and emits its results through a tap.
+// aggregate, stores its input like a sink, and emits its results through a tap. run is this node's current reading of
+// the partition.
 //
-// The function waits until the role's store is open, and finds the position at which to resume. It then starts a
-// goroutine that tells the tap when the input has ended, and lets it delete the results that are checkpointed in the
-// log.
+// The function waits until the role's store is open, and finds the position at which to resume. That is the checkpoint
+// in the Raft log or the saved mark, a low-water mark that the role keeps with its own state, whichever is later. It
+// then starts a goroutine that tells the tap when the input has ended, and lets it delete the results that are
+// checkpointed in the log.
 func (t *tapRunner) startOutputMonitor(run *partitionRun) error {
 	select {
 	case <-t.role.ready:
@@ -38,6 +40,7 @@ func (t *tapRunner) startOutputMonitor(run *partitionRun) error {
 		return context.Cause(run.ctx)
 	}
 	markSaved, err := t.resumeFromSavedMark(run)
+	// Start no goroutine while the output is still in a generation from before the last cluster recovery.
 	if err != nil || t.role.needsNewGeneration(run.part.name) {
 		return err
 	}
@@ -48,7 +51,8 @@ func (t *tapRunner) startOutputMonitor(run *partitionRun) error {
 	savedNext := run.part.lowWater.Next
 	t.group.Go(func() { // runs until run.ctx is done
 		for start, inputEnded := time.Now(), false; ; {
-			// Do not reopen the claim once the input has ended, so that this cannot overtake the checkpoint that marks it done.
+			// Mark the partition as unfinished again if more input has arrived. Do not do so once the input has ended, because
+			// that proposal could overtake the checkpoint that marks the partition as done.
 			if markSaved && !inputEnded {
 				t.reopenClaim(run)
 			}
@@ -75,8 +79,8 @@ func (t *tapRunner) startOutputMonitor(run *partitionRun) error {
 // emptySkipper is the tap of a role that would emit a result even for empty input, unless SkipEmpty is called.
 type emptySkipper interface{ SkipEmpty() }
 
-// hasEarlierRun reports whether an earlier run of the pipeline's schedule has finished. The role may have lost its
-// state since then, if the cluster was restored from a backup.
+// hasEarlierRun reports whether an earlier run of the pipeline's schedule has finished. The role's state may then be
+// empty only because the cluster was restored from a backup, so it should not emit a result for empty input.
 func (rr *roleRunner) hasEarlierRun() bool {
 	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
 	// Delivered is set on a claim once a scheduled run has finished after reading its partition.
@@ -118,7 +122,8 @@ func (t *tapRunner) pollInputEnded(run *partitionRun) bool {
 	rr, s := t.role, t.role.Consensus.State()
 	p, _ := s.Pipeline(rr.key.Pipeline)
 	rr.mu.Lock()
-	run.part.upstreamGens = upstreamGenSum(p, rr.key.Role)
+	// Remember the generations that this poll covers, as a checksum that changes when an upstream tap starts a new one.
+	run.part.upstreamGenChecksum = upstreamGenSum(p, rr.key.Role)
 	rr.mu.Unlock()
 	return rr.InputEnded(run.ctx, rr.key.Pipeline, rr.key.Role)
 }
@@ -146,7 +151,9 @@ const savedMarkHeaderBytes = 3 * 8
 // saveMark stores a low-water mark next to the role's state.
 func (t *tapRunner) saveMark(run *partitionRun, mark wire.LowWater) error {
 	recoveryIndex := t.role.Consensus.State().Began
-	if t.role.hasMovableState() { // If the two differ, the role is about to restart.
+	// A role whose state can move between nodes uses the index that it started with. If that differs from the current
+	// one, the role is about to restart.
+	if t.role.hasMovableState() {
 		recoveryIndex = t.role.recoveryIndex
 	}
 	return t.saveMarkAt(recoveryIndex, run, mark)
@@ -173,10 +180,13 @@ func (rr *roleRunner) loadMark(partition string) (mark wire.LowWater, recoveryIn
 // saved mark is the newest one afterwards.
 func (t *tapRunner) resumeFromSavedMark(run *partitionRun) (saved bool, err error) {
 	mark, recoveryIndex := t.role.loadMark(run.part.name)
+	// A recovery since the mark was saved has rolled the log back to another generation. Propose the mark's generation, so
+	// that its results are not delivered twice.
 	if mark.Next > 0 && mark.Gen != run.claim.Gen && recoveryIndex < t.role.Consensus.State().Began {
 		return false, t.restoreGeneration(run, consensus.Claim{Gen: mark.Gen})
 	}
 	run.part.lowWater = newestLowWater(run.claim, run.part.lowWater, mark)
+	// leaderless means that the partition is read without waiting any longer for a Raft leader.
 	return !run.leaderless && !t.role.needsNewGeneration(run.part.name) && t.saveMark(run, run.part.lowWater) == nil, nil
 }
 
@@ -190,10 +200,10 @@ func (t *tapRunner) reopenClaim(run *partitionRun) {
 	}
 }
 
-// hasNewWork reports whether a partition has collected input or, if its role has periods, unread results. A role without
-// periods has unread results also while it merely skips over old ones after a restart. Those must not mark it as
-// unfinished, because a tap refuses to reread a replaced input while a role downstream is unfinished (see
-// tapHasFinished).
+// hasNewWork reports whether a partition has new input. For a periodic role, which emits a result for each period of
+// time, unread results count too. For other roles they do not, because such a role also has unread results while it
+// merely skips over old ones after a restart. Marking it as unfinished then would do harm: while a role is unfinished,
+// a tap upstream of it refuses to read a replaced input again.
 func (rr *roleRunner) hasNewWork(partition string) bool {
 	tap := rr.state.Tap(partition)
 	hasInput, hasResults := tap.Holds()

@@ -25,8 +25,8 @@ const (
 	// because an offer may be waiting for gossip, which does not change the cluster state.
 	minOfferRetryDelay = 20 * time.Millisecond
 	maxOfferRetryDelay = 500 * time.Millisecond
-	// releaseDiscoveryTimeout is how long an offer waits to learn which release each node runs. A voter that is down
-	// may never report it.
+	// releaseDiscoveryTimeout is how long an offer waits to learn which release of weir each node runs, since old releases
+	// do not support shards. A voter that is down may never report its release.
 	releaseDiscoveryTimeout = 15 * time.Second
 	// shardMoveTimeout is how long a draining node waits for the leader to start the next step of moving its shards.
 	shardMoveTimeout = 2 * LeaveTimeout
@@ -54,11 +54,12 @@ func (rn *Runner) chooseStorage(s *consensus.State, p consensus.Pipeline, r topo
 }
 
 // hasPreShardNode reports whether the cluster has a node whose release may not support shards. A role that starts
-// without shards is never replicated, so a node whose release is merely unknown counts only after
-// releaseDiscoveryTimeout.
+// without shards is never replicated, so a node whose release is merely unknown counts only once
+// releaseDiscoveryTimeout has passed (offerOverdue).
 func (rn *Runner) hasPreShardNode(s *consensus.State) bool {
-	older := func(n topology.Node) bool { return rn.Older != nil && rn.Older(n.ID) }
-	return isStateCurrent(s, rn.Self) && !rn.allUpgraded(s) && (slices.ContainsFunc(s.Roster, older) || rn.offerOverdue.Load())
+	predatesShards := func(n topology.Node) bool { return rn.Older != nil && rn.Older(n.ID) }
+	// isStateCurrent is false if s does not list this incarnation of the node, and so may be far behind the log.
+	return isStateCurrent(s, rn.Self) && !rn.allUpgraded(s) && (slices.ContainsFunc(s.Roster, predatesShards) || rn.offerOverdue.Load())
 }
 
 // needsOfferCheck reports whether this node has yet to find out if it can run a sharded role in this version of its
@@ -73,7 +74,7 @@ func (rn *Runner) needsOfferCheck(p consensus.Pipeline, role string) bool {
 func (rn *Runner) offerLoop(ctx context.Context) {
 	dueSince := time.Now()
 	for backoff := (wait.Backoff{Min: minOfferRetryDelay, Max: maxOfferRetryDelay}); ctx.Err() == nil; {
-		changed, storesChanged := rn.Consensus.Changed(), rn.Stores.Changed()
+		changed, storesChanged := rn.Consensus.Changed(), rn.Stores.Changed() // Stores hosts this node's shards.
 		s := rn.Consensus.State()
 		due := rn.pendingOffers(s)
 		if len(due) == 0 {
@@ -110,7 +111,7 @@ func (rn *Runner) pendingOffers(s *consensus.State) (due []consensus.Command) {
 	}
 	broken := rn.Stores.Broken() != nil
 	unavailable := rn.draining.Load() || rn.diskUnhealthy.Load()
-	// The response cache has a shard too, in the pseudo-pipeline s.Answers.
+	// The response cache has a shard too. The cluster state lists it as a pseudo-pipeline, s.Answers.
 	if s.Answers != nil {
 		h, isHost := s.Answers.Host(consensus.AnswersName, rn.Self.ID)
 		leaving := unavailable || broken
@@ -137,14 +138,14 @@ func (rn *Runner) pendingOffers(s *consensus.State) (due []consensus.Command) {
 func (rn *Runner) pruneOffersLocked(s *consensus.State) {
 	maps.DeleteFunc(rn.shardOffers, func(key Key, _ uint64) bool {
 		p, _ := s.Pipeline(key.Pipeline)
-		r, _ := p.Whole().Role(key.Role)
-		return r.Kind != topology.KindWhole || p.Spooled(key.Role) || !p.Whole().ServedBy(rn.Self, key.Role)
+		r, _ := p.Whole().Role(key.Role)                                                                     // Whole is the definition including draining roles.
+		return r.Kind != topology.KindWhole || p.Spooled(key.Role) || !p.Whole().ServedBy(rn.Self, key.Role) // KindWhole covers all roles with state.
 	})
 }
 
 // awaitShardsMoved waits until other nodes have taken over the replicas of this draining node, as far as they can.
 func (rn *Runner) awaitShardsMoved(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, DrainLost) // the longest drain timeout
+	ctx, cancel := context.WithTimeout(ctx, DrainLost) // DrainLost is the longest of the drain timeouts.
 	defer cancel()
 	for progressAt := time.Now(); ; {
 		s := rn.Consensus.State()
@@ -187,7 +188,8 @@ func (rr *roleRunner) openState(p consensus.Pipeline, r topology.Role) {
 		}
 		return
 	}
-	// Misrouted is called when a record arrives for another node's shard, and Moved when this node loses a shard.
+	// Misrouted is called when a record arrives for another node's shard, Moved when this node loses a shard, and Dead to
+	// store a dead letter.
 	shards := rr.Stores.Role(shardhost.RoleConfig{
 		Pipeline: p, Role: r, Open: rr.cfg.Shard, Misrouted: rr.resetInboundLinks, Dead: rr.countFailedLines(rr.deadLetterFunc(p)),
 		Moved: func() {

@@ -23,8 +23,9 @@ const (
 	maxRetryDelay = 5 * time.Second
 	// maxPartitions limits the partitions of a tap on one node, unless it is a stream.GrowingTap.
 	maxPartitions = 64
-	// leaseTimeout is how long a node keeps reading a shared partition after its last contact with a leader. The
-	// shortest allowed takeover time is longer, by more than clocks drift.
+	// leaseTimeout is how long a node keeps reading a shared partition, one that any node of the role could read, after its
+	// last contact with a leader. The leader waits longer than this before it reassigns the partition, by a margin that
+	// exceeds clock drift.
 	leaseTimeout = 6 * time.Second
 	// leaseCheckInterval is how often the node checks whether that lease has expired.
 	leaseCheckInterval = 250 * time.Millisecond
@@ -44,6 +45,14 @@ var (
 	errPositionUnconfirmed = errors.New("the position waits for a leader")
 )
 
+// tapRunner reads the partitions of one tap role on this node. Its loop lists the partitions, proposes claims for them
+// to the Raft log, and starts a goroutine for each one that this node may read. A partitionRun, or run, is one attempt
+// to read a partition under one claim.
+//
+// A partition is shared if all nodes of the role can read it, as with Kafka. The leader then assigns it to one node.
+// Any other partition, such as a local file, is local to one node. role.caps holds the tap's capabilities: Shared, and
+// optional interfaces that are nil if the tap lacks them. Methods whose names end in Locked need role.mu.
+//
 // A node that restarts while there is no leader resumes under its old claim, unless another node may have the
 // partition. A tap that reads a glob of files waits for a leader instead: the node may have saved an old position, and
 // files read since then may have been deleted.
@@ -53,7 +62,7 @@ type tapRunner struct {
 
 	migrated bool // the partitions from before an edit of the tap's path are all finished
 
-	lastDeletionCheck deletionCheck // used only by listPartitions, and then by relistLoop
+	lastDeletionCheck deletionCheck // the last search for partitions that the server has deleted; used only by listPartitions, then relistLoop
 
 	group        sync.WaitGroup
 	runEnded     chan *partitionRun
@@ -82,7 +91,7 @@ func (t *tapRunner) run(ctx context.Context) error {
 	t.group.Go(func() { t.role.lag.run(ctx, t.measureLags) }) // runs until ctx is done
 	relistErr := make(chan error, 1)
 	if t.role.caps.Growing != nil && t.role.caps.Growing.Grows() {
-		// The goroutine runs until ctx is done. The lease tick makes reconcile notice the new partitions.
+		// The goroutine polls for new and deleted partitions until ctx is done. reconcile notices them at the next leaseTick.
 		t.group.Go(func() { relistErr <- t.relistLoop(ctx) })
 	}
 	var leaseTick <-chan time.Time
@@ -134,7 +143,7 @@ func (t *tapRunner) run(ctx context.Context) error {
 // same way. It waits for an up-to-date cluster state, because one loaded from disk may lack the claims.
 func (t *tapRunner) syncPartitionScheme(ctx context.Context) error {
 	rr := t.role
-	// Only a tap that can split its input in more than one way has a Conform function.
+	// Conform makes a tap adopt the partitions in the log. Only a tap that can split its input in several ways has it.
 	if rr.caps.Conform == nil {
 		return nil
 	}
@@ -154,6 +163,7 @@ func (t *tapRunner) syncPartitionScheme(ctx context.Context) error {
 // findOldReleaseNode returns a node of the role that runs a release before 0.4.0, or "" if there is none.
 func (t *tapRunner) findOldReleaseNode(s *consensus.State, p consensus.Pipeline) topology.NodeID {
 	for _, n := range s.Roster {
+		// Older reports whether a node runs such a release.
 		if t.role.Older != nil && p.ServedBy(n, t.role.key.Role) && t.role.Older(n.ID) {
 			return n.ID
 		}
@@ -170,6 +180,7 @@ func (t *tapRunner) checkPartitionScheme(s *consensus.State) error {
 	}
 	p, _ := s.Pipeline(rr.key.Pipeline)
 	rr.mu.Lock()
+	// A partition that is split into parts appears in the log as NAME#PART.
 	isSplit := len(rr.partitions) == 1 && slices.ContainsFunc(p.Partitions(rr.key.Role), func(name string) bool {
 		return strings.HasPrefix(name, rr.partitions[0].name+"#")
 	})
@@ -197,7 +208,9 @@ func (t *tapRunner) listPartitions(ctx context.Context) error {
 		t.role.failOnError(ctx, err)
 		return err
 	}
-	if t.role.caps.Deleted != nil && !t.role.caps.Growing.Grows() { // A growing tap leaves this to relistLoop, so that reading need not wait.
+	// To retire a partition is to record in the log that it will not be read again. Deleted is set if the tap can tell
+	// which partitions its server has deleted. A growing tap leaves this to relistLoop, so that reading need not wait.
+	if t.role.caps.Deleted != nil && !t.role.caps.Growing.Grows() {
 		t.retireDeleted(ctx, names)
 	}
 	t.role.mu.Lock()
@@ -207,9 +220,12 @@ func (t *tapRunner) listPartitions(ctx context.Context) error {
 	return nil
 }
 
-// useLoggedPartitionsLocked takes partitions from the log, for two kinds of taps. A shared glob also gets the logged
-// partitions whose files were deleted, or appeared after it was listed. A tap whose own partitions may differ at each
-// start (caps.Keeper) gets the logged ones in their place. It reads none until then.
+// useLoggedPartitionsLocked takes partitions from the log, for two kinds of taps:
+//
+//   - A shared tap that reads a glob adds the logged partitions that its own listing lacks, because their files were
+//     deleted, or appeared later.
+//   - A tap whose listing may differ at each start has a caps.Keeper, which selects the logged partitions that are still
+//     valid. These replace the listed ones, and the tap reads nothing before that.
 func (t *tapRunner) useLoggedPartitionsLocked(p consensus.Pipeline) {
 	if t.role.caps.Shared && t.role.caps.Rereads != nil && t.role.caps.Keeper == nil {
 		t.addPartitionsLocked(t.otherLoggedPartitions(p, nil))
@@ -226,6 +242,7 @@ func (t *tapRunner) useLoggedPartitionsLocked(p consensus.Pipeline) {
 // otherLoggedPartitions returns the partitions of this tap that are in the log but not in names.
 func (t *tapRunner) otherLoggedPartitions(p consensus.Pipeline, names []string) []string {
 	return slices.DeleteFunc(p.Partitions(t.role.key.Role), func(name string) bool {
+		// Rereads.Input describes a partition's input. It is zero for a name that does not belong to this tap.
 		return slices.Contains(names, name) || t.role.caps.Rereads.Input(name) == stream.Input{}
 	})
 }
@@ -236,8 +253,8 @@ func (t *tapRunner) setPartitionsLocked(names []string) {
 	t.role.partitions = nil
 	for _, localName := range names {
 		p := &tapPartition{name: localName, localName: localName}
-		prefix := t.role.Owner + ":"
-		if t.role.input != nil { // No other node has the input that this one has stored.
+		prefix := t.role.Owner + ":" // role.Owner identifies this node, or a later one that sees the same files.
+		if t.role.input != nil {     // The role has state, and reads the input that it has stored itself. No other node has that input.
 			prefix = string(t.role.Self.ID) + ":"
 		}
 		if !t.role.caps.Shared && !t.role.hasMovableState() && !strings.HasPrefix(localName, prefix) {
@@ -259,8 +276,8 @@ func (t *tapRunner) reconcile(ctx context.Context) {
 	rr.mu.Lock()
 	t.useLoggedPartitionsLocked(p)
 	t.dropRetiredLocked(p)
-	t.takeOverRestoredLocked(p)
-	// Partitions from before an edit of the tap must be finished before its current ones start.
+	t.takeOverRestoredLocked(p) // adopts the local partitions of former nodes, after a restore from backup
+	// An edit of the tap may have renamed its partitions. The previous ones must be finished before the current ones start.
 	migrating := t.addPreviousLocked(s, p)
 	for _, part := range rr.partitions {
 		if migrating && !part.isPrevious && part.run == nil {
@@ -269,7 +286,7 @@ func (t *tapRunner) reconcile(ctx context.Context) {
 		c, inLog := t.claimFor(p, part)
 		t.syncPartitionLocked(s, p, part, c, inLog)
 		facts := partitionFacts{
-			self: rr.Self, state: s, caps: rr.caps, part: part, input: t.inputStats(part),
+			self: rr.Self, state: s, caps: rr.caps, partition: part, input: t.inputStats(part),
 			claim: c, hasState: rr.state != nil, claimInLog: inLog, leaderless: leaderless, stopped: rr.readCtx.Err() != nil,
 		}
 		if part.isPrevious {
@@ -287,6 +304,7 @@ func (t *tapRunner) reconcile(ctx context.Context) {
 	rr.syncSourcePauseLocked()
 	rr.mu.Unlock()
 	if changed && expired {
+		// Sometimes reports to the simulator that a rare branch was reached.
 		rr.Hooks.Sometimes("a shared partition is not read without a leader")
 		rr.Log.Warn("no leader is heard: shared partitions are not read, another node may have them", "role", rr.key.Role)
 	}
@@ -303,9 +321,10 @@ func (t *tapRunner) reconcile(ctx context.Context) {
 	})
 }
 
-// applyDecisionLocked carries out what decidePartition returns. If wanted is true, the caller must propose the claim.
+// applyDecisionLocked has the pure function decidePartition choose what to do with a partition, and does it. If wanted
+// is true, the caller must propose the claim.
 func (t *tapRunner) applyDecisionLocked(ctx context.Context, facts partitionFacts) (_ consensus.Claim, wanted bool) {
-	c, part := facts.claim, facts.part
+	c, part := facts.claim, facts.partition
 	switch decidePartition(facts) {
 	case doStop:
 		part.run.cancel(errClaimLost)
@@ -315,7 +334,7 @@ func (t *tapRunner) applyDecisionLocked(ctx context.Context, facts partitionFact
 		part.doneClaim = c.Number
 	case doCheckForInput:
 		part.run = t.startRun(ctx, &partitionRun{part: part, claim: c}, t.checkForNewInput)
-	case doRestoreGeneration:
+	case doRestoreGeneration: // A recovery has dropped the partition's generation from the log, so propose it again.
 		last := part.lastClaim
 		part.run = t.startRun(ctx, &partitionRun{part: part, claim: c}, func(run *partitionRun) error { return t.restoreGeneration(run, last) })
 	case doRead:
@@ -326,10 +345,11 @@ func (t *tapRunner) applyDecisionLocked(ctx context.Context, facts partitionFact
 		part.lastClaim = c
 	case doReadLeaderless:
 		t.role.Hooks.Sometimes("a partition is read on without a leader")
-		// The state may be old. Setting the previous claim's number makes downstreamLowWater query the downstream nodes.
+		// The position in the cluster state may be old. Before is the number of the previous claim. Setting it makes the run
+		// ask the downstream nodes for their low-water marks, as it does after a takeover.
 		c.Before = c.Number
 		part.run = t.startRun(ctx, &partitionRun{part: part, claim: c, leaderless: true}, t.readPartition)
-	case doRefreshPosition:
+	case doRefreshPosition: // The partition is finished. A new claim brings its newest position to all nodes.
 		part.staleClaim = c.Number
 		fallthrough
 	case doClaim:
@@ -340,7 +360,7 @@ func (t *tapRunner) applyDecisionLocked(ctx context.Context, facts partitionFact
 			c.Heir = t.role.Owner
 		}
 		return c, true
-	case doAnnounce:
+	case doAnnounce: // Propose a shared partition without a holder, so that the leader assigns it.
 		return c, true
 	}
 	return c, false
@@ -374,15 +394,16 @@ func (t *tapRunner) claimFor(p consensus.Pipeline, part *tapPartition) (c consen
 		return c, true
 	}
 	gen := cmp.Or(t.role.cfg.Generation, t.role.generationID(p))
-	// All makes the log skip the claim if the role already has other partitions. It would mistake a partition from before
-	// an edit for such a competing one, so All stays unset then.
+	// The field All tells the log to skip the claim if the role already has other partitions, so that only one node's
+	// listing is adopted. Partitions from before an edit of the tap would count as such others, so All stays unset if there
+	// are any.
 	all := t.role.caps.Keeper != nil && len(t.previousClaims(p)) == 0
 	return consensus.Claim{Role: t.role.key.Role, Partition: part.name, Shared: t.role.caps.Shared, Gen: gen, All: all}, false
 }
 
 // isLeaseExpired reports whether the leader may have given this node's shared partitions to another node.
 func (t *tapRunner) isLeaseExpired(s *consensus.State, p consensus.Pipeline) bool {
-	r, _ := p.Whole().Role(t.role.key.Role)
+	r, _ := p.Whole().Role(t.role.key.Role) // Whole includes the roles that are draining.
 	if !t.role.caps.Shared || r.Takeover == topology.TakeoverNever {
 		return false
 	}

@@ -40,12 +40,12 @@ const (
 
 // partitionFacts is what a node knows about a partition.
 type partitionFacts struct {
-	self  topology.Node
-	state *consensus.State
-	caps  connector.TapCapabilities
-	part  *tapPartition
-	input stream.Input
-	claim consensus.Claim
+	self      topology.Node
+	state     *consensus.State
+	caps      connector.TapCapabilities
+	partition *tapPartition // what this node has recorded about the partition
+	input     stream.Input  // the tap's description of the partition's files
+	claim     consensus.Claim
 
 	hasState   bool // the role is not a plain tap, but emits the output of its stored state
 	claimInLog bool // the claim comes from the log, and is not just one to propose
@@ -55,26 +55,30 @@ type partitionFacts struct {
 
 // decidePartition returns what the node does next. The first matching case wins.
 func decidePartition(f partitionFacts) partitionAction {
-	c, part := f.claim, f.part
+	c, partition := f.claim, f.partition
 	var (
-		// A role with state finds out by itself whether it has more output.
-		finished = f.claimInLog && c.Done && !f.hasState && !part.genRolledBack
+		// finished is never set for a role with state, which finds out by itself whether it has more output. Nor is it if a
+		// cluster recovery has lost the generation that this node last read (genRolledBack).
+		finished = f.claimInLog && c.Done && !f.hasState && !partition.genRolledBack
 		// Rereads marks a tap whose finished partitions may get more input. A watched partition keeps waiting for more files.
-		mayGetMore = f.caps.Rereads != nil && (!part.checkedForInput || f.input.Watched)
-		// Without a read history (Ledger), the search for new input starts from the position. This node's copy of that may be
-		// old until the partition is claimed again after it was first seen done (staleClaim).
-		positionMayBeOld = len(c.Ledger) == 0 && (part.staleClaim == 0 || part.staleClaim == c.Number)
+		mayGetMore = f.caps.Rereads != nil && (!partition.checkedForInput || f.input.Watched)
+		// Without a read history (Ledger), the search for new input starts from the position. Not all nodes receive every
+		// checkpoint, so this node's copy may be old. staleClaim is the claim under which the node first saw the partition
+		// done. Only a later claim is sure to have brought the newest position.
+		positionMayBeOld = len(c.Ledger) == 0 && (partition.staleClaim == 0 || partition.staleClaim == c.Number)
 		sameNodeID       = f.claimInLog && c.Holder == f.self.ID
 		ours             = sameNodeID && c.Boot == f.self.Boot
-		fenced           = c.Number <= part.lostClaim
+		// lostClaim is the number of the newest claim that this node has lost, or 0.
+		claimLost = c.Number <= partition.lostClaim
 		// The claim predates the last cluster recovery: its number is a log index, and Began is the first one after that.
-		rolledBack = c.Number < f.state.Began
-		takenOver  = part.lostClaim > 0 && isInRoster(f.state, c.Holder) && (c.Holder != f.self.ID || c.Boot > f.self.Boot)
+		predatesRecovery = c.Number < f.state.Began
+		takenOver        = partition.lostClaim > 0 && isInRoster(f.state, c.Holder) && (c.Holder != f.self.ID || c.Boot > f.self.Boot)
 	)
 	switch {
-	case part.run != nil && !f.caps.ReadsOnce && c.Number != part.run.claim.Number:
+	// partition.run is set while this node reads the partition. A tap that cannot reread its input (ReadsOnce) needs no claim.
+	case partition.run != nil && !f.caps.ReadsOnce && c.Number != partition.run.claim.Number:
 		return doStop
-	case part.run != nil, part.done, f.stopped:
+	case partition.run != nil, partition.done, f.stopped:
 		return doNothing
 	case finished && !mayGetMore:
 		return doMarkDone
@@ -84,21 +88,22 @@ func decidePartition(f partitionFacts) partitionAction {
 		return doRefreshPosition
 	case finished:
 		return doCheckForInput
-	case ours && !fenced && part.genRolledBack:
+	case ours && !claimLost && partition.genRolledBack:
 		return doRestoreGeneration
-	case ours && !fenced, f.caps.ReadsOnce:
+	case ours && !claimLost, f.caps.ReadsOnce:
 		return doRead
-	// With several files, those read since the saved position may have been deleted, so that case waits for a leader.
-	case sameNodeID && !fenced && f.leaderless && !f.input.Several:
+	// If the partition has several files, those read since the saved position may have been deleted, so it waits for a leader.
+	case sameNodeID && !claimLost && f.leaderless && !f.input.Several:
 		return doReadLeaderless
-	case ours && rolledBack:
+	case ours && predatesRecovery:
 		return doClaim
 	case f.caps.Shared && !f.claimInLog:
 		return doAnnounce
-	// The partition is from before an edit of the tap, and another node of the role finishes it.
-	case part.isPrevious && f.claimInLog && c.Holder != f.self.ID && isHolderActive(f.state, c):
+	// The partition is left over from before an edit of the tap (isPrevious), and another node of the role finishes it.
+	case partition.isPrevious && f.claimInLog && c.Holder != f.self.ID && isHolderActive(f.state, c):
 		return doNothing
-	// A newer claim is on its way, or the leader decides, or a later incarnation of this node is reading.
+	// Do not claim in these cases. If the claim is ours but lost, a newer one is on its way. A shared partition is assigned
+	// by the leader. With takenOver, another node or a later incarnation of this one is reading.
 	case ours, f.caps.Shared, takenOver:
 		return doNothing
 	}

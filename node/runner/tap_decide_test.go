@@ -17,10 +17,10 @@ func TestDecidePartition(t *testing.T) {
 		}
 	}
 	reading := func(claim uint64) func(*partitionFacts) {
-		return func(s *partitionFacts) { s.part.run = &partitionRun{claim: consensus.Claim{Number: claim}} }
+		return func(s *partitionFacts) { s.partition.run = &partitionRun{claim: consensus.Claim{Number: claim}} }
 	}
 	seenDone := func(claim uint64) func(*partitionFacts) {
-		return func(s *partitionFacts) { s.part.staleClaim = claim }
+		return func(s *partitionFacts) { s.partition.staleClaim = claim }
 	}
 	var (
 		ours         = claimed("a", 2)
@@ -40,10 +40,10 @@ func TestDecidePartition(t *testing.T) {
 		ledger     = func(s *partitionFacts) { s.claim.Ledger = []byte{1} }
 		savedState = func(s *partitionFacts) { s.state.Roster[0].Boot = 1 }
 		rolledBack = func(s *partitionFacts) { s.state.Began = 8 }
-		noted      = func(s *partitionFacts) { s.part.done = true }
-		looked     = func(s *partitionFacts) { s.part.checkedForInput = true }
-		lost       = func(s *partitionFacts) { s.part.lostClaim = 7 }
-		forgotten  = func(s *partitionFacts) { s.part.genRolledBack = true }
+		noted      = func(s *partitionFacts) { s.partition.done = true }
+		looked     = func(s *partitionFacts) { s.partition.checkedForInput = true }
+		lost       = func(s *partitionFacts) { s.partition.lostClaim = 7 }
+		forgotten  = func(s *partitionFacts) { s.partition.genRolledBack = true }
 		alone      = func(s *partitionFacts) { s.leaderless = true }
 		stopped    = func(s *partitionFacts) { s.stopped = true }
 	)
@@ -89,7 +89,7 @@ func TestDecidePartition(t *testing.T) {
 		{"the log went back to a lost claim", facts{ours, lost, rolledBack}, doClaim},
 		{"the log has forgotten a generation", facts{ours, done, forgotten}, doRestoreGeneration},
 	} {
-		s := partitionFacts{self: topology.Node{ID: "a", Boot: 2}, state: new(consensus.State), part: new(tapPartition)}
+		s := partitionFacts{self: topology.Node{ID: "a", Boot: 2}, state: new(consensus.State), partition: new(tapPartition)}
 		s.state.Roster = []topology.Node{s.self, {ID: "b", Boot: 1}}
 		for _, fact := range c.facts {
 			fact(&s)

@@ -9,13 +9,14 @@ import (
 	"weir/stream"
 )
 
-// relistInterval is how often a stream.GrowingTap is polled for its partitions.
+// relistInterval is how often a growing tap is polled for its partitions. A growing tap is one whose set of partitions
+// can change while it runs, as that of a Kafka topic can.
 const relistInterval = 2 * time.Second
 
 // checkPartitionCount returns an error if a tap has more partitions than the limit for its kind.
 func (t *tapRunner) checkPartitionCount(names []string) error {
 	switch {
-	case t.role.caps.Growing == nil && len(names) > maxPartitions:
+	case t.role.caps.Growing == nil && len(names) > maxPartitions: // caps holds the tap's optional capabilities; Growing is nil unless it is a growing tap
 		return fmt.Errorf("the tap has %d partitions, at most %d are read", len(names), maxPartitions)
 	case len(names) > stream.GrowingPartitionsMax:
 		return &stream.ConfigError{Err: fmt.Errorf("the tap has %d partitions, at most %d are read", len(names), stream.GrowingPartitionsMax)}
@@ -23,9 +24,9 @@ func (t *tapRunner) checkPartitionCount(names []string) error {
 	return nil
 }
 
-// relistLoop tracks the partitions of a growing tap, whose set of partitions can change while it runs, as that of a
-// Kafka topic can. Until the tap stops reading, the loop adds new partitions and retires deleted ones. It returns an
-// error only if there are too many: problems with the input are reported by the readers.
+// relistLoop tracks the partitions of a growing tap. Until the tap stops reading, the loop adds new partitions, and
+// retires deleted ones, which removes their claims from the cluster's state. It returns an error only if there are too
+// many partitions: problems with the input are reported by the readers.
 func (t *tapRunner) relistLoop(ctx context.Context) error {
 	rr := t.role
 	for wait.Sleep(ctx, relistInterval) == nil && rr.readCtx.Err() == nil {
@@ -48,8 +49,8 @@ func (t *tapRunner) relistLoop(ctx context.Context) error {
 	return nil
 }
 
-// addPartitionsLocked adds those of the named shared partitions that the role does not have yet, and returns their
-// number.
+// addPartitionsLocked adds those of the named partitions that the role does not have yet, and returns their number. The
+// caller must hold t.role.mu.
 func (t *tapRunner) addPartitionsLocked(names []string) (added int) {
 	has := make(map[string]bool, len(t.role.partitions))
 	for _, part := range t.role.partitions {
@@ -57,6 +58,7 @@ func (t *tapRunner) addPartitionsLocked(names []string) (added int) {
 	}
 	for _, name := range names {
 		if !has[name] {
+			// All nodes see the same partitions of a growing tap, so the cluster's name for one equals the tap's own (localName).
 			t.role.partitions = append(t.role.partitions, &tapPartition{name: name, localName: name})
 			added++
 		}
@@ -64,14 +66,16 @@ func (t *tapRunner) addPartitionsLocked(names []string) (added int) {
 	return added
 }
 
-// shareLoggedPositions passes a stream.GrowingTap the positions that the Raft log has for its partitions, so that it
-// can choose where a new partition starts.
-func (t *tapRunner) shareLoggedPositions() {
+// passStoredPositions gives a growing tap the positions that the Raft log has for its partitions. It is called before a
+// partition without a position is opened. From them, the tap can tell whether that partition appeared later than the
+// others, and choose where to start reading it.
+func (t *tapRunner) passStoredPositions() {
 	p, _ := t.role.Consensus.State().Pipeline(t.role.key.Pipeline)
 	for _, c := range p.Claims {
-		// For a tap that reads files (Rereads), skip the logged partitions that it does not recognize.
+		// Rereads is set for a tap that reads files and keeps a read history. Such a tap gets only the positions of partitions
+		// that it still has. For any other partition, Input returns the zero value.
 		if c.Role == t.role.key.Role && len(c.Position) > 0 && (t.role.caps.Rereads == nil || t.role.caps.Rereads.Input(c.Partition) != stream.Input{}) {
-			t.role.caps.Growing.Beside(c.Position) // tells the tap the position of another partition
+			t.role.caps.Growing.Beside(c.Position) // Beside passes the tap the position of a sibling partition
 		}
 	}
 }

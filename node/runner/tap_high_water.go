@@ -17,9 +17,10 @@ import (
 const highWaterFileBytes = 16
 
 // trackHighWater configures a source to publish its high-water mark, the sequence number up to which it has sent
-// records. After a crash of the tap, downstream roles use the mark to recognize records that are read again, and count
-// the calls for them as repeated. trackHighWater does nothing if no role of the pipeline calls a program or an
-// endpoint, or if the tap cannot read its input again.
+// records. The mark feeds a statistic: how many calls to programs and HTTP endpoints were repeated. After a crash of
+// the tap, downstream roles know that a record below the mark was sent before, and count their calls for it as
+// repeated. trackHighWater does nothing if no role of the pipeline makes such calls, or if the tap cannot read its
+// input again.
 //
 // With a data directory, the mark is also stored in a file, in case all nodes crash. The file is not synced, and errors
 // are ignored, because only a statistic depends on it. Call stop when the source has returned. It removes the file, so

@@ -17,8 +17,8 @@ import (
 )
 
 // The lag of a tap is the amount of its input that is not acked yet, like consumer lag in Kafka. Measuring it can cost
-// requests to a server, so it is done only on demand, in rounds over the tap's partitions. Status reports contain the
-// result of the last round.
+// requests to a server, so it is done only on demand. A round is one measurement of all the tap's partitions that this
+// node is responsible for. Status reports contain the result of the last round.
 
 const (
 	// lagTimeout is how long a round may take.
@@ -65,7 +65,7 @@ type lagMeter struct {
 	mu        sync.Mutex
 	running   bool          // the tap has listed its partitions, and run has started
 	startedAt time.Time     // start of the last round
-	duration  time.Duration // the shorter of the last two rounds, because one stall does not make a server slow
+	duration  time.Duration // how long a round takes: the shorter of the last two, so that a single stall is ignored
 	roundDone chan struct{} // closed when the current round ends; nil between rounds
 }
 
@@ -137,6 +137,7 @@ func (t *tapRunner) measureLags(ctx context.Context) error {
 			claims[part] = c
 			if part.run != nil && part.run.source != nil {
 				sources[part] = part.run.source
+				// Count what the source has completed while a slow record holds back its low-water mark.
 				part.lag.advanceAck(part.run.source.Progress())
 			}
 		} else {
@@ -147,8 +148,9 @@ func (t *tapRunner) measureLags(ctx context.Context) error {
 	var group errgroup.Group
 	group.SetLimit(maxLagConcurrency)
 	for part, c := range claims {
+		// caps holds the tap's optional interfaces. Lags is the one that measures lag, and Rereads the one for second runs.
 		lags := rr.caps.Lags
-		// Measure only the input that the partition's read history (Ledger) does not cover.
+		// Measure only new input. Beyond returns a tap that skips what the partition's read history (Ledger) covers.
 		if rr.caps.Rereads != nil {
 			lags = connector.TapCapabilitiesOf(rr.caps.Rereads.Beyond(c.Ledger)).Lags
 		}
@@ -165,6 +167,7 @@ func (t *tapRunner) measureLags(ctx context.Context) error {
 			}
 			err := part.lag.measure(c, lagAfter)
 			if err == nil && sources[part] != nil {
+				// Also measure how much input was read and how many lines it had, so that the status can express the lag in lines.
 				part.lag.measureBlocks(sources[part], lagAfter)
 			}
 			return err
@@ -173,14 +176,14 @@ func (t *tapRunner) measureLags(ctx context.Context) error {
 	return group.Wait()
 }
 
-// shouldMeasure reports whether this node measures the lag of a partition. Normally the holder of the claim does. A
-// shared partition without a holder is measured by the first node of the role, so that sums over all nodes count it
-// once.
+// shouldMeasure reports whether this node measures the lag of a partition. If the tap is Shared, all nodes of the role
+// see the same partitions, and the holder of the claim measures each. One without a holder is measured by the first node
+// of the role, so that sums over all nodes count it once. Otherwise each node measures its own partitions.
 func (t *tapRunner) shouldMeasure(s *consensus.State, p consensus.Pipeline, c consensus.Claim) bool {
 	if !t.role.caps.Shared || isInRoster(s, c.Holder) {
 		return !t.role.caps.Shared || c.Holder == t.role.Self.ID
 	}
-	full := p.Whole()
+	full := p.Whole() // the complete graph, including roles that are still draining
 	for _, n := range s.Roster {
 		if full.ServedBy(n, t.role.key.Role) {
 			return n.ID == t.role.Self.ID

@@ -43,15 +43,15 @@ type lagGauge struct {
 	measuringSince time.Time // zero unless a measurement is running
 	err            error     // from the last measurement
 
-	// blocks is the result of the last measureBlocks. It is zero if the input is unbounded, or if the tap reads single
-	// entries from a server.
+	// blocks lets status convert the lag into lines if the tap reads blocks. measureBlocks sets it. It is zero if the input
+	// is unbounded, or if the tap reads single messages from a server.
 	blocks report.Blocks
 }
 
 // ackSample is the low-water mark of a partition at some time. All records below the mark are acked.
 type ackSample struct {
-	wire.LowWater
-	takenAt time.Time
+	wire.LowWater // Next is the first sequence number that may be unacked, and Gen its generation
+	takenAt       time.Time
 }
 
 // lagSample is one measurement of the lag. ackRate and growthRate are in the lag's unit per second.
@@ -87,8 +87,8 @@ func (g *lagGauge) recordAck(mark wire.LowWater) {
 	g.recordAckLocked(mark)
 }
 
-// advanceAck is like recordAck, but only moves forward within the same generation. It records the progress that a
-// source makes while a slow record holds back its low-water mark.
+// advanceAck is like recordAck, but only moves forward within the same generation. Its mark is where the low-water mark
+// would be if all acks had arrived in order, so that one slow record does not hide the source's progress.
 func (g *lagGauge) advanceAck(mark wire.LowWater) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -155,6 +155,7 @@ func (g *lagGauge) measureBlocks(source *stream.Source, lagAfter func(stream.Pos
 	last := g.last
 	g.mu.Unlock()
 	var blocks report.Blocks
+	// st.Read and st.Acked count records, and st.Lines the lines in the records that were read.
 	st := source.Stats()
 	readsBlocks := st.Lines > st.Read || last.Unit == stream.LagBytes
 	if last.Total > 0 && readsBlocks && st.Read > st.Acked { // Total is the size of the input, or 0 if it is unbounded.
@@ -215,9 +216,9 @@ func (g *lagGauge) status(st stream.SourceStats, done bool) (_ api.Lag, staleRea
 	}), staleReason
 }
 
-// isLagInFlight reports whether the records in flight explain the last lag of an unbounded input, as they do while a
-// sink is filling an object. Their size is estimated from the mean of all records, so the lag may be up to twice as
-// large.
+// isLagInFlight reports whether the lag of an unbounded input consists only of records that are already in flight. That
+// is normal while a sink delays its acks, for example to fill an S3 object. The size of those records is estimated from
+// the mean of all records, so a lag of up to twice the estimate counts.
 func (g *lagGauge) isLagInFlight(st stream.SourceStats) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()

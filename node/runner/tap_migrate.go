@@ -14,44 +14,52 @@ import (
 )
 
 // Position migration keeps a tap from reading its input again after the user edits its path or pattern. Such an edit
-// gives the tap partitions with new names, while the Raft log still has the claims of the previous ones. Each claim has
-// a read history (Claim.Ledger), which says what input its generations, or passes over the input, have read.
+// gives the tap partitions with new names, while the Raft log still has the claims of the old ones. In this file,
+// "previous" describes a partition, claim or generation from before the edit. Each claim has a read history, the field
+// Ledger, which says what input its generations have read.
 //
 //  1. The tap finishes the previous partitions that are incomplete, so that their histories cover all that was read.
 //  2. Only then does it claim its own partitions, whose histories are derived from the previous ones.
 //
 // Because of this order, claim numbers tell which of two reads is the later one. The connector's part of the work is
-// behind the interface connector.PositionMigrator.
+// behind the interface connector.PositionMigrator. The role's caps, the optional capabilities of its tap, hold that
+// migrator in the field Heir.
+//
+// A tap or a claim is Shared if all nodes of the role see the same input. Otherwise the input is local to one node, and
+// the log names each partition NODE:PARTITION.
 
 // progressOfClaim returns what has been read under a claim, with the partition named as the tap names it.
 func progressOfClaim(c consensus.Claim) connector.PartitionProgress {
-	r := connector.PartitionProgress{Partition: c.Partition, Ledger: c.Ledger}
+	progress := connector.PartitionProgress{Partition: c.Partition, Ledger: c.Ledger}
 	if !c.Shared {
-		_, r.Partition, _ = strings.Cut(c.Partition, ":")
+		_, progress.Partition, _ = strings.Cut(c.Partition, ":")
 	}
 	if !c.Done || len(c.Ledger) == 0 {
-		r.Position = c.Position
-		r.Acked = c.Next > 0
+		progress.Position = c.Position
+		progress.Acked = c.Next > 0 // Next is the sequence number of the first unacked record.
 	}
-	return r
+	return progress
 }
 
 // previousClaims returns the claims under which the role has read this node's input by another name, oldest first.
 // Files that only another node can see count as a different input, whatever they contain.
 func (t *tapRunner) previousClaims(p consensus.Pipeline) (claims []consensus.Claim) {
-	rr := t.role
-	// caps.Heir is the tap's position migrator. A role with an inlet reads its own stored output, which is never migrated.
-	if rr.caps.Heir == nil || rr.inlet != nil {
+	role := t.role
+	// A role with an inlet is not a real tap, but a role with state that reads its own stored output. That output is never
+	// migrated.
+	if role.caps.Heir == nil || role.inlet != nil {
 		return nil
 	}
 	for _, c := range p.Claims {
-		// c.Heir names the node that took the partition over after a restore from backup. rr.Owner is this node's name.
-		visible := c.Shared || rr.caps.Shared || c.Heir == rr.Owner || strings.HasPrefix(c.Partition, rr.Owner+":")
-		if c.Role != rr.key.Role || !visible {
+		// In a claim, Heir names the node that took the partition over after a restore from backup. role.Owner is this node's
+		// name.
+		visible := c.Shared || role.caps.Shared || c.Heir == role.Owner || strings.HasPrefix(c.Partition, role.Owner+":")
+		if c.Role != role.key.Role || !visible {
 			continue
 		}
-		relation := rr.caps.Heir.Classify(connector.PartitionProgress{Partition: progressOfClaim(c).Partition})
-		if relation == connector.RelationPrevious || relation == connector.RelationCurrent && c.Shared != rr.caps.Shared {
+		// The migrator says whether the partition is one that the tap still has (RelationCurrent), or one from before an edit.
+		relation := role.caps.Heir.Classify(connector.PartitionProgress{Partition: progressOfClaim(c).Partition})
+		if relation == connector.RelationPrevious || relation == connector.RelationCurrent && c.Shared != role.caps.Shared {
 			claims = append(claims, c)
 		}
 	}
@@ -60,8 +68,8 @@ func (t *tapRunner) previousClaims(p consensus.Pipeline) (claims []consensus.Cla
 }
 
 // addPreviousLocked adds the unfinished previous partitions to the role, and reports whether the tap's own partitions
-// must wait for any. A node migrates only once. Otherwise it would also finish off the partitions of a node that
-// started later with a different pipeline file.
+// must wait for any. A node migrates only once. Otherwise it would also finish the partitions of a node that started
+// later with a different pipeline file, since those look like previous ones too.
 func (t *tapRunner) addPreviousLocked(s *consensus.State, p consensus.Pipeline) (mustWait bool) {
 	if t.migrated {
 		return false
@@ -79,7 +87,8 @@ func (t *tapRunner) addPreviousLocked(s *consensus.State, p consensus.Pipeline) 
 	return mustWait
 }
 
-// progressAt returns what has been read under the claim of run, up to a low-water mark.
+// progressAt returns what has been read under the claim of run, up to a low-water mark. A partitionRun is one attempt
+// to read a partition under one claim.
 func progressAt(run *partitionRun, mark wire.LowWater) connector.PartitionProgress {
 	return connector.PartitionProgress{Partition: run.part.localName, Ledger: run.claim.Ledger, Position: mark.Position, Acked: mark.Next > 0}
 }
@@ -90,11 +99,13 @@ func progressAt(run *partitionRun, mark wire.LowWater) connector.PartitionProgre
 func (t *tapRunner) selectTap(run *partitionRun, from wire.LowWater) (stream.Tap, error) {
 	migrator, started := t.role.caps.Heir, from.Position != nil
 	if migrator == nil || t.role.inlet != nil {
+		// Nothing is migrated. tapAfterHistory returns the role's own tap, set up to skip what the read history covers.
 		return t.tapAfterHistory(run, started)
 	}
 	relation := migrator.Classify(progressAt(run, from))
 	run.isPrevious = run.part.isPrevious || started && relation == connector.RelationPrevious
 	switch {
+	// No leader has confirmed the claim, so its position may be out of date.
 	case run.isPrevious && run.leaderless:
 		return nil, errPositionUnconfirmed
 	case run.isPrevious && (!started || run.claim.Shared || t.role.caps.Shared):
@@ -117,10 +128,11 @@ func (t *tapRunner) selectTap(run *partitionRun, from wire.LowWater) (stream.Tap
 }
 
 // migrateHistory extends a partition's read history by what the role has read of the same input under previous claims.
-// A history that is not empty already covers the claims that are older than its own.
+// If history is not empty, it already covers the claims that are older than the claim of run.
 func (t *tapRunner) migrateHistory(run *partitionRun, history []byte) ([]byte, error) {
 	migrator, s := t.role.caps.Heir, t.role.Consensus.State()
-	if migrator == nil || !s.KeepsLedgers() { // The log may be too old to store read histories.
+	// The cluster's feature version may be too old to store read histories.
+	if migrator == nil || !s.KeepsLedgers() {
 		return history, nil
 	}
 	p, _ := s.Pipeline(t.role.key.Pipeline)
@@ -154,6 +166,7 @@ func (t *tapRunner) concludePreviousRead(run *partitionRun, reader stream.Ledger
 	case err != nil || !run.source.Stats().Done:
 		return err
 	}
+	// Ledger returns the read history up to the acked position. true says that the generation was read to its end.
 	history, err := reader.Ledger(run.ctx, run.acked.Position, true)
 	if err != nil {
 		return err

@@ -23,11 +23,13 @@ const (
 	downstreamMarkTimeout = time.Second
 	// linkPollInterval is how often the tap counts its links meanwhile.
 	linkPollInterval = 10 * time.Millisecond
-	// sufficientLinks is how many links of an edge end the wait. Package topology opens that many to a large role.
+	// sufficientLinks is how many links of an edge end the wait. A node opens only that many to a role with many nodes.
 	sufficientLinks = 8
 )
 
-// startRun calls work in a new goroutine, and sends run to t.runEnded afterwards.
+// startRun starts a partitionRun, which is one attempt to read a partition under one claim. It calls work in a new
+// goroutine, and sends run to t.runEnded afterwards. If work returns errRestartRead, that is no failure: the tap's main
+// loop, reconcile, checks the claim again and starts another run.
 func (t *tapRunner) startRun(ctx context.Context, run *partitionRun, work func(*partitionRun) error) *partitionRun {
 	run.ctx, run.cancel = context.WithCancelCause(ctx)
 	t.group.Go(func() { // runs until the partition ends, run.cancel is called, or ctx is done
@@ -52,6 +54,7 @@ func (t *tapRunner) startRun(ctx context.Context, run *partitionRun, work func(*
 // So if the input turns out to have been replaced (stream.ErrReset), reading must restart in a new generation.
 func (t *tapRunner) readPartition(run *partitionRun) error {
 	rr, c := t.role, run.claim
+	// A role with state acts as a tap for its own stored output. The monitor tells that tap when the role's input has ended.
 	if rr.state != nil {
 		if err := t.startOutputMonitor(run); err != nil {
 			return err
@@ -73,6 +76,8 @@ func (t *tapRunner) readPartition(run *partitionRun) error {
 		defer cfg.Quota.AfterSpent(rr.stopReading)() // stop when the quota of --limit is used up
 	}
 	var readerCaps connector.ReaderCapabilities // set once the partition is open
+	// rr.caps has the tap's optional capabilities. ReadsOnce means that it cannot read a record again, and so has no
+	// checkpoints. Rereads is set if a finished partition may get more input, and Growing if new partitions may appear.
 	if !rr.caps.ReadsOnce {
 		cfg.OnLowWater = func(mark wire.LowWater) {
 			run.part.lowWater, run.acked = mark, mark
@@ -89,6 +94,9 @@ func (t *tapRunner) readPartition(run *partitionRun) error {
 			rr.checkpoints.add(checkpoint)
 		}
 	}
+	// An edit of the tap may leave a previous generation to finish (run.isPrevious), under the tap's old settings. selectTap
+	// returns the tap for this run's generation, or nil if it is a previous one that cannot be resumed. closePreviousAt
+	// then ends that generation without reading the rest.
 	tap, err := t.selectTap(run, from)
 	if err = cmp.Or(context.Cause(run.ctx), err); err != nil {
 		return err // If the claim was lost meanwhile, another node may have the partition open.
@@ -99,7 +107,7 @@ func (t *tapRunner) readPartition(run *partitionRun) error {
 	// The guard fails the read if the input restarts while an aggregate downstream still holds its lines.
 	rereadCheck := t.newRereadGuard(run)
 	err = t.openReader(run, tap, &cfg)
-	// A generation from before an edit of the tap (isPrevious) ends here if its input was replaced.
+	// A previous generation also ends here if its input was replaced.
 	if run.isPrevious && errors.Is(err, stream.ErrReset) {
 		return t.closePreviousAt(run, from)
 	}
@@ -121,6 +129,7 @@ func (t *tapRunner) readPartition(run *partitionRun) error {
 	if cfg.Next == 0 {
 		cfg.Position = nil // This was the end of the first record, which only reopenAndVerify needs.
 	} else {
+		// Sometimes reports branch coverage to the simulator.
 		rr.Hooks.Sometimes("a partition is read on")
 		rr.Log.Info("a partition is read on", "role", rr.key.Role, "partition", run.part.name, "next", cfg.Next)
 	}
@@ -130,6 +139,7 @@ func (t *tapRunner) readPartition(run *partitionRun) error {
 		rereadCheck.Reader = cfg.Reader
 		cfg.Reader = rereadCheck
 	}
+	// Publish how far the source has read, so that calls repeated after a crash can be counted.
 	defer rr.trackHighWater(&cfg)()
 	source := stream.NewSource(cfg)
 	rr.mu.Lock()
@@ -138,6 +148,7 @@ func (t *tapRunner) readPartition(run *partitionRun) error {
 	rr.mu.Unlock()
 	readCtx := run.part.skipped.NewContext(rr.readCtx, rr.Log.With("pipeline", rr.key.Pipeline, "role", rr.key.Role))
 	err = errors.Join(source.Run(run.ctx, t.limitToStoredOutput(readCtx, run)), cfg.Reader.Close())
+	// After a cluster recovery, a role with state finishes its stored output, and then continues in a new generation.
 	if err == nil && rr.needsNewGeneration(run.part.name) {
 		return t.switchGeneration(run)
 	}
@@ -163,7 +174,7 @@ func (t *tapRunner) openReader(run *partitionRun, tap stream.Tap, cfg *stream.So
 		cfg.OnFirst = func(ctx context.Context, first stream.Position) error { return t.commitFirstPosition(ctx, run, first) }
 	}
 	if t.role.caps.Growing != nil && cfg.Position == nil {
-		t.shareLoggedPositions()
+		t.passStoredPositions() // gives the tap the positions in the Raft log, to choose where a new partition starts
 	}
 	cfg.Reader, err = tap.Open(run.ctx, run.part.localName, cfg.Position)
 	return err
@@ -198,6 +209,7 @@ func (t *tapRunner) commitFirstPosition(ctx context.Context, run *partitionRun, 
 	if err := rr.positionFile.save(); err != nil {
 		return err
 	}
+	// leaderless means that the run started without a leader to confirm its claim, because waiting for one timed out.
 	if run.leaderless {
 		return errRestartRead // The claim came from an old state, so this generation may have started with another input.
 	}
@@ -250,11 +262,11 @@ func (t *tapRunner) hasEnoughLinks() bool {
 		enough = 1
 	}
 	return !slices.ContainsFunc(t.role.outlet.Stats(), func(e stream.EdgeStats) bool {
-		// Leave out the nodes whose links are spare, because they are standbys or have withdrawn from the role.
+		// Leave out the nodes that are not expected to get records (Spare): standbys, and nodes that have withdrawn from the role.
 		receivers := slices.DeleteFunc(slices.Clone(s.Roster), func(n topology.Node) bool {
 			return s.Spare(topology.Link{Pipeline: p.Name, Edge: e.Edge, From: t.role.Self.ID, To: n.ID})
 		})
-		return e.Links < min(countServers(p.Whole(), e.Edge.To, receivers), enough)
+		return e.Links < min(countServingNodes(p.Whole(), e.Edge.To, receivers), enough)
 	})
 }
 
@@ -275,6 +287,7 @@ func (t *tapRunner) handleInputReset(run *partitionRun, gen uint64, cause error)
 		history = run.history
 	}
 	rr.Hooks.Sometimes("a partition begins again")
+	// A routine reset is part of the tap's normal operation, rather than a sign that the input has changed.
 	routine := rr.caps.Rereads != nil && connector.IsRoutineReset(cause)
 	// Without a read history, the partition would be read from its start and hit the same reset again. So wait until the log
 	// can store one.
@@ -285,7 +298,7 @@ func (t *tapRunner) handleInputReset(run *partitionRun, gen uint64, cause error)
 	}
 	if rr.caps.Rereads == nil || !rr.Consensus.State().KeepsLedgers() {
 		if run.acked.Next > 0 && rr.feedsPendingResult() {
-			// An aggregate downstream would count the lines twice, so fail instead.
+			// An aggregate downstream would count the lines twice, so fail instead. Counted.Twice builds that error.
 			return rr.cfg.Counted.Twice(cause.Error())
 		}
 		rr.Log.Warn("a partition is read from its start, as a new generation: its input is not the one that was read before",

@@ -11,11 +11,16 @@ import (
 )
 
 // A partition that was read to its end may receive more input, for example when a file grows between two runs. A
-// stream.RereadTap reads that input as a new generation, a pass with its own record IDs. It skips what is in the read
-// history (Claim.Ledger), which the Raft log stores for the earlier generations.
+// stream.RereadTap reads that input as a new generation, with its own record IDs. It skips what is in the read history
+// (Claim.Ledger), which the Raft log stores for the earlier generations. A watched partition never finishes: it is
+// polled for new files, and starts a generation whenever there are some.
 //
-// A role with state behaves differently. When an upstream tap starts a new generation, the role's output continues in
-// its existing one.
+// In this file, t.role.caps holds the capabilities of the tap. caps.Rereads is its stream.RereadTap, or nil.
+// caps.Shared means that all nodes of the role see the same partitions. A partitionRun is one attempt to read a
+// partition under one claim.
+//
+// The output of a role with state is also read through a tap, but that tap starts no new generations. When an upstream
+// tap does, the role's output continues in its existing one.
 
 // watchInterval is how often a watched partition is polled for more input.
 const watchInterval = 250 * time.Millisecond
@@ -32,8 +37,9 @@ func (t *tapRunner) inputStats(part *tapPartition) stream.Input {
 }
 
 // syncPartitionLocked corrects this node's view of a partition where the cluster state contradicts it. In particular,
-// it clears part.done if there may be more to read.
+// it clears part.done if there may be more to read. c is the partition's claim, and inLog says whether the log has one.
 func (t *tapRunner) syncPartitionLocked(s *consensus.State, p consensus.Pipeline, part *tapPartition, c consensus.Claim, inLog bool) {
+	// A tap that cannot read a record again has no claims.
 	if t.role.caps.ReadsOnce {
 		return
 	}
@@ -41,10 +47,12 @@ func (t *tapRunner) syncPartitionLocked(s *consensus.State, p consensus.Pipeline
 	if t.role.prevRunFinished == nil && isStateCurrent(s, t.role.Self) {
 		t.role.prevRunFinished = new(tapHasFinished(p, t.role.key.Role))
 	}
-	// Began changes with each cluster recovery, which may have rolled the log back.
+	// s.Began is the first log index after the latest cluster recovery. A recovery may have rolled the log back to before
+	// the generation that this node read last.
 	if s.Began != part.recoveryIndex {
 		part.recoveryIndex, part.done = s.Began, false
-		role, _ := p.Role(t.role.key.Role) // Jobs are stored in the log, so any that it has lost are never read again.
+		// A jobs tap is exempt. Its input is stored in the log itself, so a job that the rollback has lost is never read again.
+		role, _ := p.Role(t.role.key.Role)
 		part.genRolledBack = role.Jobs == nil && part.lastClaim.Number > 0 && (!inLog || c.Number <= part.lastClaim.Number && c.Gen != part.lastClaim.Gen)
 		if part.genRolledBack && part.run != nil {
 			part.run.cancel(errRestartRead)
@@ -53,10 +61,14 @@ func (t *tapRunner) syncPartitionLocked(s *consensus.State, p consensus.Pipeline
 	if inLog && !c.Done && isStateCurrent(s, t.role.Self) {
 		part.checkedForInput = true // The read in progress will find any new input.
 	}
+	// If the log gave this node a newer claim before it received the final checkpoint, it ignores that checkpoint. The node
+	// must then read to the end once more.
 	if part.mustFinishAgain(c, t.role.Self) {
 		part.done = false
 	}
-	if part.done && (t.role.hasPendingOutput(part.name) || t.role.state != nil && part.upstreamGens != upstreamGenSum(p, t.role.key.Role) ||
+	// There is also more to read if a role with state has new output or new upstream input, or if the log has a different
+	// generation than the one that was finished.
+	if part.done && (t.role.hasPendingOutput(part.name) || t.role.state != nil && part.upstreamGenChecksum != upstreamGenSum(p, t.role.key.Role) ||
 		t.role.caps.Rereads != nil && c.Gen != part.doneGen) {
 		part.done = false
 	}
@@ -83,6 +95,7 @@ func (t *tapRunner) checkForNewInput(run *partitionRun) (err error) {
 			return err
 		}
 	}
+	// Add what the role has read of the same input under earlier partition names.
 	if history, err = t.migrateHistory(run, history); err != nil {
 		return err
 	}
@@ -94,7 +107,8 @@ func (t *tapRunner) checkForNewInput(run *partitionRun) (err error) {
 }
 
 // finishGeneration ends a generation whose records are all acked. It starts the next one if the partition is watched,
-// or if checkUnread is set and there is unread input.
+// or if checkUnread is set and there is unread input. The read history is stored only if the cluster's feature version
+// supports that, which KeepsLedgers reports.
 func (t *tapRunner) finishGeneration(run *partitionRun, history []byte, checkUnread bool) (err error) {
 	history = history[:min(len(history), consensus.LedgerBytesMax)]
 	if !bytes.Equal(history, run.claim.Ledger) && t.role.Consensus.State().KeepsLedgers() {
@@ -111,6 +125,7 @@ func (t *tapRunner) finishGeneration(run *partitionRun, history []byte, checkUnr
 	if err := t.awaitHistorySupport(run); err != nil {
 		return err
 	}
+	// Sometimes is a coverage marker, by which the simulator checks that its scenarios reach this case.
 	t.role.Hooks.Sometimes("a finished partition has more input")
 	return t.startGeneration(run, t.nextGenerationID(), history)
 }
@@ -198,7 +213,8 @@ func (t *tapRunner) restoreGeneration(run *partitionRun, last consensus.Claim) e
 	return t.startGeneration(run, last.Gen, last.Ledger)
 }
 
-// newestLowWater returns the highest low-water mark of the claim's generation, among the claim's own and marks.
+// newestLowWater returns the highest low-water mark of the claim's generation. The candidates are the claim's own
+// checkpoint and the given marks.
 func newestLowWater(c consensus.Claim, marks ...wire.LowWater) wire.LowWater {
 	best := wire.LowWater{Gen: c.Gen, Next: c.Next, Position: c.Position}
 	for _, m := range marks {

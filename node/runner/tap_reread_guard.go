@@ -15,8 +15,10 @@ import (
 
 // tapHasFinished reports whether a tap has been read to its end, and all whole-input roles have emitted their results.
 func tapHasFinished(p consensus.Pipeline, tap string) bool {
-	// A claim is Delivered once a scheduled run has emitted the results for its input.
+	// The tap has one claim for each partition. A claim is Done when the partition has been read to its end, and
+	// Delivered once a run on a cron schedule has also emitted the results for that input.
 	resultOwed := slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool { return c.Role == tap && !c.Delivered })
+	// Whole-input roles have claims too, for the results that they emit. Theirs matter only while a result is owed.
 	return len(p.Partitions(tap)) > 0 && !slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool {
 		r, _ := p.Role(c.Role)
 		return !c.Done && (c.Role == tap || resultOwed && r.Kind == topology.KindWhole)
@@ -35,7 +37,8 @@ func (rr *roleRunner) feedsPendingResult() bool {
 }
 
 // newRereadGuard returns a guard for the next reader of a partition, or nil if none is needed. It must be called before
-// that reader is opened.
+// that reader is opened. The guard relies on the tap's optional capability Replaced, which counts the files of a
+// partition that the tap has read again from the start because their content changed.
 func (t *tapRunner) newRereadGuard(run *partitionRun) *rereadGuard {
 	rr := t.role
 	if rr.caps.Replaced == nil || !rr.feedsPendingResult() {

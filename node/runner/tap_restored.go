@@ -6,13 +6,16 @@ import (
 	"weir/consensus"
 )
 
-// takeOverRestoredLocked lets this node resume local partitions after the cluster was restored from a backup.
+// takeOverRestoredLocked lets this node resume local partitions after the cluster was restored from a backup. A
+// partition is local if only one node can read it, such as a file on that node's disk.
 //
-// The name of a local partition starts with the name of the node that read it, and nodes may have different names
-// after a restore. The first node that claims such a partition becomes its successor (Claim.Heir). If a node with the
-// old name returns, it takes the partition back, and the successor starts one of its own.
+// In the Raft log, a local partition is named NODE:NAME, where NAME is the tap's own name for it (localName). Nodes may
+// have different names after a restore. The first node that claims such a partition becomes its successor (Claim.Heir).
+// If a node with the old name returns, it takes the partition back, and the successor starts one of its own.
 func (t *tapRunner) takeOverRestoredLocked(p consensus.Pipeline) {
 	rr := t.role
+	// Skip a tap whose partitions every node can read (Shared), a tap that cannot resume (ReadsOnce), and a role with state,
+	// which has an inlet.
 	if rr.caps.Shared || rr.caps.ReadsOnce || rr.inlet != nil {
 		return
 	}
@@ -28,6 +31,7 @@ func (t *tapRunner) takeOverRestoredLocked(p consensus.Pipeline) {
 				}
 			}
 		}
+		// Rename the partition, unless it is being read (run) or is left over from before an edit of the tap (isPrevious).
 		if name != part.name && part.run == nil && !part.isPrevious {
 			rr.partitions[i] = &tapPartition{name: name, localName: part.localName, pastStats: part.pastStats}
 		}

@@ -10,9 +10,10 @@ import (
 	"weir/internal/base/wait"
 )
 
-// A shared tap retires the partitions whose input was deleted on its server, such as those of a deleted Kafka topic.
-// Retiring is an entry in the Raft log that sets the partition's claim and position aside, after which every node drops
-// the partition. If the tap lists it again, it is announced like a new one, and the log restores its position.
+// A tap is shared if all nodes of its role see the same partitions. Such a tap retires the partitions whose input was
+// deleted on its server, such as those of a deleted Kafka topic. Retiring is an entry in the Raft log that moves the
+// partition's claim and position to Pipeline.Retired, after which every node drops the partition. If the tap lists it
+// again, it is added like a new one, and the log restores its position.
 
 // deletionCheckInterval is how often the server is queried about the same missing partitions, as long as it does not
 // confirm their deletion.
@@ -28,6 +29,7 @@ type deletionCheck struct {
 // deleted. It returns when the cluster state reflects that, or the attempt has failed. Calls must not be concurrent.
 func (t *tapRunner) retireDeleted(ctx context.Context, listed []string) {
 	rr := t.role
+	// caps holds the tap's optional capabilities. Deleted asks the server which of some partitions it has deleted.
 	if rr.caps.Deleted == nil {
 		return
 	}
@@ -43,7 +45,7 @@ func (t *tapRunner) retireDeleted(ctx context.Context, listed []string) {
 	deleted := rr.caps.Deleted(ctx, names)
 	claims = slices.DeleteFunc(claims, func(c consensus.Claim) bool { return !slices.Contains(deleted, c.Partition) })
 	for batch := range slices.Chunk(claims, consensus.CheckpointsMax) {
-		t.lastDeletionCheck = deletionCheck{} // Whatever remains is retried in the next round.
+		t.lastDeletionCheck = deletionCheck{} // The next call retries whatever remains, without waiting for the interval.
 		if err := t.proposeRetire(ctx, batch); err != nil {
 			rr.Log.Debug("partitions not retired, trying again", "role", rr.key.Role, "err", err)
 			return
@@ -61,9 +63,9 @@ func (t *tapRunner) canRetire() bool {
 	return s.Rules >= consensus.NewestRules() || t.role.KnowNewestRules != nil && t.role.KnowNewestRules(s)
 }
 
-// retirableClaims returns the claims of unlisted partitions that this node may retire, and the partitions' names. An
-// active holder retires its own partition, and only once all that it has read is acked, because nobody could reread
-// that.
+// retirableClaims returns the claims that this node may retire, and the names of their partitions. Only partitions that
+// are missing from listed qualify. If a node is still reading one, only that node retires it, and only once all records
+// that it has read are acked, because nobody could read them again.
 func (t *tapRunner) retirableClaims(listed []string) (claims []consensus.Claim, names []string) {
 	rr, s := t.role, t.role.Consensus.State()
 	p, _ := s.Pipeline(rr.key.Pipeline)
@@ -73,7 +75,7 @@ func (t *tapRunner) retirableClaims(listed []string) (claims []consensus.Claim, 
 	}
 	rr.mu.Lock()
 	for _, part := range rr.partitions {
-		if part.run != nil && part.run.source != nil {
+		if part.run != nil && part.run.source != nil { // this node is reading the partition
 			stats := part.run.source.Stats()
 			keep[part.name] = keep[part.name] || stats.Read > stats.Acked
 		}
@@ -126,7 +128,7 @@ func (t *tapRunner) dropRetiredLocked(p consensus.Pipeline) {
 		part.claimSeen = part.claimSeen || known
 		same := func(c consensus.Claim) bool { return c.Role == rr.key.Role && c.Partition == part.name }
 		if known || !part.claimSeen || part.run != nil || !slices.ContainsFunc(p.Retired.Claims, same) {
-			return false // decidePartition stops a run whose claim no longer exists.
+			return false // If this node still reads a partition without a claim, the tap's main loop stops that first.
 		}
 		rr.retiredStats.Read += part.pastStats.Read
 		rr.retiredStats.Lines += part.pastStats.Lines
@@ -140,8 +142,9 @@ func (rr *roleRunner) awaitsPartitionsLocked() bool {
 	return len(rr.partitions) == 0 && rr.caps.Deleted != nil && rr.caps.Growing.Grows()
 }
 
-// warnIfPositionLost warns that the node may repeat or skip its own input. It does so when the node starts a local
-// partition as new, and the log has discarded retired positions, among which this partition's may have been.
+// warnIfPositionLost warns that the node may repeat or skip input that only it can see. The partitions of an evicted node
+// are retired too, and the log keeps only a limited number of retired positions. If it has discarded any (Forgotten), a
+// local partition that looks new may be one whose position was lost.
 func (t *tapRunner) warnIfPositionLost(c consensus.Claim) {
 	rr := t.role
 	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)

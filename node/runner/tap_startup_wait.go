@@ -10,11 +10,11 @@ import (
 )
 
 const (
-	// keyOwnersTimeout is how long a tap waits for the nodes of keyed programs that start together with its own node.
-	// A node that takes longer has probably died.
+	// keyOwnersTimeout is how long a tap waits for the nodes of programs that receive their records by key. It applies to
+	// nodes that start together with the tap's own node, so one that takes longer has probably died.
 	keyOwnersTimeout = 30 * time.Second
-	// programPeersTimeout is how long a tap waits for the remaining nodes of other programs. It is shorter, because
-	// those nodes matter only if the first ones are broken.
+	// programPeersTimeout is how long a tap waits for the remaining nodes of other programs. It is shorter, because those
+	// nodes are needed only if the program cannot run on the nodes that have joined.
 	programPeersTimeout = 5 * time.Second
 )
 

@@ -56,7 +56,7 @@ type Server struct {
 const startupTimeout = 30 * time.Second
 
 // skipNotInstalled handles a missing server program. It skips the test, or fails it if the environment variable CI is
-// set. tier.Missing does the same for tests that have a complete *testing.T.
+// set.
 func skipNotInstalled(t T, server string) {
 	t.Helper()
 	if os.Getenv("CI") != "" {

@@ -26,9 +26,9 @@ import (
 
 // These types configure the sinks. Where they have a Log, nil discards the log.
 type (
-	// FileConfig configures OpenFile. Path is required. Header, if set, becomes the file's first line. If the file exists
-	// when a fresh run starts, Append appends to it, and Keep renames it to PATH.1 or the next free number. Hasty skips
-	// every fsync. A nil Disk means the real file system. Log is the logger.
+	// FileConfig configures OpenFile. Path is required. Header, if set, becomes the file's first line. A run that starts
+	// from the beginning empties an existing file, unless Append makes it append, or Keep makes it rename the file to
+	// PATH.1 or the next free number. Hasty skips every fsync. A nil Disk means the real file system. Log is the logger.
 	FileConfig = write.FileConfig
 	// SeriesConfig configures OpenSeries. Path must contain {n}, a sequence number, or {date}, the day in UTC. A file is
 	// rotated after Size bytes or after the duration Every. If both are 0, a Path with {date} rotates daily, and any other
@@ -42,11 +42,11 @@ type (
 	// Upsert lists the columns of a unique key. Each line then updates the row with its key, and the sink stores its
 	// progress under Role, which has the form "pipeline/role".
 	//
-	// If the table accepts no rows, the sink waits for 5 minutes, or for 30 s if it has never accepted one. With Endless,
-	// it waits indefinitely. Log is the logger.
+	// While the table accepts no rows, the sink keeps trying for 5 minutes, or for 30 s if it has never accepted one. Set
+	// Endless if the input is unbounded, and it keeps trying indefinitely. Log is the logger.
 	TableConfig = table.Config
-	// Column describes the column Name. Its value is the record header that Header names, or the line's field at the path
-	// JSON, such as a.b. If neither is set, it is the entire line.
+	// Column says where the table column called Name gets its value. If Header is set, the value is the record header of
+	// that name. If JSON is set to a path such as a.b, it is that field of the line. Otherwise it is the entire line.
 	Column = table.Column
 	// RedisConfig configures Redis with the URL of a server and the name of a Stream. The stream is trimmed to about MaxLen
 	// entries, unless that is 0. Log is the logger.
@@ -79,8 +79,8 @@ type (
 	ReaderGone = write.ReaderGone
 )
 
-// HeaderUnended is the header that marks a record as unterminated. File sinks and Writer do not append a newline to
-// such a record.
+// HeaderUnended is the header that marks a record whose body is not a complete line. File sinks and Writer do not
+// append a newline to such a record.
 const HeaderUnended = write.HeaderNoNewline
 
 // Unended returns the headers for a record that must not get a newline. They consist of HeaderUnended.

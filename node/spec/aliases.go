@@ -28,15 +28,18 @@ import (
 // cannot show. Each field holds the pipeline file key of the same name, which docs/reference/connectors describes.
 type (
 	// Tap configures where records come from: one of File, Glob, Stdin, Generate, HTTP, Redis, S3, Kafka, Postgres,
-	// Exec, Sh, Put and Jobs. Follow, FromEnd, UntilEnd and Watch control how files are read. CSV with its Dialect,
-	// Events, JSON and Columns control how input is converted to lines. Encoding is the character encoding, and Hive
-	// adds columns from Hive-style directory names. Only a pipeline file can set Other.
+	// Exec, Sh, Put (records from "weir put") and Jobs. Follow, FromEnd, UntilEnd and Watch control how files are read. CSV
+	// with its Dialect, Events, JSON and Columns control how input is converted to lines. Encoding is the character
+	// encoding, and Hive adds columns from Hive-style directory names. Other holds the settings of a connector that has no
+	// field of its own, and only a pipeline file can set it.
 	Tap = kinds.Tap
-	// Sink configures where records are written: one of File, Directory, Stdout, Discard, Result, Postgres, SQLite,
-	// Redis, HTTP, S3, Kafka, Exec and Sh. Append, Header, Rotate, Name, Time, Zone, CSV, KeepFormulas, Columns and
-	// Hive control how files are written. Only a pipeline file can set Other and ByLine.
+	// Sink configures where records are written: one of File, Directory, Stdout, Discard, Result (back to a job's
+	// submitter), Postgres, SQLite, Redis, HTTP, S3, Kafka, Exec and Sh. Append, Header, Rotate, Name, Time, Zone, CSV,
+	// KeepFormulas, Columns and Hive control how files are written. Only a pipeline file can set Other, which is as in Tap,
+	// and ByLine, which marks a sink that routes or encodes each line.
 	Sink = kinds.Sink
-	// Dialect describes a CSV format with Sep, Skip, Encoding, Names, Numbers, Decimal, Quotes and Ragged.
+	// Dialect describes a CSV format with Sep, Skip, Encoding, Names, Numbers, Decimal and Quotes. Ragged says what to do
+	// with rows that have the wrong number of fields.
 	Dialect = csv.Dialect
 	// Endpoint holds the URL, Header, Timeout and Method of an HTTP request. Dead lists the statuses that make a record
 	// a dead letter, and Retry lists those that cause a retry.
@@ -83,14 +86,15 @@ type (
 // Settings of steps and programs. docs/reference/steps.md describes their keys.
 type (
 	// Step configures a built-in step: one of JQ, Routes, Lookup, Parse, Aggregate, Dedupe and Go. With Raw, JQ emits
-	// strings without JSON quoting. Only a pipeline file can set Other.
+	// strings without JSON quoting. Other holds the settings of a step that has no field of its own, and only a pipeline
+	// file can set it.
 	Step = step.Settings
 	// Route holds a Port, and the Filter that selects the lines which leave through it.
 	Route = step.Route
 	// LineFormat converts a line, or its field From, to a JSON object, using a named Format, a Regex, or Fields
 	// separated by Sep. Numbers lists the members that are numeric, and Zone is the time zone of syslog timestamps.
 	LineFormat = parse.Spec
-	// Aggregate groups lines By some fields and optionally by a Window, and computes the fields in Into for each group.
+	// Aggregate groups lines By some fields and optionally by a Window. Into lists the output fields to compute for each group.
 	Aggregate = aggregate.Spec
 	// AggregateField is one member of an aggregate's result rows, with its Name and its Expr.
 	AggregateField = aggregate.Field
@@ -127,8 +131,8 @@ func OwnStream(path string) bool { return file.IsPerProcessStream(path) }
 // CheckFileName returns an error if name is not a valid template for the file names of a sink.
 func CheckFileName(name string) error { return write.CheckFileName(name) }
 
-// FillFileName scans the template name. It calls word for each placeholder in braces, and text for the literal text
-// between placeholders. It stops at the first error that word returns.
+// FillFileName parses the name template, and leaves it to the callbacks to build the result. It calls word for each
+// placeholder in braces, and text for the literal text between placeholders. It stops at the first error that word returns.
 func FillFileName(name string, word func(string) error, text func(string)) error {
 	return write.WalkNameTemplate(name, word, text)
 }

@@ -21,7 +21,7 @@ import (
 
 // A File is a parsed pipeline file with all defaults filled in. Pipeline is its topology.Pipeline, and Roles maps each
 // role's name to its Role. Dir is the absolute directory in which programs run, and against which relative paths were
-// resolved. Files holds the patterns of the key files.
+// resolved. Files holds the patterns under the YAML key `files`, which name files that the programs need.
 type File pipefile.File
 
 // A Role is the configuration of one vertex of the pipeline's graph. Exactly one of Exec, Sh, HTTP, Step, Tap, Sink and
@@ -37,9 +37,10 @@ type File pipefile.File
 // upstream of a stateful step.
 type Role = pipefile.Role
 
-// Merge configures how the results that several branches produced from one record are combined. As is object, array,
-// text, or parts if the role's program combines them. Conflict makes two different values for one member an error. Sep
-// separates texts. Any emits a result even if a branch produced nothing, and Timeout limits the wait for a branch.
+// Merge configures how the results that several branches produced from one record are combined. The field As is the form
+// of the result: "object", "array", "text", or "parts" if the role's program combines them. If Conflict is set, two
+// different values for one JSON member are an error. Sep is the separator between texts. If Any is set, a result is
+// emitted even if a branch produced nothing. Timeout limits the wait for a branch.
 type Merge = pipefile.Merge
 
 // Remember configures the response cache of a role. MaxAge is the time after which a cached response expires, and 0
@@ -99,8 +100,8 @@ func (f *File) internalFile() *pipefile.File { return (*pipefile.File)(f) }
 func (f *File) newPlan() *plan.Plan { return plan.New(f.internalFile(), plan.RunMode{}) }
 
 // Resolve fills in the defaults of each role and Pipeline.Roles, and validates the pipeline. It splits each aggregate
-// into two roles; see Total. A non-nil error is of type topology.Problems. Parse calls Resolve, so call it only for a
-// File that you built in Go.
+// into two roles, one that computes partial sums and one that adds them up. A non-nil error is of type
+// topology.Problems. Parse calls Resolve, so call it only for a File that you built in Go.
 func (f *File) Resolve() error { return plan.Resolve(f.internalFile()) }
 
 // Lint checks all roles, and returns the problems sorted by role.
@@ -113,7 +114,8 @@ func (f *File) Unset(roles ...string) error { return f.internalFile().CheckVaria
 func (f *File) OnOneNode(cpus int) { plan.AdaptToSingleNode(f.internalFile(), cpus) }
 
 // Adopt returns a copy of f in which the named role uses the settings of the cluster's pipeline p, or f itself if the
-// role needs no change. It fails if the role's program is written for a different response protocol than p specifies.
+// role needs no change. It fails if the role's program is written to respond in a different way than p specifies, for
+// example in another mode.
 func (f *File) Adopt(p topology.Pipeline, name string) (*File, error) {
 	local := f.newPlan()
 	adopted, err := local.Adopt(p, name)

@@ -25,22 +25,24 @@ import (
 // Config configures how a tap splits its input into records. With the zero value, each line is a record.
 //
 //   - Block groups complete lines into blocks of BlockBytes. If BlockBytes is 0, the block size depends on the size of
-//     the input: it gives each of the Workers 16 blocks, and is at most BlockMax bytes. Spread keeps them small enough
-//     to be distributed over a cluster.
+//     the input: it gives each of the Workers 16 blocks, and is at most BlockMax bytes. Spread is a further limit on
+//     that size, so that all workers of a cluster get blocks.
 //   - Files makes each file one record.
 //   - RecordMax is the maximum size of a record in bytes. 0 means stream.RecordBytesMax.
 //   - CSV converts rows to JSON objects, with the settings in Dialect. Columns selects the Parquet columns to read.
 //   - JSON converts JSON documents to lines, and JSONPath selects the values that become lines. Events converts each
-//     event of a log to one line.
+//     log event that may span several lines, such as a stack trace, to one line.
 //   - Encoding is the character encoding of text that has no byte order mark.
-//   - Raw makes File split compressed data at its newlines, without decompressing it.
+//   - Raw makes the File tap split compressed data at its newlines, without decompressing it.
 //   - SkipBlank skips records that consist only of blank lines.
-//   - Origin adds headers that say where a record was read, and Numbered adds stream.HeaderAt, with line numbers.
+//   - Origin adds headers that say where a record was read. Numbered adds the header stream.HeaderAt, which has the
+//     record's line number.
 //   - Shared declares that all nodes of the role see the same files.
 //   - Watch makes a glob keep running, and read each new file that appears.
-//   - Outputs and Series exclude the pipeline's own output from globs: plain paths, and rotating files, respectively.
+//   - Outputs and Series exclude the pipeline's own output from globs. Outputs lists plain paths, and Series describes
+//     sequences of rotating files.
 //   - LedgerDir is a directory for long read histories, which list the files that have been read.
-//   - Attempts is how many times in a row a program may fail soon after its start.
+//   - Attempts is how many times in a row the program of a Program tap may fail soon after its start.
 //   - Log may be nil, which discards the log.
 type Config = text.Config
 
@@ -51,8 +53,8 @@ type (
 	// Spread is a limit on the block size, which keeps blocks small enough that all workers of a cluster get some. Create
 	// one with NewSpread.
 	Spread = text.Spread
-	// Store is the object store that Objects reads from. Its methods are List, Stat, Open, and Away. While the store is
-	// unavailable, Away returns the error that is being retried.
+	// Store is the object store that Objects reads from. Its methods are List, Stat, Open, and Away. Away reports an
+	// outage: while the store is unavailable, it returns the error that is being retried.
 	Store = read.Store
 	// Generated configures Generate: the number of Records (0 for unbounded), their Size in bytes, and their Rate per
 	// second (0 for unlimited).
@@ -63,9 +65,12 @@ type (
 	// RedisStream configures Redis, which reads Stream from the server at URL. Field selects the field that becomes the
 	// record's body. By default that is an entry's only field, or else all its fields as JSON.
 	RedisStream = redis.Stream
-	// RunProgram runs a program once. It is a func(ctx context.Context, stdout *os.File, rest func() (held bool)) error.
-	// After the program has exited, it calls rest, which waits until the remaining output has been read. held reports
-	// whether a leftover child process still holds stdout open.
+	// RunProgram runs a program once, with its output going to stdout. Its type is
+	//
+	//	func(ctx context.Context, stdout *os.File, rest func() (held bool)) error
+	//
+	// After the program has exited, the function must call rest, which waits until the tap has read the rest of the
+	// output. held reports whether a leftover child process still holds stdout open.
 	RunProgram = program.RunFunc
 )
 

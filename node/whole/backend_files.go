@@ -16,8 +16,11 @@ import (
 	"weir/stream"
 )
 
-// fileBackend is the storageBackend of a whole-input role that stores its inputs and results as files in a directory on
-// its node. Input n is the file input.n, and the program's output for it is result.n. Each has a checksum file.
+// fileBackend is the storageBackend of a whole-input role that stores its data as files in a directory on its node.
+//
+// The role collects records into numbered inputs, for example one per period, and runs its program once for each. Input
+// n is the file input.n, and the program's output for it is result.n. Each has a checksum file. An input also has a
+// journal, which records the IDs of the records in it.
 type fileBackend struct{ *wholeRole }
 
 // appendLocked writes records to the active (newest) input through fb.spool, which is an ordinary file sink.
@@ -33,7 +36,7 @@ func (fb fileBackend) appendLocked(ctx context.Context, rs []stream.Record, seen
 	}
 	// Extend the checksum by the bytes that the sink has just written. This never fails.
 	_, _ = fb.inputChecksum.Write(fb.spool.Written())
-	// Skip the fsync, because the saved checksum may lag until the input is complete.
+	// false skips the fsync. The saved checksum needs to be up to date only once the input is complete.
 	_ = fb.inputChecksum.save(path, false)
 	return nil
 }
@@ -74,6 +77,7 @@ func (fb fileBackend) commitResult(_ context.Context, _ int, res *resultWriter) 
 	return res.commit(fb.IsDurable())
 }
 
+// ensureResultFile reports whether result n exists. This backend already stores it as a file, so nothing is created.
 func (fb fileBackend) ensureResultFile(_ context.Context, n int) (bool, error) {
 	_, err := os.Stat(fb.resultPath(n))
 	return err == nil, nil
@@ -112,6 +116,7 @@ func (r *inputFileReader) Read(p []byte) (int, error) {
 
 func (r *inputFileReader) Close() error { return r.file.Close() }
 
+// verify returns an error if the file does not match its saved checksum. A file without a saved checksum passes.
 func (r *inputFileReader) verify() error {
 	want, hasSum, err := loadChecksum(r.file.Name())
 	if !hasSum {

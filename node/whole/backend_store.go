@@ -19,13 +19,16 @@ import (
 	"weir/stream"
 )
 
+// A whole-input role appends the records that it receives to a numbered input. When that input ends, as at the end of
+// a period, the program runs over it and prints the result of the same number, and the next input begins.
+//
 // Each key in the shard's store is one of these bytes, followed by the numbers listed. Numbers and structs are encoded
 // big-endian.
 const (
 	keyFormat         = 'f' // no numbers -> Config.Format of the inputs
 	keyInputHeader    = 'h' // input number -> inputHeader
 	keyResultChecksum = 'm' // result number -> checksum; written after all its data, so it marks the result as complete
-	keyMetadata       = 'n' // no numbers -> the value from SaveMetadata
+	keyMetadata       = 'n' // no numbers -> an opaque value that the node saves, such as the position to resume from
 	keyDedupSet       = 's' // source, index -> one increment of the sink's dedup set (stream.Seen.Bytes)
 	keyInputData      = 't' // input number, offset -> data
 	keyResultData     = 'u' // result number, offset -> data
@@ -75,9 +78,9 @@ type storeBackend struct {
 	metadata   []byte        // cached value of keyMetadata
 }
 
-// Over returns the tap and the sink for one shard of a whole-input role, whose state lives in st. It is the sharded
-// form of New. It resumes from the contents of st, which may have been written by another node. durable reports whether
-// st outlives this node's process.
+// Over opens one shard of a whole-input role on top of the key-value store st, instead of in spool files. It returns the
+// tap that emits the results and the sink that collects the input. It resumes from the contents of st, which may have
+// been written by another node. durable reports whether st outlives this node's process.
 //
 // Config.Dir is emptied first, and removed at the end. Only weir itself can call Over, since the store's type is
 // internal.
@@ -139,7 +142,7 @@ func (s *storeBackend) resume() error {
 		return decodeErr == nil
 	})
 	s.inputSizes[r.activeInput] = newest.Bytes
-	r.inputChecksum.Bytes = newest.Bytes
+	r.inputChecksum.Bytes = newest.Bytes // The role tracks the size of the active input in this field.
 	if newest.Bytes > 0 {
 		r.lastWriteAt = time.Unix(0, newest.Last)
 	}
@@ -192,7 +195,7 @@ func (s *storeBackend) Close() error {
 	s.cancelCommits()
 	s.role.mu.Lock()
 	defer s.role.mu.Unlock()
-	s.role.stopEagerRunLocked() // The program may have been started before its input was complete.
+	s.role.stopEagerRunLocked() // An eager run is a run of the program that was started before its input was complete.
 	return os.RemoveAll(s.role.dir)
 }
 
@@ -270,8 +273,8 @@ func (s *storeBackend) inputBytes() (bytes int64) {
 	return bytes
 }
 
-// commitResult copies a result into the store before any of it is read. Otherwise the shard's next owner would rerun
-// the program, which might print something different.
+// commitResult copies result n from its temporary file, res.path + ".new", into the store before any of it is read.
+// Otherwise the shard's next owner would rerun the program, which might print something different.
 func (s *storeBackend) commitResult(ctx context.Context, n int, res *resultWriter) error {
 	file, err := os.Open(res.path + ".new")
 	if err != nil {
@@ -301,7 +304,7 @@ func (s *storeBackend) commitResult(ctx context.Context, n int, res *resultWrite
 			return err
 		}
 		if last {
-			// The local file is only a copy, and needs no fsync.
+			// Give the local file its final name. It is only a copy, so false skips the fsync.
 			return res.commit(false)
 		}
 	}

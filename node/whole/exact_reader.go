@@ -18,9 +18,9 @@ import (
 // exactReader reads the result file of a whole-input role so that a sink can reproduce it byte for byte, even if it is
 // binary, has overlong lines, or lacks a final newline. Config.Exact requests it.
 //
-// As long as the file tap can split the result into lines, the reader returns that tap's records and positions. A run
-// that started without Config.Exact can therefore be resumed with it. From the first line that the tap rejects, the
-// reader switches to raw chunks, which have their own position format.
+// Without that option, the ordinary file tap reads the result. As long as that tap can split the result into lines, the
+// reader returns its records and positions, so a run that started without Config.Exact can be resumed with it. From the
+// first line that the tap rejects, the reader switches to raw chunks of bytes, which have their own position format.
 type exactReader struct {
 	lineReader stream.Reader // the file tap; nil if it has rejected the entire file
 

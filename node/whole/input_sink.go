@@ -17,9 +17,11 @@ import (
 	"weir/stream"
 )
 
-// inputSink is the sink half of a whole-input role that stores its data in files. It appends records to the active
-// input, the newest of the files input.0, input.1 and so on, which the role's program reads later. It delegates to the
-// ordinary file sink, whose journal ensures that each record is stored exactly once, even across a restart.
+// inputSink is the sink half of a whole-input role that stores its data in files. The role collects records in numbered
+// inputs, the files input.0, input.1 and so on. Its program later reads an input and writes a numbered result.
+//
+// inputSink appends records to the newest input, the active one. It delegates to the role's spool, an ordinary file
+// sink, whose journal ensures that each record is stored exactly once, even across a restart.
 type inputSink struct{ role *wholeRole }
 
 // Path identifies the input by its node, because every node of the role has a separate input.
@@ -40,14 +42,14 @@ func (in *inputSink) Begin(ctx context.Context, fresh bool) error {
 	if err := r.checkFormat(); err != nil {
 		return err
 	}
-	// A temporary directory does not survive the node, so Hasty skips every fsync there.
+	// Without cfg.Dir the files are temporary and do not survive the node. The option Hasty then skips every fsync.
 	file, err := sink.OpenFile(sink.FileConfig{Path: r.inputPath(r.activeInput), Hasty: r.cfg.Dir == "", Disk: r.cfg.Disk, Log: r.cfg.Log})
 	if err != nil {
 		return err
 	}
 	r.spool = file.(spoolFile) // The sink for a regular file has these methods.
 	if !fresh {
-		// Reject a file that another process has changed, which the file sink's Begin would tolerate.
+		// Intact fails if another process has changed the file, which the file sink's Begin would tolerate.
 		if err := r.spool.Intact(); err != nil {
 			return damagedError(r.inputPath(r.activeInput), err)
 		}
@@ -63,6 +65,7 @@ func (in *inputSink) Begin(ctx context.Context, fresh bool) error {
 	if err == nil && r.inputChecksum.Bytes > 0 {
 		r.lastWriteAt = info.ModTime()
 	}
+	// Nothing is reading a result yet, so all results from number 0 on must be retained.
 	r.setReadingResult(0)
 	r.publishStatusLocked()
 	return err
@@ -158,7 +161,8 @@ func (in *inputSink) Close() error {
 	}
 	err := r.spool.Close()
 	r.spool = nil
-	r.stopEagerRunLocked() // The program may have been started before its input was complete.
+	// The program may have been started eagerly, before its input was complete. Kill it, and discard its output.
+	r.stopEagerRunLocked()
 	if r.cfg.Dir == "" {
 		err = errors.Join(err, os.RemoveAll(r.dir))
 		r.setDir("")

@@ -24,7 +24,9 @@ const (
 )
 
 // runWithRetries runs the program of a whole-input role over input n until it succeeds, and stores its output as result
-// n. It gives up after Config.Attempts failures, or on an error that a retry cannot fix. A transient error
+// n. The role collects its lines in a series of inputs that are numbered from 0, and runs the program once for each.
+//
+// runWithRetries gives up after Config.Attempts failures, or on an error that a retry cannot fix. A transient error
 // (stream.Retry) does not count as a failure.
 func (r *wholeRole) runWithRetries(ctx context.Context, n int) error {
 	defer r.setProgramStatus(false, nil)
@@ -97,7 +99,8 @@ func (r *wholeRole) runOnce(ctx context.Context, n int) (err error) {
 	if err := p.finish(); err != nil {
 		return err
 	}
-	// Store the framing with the checksum, because positions in the result are valid only under that framing.
+	// The role reads the result back like a tap. Store that tap's framing with the result's checksum (sum), because
+	// positions in the result are valid only under that framing.
 	p.result.sum.Block = r.cfg.Tap.Block
 	p.result.sum.RecordMax = int64(r.cfg.Tap.RecordMax)
 	return r.backend.commitResult(ctx, n, p.result)

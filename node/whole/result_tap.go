@@ -21,9 +21,10 @@ const fullDiskPollInterval = time.Second
 
 // resultTap is the tap (source) half of a whole-input role, and implements stream.SpoolTap.
 //
-// The role's sink appends records to the active input. When the input ends, or its period is over, that input is sealed
-// and the next one begins. The tap runs the program over each sealed input, and emits the results in order. A position
-// is the number of a result, followed by a position within that result's file.
+// The role's sink half stores the records that arrive in numbered inputs, and appends to the last one, the active input.
+// When no more records will come, or a period is over, the active input is sealed and the next one begins. The tap runs
+// the program over each sealed input, and emits the results in order. A position is the number of a result, followed by
+// a position within that result's file.
 type resultTap struct{ role *wholeRole }
 
 // Partitions implements stream.Tap. All results form a single partition.
@@ -44,8 +45,8 @@ func (t *resultTap) Ending() func() {
 	}
 }
 
-// SkipEmpty keeps the program from running over an empty input. It is for a role that has already produced results,
-// of which its present state has no trace.
+// SkipEmpty keeps the program from running over an empty input. Call it if the role has produced results before, but
+// its stored files no longer show that.
 func (t *resultTap) SkipEmpty() {
 	t.role.mu.Lock()
 	defer t.role.mu.Unlock()
@@ -122,9 +123,9 @@ func (t *resultTap) Waits() (bytes int64, schedule, retryReason string) {
 
 // Open implements stream.Tap. It returns a reader of the results from a position on.
 //
-// Results are removed only after the caller has stored with Note where to resume, so a missing result means damage.
-// Where no such value is stored, as in the files of release 0.2.0, a missing result is a stream.Retry instead, because
-// the cluster's log may have a newer position.
+// The caller saves its resume position with Note before any result is removed. So if a position is saved, a missing
+// result means that the files are damaged. If none is saved, as in the files of release 0.2.0, Open returns a
+// stream.Retry for a missing result, because the Raft log may have a newer position.
 func (t *resultTap) Open(ctx context.Context, _ string, pos stream.Position) (stream.Reader, error) {
 	r := &resultReader{role: t.role}
 	r.resultNum, pos = splitPosition(pos)
@@ -288,7 +289,7 @@ func (r *wholeRole) awaitSealed(ctx context.Context, n int) error {
 		if n == r.activeInput { // An earlier input is already sealed, whatever happens to the active one.
 			err = r.sealIfDueLocked(now)
 		} else if n > r.activeInput {
-			err = damagedError(r.journalPath(n), fs.ErrNotExist)
+			err = damagedError(r.journalPath(n), fs.ErrNotExist) // journalPath is the file that stores input n
 		}
 		// After the end of the input, an empty active input yields no result, unless the program has never run and is not
 		// periodic.

@@ -56,7 +56,7 @@ func (w writerFunc) Write(p []byte) (int, error) {
 // captureOutput runs the program, and writes its output to the result file. The program's stdout is a pipe rather than
 // the file itself, because many programs ignore a failed write and still exit with 0.
 func (w *resultWriter) captureOutput(ctx context.Context, stdin *os.File) error {
-	// Print is set if the program is a function in this process, which needs no pipe.
+	// cfg.Print is a Go function that takes the place of the program. It runs in this process, and so needs no pipe.
 	if run := w.role.cfg.Print; run != nil {
 		return run(ctx, stdin, writerFunc(func(p []byte) error { return w.write(ctx, p) }))
 	}
@@ -136,7 +136,7 @@ func (w *resultWriter) write(ctx context.Context, p []byte) error {
 		if _, full := stream.RetryAfter(err); !full {
 			return err
 		}
-		w.role.setStallReason(err)
+		w.role.setStallReason(err)                // shown in the status while the role waits
 		_ = wait.Sleep(ctx, fullDiskPollInterval) // ctx is checked below.
 		if w.role.setStallReason(nil); ctx.Err() != nil {
 			return context.Cause(ctx)

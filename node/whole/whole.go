@@ -64,11 +64,11 @@ type Config struct {
 	// Log may be nil, which discards the log.
 	Log *slog.Logger
 
-	// Exact requests byte-for-byte output. It indicates that the results go, in order, only to sinks that understand
-	// sink.HeaderUnended, the header that suppresses the newline after a record.
+	// Exact requests that the sinks write the program's output byte for byte, without adding a final newline. Set it only if
+	// the results go, in order, to sinks that understand sink.HeaderUnended, the header that suppresses that newline.
 	Exact bool
-	// Beside means that other results go to the same sinks. A text result then always ends with a newline, so that its last
-	// line is not joined to the first line of another.
+	// Beside means that the output of another role or node goes to the same sinks. A text result then always ends with a
+	// newline, so that its last line is not joined to the first line of the other output.
 	Beside bool
 
 	// Print is the program as a function in this process, and replaces Run. Its stdout is not a pipe, which among other
@@ -115,7 +115,7 @@ type wholeRole struct {
 	activeInput       int         // number of the input being appended to; all earlier ones are sealed
 	lastWriteAt       time.Time   // zero if the active input has no records
 	inputEnded        bool        // the sink has received all input
-	hasEarlierResults bool        // the role has already produced results, of which its present state has no trace
+	hasEarlierResults bool        // results were produced before, although no stored input or result shows that
 	oldestResult      int         // results with lower numbers have been removed
 	eagerRun          *programRun // the program, if it is reading the input while that is written
 
@@ -158,8 +158,8 @@ type storageBackend interface {
 	releaseInput(n int)
 	removeResult(n int)
 
-	// The remaining methods back Kept, Note and Noted of the role's tap. IsDurable reports whether the data survives a
-	// restart of the node.
+	// IsDurable reports whether the data survives a restart of the node. The role's tap offers this method and the next two
+	// to its caller.
 	IsDurable() bool
 	// SaveMetadata stores a small value for the node, such as the position to resume from. LoadMetadata returns it, or nil.
 	SaveMetadata([]byte) error
@@ -270,8 +270,8 @@ func (r *wholeRole) earlierInputCount(n int) int {
 }
 
 // feedEagerRunLocked passes new input to the program, if the program may run before the input is complete. It ignores
-// errors, because the records are already written, and a failed Write would have them delivered again. runOnce later
-// starts a program that failed to start here, and encounters any error of feed again.
+// errors, because the records are already written, and a failed Write would have them delivered again. Nothing is missed:
+// once the input is sealed, the tap's reader starts the program if necessary, and runs into the same errors.
 func (r *wholeRole) feedEagerRunLocked(ctx context.Context) {
 	simulated := r.cfg.Disk != nil // A program that blocks on its pipe would stop virtual time.
 	if r.cfg.Dir != "" && !r.cfg.Pure || r.cfg.Every > 0 || r.activeInput > 0 || simulated {

@@ -10,8 +10,9 @@ import (
 	"weir/topology"
 )
 
-// blame returns a diagnosis (an api.Limit) that names the role as its pipeline's bottleneck. The rules call it to
-// produce the text that `weir why` prints: the role's load during the sample, followed by the formatted reason.
+// blame returns a diagnosis (an api.Limit) that names the role as its pipeline's bottleneck. `weir why` measures all roles
+// and edges over a short interval, called the sample, and the checks that find the bottleneck then call blame. The text
+// gives the role's load during the sample, followed by the formatted reason.
 func (r *roleLoad) blame(cause api.Cause, advice, reason string, args ...any) *api.Limit {
 	stats := fmt.Sprintf("%s, busy %s, %s", api.Plural(len(r.instances), "node"), api.Percent(r.busy()), formatRate(r.perSecond))
 	if blocked := r.upstreamBlocked(); blocked >= minBlocked {
@@ -31,6 +32,7 @@ func (e *edgeLoad) blame(cause api.Cause, advice, reason string, args ...any) *a
 // withInterpretedJQ appends to a diagnosis the parts of a step's jq filters that are interpreted, not compiled. It
 // only does so if that step's compute time is the bottleneck.
 func (p *pipelineLoad) withInterpretedJQ(limit api.Limit) api.Limit {
+	// blockingRoles are the roles whose backpressure can reach the taps, because no lossy edge leads to them.
 	r, ok := find(p.blockingRoles, func(r *roleLoad) bool { return r.Name == limit.Role })
 	if !ok || !slices.Contains([]api.Cause{api.CauseCPU, api.CauseFewHandlers, api.CauseSlowProgram}, limit.Cause) {
 		return limit

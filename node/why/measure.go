@@ -13,13 +13,13 @@ import (
 	"weir/topology"
 )
 
-// pipelineLoad is the activity of a pipeline during the sampling period of `weir why`. Each node reports its counters
-// at the start and at the end of the period. This file turns the differences into a graph of roles and edges with rates
-// and utilizations, which the bottleneck rules then examine.
+// pipelineLoad is the activity of a pipeline during the sampling period of `weir why`. Each node sends a Sample: its
+// status reports from the start and the end of the period. This file turns the differences between their counters into
+// a graph of roles and edges with rates and utilizations, in which the rest of the package looks for the bottleneck.
 type pipelineLoad struct {
 	consensus.Pipeline
 	allRoles      []*roleLoad           // in graph order
-	blockingRoles []*roleLoad           // those that can block the taps, because no lossy edge leads to them
+	blockingRoles []*roleLoad           // the roles whose backpressure reaches the taps, because they are not downstream of a lossy edge
 	roster        []topology.Node       // all nodes of the cluster
 	unresponsive  []topology.Node       // the nodes in the roster that sent no sample
 	processors    []consensus.Processor // the HTTP workers that are registered with the cluster
@@ -39,7 +39,7 @@ type roleLoad struct {
 	instances []roleInstance // one per node that runs the role
 	in, out   []*edgeLoad    // out omits lossy edges, which apply no backpressure
 	unhealthy []api.SickNode
-	disk      api.SickDisk // an unhealthy disk with its state or cached responses; zero if none
+	disk      api.SickDisk // an unhealthy disk that stores the role's state or cached responses; zero if none
 	backlog   int          // for a tap, the number of jobs that are waiting for a worker
 }
 
@@ -204,6 +204,7 @@ func (r *roleLoad) holdsRecords() bool {
 // is blocked, if jobs are waiting in the backlog, if records queue for the role's handlers, or if the input has ended
 // and the role holds the last records.
 func (r *roleLoad) isUnderPressure() bool {
+	// A tap that has no handlers running has finished reading.
 	isReadingTap := func(up *roleLoad) bool { return up.Kind == topology.KindTap && up.Handlers > 0 }
 	return r.upstreamBlocked() >= minBlocked || r.hasJobBacklog() ||
 		r.holdsRecords() && (r.heldRecords() > int64(r.Handlers) || !slices.ContainsFunc(r.upstream(), isReadingTap))
@@ -215,7 +216,8 @@ func (r *roleLoad) heldRecords() int64 {
 	return r.inMinusOut(func(e *edgeLoad) int64 { return e.InflightRecords })
 }
 
-// bufferedRecords returns how many records a sink has handled but holds until it closes their object.
+// bufferedRecords returns how many records a sink has handled, but cannot ack until the file or object that contains
+// them is complete.
 func (r *roleLoad) bufferedRecords() (records int64) {
 	for _, p := range r.instances {
 		records += int64(p.after.Buffered)

@@ -28,8 +28,8 @@ const (
 	// skewFactor is the multiple of the other nodes' load, or of their time per record, at which one node is an
 	// outlier.
 	skewFactor = 3
-	// minSignificant is the smallest number of records, or of lost packets, that is significant. Some rules also use it
-	// as a factor.
+	// minSignificant is the smallest number of records, or of lost packets, that is more than noise. Some rules require
+	// that many for each node or handler.
 	minSignificant = 5
 	// idleNodeCPUs is the CPU usage of a node during a sample if its role only waits (measured: 1.2 CPUs for 28 nodes). A
 	// node whose role computes uses at least minComputeCPUs more, unless many such nodes share the machine.
@@ -45,9 +45,13 @@ const (
 	minPacketLoss = 0.02
 )
 
-// A bottleneckRule tests one role for one kind of bottleneck. It returns the diagnosis (an api.Limit, usually built by
-// blame), or nil if it does not apply. A role has one instance per node, whose fields before and after are the node's
-// reports at the start and the end of the sampling period.
+// A bottleneckRule tests one role for one kind of bottleneck. It returns the diagnosis, an api.Limit, or nil if it does
+// not apply. The blame methods build the diagnosis for a role or an edge from a cause, an advice and a reason.
+//
+// The rules work on a sample: the load that was measured during a short period, whose length is the constant Window.
+// A role has one instance per node, whose fields before and after are the node's reports at the start and the end of
+// that period. holdsRecords means that some records spent the entire period at the role itself, as opposed to waiting
+// for downstream roles.
 type bottleneckRule func(*roleLoad) *api.Limit
 
 // findBottleneck determines what limits the pipeline's throughput, for `weir why`. It works on the load that was
@@ -76,6 +80,7 @@ func (p *pipelineLoad) findBottleneck(status api.Pipeline) api.Limit {
 	}
 	// Skip a role that only seems busy, because it starts a batch for whatever little input it gets.
 	candidates := p.rolesWhere(func(r *roleLoad) bool { return r.isUnderPressure() && !r.onlySeemsBusy() })
+	// blockingRoles are the roles whose backpressure reaches the taps, because no lossy edge leads to them.
 	for _, stage := range []struct {
 		roles []*roleLoad
 		rules []bottleneckRule
@@ -108,10 +113,12 @@ func (p *pipelineLoad) checkStalled(status api.Pipeline) *api.Limit {
 		return &api.Limit{Cause: api.CauseUnknown, Text: "it waits: " + status.Reason + ".", Advice: advice}
 	}
 	for _, r := range p.blockingRoles {
+		// waitingSlots counts the slots of a keyed edge whose records are waiting for their node.
 		if e, ok := find(r.out, func(e *edgeLoad) bool { return e.waitingSlots > 0 }); ok {
 			return e.blame(api.CauseUnknown, advice, "The records of some keys wait for their node.")
 		}
 		stalled := func(e *edgeLoad) bool {
+			// longInFlight counts the records that were in flight for the entire period.
 			return e.acked == 0 && (e.longInFlight > 0 && !p.awaitsSinkFlush(e.to) || r.records == 0 && r.blocked() >= minBlocked)
 		}
 		if e, ok := find(r.out, stalled); ok {
@@ -163,6 +170,7 @@ func (p *pipelineLoad) checkLostInputNode(r *roleLoad) *api.Limit {
 // checkLostShardOwner detects a state shard whose owner has left the roster, and whose backup has not taken over.
 func (p *pipelineLoad) checkLostShardOwner(r *roleLoad) *api.Limit {
 	for _, sh := range p.ShardsOf(r.Name) {
+		// AwaitedFor names the missing nodes that the shard is waiting for, if any.
 		if nodes := report.AwaitedFor(p.Pipeline, sh, p.roster); nodes != "" {
 			return &api.Limit{
 				Cause: api.CauseNoNode, Role: r.Name, Text: fmt.Sprintf("%s waits for node %s, which has a part of its state.", r.Name, nodes),
@@ -207,6 +215,7 @@ func (p *pipelineLoad) checkNoNode(r *roleLoad) *api.Limit {
 			Advice: "That node is dead, or its machine is overloaded: ask again.",
 		}
 	}
+	// Needs lists the tags that a node must have to serve the role.
 	flags := strings.Join(append([]string{"--role " + r.Name}, r.Needs...), " --tag ")
 	return &api.Limit{
 		Cause: api.CauseNoNode, Role: r.Name, Text: r.Name + " runs on no node.",
@@ -259,18 +268,19 @@ func checkReportedWait(r *roleLoad) *api.Limit {
 		return r.blame(api.CauseQuarantine, "Wait: this finds a record that kills nodes, and ends by itself.",
 			"A node died with %s in hand, which now go on one at a time.", api.Plural(e.suspects, "record"))
 	}
-	for _, p := range r.instances {
-		switch waits := cmp.Or(p.after.Waits, p.before.Waits); {
-		case p.after.DeadWaits != "": // why its dead letters cannot be stored
-			return r.blame(api.CauseStoreAway, "", "On %s, %s.", p.nodeID(), p.after.DeadWaits)
-		case waits != "" && r.Kind == topology.KindSink:
-			return r.blame(api.CauseStoreAway, "Bring the store back: nothing is lost meanwhile.", "On %s it cannot write: %s.", p.nodeID(), waits)
-		case waits != "":
-			return r.blame(api.CauseRetry, logs, "On %s it pauses and tries again: %s.", p.nodeID(), waits)
-		case p.after.Stuck > 0:
-			return r.blame(api.CauseSlowProgram, logs, "On %s its handlers hang, past their deadline.", p.nodeID())
+	for _, inst := range r.instances {
+		// Waits is the reason why the role is retrying something. CauseStoreAway means that a store is unavailable.
+		switch retryReason := cmp.Or(inst.after.Waits, inst.before.Waits); {
+		case inst.after.DeadWaits != "": // why its dead letters cannot be stored
+			return r.blame(api.CauseStoreAway, "", "On %s, %s.", inst.nodeID(), inst.after.DeadWaits)
+		case retryReason != "" && r.Kind == topology.KindSink:
+			return r.blame(api.CauseStoreAway, "Bring the store back: nothing is lost meanwhile.", "On %s it cannot write: %s.", inst.nodeID(), retryReason)
+		case retryReason != "":
+			return r.blame(api.CauseRetry, logs, "On %s it pauses and tries again: %s.", inst.nodeID(), retryReason)
+		case inst.after.Stuck > 0:
+			return r.blame(api.CauseSlowProgram, logs, "On %s its handlers hang, past their deadline.", inst.nodeID())
 		// Nodes before 0.5.0 report only RateLimited, and not the time spent waiting for the rate limit (Paced).
-		case p.throttled() >= minThrottled, p.sinceStart().Paced == 0 && p.after.RateLimited:
+		case inst.throttled() >= minThrottled, inst.sinceStart().Paced == 0 && inst.after.RateLimited:
 			return r.rateBottleneck()
 		}
 	}
@@ -282,13 +292,13 @@ func checkReportedWait(r *roleLoad) *api.Limit {
 
 // checkSlowNode detects a saturated node that takes much longer per record than the role's other nodes.
 func checkSlowNode(r *roleLoad) *api.Limit {
-	p := slices.MaxFunc(r.instances, func(a, b roleInstance) int { return cmp.Compare(a.timePerRecord(), b.timePerRecord()) })
-	others := r.workExcept(p)
-	if p.busy() < minBusy || others.records < minSignificant*uint64(len(r.instances)) || p.timePerRecord() < skewFactor*others.timePerRecord() {
+	slowest := slices.MaxFunc(r.instances, func(a, b roleInstance) int { return cmp.Compare(a.timePerRecord(), b.timePerRecord()) })
+	others := r.workExcept(slowest)
+	if slowest.busy() < minBusy || others.records < minSignificant*uint64(len(r.instances)) || slowest.timePerRecord() < skewFactor*others.timePerRecord() {
 		return nil
 	}
-	return r.blame(api.CauseSlowNode, fmt.Sprintf("Look at that machine, or weir drain %s.", p.nodeID()),
-		"Node %s takes %s a record, the others take %s.", p.nodeID(), formatDuration(p.timePerRecord()), formatDuration(others.timePerRecord()))
+	return r.blame(api.CauseSlowNode, fmt.Sprintf("Look at that machine, or weir drain %s.", slowest.nodeID()),
+		"Node %s takes %s a record, the others take %s.", slowest.nodeID(), formatDuration(slowest.timePerRecord()), formatDuration(others.timePerRecord()))
 }
 
 const skewedKeyAdvice = "Choose a key with more values: more nodes do not help."
@@ -296,34 +306,34 @@ const skewedKeyAdvice = "Choose a key with more values: more nodes do not help."
 // checkHotNode detects a node that receives most of the records of a keyed edge.
 func checkHotNode(r *roleLoad) *api.Limit {
 	e, keyed := find(r.in, func(e *edgeLoad) bool { return e.key != "" })
-	p := r.busiestInstance()
-	if !keyed || len(r.instances) < 2 || p.busy() < skewFactor*r.workExcept(p).busy() {
+	busiest := r.busiestInstance()
+	if !keyed || len(r.instances) < 2 || busiest.busy() < skewFactor*r.workExcept(busiest).busy() {
 		return nil
 	}
 	return r.blame(api.CauseSkewedKey, skewedKeyAdvice, "The key %s is skewed: node %s is busy %s, the others %s.",
-		e.key, p.nodeID(), api.Percent(p.busy()), api.Percent(r.workExcept(p).busy()))
+		e.key, busiest.nodeID(), api.Percent(busiest.busy()), api.Percent(r.workExcept(busiest).busy()))
 }
 
 // checkHotKey detects a role whose handlers are mostly idle while records queue behind earlier records with the same
 // key.
 func checkHotKey(r *roleLoad) *api.Limit {
 	e, keyed := find(r.in, func(e *edgeLoad) bool { return e.key != "" })
-	p := r.busiestInstance()
+	busiest := r.busiestInstance()
 	working := r.busy() * float64(r.Handlers) // average number of busy handlers
 	if !keyed || working > maxHotKeyHandlers || r.heldRecords() < minSignificant*maxHotKeyHandlers ||
-		working < minBusy && !(r.holdsRecords() && p.Busy > p.Blocked) {
+		working < minBusy && !(r.holdsRecords() && busiest.Busy > busiest.Blocked) {
 		return nil
 	}
 	return r.blame(api.CauseSkewedKey, skewedKeyAdvice, "The key %s is skewed: most records have the same, and node %s takes those one at a time.",
-		e.key, p.nodeID())
+		e.key, busiest.nodeID())
 }
 
 // checkCPU detects a role that is computing on machines with no CPU to spare.
 func checkCPU(r *roleLoad) *api.Limit {
 	var used float64
-	for _, p := range r.instances {
-		if p.sample.CPUSpent { // no more CPU time was available
-			used += p.sample.CPU
+	for _, inst := range r.instances {
+		if inst.sample.CPUSpent { // no more CPU time was available
+			used += inst.sample.CPU
 		}
 	}
 	if nodes := float64(len(r.instances)); used < idleNodeCPUs*nodes+min(minComputeCPUs*nodes, float64(r.busiestInstance().sample.CPUs)/4) {
@@ -347,16 +357,16 @@ func checkSlowSink(r *roleLoad) *api.Limit {
 
 // checkFewHandlers detects a role that is configured with less concurrency than the default.
 func checkFewHandlers(r *roleLoad) *api.Limit {
-	p := r.busiestInstance()
+	busiest := r.busiestInstance()
 	defaultN := stream.CapacityDefault
 	if r.isProgram() {
-		defaultN = p.sample.CPUs
+		defaultN = busiest.sample.CPUs
 	}
-	if p.Handlers >= defaultN {
+	if busiest.Handlers >= defaultN {
 		return nil
 	}
 	return r.blame(api.CauseFewHandlers, fmt.Sprintf("Raise %s: the default is %d.", r.concurrencyKey(), defaultN),
-		"It has only %s on %s: %s.", api.Plural(p.Handlers, "handler"), p.nodeID(), r.describeSpeed())
+		"It has only %s on %s: %s.", api.Plural(busiest.Handlers, "handler"), busiest.nodeID(), r.describeSpeed())
 }
 
 // blameProgram is the last resort for a saturated role: its program, endpoint or handler is simply slow.
@@ -369,13 +379,14 @@ func blameProgram(r *roleLoad) *api.Limit {
 func checkPacketLoss(r *roleLoad) *api.Limit {
 	const advice = "Check the network between these machines, and its MTU."
 	for _, e := range r.in {
-		for _, p := range e.from.instances {
-			if problem, ok := find(p.after.Links, func(text string) bool { return strings.Contains(text, e.From+" -> "+e.To+" ") }); ok {
-				return e.blame(api.CauseNetworkLoss, advice, "On %s, %s.", p.nodeID(), problem)
+		for _, sender := range e.from.instances {
+			// Links has a message for each of the node's links that carries no records.
+			if problem, ok := find(sender.after.Links, func(text string) bool { return strings.Contains(text, e.From+" -> "+e.To+" ") }); ok {
+				return e.blame(api.CauseNetworkLoss, advice, "On %s, %s.", sender.nodeID(), problem)
 			}
-			if path := p.networkStats(r); path.Lost >= minSignificant && float64(path.Lost) >= minPacketLoss*float64(path.Sent) {
+			if path := sender.networkStats(r); path.Lost >= minSignificant && float64(path.Lost) >= minPacketLoss*float64(path.Sent) {
 				return e.blame(api.CauseNetworkLoss, advice, "The network loses %s of the packets of %s.",
-					api.Percent(float64(path.Lost)/float64(max(path.Sent, path.Lost))), p.nodeID())
+					api.Percent(float64(path.Lost)/float64(max(path.Sent, path.Lost))), sender.nodeID())
 			}
 		}
 	}
@@ -388,6 +399,7 @@ func checkSlowBranch(r *roleLoad) *api.Limit {
 	if r.Gather == "" || !r.holdsRecords() { // Gather is empty unless the role merges or orders
 		return nil
 	}
+	// Busy is the time that a role spent working, and Blocked the time that it waited for downstream roles.
 	late, ok := find(r.upstream(), func(up *roleLoad) bool { return up.holdsRecords() && up.Busy > up.Blocked })
 	if !ok {
 		return nil
@@ -417,10 +429,10 @@ func checkLinkMemory(r *roleLoad) *api.Limit {
 // flight.
 func checkSenderMemory(r *roleLoad) *api.Limit {
 	for _, e := range r.in {
-		if p, ok := find(e.from.instances, func(p roleInstance) bool { return p.blocked() >= minBlocked && p.after.LacksMemory }); ok {
+		if sender, ok := find(e.from.instances, func(inst roleInstance) bool { return inst.blocked() >= minBlocked && inst.after.LacksMemory }); ok {
 			return e.from.blame(api.CauseMemory, "Raise --memory of that node.",
 				"Node %s has no memory for more records in flight: it holds %s of %s.",
-				p.nodeID(), api.Size(p.sample.After.Held), api.Size(p.sample.After.Memory))
+				sender.nodeID(), api.Size(sender.sample.After.Held), api.Size(sender.sample.After.Memory))
 		}
 	}
 	return nil
@@ -429,6 +441,7 @@ func checkSenderMemory(r *roleLoad) *api.Limit {
 // checkSlowRecords detects a role that has idle handlers, because the pipeline is waiting for the few slow records that
 // the role is working on.
 func checkSlowRecords(r *roleLoad) *api.Limit {
+	// CreditUsed counts the records that were sent to the role and that no handler has taken yet.
 	if !r.holdsRecords() || r.Busy <= r.Blocked || slices.ContainsFunc(r.in, func(e *edgeLoad) bool { return e.CreditUsed > 0 }) {
 		return nil
 	}
@@ -449,10 +462,11 @@ func checkSlowLink(r *roleLoad) *api.Limit {
 
 // checkSlowTap detects a source that is reading as fast as it can, or a whole-input role whose program is running.
 func checkSlowTap(r *roleLoad) *api.Limit {
-	// Gathers says when the program of a whole-input role runs, and Gathered is the size of its input.
-	if p, ok := find(r.instances, func(p roleInstance) bool { return p.after.Gathers == stream.WholeRuns }); ok {
+	// Gathers is the phase of a whole-input role, and WholeRuns means that its program is running. Gathered is the size of
+	// its input.
+	if running, ok := find(r.instances, func(inst roleInstance) bool { return inst.after.Gathers == stream.WholeRuns }); ok {
 		return r.blame(api.CauseSlowProgram, "With a key, several nodes share that work.",
-			"Its program runs over %s of input on %s.", api.Size(p.after.Gathered), p.nodeID())
+			"Its program runs over %s of input on %s.", api.Size(running.after.Gathered), running.nodeID())
 	}
 	if r.busy() < minBusy {
 		return nil

@@ -12,8 +12,11 @@ import (
 	"weir/topology"
 )
 
-// This file has the bottleneck rules for pipelines that process jobs. Waiting jobs queue in a backlog in the replicated
-// state, and not on the edges. So the usual sign of a bottleneck, a blocked role upstream of it, does not appear.
+// This file has the rules by which "weir why" finds the bottleneck of a pipeline that processes jobs. Each rule examines
+// the measured load, and returns a diagnosis (an api.Limit), or nil if the rule does not apply.
+//
+// Waiting jobs queue in a backlog in the replicated state, and not on the edges. So the usual sign of a bottleneck, a
+// blocked role upstream of it, does not appear.
 
 // starvationThreshold is how long jobs of one priority must have been passed over to count as starving.
 const starvationThreshold = 10 * time.Second
@@ -23,23 +26,26 @@ func (r *roleLoad) hasJobBacklog() bool {
 	return slices.ContainsFunc(r.upstream(), func(tap *roleLoad) bool { return tap.backlog > 0 })
 }
 
-// checkProcessesFull detects a program with `mode: frame` whose processes all have a job. Such a program only receives
-// a job when it reads one, so its handlers look idle even though it is at capacity.
+// checkProcessesFull detects that every process of a long-running program with `mode: frame` is working on a job. Such
+// a program receives a job only when it reads one, so its handlers look idle even though it is at capacity.
 func checkProcessesFull(r *roleLoad) *api.Limit {
-	// Busy and Blocked are total handler times. heldRecords counts the records at the role itself.
+	// Busy is the total time that the handlers spent working, and Blocked the time that they waited for downstream roles.
+	// heldRecords estimates how many records the role currently has.
 	if r.Kind != topology.KindFrame || !r.hasJobBacklog() || r.Busy <= r.Blocked || r.heldRecords() < int64(r.Handlers) {
 		return nil
 	}
+	// If CPU is not the cause, name this role as the bottleneck, with advice and a reason.
 	return cmp.Or(checkCPU(r), r.blame(api.CauseSlowProgram, "Start more nodes, or raise procs.", "Each process of its program has a job."))
 }
 
 // checkJobBacklog detects a backlog that no role explains.
 func (p *pipelineLoad) checkJobBacklog() *api.Limit {
+	// blockingRoles are the roles whose backpressure reaches the taps, because no lossy edge leads to them.
 	tap, ok := find(p.blockingRoles, func(r *roleLoad) bool { return r.backlog > 0 })
 	if !ok {
 		return nil
 	}
-	read, caveats := p.inputRate()
+	read, caveats := p.inputRate() // records per second, and remarks on where records are buffered or dropped
 	return &api.Limit{
 		Cause: api.CauseBehind, Role: tap.Name, Text: fmt.Sprintf("no role limits it at the moment (%s).%s", formatRate(read), caveats),
 		Advice: "Ask again: the jobs may just have come. Otherwise they wait for the cluster's log, or for callbacks to make room in it.",

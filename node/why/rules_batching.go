@@ -7,10 +7,13 @@ import (
 	"weir/topology"
 )
 
-// This file keeps the bottleneck rules of `weir why` from blaming a role only because it works in batches. Such a role
-// starts its next batch as soon as any record is waiting. It is therefore always busy, even at a fraction of the rate
-// that larger batches would reach. Its busy time proves nothing, so the rules skip it while its input is limited for
-// another reason.
+// `weir why` finds a pipeline's bottleneck by applying rules to the measured activity of each role (roleLoad) and edge
+// (edgeLoad). An instance is a role on one node. busy is the fraction of time spent in handlers, and blocked the
+// fraction spent waiting for downstream roles.
+//
+// This file keeps those rules from blaming a role only because it works in batches. Such a role starts its next batch as
+// soon as any record is waiting. It is therefore always busy, even at a fraction of the rate that larger batches would
+// reach. Its busy time proves nothing, so the rules skip it while its input is limited for another reason.
 
 const (
 	// minEdgeBlocked is the fraction of its time that a sender must wait for an edge to count as slowed down by it.
@@ -22,8 +25,9 @@ const (
 
 // onlySeemsBusy reports whether the role is busy with batches, but would receive no more input if it were faster.
 func (r *roleLoad) onlySeemsBusy() bool {
-	isBatching := r.Kind.Ends() || r.Kind == topology.KindWhole || r.Settings["batch"] != "" // Ends: records end here, as at a sink
-	// The role must be busy for a significant fraction of its time on some node. The threshold is that for backpressure.
+	isBatching := r.Kind.Ends() || r.Kind == topology.KindWhole || r.Settings["batch"] != "" // Ends is true of a role that stores its records, such as a sink.
+	// The role must be busy for a significant fraction of its time on some node. This reuses minBlocked, the fraction at
+	// which a blocked role counts as under backpressure.
 	return isBatching && len(r.instances) > 0 && r.busiestInstance().busy() >= minBlocked && r.isInputLimited(make(map[*roleLoad]bool))
 }
 
@@ -52,13 +56,15 @@ func (e *edgeLoad) isLimitedElsewhere(memo map[*roleLoad]bool) bool {
 	switch {
 	case len(sender.instances) == 0:
 		return false
-	// The sender waits for this edge. That may be a short wait in the middle of the graph, which never propagates to the
-	// upstream role that limits the throughput. So unless the sender is a source (Reads), check its own input.
+	// The sender waits for this edge, but that alone does not make the edge the limit. A brief wait in the middle of the
+	// graph may never slow down the upstream role that limits the throughput. So check the sender's own input, unless it
+	// has none because it is a source of records (Kind.Reads).
 	case e.blocked() >= minEdgeBlocked:
 		return !sender.Kind.Reads() && sender.isInputLimited(memo)
 	case sender.blocked() >= minBlocked: // the sender waits for another branch
 		return true
-	// Clients that put records or submit jobs wait for acks, so their idle tap does not prove a lack of input.
+	// A tap that is not blocked normally lacks input. That does not follow if clients feed it with `weir put` (Put) or with
+	// jobs, because they wait for acks before they send more.
 	case sender.Kind == topology.KindTap:
 		// The sender's blocked fraction is an average over its partitions, so also compare the edge's blocked time with the
 		// length of the sampling period (Window).
@@ -74,6 +80,8 @@ func (r *roleLoad) isAtOwnLimit() bool {
 		return false
 	}
 	oneHandlerBusy := r.busy()*float64(r.Handlers) >= minBusy
+	// The checks are rules that return non-nil if they apply: the role itself reports a wait such as a rate limit, its
+	// records queue behind one key, or a few slow records hold it up.
 	return r.busiestInstance().busy() >= minBusy || checkReportedWait(r) != nil || checkHotKey(r) != nil || oneHandlerBusy && checkSlowRecords(r) != nil
 }
 
@@ -84,7 +92,7 @@ func (e *edgeLoad) blocked() float64 {
 	for _, other := range sender.out {
 		longest = max(longest, other.blockedTime)
 	}
-	lacksMemory := slices.ContainsFunc(sender.instances, func(inst roleInstance) bool { return inst.after.LacksMemory })
+	lacksMemory := slices.ContainsFunc(sender.instances, func(inst roleInstance) bool { return inst.after.LacksMemory }) // after is the instance's report at the end of the sampling period.
 	// With SendSplit each record takes any one edge, so the sender does not wait for a particular one.
 	if longest == 0 || lacksMemory || sender.Send == topology.SendSplit {
 		return sender.blocked()

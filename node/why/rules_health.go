@@ -10,6 +10,11 @@ import (
 	"weir/topology"
 )
 
+// This file holds the rules by which `weir why` finds that an unhealthy node or disk is a pipeline's bottleneck. The
+// rules work on a sample: the change in the nodes' reports over a short period. Each check function examines one role.
+// It returns nil, or a diagnosis (an api.Limit) that roleLoad.blame builds from a cause, advice and an explanation. An
+// instance is a role on one node.
+//
 // longWriteThreshold is how long a sink's write must have been running to count as the bottleneck, regardless of all
 // other measurements.
 const longWriteThreshold = 2 * time.Second
@@ -39,7 +44,7 @@ func checkUnhealthyDisk(r *roleLoad) *api.Limit {
 	if r.disk.Cause == "full" {
 		advice = "Make room there: nothing is lost meanwhile."
 	}
-	what := "its answers"
+	what := "its answers" // the message's word for cached responses
 	if r.Kind == topology.KindWhole {
 		what = "its state"
 	}
@@ -62,16 +67,17 @@ func checkHungWrite(r *roleLoad) *api.Limit {
 	if len(r.instances) == 0 {
 		return nil
 	}
-	// An instance is the role on one node, and before and after are its reports at the start and the end of the sample.
-	// Hung is the duration of the current write, and Waits the reason for a retry.
-	p := slices.MaxFunc(r.instances, func(a, b roleInstance) int { return cmp.Compare(a.after.Hung, b.after.Hung) })
-	if p.after.Hung < longWriteThreshold || p.after.Waits != "" {
+	// before and after are an instance's reports at the start and the end of the sample. Hung is the duration of the
+	// current write, and Waits the reason for a retry.
+	slowest := slices.MaxFunc(r.instances, func(a, b roleInstance) int { return cmp.Compare(a.after.Hung, b.after.Hung) })
+	if slowest.after.Hung < longWriteThreshold || slowest.after.Waits != "" {
 		return nil
 	}
-	msg := fmt.Sprintf("A write on node %s has lasted %s", p.nodeID(), formatDuration(p.after.Hung))
+	msg := fmt.Sprintf("A write on node %s has lasted %s", slowest.nodeID(), formatDuration(slowest.after.Hung))
 	peer, hasHealthyPeer := find(r.instances, func(inst roleInstance) bool { return inst.before.Hung == 0 && inst.after.Hung == 0 })
-	// A long write is harmless if the sink is merely writing a batch, while an upstream role limits the throughput.
-	if !hasHealthyPeer && p.after.Hung < maxBatchWriteTime && r.onlySeemsBusy() && slices.ContainsFunc(r.upstream(), (*roleLoad).isAtOwnLimit) {
+	// A long write is harmless if the sink is merely writing a batch, and would get no more input if it were faster
+	// (onlySeemsBusy), because an upstream role already runs as fast as it can (isAtOwnLimit).
+	if !hasHealthyPeer && slowest.after.Hung < maxBatchWriteTime && r.onlySeemsBusy() && slices.ContainsFunc(r.upstream(), (*roleLoad).isAtOwnLimit) {
 		return nil
 	}
 	if !hasHealthyPeer {
@@ -81,7 +87,7 @@ func checkHungWrite(r *roleLoad) *api.Limit {
 		}
 		return limit
 	}
-	return r.blame(api.CauseSickNode, fmt.Sprintf("Look at the disk or server that %s writes to.", p.nodeID()),
+	return r.blame(api.CauseSickNode, fmt.Sprintf("Look at the disk or server that %s writes to.", slowest.nodeID()),
 		"%s, while none is late on %s.", msg, peer.nodeID())
 }
 
@@ -90,15 +96,15 @@ func checkHungWrite(r *roleLoad) *api.Limit {
 func checkAvoidedNode(r *roleLoad) *api.Limit {
 	peer := r.busiestInstance()
 	baseline := peer.sinceStart()
-	for _, p := range r.instances {
-		own := p.sinceStart()
+	for _, inst := range r.instances {
+		own := inst.sinceStart()
 		// The node is nearly idle. Compared to the busiest one, it has done several times fewer records, each several times
-		// slower.
-		if p.busy() < minBusy && p.records < minSignificant && own.records > 0 &&
+		// slower. minSignificant serves both as the smallest meaningful number of records and as that factor.
+		if inst.busy() < minBusy && inst.records < minSignificant && own.records > 0 &&
 			baseline.records >= minSignificant*own.records && own.timePerRecord() >= minSignificant*baseline.timePerRecord() {
-			return r.blame(api.CauseSlowNode, fmt.Sprintf("Look at that machine, or weir drain %s.", p.nodeID()),
+			return r.blame(api.CauseSlowNode, fmt.Sprintf("Look at that machine, or weir drain %s.", inst.nodeID()),
 				"Node %s takes %s a record so far, and gets little work: %s takes %s.",
-				p.nodeID(), formatDuration(own.timePerRecord()), peer.nodeID(), formatDuration(baseline.timePerRecord()))
+				inst.nodeID(), formatDuration(own.timePerRecord()), peer.nodeID(), formatDuration(baseline.timePerRecord()))
 		}
 	}
 	return nil

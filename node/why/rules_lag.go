@@ -8,10 +8,11 @@ import (
 )
 
 // checkTapLag is a fallback for a pipeline in which no role is a bottleneck. It keeps `weir why` from claiming that the
-// pipeline keeps up while a tap cannot measure its lag (the input that is not acked yet), or is far behind.
+// pipeline keeps up while a tap cannot measure its lag (the input that is not acked yet), or is far behind (Lag.Far).
+// It returns an api.Limit, the diagnosis of what limits the pipeline, or nil if neither applies.
 func (p *pipelineLoad) checkTapLag(status api.Pipeline) *api.Limit {
-	read, caveats := p.inputRate()
-	text := fmt.Sprintf("no role limits it at the moment (%s).%s", formatRate(read), caveats)
+	rate, caveats := p.inputRate()
+	text := fmt.Sprintf("no role limits it at the moment (%s).%s", formatRate(rate), caveats)
 	if tap, ok := find(status.RoleLags, func(r api.RoleLag) bool { return r.Error != "" }); ok {
 		return &api.Limit{Cause: api.CauseUnknown, Role: tap.Role, Text: text, Advice: "weir logs " + tap.Role + " may say more."}
 	}

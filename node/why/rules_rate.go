@@ -8,25 +8,30 @@ import (
 
 // throttled returns the fraction of the time, from 0 to 1, in which the role's rate limit admitted no record.
 func (w workStats) throttled() float64 {
-	// Paced is the time spent waiting for the rate limit. It is included in the other three.
+	// Busy, Blocked and Idle add up to the handlers' total time. Paced is the part of it spent waiting for the rate limit.
 	return float64(w.Paced) / float64(max(w.Busy+w.Blocked+w.Idle, 1))
 }
 
-// checkRateLimit is the bottleneck rule for the role whose rate limit determines the pipeline's throughput. A role with
-// a higher limit can briefly reach its own limit too, while it catches up. So among several throttled roles, the rule
-// picks the one that has been throttled for the largest part of its lifetime.
+// checkRateLimit is one of the rules by which `weir why` finds a pipeline's bottleneck. It returns a diagnosis (an
+// api.Limit) if the rate limit of the role r determines the pipeline's throughput, and nil otherwise.
+//
+// A role with a higher limit can briefly reach its own limit too, while it catches up. So among several throttled roles,
+// the rule picks the one that has been throttled for the largest part of its lifetime.
 func (p *pipelineLoad) checkRateLimit(r *roleLoad) *api.Limit {
-	tighter := func(other *roleLoad) bool {
+	isMoreThrottled := func(other *roleLoad) bool {
 		return other.throttled() >= minThrottled && other.sinceStart().throttled() > r.sinceStart().throttled()
 	}
-	if r.throttled() < minThrottled || slices.ContainsFunc(p.blockingRoles, tighter) {
+	// blockingRoles are the roles whose backpressure reaches the taps, because no lossy edge leads to them.
+	if r.throttled() < minThrottled || slices.ContainsFunc(p.blockingRoles, isMoreThrottled) {
 		return nil
 	}
-	// That rule finds the rate limit too, but prefers a more specific wait, such as a retry.
+	// checkReportedWait builds the diagnosis from what the role itself reports that it is waiting for. That is the rate
+	// limit, unless the role reports a more specific cause, such as a retry.
 	return checkReportedWait(r)
 }
 
 // rateBottleneck returns the diagnosis for a role that is at its rate limit.
 func (r *roleLoad) rateBottleneck() *api.Limit {
+	// blame names the role as the bottleneck. Its arguments are the cause, the advice to the user, and the explanation.
 	return r.blame(api.CauseRate, "Raise rate: in its file, if what it calls allows that.", "It takes as much as its rate allows.")
 }

@@ -25,7 +25,8 @@ import (
 	"weir/topology"
 )
 
-// Window is the duration of a Sample. It is long compared to a batch of records, and short for a person who is waiting.
+// Window is the duration of a Sample, and is unrelated to the windows of links or aggregates. It is long compared to a
+// batch of records, and short for a person who is waiting.
 const Window = 500 * time.Millisecond
 
 // Sample is the activity of one node during a Window, given by its reports at the start and at the end.
@@ -35,20 +36,22 @@ type Sample struct {
 	Took     time.Duration `json:"took"`      // time from Before to After, on the node's clock
 	CPUs     int           `json:"cpus"`      // number of CPUs of its machine
 	CPU      float64       `json:"cpu"`       // how many CPUs the node and its programs used
-	CPUSpent bool          `json:"cpu_spent"` // no more CPU time was available to them
+	CPUSpent bool          `json:"cpu_spent"` // the CPUs were saturated: the node and its programs could not have had more CPU time
 }
 
 // Explain returns the load and the bottleneck of the pipeline named only, or of all pipelines if only is empty.
 func Explain(s *consensus.State, samples map[topology.NodeID]Sample, only string) api.Why {
+	// Limits has one bottleneck diagnosis (api.Limit) for each pipeline.
 	out := api.Why{Limits: []api.Limit{}, Roles: []api.RoleLoad{}, Edges: []api.EdgeLoad{}, Nodes: []api.NodeLoad{}}
 	out.Sick = make(map[string][]api.SickNode) // unhealthy nodes
 	out.NoCopy = make(map[string][]string)     // warnings about under-replicated state
-	// Build the status from the final report of each sample.
+	// A Survey derives a pipeline's status from the latest report of each node. Use the reports at the end of the samples.
 	survey := report.Survey{Last: make(map[topology.NodeID]report.Node), Answered: make(map[topology.NodeID]bool)}
 	for _, id := range slices.Sorted(maps.Keys(samples)) {
 		last := samples[id].After
 		survey.Last[id], survey.Answered[id] = last, true
 		out.Nodes = append(out.Nodes, api.NodeLoad{
+			// Held is the memory that records occupy, and Memory is the node's budget for them.
 			ID: string(id), CPU: samples[id].CPU, RSSBytes: last.RSS, HeldBytes: last.Held, MemoryBytes: last.Memory,
 		})
 	}
@@ -76,12 +79,13 @@ func Explain(s *consensus.State, samples map[topology.NodeID]Sample, only string
 			out.Sick[p.Name] = unhealthy
 			load.markUnhealthy(unhealthy)
 		}
-		// limit is the diagnosis of the bottleneck. Each wrapper corrects or extends it.
-		limit := withLags(withSlowVoters(load.withInterpretedJQ(load.findBottleneck(status)), s, p, samples), status)
-		limit = withBacklog(limit, p.Jobs)
-		limit.Pipeline = p.Name
-		out.Limits = append(out.Limits, limit)
-		for _, r := range load.rankedRoles(limit.Role) {
+		// Find the bottleneck, and then amend the diagnosis with other causes: jq filters that run in the slow interpreter,
+		// voters with slow disks, taps that lag, and waiting jobs.
+		diagnosis := withLags(withSlowVoters(load.withInterpretedJQ(load.findBottleneck(status)), s, p, samples), status)
+		diagnosis = withBacklog(diagnosis, p.Jobs)
+		diagnosis.Pipeline = p.Name
+		out.Limits = append(out.Limits, diagnosis)
+		for _, r := range load.rankedRoles(diagnosis.Role) {
 			tap, _ := find(status.RoleLags, func(l api.RoleLag) bool { return l.Role == r.Name })
 			out.Roles = append(out.Roles, api.RoleLoad{
 				Pipeline: p.Name, Role: r.Name, Nodes: len(r.instances), Handlers: r.Handlers,

@@ -20,22 +20,26 @@ type Batch struct {
 
 // batchingHandler is the handler of a role that has a Batch, such as a model that is only efficient on many inputs at a
 // time. It splits records into lines, and collects the lines of all concurrent Handle calls in one queue. Run starts a
-// goroutine for each process or concurrent request, which takes batches from the queue and sends them to the target.
+// goroutine for each process or concurrent request, which takes batches from the queue and sends them to the target,
+// that is, to the role's program or endpoint.
 //
 //	Handle ──lines──> batchQueue ──batch──> target
 //	   └──<── each line's outputs or error ──<──┘
+//
+// A "batch" in this file is such a set of lines for the target. The stream.Batch that Handle receives is unrelated: it
+// holds the records that the inlet delivers together.
 type batchingHandler struct {
 	*program // for an endpoint, holds only the names and limits
 
 	target     batchTarget
 	queue      *batchQueue
-	document   *Document
-	tombstones bool // Kafka tombstones (messages without a value) are emitted unchanged
-	frameMode  bool // mode frame: a line may have any number of outputs, so a block's outputs are not joined
-	readsJSON  bool // the target expects JSON, so blank lines are not sent to it
+	document   *Document // how to treat JSON objects in records; nil if records are arbitrary text
+	tombstones bool      // Kafka tombstones (messages without a value) are emitted unchanged
+	frameMode  bool      // `mode: frame`, in which a line may have any number of outputs, so a block's outputs are not joined
+	readsJSON  bool      // the target expects JSON, so blank lines are not sent to it
 
-	// blockSlots is a semaphore that limits how many multi-batch blocks are in progress. Without it, all such blocks
-	// would advance together, and none would be acked for a long time.
+	// blockSlots is a semaphore that limits how many blocks larger than one batch are in progress. Without it, all such
+	// blocks would advance together, and none would be acked for a long time.
 	blockSlots chan struct{}
 }
 
@@ -112,7 +116,7 @@ func (h *batchingHandler) resolveBatch(ctx context.Context, process int, lines [
 // tryBatch sends one batch. It returns the lines whose failure may have been caused by another line of the batch. All
 // other lines are marked as done.
 func (h *batchingHandler) tryBatch(ctx context.Context, process int, lines []*batchLine) (toBisect []*batchLine) {
-	lines = failHaltedLines(lines)
+	lines = failHaltedLines(lines) // If the role has halted, no new call may start.
 	if len(lines) == 0 {
 		return nil
 	}
@@ -142,24 +146,24 @@ func (h *batchingHandler) Handle(ctx context.Context, b *stream.Batch) error {
 	handle := withTombstoneBypass(h.tombstones, h.handle)
 	var others sync.WaitGroup
 	defer others.Wait()
-	g := newRecordGroup(b, h.document, h.role)
-	// Single-line records join g and are queued together. Every other record gets a goroutine of its own.
-	defer g.returnToPool()
+	singleLines := newRecordGroup(b, h.document, h.role)
+	// Single-line records are collected in singleLines and queued together. Every other record gets a goroutine of its own.
+	defer singleLines.returnToPool()
 	for i, r := range b.Records {
-		if !g.tryAdd(i) {
+		if !singleLines.tryAdd(i) {
 			others.Go(func() { // exits when the record has its responses, or when ctx is done
-				if err := handle(ctx, r, b.To(i)); err != nil {
+				if err := handle(ctx, r, b.To(i)); err != nil { // b.To(i) is the emitter for the outputs of record i
 					b.Nack(i, err)
 				}
 			})
 		}
 	}
-	g.flush(ctx, h.handleLines)
+	singleLines.flush(ctx, h.handleLines)
 	return nil
 }
 
-// TakesGroups reports whether the handler can work on other records while one awaits its response. It can, because
-// the records of all Handle calls share batches.
+// TakesGroups reports whether the handler may be given several records at a time, because it can work on the others
+// while one awaits its response. That is always true here, since the records of all Handle calls share batches.
 func (h *batchingHandler) TakesGroups() bool { return true }
 
 // handleLines queues records that are one line each, waits for their results, and emits their outputs.
@@ -231,14 +235,15 @@ func (h *batchingHandler) handleBlock(ctx context.Context, r *stream.Record, em 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	releaseSlot := func() {}
-	if stream.Lines(r.Body) > uint64(h.queue.size.Lines) {
+	if stream.Lines(r.Body) > uint64(h.queue.limits.Lines) {
 		if err := wait.Acquire(ctx, h.blockSlots); err != nil {
 			return err
 		}
 		releaseSlot = sync.OnceFunc(func() { <-h.blockSlots })
 		defer releaseSlot()
 	}
-	// The bisector does no search here. It only joins the lines' outputs and collects their dead letters.
+	// The type bisector is used here only for its output side, which joins the lines' outputs into one block and collects
+	// their dead letters.
 	joiner := bisector{prog: h.program, record: r, em: em, stdout: new(stdoutBuffer), stderr: &stderrLines{limit: h.maxOutput}}
 	retrier := lineRetrier{batchingHandler: h}
 	journal := stream.PartsOf(ctx, r) // the output journal for this block's lines
@@ -247,7 +252,7 @@ func (h *batchingHandler) handleBlock(ctx context.Context, r *stream.Record, em 
 	var queued []*batchLine
 	for text, number := r.Body, 1; text != nil || queued != nil; {
 		var lines []*batchLine
-		for ; text != nil && len(lines) < h.queue.size.Lines; number++ {
+		for ; text != nil && len(lines) < h.queue.limits.Lines; number++ {
 			line := *r
 			line.Body, text = splitAfterLines(text, 1)
 			line.ID.Sum += uint64(number) // give each line its own ID, by which an endpoint distinguishes requests

@@ -14,11 +14,11 @@ import (
 	"weir/stream"
 )
 
-// batchQueue collects lines until they form a batch for one of a role's processes. A batch is released when it is full
-// or when its oldest line has waited for Batch.Wait. Lines with a key always go to the same process. The queue has no
-// limit of its own, because the role's capacity bounds the records in flight.
+// batchQueue collects lines until they form a batch for one of a role's processes, which is the batch's target. A batch
+// is released when it is full or when its oldest line has waited for Batch.Wait. Lines with a key always go to the same
+// process. The queue has no limit of its own, because the role's capacity bounds the records in flight.
 type batchQueue struct {
-	size       Batch
+	limits     Batch           // how many lines fill a batch, and how long a line may wait
 	linesAdded []chan struct{} // for each process, signals that it should check the queue again
 
 	mu         sync.Mutex     // protects shared and perProcess
@@ -26,8 +26,8 @@ type batchQueue struct {
 	perProcess [][]*batchLine // for each process, the lines of the keys that it owns
 }
 
-func newBatchQueue(size Batch, processes int) *batchQueue {
-	q := &batchQueue{size: size, perProcess: make([][]*batchLine, processes)}
+func newBatchQueue(limits Batch, processes int) *batchQueue {
+	q := &batchQueue{limits: limits, perProcess: make([][]*batchLine, processes)}
 	for range processes {
 		q.linesAdded = append(q.linesAdded, make(chan struct{}, 1))
 	}
@@ -40,7 +40,7 @@ func (q *batchQueue) add(lines []*batchLine) {
 	defer q.mu.Unlock()
 	now := time.Now()
 	for _, l := range lines {
-		l.dueAt = now.Add(q.size.Wait)
+		l.dueAt = now.Add(q.limits.Wait)
 		list := &q.shared
 		if slot := l.record.KeySlot; slot != 0 { // 0 means that the record has no key
 			list = &q.perProcess[slot%len(q.perProcess)]
@@ -49,7 +49,7 @@ func (q *batchQueue) add(lines []*batchLine) {
 	}
 	for process, wake := range q.linesAdded {
 		// If n <= len(lines), these may be the first lines for the process, which must then start a timer.
-		if n := len(q.shared) + len(q.perProcess[process]); n > 0 && n <= len(lines) || n >= q.size.Lines {
+		if n := len(q.shared) + len(q.perProcess[process]); n > 0 && n <= len(lines) || n >= q.limits.Lines {
 			wait.Notify(wake) // the process must start that timer, or has a full batch
 		}
 	}
@@ -86,11 +86,11 @@ func (q *batchQueue) nextBatch(ctx context.Context, process int) []*batchLine {
 func (q *batchQueue) tryDequeue(process int) (lines []*batchLine, untilDue time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	n := min(len(q.shared)+len(q.perProcess[process]), q.size.Lines)
+	n := min(len(q.shared)+len(q.perProcess[process]), q.limits.Lines)
 	if n == 0 {
 		return nil, noTimeout
 	}
-	if untilDue := time.Until((*q.oldestListLocked(process))[0].dueAt); untilDue > 0 && n < q.size.Lines {
+	if untilDue := time.Until((*q.oldestListLocked(process))[0].dueAt); untilDue > 0 && n < q.limits.Lines {
 		return nil, untilDue
 	}
 	for range n {
@@ -117,17 +117,21 @@ func (q *batchQueue) oldestListLocked(process int) *[]*batchLine {
 type batchLine struct {
 	lineResult // the handler may read it once done is closed
 
-	record         stream.Record
-	number         int             // line number within its block, starting at 1
-	dueAt          time.Time       // when the line stops waiting for its batch to fill
-	sendAlone      bool            // the line failed an earlier attempt
-	sent           bool            // the line has already been sent to the target in this attempt
-	needsBisect    bool            // its last batch failed, possibly because of another line
+	record    stream.Record
+	number    int       // line number within its block, starting at 1
+	dueAt     time.Time // when the line stops waiting for its batch to fill
+	sendAlone bool      // the line failed an earlier attempt
+	sent      bool      // the line has already been sent to the target in this attempt
+	// needsBisect is set if the line's last batch failed, possibly because of another line. Such a batch is split in
+	// halves and sent again, until the bad line is found.
+	needsBisect    bool
 	awaitRateLimit func(lines int) // blocks until the role's rate limit allows resending that many lines
 	checkHalted    func() error    // returns an error if the role has halted and may start no new call
-	journal        *stream.Parts   // output journal of the line's block, or nil
-	cancelled      <-chan struct{} // closed when nobody waits for the result any more
-	done           chan struct{}
+	// journal stores the results of the calls for the line's block, so that a redelivery does not repeat them. It may be
+	// nil.
+	journal   *stream.Parts
+	cancelled <-chan struct{} // closed when nobody waits for the result any more
+	done      chan struct{}
 }
 
 func newBatchLine(ctx context.Context, r stream.Record) *batchLine {
@@ -146,13 +150,13 @@ func linesToBisect(lines []*batchLine) []*batchLine {
 	return slices.DeleteFunc(slices.Clone(lines), func(l *batchLine) bool { return !l.needsBisect })
 }
 
-// isBatchWideError reports whether a line's error may have been caused by any line of its batch. That excludes errors
-// that the target attributed to this line, and those with an exit code that blames no record, such as a retry.
+// isBatchWideError reports whether a line's error may have been caused by any line of its batch. That excludes an error
+// that the target attributed to this line, and one that blames no line at all, such as a request to retry later.
 func isBatchWideError(err error) bool {
 	if _, perLine := errors.AsType[singleRecordError](err); perLine || err == nil {
 		return false
 	}
-	// An error with a class, such as a retry, carries an exit code. Only unclassified and poison errors blame the input.
+	// stream.ExitCode returns 0 only for an unclassified error. Only those and poison errors blame the input.
 	return stream.ExitCode(err) == 0 || stream.IsPoison(err)
 }
 

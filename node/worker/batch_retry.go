@@ -9,15 +9,16 @@ import (
 )
 
 // maxLineRetries is how many times in a row the lines of a record are resent without progress. That takes 25 s, unless
-// the target requests other delays. The record then goes back to its sender, which may find a better node.
+// the program or endpoint requests other delays. The record then goes back to its sender, which may find a better node.
 const maxLineRetries = 8
 
 // maxLineRetryDelay is the longest delay that a record waits out here instead of at its sender. Most rate limits are
 // per minute.
 const maxLineRetryDelay = 2 * time.Minute
 
-// lineRetrier waits for the batched lines of one record, and requeues those that the target asks to retry later, as
-// with HTTP 429. It does so only once some line of the record has finished.
+// lineRetrier resends individual lines of one record. A batchingHandler splits each record into lines, and sends them in
+// batches to its target, a program or an HTTP endpoint. The lineRetrier waits for the results, and requeues the lines that
+// the target asks to retry later, as with HTTP 429. It does so only once some line of the record has finished.
 //
 // Nacking the record instead would restart it from its first line. A record that needs more batches than a rate limit
 // allows in a row would then never complete.
@@ -26,8 +27,8 @@ type lineRetrier struct {
 	// madeProgress is set once a line has succeeded or failed permanently.
 	madeProgress bool
 	// sawPermanentFailure is set once a resent line has failed permanently, which shows that the input has bad lines.
-	// Other lines with a deferred error then skip the requested delay before their first retry, so that they are
-	// classified sooner.
+	// Other lines with a deferred error, one that may be the fault of either the line or the target, then skip the requested
+	// delay before their first retry, so that bad lines are found sooner.
 	sawPermanentFailure bool
 }
 
@@ -43,7 +44,6 @@ func (lr *lineRetrier) awaitWithRetries(ctx context.Context, lines []*batchLine)
 		for _, l := range pending {
 			requestedDelay, retry := stream.RetryAfter(l.err)
 			needsRetry = needsRetry || retry
-			// A deferred error concerns this line only, and leaves open whether the line or the target is at fault.
 			if skipDelay := isFirstTry && lr.sawPermanentFailure && stream.IsDeferred(l.err); !skipDelay {
 				delay = max(delay, requestedDelay)
 			}

@@ -15,7 +15,8 @@ import (
 	"weir/stream"
 )
 
-// newProgramBatcher returns the handler of a long-running program that receives batches.
+// newProgramBatcher returns the handler of a long-running program that receives batches. In `mode: line` the program
+// exchanges lines of text, and in `mode: frame` it exchanges framed records.
 func newProgramBatcher(p *program, cfg Config) *batchingHandler {
 	pool := newFramePool(p)
 	if cfg.Line {
@@ -24,7 +25,8 @@ func newProgramBatcher(p *program, cfg Config) *batchingHandler {
 	pool.batched = true
 	h := newBatchingHandler(p, pool, *cfg.Batch, pool.procs)
 	h.document, h.frameMode = cfg.Document, cfg.Frame
-	// Kafka tombstones (messages without a value) bypass the program, except in mode frame without documents.
+	// With h.tombstones, Kafka messages without a value bypass the program. Only a program in mode frame that receives
+	// plain records, and not documents, gets to see them.
 	h.tombstones = cfg.Tombstones && (cfg.Line || cfg.Document != nil)
 	return h
 }
@@ -36,6 +38,7 @@ func (ls batchLineResults) To(i int) stream.Emitter { return ls[i] }
 
 func (ls batchLineResults) Nack(i int, err error) { ls[i].err = err }
 
+// awaitsFirstResponse reports whether no process of the program has responded yet.
 func (pool *processPool) awaitsFirstResponse() bool { return !pool.hasResponded.Load() }
 
 // sendBatch submits a batch to one process and waits for the responses. A task is a run of records for one process.
@@ -72,7 +75,8 @@ func (h *httpHandler) newBatcher() *batchingHandler {
 	return b
 }
 
-// awaitsFirstResponse reports false, because early failures of an endpoint never stop the role.
+// awaitsFirstResponse reports false. Failures before the first response can stop a role that runs a program, but never
+// one that calls an endpoint.
 func (h *httpHandler) awaitsFirstResponse() bool { return false }
 
 // sendBatch posts the lines in one request. The response must have one line for each, or be empty.

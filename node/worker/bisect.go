@@ -15,13 +15,15 @@ import (
 	"weir/stream"
 )
 
-// Limits of a bisection. Finding one bad line among n takes 2 log2 n processes, or 20 for a block of a thousand lines.
+// Limits of a bisection, which finds the bad lines of a block by running the program on ever smaller chunks of it. Finding
+// one bad line among n takes 2 log2 n processes, or 20 for a block of a thousand lines.
 const (
 	// A chunk with at most maxLinearLines lines is run line by line instead of in halves. That takes as many processes
 	// if one line is bad, and half as many if every other line is.
 	maxLinearLines = 8
-	// maxFailedChunks is how many chunks may fail before the first one succeeds, if no chunk of the previous bisected
-	// block succeeded. A program that rejects everything is thus tried line by line only once.
+	// maxFailedChunks is how many chunks may fail without any success before a bisection gives up. It applies only if no
+	// chunk of the previous bisected block succeeded either (program.presumedBroken). A program that rejects everything is
+	// thus tried line by line only once.
 	maxFailedChunks = 32
 	// minChunkDeadline is the shortest time without progress that a chunk is allowed, unless the role's deadline is
 	// shorter.
@@ -79,8 +81,9 @@ func (b *bisector) run(ctx context.Context, blockErr error, lines int, releaseSl
 	return b.finish(ctx)
 }
 
-// deadLetterBlock abandons the entire block. Normally it returns blockErr, which makes the block one dead letter. A
-// block above the record limit is emitted as several dead letters, so that a port and a replay can carry them.
+// deadLetterBlock gives up on the entire block. Normally it returns blockErr, which makes the block one dead letter. A
+// block above the size limit of a record (maxOutput) could be neither emitted on port dead nor replayed, so it is split,
+// and emitted as several dead letters.
 func (b *bisector) deadLetterBlock(ctx context.Context, blockErr error) error {
 	if len(b.record.Body) < b.prog.maxOutput {
 		return blockErr
@@ -110,7 +113,7 @@ func (b *bisector) finish(ctx context.Context) error {
 	if err == nil && len(b.deadLetters) > 0 {
 		err = b.em.EmitBatch(ctx, b.deadLetters)
 	}
-	if errors.Is(err, stream.ErrNoEdge) { // no dead letters are being stored
+	if errors.Is(err, stream.ErrNoEdge) { // port dead leads nowhere: it has no edge, and dead letters are not stored
 		return fmt.Errorf("line %s of it: %w", b.deadLetters[0].Header[stream.HeaderLine], b.firstErr)
 	}
 	return err
@@ -118,7 +121,9 @@ func (b *bisector) finish(ctx context.Context) error {
 
 // splitAndTry runs the program on both halves of a chunk, or on each of its lines if there are few.
 func (b *bisector) splitAndTry(ctx context.Context, chunk []byte, firstLine, lines int, deadline time.Duration) error {
-	if len(chunk) <= 2*normalBlockBytes { // otherwise each half is still as large as a normal block
+	// normalBlockBytes is the usual maximum size of a block, but some roles take larger ones. The deadline shrinks only once
+	// the halves are below that size.
+	if len(chunk) <= 2*normalBlockBytes {
 		deadline = max(deadline/2, min(minChunkDeadline, deadline)) // half the work gets half the time
 	}
 	size := lines / 2
@@ -199,8 +204,8 @@ func (b *bisector) appendOutput(ctx context.Context) error {
 	return nil
 }
 
-// appendLargeOutput is like appendOutput, but accepts output of any size. It emits only full records, so that their
-// boundaries do not depend on how the block was split.
+// appendLargeOutput appends the current chunk's output, which may exceed the size of a record, to the pending output. It
+// emits only full records, so that their boundaries do not depend on how the block was split.
 func (b *bisector) appendLargeOutput(ctx context.Context) error {
 	b.pendingOutput = append(b.pendingOutput, b.stdout.buf...)
 	if len(b.pendingOutput) > 0 && !bytes.HasSuffix(b.pendingOutput, newline) {

@@ -13,16 +13,18 @@ import (
 const maxTrackedFailures = 4096
 
 // callCounter counts a role's calls to its program or endpoint, so that users can see what a run has cost: calls made,
-// and calls saved by the response cache. Repeated calls are counted through stream.Record.Calls. The zero value is
-// ready to use, and safe for concurrent use.
+// and calls saved by the response cache. A call is the processing of one line, or of one file.
+//
+// Each call is also added to the record's own counter, stream.Record.Calls, from which package stream works out how
+// many calls were repeats of earlier work. The zero value is ready to use, and safe for concurrent use.
 type callCounter struct {
 	made, cacheHits atomic.Uint64
 	anyFailed       atomic.Bool // lets wasInFailedGroup skip the lock until the first failure
 
 	mu sync.Mutex
-	// inFailedGroup is the set of documents that were sent to the program together in a group that failed. Each must be
-	// retried alone. Such a retry uses up no attempt, so the record's attempt number does not show that it was tried
-	// before. Protected by mu.
+	// inFailedGroup holds the IDs of documents that were sent to the program together, as a group that then failed. Each
+	// must be retried alone, and the calls of that retry are repeats. The retry does not increase the record's attempt
+	// number, so only this set shows that the record was tried before. Protected by mu.
 	inFailedGroup map[stream.ID]bool
 }
 
@@ -65,14 +67,16 @@ func (c *callCounter) wasInFailedGroup(id stream.ID) bool {
 	return c.inFailedGroup[id]
 }
 
-// A process in mode line works on one line at a time, so the lines that are still waiting in its pipe do not count as
-// calls yet. The first line of a record is counted when the process reaches it. The other lines are counted when the
-// record's response is complete, or when the process has exited. A role with batch counts its lines when it sends a
-// batch, so the two methods below count no calls for it.
+// The next two methods count the calls of a long-running program in "mode: line", with which lineProtocol exchanges one
+// response for each line. The process is given a task at a time: the consecutive records t.records[t.next:t.end].
+//
+// The process works on one line at a time, so the lines that are still waiting in its pipe do not count as calls yet.
+// The first line of a record is counted when the process reaches it. The other lines are counted when the record's
+// response is complete, or when the process has exited. A role with the "batch" setting counts its lines when it sends
+// a batch instead, so the two methods count no calls for it.
 
 // countFinishedRecord is called when the record at index has its response. It counts the remaining lines of that
-// record, and the first line of the next one. t is the run of records, records[next:end], that the process is working
-// on. Only readResponses calls it.
+// record, and the first line of the next one. Only the goroutine that reads the responses calls it.
 func (p *lineProtocol) countFinishedRecord(t *task, index int) {
 	r := &t.records[index]
 	p.linesCounted += int(stream.Lines(r.Body))
@@ -87,9 +91,9 @@ func (p *lineProtocol) countFinishedRecord(t *task, index int) {
 	}
 }
 
-// countUnfinishedTask counts the lines of its last task that a process started before it exited: those with a response,
-// and the next one. A process that exited successfully after its stdin was closed may have omitted responses, so all
-// lines that it was sent count. The caller must hold pooledProcess.mu.
+// countUnfinishedTask is called when a process has exited in the middle of task t. It counts the lines that the process
+// had started: those with a response, and the next one. A process that exited successfully after its stdin was closed
+// may have omitted responses, so all lines that it was sent count. The caller must hold pooledProcess.mu.
 func (p *lineProtocol) countUnfinishedTask(t *task) {
 	lines := p.linesSent - p.linesCounted
 	if ps := p.cmd.ProcessState; !p.closingStdin || ps == nil || !ps.Success() {
@@ -112,5 +116,5 @@ func (p *program) Calls() responsecache.Calls {
 	return responsecache.Calls{Made: p.calls.made.Load(), Remembered: p.calls.cacheHits.Load()}
 }
 
-// Calls returns the counts since the handler was created.
+// Calls returns the same counts for a role that calls an HTTP endpoint.
 func (h *httpHandler) Calls() responsecache.Calls { return h.limits.Calls() }

@@ -16,7 +16,8 @@ func (pool *processPool) handleOne(ctx context.Context, r stream.Record, em stre
 	return b.err
 }
 
-// singleRecordBatch adapts one emitter to the resultBatch interface, and stores the record's nack.
+// singleRecordBatch is a batch of one record. A pool asks its batch, by record index, for the emitter of each record's
+// outputs (To), and reports each failed record to it (Nack). This batch has one emitter, and stores the error.
 type singleRecordBatch struct {
 	em  stream.Emitter
 	err error
@@ -46,8 +47,9 @@ func (c *responseCollector) Emit(_ context.Context, out stream.Out) error {
 	return nil
 }
 
-// stderrCollector is embedded in buffering emitters. It collects the stderr lines that are meant for port err. In this
-// package a program's responses use Emit and its stderr lines use EmitBatch, so the method tells them apart.
+// stderrCollector is embedded in emitters that buffer their output. It collects a program's stderr lines, which later go
+// to the role's port `err`. This package sends a program's responses with Emit and its stderr lines with EmitBatch, so
+// every line that arrives through EmitBatch is from stderr.
 type stderrCollector struct{ stderr stderrLines }
 
 func (p *program) newStderrCollector() stderrCollector {

@@ -12,7 +12,11 @@ import (
 	"weir/stream"
 )
 
-// Document configures how a role treats records that are JSON objects, which weir calls documents.
+// Document configures how a role treats records that are JSON objects, which weir calls documents. A response is what
+// the role's program outputs for one document.
+//
+// Merging a response into its document, which this file does, is distinct from a merge role, which joins the branches
+// of a fork.
 type Document struct {
 	Merge bool `json:",omitempty"` // add the response to the object; if false, the response replaces it
 	// Under is the name of the field in which Merge stores the response. If it is empty, the response must be an
@@ -58,8 +62,8 @@ func withDocuments(d *Document, role string, handle recordFunc) recordFunc {
 		if len(docs) == 1 {
 			return handleDoc(ctx, docs[0], r, em, r.Body, true)
 		}
-		// Between a fork and its merge role, a record must be one document, because that role joins one from each branch.
-		// The emitter's annotation interface, stream.Noter, tells whether such a role is downstream.
+		// Between a fork and its merge role, a record must be one document, because that role joins one from each branch. Only
+		// there does the emitter accept annotations (stream.Noter), which tell the merge role what a branch has changed.
 		annotator, _ := em.(stream.Noter)
 		if _, feedsMerge := annotationCapacity(annotator); feedsMerge && len(docs) > 1 {
 			return stream.Poison(fmt.Errorf("role %s gave %d documents as one record, which the merge would make one of: %s",
@@ -176,6 +180,7 @@ func (e *multiDocumentEmitter) Emit(ctx context.Context, o stream.Out) error {
 	return nil
 }
 
+// EmitBatch holds back the program's stderr lines, which are the only outputs that are emitted as a batch.
 func (e *multiDocumentEmitter) EmitBatch(_ context.Context, outs []stream.Out) error {
 	for _, o := range outs {
 		o.Body, o.Key, o.Header = bytes.Clone(o.Body), bytes.Clone(o.Key), maps.Clone(o.Header)
@@ -251,8 +256,8 @@ func (doc *documentMerger) emitAnnotated(ctx context.Context, o stream.Out, fiel
 		return doc.Emitter.Emit(ctx, o)
 	}
 	c := diffMembers(doc.fields.members, fields.members)
-	// The merge role never sees the fork's document. The hashes let it chain the annotations of consecutive roles, and
-	// recognize the original values.
+	// The merge role never sees the document as it was at the fork. With the body hashes, it checks that each role's input
+	// was the previous role's output. With the field hashes, it recognizes the values that the fields had originally.
 	c.baseBodyHash, c.newBodyHash, c.baseFieldHashes = hashBody(doc.original), hashBody(o.Body), hashFields(doc.fields.members, capacity)
 	return annotator.EmitNoted(ctx, o, c.encodeAnnotation(capacity))
 }

@@ -10,13 +10,15 @@ import (
 	"weir/stream"
 )
 
-// sendAloneAfterFailure is how many documents a program in mode line receives one at a time after a failure. A failed
-// group must be repeated entirely, which has to remain rare.
+// sendAloneAfterFailure is how many documents a program receives one at a time after a failure, if it responds to lines
+// in order (mode line). Documents are otherwise sent in groups, and a failed group must be repeated entirely, which has
+// to remain rare.
 const sendAloneAfterFailure = 10_000
 
-// slowLineThreshold is the time per document from which documents are sent one at a time. In mode line, weir checks
-// for surplus responses once the process has gone to sleep after a group. A program this slow may instead be asleep
-// waiting for a service. The limit does not apply if we can observe that the program blocks in a read of stdin.
+// slowLineThreshold is the time per document from which documents are sent one at a time. In mode line, weir checks that
+// a program has not printed more responses than a group had documents. It does so once the process is idle. A program
+// this slow may look idle while it waits for a service, so the check would come too early. The threshold does not apply
+// if weir can observe that the program blocks in a read of stdin.
 const slowLineThreshold = time.Millisecond
 
 // documentHandler is the handler of a long-running program whose records are JSON documents. The program responds to
@@ -27,7 +29,7 @@ const slowLineThreshold = time.Millisecond
 // group. Groups are therefore kept short, and are avoided after a failure.
 type documentHandler struct {
 	*processPool
-	document           *Document
+	document           *Document    // how the role treats documents
 	fallback           recordFunc   // handles records that are not exactly one document on one line
 	nanosPerLine       atomic.Int64 // time per document in the last group; 0 if unknown
 	sendAloneRemaining atomic.Int64 // how many more documents must be sent one at a time
@@ -35,6 +37,8 @@ type documentHandler struct {
 
 func newDocumentHandler(pool *processPool, cfg Config) *documentHandler {
 	return &documentHandler{processPool: pool, document: cfg.Document,
+		// The inner wrapper splits a record into documents, and takes their outputs from the output journal where it can. The
+		// outer one forwards Kafka messages without a value unchanged, if cfg.Tombstones is set.
 		fallback: withTombstoneBypass(cfg.Tombstones, withJournaledDocuments(cfg.Document, cfg.Role, pool.handleOne))}
 }
 

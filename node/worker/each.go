@@ -27,7 +27,7 @@ func (p *program) handle(ctx context.Context, r stream.Record, em stream.Emitter
 		return err
 	}
 	releaseSlot := func() { <-p.processSlots } // called before Emit, which may block, so that another process can run
-	// A sleep of zero length fails if the role has halted, which may have happened while we waited for a slot.
+	// stream.Sleep fails, even for a zero duration, if the role has halted. That may have happened during the wait above.
 	if err := stream.Sleep(ctx, 0); err != nil {
 		releaseSlot()
 		return err
@@ -80,7 +80,7 @@ func (p *program) runProcess(ctx context.Context, r *stream.Record, body []byte,
 	defer p.stderrTails.Put(tail)
 	tail.prepare(p.stderrLog, stderr.add)
 
-	// The lease is the process's permission to enlarge its pipe buffers.
+	// The enlargement of pipe buffers is limited across processes. The lease is the permission for this one.
 	out.lease = pipes.Take()
 	defer out.lease.Release()
 	in := &stdinWriter{body: body, omitNewline: r.IsFile(), lease: out.lease}
@@ -98,7 +98,9 @@ func (p *program) runProcess(ctx context.Context, r *stream.Record, body []byte,
 	if err := p.startWithWatchedStdin(cmd); err != nil {
 		return err
 	}
-	p.calls.addCalls(r, callsForBody(r, body), len(body) < len(r.Body)) // a run on a slice of the body repeats earlier calls
+	// Count each line, or the file, as one call in the role's statistics. A run on a slice of the body is part of a
+	// bisection, so its calls count as repeats.
+	p.calls.addCalls(r, callsForBody(r, body), len(body) < len(r.Body))
 	stop := cmd.startWatchdog(deadline, func() int64 { return in.bytesConsumed() + out.bytesRead.Load() + tail.bytesRead.Load() }, kill)
 	err := p.wait(ctx, cmd)
 	stop()
@@ -109,6 +111,7 @@ func (p *program) runProcess(ctx context.Context, r *stream.Record, body []byte,
 	if len(out.buf) > p.maxOutput && !p.allLinesFit(out.buf) {
 		return p.outputLimitError()
 	}
+	// If the process failed after it may have begun work, mark the error so that no other node runs the record again.
 	return cmd.markIfStarted(p.classifyExit(cmd.ProcessState, err, out, tail))
 }
 
@@ -117,8 +120,8 @@ func (p *program) runProcess(ctx context.Context, r *stream.Record, body []byte,
 func startWatchdog(timeout time.Duration, progress func() int64, onStall func()) (stop func()) {
 	var timer *time.Timer
 	lastProgress, idleTicks := int64(-1), 0 // -1 makes the first tick count as progress
-	// lockToken is held by whoever has taken its token. A tick never waits for it: a missing token means that the
-	// watchdog was stopped.
+	// lockToken is a mutex in the form of a channel: receiving its token locks it. stop takes the token and never returns
+	// it, so a tick that finds no token exits instead of waiting.
 	lockToken := make(chan struct{}, 1)
 	interval := max(timeout/ticksPerDeadline, time.Millisecond)
 	timer = time.AfterFunc(noTimeout, func() {

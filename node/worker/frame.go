@@ -23,11 +23,13 @@ import (
 // with JSON escapes.
 const frameOverheadBytes = 64 << 10
 
-// newFramePool returns the handler of mode frame, in which a long-running program reads requests and prints responses
-// as JSON Lines.
+// newFramePool returns the handler of `mode: frame`, in which a long-running program reads requests and prints responses
+// as JSON Lines. The mode is unrelated to framing, the splitting of text into records.
 func newFramePool(p *program) *processPool {
 	pool := newProcessPool(p)
-	pool.maxTaskRecords = WindowRecords / 4 // a task (a run of records for one process) takes a quarter of its read-ahead
+	// A task is a group of consecutive records that is sent to one process. WindowRecords is how many records a process may
+	// read ahead of its responses, and one task may take a quarter of that.
+	pool.maxTaskRecords = WindowRecords / 4
 	pool.newProtocol = func(proc *pooledProcess) processProtocol { return &frameProtocol{pooledProcess: proc} }
 	return pool
 }
@@ -36,7 +38,7 @@ func newFramePool(p *program) *processPool {
 type frameRequest struct {
 	ID      uint64 `json:"id"`
 	Attempt int    `json:"attempt"`
-	Last    *bool  `json:"last,omitempty"` // only with a Batch: whether this record is the last of its batch
+	Last    *bool  `json:"last,omitempty"` // only if the role passes records in batches: whether this record is the last of its batch
 	frameContent
 	Parts []framePart `json:"parts,omitempty"`
 }
@@ -215,7 +217,7 @@ func (p *frameProtocol) handleResponse(ctx context.Context, resp *frameResponse)
 	case resp.Error != nil:
 		err = resp.toError(p.pool.name)
 	case isFinal:
-		err = p.pool.emitStderr(ctx, &stderr, t.record(), t.results.To(t.next))
+		err = p.pool.emitStderr(ctx, &stderr, t.record(), t.results.To(t.next)) // To returns the emitter for the record's outputs.
 	}
 	if err != nil {
 		t.results.Nack(t.next, err)

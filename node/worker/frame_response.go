@@ -12,13 +12,13 @@ import (
 	"weir/internal/base/jsonl"
 )
 
-// frameResponse is one JSON line printed by a program in mode frame. It refers to a request by ID, and carries an
-// output, the completion of that record, or both. A response with neither is a heartbeat: the program is still working
-// on the record.
+// frameResponse is one JSON line printed by a program in `mode: frame`, in which weir and the program exchange records
+// as JSON lines. It refers to a request by ID, and carries an output, the completion of that record, or both. A response
+// with neither is a heartbeat: the program is still working on the record.
 type frameResponse struct {
 	ID     uint64            `json:"id"`
 	Body   *string           `json:"body"`
-	Body64 []byte            `json:"body64"`
+	Body64 []byte            `json:"body64"` // an alternative to Body for binary data, in base64
 	Key    *string           `json:"key"`    // key of the output; defaults to the record's
 	Header map[string]string `json:"header"` // headers of the output; default to the record's
 	Port   string            `json:"port"`
@@ -50,7 +50,8 @@ func parseSimpleResponse(text []byte) *frameResponse {
 			if resp.ID = id; err != nil || id == 0 {
 				return nil
 			}
-		// FixUnicode changes only a string with invalid UTF-8 or an unpaired surrogate, which the slow path must reject.
+		// FixUnicode changes a string only if it has invalid UTF-8 or an unpaired surrogate. Such a string is left to
+		// decodeFrameResponse, which rejects it.
 		case string(name) == "body" && resp.Body == nil && value[0] == '"' && bytes.Equal(jsonl.FixUnicode(value), value):
 			resp.Body = new(string(fieldpath.AppendUnquoted(make([]byte, 0, len(value)), value)))
 		case string(name) == "done" && !resp.Done && string(value) == "true":

@@ -11,9 +11,10 @@ import (
 	"weir/internal/base/jsonl"
 )
 
-// checkStrictJSON rejects a program's JSON response (mode frame) that encoding/json would silently alter. It detects
-// half of a surrogate pair, which would become U+FFFD, a duplicate key, and a key that matches one of ours only when
-// case is ignored. text must be one valid object in UTF-8 that has already been decoded into a frameResponse.
+// checkStrictJSON rejects a response that encoding/json would silently alter. It applies to a program in mode: frame,
+// which responds with JSON objects. It detects half of a surrogate pair, which would become U+FFFD, a duplicate key, and
+// a key that matches one of responseKeys only when case is ignored. text must be one valid object in UTF-8 that has
+// already been decoded into a frameResponse.
 func checkStrictJSON(text []byte) error {
 	seenKeys := [2]map[string]bool{{}, {}} // keys seen in the response itself, and in its nested header object
 	depth, isKey := 0, false

@@ -26,13 +26,13 @@ type HTTPConfig struct {
 	URL     string
 	Method  string // empty means POST
 	Header  map[string]string
-	Timeout time.Duration // how long no byte may be sent or received; 0 means DeadlineDefault
+	Timeout time.Duration // fails a request that transfers no bytes for this long; 0 means DeadlineDefault
 
 	// Dead lists the HTTP status codes that make a record a dead letter, and Retry those that request a later retry.
 	// Both override the usual meaning of a status.
 	Dead, Retry []int
 
-	Role       string    // used in errors about documents
+	Role       string    // the role's name, for error messages
 	Document   *Document // treats records as JSON objects; if nil, they are arbitrary text
 	Tombstones bool      // passes Kafka tombstones (messages without a value) through unchanged
 	// Batch, if not nil, puts the lines of several records into one request, whose response has one line for each.
@@ -40,8 +40,8 @@ type HTTPConfig struct {
 	Batch    *Batch
 	Remember *Remember // configures the response cache; nil disables it
 
-	// Attempts is the number of tries per record. On the last one, a failure that might be the endpoint's fault is
-	// attributed to the record. Zero means stream.AttemptsDefault.
+	// Attempts is the number of tries per record. Some failures may be the fault of either the endpoint or the record. On the
+	// last try, the record is blamed for them. Zero means stream.AttemptsDefault.
 	Attempts  int
 	Capacity  int // concurrent requests, on reused connections; 0 means stream.CapacityDefault
 	RecordMax int // size limit of a response in bytes; 0 means stream.RecordBytesMax
@@ -90,6 +90,8 @@ func HTTP(cfg HTTPConfig) (stream.Handler, error) {
 	if cfg.Batch != nil {
 		return h.newBatcher(), nil
 	}
+	// From the outside in: take the batch's records one by one, pass Kafka tombstones through, and, with cfg.Document, make
+	// one call for each JSON document that is not in the output journal yet.
 	h.Handler = stream.Each(withTombstoneBypass(cfg.Tombstones, withJournaledDocuments(cfg.Document, cfg.Role, h.handle)))
 	return h, nil
 }
@@ -99,7 +101,7 @@ type httpHandler struct {
 	stream.Handler
 	cfg       HTTPConfig
 	client    *endpoint.Client
-	limits    *program // holds only the names, limits and call counts; no process is run
+	limits    *program // the type that describes a worker process, reused here only for its names, limits and call counts
 	readsJSON bool     // the URL template or the endpoint parses records as JSON
 }
 
@@ -144,8 +146,9 @@ func (h *httpHandler) handle(ctx context.Context, r stream.Record, em stream.Emi
 	return cmp.Or(em.Emit(ctx, stream.Out{Body: text, Key: r.Key, Header: r.Header}), err)
 }
 
-// countRequest updates the call counts. The halves of a bisected block count as repetitions of its request. With
-// placeholders in the URL, each line is a call of its own.
+// countRequest updates the role's counts of calls made and calls repeated. The client may resend a failed block in halves
+// to find the line at fault, and those requests count as repeats. With placeholders in the URL, a request for part of a
+// block is no repeat, because each line is a call of its own.
 func (h *httpHandler) countRequest(req *endpoint.Request) {
 	// req.Part is the range of lines that the request covers, or "" for the entire record.
 	h.limits.calls.addCalls(req.Record, 1, req.Part != "" && !strings.Contains(h.cfg.URL, "{json:"))
@@ -172,8 +175,8 @@ func (h *httpHandler) post(ctx context.Context, req *endpoint.Request) ([]byte, 
 		h.countRequest(req)
 	}
 	if err != nil {
-		// A connection failure is not the record's fault. Unless the error already has a class, which gives it an exit
-		// code, retry it after a delay of the sender's choice.
+		// A connection failure is not the record's fault, so request a retry. The delay 0 lets the upstream sender choose one. An
+		// error that has an exit code, such as a configuration error, is already classified, and stays as it is.
 		if !connected && stream.ExitCode(err) == 0 {
 			err = stream.Retry(0, err)
 		}

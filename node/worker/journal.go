@@ -10,11 +10,13 @@ import (
 )
 
 // A slow role stores its outputs in an output journal, so that a record that is delivered again does not repeat
-// expensive calls. This file journals the calls for the documents or lines of one record individually (stream.Parts),
-// and stops making calls once the role has halted.
+// expensive calls. A record may hold many documents or lines, each of which needs a call. This file journals those calls
+// individually, through a stream.Parts, and stops making calls once the role has halted.
 
-// withJournaledDocuments is like withDocuments, for a handler that makes one call per document. In a multi-line record,
+// withJournaledDocuments returns a handler that invokes call once for each document in a record. In a multi-line record,
 // documents with a journal entry are served from the journal, and the outputs of the others are added to it.
+//
+// withDocuments does the splitting, as d configures it. If d is nil, records are plain text and are not split.
 func withJournaledDocuments(d *Document, role string, call recordFunc) recordFunc {
 	unjournaled := withDocuments(d, role, call)
 	if d == nil {
@@ -62,8 +64,8 @@ func emitJournaled(ctx context.Context, outs []stream.Out, em stream.Emitter) er
 	return (&lineResult{outs: outs}).emitTo(ctx, em)
 }
 
-// enqueueUnjournaled queues the lines of a record that have no journal entry. The other lines get their results
-// immediately.
+// enqueueUnjournaled queues the lines of a record that have no journal entry, to be sent to the program or endpoint in a
+// batch. The other lines get their results from the journal immediately.
 func (h *batchingHandler) enqueueUnjournaled(journal *stream.Parts, lines []*batchLine) {
 	h.queue.add(slices.DeleteFunc(slices.Clone(lines), func(l *batchLine) (found bool) {
 		l.journal = journal
@@ -80,7 +82,7 @@ func failHaltedLines(lines []*batchLine) []*batchLine {
 		err := l.checkHalted()
 		if err != nil {
 			l.lineResult = lineResult{err: err}
-			l.needsBisect = false
+			l.needsBisect = false // do not retry the line to find out which line made a batch fail
 			close(l.done)
 		}
 		return err != nil

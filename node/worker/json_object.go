@@ -48,8 +48,8 @@ func notJSONError(r *stream.Record, kind string) error {
 	return fmt.Errorf("role %s gave no JSON %s: %.80q%s", r.From, kind, r.Body, jsonl.ErrorHint(r.Body))
 }
 
-// parseMergeInput parses one input of a merge role, and returns the members of all JSON objects in it. Objects that
-// disagree on a member must be separate documents, which is an error.
+// parseMergeInput parses one input of a merge role, and returns the members of all JSON objects in it. If two objects
+// have different values for the same member, they are evidently separate documents in one record, and that is an error.
 func parseMergeInput(r *stream.Record) (jsonObject, error) {
 	var o jsonObject
 	if o.tryAddMembers(r.Body) {

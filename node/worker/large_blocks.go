@@ -7,8 +7,9 @@ import (
 	"weir/stream"
 )
 
-// A block of lines may be larger than any other record (see Config.BlockMax), so that a program is started less often.
-// This file has the output limits for such blocks, and splits their output into records of the normal size.
+// A role may accept large blocks, which exceed the usual size limit of a record, so that its program is started less
+// often. This file has the output limits for such blocks, and splits their output into records of the normal size.
+// Throughout, program.maxOutput is the size limit of one record plus its final newline.
 
 // normalBlockBytes is the size of the largest block that a tap produces for roles that do not take large blocks.
 const normalBlockBytes = 512 << 10
@@ -20,7 +21,7 @@ func (p *program) BlockMax() int { return p.maxBlockBytes }
 // maxPrintedBytes returns how much a process that was started for r, or for a chunk of r, may print before it is
 // killed. For a large block that is twice the block's size, the same ratio as for a normal block.
 func (p *program) maxPrintedBytes(r *stream.Record) int {
-	if p.maxBlockBytes == 0 || r.IsFile() || len(r.Body) <= normalBlockBytes { // maxOutput is the size limit of a record plus its final newline
+	if p.maxBlockBytes == 0 || r.IsFile() || len(r.Body) <= normalBlockBytes {
 		return p.maxOutput
 	}
 	return max(p.maxOutput, 2*len(r.Body))

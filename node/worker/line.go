@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	// firstResponseTimeout is how long the first response may take once the program has read the first line. sed -u
-	// needs milliseconds, and a user who forgot the -u should find out quickly.
+	// firstResponseTimeout is how long the first response may take once the program has read the first line. A program
+	// that flushes its output, such as sed -u, needs milliseconds. A user whose program buffers should find out quickly.
 	firstResponseTimeout = 2 * time.Second
 	// minSilenceTimeout is the shortest time that a program may stay silent after it has read all its lines. Its stdin
 	// is then closed, so that it prints any responses that it still has. That costs a new process, so the actual
@@ -50,8 +50,8 @@ func newLineHandler(p *program, cfg Config) *lineHandler {
 	h.lineMode = true
 	h.tombstones = cfg.Tombstones
 	h.silenceTimeoutNanos.Store(int64(minSilenceTimeout))
-	// A program that waits for a GPU sleeps just like one that forgot to flush. If the user has set a deadline or batches,
-	// the program is expected to be slow, so allow the full deadline.
+	// A program that waits for a GPU sleeps just like one that forgot to flush. If the user has configured a deadline or
+	// batching, the program is expected to be slow, so allow the full deadline.
 	if cfg.Deadline > 0 || cfg.Batch != nil {
 		h.firstResponseLimit = p.deadline
 	}
@@ -78,8 +78,11 @@ func (h *lineHandler) noResponseError() error {
 // lineProtocol implements processProtocol for one process in mode line.
 //
 // A response does not identify its line, so one missing or surplus response would shift all later ones to the wrong
-// records. Two rules prevent that. A process has only one task (a run of records) at a time. And no record of that task
-// is complete until there are exactly as many responses as lines.
+// records. Two rules prevent that:
+//
+//   - A process has only one task at a time. A task t is the adjacent records t.records[t.next:t.end].
+//   - No record of a task is complete until there are exactly as many responses as lines. To be sure that no surplus
+//     response follows, the reader waits until the process is asleep, in the kernel's sense.
 type lineProtocol struct {
 	*pooledProcess
 	handler    *lineHandler
@@ -102,7 +105,7 @@ type lineProtocol struct {
 	answeredAtBusyStart   int           // linesAnswered at busySince
 	hasKeyState           bool          // it has had a record with a key and may hold state, so silence never closes its stdin
 	fullySent             bool          // all lines of the task have been sent
-	answeredAtLastTimeout int           // linesAnswered at the last timeout
+	answeredAtLastTimeout int           // linesAnswered at the last call of onTimeout
 	silentFor             time.Duration // time without a response, summed over timeouts
 	hadUnreadInput        bool          // part of the first line was unread at the last timeout
 }
@@ -128,8 +131,8 @@ type recordStderr struct {
 }
 
 // writeTask writes the lines of a task. Until some process of the role has responded, the first line is sent alone as a
-// test: the program must respond to it exactly once while its stdin stays open. With a Batch there is no such test, and
-// the lines are preceded by a line with their count.
+// test: the program must respond to it exactly once while its stdin stays open. If the role has the key "batch", there
+// is no such test, and the lines are preceded by a line with their count.
 func (p *lineProtocol) writeTask(ctx context.Context, w io.Writer, t task) bool {
 	text := p.requestBuf[:0]
 	if p.handler.batched {
@@ -217,8 +220,8 @@ func (p *lineProtocol) readResponses(ctx context.Context, r *pipereader.Reader) 
 		if index == t.end-1 {
 			p.stderrTail.readPending()
 		}
-		// Emitting before the task is complete is safe. The batch holds back a record's first output until the record
-		// is done, and discards it on a nack.
+		// Emitting before the task is complete is safe. t.results, a stream.Batch, holds back a record's first output until
+		// the record is done, and discards it on a nack.
 		out := stream.Out{Body: p.responseBuf[:len(p.responseBuf)-1], Key: rec.Key, Header: rec.Header}
 		var err error
 		if len(p.responseBuf) > p.handler.maxOutput || mayHoldSeveralDocuments(out.Body) {
@@ -271,7 +274,8 @@ func (p *lineProtocol) readLine(br *bufio.Reader, r *pipereader.Reader, limit in
 				return true
 			}
 			err := p.surplusError()
-			if !p.handler.hasResponded.Load() && p.recordsDone == 0 { // among several lines, a bad one may be the cause
+			// If this is the program's first record, its configuration must be wrong. Otherwise one bad line may be the cause.
+			if !p.handler.hasResponded.Load() && p.recordsDone == 0 {
 				err = &stream.ConfigError{Err: err}
 			}
 			p.kill(err)
@@ -372,6 +376,7 @@ func (p *lineProtocol) onTimeout() error {
 		p.hadUnreadInput && !unread:
 		p.hadUnreadInput = unread
 	case unread:
+		// unusableOnNode marks an error that stops the run, unless the program works on another node.
 		return unusableOnNode(fmt.Errorf("%s has not read a line for %v: raise deadline if it is "+
 			"slow to start", p.handler.name, p.handler.deadline))
 	case waiting > 1: // one line of the first batch may be the cause

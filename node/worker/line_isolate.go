@@ -10,7 +10,8 @@ import (
 
 // Handle implements stream.Handler for mode line. It returns when every record has a response or was nacked.
 func (h *lineHandler) Handle(ctx context.Context, b *stream.Batch) error {
-	h.beingProbed.Store(b.Probe()) // Probe is true while senders consider this node unhealthy
+	h.beingProbed.Store(b.Probe()) // Probe is true if the batch only tests whether this node, which senders consider unhealthy, has recovered.
+	// This forwards broker messages without a value (tombstones) directly, and passes the other records to handle.
 	return h.handleWithTombstones(ctx, b.Records, b)
 }
 
@@ -31,6 +32,7 @@ func (h *lineHandler) handle(ctx context.Context, records []stream.Record, b res
 // handleLineByLine first tries the entire block. If that fails permanently, it sends the lines to the program one at a
 // time, emits the responses to the good ones, and sends the bad ones to port dead as dead letters.
 func (h *lineHandler) handleLineByLine(ctx context.Context, r *stream.Record, em stream.Emitter) error {
+	// A responseCollector runs records through the program, and buffers its responses and its stderr instead of emitting them.
 	block := responseCollector{stderrCollector: h.newStderrCollector()}
 	if err := block.collect(ctx, h.processPool, *r); !h.isPermanentFailure(ctx, err, r.Attempt) {
 		if err == nil {
@@ -41,9 +43,11 @@ func (h *lineHandler) handleLineByLine(ctx context.Context, r *stream.Record, em
 		}
 		return h.emitStderr(ctx, &block.stderr, r, em)
 	}
-	// The block's results are dropped, so count its calls as repeated in the role's statistics.
+	// The block's results are dropped. Calls counts the lines that the program has processed for r, and Discard reports
+	// them as repeated work in the role's statistics.
 	r.Calls.Discard()
-	// Only the bisector's joining of outputs and dead letters is used here, not its search.
+	// A bisector normally finds bad lines by halving a block. Here it only joins the responses into records, and emits the
+	// dead letters.
 	joiner := bisector{prog: h.program, record: r, em: em, stdout: new(stdoutBuffer)}
 	responses := responseCollector{stderrCollector: h.newStderrCollector()}
 	// n is the line number for dead letters. It starts above 1 if r is a chunk of a larger block.

@@ -16,7 +16,7 @@ const (
 	maxReadPause = 8 * time.Millisecond
 )
 
-// taskProgress describes how far a process is with its task, the run of lines that it was last sent.
+// taskProgress describes how far a program is with its task, the group of lines that was last written to its stdin.
 type taskProgress struct {
 	startedAt       time.Time
 	done, remaining int // lines

@@ -10,10 +10,11 @@ import (
 	"weir/internal/base/platform"
 )
 
-// This file detects surplus responses in mode line, where a program must respond to each line with one line, and
-// responses are matched to lines only by their order. A program that has printed two lines for one input appears to be
-// done while it is still working on its last line, and all later responses would be attributed to the wrong lines. A
-// task (a run of records) therefore completes only when its process has nothing more to print.
+// This file detects surplus responses from a program in `mode: line`. Such a program must respond to each line with one
+// line, and responses are matched to lines only by their order. A program that has printed two lines for one input
+// appears to be done while it is still working on its last line, and all later responses would be attributed to the
+// wrong lines. A task, the group of records that a process is given at one time, therefore completes only when the
+// process has nothing more to print.
 
 const (
 	// surplusWaitTimeout is how long we watch for a second line after a role's first response. A prompt or a duplicate
@@ -22,7 +23,7 @@ const (
 	// surplusPollInterval is how often we check during that time whether the process is waiting for its next line.
 	surplusPollInterval = 2 * time.Millisecond
 	// idleWaitTimeout is how long we wait after the last response for the process to sleep. A runnable process gets a
-	// CPU sooner than that, even on a busy machine.
+	// CPU sooner than that, even on a busy machine. It is the default for the handler's idleTimeout.
 	idleWaitTimeout = 100 * time.Millisecond
 	// stdinReadWaitFactor multiplies idleWaitTimeout when we wait for the process to read stdin again, because its last
 	// line may be waiting for a service.
@@ -45,6 +46,7 @@ func (p *lineProtocol) hasNoSurplus(br *bufio.Reader, r *pipereader.Reader) bool
 	if p.handler.blocksOnStdin.Load() && !pollUntil(stdinReadWaitFactor*p.handler.idleTimeout, isDone) {
 		p.handler.blocksOnStdin.Store(false)
 	}
+	// Wait for the process to sleep. If it does not do so in time, do not wait for that again.
 	if !p.neverSleeps {
 		p.neverSleeps = !pollUntil(p.handler.idleTimeout, func() bool { return platform.IsSleeping(pid) })
 	}

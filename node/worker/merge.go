@@ -26,7 +26,7 @@ type MergeConfig struct {
 	Tombstones bool // if one part is a Kafka tombstone (a message without a value), it is the result
 }
 
-// forkInfo is implemented by the emitters of a stream.Batch, and describes the block that the fork sent.
+// forkInfo describes the block that the fork sent. The emitter that package stream passes to a handler implements it.
 type forkInfo interface {
 	// ForkLines returns how many lines the fork sent, and how many of them were not blank. Both are 0 if unknown.
 	ForkLines() (lines, nonBlank int)
@@ -37,12 +37,14 @@ type forkInfo interface {
 // Merge returns a handler that combines the Parts of each record as cfg specifies. Parts that cannot be combined fail
 // the record with a stream.Poison that names the role they came from.
 func Merge(cfg MergeConfig) stream.Handler {
+	// stream.Each calls the function for each record of a batch. withTombstoneBypass implements cfg.Tombstones.
 	return stream.Each(withTombstoneBypass(cfg.Tombstones, func(ctx context.Context, r stream.Record, e stream.Emitter) error {
 		if cfg.mergesJSON() && allBlank(r.Parts) {
 			return nil
 		}
-		// A stream.Noter reads and writes annotations: record metadata in which the roles of a branch describe which
-		// fields they have changed.
+		// An annotation is metadata that a role in a branch attaches to its output, to tell the merge which fields it has
+		// changed. stream.Noter, which calls it a note, reads the annotations of the parts. Its EmitNoted emits an output with a
+		// new annotation, for the outer merge of a nested fork.
 		annotator, _ := e.(stream.Noter)
 		out, annotation, err := cfg.merge(r.Parts, annotator)
 		switch {
@@ -65,12 +67,12 @@ func allBlank(parts []stream.Record) bool {
 }
 
 // merge combines the parts. The output has the headers of all parts and the first key. annotation, if not nil,
-// describes the changed fields for an enclosing merge (see changeSet). annotator may be nil.
+// describes the changed fields for an enclosing merge. annotator may be nil.
 func (cfg MergeConfig) merge(parts []stream.Record, annotator stream.Noter) (out stream.Out, annotation []byte, err error) {
 	combine := cfg.joinTexts
 	switch {
 	case cfg.Object:
-		combine = func(lines []stream.Record) ([]byte, error) { // a block is not a document, so it has no annotations
+		combine = func(lines []stream.Record) ([]byte, error) { // single lines of a block have no annotations
 			body, _, err := cfg.mergeObjects(lines, nil)
 			return body, err
 		}
@@ -127,7 +129,7 @@ func (cfg MergeConfig) mergeObjects(parts []stream.Record, annotator stream.Note
 		return nil, nil, err
 	}
 	capacity, feedsMerge := annotationCapacity(annotator)
-	if !feedsMerge || !om.annotated {
+	if !feedsMerge || !om.annotated { // annotated means that some part has an annotation
 		merged, err := om.merge(nil, cfg.Conflict)
 		return merged.encode(), nil, err
 	}
@@ -137,8 +139,8 @@ func (cfg MergeConfig) mergeObjects(parts []stream.Record, annotator stream.Note
 	return body, changes.encodeAnnotation(capacity), err
 }
 
-// annotationCapacity returns the space available for an annotation, and whether a downstream merge awaits one.
-// annotator may be nil.
+// annotationCapacity returns how many bytes the annotation of an output may have, and whether there is a merge downstream
+// that would receive it. annotator may be nil.
 func annotationCapacity(annotator stream.Noter) (bytes int, feedsMerge bool) {
 	if annotator == nil {
 		return 0, false

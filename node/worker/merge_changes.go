@@ -2,7 +2,11 @@ package worker
 
 // This file tracks what each branch of a fork has changed in a JSON document. A merge does not receive the original
 // document, so it needs this information to distinguish a changed field from one that was merely passed through. The
-// code is pure. DESIGN.md has the merge rules.
+// code performs no I/O. DESIGN.md has the merge rules.
+//
+// A role reports its changes in an annotation: a few bytes that are attached to the record and invisible to programs.
+// Annotations are stored as extra elements of the record's sequence path, which travels to the merge anyway. Each
+// element holds 7 bytes, and all roles of a branch share a limited total. A jsonMember is one field of a document.
 
 import (
 	"bytes"
@@ -18,11 +22,8 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// changeSet describes how a base document was turned into a new one. The new document has the base's fields at the same
-// indexes, and possibly more after them.
-//
-// A changeSet travels to the merge as an annotation: a few bytes that are attached to the record and invisible to
-// programs (see stream.Noter).
+// changeSet describes how a role turned its input, the base document, into a new one. The new document has the base's
+// fields at the same indexes, and possibly more after them. An annotation is an encoded changeSet.
 type changeSet struct {
 	baseBodyHash, newBodyHash uint64       // hashes of the base body and the new body; 0 if unknown
 	baseFields                int          // number of fields in the base document
@@ -37,7 +38,7 @@ type changeSet struct {
 type indexRange struct{ from, to int }
 
 // hashBody returns a hash that is never 0. It has only 48 bits, so that the annotation of a role that only adds fields
-// fits into two elements of the record's sequence path, where annotations are stored.
+// fits into two elements of the sequence path.
 func hashBody(body []byte) uint64 { return xxh3.Hash(body)>>16 | 1 }
 
 // diffMembers compares two documents. after must start with the fields of before, in the same order.
@@ -57,8 +58,9 @@ func diffMembers(before, after []jsonMember) changeSet {
 	return c
 }
 
-// hashFields returns the value for changeSet.baseFieldHashes, given the bytes available for the annotation. It returns
-// nil for a document with too many fields, and for any annotation but a record's first, which alone has the full capacity.
+// hashFields returns the value for changeSet.baseFieldHashes. capacity is the number of bytes that are left for
+// annotations. The result is nil if the document has too many fields, or if an earlier annotation has used some of the
+// capacity, so only a record's first annotation has field hashes.
 func hashFields(document []jsonMember, capacity int) (hashes []uint32) {
 	if capacity < maxAnnotationBytes || len(document) > maxHashedFields {
 		return nil
@@ -109,8 +111,8 @@ func (c *changeSet) overwrittenMask(n int) []bool {
 const (
 	flagAlwaysSet = 1 << iota
 	flagHasRanges
-	// minAnnotationBytes is the space that an annotation leaves free, so that a later one can at least record that it
-	// did not fit. It is the size of one element of a sequence path.
+	// minAnnotationBytes is the size of the smallest annotation, one element of a sequence path. Each annotation leaves
+	// that much space free, so that a later one can at least record that it did not fit.
 	minAnnotationBytes = 7
 	// maxAnnotationBytes is the space that package stream allows for all annotations of a record. maxHashedFields is
 	// how many field hashes one annotation may hold, which take less than half of that space.
@@ -204,9 +206,10 @@ func decodeChangeSet(annotation []byte) (c changeSet) {
 	return c
 }
 
-// changeHistory decodes the annotations of one input of a merge, and combines consecutive ones into segments. A new
-// segment starts wherever a role changed the document without leaving an annotation. The last segment ends at body. If
-// there are no annotations, the only segment says that body is unchanged.
+// changeHistory decodes the annotations of a record that has reached a merge with the given body. It combines
+// consecutive change sets into segments, as long as each starts from the document that the previous one produced. A new
+// segment therefore starts wherever a role changed the document without leaving an annotation. The last segment ends at
+// body. If there are no annotations, the only segment says that body is unchanged.
 func changeHistory(annotations [][]byte, body []byte) (segments []changeSet) {
 	add := func(c changeSet) {
 		if n := len(segments); n > 0 && c.baseBodyHash != 0 && segments[n-1].newBodyHash == c.baseBodyHash {

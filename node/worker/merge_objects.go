@@ -19,6 +19,13 @@ func decodeValue(text string) (value any) {
 }
 
 // mergeBranch is the JSON object that one branch of a fork delivers to a merge, with what is known about its changes.
+//
+// A role that adds its response to the document (output: merge) describes its changes in an annotation, a few bytes of
+// metadata that travel with the record. A role that replaces the document (output: replace) attaches none.
+//
+// A changeSet sums up the annotations of consecutive roles. Its base is the document that the first of them received.
+// It holds the hash of the base (baseBodyHash, 0 if unknown), the number of fields in it (baseFields), which of those
+// were overwritten, and hashes of their old values. Added fields follow those of the base.
 type mergeBranch struct {
 	jsonObject
 	changeSet      // the changes since the last role that left no annotation
@@ -31,19 +38,18 @@ type mergeBranch struct {
 // changed or added.
 //
 // The difficulty is that the merge does not receive the document that the fork sent. When two branches have different
-// values for a field, it must infer which of them is the original. The evidence is annotations, a kind of record
-// metadata. A role that adds its response to the document (output: merge) attaches one that describes its changes (see
-// changeSet). A role that replaces the document (output: replace) attaches none. If the evidence is insufficient, the
-// merge fails instead of guessing. DESIGN.md has the rules.
+// values for a field, it must infer from the annotations which of them is the original. If that evidence is
+// insufficient, the merge fails instead of guessing. DESIGN.md has the rules.
 type objectMerge struct {
 	branches     []mergeBranch
 	annotated    bool      // some part has an annotation
-	forkDocument changeSet // holds only the hashes that are certain to be those of the fork's document
-	anyBranch    changeSet // holds the old values from all annotations; a replacing role may have produced them
+	forkDocument changeSet // only hashes that certainly describe the document that the fork sent
+	anyBranch    changeSet // old values from all annotations; weaker evidence, since they may stem from a role with output: replace
 }
 
-// newObjectMerge parses the parts, and their annotations if annotator is not nil. If no part has an annotation, no role
-// has merged a response into the document, and every field of every part counts as a change.
+// newObjectMerge parses the parts, and their annotations if annotator is not nil. Package stream calls annotations notes.
+// If no part has an annotation, no role has merged a response into the document, and every field of every part counts as
+// a change.
 func newObjectMerge(parts []stream.Record, annotator stream.Noter) (*objectMerge, error) {
 	om := &objectMerge{branches: make([]mergeBranch, len(parts))}
 	annotations, followsFork := make([][][]byte, len(parts)), make([]bool, len(parts))
@@ -186,7 +192,8 @@ func (om *objectMerge) changedValues(all []fieldValue) ([]fieldValue, error) {
 		return changed, nil
 	}
 	last := len(all) - 1
-	for last > 0 && all[last].isUnchanged() { // a different encoding of the value counts as a change if there is no other
+	// All values equal the original. Prefer one that a branch may have rewritten, since its JSON text may differ.
+	for last > 0 && all[last].isUnchanged() {
 		last--
 	}
 	return all[last : last+1], nil

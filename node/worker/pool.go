@@ -23,8 +23,8 @@ const (
 	// DeadlineDefault is how long a long-running program may stay silent about its oldest unanswered record.
 	DeadlineDefault = 30 * time.Second
 	// minBackoff and maxBackoff bound the delay before a program that exited by itself is restarted. The delay doubles
-	// each time, and is reset after a process has run for healthyUptime. While no process of the role has responded,
-	// restarts stop once the delay exceeds firstResponseTimeout: after six starts, or two to three seconds.
+	// each time, and is reset after a process has run for healthyUptime. If no process of the role has ever responded, the
+	// pool gives up once the delay exceeds firstResponseTimeout, which takes six starts, or two to three seconds.
 	minBackoff    = 100 * time.Millisecond
 	maxBackoff    = 30 * time.Second
 	healthyUptime = 60 * time.Second
@@ -55,12 +55,12 @@ type processPool struct {
 	procs            int
 	maxTaskRecords   int  // 0 means no limit
 	lineMode         bool // mode line, in which a process has only one task at a time
-	batched          bool // the protocol marks where each batch ends
+	batched          bool // the role sends lines in batches, so the protocol marks where each batch ends
 	newProtocol      func(*pooledProcess) processProtocol
 	hasResponded     atomic.Bool // some process has responded, which proves that the program works
-	hadCountMismatch atomic.Bool // in mode line, the program once skipped a response or printed a surplus one
-	// blocksOnStdin is set if a program in mode line was seen to wait in a read of stdin between tasks. Any other wait
-	// then means that it is still working on a line.
+	hadCountMismatch atomic.Bool // in mode line, the program once printed more or fewer lines than it was given
+	// blocksOnStdin is set if a program in mode line was seen to block in a read of stdin between tasks. If such a program
+	// is blocked on anything else, it is therefore still working on a line.
 	blocksOnStdin   atomic.Bool
 	sharedTasks     chan task   // unbuffered; any process receives from it when it has capacity
 	perProcessTasks []chan task // unbuffered; for each process, the tasks with the keys that it owns
@@ -75,7 +75,8 @@ type processPool struct {
 	// respondedProcesses counts the processes that have responded, and thus have read the role's files, such as its
 	// script. The response cache checks those files for edits whenever the count grows.
 	respondedProcesses atomic.Uint64
-	// filesVersion is incremented after such an edit. A process that was created earlier gets no more lines.
+	// filesVersion is incremented when the response cache finds that those files were edited. A process that was created
+	// earlier gets no more lines.
 	filesVersion atomic.Uint64
 }
 
@@ -101,7 +102,7 @@ type processProtocol interface {
 	checkCleanExit() error
 }
 
-// task is a run of records that one process must respond to: records[next:end].
+// task is a range of records, records[next:end], that one process must respond to.
 type task struct {
 	results resultBatch // indexed like records
 	records []stream.Record
@@ -128,7 +129,7 @@ func (t *task) nack(err error) {
 
 // resultBatch receives the outputs and errors of records by index. It is the subset of stream.Batch that a task needs.
 type resultBatch interface {
-	To(i int) stream.Emitter
+	To(i int) stream.Emitter // returns the emitter for the outputs of record i
 	Nack(i int, err error)
 }
 
@@ -138,7 +139,8 @@ func (pool *processPool) Handle(ctx context.Context, b *stream.Batch) error {
 	return pool.handle(ctx, b.Records, b)
 }
 
-// TakesGroups reports whether a process can work on other records while one is waiting for its response.
+// TakesGroups reports whether the pool may be given several records at a time, because a process can work on the others
+// while one is waiting for its response.
 func (pool *processPool) TakesGroups() bool { return !pool.lineMode }
 
 // submit splits records into tasks within the in-flight limits, sends them to queue, and waits until all have a
@@ -279,9 +281,9 @@ func (pool *processPool) Waits() string {
 	return *pool.lastExitReason.Load()
 }
 
-// rejectTasks nacks next and all later tasks with err, a fatal error, and returns nil when ctx is done. Such a nack
-// stops the pipeline once its Handle call returns, unless other nodes can do the work. In that case senders probe this
-// node, and rejectTasks returns the first probe so that it can be tried on a new process.
+// rejectTasks nacks next and all later tasks with the fatal error err, until ctx is done, and then returns nil. Such a
+// nack normally stops the pipeline. If other nodes can do the work, however, the senders only mark this node as
+// unhealthy and probe it. rejectTasks then returns the first probe, so that it can be tried on a new process.
 func (pool *processPool) rejectTasks(ctx context.Context, ownTasks <-chan task, next *task, err error) (probe *task) {
 	for {
 		next.nack(err)
@@ -299,14 +301,15 @@ func (pool *processPool) rejectTasks(ctx context.Context, ownTasks <-chan task, 
 	}
 }
 
-// A record in a program's pipe cannot be recalled. If a role runs on several nodes, the inlet therefore accepts more
-// records only while the handler is waiting for input, which the Hungry methods report.
+// Once a record is in a program's pipe, its sender cannot take it back for an idle node. If a role runs on several
+// nodes, the inlet therefore accepts more records only while the handler is waiting for input. The Hungry methods report
+// that.
 
 // Hungry reports whether the handler is waiting for input: another process could start immediately.
 func (p *program) Hungry() bool { return len(p.processSlots) < cap(p.processSlots) }
 
-// Hungry reports whether the pool is waiting for input: some process has read all of its own, or none is running. A
-// busy program that handles one record at a time leaves the next one unread.
+// Hungry reports whether the pool is waiting for input: the stdin pipe of some process is empty, or no process is
+// running. A busy program that handles one record at a time leaves the next one in its pipe.
 func (pool *processPool) Hungry() bool {
 	running := false
 	for stdin := range pool.stdinPipes.Range {

@@ -10,7 +10,8 @@ import (
 // This file routes records to the processes of a processPool. A long-running program may keep state for each key, so
 // all records of a key go to the same process. Records without a key go to any process that has capacity.
 
-// queueFor returns the task queue for a record: the shared queue, or the queue of the process that owns its key.
+// queueFor returns the queue for a record: that of the process that owns its key, or, if it has no key, the queue that
+// all processes read. A task in a queue is a sequence of records for one process to handle.
 func (pool *processPool) queueFor(r *stream.Record) chan task {
 	if r.KeySlot == 0 { // the record has no key
 		return pool.sharedTasks
@@ -19,7 +20,7 @@ func (pool *processPool) queueFor(r *stream.Record) chan task {
 }
 
 // handle groups the records by queue and submits the groups concurrently. It returns when every record has a response
-// or was nacked.
+// or was nacked. b receives the outputs and errors of the records, by their index.
 func (pool *processPool) handle(ctx context.Context, records []stream.Record, b resultBatch) error {
 	first := pool.queueFor(&records[0])
 	sameQueueCount := 1

@@ -18,9 +18,10 @@ import (
 	"weir/stream"
 )
 
-// pooledProcess is one process of a long-running program in a processPool. It receives tasks, which are runs of
-// records, and limits how many bytes of them may await a response. The program responds to lines in order (mode line),
-// or to requests by ID (mode frame). A timer kills the process if it stops responding.
+// pooledProcess is one process of a long-running program in a processPool. It receives tasks. A task t is a sequence of
+// adjacent records of one batch, t.records[t.next:t.end], and t.cost is how many bytes it counts against the limit on
+// input that awaits a response. The program responds to lines in order (mode line), or to requests by ID (mode frame). A
+// timer kills the process if it stops responding.
 //
 // Two goroutines of os/exec drive it. One takes tasks and writes them to stdin (writeLoop). The other reads the
 // responses and emits them (the protocol's readResponses). With a single goroutine both pipes could fill up, and we
@@ -33,7 +34,7 @@ type pooledProcess struct {
 	kill       context.CancelCauseFunc
 	cmd        *process
 	stderrTail *stderrTail
-	isLastTry  bool          // if it exits before the role's first response, it is not restarted
+	isLastTry  bool          // the pool gives up on the program if this process exits before any process has responded
 	wakeWriter chan struct{} // capacity 1; signals that a response has arrived, or that stdin must be closed
 	readerDone chan struct{} // closed when readResponses returns
 	hasStderr  atomic.Bool   // pendingStderr is not empty
@@ -99,6 +100,7 @@ func (p *pooledProcess) run(ctx context.Context, first task) error {
 	})
 	cmd.Stderr = p.stderrTail
 	p.stderrTail.prepare(p.pool.stderrLog, p.addStderrLine)
+	// If records have only one attempt, stdin is watched, so that we can tell afterwards whether the program read anything.
 	if err := p.pool.startWithWatchedStdin(cmd); err != nil {
 		p.nackInFlight(err)
 		return err
@@ -324,14 +326,15 @@ func (t *task) isSingleBlamableRecord() bool {
 	return t.end == t.next+1 && (r.Attempt > 1 || !bytes.Contains(r.Body, newline))
 }
 
-// nackInFlight nacks all unanswered records. If they have failed before or will be bisected, the exit counts as
-// progress, so that the next process starts without a backoff.
+// nackInFlight nacks all unanswered records. The exit counts as progress, so that the next process starts without a
+// backoff, if the records are the likely cause: if they have failed before, or if the program takes lines in batches
+// (pool.batched), which are bisected after a failure.
 func (p *pooledProcess) nackInFlight(err error) {
 	p.mu.Lock()
 	unanswered := p.inFlight
 	p.inFlight = nil
 	if line, ok := p.protocol.(*lineProtocol); ok && len(unanswered) > 0 {
-		line.countUnfinishedTask(&unanswered[0])
+		line.countUnfinishedTask(&unanswered[0]) // adds the lines that the process had started to the role's call statistics
 	}
 	p.madeProgress = p.madeProgress || len(unanswered) > 0 && (unanswered[0].record().Attempt > 1 || p.pool.batched)
 	p.mu.Unlock()

@@ -23,15 +23,18 @@ func belongsToJob(r stream.Record) bool { return r.Header[headerJob] != "" }
 // so that they can be killed with it.
 type process struct {
 	*exec.Cmd
-	tree               platform.ProcessTree
-	killDescendants    bool // kill all descendants at its exit, even if it succeeds
-	started            atomic.Bool
-	watchedStdin       *watchedPipe // detects whether the process read any input; nil unless records have only one attempt
-	mayHaveStartedWork bool         // it may have begun a record that has only one attempt, which no node may then rerun
+	tree            platform.ProcessTree
+	killDescendants bool // kill all descendants at its exit, even if it succeeds
+	started         atomic.Bool
+	// watchedStdin detects whether the process has read any input. It is nil unless the role allows only one attempt per
+	// record. Such a record may go to another node only if the program has certainly not begun it.
+	watchedStdin *watchedPipe
+	// mayHaveStartedWork means that the process may have begun such a record, which no node may then rerun.
+	mayHaveStartedWork bool
 }
 
 // newProcess returns an unstarted process of the program. When ctx is done, the process and its descendants receive
-// SIGTERM. wait kills any that outlive p.grace.
+// SIGTERM. wait kills any that outlive p.gracePeriod.
 func (p *program) newProcess(ctx context.Context) *process {
 	cmd := &process{Cmd: exec.CommandContext(ctx, p.path)}
 	cmd.Args = p.argv

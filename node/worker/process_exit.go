@@ -43,7 +43,7 @@ func (e *ExitError) Error() string {
 	switch {
 	case e.Code < 0:
 		status = "killed by " + unix.SignalName(e.Signal)
-		if e.Signal == syscall.SIGKILL { // we did not send it, or there would be a more specific error
+		if e.Signal == syscall.SIGKILL { // had weir sent it, as for a deadline, the caller would report that error instead
 			status += ", perhaps for want of memory"
 		}
 	case e.Code == exitNotFound:
@@ -58,7 +58,8 @@ func (e *ExitError) Error() string {
 }
 
 // classifyExit translates the exit of a process that ran for one record into that record's result. nil acks the record,
-// a stream.Poison makes it a dead letter immediately, and most other errors count as a failed attempt.
+// a stream.Poison makes it a dead letter immediately, and most other errors count as a failed attempt. waitErr is the
+// result of exec.Cmd.Wait.
 func (p *program) classifyExit(ps *os.ProcessState, waitErr error, out *stdoutBuffer, tail *stderrTail) error {
 	if out.overflowed {
 		return p.outputLimitError()
@@ -77,7 +78,7 @@ func (p *program) classifyExit(ps *os.ProcessState, waitErr error, out *stdoutBu
 	return p.pipeError(waitErr)
 }
 
-// pipeError returns the error of a wait if it came from reading or writing a pipe, and nil otherwise.
+// pipeError takes the result of exec.Cmd.Wait, and returns an error only if reading or writing one of the pipes failed.
 func (p *program) pipeError(err error) error {
 	if _, exit := errors.AsType[*exec.ExitError](err); err == nil || exit || errors.Is(err, exec.ErrWaitDelay) {
 		return nil

@@ -33,9 +33,9 @@ const (
 	logLineOverheadBytes = 100
 )
 
-// stderrTail reads the stderr of a process. It logs each line, passes it to a callback that can forward it to port err,
-// and retains the last bytes for the error message in case the process fails. It is reused for one process after
-// another.
+// stderrTail reads the stderr of a process. It logs each line, and passes it to a callback that can forward it to the
+// role's output port named "err". It also retains the last bytes, for the error message in case the process fails. It
+// is reused for one process after another.
 type stderrTail struct {
 	buf       []byte // the most recent bytes, at most tailBufferBytes
 	lineStart int    // offset in buf of the unfinished line

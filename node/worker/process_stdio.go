@@ -25,15 +25,15 @@ type stdinWriter struct {
 }
 
 // maxWriteBytes is how much of a body is written in one call. Each write that the pipe accepts counts as progress. Most
-// blocks need one or two.
+// blocks need one or two writes.
 const maxWriteBytes = 256 << 10
 
 // WriteTo is called by os/exec, and writes the body without an intermediate copy.
 func (in *stdinWriter) WriteTo(w io.Writer) (int64, error) {
-	large := len(in.body) > pipes.Size
+	large := len(in.body) > pipes.Size // pipes.Size is the capacity to which a pipe is usually enlarged.
 	if large {
-		// Enlarge the pipe only to the size of a normal block. Once stdin is closed, the watchdog cannot see the program
-		// read what is still in the pipe, so that remainder must not take too long.
+		// Enlarge the pipe only to normalBlockBytes, the largest block that most roles get. Once stdin is closed, the
+		// watchdog cannot see the program read what is still in the pipe, so that remainder must not take too long.
 		in.lease.Grow(w, normalBlockBytes)
 	} else {
 		in.lease.Grow(w, pipes.Size)
@@ -105,7 +105,7 @@ func (f stdoutFunc) Write([]byte) (int, error) { return 0, errors.ErrUnsupported
 
 // stdoutBuffer collects a program's standard output up to a limit. It is reused for one process after another.
 type stdoutBuffer struct {
-	lease      *pipes.Lease // lets the current process's pipes be enlarged
+	lease      *pipes.Lease // permission to enlarge the buffers of the current process's pipes
 	buf        []byte
 	limit      int    // maximum length of buf, in bytes
 	onOverflow func() // kills the program when it exceeds limit

@@ -12,15 +12,16 @@ import (
 
 // recordGroup collects records of a stream.Batch that are sent to a program or an endpoint together, which is cheaper
 // than a call for each. Every record in it is a single line, and also a single JSON document if the role takes
-// documents. It implements resultBatch, and maps the results back to the parent batch.
+// documents. The group is also the resultBatch that receives each record's outputs and error by index, and it maps those
+// back to the parent batch.
 type recordGroup struct {
 	parent   *stream.Batch
-	document *Document // nil if records are arbitrary text
+	document *Document // how the role treats JSON documents; nil if records are arbitrary text
 	role     string
 
 	records []stream.Record   // in the form in which the program receives them
 	results []groupResult     // parallel to records
-	docs    []*documentMerger // parallel to records; empty if document is nil
+	docs    []*documentMerger // each merges the responses into its document; parallel to records, or empty if document is nil
 }
 
 // groupResult receives the outputs and the error of one record in a group.
@@ -88,6 +89,7 @@ func (g *recordGroup) flush(ctx context.Context, handle func(context.Context, []
 	g.records, g.docs, g.results = g.records[:0], g.docs[:0], g.results[:0]
 }
 
+// To returns the emitter for the outputs of record i of the group.
 func (g *recordGroup) To(i int) stream.Emitter { return g.results[i].emitter }
 
 func (g *recordGroup) Nack(i int, err error) { g.results[i].err = err }

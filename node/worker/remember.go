@@ -29,9 +29,10 @@ type Remember struct {
 	Decide func() responsecache.Decider
 }
 
-// storeWaitDivisor limits how long a call keeps its slot while its response is being stored: the call's duration
-// divided by this. A slow call thus counts as in flight until its response is stored, and a crash repeats no more calls
-// than the role has slots. A fast call does not wait, because that would cost more than it saves.
+// storeWaitDivisor limits how long a finished call still occupies its semaphore slot while its response is being stored.
+// The limit is the call's duration divided by storeWaitDivisor. A slow call thus keeps its slot until its response is
+// stored, so a crash repeats no more calls than the role has slots. A fast call hardly waits, because waiting would cost
+// more than repeating it.
 const storeWaitDivisor = 16
 
 // cachingHandler is the handler of a role with remember. It wraps the handler of a program or an endpoint, and calls it
@@ -45,15 +46,15 @@ const storeWaitDivisor = 16
 type cachingHandler struct {
 	*program // for an endpoint, holds only the names, limits and call counts
 
-	inner          stream.Handler // configured without documents and tombstones, which are handled here
-	call           recordFunc     // sends one line to inner
-	pool           *processPool   // nil unless inner is a long-running program
-	document       *Document
-	tombstones     bool          // Kafka tombstones (messages without a value) are emitted unchanged
-	cacheKeyFields visibleFields // which parts of a record go into the cache key
-	batched        bool
-	coalescer      *lineCoalescer  // nil if every line is sent by itself
-	versions       *versionTracker // nil if nothing is cached
+	inner          stream.Handler  // gets no document or tombstone settings, because cachingHandler applies those itself
+	call           recordFunc      // sends one line to inner
+	pool           *processPool    // nil unless inner is a long-running program
+	document       *Document       // the settings of a role that treats records as JSON documents; may be nil
+	tombstones     bool            // Kafka tombstones (messages without a value) are emitted unchanged
+	cacheKeyFields visibleFields   // which parts of a record go into the cache key
+	batched        bool            // the role sends lines to its program or endpoint in batches
+	coalescer      *lineCoalescer  // groups waiting lines into one write to the program; nil if each is sent alone
+	versions       *versionTracker // tracks edits of the role's files, each of which starts a new version; nil if nothing is cached
 
 	callSlots chan struct{} // semaphore with one slot for each concurrent call
 	// largeBlockLock is held while the lines of a large block are being started. Without it, all such blocks would
@@ -141,13 +142,15 @@ func (h *cachingHandler) Hungry() bool {
 	return len(h.callSlots) < cap(h.callSlots) && (h.pool == nil || h.batched || h.pool.Hungry())
 }
 
-// mustRunInOrder reports whether the lines of r must wait for earlier lines with the same key.
+// mustRunInOrder reports whether the lines of r must wait for earlier lines with the same key. r.KeySlot is the hash
+// bucket of the key, or 0 if the record came over an edge without a key.
 func (h *cachingHandler) mustRunInOrder(r *stream.Record) bool { return r.KeySlot != 0 && !h.batched }
 
 // Handle processes the records of b concurrently, except that records with the same key run in order.
 func (h *cachingHandler) Handle(ctx context.Context, b *stream.Batch) error {
 	if h.pool != nil {
-		h.pool.beingProbed.Store(b.Probe()) // Probe is true while senders consider this node unhealthy
+		// b.Probe is true if senders consider this node unhealthy, and are testing it with these records.
+		h.pool.beingProbed.Store(b.Probe())
 	}
 	handle := withTombstoneBypass(h.tombstones, h.handle)
 	work := func(indexes []int) {
@@ -239,7 +242,8 @@ func (h *cachingHandler) handleBlock(ctx context.Context, r *stream.Record, em s
 			}
 		}
 	}
-	// The bisector does no search here. It only joins the lines' outputs and collects their dead letters.
+	// A bisector normally searches a failed block for its bad lines. Here it only joins the lines' outputs and collects
+	// their dead letters.
 	joiner := bisector{prog: h.program, record: r, em: em, stdout: new(stdoutBuffer), stderr: &stderrLines{limit: h.maxOutput}}
 	err := h.resolveAll(ctx, lines, func(l *lineRequest) error {
 		// cacheKeyFields.key is set only in mode frame, where a line may have several outputs that are not joined.
@@ -276,7 +280,7 @@ func (h *cachingHandler) resolveAll(ctx context.Context, lines iter.Seq[*lineReq
 		if len(pending) > 2*cap(h.callSlots) || h.mustRunInOrder(&l.record) {
 			consumeOldest()
 		}
-		// An error concerns one line if it has no class, and thus no exit code, or if it defers just that line.
+		// An error concerns only one line if it has no exit code, or if it merely postpones that line to a later attempt.
 		isLineError := stream.ExitCode(err) == 0 || stream.IsDeferred(err)
 		if ctx.Err() != nil || err != nil && (!isLineError || h.mustRunInOrder(&l.record)) {
 			break
@@ -294,8 +298,9 @@ func (h *cachingHandler) resolveAll(ctx context.Context, lines iter.Seq[*lineReq
 // resolve obtains the result of a line, from the cache or by a call.
 func (h *cachingHandler) resolve(ctx context.Context, l *lineRequest) {
 	l.stderrCollector = h.newStderrCollector()
-	// For the role's statistics, a call is pending until its response is stored, because a retry would repeat it. Track
-	// this line's calls separately, and afterwards move those that are still pending to the record.
+	// For the role's statistics, record.Calls counts the pending calls: those whose responses are not stored yet, so that a
+	// retry would repeat them. Give this line its own counter. Afterwards, Take empties that counter, and Add moves the
+	// calls that are still pending to the record's.
 	recordCalls := l.record.Calls
 	l.record.Calls = recordCalls.ForLine()
 	defer func() { recordCalls.Add(l.record.Calls.Take(responsecache.AllCalls)) }()
@@ -321,6 +326,7 @@ func (h *cachingHandler) lookUpOrCall(ctx context.Context, l *lineRequest) error
 	if err != nil {
 		return err
 	}
+	// Record the time of this reply, which shows that the cache is reachable.
 	v.recordReply()
 	l.version = v
 	if found {
@@ -348,6 +354,7 @@ func (h *cachingHandler) lookUpOrCall(ctx context.Context, l *lineRequest) error
 // callWithSlot makes the call for a line, once a call slot is free and the rate limit allows it.
 func (h *cachingHandler) callWithSlot(ctx context.Context, l *lineRequest) error {
 	if h.coalescer.canCoalesce(&l.record) {
+		// settled is false if the shared call gave no final result, and the line must be retried alone.
 		settled, err := h.callCoalesced(ctx, l)
 		if settled {
 			return err

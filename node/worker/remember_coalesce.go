@@ -8,20 +8,21 @@ import (
 	"weir/stream"
 )
 
-// targetTaskDuration is how long a task (a run of lines sent to one process) should take. Longer tasks lose more
-// responses in a crash. With one line of 1 ms per task, the process would be idle for a third of the time.
+// targetTaskDuration is how long a task, a group of lines that is sent to one process together, should take. Longer
+// tasks lose more responses in a crash. With one line of 1 ms per task, the process would be idle for a third of the
+// time.
 const targetTaskDuration = 20 * time.Millisecond
 
 // lineCoalescer keeps a fast long-running program busy when its role uses the response cache, which otherwise sends
-// each cache miss by itself. It works like a group commit. A semaphore limits the concurrent calls. A line that obtains
-// one of its slots becomes the leader, and sends the lines that are still waiting for a slot in the same task.
+// each cache miss by itself. It works like a group commit. The semaphore callSlots limits the concurrent calls. A line
+// that acquires it becomes the leader of a task, and takes along the lines that are still waiting for the semaphore.
 type lineCoalescer struct {
 	pool         *processPool
 	waiting      chan waitingLine // unbuffered; whoever receives a line must report its outcome
 	nanosPerLine atomic.Int64     // time per line in the last task; 0 if unknown
 }
 
-// waitingLine is a line that offers to join the task of a leader.
+// waitingLine is a line that waits for the semaphore, and can join the task of a leader instead.
 type waitingLine struct {
 	line      *lineRequest
 	succeeded chan bool // capacity 1
@@ -73,6 +74,7 @@ func (c *lineCoalescer) takeWaiters() (waiters []waitingLine) {
 // lineRequestResults implements resultBatch by storing each response or error in its lineRequest.
 type lineRequestResults []*lineRequest
 
+// To returns the emitter for the outputs of line i.
 func (ls lineRequestResults) To(i int) stream.Emitter { return ls[i] }
 
 func (ls lineRequestResults) Nack(i int, err error) { ls[i].err = err }
@@ -89,6 +91,7 @@ func (h *cachingHandler) callCoalesced(ctx context.Context, l *lineRequest) (isF
 	case h.callSlots <- struct{}{}:
 	}
 	defer func() { <-h.callSlots }()
+	// Wait for the rate limit, and until the cache is reachable to store the response.
 	if err := l.awaitCallAllowed(ctx); err != nil {
 		return true, err
 	}

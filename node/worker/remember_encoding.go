@@ -39,7 +39,7 @@ func (v visibleFields) appendContent(b []byte, o *stream.Out) []byte {
 	}
 	header := maps.Clone(o.Header)
 	maps.DeleteFunc(header, func(name, _ string) bool {
-		return name != stream.HeaderRecord && (!v.headers || isDeliveryHeader(name)) // HeaderRecord says whether the record is a file
+		return name != stream.HeaderRecord && (!v.headers || isDeliveryHeader(name)) // HeaderRecord, which says whether the record is a file, always counts
 	})
 	return appendHeader(b, header)
 }
@@ -59,8 +59,8 @@ func appendHeader(b []byte, header map[string]string) []byte {
 }
 
 // A cached response is a sequence of outputs. Each consists of these flags, its body, and the fields that the flags
-// announce. The key and headers are stored as differences from the input's, because another record with the same line
-// has its own.
+// announce. An output's key and headers are stored only where they differ from those of the input record. The response
+// may be reused for another record with the same line, whose outputs must then inherit that record's key and headers.
 const (
 	hasPort    = 1 << iota // followed by the port
 	hasKey                 // followed by the key
@@ -106,8 +106,8 @@ func diffHeaders(before, after map[string]string) (removed, set map[string]strin
 	return removed, set
 }
 
-// decodeCachedResponse returns the outputs of a cached response, applied to r. They share memory with stored and with
-// r.
+// decodeCachedResponse returns the outputs of a cached response, which inherit their key and headers from r. They share
+// memory with stored and with r.
 func decodeCachedResponse(stored []byte, r *stream.Record) (outs []stream.Out, err error) {
 	in := varint.Reader{Rest: stored}
 	for len(in.Rest) > 0 {

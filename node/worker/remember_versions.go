@@ -15,14 +15,14 @@ import (
 )
 
 const (
-	// fileCheckInterval is how long after an edit of its files a role in mode each (one process per record) may still be
-	// served the old cached responses.
+	// fileCheckInterval is how long a role may still get old cached responses after an edit of its files. It applies in
+	// `mode: each`, which starts one process per record.
 	fileCheckInterval = 100 * time.Millisecond
 	// cacheLivenessPeriod is how long a reply from the cache counts as proof that it is reachable. A role with 1,000
 	// calls per second gets replies more often than that, and never needs a test lookup.
 	cacheLivenessPeriod = 10 * time.Millisecond
-	// maxUnusedVersions is how many times in a row a role's files may change before a response is stored. No person
-	// edits that often, so the program itself must be writing them.
+	// maxUnusedVersions is how many times in a row a role's files may change without a response being stored in between. No
+	// person edits that often, so the program itself must be writing them.
 	maxUnusedVersions = 8
 )
 
@@ -38,15 +38,17 @@ type roleVersion struct {
 // recordReply records that the cache has just replied.
 func (v *roleVersion) recordReply() { v.lastReplyAt.Store(new(time.Now())) }
 
-// awaitCache blocks until the cache has replied within cacheLivenessPeriod. A line may have waited long for its turn
-// to call, and a call that starts after the cache became unreachable would be paid for twice.
+// awaitCache blocks until the cache has replied within cacheLivenessPeriod. It precedes an expensive call of the program
+// or endpoint, for which a line may have queued a long time. If the cache became unreachable meanwhile, the response
+// could not be stored, and the call would be paid for twice.
 func (v *roleVersion) awaitCache(ctx context.Context) error {
 	if time.Since(*v.lastReplyAt.Load()) < cacheLivenessPeriod {
 		return nil
 	}
 	var randomKey responsecache.Key
 	_, _ = rand.Read(randomKey[:]) // never fails
-	// Test the cache with a lookup. A miss locks its key until Release, so use a random key that no other call has locked.
+	// Test the cache with a lookup (Recall). A miss locks its key until Release, so use a random key that no other call has
+	// locked.
 	if _, _, err := v.cache.Recall(ctx, randomKey); err != nil {
 		return err
 	}
@@ -70,7 +72,7 @@ type versionTracker struct {
 	open           responsecache.Opener
 	newestVersion  *roleVersion // nil until the first line
 	checkedAt      time.Time    // when the last check of the files started
-	processesSeen  uint64       // processPool.respondedProcesses at that check
+	processesSeen  uint64       // how many of the pool's processes had responded at that check
 	unusedVersions int          // consecutive versions under which nothing was stored
 	changedFile    string       // the file whose change started the newest version
 }
@@ -144,7 +146,7 @@ func (t *versionTracker) checkFilesLocked(asOf time.Time) {
 // newVersionLocked fingerprints the files, opens the matching cache, and marks all running processes as outdated.
 func (t *versionTracker) newVersionLocked() {
 	t.checkedAt = time.Now()
-	fingerprint := t.cfg.Decide()
+	fingerprint := t.cfg.Decide() // Decide computes the fingerprint of the files.
 	t.newestVersion = &roleVersion{Decider: fingerprint, cache: t.open(fingerprint.Digest, t.cfg.MaxAge)}
 	if t.pool != nil {
 		t.pool.filesVersion.Add(1)

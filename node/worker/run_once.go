@@ -9,14 +9,16 @@ import (
 	"weir/internal/base/platform"
 )
 
-// Prints returns a function that runs a program as a source of data: once, and without input. The program prints to
-// stdout, a file that the caller closes. After the process has exited, the function calls readRemaining, in which the
-// caller reads what leftover descendants still print. readRemaining reports whether one of them still holds stdout
-// open, in which case they are killed.
+// Prints prepares a program that only produces data, as for a tap. It returns a function that runs the program once,
+// without input. The program prints to stdout, a file that the caller closes.
 //
-// The function returns nil for exit code 0 and the codes in cfg.OK. It terminates the program and its descendants when
-// ctx is done. Its errors are those of the handler from New, including a *stream.ConfigError if the command cannot be
-// run. It must be used by one goroutine only.
+// Child processes may outlive the program and keep printing. After the program has exited, the function therefore calls
+// readRemaining, in which the caller reads that output. If readRemaining reports that stdout is still open, the children
+// are killed.
+//
+// The function returns nil for exit code 0 and the codes in cfg.OK. Any other exit is an error, as is a command that cannot
+// be run, which gives a *stream.ConfigError. The function terminates the program and its descendants when ctx is done. It
+// must be used by one goroutine only.
 func Prints(cfg Config) (func(ctx context.Context, stdout *os.File, readRemaining func() (stillOpen bool)) error, error) {
 	p, err := newProgram(cfg)
 	if err != nil {
@@ -27,9 +29,9 @@ func Prints(cfg Config) (func(ctx context.Context, stdout *os.File, readRemainin
 	}, nil
 }
 
-// Reads returns a function that runs a program once, with stdin as its entire input, and waits for it to exit. The
-// caller owns the files stdin and stdout. Errors are as for Prints, and exit code 75 is a stream.Retry. The function is
-// safe for concurrent use.
+// Reads prepares a program that consumes a complete input, as for a whole-input role. It returns a function that runs the
+// program once, with stdin as its entire input, and waits for it to exit. The caller owns the files stdin and stdout.
+// Errors are as for Prints, and exit code 75 (EX_TEMPFAIL) is a stream.Retry. The function is safe for concurrent use.
 func Reads(cfg Config) (func(ctx context.Context, stdin, stdout *os.File) error, error) {
 	p, err := newProgram(cfg)
 	if err != nil {
@@ -42,7 +44,7 @@ func Reads(cfg Config) (func(ctx context.Context, stdin, stdout *os.File) error,
 
 // runOnce runs one process to completion. stdin and readRemaining may be nil. See Prints for readRemaining.
 func (p *program) runOnce(ctx context.Context, stdin io.Reader, stdout *os.File, readRemaining func() bool) error {
-	tail := p.stderrTails.Get().(*stderrTail)
+	tail := p.stderrTails.Get().(*stderrTail) // keeps the end of the program's stderr, for error messages
 	defer p.stderrTails.Put(tail)
 	cmd := p.newProcess(ctx)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = stdin, stdout, tail

@@ -11,12 +11,16 @@ import (
 
 // NewSink resolves the program's executable and returns a sink that runs it once for each batch of records. The bodies,
 // each followed by a newline, are its standard input. A record that is a file is passed alone, byte for byte. The
-// program's stdout is logged like its stderr. Line, Frame, Procs, OK and Attempts do not apply.
+// program's stdout is logged like its stderr. The fields Line, Frame, Procs, OK and Attempts of cfg are ignored.
 //
 // Exit code 0 acks the batch. Whether the data is durable by then is up to the program. A failed batch is delivered
-// again, in parts or together with other records, so the program may see a record twice. Exit code 75 makes the sink
-// wait and retry, 65 blames one record of the batch, and 126 and 127 stop the run. Any other code is a failed attempt
-// for every record, and so is a Deadline without a byte read or printed. Each record is then retried alone.
+// again, in parts or together with other records, so the program may see a record twice. The other exit codes mean:
+//
+//   - 75: the sink waits and retries.
+//   - 65: some record of the batch is bad.
+//   - 126 and 127: the run stops.
+//   - Any other: a failed attempt for every record, after which each is retried alone. The same happens if the program
+//     neither reads nor prints a byte for cfg.Deadline.
 func NewSink(cfg Config) (stream.Sink, error) {
 	p, err := newProgram(cfg)
 	if err != nil {
@@ -34,14 +38,14 @@ type programSink struct {
 	stdoutLog *rateLimitedLog
 
 	buf                    []byte
-	stdoutTail, stderrTail stderrTail
+	stdoutTail, stderrTail stderrTail // log the program's output, and retain its last lines for error messages
 }
 
 // Load returns no stored dedup set, because a program cannot be queried for the records that it has already written.
 func (*programSink) Load(context.Context, uint64) ([]byte, error) { return nil, nil }
 
-// Write runs the program to completion for each file, and for each run of text records. It ignores the update to the
-// dedup set (stream.Seen), which a program cannot store.
+// Write runs the program to completion for each file, and for each sequence of adjacent text records. It ignores the
+// update to the dedup set (stream.Seen), which a program cannot store.
 func (s *programSink) Write(ctx context.Context, records []stream.Record, _ stream.Seen) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -80,6 +84,7 @@ func (s *programSink) writeGroup(ctx context.Context, records []stream.Record) e
 }
 
 // runProcess runs one process with the input in. r supplies the headers and the attempt number for its environment.
+// forJob means that some of the input belongs to a submitted job.
 func (s *programSink) runProcess(ctx context.Context, r *stream.Record, in *stdinWriter, forJob bool) error {
 	ctx, kill := context.WithCancelCause(ctx)
 	defer kill(nil)

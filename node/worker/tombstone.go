@@ -11,8 +11,8 @@ import (
 	"weir/stream"
 )
 
-// withTombstoneBypass wraps handle so that tombstones are emitted unchanged, if enabled is set. A merge receives a
-// tombstone from each branch, and emits one.
+// withTombstoneBypass wraps handle so that tombstones are emitted unchanged, if enabled is set. The input of a merge
+// has one part from each branch. If the forked record was a tombstone, so are its parts, and the merge emits just one.
 func withTombstoneBypass(enabled bool, handle recordFunc) recordFunc {
 	if !enabled {
 		return handle
@@ -31,12 +31,13 @@ func withTombstoneBypass(enabled bool, handle recordFunc) recordFunc {
 	}
 }
 
-// handleWithTombstones emits the tombstones of a batch directly, and sends the other records to the program.
+// handleWithTombstones emits the tombstones of a batch directly, and sends the other records to the program. It does so
+// only if h.tombstones enables the bypass. b receives the results, and b.To(i) is the emitter for records[i].
 func (h *lineHandler) handleWithTombstones(ctx context.Context, records []stream.Record, b resultBatch) error {
 	if !h.tombstones || !slices.ContainsFunc(records, func(r stream.Record) bool { return brokermsg.IsTombstone(r.Body, r.Header) }) {
 		return h.handle(ctx, records, b)
 	}
-	nonTombstones := subBatch{parent: b}
+	nonTombstones := subBatch{parent: b} // maps the indexes of the remaining records back to those in b
 	for i, r := range records {
 		if !brokermsg.IsTombstone(r.Body, r.Header) {
 			nonTombstones.records = append(nonTombstones.records, r)

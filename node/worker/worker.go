@@ -64,11 +64,11 @@ type Config struct {
 
 	Remember *Remember // configures the response cache; nil disables it
 
-	// Deadline is how long the program may go without progress. Progress is a response with Line or Frame, and
-	// otherwise a byte read or printed. Zero means DeadlineDefault with Line or Frame, and DeadlineEach otherwise.
+	// Deadline is how long the program may go without progress. With Line or Frame, progress means a response, and the
+	// default is DeadlineDefault. In mode each, it means a byte read or printed, and the default is DeadlineEach.
 	Deadline time.Duration
 	// Attempts is how many times a record may fail before it becomes a dead letter. A block that fails on its last
-	// attempt is bisected. Zero means stream.AttemptsDefault.
+	// attempt is bisected to find the bad lines. Zero means stream.AttemptsDefault.
 	Attempts int
 
 	Procs     int   // number of concurrent processes; 0 means one per CPU
@@ -135,22 +135,24 @@ const terminationGrace = 2 * time.Second
 // each mode embeds it, and its own handle method implements mode each. The settings are immutable after newProgram, and
 // all other fields are safe for concurrent use.
 type program struct {
-	role            string
-	name            string // base name of argv[0], for error messages
-	path            string // absolute path of the executable
-	argv            []string
-	dir             string
-	env             []string // clipped to its length, so that append copies it
-	okExitCodes     [maxExitCode + 1]bool
-	maxOutput       int           // size limit of an output record in bytes, including the final newline
-	maxBlockBytes   int           // Config.BlockMax
-	gracePeriod     time.Duration // terminationGrace, except in tests
-	deadline        time.Duration
-	attempts        int
-	stderrLog       *rateLimitedLog
-	processSlots    chan struct{} // semaphore with one slot for each concurrent process
-	presumedBroken  atomic.Bool   // no line of the last bisected block succeeded, so the next bisection gives up early
-	lostStderrLines atomic.Uint64 // stderr lines that did not fit the limit of port err
+	role          string
+	name          string // base name of argv[0], for error messages
+	path          string // absolute path of the executable
+	argv          []string
+	dir           string
+	env           []string // clipped to its length, so that append copies it
+	okExitCodes   [maxExitCode + 1]bool
+	maxOutput     int           // size limit of an output record in bytes, including the final newline
+	maxBlockBytes int           // Config.BlockMax
+	gracePeriod   time.Duration // terminationGrace, except in tests
+	deadline      time.Duration
+	attempts      int
+	stderrLog     *rateLimitedLog
+	processSlots  chan struct{} // semaphore with one slot for each concurrent process
+	// presumedBroken is set if no line succeeded when a failed block was last bisected to find its bad lines. The program
+	// itself is then probably at fault, so the next bisection gives up early.
+	presumedBroken  atomic.Bool
+	lostStderrLines atomic.Uint64 // stderr lines that were dropped because they exceeded the limit for the output port named err
 	calls           callCounter
 
 	stdoutBuffers sync.Pool // of *stdoutBuffer
@@ -180,8 +182,9 @@ func New(cfg Config) (stream.Handler, error) {
 	case cfg.Frame:
 		return newFramePool(p), nil
 	}
-	// Mode each. From the outside in: iterate over a batch's records, pass Kafka tombstones through, split a record into
-	// documents and journal their outputs, and run one process.
+	// Mode each. stream.Each iterates over the records of a batch. withTombstoneBypass passes Kafka tombstones through.
+	// withJournaledDocuments splits a record into documents, and stores their outputs in the output journal. p.handle runs
+	// one process.
 	return &eachHandler{stream.Each(withTombstoneBypass(cfg.Tombstones, withJournaledDocuments(cfg.Document, cfg.Role, p.handle))), p}, nil
 }
 

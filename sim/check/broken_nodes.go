@@ -9,9 +9,11 @@ import (
 	"weir/topology"
 )
 
-// brokenNodeTracker tracks the nodes that a "break" fault makes fail every record, and whether their senders could
-// send elsewhere. weir should blame such failures on the node, not on the records. attemptChecker uses the tracker to
-// recognize the cases in which weir cannot do so, and may therefore turn a good record into a dead letter.
+// A "break" is a fault of the simulator that makes a node fail every record. weir should blame such failures on the
+// node, not on the records. Sometimes it cannot, and may then turn a good record into a dead letter.
+//
+// brokenNodeTracker tracks the broken nodes, and whether their senders could send elsewhere. The checker of delivery
+// attempts uses it to recognize those cases, and does not report them as violations.
 type brokenNodeTracker struct {
 	history      *History
 	activeBreaks map[topology.NodeID]int // by node: the number of active "break" faults
@@ -71,9 +73,9 @@ func (b *brokenNodeTracker) observe(e *Event) {
 	}
 }
 
-// tooFewKeysToDetect reports whether a dead letter is excused because weir could not yet tell that its node was
+// tooFewKeysToDetect reports whether a dead letter is acceptable because weir could not yet tell that its node was
 // broken. On a keyed edge, weir blames a node only once it has failed three different keys (health.MinFailedKeys),
-// since fewer are indistinguishable from bad records. A dead letter is therefore excused if its record is one of the
+// since fewer are indistinguishable from bad records. A dead letter is therefore acceptable if its record is one of the
 // first two that the node failed, and the node's failures since it broke cover fewer than three keys. numKeys is the
 // number of keys in the workload, or 0 if records have none.
 func (b *brokenNodeTracker) tooFewKeysToDetect(deadLetter *Event, numKeys uint64) bool {

@@ -20,15 +20,16 @@ import (
 // Expect describes the pipeline and the limits against which a run is checked. A zero field disables the checks that
 // depend on it.
 type Expect struct {
-	// Outcomes holds, by tap, the tree of all paths through the graph, which says where each record must end up.
+	// Outcomes holds, by tap, the tree of all paths through the graph, which says where each record must end up. Each
+	// output that a sink must write is a leaf of that tree, and has an ID (Outcome.Leaf).
 	Outcomes map[string]Outcome
 	// Fate returns what the workload plans for a record at a role, such as to fail or hang. path lists the roles that
 	// the record has passed.
 	Fate func(role string, record uint64, path string) Fate
 	// Capacity is, by role, the number of records that one node processes concurrently.
 	Capacity map[string]int
-	// Tagged limits which nodes may serve a role that requires a node tag: only the role's first Tagged[role] nodes
-	// have the tag. 0 means that all nodes may serve it.
+	// Tagged applies to roles that require a node tag. It holds, by role, how many of the role's first nodes have the tag,
+	// and may therefore serve it. 0 means that all nodes may serve it.
 	Tagged map[string]int
 	// Live marks the non-replayable taps, which cannot read a record a second time.
 	Live map[string]bool
@@ -217,11 +218,13 @@ func (h *History) evidence(v *Violation) (events []Event) {
 // node.
 func (f *eventFilter) matches(e *Event) bool {
 	switch {
-	// These kinds concern a record, but are declared outside the range of the other record events.
+	// These kinds concern a record, but their constants lie outside the range from EventRead to EventStored. They report a
+	// replayed or stored dead letter, a failure on a broken node, a record recovered from an interrupted write, and the last
+	// attempt of a record that cannot succeed.
 	case e.Kind == EventReplayed, e.Kind == EventKept, e.Kind == EventFailed, e.Kind == EventSalvaged, e.Kind == EventGivenUp:
 		return f.record != nil && e.Record == *f.record
 	case e.Kind == EventWithdrawn: // likewise for a link: the sender has removed records from it
-		return slices.Contains(f.links, e.Life)
+		return slices.Contains(f.links, e.Life) // Life is the incarnation of the link that an event concerns
 	case e.Kind > EventOver: // an operator action, such as a replay; these are declared after the end-of-run event
 		return true
 	case e.Kind >= EventStarted: // a fault, a node's start or stop, a pause, or the end of the run

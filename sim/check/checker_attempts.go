@@ -8,9 +8,10 @@ import (
 	"weir/topology"
 )
 
-// attemptChecker checks retries and dead letters in the history of a simulated run:
+// attemptChecker checks retries and dead letters in the history of a simulated run. It verifies two properties, each of
+// which has a short code under which its violations are reported:
 //
-//   - No record exceeds the attempt limit, and a record becomes a dead letter only with cause (property I9).
+//   - No record exceeds the attempt limit, and a record becomes a dead letter only with cause.
 //   - A record that crashes its node takes down only a few nodes before quarantine stops it.
 //
 // The workload plans in advance how each record behaves at each role, which is called its Fate. Injected faults can
@@ -29,7 +30,7 @@ type attemptChecker struct {
 	// busyFaults counts the active "busy" faults, which make nodes ask for records to be retried later. Such a reply
 	// shows that the record did not crash the node and ends its quarantine, so crashes are not counted meanwhile.
 	busyFaults  int
-	brokenNodes *brokenNodeTracker
+	brokenNodes *brokenNodeTracker // tracks the broken nodes: those that a fault makes fail every record
 }
 
 func newAttemptChecker(run *checkedRun) *attemptChecker {
@@ -84,7 +85,8 @@ func (c *attemptChecker) upstreamCopies(crash *Event) (n uint64) {
 	for _, e := range c.run.history.All {
 		switch {
 		case e.Kind == EventLinkAccept && e.Node == crash.Node:
-			// The crashed node receives on this link, so the role at the other end is upstream of it.
+			// The crashed node receives on this link, so the role at the other end is upstream of it. A Life is one lifetime of a
+			// link, from its opening to its close.
 			upstream[c.run.history.Life(e.Life).Link.Edge.From] = true
 		case e.Kind == EventHandled && e.Record == crash.Record && upstream[e.Text] && e.At <= crash.At:
 			n++
@@ -116,8 +118,9 @@ func (c *attemptChecker) checkDeadLetter(e *Event) {
 		return // the graph has no such path, which recordChecker reports
 	case fate.AtOnce: // the handler declared the record poison on its first failure, so one attempt is enough
 	case c.run.expect.Whole[e.Text] && c.replayed[e.Record]: // a replay may reach a whole-input role after its input has ended
+	// On a keyed edge, weir recognizes a broken node only after it has failed several keys, and blames the records until then.
 	case c.inheritsDeadLetter(e), c.brokenNodes.tooFewKeysToDetect(e, c.run.expect.Keys):
-	// The record could have succeeded, and faults do not explain all its attempts.
+	// The record was not planned to fail every attempt (Hopeless), and faults do not explain all its attempts.
 	case !fate.Hopeless() && c.justifiedAttempts(e, fate) < c.run.expect.Attempts:
 		c.run.report("I9", e.At, recordFilter(e.Record), "record %s is a dead letter of %s, but its handler can handle it",
 			recordName(e.Record), e.Text)
@@ -127,9 +130,9 @@ func (c *attemptChecker) checkDeadLetter(e *Event) {
 	}
 }
 
-// inheritsDeadLetter reports whether a keyed record was dead-lettered in place of its sibling. A role that emits two
-// outputs for one input may swap them on a retry. Once a node has dead-lettered the record at some position in a key's
-// sequence, that position stays dead-lettered, whichever body arrives there later.
+// inheritsDeadLetter reports whether a keyed record became a dead letter in place of the other output of the same input.
+// A role that emits two outputs for one input may swap them on a retry. Once a node has dead-lettered the record at some
+// position in a key's sequence, that position stays dead-lettered, whichever body arrives there later.
 func (c *attemptChecker) inheritsDeadLetter(deadLetter *Event) bool {
 	swappable := false
 	for _, o := range c.run.expect.Outcomes {

@@ -7,31 +7,34 @@ import (
 	"weir/topology"
 )
 
-// consensusChecker checks what all nodes of a simulated cluster must agree on:
+// consensusChecker checks what all nodes of a simulated cluster must agree on. The codes in brackets are the names under
+// which the properties are counted and reported:
 //
 //   - A Raft term has one leader, and a log index has one state (property I11).
 //   - Both ends of a link compute the same layout for an epoch (property I12).
-//   - All nodes follow the same log (property I14).
+//   - All nodes follow the same log, which means that they report the same LogID (property I14).
 //   - An ephemeral node is never a voter (property I26).
+//
+// A recovery from the loss of the quorum starts a new log, but keeps the LogID. Terms and epochs are unique only within
+// one log, so the checker also tells logs apart by a log number, which grows with each recovery.
 type consensusChecker struct {
 	run        *checkedRun
 	leaders    map[termOrEpochKey]topology.NodeID // by term
 	states     map[uint64]*Event                  // by log index: the first report of that state
 	firstState *Event                             // the first report of any state with a log ID
 	layouts    map[termOrEpochKey]*epochLayout    // by epoch
-	logOfNode  map[topology.NodeID]uint64         // by node: the number of the log that it follows
+	logOfNode  map[topology.NodeID]uint64         // by node: the log number of its latest state
 	// pending holds election and layout events until time advances. The state that tells which log they belong to may
 	// come later in the history, with the same timestamp.
 	pending []*Event
 }
 
-// termOrEpochKey is a term or an epoch n, qualified by the number of its log. A recovery from the loss of the quorum
-// starts a new log, and the old voters may continue with theirs until they learn of the new one.
+// termOrEpochKey is a term or an epoch n, qualified by its log number. After a recovery, the old voters may continue with
+// the old log until they learn of the new one.
 type termOrEpochKey struct{ log, n uint64 }
 
 // logIndexBits is the number of low bits of an index that count within one log. A recovery skips at least 2^32
-// indexes (consensus/state/recover.go), so the high bits serve as the number of the log. That number is distinct from
-// StateSeen.LogID, which all nodes of a cluster must share throughout a run.
+// indexes, so the high bits serve as the log number.
 const logIndexBits = 32
 
 // epochLayout holds the links of one epoch, as the nodes report them.
@@ -146,7 +149,8 @@ func (c *consensusChecker) checkLayout(e *Event, epoch termOrEpochKey) {
 	layout.links[e.Node] = ours
 }
 
-// report records a violation whose evidence is the events of e's kind on e's node and on the other node.
+// report records a violation of the property named rule. Its evidence is the events of e's kind on e's node and on the
+// other node.
 func (c *consensusChecker) report(rule string, e *Event, other topology.NodeID, format string, args ...any) {
 	filter := eventFilter{nodes: []topology.NodeID{e.Node, other}, kinds: []EventKind{e.Kind}}
 	c.run.report(rule, e.At, filter, format, args...)

@@ -5,13 +5,14 @@ import "sort"
 // dedupPageSize is the number of records that a sink evicts from its dedup set at a time (stream/dedup_set.go).
 const dedupPageSize = 64
 
-// dedupChecker checks that the dedup set of a sink stays bounded (property I15). A sink remembers the source records
-// ("roots") that it has written, in order to drop duplicates. It evicts those below the source's low-water mark, below
-// which all records are acked. Apart from a partial page of dedupPageSize, the set may therefore hold no more records
-// than were unacked when the tap read the newest of them.
+// dedupChecker checks that the dedup set of a sink stays bounded. Reports call this property I15. A sink remembers the
+// source records ("roots") that it has written, in order to drop duplicates. It evicts them once they are below the
+// source's low-water mark, in pages of dedupPageSize. Apart from one partial page, the set may therefore hold no more
+// records than were unacked when the tap read the newest of them.
 //
-// The bound holds during faults too, because every link carries a mark before the records that were read after it.
-// Only the newest generation of a source is checked, because the marks of older ones are not forwarded.
+// The bound holds during faults too, because every link delivers a low-water mark before the records that were read
+// after that mark was sent. Only the newest generation of a source is checked, because the marks of older ones are not
+// forwarded.
 type dedupChecker struct {
 	run           *checkedRun
 	latestReaders map[nodePartition]*sourceReader // the latest reader of each partition on each node
@@ -22,8 +23,8 @@ type dedupChecker struct {
 // sourceGeneration identifies a generation of a source, within which records have unique sequence numbers.
 type sourceGeneration struct{ source, gen uint64 }
 
-// sourceReader tracks a source from one start to the next. Several readers may share a generation, and read the same
-// record.
+// sourceReader tracks a source from the time it starts reading until it is restarted. Several readers may share a
+// generation, and read the same record.
 type sourceReader struct {
 	partition string
 	nextSeq   uint64 // sequence number of the record that is read next
@@ -40,7 +41,8 @@ func newDedupChecker(run *checkedRun) *dedupChecker {
 }
 
 func (c *dedupChecker) observe(e *Event) {
-	// In the events about a source, Record is the source's ID, N its generation, and Text its partition.
+	// Event has generic fields, whose meaning depends on its kind. In the events about a source, Record is the source's ID,
+	// N its generation, Text its partition, and M a sequence number.
 	gen, key := sourceGeneration{e.Record, e.N}, nodePartition{e.Node, e.Text}
 	switch e.Kind {
 	case EventSource: // a source starts reading, at sequence number M

@@ -63,7 +63,7 @@ func (c *detectionChecker) observe(e *Event) {
 	c.checkDue(e.At)
 	switch e.Kind {
 	case EventKilled, EventFrozen:
-		c.run.checkCounts["F3"]++
+		c.run.checkCounts["F3"]++ // The string is the code of the failure detection property in reports.
 		c.down[e.Node] = true
 		c.failedAt[e.Node] = e.At
 		c.scheduleCheck(nodeFailure{node: e.Node, at: e.At})
@@ -72,7 +72,7 @@ func (c *detectionChecker) observe(e *Event) {
 		delete(c.down, e.Node)
 		ofNode := func(f nodeFailure) bool { return f.node == e.Node }
 		c.establishedChecks, c.handshakeChecks = slices.DeleteFunc(c.establishedChecks, ofNode), slices.DeleteFunc(c.handshakeChecks, ofNode)
-	case EventStarted: // the links that its previous process opened ended without an event
+	case EventStarted: // After a restart, forget the links that the node's previous process opened, since no event closes them.
 		delete(c.down, e.Node)
 		for _, links := range c.openedAt {
 			maps.DeleteFunc(links, func(id LifeID, _ time.Duration) bool { return c.run.history.Life(id).Link.From == e.Node })

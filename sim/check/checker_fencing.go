@@ -6,10 +6,10 @@ import (
 	"weir/topology"
 )
 
-// fencingChecker checks that receivers fence off stale senders (property I5):
+// fencingChecker checks that receivers fence off stale senders. Reports list this property under the label "I5".
 //
-//   - Each time a sender reopens a link, the link gets a new incarnation (a Life) with a higher generation. A receiver
-//     reads only the newest incarnation, and only after the previous one has ended.
+//   - Each time a sender reopens a link, the link gets a new incarnation with a higher generation. The history calls an
+//     incarnation a Life. A receiver reads only the newest incarnation, and only after the previous one has ended.
 //   - A claim is the fencing token of a tap's partition. A receiver that has accepted records under one claim rejects
 //     records under older claims.
 type fencingChecker struct {

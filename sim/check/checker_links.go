@@ -8,15 +8,18 @@ import (
 	"weir/topology"
 )
 
-// linkChecker checks flow control by comparing what the sender and the receiver of a link report:
+// linkChecker checks flow control by comparing what the sender and the receiver of a link report. It checks three
+// properties, each with a code that appears in its violations:
 //
-//   - The sender numbers its records without gaps, and stays within the credit that it was granted (property I4).
-//   - The sender keeps each record until the receiver has acked it (property I6).
-//   - No credit is lost, and a receiver grants no more than its limit (property I7).
+//   - "I4": The sender numbers its records without gaps, and stays within the credit that it was granted.
+//   - "I6": The sender keeps each record until the receiver has acked it.
+//   - "I7": No credit is lost, and a receiver grants no more than its limit.
 //
-// Sequence numbers and credit start afresh with each incarnation (Life) of a link. Credit is expressed as a limit: the
-// first sequence number that the sender may not send yet. In an event about credit, M is that limit, and N is the
-// number of records dequeued. In an event about sends or acks, [N, M) is a range of sequence numbers.
+// Sequence numbers and credit start afresh with each incarnation of a link, which the history calls a Life and
+// identifies by a LifeID. Credit is expressed as a limit: the first sequence number that the sender may not send yet.
+//
+// An Event has two generic operands, N and M. In an event about credit, M is the limit, and N is the number of records
+// dequeued. In an event about sends or acks, [N, M) is a range of sequence numbers.
 type linkChecker struct {
 	run         *checkedRun
 	faults      *faultTracker
@@ -168,6 +171,7 @@ func (c *linkChecker) checkDequeued(e *Event, l *linkState) {
 	role := c.creditOf(e)
 	role.unused += e.M - e.N - (l.granted - l.dequeued)
 	l.dequeued, l.granted = e.N, e.M
+	// The minimum is twice the number of records that the role's handlers can process concurrently.
 	minCredit := min(2*uint64(c.run.expect.Capacity[c.run.history.Life(e.Life).Link.Edge.To]), CreditMax)
 	switch maxCredit := 2*maxHighLatencyCredit + role.links; {
 	case e.N == 0, l.receiverEnded: // the link has carried nothing yet, or is closed

@@ -6,9 +6,9 @@ import (
 	"weir/topology"
 )
 
-// lossyEdgeChecker checks that a lossy edge counts every record that it drops (property I21). It covers the lossy edges
-// that lead directly from a tap to a sink. On these the tap sends each record once, so the records read must equal the
-// records acked plus the records dropped.
+// lossyEdgeChecker checks that a lossy edge counts every record that it drops. Reports name this property "I21". The
+// check covers the lossy edges that lead directly from a tap to a sink. On these the tap sends each record once, so the
+// records read must equal the records acked plus the records dropped.
 //
 // The check is skipped if any partition was opened twice, because a tap that stops does not report what it had in
 // flight.
@@ -44,7 +44,9 @@ func (c *lossyEdgeChecker) observe(e *Event) {
 		c.opened[e.Text] = true
 	case EventRead:
 		c.readCounts[nodePartition{e.Node, TapOf(e.Text)}]++
-	case EventFreed: // the sequence numbers [N, M) were acked on the link that Life identifies
+	// A sender has freed the acked records with the sequence numbers [e.N, e.M). e.Life identifies the incarnation of its
+	// link, which the history looks up to find the edge.
+	case EventFreed:
 		c.acked[senderEdge{e.Node, c.run.history.Life(e.Life).Link.Edge.String()}] += e.M - e.N
 	case EventDropped: // the edge named Text has dropped N records
 		c.dropped[senderEdge{e.Node, e.Text}] += e.N

@@ -7,12 +7,14 @@ import (
 	"weir/topology"
 )
 
-// lowWaterChecker checks the low-water marks of sources (property I3). A source reads one partition of a tap and gives
-// its records sequence numbers. Its low-water mark tells downstream nodes that all records below the mark are acked.
-// Within one generation of a source, the mark must never fall and never pass an unacked record.
+// lowWaterChecker checks the low-water marks of sources, which reports call property I3. A source reads one partition of
+// a tap and gives its records sequence numbers. Its low-water mark tells downstream nodes that all records below the
+// mark are acked. Within one generation of a source, the mark must never fall and never pass an unacked record.
+//
+// The checker reads the events of the history. The meaning of an Event's fields Text, Record, N and M depends on its kind.
 type lowWaterChecker struct {
 	run      *checkedRun
-	openings map[nodePartition]*partitionOpening // the latest opening of each partition on each node
+	openings map[nodePartition]*partitionOpening // by node and partition: the acks since the tap last opened that partition
 	sources  map[sourceKey]*sourceState
 	// pending holds marks until time advances, because an ack with the same timestamp may follow the mark in the
 	// history.
@@ -40,8 +42,8 @@ type partitionOpening struct {
 	ackedPrefix uint64  // how many records, counted from firstRecord, are acked without a gap
 }
 
-// sourceKey identifies a generation of a source on one node. The node is part of the key because two nodes may read a
-// shared partition for a short time.
+// sourceKey identifies a generation of a source on one node. The node is part of the key because two nodes may read the
+// same partition for a short time while it moves between them.
 type sourceKey struct {
 	node        topology.NodeID
 	source, gen uint64

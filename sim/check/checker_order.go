@@ -7,25 +7,26 @@ import "cmp"
 func KeyOf(number, numKeys uint64) uint64 { return number & (1<<RecordBits - 1) % numKeys }
 
 // orderChecker checks that records arrive in the order in which the tap read them. That is guaranteed for the records
-// of one key at a sink (property I17), and for all records of one source generation at an ordered role (property I19).
+// of one key at a sink, and for all records of one source generation at an ordered role. Reports name these two
+// properties by the strings "I17" and "I19".
 //
 // These cases are not violations:
 //
 //   - A record may be delivered again at any time. Only its first write counts.
-//   - Records that a live tap (one that cannot reread) read before its last start are not ordered relative to those
-//     that it has read since.
+//   - A live tap is one that cannot read a record a second time. The records that it read before a restart are not
+//     ordered relative to those that it reads afterward.
 //   - A record that a dead-letter replay delivers arrives late.
-//   - At an ordered role, a dead letter stands in for its record. If the ack is lost, a later attempt may succeed, and
-//     then arrives late too. On a keyed edge this is allowed only if the attempt runs on another node, because a node
-//     remembers the dead letters that it has created, even across a restart.
+//   - An ordered role moves on when a record becomes a dead letter. If the ack for that record is lost, a later attempt
+//     may succeed, and then arrives late too. On a keyed edge this is allowed only if the attempt runs on another node,
+//     because a node remembers the dead letters that it has created, even across a restart.
 type orderChecker struct {
 	run         *checkedRun
 	written     map[recordLeaf]bool
 	deadLetters map[uint64]*Event         // by record: its first dead letter
 	mayBeLate   map[uint64]bool           // records that were replayed, or retried on another node after their dead letter
 	furthest    map[orderScope]recordLeaf // the furthest record that has arrived in each scope
-	// restartRecords holds, by partition index, the first record that a live tap has read since it last started.
-	restartRecords map[uint64]uint64
+	// firstAfterRestart holds, by partition index, the first record that a live tap has read since it last started.
+	firstAfterRestart map[uint64]uint64
 }
 
 // recordLeaf identifies one output of a source record by the record's number and a leaf, which is the ID of the
@@ -42,7 +43,7 @@ type orderScope struct {
 
 func newOrderChecker(run *checkedRun) *orderChecker {
 	return &orderChecker{
-		run: run, written: make(map[recordLeaf]bool), furthest: make(map[orderScope]recordLeaf), restartRecords: make(map[uint64]uint64),
+		run: run, written: make(map[recordLeaf]bool), furthest: make(map[orderScope]recordLeaf), firstAfterRestart: make(map[uint64]uint64),
 		deadLetters: make(map[uint64]*Event), mayBeLate: make(map[uint64]bool),
 	}
 }
@@ -50,7 +51,7 @@ func newOrderChecker(run *checkedRun) *orderChecker {
 func (c *orderChecker) observe(e *Event) {
 	// Text is the partition's name in an EventOpened, and the role's name in the other events.
 	if e.Kind == EventOpened && c.run.expect.Live[TapOf(e.Text)] {
-		c.restartRecords[e.Record>>RecordBits] = e.Record
+		c.firstAfterRestart[e.Record>>RecordBits] = e.Record
 	}
 	deadLetter := c.deadLetters[e.Record]
 	if e.Kind == EventLetter && deadLetter == nil { // the record has become a dead letter
@@ -70,7 +71,7 @@ func (c *orderChecker) observe(e *Event) {
 		return
 	}
 	c.written[current] = true
-	if c.mayBeLate[e.Record] || ordered && deadLetter != nil || !ordered && e.Record < c.restartRecords[e.Record>>RecordBits] {
+	if c.mayBeLate[e.Record] || ordered && deadLetter != nil || !ordered && e.Record < c.firstAfterRestart[e.Record>>RecordBits] {
 		return
 	}
 	scope, rule, detail := orderScope{partition: e.Record >> RecordBits}, "I17", "which has the same key"
@@ -90,8 +91,8 @@ func (c *orderChecker) observe(e *Event) {
 	c.furthest[scope] = current
 }
 
-// keyOwnerChecker checks that all records of a key reach the same node of a whole-input role (property I18). Otherwise
-// a program that counts by key would print two counts for one key.
+// keyOwnerChecker checks that all records of a key reach the same node of a whole-input role. Otherwise a program that
+// counts by key would print two counts for one key. Reports name this property by the string "I18".
 type keyOwnerChecker struct {
 	run    *checkedRun
 	owners map[roleKey]string // the name of the node that got the key first

@@ -13,7 +13,7 @@ type pauseChecker struct {
 	run         *checkedRun
 	faults      *faultTracker
 	paused      map[string]bool            // roles that the cluster has paused; "" stands for the entire pipeline
-	dequeued    map[LifeID]uint64          // by link incarnation: records that handlers have dequeued
+	dequeued    map[LifeID]uint64          // by incarnation of a link, which a LifeID identifies: records that handlers have dequeued
 	pausedReads map[topology.NodeID]uint64 // by node: records that its tap has read while paused; one is allowed
 }
 
@@ -27,7 +27,7 @@ func newPauseChecker(run *checkedRun, faults *faultTracker) *pauseChecker {
 func (c *pauseChecker) observe(e *Event) {
 	switch e.Kind {
 	case EventPaused: // Text is the role, as in EventResumed
-		c.run.checkCounts["A6"]++
+		c.run.checkCounts["A6"]++ // Count the check under the code of its property, which also labels the violations below.
 		c.paused[e.Text] = true
 		clear(c.pausedReads)
 	case EventResumed:
@@ -40,7 +40,7 @@ func (c *pauseChecker) observe(e *Event) {
 		if c.pausedReads[e.Node]++; c.pausedReads[e.Node] > 1 {
 			c.run.report("A6", e.At, recordFilter(e.Record), "%s reads record %s while %s is paused", e.Node, recordName(e.Record), tap)
 		}
-	case EventTaken: // handlers have dequeued N records in total from the link incarnation that Life identifies
+	case EventTaken: // e.N is the total number of records that handlers have dequeued from the link incarnation e.Life
 		previous := c.dequeued[e.Life]
 		c.dequeued[e.Life] = e.N
 		if role := c.run.history.Life(e.Life).Link.Edge.To; c.hasPropagated(e.At) && c.paused[role] && e.N > previous {

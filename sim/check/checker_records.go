@@ -8,20 +8,21 @@ import (
 )
 
 // recordChecker follows each source record from the tap to the files of the sinks, and checks weir's end-to-end
-// guarantees:
+// guarantees. Violations are reported under the labels in parentheses.
 //
 //   - A record is acked only when all its outputs, or dead letters in their place, are durable (property I1).
 //   - Sinks hold only records that a tap has read, and hold each once per generation (property I2).
 //   - A tap never resumes past an unacked record (property I3), and a later run does not reread input (property I24).
 //   - After the last fault, all records are acked in time (property I13) and no node still holds any (property I22).
 //   - A merge gets the right parts (property I20).
-//   - Only nodes that have the tag that a role requires work for that role.
+//   - If a role requires a node tag, only nodes with that tag work for it.
 //
-// An output is identified by its leaf, which is the ID of its path through the graph (see Outcome). A tap may open a
-// partition several times, for example after a restart, and these openings are numbered from 1.
+// The paths that a record can take through the graph form a tree, an Outcome. A leaf is the ID of one path's end: an
+// output in a sink, or a dead letter. An "opening" is one time that a tap opens a partition, which it does again after a
+// restart, for example. The openings of a partition are numbered from 1.
 //
-// In a tap's events, Text is the partition and N the opening. In a role's events, Text is the role. A record's number
-// consists of its partition's index and, in the low RecordBits bits, its offset.
+// Events have generic fields. In a tap's events, Text is the partition and N the number of the opening. In a role's events,
+// Text is the role. Record is the record's number: its partition's index and, in the low RecordBits bits, its offset.
 type recordChecker struct {
 	run        *checkedRun
 	faults     *faultTracker
@@ -83,7 +84,7 @@ func (c *recordChecker) observe(e *Event) {
 	case EventHandled:
 		c.run.countCheckIf("I20", c.run.expect.Merges[e.Text])
 		c.run.countCheckIf("A25", c.run.expect.Tagged[e.Text] > 0)
-		// Only the first tagged nodes of the role have its tag.
+		// tagged is how many of the role's nodes have the required tag, counted from its first node. 0 means that none is required.
 		if tagged := c.run.expect.Tagged[e.Text]; tagged > 0 && c.run.expect.nodeNumber(e.Text, e.Node) > tagged {
 			c.run.report("A25", e.At, recordFilter(e.Record), "%s works on record %s for %s without the tag",
 				e.Node, recordName(e.Record), e.Text)
@@ -124,14 +125,15 @@ func (c *recordChecker) checkRead(e *Event) {
 	if slices.Contains(rec.gens, gen) {
 		return
 	}
+	// x.Whole marks the whole-input roles, whose results are exempt.
 	if x := &c.run.expect; x.Ledgers && len(rec.gens) > 0 && !c.recovered && !x.Whole[TapOf(e.Text)] {
 		c.run.report("I24", e.At, recordFilter(e.Record), "%s reads record %s again, in another generation", e.Node, recordName(e.Record))
 	}
 	rec.gens = append(rec.gens, gen)
 }
 
-// checkOpen tracks a new opening of a partition, and checks that it does not skip an unacked record. A live tap is
-// exempt, since it cannot read a record again.
+// checkOpen tracks a new opening of a partition, and checks that it does not skip an unacked record. A tap that cannot
+// read a record again (Expect.Live) is exempt.
 func (c *recordChecker) checkOpen(e *Event) {
 	i := int(e.Record >> RecordBits)
 	for len(c.partitions) <= i {
@@ -242,6 +244,7 @@ func (c *recordChecker) checkNoneLost(runEnd *Event) {
 			}
 			// Without a final scan of the dead-letter stores (runEnd.N is 0), the dead letters reported during the run count.
 			for _, leaf := range rec.leaves {
+				// o.Letter is the leaf of the dead letter that may replace the output.
 				if o := p.outcome.Find(leaf); runEnd.N == 0 && o != nil && o.Letter == leaf {
 					got = append(got, leaf)
 				}
@@ -259,7 +262,7 @@ func (c *recordChecker) checkNoneLost(runEnd *Event) {
 // running node.
 func (c *recordChecker) finish(now time.Duration) {
 	c.checkNoneLost(c.runEnd)
-	for role := range c.run.expect.Capacity {
+	for role := range c.run.expect.Capacity { // only the keys matter, which are the role names
 		if !c.faults.hasLiveNode(role, &c.run.expect) {
 			return
 		}

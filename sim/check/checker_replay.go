@@ -2,13 +2,13 @@ package check
 
 import "time"
 
-// replayChecker checks the operator's calls to replay dead letters. A replay must deliver each dead letter to its role
-// once, however many nodes store a copy (property I23), and it must end (property I13). recordChecker checks that the
-// replayed records then reach their sinks.
+// replayChecker checks the calls by which a simulated administrator replays dead letters. It verifies two properties,
+// which reports name by their IDs. A replay must deliver each dead letter to its role once, however many nodes store a
+// copy ("I23"), and it must end ("I13"). Another checker verifies that the replayed records then reach their sinks.
 //
-// What a role reports does not show which dead letters exist. A node may store one whose creator dies before it learns
-// so, and a creator may die before any node has stored it. The checker therefore follows each dead letter by its ID,
-// and relies only on scans of the nodes' stores, which yield an EventKept for each dead letter:
+// What a role reports does not show which dead letters exist. The node that creates one may die just before another node
+// has stored it, or just after. The checker therefore follows each dead letter by its ID, and relies only on scans of
+// the nodes' stores, which yield an EventKept for each stored dead letter:
 //
 //  1. Each call may deliver a dead letter once, if some node stored it while the call ran. A repeated delivery under
 //     the same record ID does not count, since sinks drop it.
@@ -49,6 +49,7 @@ func newReplayChecker(run *checkedRun, faults *faultTracker) *replayChecker {
 	return &replayChecker{run: run, faults: faults, calls: make(map[uint64]replayCall), deadLetters: make(map[deadLetterKey]*deadLetterState)}
 }
 
+// observe processes one event of the history. N, M and Text are generic fields, whose meaning depends on the event's kind.
 func (c *replayChecker) observe(e *Event) {
 	switch e.Kind {
 	case EventKept:
@@ -105,8 +106,8 @@ func (c *replayChecker) retire(storedBefore []*deadLetterState, at time.Duration
 	}
 }
 
-// finish reports the calls that are still in progress when the timeout Expect.Settle has passed since both their
-// request and the last fault.
+// finish reports the calls that have taken too long. Settle is the time that the scenario allows for work to complete,
+// counted from the call's request or from the last fault, whichever is later.
 func (c *replayChecker) finish(now time.Duration) {
 	for _, call := range c.calls {
 		if settle := c.run.expect.Settle; settle > 0 && c.faults.undisturbedFor(settle, now) && now-call.request.At >= settle {

@@ -11,8 +11,9 @@ type Flow struct {
 	Records  int           // the minimum number of records
 }
 
-// throughputChecker checks the requirements in Expect.Flows (property I25). It ignores what whole-input roles read,
-// since that is the output of their programs and not new input.
+// throughputChecker checks a run against its throughput requirements, Expect.Flows. The string in its reports is the ID
+// of that property. A whole-input role reads its program's output back in as a tap would. The checker ignores those
+// reads, since they are not new input.
 type throughputChecker struct {
 	run     *checkedRun
 	readAt  map[uint64]time.Duration // by record: when it was first read
@@ -24,7 +25,8 @@ func newThroughputChecker(run *checkedRun) *throughputChecker {
 }
 
 func (c *throughputChecker) observe(e *Event) {
-	// In both kinds of events, Text is the name of the partition, which starts with that of its role.
+	// In both kinds of events, Text is the name of the partition, from which TapOf extracts the role. Whole is the set of
+	// whole-input roles.
 	if len(c.run.expect.Flows) == 0 || e.Kind != EventRead && e.Kind != EventAcked || c.run.expect.Whole[TapOf(e.Text)] {
 		return
 	}

@@ -12,8 +12,9 @@ const (
 	steadyStateDelay = 10 * time.Second
 )
 
-// trafficChecker checks the resource use of a simulated run. A node must stay within its memory limit for records
-// (property I8), and few records may be resent while there is no fault (property I16).
+// trafficChecker checks two properties of a simulated run. A node must stay within its memory limit for records, and
+// few records may be resent while there is no fault. The short strings that are passed to report and to the check
+// counters are the IDs of these two properties.
 type trafficChecker struct {
 	run          *checkedRun
 	faults       *faultTracker
@@ -27,6 +28,7 @@ func newTrafficChecker(run *checkedRun, faults *faultTracker) *trafficChecker {
 func (c *trafficChecker) observe(e *Event) {
 	switch e.Kind {
 	case EventHeld: // the node holds N bytes of records, which is a new peak
+		// Count how often the property was really tested, which it is only if there is a limit.
 		c.run.countCheckIf("I8", c.run.expect.Memory > 0)
 		if limit := c.run.expect.Memory; limit > 0 && e.N > limit {
 			c.run.report("I8", e.At, nodeFilter(e), "%s holds %d bytes of records, %d is the most", e.Node, e.N, limit)

@@ -63,8 +63,9 @@ func (t *faultTracker) undisturbedFor(d, now time.Duration) bool {
 	return !t.isDisturbed() && now-t.changedAt >= d
 }
 
-// hasLiveNode reports whether a running node serves the role. If the role requires a node tag, only its first
-// x.Tagged[role] nodes count, since only they have the tag.
+// hasLiveNode reports whether a running node serves the role. x describes the simulated pipeline and its nodes, which
+// are numbered from 1 within each role. If the role requires a node tag, only its first x.Tagged[role] nodes count,
+// since only they have the tag.
 func (t *faultTracker) hasLiveNode(role string, x *Expect) bool {
 	tagged := x.Tagged[role]
 	for id := range t.started {

@@ -16,13 +16,13 @@ type EventKind uint8
 const (
 	_ EventKind = iota
 
-	// Events about records, reported by the workload. Record is the number of the source record. Leaf identifies the
-	// path through the graph by which it came, as in Outcome.Leaf and Outcome.Letter.
+	// Events about records, reported by the workload, which is the simulated taps, handlers and sinks. Record is the number
+	// of the source record. Where the graph branches, Leaf is the ID of the path by which the record came.
 	EventOpened  // a tap opened partition Text for the Nth time, starting at Record
 	EventRead    // a tap read Record, in its Nth opening of partition Text
 	EventAcked   // the tap received the ack of Record, in its Nth opening of partition Text
 	EventHandled // a handler of role Text received Record; N = attempt, M = source generation
-	EventLate    // a handler of role Text was canceled while it processed Record
+	EventLate    // a handler of role Text was canceled before it had finished Record
 	EventCrashed // Record crashed the node
 	EventSunk    // sink role Text wrote Record durably; N = attempt, M = source generation
 	EventLetter  // role Text dead-lettered Record durably; N = attempt, M = hash of the record ID
@@ -50,9 +50,9 @@ const (
 	EventSource   // source Record starts generation N of partition Text; M = its next sequence number
 	EventClaimed  // the node accepts records of source Record under claim N
 	EventLowWater // source Record of partition Text has the low-water mark M in generation N
-	EventSeen     // the sink's dedup set holds Roots records of source Record in generation N, all below M
+	EventSeen     // the sink's dedup set holds as many records of source Record as Roots says, in generation N, all below M
 	EventHeld     // the node holds N bytes of records, which is a new peak
-	EventLeft     // at the end of the run, the node still holds N bytes of records
+	EventLeft     // memory left over: at the end of the run, the node still holds N bytes of records
 
 	// Events of the control plane, reported by the nodes.
 	EventElected // the node is the leader in term N
@@ -77,11 +77,11 @@ const (
 	EventRecovered   // the node has started a new log, in a recovery from the loss of the quorum
 	EventReplayAsked // the node was asked to replay all dead letters; N = number of the call
 	EventReplayEnded // replay call N has ended; Text = why it is incomplete, or ""
-	// EventReplayed says that a replay delivered Record to role Text. Leaf and N are those of the dead letter's
-	// EventKept, and M is a hash of the record's new ID.
+	// EventReplayed says that a replay delivered Record to role Text. N identifies the dead letter and Leaf its path, as
+	// in EventKept. M is a hash of the record's new ID.
 	EventReplayed
-	// EventKept says that a scan of the node's store found Record as dead letter N of role Text. If a replay failed
-	// again and so produced this dead letter, M is the one that was replayed.
+	// EventKept says that a dead letter is stored: a scan of the node's store found Record as dead letter N of role Text.
+	// If this dead letter comes from a replay that failed again, M identifies the dead letter that was replayed.
 	EventKept
 
 	EventWithdrawn // the sender removed sequence numbers [N, M) from the link without an ack
@@ -119,7 +119,8 @@ type Life struct {
 	Boot, Generation uint64 // of the sender
 }
 
-// StateSeen is a summary of the replicated state that a node has applied.
+// StateSeen is a summary of the replicated state that a node has applied. In this name and in LinkSeen, "seen" means as
+// one node sees it, and has nothing to do with dedup sets.
 type StateSeen struct {
 	Index, Epoch, LogID, Term uint64     // the log index, the layout epoch, the ID of the log and the Raft term
 	Hash                      uint64     // hash of the entire state
@@ -156,7 +157,7 @@ type History struct {
 	count          int    // number of events in chunks
 	incarnations   []Life // indexed by LifeID-1
 	incarnationIDs map[Life]LifeID
-	branchCounts   map[string]uint64 // how many times each rare code path of weir was taken; see Reach
+	branchCounts   map[string]uint64 // how many times each rare code path of weir was taken, by its name
 }
 
 // NewHistory returns a history that starts now and timestamps the events that are added to it.

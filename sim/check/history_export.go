@@ -21,7 +21,17 @@ type Entry struct {
 	Text    string          `json:"text"`
 }
 
-// kindNames gives the value of Entry.Kind for each kind of event. The EventKind constants describe the kinds.
+// kindNames gives the value of Entry.Kind for each kind of event. The less obvious kinds are:
+//
+//   - Records: late is a canceled handler, sunk a write by a sink, letter a dead letter, and broken a corrupt body. parts
+//     means that a merge received the wrong parts, and given_up that a record starts its last attempt. A record is stored
+//     or salvaged if it is found in a sink's file, at the end of the run or at a restart, and kept if it is found in a
+//     dead-letter store.
+//   - Links: granted and taken report new credit, at the sender and at the receiver. freed and done report acks at the
+//     same two ends. withdrawn means that the sender removed records from the link without an ack.
+//   - Nodes: seen gives the size of a dedup set, held a new peak of memory use, and left the memory still in use at the
+//     end. frozen and thawed are like SIGSTOP and SIGCONT.
+//   - over is the end of the run.
 var kindNames = map[EventKind]string{
 	EventOpened: "opened", EventRead: "read", EventAcked: "acked", EventHandled: "handled",
 	EventLate: "late", EventCrashed: "crashed", EventSunk: "sunk", EventLetter: "letter",
@@ -83,7 +93,7 @@ func (v *Violation) Entry() Entry {
 
 // Path traces the record that a violation is about. It returns all events of the record, including those after the
 // violation, and the faults that hit a node between its first event for the record and the violation. If the
-// violation is not about a record, Path returns its evidence, v.Part.
+// violation is not about a record, Path returns v.Part, the part of the history that shows the violation.
 func (h *History) Path(v *Violation) (path []Entry) {
 	if v.filter.record == nil {
 		for i := range v.Part {

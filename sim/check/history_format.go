@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// Story formats a violation for a person to read: a headline, followed by one line for each event of its evidence
-// (v.Part).
+// Story formats a violation for a person to read: a headline, followed by one line for each event in v.Part, the part
+// of the history that is the evidence for it.
 func (h *History) Story(v *Violation) string {
 	b := new(strings.Builder)
 	fmt.Fprintln(b, v)
@@ -26,6 +26,20 @@ func (h *History) formatEvent(e *Event) string {
 }
 
 // eventFormats holds the printf format for each kind of event. formatArgs returns the matching arguments.
+//
+// The subject of most formats is the event's node, and "(%s)" is the role on that node. "link seqs" are the sequence
+// numbers of records on a link, "taken" means dequeued by the receiver, and "limit" is the credit limit. The kinds whose
+// names say little are:
+//
+//   - EventLate: a handler was canceled while it processed a record.
+//   - EventSunk: a sink wrote a record durably.
+//   - EventBroken: a record arrived with a corrupt body, or a scan failed.
+//   - EventParts: a merge received the wrong parts.
+//   - EventDone, EventFreed: the receiver acked records, and the sender released them.
+//   - EventHeld, EventLeft: the bytes of records in a node's memory at a new peak, and at the end of the run.
+//   - EventSalvaged: a restarted sink found a record from an interrupted write in its file.
+//   - EventKept: a dead letter is still stored at the end of the run.
+//   - EventGivenUp: deprecated, and no longer recorded.
 var eventFormats = map[EventKind]string{
 	EventOpened: "opens %s for the %dth time", EventRead: "reads record %s", EventReadAll: "has read all before record %s",
 	EventAcked: "gets the ack of record %s", EventHandled: "(%s) gets record %s, attempt %d",
@@ -55,7 +69,7 @@ var eventFormats = map[EventKind]string{
 }
 
 // formatArgs returns the arguments for the format of e in eventFormats. The fields N, M and Text mean something else
-// for each kind of event, as the formats show. e.Life identifies a link incarnation.
+// for each kind of event, as the formats show. e.Life identifies one incarnation of a link, from its opening to its end.
 func (h *History) formatArgs(e *Event) []any {
 	switch e.Kind {
 	case EventOpened:

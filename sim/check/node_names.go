@@ -32,7 +32,7 @@ func NameOf(id topology.NodeID) string {
 }
 
 // nodeNumber returns the index of a node among the nodes of a role, starting at 1. It returns 0 if the node does not
-// serve the role.
+// serve the role. x describes the simulated pipeline whose run is being checked.
 func (x *Expect) nodeNumber(role string, id topology.NodeID) int {
 	name := NameOf(id)
 	// x.Nodes lists the nodes of each role. Without it, a node's name gives its role.

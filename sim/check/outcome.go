@@ -5,8 +5,9 @@ import (
 	"strings"
 )
 
-// Outcome is a node in the tree that describes where a source record must end up. The tree starts at a tap and has a
-// node for each path through the graph. The checkers compare it with what sinks and dead-letter stores really hold.
+// Outcome is a vertex in the tree that describes where a source record must end up. The tree starts at a tap and has a
+// vertex for each path through the graph. The checkers compare it with what sinks and dead-letter stores really hold.
+// In the methods, n is the number that identifies the source record.
 //
 // What must happen depends on the role at the end of the path:
 //
@@ -18,7 +19,8 @@ import (
 type Outcome struct {
 	// Path lists the roles up to and including this one, as in "source>work>sink".
 	Path string
-	// Leaf is the ID of the output that a sink or the spool of a whole-input role writes. It is 0 for other roles.
+	// Leaf is the ID of the output that a sink or the spool of a whole-input role writes. Such a final output is called a
+	// leaf. The field is 0 for other roles.
 	Leaf uint64
 	// Letter is the dead letter ID: it identifies the dead letter that the role may create instead.
 	Letter uint64
@@ -28,8 +30,9 @@ type Outcome struct {
 	One []Outcome
 	// Lossy is set if a lossy edge leads to the role. The record may then be missing, or duplicated after a fault.
 	Lossy bool
-	// Detour is set if an optional role, which a scenario removes from the graph and adds again, directly precedes this
-	// one. A record that is resent after such a change has a different ID, so it may be duplicated.
+	// Detour is set if the record may or may not pass through the preceding role, because a scenario removes that role
+	// from the graph and adds it again. A record that is resent after such a change has a different ID, so it may be
+	// duplicated.
 	Detour bool
 	// Second is the outcome of the second output, if the role emits two outputs for some inputs.
 	Second *Outcome
@@ -86,7 +89,8 @@ func (o *Outcome) Find(id uint64) *Outcome {
 	return nil
 }
 
-// Rank adds to ranks each leaf that the role writes, with its rank in the order of a source record's outputs.
+// Rank numbers the leaves that the given role writes, in the order in which a source record's outputs must appear. It
+// stores the numbers in ranks, keyed by leaf ID.
 func (o *Outcome) Rank(role string, ranks map[uint64]int) {
 	if o.Leaf != 0 && strings.HasSuffix(o.Path, ">"+role) {
 		ranks[o.Leaf] = len(ranks)
@@ -102,8 +106,9 @@ func (o *Outcome) Rank(role string, ranks map[uint64]int) {
 }
 
 // mayRepeat reports whether a sink's file may legitimately hold a leaf of record n more than once. That is so
-// downstream of a lossy edge, of an optional role, and of a role that emits two outputs in varying order. In the last
-// two cases a retry gives the outputs different IDs, so that no sink can recognize the duplicate.
+// downstream of a lossy edge, of a role that a scenario removes and adds again, and of a role that emits two outputs in
+// varying order. In the last two cases a retry gives the outputs different IDs, so that no sink can recognize the
+// duplicate.
 func (o *Outcome) mayRepeat(n, leaf uint64) bool {
 	if (o.Lossy || o.Detour || o.Mixed && o.Paired(n)) && o.Find(leaf) != nil {
 		return true

@@ -10,10 +10,15 @@ type Property struct {
 }
 
 // propertySpecs lists every property: its code (rule), the unit in which its checks are counted, and its description.
-// A code is only an identifier for reports, and its letter and number have no further meaning. The descriptions appear
-// in reports too. They say "whole role" for a whole-input role, and "ends" where a record crashes a node.
+// A code is only an identifier for reports, and its letter and number have no further meaning.
+//
+// The descriptions appear in reports too, and are terse. A "whole role" is a whole-input role, a "letter" is a dead
+// letter, and a record that "ends" a node crashes it. A "grant" is of credit, and "windows" are the unacked records that
+// senders retain. What a sink "remembers" is its dedup set.
 var propertySpecs = []struct{ rule, unit, text string }{
 	{"I1", "ack", "a record is acked to its tap when all its sinks have it durably, or when it is a dead letter"},
+	// A sink has only records that descend from a tap's along edges of the graph. Its file has no duplicates within a
+	// generation.
 	{"I2", "output", "a sink has only records that a tap read, by paths of the graph; its file has each once a generation"},
 	{"I3", "mark", "a low-water mark never falls and never passes a record that is not acked"},
 	{"I4", "send", "a link carries no more records than its receiver granted, and without gaps"},
@@ -22,10 +27,12 @@ var propertySpecs = []struct{ rule, unit, text string }{
 	{"I7", "grant", "no credit is lost, and none is granted beyond the limit"},
 	{"I8", "peak", "a node's windows hold no more bytes than it may use"},
 	{"I9", "attempt", "no record has more attempts than allowed, and only one that deserves it becomes a dead letter"},
+	// Each Raft term has at most one leader, and all nodes have the same state at the same log index.
 	{"I11", "state", "a term of a log has one leader, an index one state"},
 	{"I12", "layout", "both ends of a link follow the same layout of an epoch"},
 	{"I13", "record", "after the last fault all records are read and acked within a bounded time"},
 	{"I14", "state", "all nodes follow one log"},
+	// A sink's dedup set is no larger than the number of unacked records.
 	{"I15", "sample", "a sink remembers no more records than were not acked"},
 	{"I16", "record", "without faults few records are sent again"},
 	{"I17", "record", "sinks get the records of a key in the order in which the tap read them"},

@@ -11,9 +11,13 @@ type Tally struct {
 }
 
 // Count tallies the records of a history. outcomes says, by tap, where its records must end up.
+//
+// A source record may have several outputs. In an event, Record is the number of the source record, and Leaf identifies
+// one of its outputs by the path that it took through the graph. A recordLeaf is such a pair. When a run is over, the
+// simulator scans the sinks' files, and usually the dead letter stores, and adds an event for all that it finds.
 func Count(h *History, outcomes map[string]Outcome) (t Tally) {
 	tapOf := make(map[uint64]string)    // by record
-	stored := make(map[uint64][]uint64) // by record: the IDs (Event.Leaf) of its stored outputs and dead letters
+	stored := make(map[uint64][]uint64) // by record: the Leaf of each of its stored outputs and dead letters
 	acked := make(map[uint64]bool)
 	deadLetters := make(map[recordLeaf]bool) // true if the dead letter is still stored
 	// A whole-input role also reports reads and acks, but those are of its program's output, not of source records.
@@ -21,9 +25,10 @@ func Count(h *History, outcomes map[string]Outcome) (t Tally) {
 		_, isTap := outcomes[TapOf(e.Text)]
 		return isTap
 	}
+	// runEvents yields the events up to the end of the run, and then those of the final scan for dead letters.
 	for e := range h.runEvents {
 		switch {
-		case e.Kind == EventRead && fromTap(e): // Text is the name of the partition
+		case e.Kind == EventRead && fromTap(e): // Text is the name of the partition, from which TapOf extracts the tap
 			tapOf[e.Record] = TapOf(e.Text)
 		case e.Kind == EventAcked && fromTap(e):
 			acked[e.Record] = true
@@ -31,9 +36,12 @@ func Count(h *History, outcomes map[string]Outcome) (t Tally) {
 			t.Duplicates++
 		case e.Kind == EventStored:
 			stored[e.Record] = append(stored[e.Record], e.Leaf)
-		case e.Kind == EventLetter, e.Kind == EventKept: // a dead letter was created, or found by a scan of a store
+		// EventLetter means that a dead letter was created, and EventKept that a scan found one in a store.
+		case e.Kind == EventLetter, e.Kind == EventKept:
 			deadLetters[recordLeaf{e.Record, e.Leaf}] = true
-		case e.Kind == EventOver && e.N > 0: // the run ends with a scan, and only the dead letters that it finds are stored
+		// The run is over, and N > 0 says that a scan of the dead letter stores follows. Only the dead letters that it finds
+		// count as stored.
+		case e.Kind == EventOver && e.N > 0:
 			for l := range deadLetters {
 				deadLetters[l] = false
 			}

@@ -131,8 +131,8 @@ type Mount struct {
 	disk             *Disk
 	powerCutsAtMount int  // disk.powerCuts when the disk was mounted
 	revoked          bool // protected by disk.mu
-	// tornRaftLog is what a power cut has left of the node's Raft log, which is a real file outside the Disk. Commit
-	// sets it at the first write to that log after a power cut. Until then it is nil.
+	// tornRaftLog is what a power cut has left of the node's Raft log, which is a real file outside the Disk. It is nil
+	// until the node first writes to that log after a power cut.
 	tornRaftLog *tornLog
 }
 

@@ -12,7 +12,8 @@ import (
 	"weir/sim/draw"
 )
 
-// packetDecision describes what the network does with one packet. The active faults modify it in turn, oldest first.
+// packetDecision describes what the network does with one packet. The active faults modify it in turn, oldest first. A
+// port is a named UDP endpoint on the simulated network.
 type packetDecision struct {
 	// Inputs, which the network sets.
 	from, to   string // port names

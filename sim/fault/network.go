@@ -90,7 +90,8 @@ func (n *Network) Now() time.Duration { return time.Since(n.start) }
 // Run delivers packets until ctx is done.
 func (n *Network) Run(ctx context.Context) error {
 	for {
-		// Each wait uses a new timer. When a timer that was reset comes due, the Go runtime scans the timers of all nodes.
+		// Each wait uses a new timer, which is cheaper than resetting one. When a timer that was reset comes due, the Go runtime
+		// scans the timers of all simulated nodes.
 		var due <-chan time.Time
 		if next := n.deliverDue(); next < math.MaxInt64 {
 			due = time.After(next - n.Now())
@@ -129,6 +130,7 @@ func (n *Network) deliverPacket(p *packet) {
 	}
 	to.inbox = append(to.inbox, p)
 	to.inboxBytes += len(p.data)
+	// A frozen port belongs to a node that a fault has paused. It buffers packets, but wakes no reader.
 	if !to.frozen {
 		wait.Notify(to.ready) // wake a blocked ReadFrom
 	}

@@ -14,8 +14,8 @@ import (
 const hungSyncThreshold = 10 * time.Second
 
 // System returns a sink.Disk on the operating system's real files, for code that cannot use the simulated, in-memory
-// Disk that m gives access to. The files cannot grow while the simulated disk is full. They are never synced, and
-// power cuts do not harm them.
+// Disk. A Mount is a node's access to that simulated Disk. The real files cannot grow while the simulated disk is full.
+// They are never synced, and simulated power cuts do not harm them.
 func (m *Mount) System() sink.Disk { return osDisk{m.disk} }
 
 // StateDisk returns the fault, if any, for the next write to a node's shard store. It implements node.Hooks.StateDisk,

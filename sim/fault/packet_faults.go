@@ -2,7 +2,7 @@ package fault
 
 import "time"
 
-// Cut is a network fault that drops all packets in its scope.
+// Cut is a network fault that drops every packet to which it is applied, like a severed cable.
 type Cut struct{}
 
 func (Cut) apply(p *packetDecision) { p.lost = true }

@@ -29,7 +29,7 @@ func (w *Workload) makeBody(number uint64, path string) []byte {
 // minBodySize returns the size to which a body with this path is padded. The last role of the path, which produced the
 // body, may have a minimum output size (Role.Expands) above the workload's.
 func (w *Workload) minBodySize(path string) int {
-	// A role that emits two outputs for one input has a suffix on its name in the path of the second.
+	// If a role emits two outputs for one input, the path of the second has a suffix after the role's name. Remove it.
 	producer := strings.TrimSuffix(path[strings.LastIndexByte(path, '>')+1:], secondOutputSuffix)
 	return max(w.bodySize, w.roles[producer].Expands)
 }
@@ -41,7 +41,7 @@ const lineBufferBytes = 128
 func (w *Workload) appendLine(b []byte, number uint64, path string) []byte {
 	b = strconv.AppendUint(b, number, 10)
 	b = append(append(append(b, ' '), path...), ' ')
-	return strconv.AppendUint(b, draw.Mix(w.seed, draw.Mix(number, draw.Hash(path))), 16) // SUM is a hash of all three
+	return strconv.AppendUint(b, draw.Mix(w.seed, draw.Mix(number, draw.Hash(path))), 16) // SUM; draw.Mix combines two hashes
 }
 
 // keyHeader is the name of the header that holds a record's key.

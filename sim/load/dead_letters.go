@@ -19,11 +19,17 @@ import (
 // This file covers dead letters in the simulated workload. It scans the nodes' dead-letter stores, so that the checks
 // know which dead letters exist, and it recognizes the records that a replay delivers.
 //
-// The workload assumes that an operator replays only after fixing the cause, so the role that dead-lettered a record
+// The workload assumes that a user replays only after fixing the cause, so the role that dead-lettered a record
 // handles it successfully on replay. Downstream roles treat the record like any other, and may dead-letter it in turn.
 //
-// An event about a dead letter has two IDs. N is the ID under which the nodes store it. Leaf identifies the record's
-// path, which lists the roles that it has passed, as in "source>work".
+// Two kinds of events go into the history: EventKept says that a scan found a dead letter in a store, and EventReplayed
+// that a replay delivered one. Events have generic fields, which these two use as follows:
+//
+//   - Record is the number of the source record, and Text is the role.
+//   - N is the ID under which the nodes store the dead letter.
+//   - Leaf is a hash of the record's path, which lists the roles that it has passed, as in "source>work".
+//   - M is, in EventReplayed, a hash of the record's ID. In EventKept, it is the N of an earlier dead letter whose replay
+//     failed and so produced this one.
 
 // maxSnapshotReads is how many times a file is read in order to get the same bytes twice in a row. Two reads differ
 // only if there is a commit between them.
@@ -40,9 +46,9 @@ func parseStoreID(id string) uint64 {
 	return n
 }
 
-// planOnArrival returns the planned behavior (check.Fate) of a record that a role has just received. path ends with
-// that role. If the record comes from a replay and not from an upstream role, planOnArrival adds an EventReplayed to
-// the history, and clears the planned permanent failures.
+// planOnArrival returns the check.Fate of a record that a role has just received: the simulator's decision on how
+// handling it will succeed or fail. path ends with that role. If the record comes from a replay and not from an upstream
+// role, planOnArrival adds an EventReplayed to the history, and clears the planned permanent failures.
 func (w *Workload) planOnArrival(id topology.NodeID, role Role, r *stream.Record, number uint64, path string) check.Fate {
 	f := w.planFate(role, number, path)
 	if r.From != "" { // the upstream role, which a replayed record lacks

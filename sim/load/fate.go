@@ -8,12 +8,12 @@ import (
 	"weir/topology"
 )
 
-// This file plans what happens to each record, as pure functions of the seed, the record's number and its path. A path
-// lists the roles that the record has passed, as in "source>work". The handlers act on the plan, and the checks get the
-// same plan through Workload.Expect.
+// This file plans the fate of each record in a simulation: what happens to it at each role. The plan is a pure function
+// of the seed, the record's number and its path. A path lists the roles that the record has passed, as in
+// "source>work". The handlers act on the plan, and the checkers get the same plan through Workload.Expect.
 //
-// The random choices are hashes: draw.Mix hashes two numbers, and draw.Unit scales a hash to [0, 1). A small constant
-// as the second argument of Mix only makes one choice independent of the others.
+// The random choices are hashes, from package draw: Hash hashes a string, Mix hashes two numbers, and Unit scales a
+// hash to [0, 1). A small constant as the second argument of Mix only makes one choice independent of the others.
 
 // secondOutputSuffix follows a role's name in the path of its second output for one input, as in "source>work+".
 const secondOutputSuffix = "+"
@@ -21,7 +21,8 @@ const secondOutputSuffix = "+"
 // planFate decides whether a record fails, hangs, crashes its node, is dropped or is doubled at role r, which is the
 // last role of path.
 func (w *Workload) planFate(r Role, number uint64, path string) (f check.Fate) {
-	// A merge dead-letters a record immediately if a branch that it needs has dropped the record.
+	// A merge, which is a role with GatherParts, dead-letters a record immediately if a branch that it needs has dropped
+	// the record.
 	if r.Gather == topology.GatherParts && w.mergeTombstoneReason(r, number, path, nil) == tombstoneDropped {
 		return check.Fate{Poison: true, AtOnce: true} // a permanent failure without retries
 	}
@@ -42,7 +43,8 @@ func (w *Workload) planFate(r Role, number uint64, path string) (f check.Fate) {
 	default:
 		f.Pair = draw.Unit(draw.Mix(recordHash, 3)) < r.Pairs // the role emits two outputs
 	}
-	// The role emits no output if it is the one that drops this record, unless every attempt fails anyway.
+	// None means that the role emits no output. It is set for the role that drops this record, unless the record is
+	// Hopeless, which means that every attempt fails anyway.
 	f.None = r.Drops > 0 && w.droppingRole(number) == r.Name && !f.Hopeless()
 	return f
 }
@@ -80,7 +82,8 @@ func (w *Workload) roleOutcome(r topology.Role, path string) check.Outcome {
 	o := w.outputOutcome(r, path)
 	role := w.roles[r.Name]
 	if role.Drops > 0 || r.Gather == topology.GatherParts {
-		// The role emits nothing if it drops the record, or if it is a merge and a branch has dead-lettered the record.
+		// Nothing reports whether the role emits no output for record n. That is the case if it drops the record, or if it is a
+		// merge and a branch has dead-lettered the record.
 		o.Nothing = func(n uint64, deadIDs []uint64) bool {
 			return w.planFate(role, n, path).None || r.Gather == topology.GatherParts && w.mergeTombstoneReason(role, n, path, deadIDs) == tombstoneDeadLetter
 		}
@@ -101,14 +104,16 @@ func (w *Workload) outputOutcome(r topology.Role, path string) check.Outcome {
 		o.Leaf = draw.Hash(path) // the ID of what the sink, or the whole-input role's spool, writes
 	}
 	var next []check.Outcome
-	for _, name := range w.nextRoles(r.Name, "") { // "": each merge directly follows its fork, as in paths
+	// nextRoles returns the roles that handle r's output. With "", it treats a merge as the direct successor of its fork,
+	// which is how paths are written.
+	for _, name := range w.nextRoles(r.Name, "") {
 		to, _ := w.pipeline.Role(name)
 		o := w.roleOutcome(to, path+">"+name)
 		edge := topology.Edge{From: r.Name, To: name}
 		o.Lossy = w.pipeline.LossyOf(edge) != "" // LossyOf returns the drop policy, which only a lossy edge has
-		// Detour marks a role that follows an optional role, which a scenario may remove from the graph. nextRoles skips
-		// optional roles, so such an edge is missing from the full graph. That does not matter at a merge, whose output
-		// always has the ID of its fork.
+		// A scenario may remove optional roles from the graph, so nextRoles skips them. Detour is set if it has skipped one
+		// here, which shows in the edge being absent from the full graph: the record may or may not pass through the optional
+		// role. Detour is not needed at a merge, whose output always has the ID of its fork.
 		o.Detour = w.forkOf[name] == "" && !slices.Contains(w.pipeline.Graph.Edges, edge)
 		next = append(next, o)
 	}

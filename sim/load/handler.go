@@ -14,12 +14,12 @@ import (
 )
 
 // roleHandler is the stream.Handler of a simulated processing role. For each record it reports the attempt to the
-// history, sleeps for a service time, and then acts out the record's planned behavior (check.Fate): it fails, hangs,
-// crashes the node, or emits up to two outputs.
+// history, sleeps for a service time, and then does what the workload has planned for that record (a check.Fate): it
+// fails, hangs, crashes the node, or emits up to two outputs.
 //
 // A record's body holds the number of its source record, and its path: the roles that it has passed, as in
-// "source>work". Random choices are hashes (draw.Mix) of these and the seed. A small constant as the second argument
-// only makes one choice independent of the others.
+// "source>work". Random choices are hashes of these and the seed, and draw.Mix combines two values into a hash. Mixing
+// in a small constant, as in draw.Mix(hash, 5), makes one choice independent of the others.
 type roleHandler struct {
 	w          *Workload
 	id         topology.NodeID
@@ -48,14 +48,14 @@ func (h *roleHandler) handleRecord(ctx context.Context, r stream.Record, e strea
 		h.w.reportCorrupt(h.id, h.role.Name, r.Body)
 		return err
 	}
-	h.checkParts(number, path, r.Parts)
+	h.checkParts(number, path, r.Parts) // at a merge, verifies that the expected parts have arrived
 	// Leaf identifies the path, N is the attempt, and M the source's generation.
 	h.w.history.Add(check.Event{
 		Kind: check.EventHandled, Node: h.id, Record: number, Leaf: draw.Hash(path), N: uint64(r.Attempt), M: r.ID.Gen, Text: h.role.Name,
 	})
 	inputPath := path
 	path += ">" + h.role.Name
-	fate := h.w.planOnArrival(h.id, h.role, &r, number, path)
+	planned := h.w.planOnArrival(h.id, h.role, &r, number, path)
 	if h.faults.Broken() {
 		h.w.history.Add(check.Event{Kind: check.EventFailed, Node: h.id, Record: number, N: uint64(r.Attempt), Text: h.role.Name})
 		return errBrokenNode
@@ -65,26 +65,26 @@ func (h *roleHandler) handleRecord(ctx context.Context, r stream.Record, e strea
 		return err
 	}
 	switch {
-	case fate.Poison:
-		return failPoison(fate, hash)
-	case fate.Hangs, fate.Kills: // block until the handler is canceled, or the node is killed
-		if fate.Kills {
+	case planned.Poison:
+		return failPoison(planned, hash)
+	case planned.Hangs, planned.Kills: // block until the handler is canceled, or the node is killed
+		if planned.Kills {
 			h.w.requestCrash(ctx, Crash{h.id, number})
 		}
 		<-ctx.Done()
 		return context.Cause(ctx)
-	case r.Attempt <= fate.Fails: // the first fate.Fails attempts fail
+	case r.Attempt <= planned.Fails: // the first fate.Fails attempts fail
 		return errPlannedFailure
 	case h.role.Optional: // a role that the scenario may remove from the graph, and that must not change records
 		return h.passThrough(ctx, r, e, number, inputPath)
-	case !h.hasOutputs, fate.None: // the record has no output
+	case !h.hasOutputs, planned.None: // the record has no output
 		return nil
 	}
 	outs, header := []string{path}, r.Header
 	if r.Parts != nil { // the role is a merge
 		header = r.Parts[0].Header
 	}
-	if fate.Pair { // the record has two outputs
+	if planned.Pair { // the record has two outputs
 		outs = append(outs, path+secondOutputSuffix)
 		if h.w.swapsOutputs && draw.Mix(hash, uint64(time.Now().UnixNano()))&1 == 0 { // vary the order between attempts
 			outs[0], outs[1] = outs[1], outs[0]
@@ -134,17 +134,18 @@ func (w *Workload) requestCrash(ctx context.Context, c Crash) {
 	}
 }
 
-// serviceTime returns how long a record takes at role r: 0.5 to 1.5 times the role's average, r.Takes. A tap reads
-// records in bursts, and those of one burst all take the same time, except in one of mixedBurstPeriod bursts. If
-// r.Varies is set, one in that many records is an outlier, and takes that many times the average.
+// serviceTime returns how long a record takes at role r: 0.5 to 1.5 times the role's average, r.Takes.
+//
+// A tap reads records in bursts. All records of a burst take the same time, except in one of every mixedBurstPeriod
+// bursts. If r.Varies is N > 0, one record in N is an outlier that takes N times the average.
 func (w *Workload) serviceTime(r Role, number, hash uint64) time.Duration {
 	if r.Varies > 0 && draw.Mix(hash, 6)%uint64(r.Varies) == 0 {
 		return r.Takes * time.Duration(r.Varies)
 	}
-	partIndex, offset := number>>check.RecordBits, number&(1<<check.RecordBits-1)
-	burstHash := draw.Mix(draw.Mix(w.seed, partIndex), draw.Mix(draw.Hash(r.Name), uint64(time.Duration(offset)*w.recordInterval/w.burstInterval)))
+	partition, offset := number>>check.RecordBits, number&(1<<check.RecordBits-1) // a record's number combines these two
+	burstHash := draw.Mix(draw.Mix(w.seed, partition), draw.Mix(draw.Hash(r.Name), uint64(time.Duration(offset)*w.recordInterval/w.burstInterval)))
 	if burstHash%mixedBurstPeriod != 0 {
 		hash = burstHash
 	}
-	return time.Duration((0.5 + draw.Unit(hash)) * float64(r.Takes)).Round(max(r.Takes/serviceTimeSteps, 1))
+	return time.Duration((0.5 + draw.Unit(hash)) * float64(r.Takes)).Round(max(r.Takes/serviceTimeSteps, 1)) // draw.Unit maps a hash to [0, 1)
 }

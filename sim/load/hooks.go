@@ -31,7 +31,7 @@ func (w *Workload) Hooks(id topology.NodeID) *node.Hooks {
 			w.reportCorrupt(id, l.Role, l.Record.Body)
 			return
 		}
-		// Leaf identifies the record's path through the graph, N is the attempt, and Text the role.
+		// Leaf identifies the record's path through the graph, N is the attempt, M a hash of the record's ID, and Text the role.
 		w.history.Add(check.Event{
 			Kind: check.EventLetter, Node: id, Record: number, Leaf: deadLetterPathID(path + ">" + l.Role), N: uint64(l.Record.Attempt),
 			M: hashRecordID(l.Record.ID), Text: l.Role,
@@ -46,10 +46,10 @@ func HooksFor(h *check.History, id topology.NodeID) *node.Hooks {
 	var peakBytes atomic.Int64 // the most bytes of records that the node has held so far
 	return &node.Hooks{
 		Hooks: stream.Hooks{
-			Watch:   func(e stream.Event) { recordStreamEvent(h, id, &peakBytes, &e) },
-			Reached: h.Reach, // counts how often each rare code path is taken
+			Watch:   func(e stream.Event) { recordStreamEvent(h, id, &peakBytes, &e) }, // receives each event of the node's data path
+			Reached: h.Reach,                                                           // counts how often each rare code path is taken
 		},
-		NoSync:  true,
+		NoSync:  true, // skips fsync
 		Elected: func(term uint64) { h.Add(check.Event{Kind: check.EventElected, Node: id, N: term}) },
 		// A StateSeen is a summary of the replicated state that the node has applied.
 		State: func(s node.StateSeen) {
@@ -81,7 +81,7 @@ func recordStreamEvent(h *check.History, id topology.NodeID, peakBytes *atomic.I
 		h.Add(check.Event{Kind: check.EventDropped, Node: id, N: e.Hi, Text: e.Link.Edge.String()})
 	case stream.EventHeld: // the node holds Held bytes of records
 		recordPeakMemory(h, id, peakBytes, e.Held)
-	case stream.EventSeen: // a sink's dedup set holds Held records of source Lo, all below Hi
+	case stream.EventSeen: // a sink's dedup set has Held source records (Roots) of source Lo, all below Hi
 		h.Add(check.Event{Kind: check.EventSeen, Node: id, Record: e.Lo, N: e.Generation, M: e.Hi, Roots: uint32(e.Held)})
 	default: // a link event, in which Lo and Hi are sequence numbers, and Again counts resends
 		l := e.Link

@@ -12,10 +12,12 @@ import (
 )
 
 // This file predicts and checks what merges receive in the simulated workload. A fork copies a record to several
-// branches, and a merge joins the results of the branches, which are called parts.
+// branches, and a merge joins the results of the branches, which are called parts. Workload.forkOf maps each merge to
+// the role that is its fork. What each role does with each record is deterministic, and is called the record's fate.
 //
-// Each body has a path, which lists the roles that the record has passed. The output of a merge has the path of the fork
-// followed by the merge, as in "source>join". The path thus does not depend on which branches there are.
+// The body of each record contains the number of its source record and a path, which lists the roles that the record has
+// passed, separated by ">". A merge's output has the path up to the fork, followed directly by the merge, as in
+// "source>join". The path thus does not depend on which branches there are.
 
 // identifyRecord returns the source record number and the path of a record that a role has received. For the parts
 // that a merge receives, it returns the path up to their fork.
@@ -46,6 +48,7 @@ func (h *roleHandler) checkParts(number uint64, forkPath string, parts []stream.
 	want, reason := h.w.partsAfterEmit(h.role.Name, h.w.forkOf[h.role.Name], number, forkPath, nil) // nil: no dead letters are known
 	next := 0
 	ok := h.role.Any || reason == 0
+	// requiredParts leaves out the parts from optional branches, which a scenario may add or remove during the run.
 	for _, p := range h.w.requiredParts(number, forkPath, parts) {
 		n, path, err := h.w.parseBody(p.Body)
 		i := slices.Index(want[next:], path)
@@ -78,7 +81,7 @@ func (w *Workload) mergeTombstoneReason(merge Role, n uint64, path string, deadI
 		return 0
 	}
 	if merge.Any && reason > 0 {
-		return tombstoneDeadLetter // such a merge creates no dead letter of its own
+		return tombstoneDeadLetter // a merge that accepts partial results, but got none, creates no dead letter of its own
 	}
 	return reason
 }
@@ -98,8 +101,9 @@ func (w *Workload) partsAfterEmit(merge, role string, n uint64, path string, dea
 	return parts, worst
 }
 
-// partsAfterReceive is like partsAfterEmit for a record that role r receives, and may still drop, double or
-// dead-letter. path ends with r.
+// partsAfterReceive returns the paths of the parts that reach a merge when role r receives record n, and the highest
+// tombstoneReason among the branches that deliver nothing. r may drop the record, emit two outputs for it, or
+// dead-letter it. path ends with r.
 func (w *Workload) partsAfterReceive(merge string, r Role, n uint64, path string, deadIDs []uint64) (parts []string, worst tombstoneReason) {
 	if r.Gather == topology.GatherParts { // r is itself a merge, nested in this branch
 		if worst = w.mergeTombstoneReason(r, n, path, deadIDs); worst == tombstoneDeadLetter {
@@ -122,9 +126,9 @@ func (w *Workload) partsAfterReceive(merge string, r Role, n uint64, path string
 	return parts, worst
 }
 
-// nextRoles returns the roles that handle the output of a role. It uses the minimal graph, which lacks the optional
-// roles that a scenario may remove. As in paths, a merge counts as directly following its fork. The exception is the
-// named merge, which follows the ends of its branches.
+// nextRoles returns the roles that handle the output of a role, on the way to the given merge. It uses the minimal graph,
+// which lacks the optional roles that a scenario may remove. Any other merge counts as directly following its fork, as
+// it does in a path. Only the given merge follows the last roles of its branches.
 func (w *Workload) nextRoles(role, merge string) (roles []string) {
 	for _, e := range w.minimalPipeline.Graph.Out(role) {
 		if e.Port == "" && (w.forkOf[e.To] == "" || e.To == merge) { // the workload uses no ports

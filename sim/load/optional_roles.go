@@ -39,28 +39,30 @@ func (w *Workload) Without(omitted map[string]bool) topology.Pipeline {
 // a merge belongs to.
 func (w *Workload) CheckOptional() error {
 	for merge, fork := range w.forkOf {
-		if w.minimalPipeline.Validate() != nil || w.minimalPipeline.ForkOf(merge) != fork { // minimal is the pipeline without any optional role
+		if w.minimalPipeline.Validate() != nil || w.minimalPipeline.ForkOf(merge) != fork { // minimalPipeline is the pipeline without any optional role.
 			return errors.New("a merge must keep two branches of its fork, and no edge may be there twice")
 		}
 	}
 	return nil
 }
 
-// passThrough handles a record at an optional role by emitting it unchanged. If the role is an entire branch, it emits
-// nothing when the merge would emit nothing without this branch, so that the branch does not change the outcome.
-// number identifies the source record, and path lists the roles that it has passed, as in "source>work".
+// passThrough handles a record at an optional role by emitting it unchanged. There is one exception, for a role that is
+// an entire branch: if the other branches give the merge nothing to emit, this branch emits nothing either, so that it
+// does not change the outcome. number identifies the source record, and path lists the roles that the record has
+// passed, as in "source>work".
 func (h *roleHandler) passThrough(ctx context.Context, r stream.Record, e stream.Emitter, number uint64, path string) error {
 	merge := h.w.pipeline.Graph.Out(h.role.Name)[0].To
-	// The last role of the path has a suffix if the record is the second of its two outputs.
+	// Find the previous role. A role may emit two outputs for a record, and marks the second by a suffix to its name in path.
 	upstream := strings.TrimSuffix(path[strings.LastIndex(path, ">")+1:], secondOutputSuffix)
-	// A reason above 0 means that the other branches leave the merge without the parts that it needs.
+	// mergeTombstoneReason predicts why the merge will emit nothing for this record. It returns 0 if the merge will emit.
 	if h.w.forkOf[merge] == upstream && h.w.mergeTombstoneReason(h.w.roles[merge], number, path+">"+merge, nil) > 0 {
 		return nil
 	}
 	return e.Emit(ctx, r.Out)
 }
 
-// requiredParts returns the parts that a merge has received, without the first part from each optional branch.
+// requiredParts returns the parts that a merge has received, without the first part from each optional branch. Such a
+// part is the fork's unchanged output, whose body follows from the source record's number and the path up to the fork.
 func (w *Workload) requiredParts(number uint64, forkPath string, parts []stream.Record) []stream.Record {
 	seenFrom := make(map[string]bool)
 	return slices.DeleteFunc(slices.Clone(parts), func(p stream.Record) bool {

@@ -11,9 +11,15 @@ import (
 	"weir/stream"
 )
 
-// Pace is the fault injector for the work of one simulated node. The node's handlers, tap and sink consult it, and a
-// scenario uses it to stall them (Hold), slow them down (Stretch), make them defer records (Refuse), or make the
-// handlers fail (Break). Faults may overlap, so each kind is counted. A Pace is safe for concurrent use.
+// Pace is the fault injector for the work of one simulated node. The node's handlers, tap and sink consult it before and
+// after they work. A scenario injects four kinds of fault through it:
+//
+//   - Hold stalls all work, until Release.
+//   - Stretch slows work down.
+//   - Refuse starts a busy fault, under which work fails with a request to retry later.
+//   - Break makes the handlers fail every record.
+//
+// Faults may overlap, so each kind is counted. A Pace is safe for concurrent use.
 type Pace struct {
 	busyFaults  atomic.Int64 // active faults that make work fail with a request to retry later
 	breakFaults atomic.Int64 // active faults that make the handlers fail every record

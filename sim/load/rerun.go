@@ -9,10 +9,10 @@ import (
 	"weir/topology"
 )
 
-// This file simulates running a pipeline again over input that has grown. Each record of a simulated partition becomes
-// available ("due") at a fixed time. EndInput ends the input of the current run, and Append hands the records that are
-// due later to the next run. Under a cron schedule the inputs grow all the time, and a tap reads the records that are
-// due when it opens a partition.
+// This file simulates running a pipeline again over input that has grown. The Workload holds the simulated inputs of
+// all taps. Each record of a simulated partition becomes available ("due") at a fixed time. EndInput ends the input of
+// the current run, and Append hands the records that are due later to the next run. Under a cron schedule the inputs
+// grow all the time, and a tap reads the records that are due when it opens a partition.
 
 // EndInput ends the input of the current run: its taps read only the records that are already due.
 func (w *Workload) EndInput() {
@@ -28,7 +28,8 @@ func (w *Workload) Append() {
 	w.inputEndAt = time.Time{}
 	grown := false
 	for _, p := range w.partitions {
-		// A tap's partition has grown if its next unread record now belongs to the input.
+		// A tap's partition has grown if its next unread record, at readEnd, now belongs to the input. TapOf gives the role
+		// that reads a partition, which may also be a whole-input role that reads its own results.
 		if w.roles[check.TapOf(p.name)].Kind == topology.KindTap && w.inCurrentRunLocked(w.dueAt(p, p.readEnd, w.recordInterval)) {
 			p.ended, grown = false, true
 			w.history.Add(check.Event{Kind: check.EventAppended, Record: p.recordNumber(p.readEnd), Text: p.name})
@@ -50,6 +51,7 @@ func (w *Workload) Undelivered(before time.Time) string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, p := range w.partitions {
+		// A partition is replaced once a scenario has swapped its input for a different one.
 		if p.replaced || w.roles[check.TapOf(p.name)].Kind != topology.KindTap {
 			continue
 		}
@@ -60,9 +62,10 @@ func (w *Workload) Undelivered(before time.Time) string {
 	return ""
 }
 
-// incrementalTap is a tap with which each run continues where the previous one ended. It implements stream.RereadTap.
-// Its read history, which that interface calls a ledger, is the position after the last record of the earlier runs.
-// A position consists of a record offset and the partition's index, which changes when a scenario replaces the input.
+// incrementalTap is a tap with which each run continues where the previous one ended. It wraps generatorTap, which
+// generates the simulated records, and takes the names of its methods from stream.RereadTap. Its read history, which
+// that interface calls a ledger, is the position after the last record of the earlier runs. A position consists of a
+// record offset and a number that identifies the input (index), which changes when a scenario replaces the input.
 type incrementalTap struct {
 	*generatorTap
 	readHistory []byte
@@ -73,7 +76,7 @@ func (t incrementalTap) Beyond(readHistory []byte) stream.Tap {
 	return incrementalTap{t.generatorTap, readHistory}
 }
 
-// Input would describe the files of a partition, but a simulated partition has none.
+// Input returns nothing. For a real tap it describes the files of a partition, but a simulated partition has none.
 func (t incrementalTap) Input(string) stream.Input { return stream.Input{} }
 
 // resumePosition returns the partition and the position at which a new generation starts, according to a read history.

@@ -38,7 +38,7 @@ type Role struct {
 	Every time.Duration
 
 	Partitions int           // the number of partitions of a tap on each node; the default is 1
-	Shared     bool          // all nodes of the tap see the same partitions
+	Shared     bool          // all nodes of the tap see the same partitions, as with Kafka, and divide them among themselves
 	Live       bool          // non-replayable: the tap cannot read a record again
 	Takeover   time.Duration // how long until another node takes over a failed node's shared partition; 0 = default
 
@@ -50,7 +50,7 @@ type Role struct {
 	Pairs   float64 // yield two outputs
 	Drops   float64 // yield no output
 
-	Runs   int // streak length: this many consecutive records fail together; 0 makes failures independent
+	Runs   int // length of a failure streak: this many consecutive records fail together; 0 makes failures independent
 	Varies int // slow outliers: one in Varies records takes Varies times as long; 0 disables this
 }
 

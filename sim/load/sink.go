@@ -25,11 +25,15 @@ type fileSink interface {
 }
 
 // checkedSink is the sink of a simulated pipeline. It wraps weir's real file sink, on a simulated disk. It verifies the
-// body of each record, rejects the records that are planned to be poison, and reports durable writes to the history.
-// Each write takes the role's service time (Role.Takes) in addition.
+// body of each record, rejects the records that the scenario has chosen to be poison, and reports durable writes to the
+// history. Each write is also delayed by Role.Takes, the simulated processing time.
 //
 // A body holds the number of its source record and its path, which lists the roles that it has passed, as in
-// "source>work". It is padded with dots. Events identify an output by the number (Record) and the path's hash (Leaf).
+// "source>work". It is padded with dots. An event identifies an output by that number, in the field Record, and by the
+// hash of the path, in the field Leaf.
+//
+// Three kinds of event concern a sink. EventSunk: a write of the record succeeded. EventSalvaged: the write failed, but
+// the record is in the file anyway. EventStored: a scan found the record in the file.
 type checkedSink struct {
 	fileSink
 	w      *Workload
@@ -111,6 +115,7 @@ func (s *checkedSink) verifyAndWrite(ctx context.Context, rs []stream.Record, se
 			return err
 		}
 		path += ">" + s.role.Name
+		// planOnArrival returns what the scenario has decided in advance for this record at this role.
 		if s.w.planOnArrival(s.id, s.role, &r, number, path).Poison {
 			return stream.Poison(errPlannedFailure)
 		}

@@ -13,14 +13,18 @@ import (
 )
 
 // partition is a simulated input: a sequence of numbered records that become available ("due") at a fixed rate. It
-// belongs to the Workload, so like a real file or topic it outlives the nodes that read it. A partition may be opened
-// many times, for example after restarts, and these openings are numbered from 1. Workload.mu protects the fields.
+// belongs to the Workload, so like a real file or topic it outlives the nodes that read it.
+//
+// A partition may be opened many times, for example after restarts. An "opening" is one call of the tap's Open together
+// with the reader that it returns. Openings are numbered from 1. Workload.mu protects the fields.
 type partition struct {
-	name           string
-	index          uint64    // unique among all partitions of the run, including replaced ones
-	startedAt      time.Time // when it was first opened; record n is due n intervals later
-	openCount      uint64
-	replaced       bool      // a scenario has swapped the input; the next opening from the start creates the new one
+	name      string
+	index     uint64    // unique among all partitions of the run, including replaced ones
+	startedAt time.Time // when it was first opened; record n is due n intervals later
+	openCount uint64
+	// replaced is set once a scenario has swapped the input for another. The next opening without a position then creates
+	// a new partition of the same name.
+	replaced       bool
 	ended          bool      // the last opening has read all records
 	acked          recordSet // records acked to any opening
 	ackedSinceOpen recordSet // records acked to the last opening
@@ -73,14 +77,15 @@ type generatorTap struct {
 	w        *Workload
 	id       topology.NodeID
 	role     Role
-	faults   *Pace         // applies the scenario's faults, such as a stalled node
+	faults   *Pace         // the node's fault injector, which can stall the tap
 	interval time.Duration // between records of one partition
 }
 
 // Shared reports whether all nodes of the role see the same partitions.
 func (t *generatorTap) Shared() bool { return t.role.Shared }
 
-// Replayable reports whether records can be read again.
+// Replayable reports whether records can be read again. A Live role simulates input for which they cannot, such as a
+// pipe.
 func (t *generatorTap) Replayable() bool { return !t.role.Live }
 
 // Partitions returns names of the form TAP/NODE, or TAP/shared for shared partitions. If there are several, each has
@@ -100,18 +105,18 @@ func (t *generatorTap) Partitions(context.Context) (names []string, err error) {
 }
 
 func (t *generatorTap) Open(_ context.Context, name string, pos stream.Position) (stream.Reader, error) {
-	p, first, err := t.w.openPartition(name, t.role.Live, pos)
+	p, startOffset, err := t.w.openPartition(name, t.role.Live, pos)
 	if err != nil {
 		return nil, err
 	}
-	r := &partitionReader{generatorTap: t, p: p, opening: p.openCount, next: first, openedAt: time.Now()}
+	r := &partitionReader{generatorTap: t, p: p, opening: p.openCount, next: startOffset, openedAt: time.Now()}
 	// In a tap's events, Text is the partition and N the number of the opening.
 	t.w.history.Add(check.Event{Kind: check.EventOpened, Node: t.id, Text: name, Record: p.recordNumber(r.next), N: r.opening})
 	return r, nil
 }
 
-// Again reopens a partition at its start, so that weir can tell whether the input has been replaced. It fails with
-// stream.ErrReset if pos belongs to another input.
+// Again reopens a partition at its start. weir calls it to find out whether the input that pos refers to has been
+// replaced, in which case it fails with stream.ErrReset.
 func (t *generatorTap) Again(ctx context.Context, name string, pos stream.Position) (stream.Reader, error) {
 	index, _ := decodePosition(pos)
 	return t.Open(ctx, name, (&partition{index: index}).position(0))
@@ -119,7 +124,7 @@ func (t *generatorTap) Again(ctx context.Context, name string, pos stream.Positi
 
 // openPartition starts a new opening of a partition, which it creates if necessary, and returns the offset to read
 // from. A live tap is one that cannot read a record twice, so it always continues after the last record read.
-func (w *Workload) openPartition(name string, live bool, pos stream.Position) (p *partition, first uint64, err error) {
+func (w *Workload) openPartition(name string, live bool, pos stream.Position) (p *partition, startOffset uint64, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	p = w.partitions[name]
@@ -130,19 +135,19 @@ func (w *Workload) openPartition(name string, live bool, pos stream.Position) (p
 	}
 	if pos != nil {
 		var index uint64
-		if index, first = decodePosition(pos); p.replaced || index != p.index {
+		if index, startOffset = decodePosition(pos); p.replaced || index != p.index {
 			return nil, 0, fmt.Errorf("%w: another input has the name %s", stream.ErrReset, name)
 		}
 	}
 	if live {
-		first = p.readEnd
+		startOffset = p.readEnd
 	}
 	p.openCount++
 	p.ended = false
-	p.startOffset = first
-	p.readEnd = first
+	p.startOffset = startOffset
+	p.readEnd = startOffset
 	p.ackedSinceOpen = recordSet{}
-	return p, first, nil
+	return p, startOffset, nil
 }
 
 // Replace replaces the inputs of a tap on the named node, as if its files had been swapped for others. This takes

@@ -22,11 +22,12 @@ const outputWrites = 8
 
 // newWholeInputRole builds a simulated whole-input role (mode: whole) from weir's real implementation. Such a role has
 // two halves: a sink that spools all input, and a tap that reads the output of a program run over the spool. Both keep
-// their files in dir. The program is simulated by sortProgram, subject to the scenario's faults for this node.
-func (w *Workload) newWholeInputRole(r Role, id topology.NodeID, m *fault.Mount, dir string, faults *Pace) (stream.Tap, stream.Sink, error) {
+// their files in dir. The program is simulated by sortProgram. faults is this node's fault injector, with which a
+// scenario stalls, slows down or breaks the node's work.
+func (w *Workload) newWholeInputRole(r Role, id topology.NodeID, mount *fault.Mount, dir string, faults *Pace) (stream.Tap, stream.Sink, error) {
 	outputTap, spoolSink, err := whole.New(whole.Config{
 		Dir: filepath.Join(dir, "whole", r.Name), Node: string(id), Every: r.Every, Attempts: maxAttempts, // Every is the period between runs, or 0
-		Disk: m.System(), // real files, which cannot grow while the simulated disk is full
+		Disk: mount.System(), // real files, which cannot grow while the simulated disk is full
 		// Print is the program, as a function in this process.
 		Print: func(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 			return faults.Work(ctx, func() error { return w.sortProgram(ctx, id, r, stdin, stdout) })
@@ -37,6 +38,7 @@ func (w *Workload) newWholeInputRole(r Role, id topology.NodeID, m *fault.Mount,
 	}
 	spoolRole := r
 	spoolRole.Takes = 0 // Takes is the service time, which applies to the program and not to spool writes
+	// A checkedSink wraps the real sink, to apply the faults and to report its writes to the history.
 	checked := &checkedSink{fileSink: spoolSink.(fileSink), w: w, id: id, role: spoolRole, faults: faults}
 	return &programOutputTap{outputTap.(stream.SpoolTap),
 		&generatorTap{w, id, r, faults, w.intervalFor(r.Nodes)}}, checked, nil
@@ -78,10 +80,11 @@ func (w *Workload) sortProgram(ctx context.Context, id topology.NodeID, r Role, 
 	return nil
 }
 
-// programOutputTap is the tap half of a whole-input role. It reads the program's output from weir's real SpoolTap, and
-// mirrors each line as a record of a simulated partition (generatorTap), so that the checks for taps apply to it too.
+// programOutputTap is the tap half of a whole-input role. It reads the program's output from weir's real SpoolTap. The
+// checkers know only simulated taps (generatorTap), which report each opening, read and ack to the history. So it also
+// reports each line as a record of a simulated partition, called the mirror, and the checks for taps apply to it too.
 //
-// Its positions consist of positionBytes for the simulated partition, followed by a position of the SpoolTap.
+// The first positionBytes bytes of its positions are a position in the mirror. The rest is a position of the SpoolTap.
 type programOutputTap struct {
 	stream.SpoolTap
 	*generatorTap
@@ -131,8 +134,8 @@ func (t *programOutputTap) Again(ctx context.Context, name string, pos stream.Po
 
 // programOutputReader is the reader of a programOutputTap.
 type programOutputReader struct {
-	*partitionReader
-	lines stream.Reader // the real reader of the program's output
+	*partitionReader               // the reader of the mirror: p is its partition, w the workload, and next the next record's number
+	lines            stream.Reader // the real reader of the program's output
 }
 
 // Next returns the next line of output. It delivers the lines at the rate of a simulated tap, so that faults can strike

@@ -52,7 +52,7 @@ type Workload struct {
 	roles           map[string]Role
 	bodySize        int               // minimum size of a body, in bytes
 	numKeys         uint64            // number of distinct record keys; 0 if records have none
-	forkOf          map[string]string // by merge: the role whose copies it merges
+	forkOf          map[string]string // maps each merge to the fork whose branches it joins
 	swapsOutputs    bool              // roles that emit two outputs for an input vary their order between attempts
 	memoryLimit     uint64            // bytes of records that a node's send windows may hold
 	reruns          bool              // the pipeline runs more than once, so taps keep a read history
@@ -164,8 +164,9 @@ func (w *Workload) Tags(role, name string) []string {
 	return nil
 }
 
-// Role creates the named role for a node, subject to the given faults. A sink writes to the simulated disk of mount,
-// and a whole-input role to files in dir. A tap reads partitions that are named after the node, unless they are shared.
+// Role creates the named role for a node. faults is the node's fault injector, which can stall, slow down or fail its
+// work. A sink writes to the simulated disk of mount, and a whole-input role to files in dir. A tap's partitions are named
+// after the node, unless the tap is shared, which means that all its nodes see the same partitions.
 func (w *Workload) Role(name string, id topology.NodeID, mount *fault.Mount, dir string, faults *Pace) (node.Role, error) {
 	r := w.roles[name]
 	role := node.Role{Name: name, Capacity: r.Capacity, Attempts: maxAttempts, Deadline: r.Deadline, Gather: r.assemblyConfig()}
@@ -173,7 +174,8 @@ func (w *Workload) Role(name string, id topology.NodeID, mount *fault.Mount, dir
 	switch r.Kind {
 	case topology.KindTap:
 		t := &generatorTap{w, id, r, faults, w.recordInterval}
-		if role.Tap = t; w.reruns && !r.Live { // a live tap cannot read a record twice, so it keeps no read history
+		// A live tap cannot read a record twice, so it keeps no read history. With reruns, any other tap reads only new input.
+		if role.Tap = t; w.reruns && !r.Live {
 			role.Tap = incrementalTap{generatorTap: t}
 		}
 	case topology.KindWhole:
@@ -245,10 +247,11 @@ const (
 	maxAttempts = 3
 	// minBackoff and maxBackoff bound the pause between two attempts. It is short, since a failing record blocks its key.
 	minBackoff, maxBackoff = 2 * time.Millisecond, 5 * time.Millisecond
-	// baseSettleTimeout is the time after the last fault and the last read within which all records must be acked,
-	// before Settle adds the allowances for the roles.
+	// baseSettleTimeout is the time after the last fault and the last read within which all records must be acked.
+	// Workload.Settle extends it, depending on the roles.
 	baseSettleTimeout = 10 * time.Second
-	// defaultTakeoverDelay is how long a shared partition waits for its node by default, as in package node.
+	// defaultTakeoverDelay is how long a partition waits for its failed node by default, before another node takes it over.
+	// Package node has the same default.
 	defaultTakeoverDelay = 10 * time.Second
 	// maxEvictionDelay is how long the cluster may take to evict a dead node.
 	maxEvictionDelay = 10 * time.Second
@@ -287,6 +290,8 @@ func (w *Workload) Settle() time.Duration {
 
 // Expect returns the expectations against which a run of this workload is checked.
 func (w *Workload) Expect() check.Expect {
+	// Tagged counts the nodes that have a role's required tag. Live marks the taps that cannot read a record twice, and
+	// Ledgers says that taps keep a read history.
 	x := check.Expect{
 		Outcomes: w.expectedOutcomes(),
 		Fate:     func(role string, n uint64, path string) check.Fate { return w.planFate(w.roles[role], n, path) }, // the planned behavior of each record

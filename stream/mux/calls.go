@@ -9,8 +9,8 @@ import (
 	"weir/topology"
 )
 
-// KindShip is the kind of stream that transfers the files of a pipeline. It uses a data connection, so that it
-// cannot delay heartbeats.
+// KindShip is the kind of stream that transfers the files of a pipeline. Two nodes have separate QUIC connections for
+// bulk data and for control traffic. This kind uses a data connection, so that it cannot delay heartbeats.
 const KindShip Kind = 17
 
 // KindReplica is the kind of stream from the owner of a state shard to one of its replicas. It uses a data

@@ -28,7 +28,7 @@ func (c connClass) alpn() string {
 }
 
 // maxDataConns is the maximum number of data connections between two nodes. It allows 512 links in each direction,
-// which is twice the size of a full mesh for one edge.
+// which is twice the size of a full mesh for one edge. The connections of one class are numbered by an index from 0.
 const maxDataConns = 8
 
 // maxConnsPerPeer is the maximum number of connections with one incarnation of a peer. For each class and index, it
@@ -43,7 +43,7 @@ type peerConn struct {
 	key        connKey // the peer's ID, the class, and the index within that class
 	peer       Peer
 	outbound   bool   // dialed by this node
-	dialSeq    uint64 // the dialer's count of its dials; of two duplicates, the later dial wins
+	dialSeq    uint64 // numbers the dialing node's attempts; of two duplicate connections, the later one is kept
 	logID      uint64 // ID of the peer's Raft log
 	dialedAddr string // the address as our caller passed it; empty if the peer dialed
 
@@ -55,7 +55,7 @@ type peerConn struct {
 	peerHeartbeat    chan struct{}
 	initiatedStreams atomic.Int32 // open streams that this node initiated
 	activeStreams    atomic.Int32 // streams from either side that this node has not closed
-	openCalls        atomic.Int32 // RPC streams that count toward maxCallsOnPrimary
+	openCalls        atomic.Int32 // open RPC streams, counted only on the primary connection, where they are limited
 }
 
 // priority returns the attributes that decide which of two connections with the same key is kept.
@@ -70,10 +70,12 @@ func (c *peerConn) close(code quic.ApplicationErrorCode, reason string) {
 	_ = c.quicConn.CloseWithError(code, reason)
 }
 
-// open opens a stream and writes its kind byte. If the connection has no free streams, open either blocks or
-// returns errConnFull, depending on connKey.blocksWhenFull.
+// open opens a stream and writes its first byte, the Kind, which selects the peer's handler. If the connection has no
+// free streams, open either blocks or returns errConnFull, depending on connKey.blocksWhenFull.
 func (c *peerConn) open(ctx context.Context, k Kind) (*peerStream, error) {
-	if k == KindCall && c.key.index == 0 { // RPC calls may use only part of the first control connection
+	// The control connection with index 0 is the primary one. RPC calls may use only half of its streams, so that they
+	// cannot crowd out other control traffic.
+	if k == KindCall && c.key.index == 0 {
 		return c.openPrimaryCall(ctx)
 	}
 	return c.openStream(ctx, k)

@@ -19,18 +19,22 @@ import (
 // entries are rejected.
 const maxPendingHellos = 64
 
-// openRemote opens a stream to another node, and is the entry point for establishing connections. It reuses an open
-// connection if there is one. Otherwise it sets one up in three steps:
+// openRemote opens a stream to another node, and is the entry point for establishing connections. Two nodes have separate
+// connections for two classes of traffic: small control messages, and bulk data. A connection carries a limited number of
+// streams, so a class may have several connections, which are numbered by an index.
+//
+// openRemote reuses an open connection if there is one. Otherwise it sets one up in three steps:
 //
 //  1. A QUIC handshake authenticates both ends, with certificates derived from the cluster secret (dialQUIC).
 //  2. The two ends exchange and validate HELLO messages, which identify the nodes (sendHello, respondToHello).
-//  3. Each end adds the connection to its table, which resolves duplicates (register).
+//  3. Each end adds the connection to its table (register). If both nodes have dialed at once, the table keeps one of the
+//     two duplicates.
 func (m *Mux) openRemote(ctx context.Context, id topology.NodeID, addr string, k Kind) (*peerStream, error) {
 	return m.openOnFreeConn(ctx, dialTarget{id: id, addr: addr, class: k.class()}, k)
 }
 
-// openOnFreeConn opens a stream on the connection that target names. While connections are full, it moves on to the
-// next index of the same class.
+// openOnFreeConn opens a stream on the connection that target names. If that connection has reached its limit of streams,
+// it moves on to the next index of the same class.
 func (m *Mux) openOnFreeConn(ctx context.Context, target dialTarget, k Kind) (*peerStream, error) {
 	for retried := false; ; {
 		c, err := m.connect(ctx, target)
@@ -139,7 +143,8 @@ func (m *Mux) dialQUIC(ctx context.Context, target dialTarget, addr *net.UDPAddr
 	if err == nil {
 		return q, nil
 	}
-	// If the cluster has retired our secret, and we have received no new one during the dial, this node cannot rejoin.
+	// The cluster's secret can be rotated. If the cluster no longer accepts ours, and we have received no new one during the
+	// dial, this node cannot rejoin.
 	if secrets.isRetiredSecretError(err) && secrets == m.secrets.Load() {
 		wait.Notify(m.lockedOut)
 		return nil, ErrOldSecret
@@ -156,9 +161,10 @@ func (m *Mux) completeDial(ctx context.Context, result handshakeResult, target d
 	if err = result.err; err == nil {
 		if c, err = m.sendHello(ctx, result.quicConn, target); err == nil {
 			err = m.register(ctx, c)
+			// A peer responds with ErrOldBoot if it is connected to a newer incarnation of this node. supersededStreak measures for
+			// how long such responses have continued.
 		} else if errors.Is(err, ErrOldBoot) && m.supersededStreak.extend(time.Now()) > supersededDelay {
-			// A peer responds with ErrOldBoot if it is connected to a newer incarnation of this node. If such responses continue
-			// for supersededDelay, that incarnation must be alive, so notify the user of the Mux.
+			// The responses have continued for supersededDelay, so that incarnation must be alive. Notify the user of the Mux.
 			wait.Notify(m.superseded)
 		}
 	}
@@ -331,8 +337,8 @@ func (m *Mux) register(ctx context.Context, c *peerConn) error {
 	if err != nil {
 		return err
 	}
-	// The connection's secret may have been retired during the HELLO exchange. Mux.Challenge, which closes the connections
-	// with a retired secret, would have missed this one if it scanned the table before the add.
+	// The secret may have been rotated out during the HELLO exchange. The connections that use the old secret are closed at
+	// that point, but this one would have been missed if it was not in the table yet.
 	if m.secrets.Load().keysFor(*c.secretID.Load()) == nil {
 		m.conns.remove(c)
 		return ErrOtherCluster

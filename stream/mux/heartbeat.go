@@ -16,8 +16,8 @@ import (
 )
 
 // Heartbeats detect a dead peer much sooner than QUIC's idle timeout does: after 1.0 to 1.2 s. A node sends a small
-// message on the control connection, and the peer echoes it. A false positive causes records to be redelivered, so
-// a node whose own loop was paused resets its count of misses.
+// message on the control connection, a QUIC connection that carries no records, and the peer echoes it. A false
+// positive causes records to be redelivered, so a node that was itself paused resets its count of misses.
 //
 // When two nodes monitor each other, only the one with the lower ID sends heartbeats. Each heartbeat includes the
 // sequence number of the last echo that its sender received, which proves to the other node that both directions
@@ -27,7 +27,7 @@ const (
 	maxMissedHeartbeats = 5
 	localPauseThreshold = 2 * heartbeatInterval // a gap this long between checks means that we were paused, not the peer
 
-	maxMissedIfLikelyDead = 3 // applies if there is other evidence that the peer has died (Config.Doubts)
+	maxMissedIfLikelyDead = 3 // applies if the callback Config.Doubts reports other evidence that the peer has died
 )
 
 // heartbeatBytes is the size of a heartbeat. A restarted node responds to packets of unknown connections with a
@@ -147,7 +147,7 @@ func (m *Mux) monitorPeer(ctx context.Context, s *peerStream, idleUntil func() <
 			return nil
 		}
 		responded := wait.Poll(sender.peerResponded)
-		// Slack is extra time for the peer, because this process is being scheduled late.
+		// Slack returns extra time to allow the peer while this process is being scheduled late, as on an overloaded machine.
 		if detector.check(time.Now(), responded, m.cfg.Slack()) || m.isDeathConfirmed(peer, detector.misses) {
 			return fmt.Errorf("%w: %d heartbeats without an answer", ErrDead, detector.misses)
 		}

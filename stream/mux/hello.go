@@ -11,7 +11,8 @@ import (
 )
 
 // After the TLS handshake, two nodes exchange HELLO messages to confirm that they are compatible and belong to the
-// same cluster. The exchange uses the first stream of the connection, after its kind byte:
+// same cluster. Every QUIC stream begins with one byte that gives its kind. The exchange follows that byte on the first
+// stream of the connection:
 //
 //	dialer ── HELLO ─────────────> acceptor
 //	       <─ HELLO ──────────────  accepted: the acceptor's own HELLO
@@ -103,7 +104,7 @@ func parseHello(b []byte) (helloMsg, error) {
 		return helloMsg{}, fmt.Errorf("%w: a node id of %d bytes in a HELLO", ErrProtocol, n)
 	}
 	h.nodeID = topology.NodeID(b[:n])
-	if h.boot == 0 || h.index >= maxDataConns { // boot numbers start at 1, and no class of connection has more indexes
+	if h.boot == 0 || h.index >= maxDataConns { // boot numbers start at 1, and maxDataConns bounds the index of any parallel connection
 		return helloMsg{}, fmt.Errorf("%w: boot id %d, connection %d in a HELLO", ErrProtocol, h.boot, h.index)
 	}
 	return h, nil

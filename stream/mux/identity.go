@@ -24,7 +24,7 @@ import (
 // Sizes in bytes.
 const (
 	secretBytes    = 32
-	clusterIDBytes = 8 // identifies a cluster to users and in HELLO; short enough to type, and not a security measure
+	clusterIDBytes = 8 // the cluster ID is shown to users and sent in handshakes; short enough to type, and not a security measure
 )
 
 // serverName is the DNS name in every certificate. A node's identity is in the certificate's common name instead.
@@ -36,11 +36,13 @@ const serverName = "weir"
 // the same certificate authority (CA) from the shared secret, and issues a certificate to itself. Each key is
 // derived with its own HKDF label (RFC 5869, "info"), so no key reveals anything about another.
 type derivedKeys struct {
-	nodeKey       ed25519.PrivateKey // if nil, issueCertificate generates one
-	clusterID     [clusterIDBytes]byte
-	caKey         ed25519.PrivateKey
-	proofKey      []byte // HMAC key with which a node proves on an open connection that it holds the secret
-	retiredMarker []byte // a hash of the secret, by which certificates list it once a rotation has retired it
+	nodeKey   ed25519.PrivateKey // if nil, issueCertificate generates one
+	clusterID [clusterIDBytes]byte
+	caKey     ed25519.PrivateKey
+	proofKey  []byte // HMAC key with which a node proves on an open connection that it holds the secret
+	// retiredMarker is a hash that identifies the secret without revealing it. After the cluster has changed to a new
+	// secret, certificates list this hash to declare the old one retired.
+	retiredMarker []byte
 	// resetKey is the key for QUIC stateless resets, and also depends on the node ID. It is the same after a restart, so
 	// the node can reset its old connections, and peers detect the restart immediately. Without it, they would take 12 s.
 	resetKey quic.StatelessResetKey

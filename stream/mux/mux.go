@@ -25,7 +25,8 @@ import (
 // Kind is the first byte of every stream. It selects the handler at the receiving node.
 type Kind byte
 
-// The kinds of stream. Those below KindLink use a control connection, and the others use a data connection.
+// The kinds of stream. Control traffic and pipeline data use separate QUIC connections. The kinds below KindLink use a
+// control connection, and the others use a data connection.
 const (
 	KindHello   Kind = 0 // internal: the first stream of a connection
 	KindGossip  Kind = 1
@@ -34,7 +35,7 @@ const (
 	KindPropose Kind = 4  // a proposal for the Raft leader
 	KindBeat    Kind = 5  // internal: heartbeats
 	KindCall    Kind = 6  // RPC calls between nodes
-	kindProof   Kind = 15 // internal, on a connection of either class: proof of a rotated secret
+	kindProof   Kind = 15 // internal, on either type of connection: proves that a node has the cluster's new secret after a rotation
 	KindLink    Kind = 16 // the records of one pipeline edge
 )
 
@@ -76,8 +77,8 @@ type Config struct {
 	Log         *slog.Logger  // nil discards the log
 	// Slack returns extra time to add to timeouts, because this process is itself being scheduled late. nil means none.
 	Slack func() time.Duration
-	// Doubts reports whether there is evidence other than heartbeats that a peer has died. Such a peer is declared dead
-	// after fewer missed heartbeats. nil means that there is never such evidence.
+	// Doubts reports whether a peer is suspected to have died, on evidence other than heartbeats. Such a peer is declared
+	// dead after fewer missed heartbeats. nil means that there is never such evidence.
 	Doubts func(topology.NodeID) bool
 	// Reached is the simulator's coverage hook, and is called when a rare branch is taken. It may be nil.
 	Reached func(branch string)
@@ -209,7 +210,8 @@ func (m *Mux) Run(ctx context.Context) error {
 	defer cancel(nil)
 	conf := quicConfig()
 	conf.GetConfigForClient = func(c *quic.ClientInfo) (*quic.Config, error) { return m.quicConfigFor(c.RemoteAddr), nil }
-	// Start from the TLS configuration of the oldest secret. Each handshake then selects the newest secret that both hold.
+	// While the cluster secret is being rotated, a node holds several. Start from the TLS configuration of the oldest. Each
+	// handshake then selects the newest secret that both nodes hold.
 	server := m.secrets.Load().serverConfigs[0].Clone()
 	server.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		return m.secrets.Load().serverConfigFor(hello), nil

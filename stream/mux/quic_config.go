@@ -17,9 +17,9 @@ const (
 	// initialStreamWindow lets one stream run at full speed on a LAN: 512 KiB measured 100%, and 256 KiB 93%. It is
 	// also the amount of memory that a stalled stream pins at its receiver.
 	initialStreamWindow = 512 << 10
-	// maxStreamWindow is how far QUIC may grow the window of a stream that is read faster than one window per round
-	// trip. A link (a stream of records) has its own window within this one, which package stream charges to the
-	// receiver's memory budget.
+	// maxStreamWindow is how far QUIC may grow the window of a stream that is read faster than one window per round trip.
+	// A stream that carries a link is further limited by the link's own flow control window, and package stream counts that
+	// window against the receiver's memory budget.
 	maxStreamWindow = 32 << 20
 	// maxStreams is how many streams each side may open on one connection.
 	maxStreams = 64
@@ -62,7 +62,8 @@ func quicConfig() *quic.Config {
 func (m *Mux) quicConfigFor(addr net.Addr) *quic.Config {
 	c := quicConfig()
 	c.DisablePathMTUDiscovery = m.smallPacketsOnly.Load() || !isLoopback(addr)
-	c.HandshakeIdleTimeout += m.cfg.Slack() // extra time while this process is being scheduled late
+	// Slack is extra time that is allowed while this process is starved of CPU.
+	c.HandshakeIdleTimeout += m.cfg.Slack()
 	return c
 }
 
@@ -76,6 +77,7 @@ func (m *Mux) Narrow(id topology.NodeID, addr string) {
 	}
 	m.cfg.Log.Warn("loopback loses large packets, smaller ones are sent from now on", "bytes", quicPacketBytes)
 	for _, c := range m.conns.connsTo(id, 0) { // boot number 0 matches all incarnations
+		// codeRetired is the QUIC error code for a connection that is replaced or no longer needed.
 		c.close(codeRetired, "large packets are lost")
 	}
 }

@@ -64,9 +64,9 @@ func (m *Mux) logDialRejection(addr string, err error) {
 	}
 }
 
-// supersededDelay is how long peers must keep rejecting this incarnation of the node (with ErrOldBoot) in favor of a
-// newer one, before the newer one is known to be alive. If it were dead, their connections to it would have closed
-// after QUIC's idleTimeout.
+// supersededDelay is how long peers must keep rejecting this incarnation of the node, because a newer incarnation is
+// connected to them (ErrOldBoot), before the newer one is known to be alive. If it were dead, their connections to it
+// would have closed after QUIC's idleTimeout.
 const supersededDelay = idleTimeout + keepAliveInterval
 
 // Superseded returns a channel that receives a value once peers have been connected to a newer incarnation of this

@@ -54,6 +54,7 @@ func (m *Mux) retiredSecretConns(secrets *secretSet) []*peerConn {
 // requestProof challenges the peer, and reports whether it holds the secret of k. Even a connection at its stream
 // limit has a stream to spare for this: the one that was reserved for the HELLO exchange at its start.
 func (m *Mux) requestProof(ctx context.Context, c *peerConn, k *derivedKeys) bool {
+	// Slack is a margin that is added to timeouts.
 	ctx, cancel := context.WithTimeout(ctx, proofTimeout+m.cfg.Slack())
 	defer cancel()
 	s, err := c.quicConn.OpenStreamSync(ctx)

@@ -27,8 +27,10 @@ type secretSet struct {
 const secretProtoPrefix = "weir-secret/"
 
 // SetSecrets replaces the secrets that authenticate new connections. They must be ordered oldest first. Open
-// connections are not affected until Challenge has their peers prove that they hold an accepted secret. retired lists
-// the markers of retired secrets (see RetiredMark), and a dialer that still uses one of those gets ErrOldSecret.
+// connections are not affected until Mux.Challenge makes their peers prove that they hold an accepted secret.
+//
+// A secret is retired once a rotation has replaced it. retired has a marker from RetiredMark for each such secret. The
+// markers go into this node's certificates, so that a dialer that still uses a retired secret fails with ErrOldSecret.
 func (m *Mux) SetSecrets(secrets [][]byte, retired []string) error {
 	set, caPool := &secretSet{}, x509.NewCertPool()
 	set.clientConfig = newClientTLS(tls.Certificate{}, caPool)

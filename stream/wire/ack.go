@@ -13,8 +13,9 @@ type Ack struct {
 	Limit   uint64  // credit: records with a link sequence number below Limit may be sent
 	Handled []Range // records whose handler has returned, but whose outputs are not all acked
 	Acked   []Range // records that are complete, both on this node and downstream
-	// Overdrawn is set if the memory budget is exceeded, on this node or on one downstream of it, by records that wait for
-	// other records, as at a merge. It is encoded as an optional final byte with the value 1.
+	// Overdrawn is set if this node, or one downstream of it, has exceeded its memory budget. The excess consists of
+	// records that are held until other records arrive, as at a merge. Overdrawn is encoded as an optional final byte with
+	// the value 1.
 	Overdrawn bool
 }
 

@@ -9,8 +9,8 @@ import (
 // Record is a record in the form in which it is sent over a link, the stream between two nodes of a pipeline. The
 // hash of the body is not transmitted, because the receiver computes it.
 type Record struct {
-	// Source identifies the partition that the record's root was read from. Gen is that partition's generation, and Claim
-	// is its reader's fencing token.
+	// Source identifies the partition from which a tap read the record's root, the input record that it descends from. Gen is
+	// that partition's generation, and Claim is its reader's fencing token.
 	Source, Gen, Claim uint64
 	// Seq is the sequence number of the root. Path is a hash of how the record was derived from the root, and tells its
 	// descendants apart. It is unrelated to the sequence path in Trail.
@@ -21,14 +21,15 @@ type Record struct {
 	Suspect bool
 	Keyed   bool // the edge has a routing key, which hashes to Slot
 	Slot    uint8
-	// Lane is a finer hash bucket within Slot, from 1 to Lanes. It is 0 if the record may contain any key of the slot.
+	// Lane is a finer hash bucket of the key within Slot, from 1 to Lanes, which lets a receiver process different keys of a
+	// slot concurrently. It is 0 if the record may contain any key of the slot.
 	Lane      uint8
 	Trail     []byte // sequence path: its position for downstream merges and ordered roles, or nil
 	Key, Body []byte
 	Header    map[string]string // nil, or up to 32 entries with 4 KiB in total
 
-	// At is the position in the input at which a decoded record starts: the value of its HeaderAt header. It is stored
-	// outside Header, because allocating a map for each line would cost more than transmitting the line.
+	// At says where the record starts in the tap's input. It is transmitted as the header HeaderAt. Decoding stores it here
+	// and not in Header, because allocating a map for each line would cost more than transmitting the line.
 	At string
 
 	Lineage Lineage
@@ -272,7 +273,8 @@ func (b *Batch) Next(r *Record) error {
 		r.Key = d.readBytes(maxKeyBytes)
 	}
 	if flags&flagHeader != 0 {
-		if n := d.readLineage(&r.Lineage); n > 0 { // also returns the number of headers, which shares a varint with it
+		// One varint holds both the lineage's encoding flags and the number of headers, so readLineage returns that number.
+		if n := d.readLineage(&r.Lineage); n > 0 {
 			r.Header, r.At = d.readRecordHeaders(n)
 		}
 	}

@@ -45,7 +45,7 @@ const (
 	TypeLowWater Type = 5
 	TypeAck      Type = 6
 	TypeNack     Type = 7
-	TypeTakenAck Type = 8  // the sender's confirmation of which records were dequeued
+	TypeTakenAck Type = 8  // the sender's confirmation that it knows which records the receiver has dequeued
 	TypePart     Type = 9  // a chunk of a compressed batch
 	TypeWindow   Type = 10 // the receiver's limit on the bytes in flight
 

@@ -25,15 +25,16 @@ func ForFirstRelease(frame []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Keep the frame header and the batch header, and encode the records again after them.
+	// Keep the frame header and the batch header, which are the first BatchPrefix bytes, and encode the records again after
+	// them.
 	out := slices.Grow(slices.Clone(frame[:BatchPrefix]), len(frame))
-	var c Coder
+	var c Coder // encodes the records of one batch
 	var r Record
 	for batch.Left() > 0 {
 		if err := batch.Next(&r); err != nil {
 			return nil, err
 		}
-		if r.Keyed || r.Trail != nil {
+		if r.Keyed || r.Trail != nil { // Only a keyed record has a slot.
 			return nil, errors.New("the peer runs a release without keys, merges and orders: upgrade it")
 		}
 		// Encode the record as not suspect, which avoids the second flags byte, and then set the old format's suspect bit.

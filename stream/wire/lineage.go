@@ -5,9 +5,9 @@ import (
 	"slices"
 )
 
-// Lineage describes which source record (a record that a tap read) a record was derived from. Its form does not
-// depend on which outputs an attempt produced. A sink uses it to distinguish a second result for the same input,
-// which a retry has produced, from the result of a different input. The zero value means that the lineage is
+// Lineage describes which source record (a record that a tap read) a record was derived from. A retry may produce
+// different outputs than the first attempt, but they have the same Origin and Way. A sink can therefore distinguish a
+// second result for the same input from the result of a different input. The zero value means that the lineage is
 // unknown.
 type Lineage struct {
 	// Origin is the root hash: a hash of the source record's body. It is never 0 in a known lineage.
@@ -20,10 +20,12 @@ type Lineage struct {
 	// complete result.
 	Share uint64
 
-	// Redelivered is set if a handler may have processed the record before, in an attempt that no node has reported.
-	// Outputs inherit the flag. OutputsRedelivered sets the flag on the outputs, but not on the record itself. Both
-	// serve only to count repeated handler calls, and are sent only from protocol version VersionRepeats on. Sinks ignore
-	// them.
+	// Redelivered is set if a handler may have processed the record before, in an attempt whose outcome is unknown, for
+	// example because its node crashed. Outputs inherit the flag. OutputsRedelivered says that only the record's outputs
+	// may have been processed before, so they get the flag, but the record itself does not.
+	//
+	// Both serve only to count repeated handler calls, and are sent only from protocol version VersionRepeats on. Sinks
+	// ignore them.
 	Redelivered, OutputsRedelivered bool
 }
 

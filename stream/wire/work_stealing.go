@@ -7,7 +7,8 @@ import (
 
 // TypeShare is the frame type for work stealing, which lets an idle node of a role take over work from a backlogged
 // one. The nodes of a role have no links to each other, so their common upstream sender coordinates them and relays
-// the work. SHARE frames flow in both directions.
+// the work. SHARE frames flow in both directions. Each carries a Share message, whose generic fields ID, Count, Width,
+// Mean, Least and Data have the meanings that its kind below gives them.
 const TypeShare Type = 0x88
 
 // ShareKind is the type of a Share message, and determines which of its fields are set. A reader ignores unknown
@@ -22,11 +23,11 @@ const (
 	ShareBehind ShareKind = 1
 	// ShareIdle reports that Count handlers are idle. It is the response to ShareAsk.
 	ShareIdle ShareKind = 2
-	// ShareSpeed reports that the receiver's Width handlers took Mean on average, and at least Least, for a record of
-	// Count bytes. With a Width of 0, it only reports that a handler has returned.
+	// ShareSpeed reports the receiver's processing time for a record of Count bytes: Mean on average, and Least at the
+	// minimum. Width is the number of its handlers. With a Width of 0, it only reports that a handler has returned.
 	ShareSpeed ShareKind = 3
-	// ShareReturned gives back Count records, starting at the link sequence number ID, which no handler will process.
-	// It is the response to ShareRecall.
+	// ShareReturned gives back Count records that no handler of this receiver will process. ID is the link sequence number of
+	// the first. It is the response to ShareRecall.
 	ShareReturned ShareKind = 4
 )
 
@@ -43,13 +44,13 @@ const (
 
 // The kinds that a sender relays from one receiver to another.
 const (
-	// ShareLoan delivers the stolen task ID. Data holds its Count input records.
+	// ShareLoan delivers a stolen task to the helper. ID identifies the task, and Data holds its Count input records.
 	ShareLoan ShareKind = 8
-	// ShareResult returns the result of the stolen task ID. Data holds its Count outputs, which took Width calls to a
-	// program or an endpoint.
+	// ShareResult returns the result of the stolen task with that ID. Data holds its Count outputs, and Width is the number
+	// of calls to a program or an endpoint that they took.
 	ShareResult ShareKind = 9
-	// ShareOver aborts the stolen task ID without a result. If a result was dropped, Width is the number of calls that it
-	// took. Count is 1 if the task ended because the other node was lost, and otherwise 0.
+	// ShareOver aborts the stolen task with that ID, without a result. If a result was dropped, Width is the number of calls
+	// that it took. Count is 1 if the task ended because the other node was lost, and otherwise 0.
 	ShareOver ShareKind = 10
 )
 

@@ -123,17 +123,17 @@ func (s Schedule) Next(after time.Time) (next time.Time) {
 	}
 }
 
-// Latest returns the last firing time that is not after now. firing must be a firing time that has already passed.
-// Latest bisects the interval, so it does not visit every firing time in between.
-func (s Schedule) Latest(firing, now time.Time) time.Time {
-	for step := now.Sub(firing); step >= time.Second/2; {
-		if later := s.Next(firing.Add(step)); later.After(now) {
+// Latest returns the last firing time that is not after now. It searches from pastFiring, which must be a firing time
+// that has already passed. Latest bisects the interval, so it does not visit every firing time in between.
+func (s Schedule) Latest(pastFiring, now time.Time) time.Time {
+	for step := now.Sub(pastFiring); step >= time.Second/2; {
+		if later := s.Next(pastFiring.Add(step)); later.After(now) {
 			step /= 2
 		} else {
-			firing = later
+			pastFiring = later
 		}
 	}
-	return firing
+	return pastFiring
 }
 
 // nextWallTime returns the next wall-clock time that matches spec, or the zero time if there is none.

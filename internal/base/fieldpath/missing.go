@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// maxSamples is how many lines are searched for a similar field name. One is not enough, because the first lines
-	// may be headings, or have a null in that field.
+	// maxSamples is how many of the lines that lack a field are searched for a similar field name. Those lines are the
+	// samples. One is not enough, because the first lines may be headings, or have a null in that field.
 	maxSamples = 8
 	// maxSampleBytes is how much of a line is searched for a similar name. It keeps a search under a millisecond.
 	maxSampleBytes = 16 << 10
@@ -30,8 +30,8 @@ type Count struct {
 	Missing uint64 `json:"missing"` // lines that lacked the field
 	// Near is the suggested correction: a similar field name in one of the lines that lacked the field.
 	Near string `json:"near,omitempty"`
-	// Found means that some line had the field. Only users for which one such line rules out a typo, such as a jq filter,
-	// set it.
+	// Found means that some line had the field, which rules out a typo. It is set only by the callers for which one such
+	// line is proof enough, such as a jq filter.
 	Found bool `json:"found,omitempty"`
 
 	samples int // lines searched for a suggestion so far

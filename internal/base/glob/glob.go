@@ -22,8 +22,8 @@ import (
 
 var wildcardEscaper = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`)
 
-// Quote returns a pattern that matches only the given path. Braces that would not expand are left unescaped. A file
-// tap uses the pattern's text as the name of a partition, so needless escapes would change that name.
+// Quote returns a pattern that matches only the given path. Braces that would not expand are left unescaped, because
+// weir names a partition of its input after the pattern's text, and needless escapes would change that name.
 func Quote(path string) string {
 	quoted := wildcardEscaper.Replace(path)
 	if _, _, choices := splitAtFirstBraces(quoted); choices != nil || strings.Count(path, "{") != strings.Count(path, "}") {
@@ -49,7 +49,7 @@ func Validate(pattern string) error {
 }
 
 // LiteralPrefix returns the unescaped text before the first wildcard of a word, and whether the word has no wildcard
-// at all. The word must come from ExpandBraces.
+// at all. A word is a pattern whose braces have been expanded, and must come from ExpandBraces.
 func LiteralPrefix(word string) (text string, isLiteral bool) {
 	var b []byte
 	for i := 0; i < len(word); i++ {

@@ -6,15 +6,15 @@ import (
 	"github.com/bmatcuk/doublestar/v4"
 )
 
-// KeyMatcher applies a glob to an object store, which has a flat list of keys instead of directories. word is a pattern
-// without brace alternatives, as ExpandBraces returns it, and must have passed Validate.
+// KeyMatcher applies a glob to an object store, which has a flat list of keys instead of directories. globText must
+// have passed Validate, and must have no brace alternatives such as {a,b}; ExpandBraces removes those.
 //
-// match reports whether Find would match a key if the key were a path. isRecursive reports whether a matching key can
-// have a slash after the text that precedes the first wildcard, in which case listing one level of the
-// store is not enough.
-func KeyMatcher(word string) (match func(key string) bool, isRecursive bool) {
+// match reports whether the glob would match a key if the key were a file path. isRecursive reports whether a matching
+// key can have a slash after the text that precedes the first wildcard, in which case listing one level of the store
+// is not enough.
+func KeyMatcher(globText string) (match func(key string) bool, isRecursive bool) {
 	var segs []segmentPattern
-	for text := range strings.SplitSeq(word, "/") {
+	for text := range strings.SplitSeq(globText, "/") {
 		name, _ := LiteralPrefix(text)
 		pattern, _ := compileSegment(text)
 		if n := len(segs); text != "**" || n == 0 || segs[n-1].pattern != "**" {
@@ -24,7 +24,7 @@ func KeyMatcher(word string) (match func(key string) bool, isRecursive bool) {
 	if segs[len(segs)-1].pattern == "**" {
 		segs = append(segs, segmentPattern{pattern: "*"})
 	}
-	prefix, _ := LiteralPrefix(word)
+	prefix, _ := LiteralPrefix(globText)
 	return func(key string) bool { return matchSegments(segs, strings.Split(key, "/")) }, len(segs) > strings.Count(prefix, "/")+1
 }
 

@@ -8,10 +8,10 @@ import (
 )
 
 // Regexp translates a glob into a regular expression that matches the same paths, including names that begin with a
-// dot. word is a pattern without brace alternatives, as ExpandBraces returns it, and must have passed Validate.
-func Regexp(word string) string {
+// dot. globPattern must have no brace alternatives (see ExpandBraces), and must have passed Validate.
+func Regexp(globPattern string) string {
 	expr := "(?s)^"
-	for seg := range strings.SplitAfterSeq(string([]rune(word)), "/") { // Converting to runes makes the word valid UTF-8.
+	for seg := range strings.SplitAfterSeq(string([]rune(globPattern)), "/") { // Converting to runes replaces invalid UTF-8.
 		switch seg {
 		case "**/":
 			expr += "(?:.*/)?"

@@ -19,8 +19,9 @@ import (
 // process group is not enough, because a descendant may have left the group or been orphaned, as a daemon is.
 //
 // The program is therefore given a marker that its descendants inherit: an environment variable and, on Linux, also a
-// resource limit. A process belongs to the tree if it has the marker, is in the program's process group, or is the
-// child of a process that belongs to the tree. No tree outlives this process: see cleanupScript.
+// resource limit with a recognizable value. A process belongs to the tree if it has the marker, is in the program's
+// process group, or is the child of a process that belongs to the tree. No tree outlives this process, because a
+// detached "cleanup shell" waits for this process to exit and then kills all marked processes (see cleanupScript).
 //
 // The zero value is ready to use. Start may be called only once.
 type ProcessTree struct {
@@ -31,8 +32,8 @@ type ProcessTree struct {
 	startedAt time.Time
 }
 
-// instanceToken distinguishes this process's markers from those of other weir processes. It has ten decimal digits, which
-// leaves space for the nine digits of a tree ID within 63 bits.
+// instanceToken distinguishes this process's markers from those of other weir processes. It has ten decimal digits, so
+// that it fits together with the nine digits of a tree ID into the 63 bits of a resource limit.
 var instanceToken = 1e9 + rand.Uint64N(8e9)
 
 // markerEnvVar is the name of the environment variable that holds a tree's ID. The name includes instanceToken, so if a

@@ -14,9 +14,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// listMarkedScript prints the PIDs of the programs that this weir process has started, and of their descendants. These
-// inherit two markers, an environment variable and a resource limit (see setRlimitMarker). Both contain $token, which
-// is instanceToken, a random number that identifies this weir process. The script ignores a process that merely has the
+// This file finds the processes of a ProcessTree on Linux: a program that weir has started, and all its descendants.
+//
+// listMarkedScript prints the PIDs of the processes in all trees of this weir process. These processes inherit two
+// markers, an environment variable and a resource limit (see setRlimitMarker). Both contain $token, which is
+// instanceToken, a random number that identifies this weir process. The script ignores a process that merely has the
 // marker's text in the value of another variable. A grep that lacks -z, such as that of BusyBox, ends lines at zero
 // bytes anyway.
 const listMarkedScript = `{
@@ -58,7 +60,7 @@ func (t *ProcessTree) candidates() (all []candidateProcess) {
 	if time.Since(t.startedAt) > maxRangeScanAge {
 		nextPID = 0
 	}
-	for round := range maxScanRounds {
+	for scan := range maxScanRounds {
 		newestPID := lastPID()
 		var pids []int
 		switch {
@@ -66,7 +68,7 @@ func (t *ProcessTree) candidates() (all []candidateProcess) {
 			for pid := nextPID; pid <= newestPID; pid++ {
 				pids = append(pids, pid)
 			}
-		case round < 2: // List all processes at most twice.
+		case scan < 2: // List all processes at most twice.
 			procs, _ := procfs.AllProcs() // Without /proc, the list is empty.
 			for _, p := range procs {
 				pids = append(pids, p.PID)

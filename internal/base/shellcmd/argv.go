@@ -8,11 +8,10 @@ import (
 	"mvdan.cc/sh/v3/syntax"
 )
 
-// Argv returns the argument list of a stage that can be executed directly, without starting a shell. That requires a
-// single PerLine tool (one that treats each line independently) whose words are all literal. For any other stage, Argv
-// returns nil.
+// Argv returns the argument list of a stage, which is one command of a shell pipeline, if it can be executed without
+// starting a shell. That requires a single program whose arguments are all literal, and whose Scope is PerLine: it
+// treats each input line independently, as cut does. For any other stage, Argv returns nil.
 func (s Stage) Argv() (argv []string) {
-	// s.Text is the stage's command line, which is one part of a shell pipeline.
 	file, isPOSIX, _ := parseShell(s.Text)
 	if s.Scope != PerLine || !isPOSIX || len(file.Stmts) != 1 || strings.Contains(s.Text, "\\\n") || strings.Contains(s.Text, "\r") {
 		return nil

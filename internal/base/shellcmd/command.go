@@ -160,7 +160,8 @@ func classifyWords(all []shellWord) Command {
 	case isSystemProgram(words[0].text):
 		c.classifyLauncher()
 	}
-	// squeezesNewlines marks a tr -s that the next command may still turn into PerLine, so it needs the same checks.
+	// squeezesNewlines marks a "tr -s" that collapses runs of newlines. Its scope is WholeInput for now, but becomes
+	// PerLine if the next command of the shell pipeline drops empty lines. So it must pass the same checks as PerLine.
 	if !allFlagsKnown && (c.Scope != WholeInput || c.squeezesNewlines) {
 		c.markUncertain("follows a flag that the table does not know")
 		c.squeezesNewlines = false
@@ -204,7 +205,8 @@ func (c *Command) classifyLauncher() {
 	for i, arg := range c.args {
 		if strings.ContainsAny(arg, " \t\n|;&") { // The argument may be a shell command line.
 			for _, inner := range Commands(nil, arg) {
-				if inner.Across || inner.Concat { // The tool works across lines, or is a compressor.
+				// The tool works across lines, or it is a compressor such as gzip, whose outputs must be concatenated (Concat).
+				if inner.Across || inner.Concat {
 					c.markNonFilter("may run " + inner.Name)
 					return
 				}
@@ -235,13 +237,14 @@ func (c *Command) markCrossLine(phrase string) {
 	c.Across = true
 }
 
-// markNonFilter classifies c as WholeInput because it does not act as a filter on its input lines. phrase is as for
-// markCrossLine. It clears Concat (a compressor) and JSON (reads JSON values), which apply only to PerLine commands.
+// markNonFilter classifies c as WholeInput because it does not act as a filter on its input lines. phrase gives the
+// reason, as the rest of a sentence that begins with the program's name. It clears two flags that apply only to PerLine
+// commands: Concat, which marks a compressor, and JSON, which marks a tool that reads JSON values.
 func (c *Command) markNonFilter(phrase string) {
 	c.Scope, c.Why, c.Concat, c.JSON = WholeInput, c.Name+" "+phrase, false, false
 }
 
-// markUncertain is markCrossLine for a command that cannot be proved to treat each line independently.
+// markUncertain classifies c as WholeInput because it cannot be proved to treat each line independently.
 func (c *Command) markUncertain(phrase string) {
 	c.markCrossLine(phrase)
 	c.Doubt = true

@@ -5,9 +5,11 @@ import (
 	"strings"
 )
 
-// flagSpec lists the flags of a known tool by their effect on its Scope. A tool is PerLine if it treats each line
-// independently, and so may run on blocks of lines in parallel. Otherwise it is WholeInput, and runs once over all
-// input. A safe flag is one that leaves the tool PerLine, and a flag that is in no list is assumed to be unsafe. Each
+// flagSpec describes the flags of a known Unix tool, such as grep, so that a command line can be classified. A command
+// is PerLine if it treats each line independently, and so may run on blocks of lines in parallel. Otherwise it is
+// WholeInput, and runs once over all input. The mark methods of Command record the class and the reason for it.
+//
+// A safe flag is one that leaves the command PerLine. A flag that is in none of the lists is assumed to be unsafe. Each
 // list is space-separated.
 type flagSpec struct {
 	boolFlags      string // safe flags without a value

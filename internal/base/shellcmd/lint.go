@@ -116,6 +116,7 @@ func redirections(text string) (all []*syntax.Redirect) {
 
 // outputFiles returns the files that a known tool overwrites because its arguments name them, as in sort -o FILE.
 func (c Command) outputFiles() (files []string) {
+	// hasArg reports whether c has one of the space-separated words as an argument. inList searches such a string of words.
 	hasArg := func(words string) bool {
 		return slices.ContainsFunc(c.args, func(a string) bool { return inList(words, a) })
 	}

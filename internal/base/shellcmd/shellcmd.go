@@ -44,8 +44,8 @@ type Stage struct {
 	// such as gzip. The outputs for the blocks are joined in order, without splitting them or adding to them. The stage
 	// must run once even for empty input.
 	Concat bool
-	// OK lists the success exit codes besides 0, such as 1 for a grep that finds nothing in a block. A single run over all
-	// lines would exit with such a code only if every block does, or if there is no input.
+	// OK lists the exit codes besides 0 that are no failure for a single block, such as 1 for a grep that finds nothing in
+	// it. One run over the entire input would exit with such a code only if every block does, or if there is no input.
 	OK []int
 	// Piped means that a | follows in the same command line, so the shell would ignore the stage's exit code.
 	Piped bool

@@ -20,6 +20,7 @@ func classifyPipeline(parts []*syntax.Stmt) []Stage {
 		// A tr -s that collapses newlines may print an extra empty line at the start of a block. That is harmless if the next
 		// command drops empty lines.
 		if i > 0 && stages[i-1].squeezesNewlines && stages[i].Scope == PerLine && stages[i].dropsEmptyLines {
+			// Why is the reason for the scope, as shown to the user.
 			stages[i-1].Scope, stages[i-1].Why = PerLine, "tr treats each line alone once the empty lines are dropped"
 		}
 	}
@@ -63,6 +64,7 @@ func (s Stage) adjustForSetup(list ...*syntax.Stmt) Stage {
 				if c.Name == "export" {
 					c.args = nil
 				}
+				// The words before a program's arguments include the assignments. For export, all words count.
 				variables = append(variables, c.Words[:len(c.Words)-len(c.args)]...)
 			}
 		}
@@ -142,6 +144,7 @@ func classifyBinary(stmt *syntax.Stmt, cmd *syntax.BinaryCmd) Stage {
 		return classifyStatement(cmd.Y).adjustForSetup(cmd.X)
 	case cmd.Op == syntax.OrStmt && isTrueCommand(cmd.Y):
 		s := classifyStatement(cmd.X)
+		// "|| true" accepts every exit code, so the list of success codes (OK) is not needed.
 		if s.OK = nil; s.Scope == PerLine && s.failsOnBadInput {
 			return wholeInputStage(s.Name, "|| hides a failure of "+s.Name)
 		}

@@ -29,6 +29,7 @@ func classifyAwk(c *Command) {
 			files = append(files, operand)
 		}
 	}
+	// An awk that reads named files is not PerLine. Otherwise assume that it is, until the analysis finds a reason against.
 	if !c.markPerLineIfStdin(files) {
 		return
 	}
@@ -36,7 +37,7 @@ func classifyAwk(c *Command) {
 	a := awkAnalyzer{cmd: c, tokens: tokenizeAwk(parsed.operands[0]), initialized: [][]string{nil}}
 	for _, assign := range assignments {
 		name, _, _ := strings.Cut(assign, "=")
-		a.rejectCrossLineName(name)
+		a.checkCrossLineBuiltin(name)
 	}
 	for ; a.pos < len(a.tokens) && c.Scope == PerLine; a.pos++ {
 		a.checkToken()
@@ -54,19 +55,20 @@ var (
 // tokenizeAwk splits an awk program into tokens. A regular expression becomes the token "//", and a newline that ends a
 // statement becomes ";". Comments and all other newlines are dropped.
 func tokenizeAwk(text string) (tokens []string) {
-	var parenPrefixes []string // the token before each open parenthesis
+	var beforeParens []string // the token before each open parenthesis
 	last := ";"
 	afterOperand := false // The last token ends an operand, so a statement may end here.
 	for text != "" {
 		m := awkTokenSyntax.FindStringSubmatch(text)
 		token := m[1]
+		// inList reports whether its second argument is one of the space-separated words in its first.
 		if text[0] == '/' && (!afterOperand || inList("print printf", last)) {
 			_, text = splitAtDelimiter(text[1:], '/', true) // Skip the regular expression.
 			token = "//"
 		} else {
 			text = text[len(m[0]):]
 		}
-		if token == "\n" && afterOperand && len(parenPrefixes) == 0 {
+		if token == "\n" && afterOperand && len(beforeParens) == 0 {
 			token = ";"
 		}
 		if token == "" || token == "\n" {
@@ -74,10 +76,10 @@ func tokenizeAwk(text string) (tokens []string) {
 		}
 		afterOperand = awkOperandEnd.MatchString(token) && !inList("else do", token)
 		if token == "(" {
-			parenPrefixes = append(parenPrefixes, last)
-		} else if token == ")" && len(parenPrefixes) > 0 {
-			afterOperand = !inList("if for while", parenPrefixes[len(parenPrefixes)-1]) // After a condition, the body is still to come.
-			parenPrefixes = parenPrefixes[:len(parenPrefixes)-1]
+			beforeParens = append(beforeParens, last)
+		} else if token == ")" && len(beforeParens) > 0 {
+			afterOperand = !inList("if for while", beforeParens[len(beforeParens)-1]) // After a condition, the body is still to come.
+			beforeParens = beforeParens[:len(beforeParens)-1]
 		}
 		tokens = append(tokens, token)
 		last = token
@@ -164,7 +166,7 @@ func (a *awkAnalyzer) checkToken() {
 		a.recordWrite("RSTART")
 		a.recordWrite("RLENGTH")
 	default:
-		if awkIdentifier.MatchString(t) && !a.rejectCrossLineName(t) && !inList(awkPerLineNames, t) {
+		if awkIdentifier.MatchString(t) && !a.checkCrossLineBuiltin(t) && !inList(awkPerLineNames, t) {
 			a.checkVariable(t)
 		}
 	}
@@ -174,9 +176,9 @@ func (a *awkAnalyzer) checkToken() {
 const awkPerLineNames = "if else for while do in next break continue delete NF length substr index split sub gsub gensub sprintf " +
 	"tolower toupper int sqrt exp log sin cos atan2 fflush"
 
-// rejectCrossLineName sets the scope to WholeInput if name is a built-in that may involve more than the current line.
+// checkCrossLineBuiltin sets the scope to WholeInput if name is a built-in that may involve more than the current line.
 // It reports whether the command is no longer PerLine.
-func (a *awkAnalyzer) rejectCrossLineName(name string) bool {
+func (a *awkAnalyzer) checkCrossLineBuiltin(name string) bool {
 	switch {
 	case inList("NR FNR END getline exit nextfile RS ORS rand srand", name):
 		a.cmd.markCrossLine("has " + name + ", which works across lines")

@@ -31,8 +31,9 @@ func interpreterName(program string) string {
 }
 
 // classifyInterpreter decides whether a command such as python or node may run on blocks of lines in parallel. If the
-// command runs a script file, its scope stays Unknown, as for any other program of the user's. Otherwise it must see
-// all input in one run (WholeInput), because an inline script may keep state, and any unknown flag may supply one.
+// command runs a script file, c is left unclassified, like any other program of the user's. Otherwise markUncertain
+// records that it must see all input in one run, because an inline script may keep state, and any unknown flag may
+// supply an inline script.
 func classifyInterpreter(c *Command) {
 	for _, l := range interpreters {
 		if !inList(l.names, interpreterName(c.Name)) {

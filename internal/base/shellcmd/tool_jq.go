@@ -6,15 +6,18 @@ import (
 	"strings"
 )
 
-// jqCrossLineNames matches everything that lets a jq filter read or abort more than the current value. The language has
-// no other state. A field, a variable or an entire string with such a name does not match.
+// jqCrossLineNames matches the jq builtins and keywords through which a filter can depend on other input values, or stop
+// their processing. The language has no other state. A field (.input), a variable ($input) or a string ("input") with
+// such a name does not match.
 var jqCrossLineNames = regexp.MustCompile(`(?:^|[^.$\w"])(inputs?|input_line_number|halt|halt_error|import|include)\b`)
 
-// jqObjectKey matches a key in an object literal.
+// jqObjectKey matches a key in an object literal. Keys are removed before jqCrossLineNames is applied, so that
+// {input: 1} does not count as a use of input.
 var jqObjectKey = regexp.MustCompile(`[{,]\s*\w+\s*:`)
 
-// classifyJQ decides whether a jq command treats each input value independently (scope PerLine), so that weir may run
-// it on blocks of lines in parallel.
+// classifyJQ decides whether a jq command treats each input value independently, so that weir may run it on blocks of
+// lines in parallel. It stores the result in c. "Cross-line" flags and names are those that make the output for one line
+// depend on other lines.
 func classifyJQ(c *Command) {
 	edited := *c
 	edited.args = slices.Clone(c.args)
@@ -33,6 +36,7 @@ func classifyJQ(c *Command) {
 	edited.args = c.args
 	*c = edited
 	c.printsMultilineJSON = !parsed.has("-c --compact-output") || parsed.has("-r --raw-output --tab --indent")
+	// The first operand is the filter, and any others are files. Only a command that reads just stdin can work line by line.
 	if !ok || !c.markPerLineIfStdin(parsed.operands[min(1, len(parsed.operands)):]) {
 		return
 	}

@@ -6,6 +6,7 @@ import (
 )
 
 var (
+	// perlSafeFlags matches the flags that cannot make the output for one line depend on another line.
 	perlSafeFlags = regexp.MustCompile(`^-[wlanp]*[eE]?$`)
 	// perlSafeStatement matches the start of the allowed statements: s///, "print if //" and "print unless //".
 	perlSafeStatement = regexp.MustCompile(`^(?:s([/|,#!])|print\s+(?:if|unless)\s+!?(/))`)
@@ -20,18 +21,22 @@ var (
 // on blocks of lines in parallel. That is the case for -n or -p with an inline script of substitutions and matches
 // only.
 func classifyPerl(c *Command) {
-	if classifyInterpreter(c); c.Scope == Unknown || len(c.args) == 0 { // Unknown means that perl runs a script file.
+	// classifyInterpreter applies the cautious default for all scripting languages: the scope stays Unknown for a script
+	// file, and an inline script is assumed to need all input in one run. The checks below may lift that assumption.
+	if classifyInterpreter(c); c.Scope == Unknown || len(c.args) == 0 {
 		return
 	}
 	last := len(c.args) - 1
 	options := strings.Join(c.args[:last], "")
 	for i, arg := range c.args[:last] {
+		// Only the flag directly before the script may contain -e or -E.
 		if !perlSafeFlags.MatchString(arg) || strings.ContainsAny(arg, "eE") != (i == last-1) {
 			return
 		}
 	}
 	if strings.ContainsAny(options, "np") && isPerLinePerlScript(c.args[last], strings.Contains(options, "l")) {
-		c.Across, c.Doubt = false, false // Undo classifyInterpreter's finding that the script may work across lines.
+		// Undo the default. Across says that the output depends on several lines, and Doubt that this is only suspected.
+		c.Across, c.Doubt = false, false
 		c.markPerLine()
 	}
 }

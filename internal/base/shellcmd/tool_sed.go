@@ -11,7 +11,7 @@ func classifySed(c *Command) {
 	parsed, ok := flagSpec{
 		boolFlags:      "-n -E -r -u --quiet --silent --regexp-extended --unbuffered --sandbox",
 		valueFlags:     "-e --expression",
-		crossLineFlags: "-z --null-data",
+		crossLineFlags: "-z --null-data", // flags that rule out processing line by line
 	}.parseArgs(c)
 	if !ok {
 		return
@@ -20,12 +20,14 @@ func classifySed(c *Command) {
 	if len(scripts) == 0 && len(files) > 0 {
 		scripts, files = files[:1], files[1:]
 	}
+	// The script matters only if sed reads stdin. Assume PerLine then, until a command of the script disproves it.
 	if c.markPerLineIfStdin(files) {
 		s := sedAnalyzer{cmd: c, rest: strings.Join(scripts, "\n")}
 		for s.skip(" \t\n;"); s.rest != "" && c.Scope == PerLine; s.skip(" \t\n;") {
 			s.checkCommand()
 		}
-		// Recognize sed '/^$/d', which lets a preceding tr -s run on blocks although it may print extra empty lines.
+		// Recognize sed '/^$/d'. When tr -s runs on separate blocks, it may print an extra empty line at the start of each. That
+		// is harmless if the next command of the shell pipeline drops empty lines.
 		c.dropsEmptyLines = c.Scope == PerLine && len(scripts) == 1 && scripts[0] == "/^$/d"
 	}
 }

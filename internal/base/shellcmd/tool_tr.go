@@ -7,9 +7,12 @@ import (
 	"strings"
 )
 
-// classifyTr decides whether a tr command treats each line independently (scope PerLine), so that weir may run it on
-// blocks of lines in parallel. That is the case if each input newline comes out as exactly one newline. Every mark
-// method except markPerLine makes the command run once over all input, and records the given reason.
+// classifyTr decides whether a tr command treats each line independently, so that weir may run it on blocks of lines in
+// parallel. That is the case if each input newline comes out as exactly one newline.
+//
+// The result is stored in c. markPerLine allows parallel runs. markCrossLine (the output depends on several lines),
+// markUncertain (the arguments are not understood) and markNonFilter (the command does not filter its input) all make
+// the command run once over all input, and record the given reason.
 func classifyTr(c *Command) {
 	parsed, ok := flagSpec{boolFlags: "-c -C -d -s --complement --delete --squeeze-repeats"}.parseArgs(c)
 	if !ok {
@@ -43,7 +46,7 @@ func classifyTr(c *Command) {
 		c.markCrossLine("replaces newlines")
 	case parsed.has("-s --squeeze-repeats") && bytes.IndexByte(lastSet, '\n') >= 0:
 		c.markCrossLine("squeezes newlines")
-		c.squeezesNewlines = true // The command can still become PerLine, if the next one drops empty lines.
+		c.squeezesNewlines = true // This is harmless if the next command of the shell pipeline drops empty lines.
 	default:
 		c.markPerLine()
 	}

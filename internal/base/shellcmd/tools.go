@@ -29,7 +29,7 @@ func classifierFor(name string) func(*Command) {
 		return classifyRipgrep
 	case "zgrep", "zegrep", "zfgrep", "bzgrep", "xzgrep", "zstdgrep":
 		// Exit code 1 only means that nothing matched, so it counts as success.
-		return func(c *Command) { c.OK = []int{1}; c.markUncertain("may read compressed input") }
+		return func(c *Command) { c.OK = []int{1}; c.markUncertain("may read compressed input") } // OK lists the nonzero exit codes that count as success
 	case "sed":
 		return classifySed
 	case "awk", "gawk", "mawk", "nawk", "goawk":
@@ -66,7 +66,7 @@ func classifierFor(name string) func(*Command) {
 	}
 	for _, group := range wholeInputTools {
 		if inList(group.names, name) {
-			// Always records that no flag can change the result.
+			// Always means that the tool is WholeInput whatever its flags are.
 			return func(c *Command) { group.mark(c, group.phrase); c.Always = true }
 		}
 	}
@@ -119,14 +119,15 @@ const searchCrossLineFlags = "-c -m -n -b -q -l -A -B -C --count --max-count --l
 
 // classifySearch classifies grep and rg. Their first operand is the pattern, unless a flag supplies one.
 func (c *Command) classifySearch(f flagSpec) {
-	c.OK = []int{1} // Exit code 1 only means that nothing matched, so it counts as success.
+	// OK lists the nonzero exit codes that count as success. Code 1 only means that nothing matched.
+	c.OK = []int{1}
 	parsed, ok := f.parseArgs(c)
 	switch {
 	case !ok:
 	case slices.ContainsFunc(parsed.values("-f --file"), func(file string) bool { return file == "-" || strings.HasPrefix(file, "/dev/") }):
 		c.markCrossLine("reads its patterns from a stream")
 	case parsed.has("-e -f --regexp --file"):
-		c.markPerLineIfStdin(parsed.operands)
+		c.markPerLineIfStdin(parsed.operands) // PerLine, unless the operands name files to read instead of stdin
 	case len(parsed.operands) == 0:
 		c.markNonFilter("has no pattern")
 	default:
@@ -173,7 +174,7 @@ func classifyIconv(c *Command) {
 func classifyTee(c *Command) {
 	if parsed, ok := (flagSpec{boolFlags: "-a -i --append"}).parseArgs(c); ok && len(parsed.operands) > 0 {
 		c.markNonFilter("writes files")
-		// If tee overwrites a file, the file's contents depend on all lines, so tee counts as working across lines.
+		// Across marks a command as working across lines. If tee overwrites a file, the file's contents depend on all lines.
 		c.Across = !parsed.has("-a --append") && slices.ContainsFunc(parsed.operands, isStoredFile)
 	} else if ok {
 		c.markPerLine()
@@ -201,7 +202,8 @@ func classifyCompressor(c *Command) {
 		f.valueFlags = "-T --threads"
 	}
 	if parsed, ok := f.parseArgs(c); ok && c.markPerLineIfStdin(parsed.operands) {
-		// Concat has the outputs joined as raw bytes. Why is the explanation that users see.
+		// Concat means that the outputs of the blocks are concatenated as raw bytes, and not as lines. Why is the
+		// explanation that users see.
 		c.Concat, c.Why = true, c.Name+" compresses each block alone"
 	}
 }

@@ -35,7 +35,7 @@ const (
 // other activity on the machine affects all phases equally. Each phase is still long compared with its startup time.
 const (
 	quicPhaseDuration      = 400 * time.Millisecond
-	recordsPhaseDuration   = 600 * time.Millisecond
+	recordsPhaseDuration   = 600 * time.Millisecond // weir sends records at full load
 	tlsPhaseDuration       = 200 * time.Millisecond
 	lightLoadPhaseDuration = 300 * time.Millisecond
 	warmUpDuration         = 500 * time.Millisecond // lets links come up, and credit and congestion windows grow

@@ -34,7 +34,9 @@ const (
 	defaultRequestTimeout = 10 * time.Second
 )
 
-// childConfig tells a child process which node of the benchmark's pipeline it is, and how to join the others.
+// childConfig tells a child process which node of the benchmark's pipeline it is, and how to join the others. The
+// measured pipeline is a chain: a tap, roles that copy their input, and a sink. An optional second tap and sink, whose
+// names start with "bulk", create background traffic that competes with it.
 type childConfig benchharness.ChildConfig
 
 // roleName returns the name of the role that the child runs, which is also the ID of its node. Index is the child's
@@ -195,7 +197,7 @@ func (r tapsAndSink) handleRequest(ctx context.Context, req benchharness.Request
 		// Report percentiles of the tap-to-sink latencies since the previous such request.
 		resp = benchharness.LatencyResponse(r.sink.Lags())
 	case benchharness.OpQUIC:
-		// Measure the throughput of a raw stream to the last node, here with QUIC and below with TLS.
+		// PourQUIC and PourTLS send as fast as possible over a plain stream to the last node, and return the throughput.
 		resp.BytesPerSecond, err = bench.PourQUIC(ctx, req.Addr, req.For)
 	case benchharness.OpTLS:
 		resp.BytesPerSecond, err = bench.PourTLS(ctx, req.Addr, req.For)

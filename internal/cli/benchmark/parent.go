@@ -34,7 +34,7 @@ func Run(cfg Config, secret []byte, stdout, stderr io.Writer) error {
 	return report.write(stdout, cfg.JSON)
 }
 
-// runBenchmark starts the children, warms them up, measures cfg.Rounds rounds, and stops the children.
+// runBenchmark starts the children, warms them up, repeats the measurement cfg.Rounds times, and stops the children.
 func runBenchmark(cfg Config, secret []byte, stderr io.Writer) (report benchReport, err error) {
 	if err := cfg.validate(); err != nil {
 		return report, err
@@ -60,8 +60,9 @@ func runBenchmark(cfg Config, secret []byte, stderr io.Writer) (report benchRepo
 	return report, err
 }
 
-// startChildren starts one process per node. resp is the first response of the last child, the sink, and holds the
-// addresses for the raw streams. After an error, the caller must still stop the returned children.
+// startChildren starts one process per node. resp is the first response of the last child, the sink. It holds the
+// addresses at which the sink accepts raw QUIC and TLS streams, which are the baselines for weir's throughput. After
+// an error, the caller must still stop the returned children.
 func startChildren(cfg Config, secret []byte, stderr io.Writer) (children childGroup, resp benchharness.Response, err error) {
 	exe, err := os.Executable()
 	if err != nil {

@@ -20,12 +20,12 @@ func Headline(res *sim.Result) string {
 	case len(res.Violations) > 0:
 		first := &res.Violations[0]
 		return fmt.Sprintf("A guarantee was violated at %.1f s: %s.", first.At.Seconds(), first.Text)
-	case res.Outcome == nil: // The work was synthetic, so there is no comparison with a reference run.
+	case res.Outcome == nil: // No user's pipeline was simulated, so there is no comparison with a reference run.
 		return fmt.Sprintf("All guarantees held: %s read, %s lost.", api.Plural(res.Read, "record"), api.Count(res.Lost))
 	case len(res.Outcome.Findings) == 0: // A finding explains a difference from the reference run.
 		return fmt.Sprintf("All guarantees held: the sinks have the same %s as without faults.", api.Plural(res.Outcome.Compared, "line"))
 	}
-	var total simmodel.Counts
+	var total simmodel.Counts // the numbers of lines that differ from the reference run, by kind of difference
 	for _, f := range res.Outcome.Findings {
 		total.Add(f.Counts)
 	}

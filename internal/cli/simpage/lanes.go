@@ -9,20 +9,21 @@ import (
 	"weir/sim/check"
 )
 
-// A span is an interval that the page draws as a bar on the time axis. From and To are in seconds.
+// A span is an interval that the HTML report of a simulated run draws as a bar on its time axis. From and To are in
+// seconds.
 type span struct {
 	From float64 `json:"from"`
 	To   float64 `json:"to"`
 	Kind string  `json:"kind"` // the CSS class: "fault", "down" or "leads"
 	Text string  `json:"text"`
-	Of   string  `json:"of,omitempty"` // the scenario step that caused a fault, or the name of the leader
+	Of   string  `json:"of,omitempty"` // what the span belongs to: the scenario step that caused a fault, or the name of the leader
 }
 
 // A nodeLane is the row of the page's timeline that shows one node across all its restarts: how much work the node did,
 // and when it was down or affected by a fault.
 type nodeLane struct {
 	Name  string   `json:"name"`
-	Work  []uint64 `json:"work"` // records read or received from links, per time step
+	Work  []uint64 `json:"work"` // records read or received from links, for each fixed interval of the time axis
 	Spans []*span  `json:"spans"`
 
 	openSpans []*span // the spans that are not closed yet
@@ -75,8 +76,8 @@ func (l *nodeLane) applyEvent(a timeAxis, e *check.Event) {
 // buildLanes returns a lane for each node, in the order in which the nodes first started.
 func buildLanes(a timeAxis, events []*check.Event, faults []sim.Span) (lanes []*nodeLane) {
 	byName := make(map[string]*nodeLane)
-	received := make(map[check.LifeID]uint64) // the last cumulative count of each node incarnation
-	networkFaults := make(map[string]bool)    // the scenario steps whose events name no node
+	received := make(map[check.LifeID]uint64) // the last cumulative count of records, by node incarnation (a LifeID)
+	networkFaults := make(map[string]bool)    // the scenario steps whose faults affect the network, so that their events name no node
 	for _, e := range events {
 		name := check.NameOf(e.Node)
 		if e.Kind == check.EventStarted && byName[name] == nil {
@@ -89,7 +90,8 @@ func buildLanes(a timeAxis, events []*check.Event, faults []sim.Span) (lanes []*
 		case l == nil:
 		case e.Kind == check.EventRead:
 			l.Work[a.stepIndex(e.At)]++
-		case e.Kind == check.EventTaken: // Handlers have dequeued records. N is the cumulative count of the incarnation e.Life.
+		// EventTaken means that handlers have dequeued records. N is their total so far in the node's incarnation, e.Life.
+		case e.Kind == check.EventTaken:
 			l.Work[a.stepIndex(e.At)] += e.N - min(received[e.Life], e.N)
 			received[e.Life] = e.N
 		default:
@@ -120,7 +122,7 @@ func parsePlacement(placement string) map[string]string {
 }
 
 // leaderTerms returns a span for each Raft term that had a leader. A span ends at the next election, when the leader
-// exits, or at the first sample without a leader.
+// exits, or at the first sample without a leader. A sample is the simulator's periodic snapshot of the cluster's status.
 func leaderTerms(a timeAxis, events []*check.Event, samples []sim.Sample) (terms []*span) {
 	last := new(span)
 	for _, e := range events {
@@ -134,7 +136,7 @@ func leaderTerms(a timeAxis, events []*check.Event, samples []sim.Sample) (terms
 		}
 		// In an election event, N is the Raft term.
 		last = &span{From: e.At.Seconds(), To: a.end.Seconds(), Kind: "leads", Text: fmt.Sprintf("%s, term %d", name, e.N), Of: name}
-		// The simulator samples the cluster periodically. Led says whether it had a leader.
+		// Led is true if the cluster had a leader at the time of the sample.
 		if i := slices.IndexFunc(samples, func(s sim.Sample) bool { return s.At > e.At && !s.Led }); i >= 0 {
 			last.To = samples[i].At.Seconds()
 		}

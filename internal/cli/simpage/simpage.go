@@ -26,7 +26,7 @@ type Run struct {
 	Scenario string   `json:"scenario"`
 	About    string   `json:"about"`   // the scenario's description
 	Command  string   `json:"command"` // the command line that reproduces the run
-	Notes    []string `json:"notes"`   // which roles were real and which were modeled
+	Notes    []string `json:"notes"`   // sentences on which roles ran their real code, and which were replaced by stand-ins
 
 	Placement string      `json:"-"` // which node serves which roles, as sim.Scenario.Placement returns it
 	Result    *sim.Result `json:"-"`

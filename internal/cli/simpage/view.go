@@ -22,9 +22,9 @@ const (
 type pageData struct {
 	Run
 	Seed       uint64            `json:"seed,string"` // a string, since JavaScript numbers have only 53 bits
-	Verdict    string            `json:"verdict"`
+	Verdict    string            `json:"verdict"`     // the run's overall result, in short
 	Headline   string            `json:"headline"`
-	Outcome    *simmodel.Outcome `json:"outcome"` // nil if the work was synthetic
+	Outcome    *simmodel.Outcome `json:"outcome"` // the result of running the user's pipeline; nil if the simulator generated the workload
 	Error      string            `json:"error"`
 	Tally      check.Tally       `json:"tally"` // counts of the records read, acked, lost and duplicated
 	Properties []check.Property  `json:"properties,omitempty"`
@@ -37,24 +37,24 @@ type pageData struct {
 	Median  []float64   `json:"median"`  // latency from a record's first read to its ack; 0 if none was acked
 	Slowest []float64   `json:"slowest"` // the maximum of that latency
 	Faults  []*span     `json:"faults,omitempty"`
-	Leaders []*span     `json:"leaders,omitempty"`
-	Lanes   []*nodeLane `json:"lanes,omitempty"` // a timeline row for each node
+	Leaders []*span     `json:"leaders,omitempty"` // the periods in which each Raft leader was in office
+	Lanes   []*nodeLane `json:"lanes,omitempty"`   // a timeline row for each node
 
-	Roles map[string]string `json:"roles"` // keyed by node
+	Roles map[string]string `json:"roles"` // by node, the roles that it serves
 }
 
 // A violation is a broken guarantee, with the events of the affected record.
 type violation struct {
 	check.Entry
 	Guarantee string        `json:"guarantee"`
-	Path      []check.Entry `json:"path,omitempty"`
+	Path      []check.Entry `json:"path,omitempty"` // the history of the record
 }
 
 func newPageData(run Run) *pageData {
 	res := run.Result
 	v := &pageData{Run: run, Seed: res.Seed, Verdict: res.Verdict(), Outcome: res.Outcome, Tally: res.Tally, Properties: res.Properties}
 	v.Headline = Headline(res)
-	if res.Outcome == nil && res.Held() { // The work was synthetic, and all guarantees held.
+	if res.Outcome == nil && res.Held() { // The simulator generated the workload, and no guarantee was violated.
 		v.Verdict = "held"
 	}
 	if res.Err != nil {
@@ -74,12 +74,13 @@ func newPageData(run Run) *pageData {
 	v.Lanes = buildLanes(a, events, res.Timeline.Faults)
 	v.Roles = parsePlacement(run.Placement)
 	for _, f := range res.Timeline.Faults {
+		// Of names the scenario statement that caused the fault.
 		v.Faults = append(v.Faults, &span{From: f.From.Seconds(), To: f.To.Seconds(), Kind: "fault", Text: f.Text, Of: f.Step})
 	}
 	for i := range res.Violations {
 		viol := &res.Violations[i]
 		entry := viol.Entry()
-		entry.Text = viol.Text // without the rule's code
+		entry.Text = viol.Text // the description alone, without the identifier of the violated property
 		v.Violations = append(v.Violations, violation{entry, Guarantee(res, viol), res.History.Path(viol)})
 	}
 	return v

@@ -8,18 +8,22 @@ import (
 )
 
 // This file finds CSV files that can be read in two ways, because a wrong guess would silently produce wrong data. A
-// serious ambiguity sets FileFormat.Unclear, so that the file is rejected until a setting resolves it. A minor one adds
-// a warning to FileFormat.Doubts. Both messages name the settings to choose from. The file does no I/O.
+// serious ambiguity puts an error message in FileFormat.Unclear, so that the file is rejected until a setting resolves
+// it. A minor one adds a warning to FileFormat.Doubts. The file does no I/O.
+//
+// Both messages suggest settings to choose from. Each suggestion is a modified copy of the user's CSV settings, a
+// Dialect, whose Skip is the number of lines above the table. Throughout, "names" are the column names in the header
+// row, a "title" is free text above the table, and the sampled rows are the first rows of the file.
 
 // resolveTitleOrSingleColumn decides whether an apparent table below title lines is really a single column whose values
-// contain the separator, such as lists of tags. Like guessSeparator, it returns the sampled rows and the index of the
-// header row.
+// contain the separator, such as lists of tags. It returns the sampled rows and the index of the header row, which
+// differ from its arguments if it decides on a single column.
 func (f *FileFormat) resolveTitleOrSingleColumn(text []byte, offset int, atEOF bool, rows []sampledRow, headerIndex int, dialect Dialect) ([]sampledRow, int) {
 	commaSyntax := f.rowSyntax
 	commaSyntax.sep = ','
 	singleColumnRows, table := commaSyntax.sampleRows(text, offset, atEOF), rows[headerIndex:]
-	// consistencyScore is the number of rows with the given number of fields, minus the number of other rows. The table
-	// stands unless every row is a single field when it is split at commas.
+	// consistencyScore is the number of rows with the given number of fields, minus the number of other rows. A single
+	// column is possible only if every row is one field when it is split at commas, the default separator.
 	if consistencyScore(singleColumnRows, 1) < len(singleColumnRows) || strings.HasPrefix(singleColumnRows[0].fields[0], "#") {
 		return rows, headerIndex
 	}
@@ -64,7 +68,7 @@ func (f *FileFormat) checkCommentAmbiguity(text []byte, rows []sampledRow, heade
 
 // looksLikeProse reports whether a space follows every separator in a row.
 func (s *rowSyntax) looksLikeProse(text []byte, r sampledRow) bool {
-	for offset := r.start; offset < r.end; offset += s.unitBytes {
+	for offset := r.start; offset < r.end; offset += s.unitBytes { // unitBytes is 1, or 2 in UTF-16
 		if s.charAt(text, offset) == s.sep && s.charAt(text, offset+s.unitBytes) != ' ' {
 			return false
 		}

@@ -20,16 +20,17 @@ var (
 	ErrRagged         = errors.New("a row of CSV has another number of fields: it is left out")
 )
 
-// Append converts the first row of text to a JSON object and appends it to body, unless the row is skipped. It is the
-// general path, which handles every format and reports errors; AppendPlain is the fast path for ordinary rows.
+// Append converts the first CSV row of text to a JSON object and appends it to body, unless the row is skipped. It is
+// the general path, which handles every format and reports errors; AppendPlain is the fast path for ordinary rows.
 //
 // n is the size of the row in text, or 0 if more text is needed. line is the row's line number, or 0 if that is
-// unknown. atEOF means that the file has no more text, and atSizeLimit that the caller cannot supply more. The error for
-// an invalid row completes the sentence "the row at line 3 ...".
+// unknown. atEOF means that the file has no more text, and atSizeLimit that the caller's buffer cannot grow to hold
+// more. The error for an invalid row completes the sentence "the row at line 3 ...".
 func (f *FileFormat) Append(body, text []byte, line int, atEOF, atSizeLimit bool) (_ []byte, n int, err error) {
 	if n, err = f.splitRow(&f.row, text, atEOF); err != nil {
 		return body, 0, errors.New(badQuotesReason(err, text[:n], f.dialect))
 	}
+	// f.row.ends has the end offset of each field. Blank fields beyond the last column are ignored, up to maxFields.
 	fields := len(f.row.ends)
 	for fields > len(f.columns) && fields <= f.maxFields && f.isBlank(f.row.field(fields-1)) {
 		fields--
@@ -103,6 +104,7 @@ var thousandsPattern = regexp.MustCompile(`^-?[1-9]\d{0,2}\.\d{3}$`)
 // appendNumber appends a value of a numeric column. It rejects thousands separators, because 1.234 could be an integer
 // or a fraction.
 func (f *FileFormat) appendNumber(body, value []byte, name string) ([]byte, error) {
+	// A dialect holds the tap's CSV settings. The errors print a modified copy, to show the user what to write.
 	dialect, text := f.dialect, value
 	if dialect.Decimal == "," {
 		// Turn the decimal comma into a point. Any original point becomes a "?", so that parsing fails.
@@ -133,14 +135,15 @@ func (f *FileFormat) raggedRowError(line int) error {
 	fill, skip := dialect, dialect
 	fill.Ragged = "fill"
 	skip.Ragged = "skip"
-	withTitle, singleColumn := dialect, dialect
-	withTitle.Skip = f.altHeaderSkip // the number of lines above another row that could be the header; may be nil
+	skipTitleLines, singleColumn := dialect, dialect
+	// altHeaderSkip is the number of lines above another row that could be the header, or nil if there is no such row.
+	skipTitleLines.Skip = f.altHeaderSkip
 	singleColumn.Sep = ";"
 	switch {
 	case f.altHeaderSkip != nil && line > 0 && line <= *f.altHeaderSkip+1 && len(f.columns) > 1:
-		return fmt.Errorf("%s: if the names are in line %d, write %s; to read such rows, write %s", cause, *f.altHeaderSkip+1, withTitle, fill)
+		return fmt.Errorf("%s: if the names are in line %d, write %s; to read such rows, write %s", cause, *f.altHeaderSkip+1, skipTitleLines, fill)
 	case f.altHeaderSkip != nil && line > 0 && line <= *f.altHeaderSkip+1:
-		return fmt.Errorf("%s: if the names are in line %d, write %s; if the file has one column, write %s", cause, *f.altHeaderSkip+1, withTitle, singleColumn)
+		return fmt.Errorf("%s: if the names are in line %d, write %s; if the file has one column, write %s", cause, *f.altHeaderSkip+1, skipTitleLines, singleColumn)
 	case len(f.columns) == 1 && f.sep == ',':
 		return fmt.Errorf("%s: if the file has one column, write %s; if the names are in a later line, set skip", cause, singleColumn)
 	case len(f.row.ends) > len(f.columns):

@@ -18,7 +18,7 @@ const (
 	shortCopyBytes = 32
 )
 
-// A fastPathColumn is a column with the precomputed JSON that AppendPlain writes before each value.
+// A fastPathColumn is a column with the precomputed JSON that the fast path (AppendPlain) writes before each value.
 type fastPathColumn struct {
 	column
 	prefix   []byte // a comma, the key and, for a string, the opening quote
@@ -33,8 +33,9 @@ func newFastPathColumn(c column) fastPathColumn {
 	return fastPathColumn{column: c, prefix: prefix}
 }
 
-// SetRequiredColumns configures pruning, which omits unused columns from a row. A pruned row retains the named columns,
-// and at least the first headBytes bytes of the unpruned row's JSON, which error messages quote.
+// SetRequiredColumns configures pruning, which omits unused columns from a row. A pruned row retains the named columns.
+// It also retains enough leading columns to fill headBytes bytes of JSON, because error messages quote the start of a
+// row, and must read the same with and without pruning.
 func (f *FileFormat) SetRequiredColumns(names []string, headBytes int) {
 	for i := range f.fastPathColumns {
 		c := &f.fastPathColumns[i]
@@ -45,11 +46,12 @@ func (f *FileFormat) SetRequiredColumns(names []string, headBytes int) {
 	}
 }
 
-// AppendPlain converts the first row of text to a JSON object, appends it to body, and returns the row's size in text.
-// It handles only a valid row that is one complete line and has at least one value, and returns 0 for anything else.
+// AppendPlain is the fast path. It converts the first row of text to a JSON object, appends that to body, and returns
+// as n how many bytes of text it has consumed. It handles only a plain row: one that is valid, is one complete line and
+// has at least one value. For anything else, n is 0.
 //
 // The object equals the one that Append produces. If pruned is set, it lacks the columns that are not required (see
-// SetRequiredColumns), and is shorter by omitted bytes. Omitted columns are still validated.
+// SetRequiredColumns), and omitted is the number of bytes that this saves. Omitted columns are still validated.
 func (f *FileFormat) AppendPlain(body, text []byte, pruned bool) (_ []byte, n, omitted int) {
 	prevLen := len(body)
 	valueBytes := 0
@@ -92,7 +94,7 @@ func (f *FileFormat) AppendPlain(body, text []byte, pruned bool) (_ []byte, n, o
 		}
 		valueBytes += len(value)
 		c := &f.fastPathColumns[i]
-		if c.unnamed && len(value) == 0 {
+		if c.unnamed && len(value) == 0 { // The header gave this column no name, so its empty values are left out.
 			continue
 		}
 		if c.numeric && !f.isPlainNumber(value) {
@@ -132,11 +134,11 @@ func findSpecialByte(word, terminators uint64) uint64 {
 }
 
 // finishField scans the rest of a field byte by byte, from offset on. head is the part that is already scanned. It
-// returns the JSON-escaped value, and the offset after the terminator end. That offset is 0 if the field needs the
+// returns the JSON-escaped value, and the offset just past the terminator. That offset is 0 if the field needs the
 // general path or has a different terminator.
 func (f *FileFormat) finishField(head, text []byte, offset int, quoted bool, terminator byte) (value []byte, next int) {
 	value = append(f.row.text[:0], head...)
-	for closed := false; offset < len(text); offset++ {
+	for quoteClosed := false; offset < len(text); offset++ {
 		c := text[offset]
 		var following byte
 		if offset+1 < len(text) {
@@ -147,7 +149,7 @@ func (f *FileFormat) finishField(head, text []byte, offset int, quoted bool, ter
 			f.row.text = value
 			return value, offset + 1
 		case !quoted && c == '\r' && following == '\n':
-		case closed, c == '\r', c == '\n', !quoted && (c < ' ' || c == '"' || c == f.sep):
+		case quoteClosed, c == '\r', c == '\n', !quoted && (c < ' ' || c == '"' || c == f.sep):
 			return nil, 0
 		case c != '"':
 			value = appendEscaped(value, c)
@@ -155,7 +157,7 @@ func (f *FileFormat) finishField(head, text []byte, offset int, quoted bool, ter
 			value = appendEscaped(value, c)
 			offset++
 		default:
-			quoted, closed = false, true
+			quoted, quoteClosed = false, true
 		}
 	}
 	return nil, 0

@@ -12,7 +12,9 @@ import (
 )
 
 // A FileFormat describes how to parse the rows of one CSV file: its encoding, separator, line endings and columns. CSV
-// files do not declare these, so Detect infers whatever the Dialect leaves open from a sample at the start of the file.
+// files do not declare these. The user may state some of them in a Dialect, the tap's csv settings, and Detect infers
+// the rest from a sample at the start of the file. Titles are lines of free text above the header row.
+//
 // A FileFormat contains scratch buffers, and is not safe for concurrent use.
 type FileFormat struct {
 	rowSyntax
@@ -30,15 +32,18 @@ type FileFormat struct {
 	Doubts []string
 	// Unclear is non-empty if the file is ambiguous and must be rejected until a setting says how to read it. It holds
 	// the reason, as the rest of a sentence that starts with the file name.
-	Unclear         string
-	altHeaderSkip   *int // the number of lines above another candidate for the header row, or nil
+	Unclear string
+	// altHeaderSkip is set if a later row might be the real header row. It is the value of the setting skip that would
+	// select that row, which is the number of lines above it.
+	altHeaderSkip   *int
 	sampledDataRows int
 	// Sure means that a larger sample is unlikely to change the result.
 	Sure bool
 
-	fastPathColumns []fastPathColumn // nil if AppendPlain cannot handle this file
+	// fastPathColumns serves the fast conversion of simple rows to JSON. It is nil if the file's format rules that out.
+	fastPathColumns []fastPathColumn
 
-	row     rawRow // the row that Append is working on
+	row     rawRow // the row that is being converted to JSON
 	decoded []byte // scratch space for decoding its fields
 }
 
@@ -52,10 +57,12 @@ type column struct {
 // minSampleBytes is how much of a file is used to detect its format. The sample grows if it contains no data row.
 const minSampleBytes = 64 << 10
 
-// Detect returns the format of a file that starts with text, or nil if it needs more text. mayBlock means that the input
-// is a pipe or similar, where more text may be slow to come. Unless it is set, the result does not depend on how much of
-// the file text contains. legacy selects the parsing of weir's first releases. Any error is a *RowError without a file
-// name.
+// Detect returns the format of a file that starts with text, or nil if it needs more text. Any error is a *RowError
+// without a file name.
+//
+// mayBlock means that the input is a pipe or similar, where more text may be slow to come, so Detect makes do with a
+// short sample. Otherwise it waits for a full sample, and the result is the same however much text the caller passes.
+// legacy selects the parsing of weir's first releases.
 func Detect(text []byte, dialect Dialect, maxRecordBytes int, atEOF, mayBlock, legacy bool) (*FileFormat, error) {
 	for size := minSampleBytes; ; size *= 2 {
 		usesAllText := len(text) <= size

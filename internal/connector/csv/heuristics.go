@@ -21,7 +21,8 @@ type sampledRow struct {
 	hasBadQuotes   bool
 }
 
-// sampleRows returns the first non-empty rows of text from offset on.
+// sampleRows returns the first non-empty rows of text from offset on. It parses them according to s, which describes
+// the file's encoding, separator and quoting.
 func (s *rowSyntax) sampleRows(text []byte, offset int, atEOF bool) (rows []sampledRow) {
 	var r rawRow
 	var buf []byte
@@ -31,13 +32,14 @@ func (s *rowSyntax) sampleRows(text []byte, offset int, atEOF bool) (rows []samp
 			break
 		}
 		sampled := sampledRow{start: offset, end: offset + n, afterBlankLine: blank, hasBadQuotes: err != nil}
-		for i := range r.ends {
+		for i := range r.ends { // r.ends has one element for each field
 			field, _ := s.decodeField(&buf, r.field(i)) // Encoding errors are reported when the row is converted.
 			sampled.fields = append(sampled.fields, strings.Trim(string(field), paddingChars+"\u00a0\ufeff"))
 			if sampled.fields[i] != "" {
 				sampled.nonEmpty++
 			}
 		}
+		// A row without values is blank. In legacy mode, which parses as weir's first releases did, only an empty line is.
 		blank = sampled.nonEmpty == 0 && err == nil && (!s.legacy || s.lineEndLen(text, offset, atEOF) > 0)
 		if offset += n; !blank {
 			rows = append(rows, sampled)
@@ -51,7 +53,7 @@ func (s *rowSyntax) sampleRows(text []byte, offset int, atEOF bool) (rows []samp
 func (s *rowSyntax) usesCRLineEnds(text []byte) bool {
 	var cr, lf int
 	quoted := false
-	for offset := 0; offset < len(text); offset += s.unitBytes {
+	for offset := 0; offset < len(text); offset += s.unitBytes { // unitBytes is the size of an ASCII character: 1, or 2 in UTF-16
 		switch c := s.charAt(text, offset); {
 		case c == '"':
 			quoted = !quoted
@@ -61,12 +63,13 @@ func (s *rowSyntax) usesCRLineEnds(text []byte) bool {
 			cr++
 		}
 	}
+	// Bare CRs must outnumber LFs, and by far if there is more than one LF.
 	return cr > lf && (lf <= 1 || cr > 16*lf)
 }
 
 // commonFieldCount returns the most frequent number of fields among the rows that have more than one. In a tie, the
 // number that occurs first wins.
-func commonFieldCount(rows []sampledRow) (width int) {
+func commonFieldCount(rows []sampledRow) (fieldCount int) {
 	counts := make(map[int]int)
 	for _, r := range rows {
 		if n := len(r.fields); n > 1 {
@@ -74,11 +77,11 @@ func commonFieldCount(rows []sampledRow) (width int) {
 		}
 	}
 	for _, r := range rows {
-		if counts[len(r.fields)] > counts[width] {
-			width = len(r.fields)
+		if counts[len(r.fields)] > counts[fieldCount] {
+			fieldCount = len(r.fields)
 		}
 	}
-	return width
+	return fieldCount
 }
 
 var (
@@ -95,9 +98,9 @@ func looksLikeValue(field string) bool {
 // findHeaderRow returns the index of the header row. That is the first row, unless a later row with more fields filled
 // in looks like a header below titles.
 func findHeaderRow(rows []sampledRow) int {
-	width := commonFieldCount(rows)
+	fieldCount := commonFieldCount(rows)
 	for i := 1; i < len(rows); i++ {
-		if len(rows[i].fields) == width && rows[i].nonEmpty > 1 && isHeaderBelowTitles(rows, i) {
+		if len(rows[i].fields) == fieldCount && rows[i].nonEmpty > 1 && isHeaderBelowTitles(rows, i) {
 			return i
 		}
 	}
@@ -129,6 +132,8 @@ func isHeaderBelowTitles(rows []sampledRow, i int) bool {
 	maxNonEmpty, hasPhrase := 0, false
 	for _, above := range rows[:i] {
 		rowText := strings.Join(above.fields, "")
+		// A row that starts with "#" is a comment, unless it could be a header itself: it has as many fields as r, and several
+		// are filled. Even then it is a comment if it starts with "# " and r has numbers or dates below it.
 		if !strings.HasPrefix(rowText, "#") || len(above.fields) == len(r.fields) && above.nonEmpty > 1 && !(valuesBelow && strings.HasPrefix(rowText, "# ")) {
 			maxNonEmpty, hasPhrase = max(maxNonEmpty, above.nonEmpty), hasPhrase || strings.Contains(rowText, " ")
 		}
@@ -143,15 +148,18 @@ func isHeaderBelowTitles(rows []sampledRow, i int) bool {
 	case i > 1 && !r.afterBlankLine && !hasPhrase: // The rows above may be the start of a sparse table.
 		return false
 	}
+	// A plain title is a single filled field. The row below it must have no comma or semicolon within its fields.
 	plainTitle := maxNonEmpty == 1 && (hasPhrase || r.nonEmpty > 2) && !strings.ContainsAny(strings.Join(r.fields, ""), ",;")
+	// Accept r if it follows a blank line, or has numbers or dates below it. Otherwise it needs a plain title above it
+	// that is a phrase or has no separator, and a row with as many fields below it.
 	return r.afterBlankLine || valuesBelow || plainTitle && (hasPhrase || len(rows[0].fields) == 1) && i+1 < len(rows) && len(rows[i+1].fields) == len(r.fields)
 }
 
-// consistencyScore returns the number of rows with width fields, minus the number of other rows. One extra empty field
-// at the end of a row is tolerated.
-func consistencyScore(rows []sampledRow, width int) (score int) {
+// consistencyScore returns the number of rows with fieldCount fields, minus the number of other rows. One extra empty
+// field at the end of a row is tolerated.
+func consistencyScore(rows []sampledRow, fieldCount int) (score int) {
 	for _, r := range rows {
-		if n := len(r.fields); !r.hasBadQuotes && (n == width || n == width+1 && r.fields[width] == "") {
+		if n := len(r.fields); !r.hasBadQuotes && (n == fieldCount || n == fieldCount+1 && r.fields[fieldCount] == "") {
 			score++
 		} else {
 			score--

@@ -9,14 +9,15 @@ import (
 // maxSkipLines is the largest number of lines that may precede a table.
 const maxSkipLines = 10_000
 
-// DialectType parses the value of the csv key in a pipeline file. The value is either true, which yields a nil
-// *Dialect, or a mapping of settings.
+// DialectType parses the value of the csv key in a pipeline file. The value is either a mapping of settings, or true,
+// which selects the defaults and yields a nil *Dialect. configkey.Flag is the type of that boolean form.
 var DialectType = configkey.NewType(configkey.AnyOf(configkey.Flag.Schema, new(Dialect).keys().Schema()), readDialect)
 
 // EncodingType parses and validates the name of a character encoding.
 var EncodingType = configkey.Text.WithCheck(checkEncoding)
 
-// keys declares the CSV settings. Each affects how a file is split into rows, so editing one changes record IDs.
+// keys declares the CSV settings. Bind gives each key the field that receives its value, the effect of editing it, and
+// its documentation. Each setting affects how a file is split into rows, so editing one changes record IDs.
 func (c *Dialect) keys() configkey.Set {
 	return configkey.Set{
 		"sep": configkey.NewType(configkey.TextSchema, readSep).Bind(&c.Sep, configkey.ChangesRecordIDs,

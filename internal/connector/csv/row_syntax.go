@@ -10,8 +10,8 @@ import (
 	"golang.org/x/text/transform"
 )
 
-// This file splits any CSV row into fields. It works on the undecoded bytes, even for UTF-16, so that the offsets it
-// returns are offsets in the file. It opens no files.
+// This file splits CSV rows into fields, in any supported dialect and encoding. It works on the undecoded bytes, even
+// for UTF-16, so that the offsets it returns are offsets in the file. It opens no files.
 
 // rowSyntax describes how the rows of a file are written.
 type rowSyntax struct {
@@ -117,8 +117,8 @@ var (
 )
 
 // splitRow parses the first row of text into dst and returns its size, or 0 if the row does not end in text. A quote is
-// special only at the start of a field, and spaces may surround a quoted field. With errTextAfterQuote, the returned
-// size is still valid.
+// special only at the start of a field, and spaces may surround a quoted field. If the error is errTextAfterQuote, the
+// returned size is still valid.
 func (s *rowSyntax) splitRow(dst *rawRow, text []byte, atEOF bool) (n int, err error) {
 	dst.text, dst.ends = dst.text[:0], dst.ends[:0]
 	for offset := 0; ; offset += s.unitBytes {
@@ -157,7 +157,8 @@ func (s *rowSyntax) splitRow(dst *rawRow, text []byte, atEOF bool) (n int, err e
 			for last := len(rest) - s.unitBytes; s.charAt(rest, max(last, 0)) == 0 || s.charAt(rest, max(last, 0)) == 0x1a; last -= s.unitBytes {
 				rest = rest[:last]
 			}
-			if lineEndBytes = len(text) - offset; lineEndBytes > 0 && text[offset] != 0x1a { // Keep half a UTF-16 code unit, so that decodeField rejects it.
+			// A leftover byte is half a UTF-16 code unit. Keep it unless it is Ctrl-Z, so that decodeField rejects the field.
+			if lineEndBytes = len(text) - offset; lineEndBytes > 0 && text[offset] != 0x1a {
 				rest = text[start:]
 			}
 		}

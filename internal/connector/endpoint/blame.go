@@ -20,22 +20,24 @@ const (
 )
 
 // An AmbiguousError is a failure, such as a 404, that could be the fault of either the endpoint or the record. To blame
-// the record is to decide that it is at fault, so that it may become a dead letter. Proven, Alone and Ever are delays,
-// measured from the record's first such failure, after which the record is blamed.
+// the record is to decide that it is at fault, so that it may become a dead letter.
+//
+// A record is blamed once it has kept failing for a grace period, measured from its first such failure. The fields
+// Proven, Alone and Ever are three such periods. Which one applies depends on the evidence that the endpoint works.
 type AmbiguousError struct {
 	Err error
 	// Pause is the delay before the next try, if this failure does not count as an attempt.
 	Pause time.Duration
-	// Proven is the delay if the endpoint is proven to work: it has accepted a request that started after the record's first
-	// failure.
+	// Proven is the grace period if the endpoint is proven to work: it has accepted a request that started after the
+	// record's first failure.
 	Proven time.Duration
-	// Alone is the delay for an isolated failure: no such request exists, but only a few records are failing. It is doubled
-	// for the only record that the endpoint has ever received.
+	// Alone is the grace period without that proof, if the endpoint has worked before and only a few records are failing.
+	// If the endpoint has never accepted a request and only one record has failed, the period is twice as long.
 	Alone time.Duration
-	// Ever is the maximum delay, which applies regardless of any evidence. Zero means no maximum.
+	// Ever is the longest grace period, after which the record is blamed regardless of any evidence. Zero means no limit.
 	Ever time.Duration
-	// Stands means that the sender stands still during an outage: while many records are failing with this error, no other
-	// records are tried.
+	// Stands blocks the sender during an outage. While many records are failing with this error, it retries those and
+	// tries no others.
 	Stands bool
 }
 
@@ -100,12 +102,13 @@ type blamedError struct {
 }
 
 // Finish records the outcome of a request, and returns the error that the caller should report. Only an *AmbiguousError
-// is changed. It becomes:
+// is changed. It becomes one of these:
 //
-//   - stream.Poison, a dead letter, if the record is blamed and this is its last attempt;
-//   - stream.Doubt, a failed attempt that never makes a dead letter, if the record is blamed earlier or the endpoint
-//     seems to work;
-//   - otherwise stream.Retry, or stream.Defer, which lets other records proceed. Neither counts as an attempt.
+//   - stream.Poison makes the record a dead letter. It is returned if the record is blamed on its last attempt.
+//   - stream.Doubt uses up an attempt, but never makes a dead letter. It is returned if the record is blamed before its
+//     last attempt, or if it is not blamed yet but the endpoint seems to work.
+//   - stream.Retry and stream.Defer use up no attempt, and are returned in all other cases. Retry holds up the other
+//     records, and Defer lets them proceed.
 func (b *BlameTracker) Finish(t TrackedRequest, isLastAttempt bool, err error) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()

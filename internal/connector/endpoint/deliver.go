@@ -35,6 +35,10 @@ var newline = []byte{'\n'}
 // are posted separately, down to the lines that are rejected on their own, and those are returned as a
 // stream.PoisonLines error. If the URL has placeholders for record fields, each line is a separate request.
 //
+// Some failures, such as a 404, are ambiguous: either the lines or the endpoint may be at fault. Lines are "blamed" for
+// such a failure, and become dead letters, if other requests succeed or only a few fail. Otherwise they are retried. The
+// blame is "conclusive" unless it rests only on a lack of contrary evidence.
+//
 // If the block must be retried, the results of its finished parts are cached, so that they are not posted again.
 func (c *Client) Deliver(ctx context.Context, r *stream.Record, onResponse func(response []byte) error) error {
 	d := deliveryAttempt{Client: c, record: r, onResponse: onResponse, isLastAttempt: r.Attempt >= c.cfg.Attempts}
@@ -49,7 +53,7 @@ func (c *Client) Deliver(ctx context.Context, r *stream.Record, onResponse func(
 		return onResponse(response)
 	}
 	d.lines, d.finished = bytes.Split(r.Body, newline), c.results.remove(r.ID)
-	d.journal = stream.PartsOf(ctx, r)
+	d.journal = stream.PartsOf(ctx, r) // this record's entries in the output journal; nil if there is no journal
 	var err error
 	if c.url.HasFields() {
 		err = d.postEachLine(ctx)
@@ -114,8 +118,8 @@ type deliveryAttempt struct {
 	firstBlamed *blamedError
 }
 
-// post sends one request. The role's rate limit has already charged the record for its first request; later ones wait
-// for the limiter.
+// post sends one request. part identifies the range of lines in body, and is "" for the entire record. The role's rate
+// limit has already charged the record for its first request; later ones wait for the limiter.
 func (d *deliveryAttempt) post(ctx context.Context, body []byte, part string) ([]byte, error) {
 	u, err := d.url.Expand(body)
 	if err != nil {
@@ -126,8 +130,10 @@ func (d *deliveryAttempt) post(ctx context.Context, body []byte, part string) ([
 			return nil, err
 		}
 	}
-	t := d.blame.Start(d.record.ID, part)
-	isRetry := t.isRetry || d.record.Attempt > 1 && d.requestCount == 1
+	// d.blame compares the outcomes of all requests. Its Finish method decides whether to blame an ambiguous failure on
+	// the lines.
+	tracked := d.blame.Start(d.record.ID, part)
+	isRetry := tracked.isRetry || d.record.Attempt > 1 && d.requestCount == 1
 	response, err := d.cfg.Post(ctx, &Request{Record: d.record, Part: part, body: body, url: u, isRetry: isRetry})
 	_, ambiguous := err.(*AmbiguousError)
 	switch {
@@ -137,11 +143,12 @@ func (d *deliveryAttempt) post(ctx context.Context, body []byte, part string) ([
 		err = errors.New(err.Error())
 	case ambiguous && d.firstBlamed != nil:
 		err = stream.Poison(&blamedError{errors.New(err.Error()), d.firstBlamed.conclusive})
-	// An error without an exit code is unclassified. On a block's last attempt, blame it on these lines, conclusively.
+	// weir classifies errors by exit code, so an error without one is unclassified. On a block's last attempt, blame it on
+	// these lines, conclusively.
 	case err != nil && stream.ExitCode(err) == 0 && d.isLastAttempt && d.lines != nil:
 		err = stream.Poison(&blamedError{err, true})
 	default:
-		err = d.blame.Finish(t, d.isLastAttempt, err)
+		err = d.blame.Finish(tracked, d.isLastAttempt, err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", d.name, err)
@@ -166,7 +173,8 @@ func (d *deliveryAttempt) postPart(ctx context.Context, lo, hi int) ([]byte, err
 		return outs[0].Body, nil
 	}
 	res.response, res.err = d.post(ctx, bytes.Join(d.lines[lo:hi], newline), part)
-	// Without a journal, the response survives only in this client's cache. Calls holds the record's call statistics.
+	// The role's statistics (record.Calls) count the calls that are made more than once. Without a journal, this response
+	// survives only in this client's cache, so a retry of the block will count the request as repeated.
 	res.countedAsRepeated = d.url.HasFields() && res.err == nil && d.journal == nil && !d.record.Calls.Redelivered()
 	d.finished.add(part, res)
 	if res.err == nil && part != "" { // The inlet journals the result of a complete record.
@@ -180,7 +188,8 @@ func (d *deliveryAttempt) postBlock(ctx context.Context) error {
 	var rejected post.Refused
 	var firstBlamedErr error // the error that wraps d.firstBlamed
 	failures, anyAccepted := 0, false
-	// Sift tries all lines, starting at index 0, bisects each range that is rejected, and collects the bad lines in rejected.
+	// Sift calls the function for a range of lines, at first for all of them. It bisects each range that is rejected, and
+	// collects the bad lines in rejected. Its arguments 0 and nil mean that the lines start the block and are untried.
 	err := rejected.Sift(d.lines, 0, nil, func(lo, hi int) error {
 		response, err := d.postPart(ctx, lo, hi)
 		if err == nil {
@@ -197,8 +206,8 @@ func (d *deliveryAttempt) postBlock(ctx context.Context) error {
 	})
 	switch allFailed := errors.Is(err, errAllPartsFailed); {
 	case (allFailed || err == nil) && !anyAccepted && d.firstBlamed != nil && !d.firstBlamed.conclusive && len(d.lines) > maxIsolatedFailures:
-		// So many rejected lines without any success point to the endpoint, not the lines. Discard the results and
-		// retry later.
+		// More than maxIsolatedFailures rejected lines without any success suggest that the endpoint is at fault. Discard the
+		// results, and use Defer to retry later without using up an attempt.
 		d.finished = newBlockResults()
 		return stream.Defer(isolatedRejectionDelay, errors.New(firstBlamedErr.Error()))
 	case allFailed:

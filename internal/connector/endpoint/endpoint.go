@@ -1,7 +1,10 @@
 // Package endpoint delivers records to an HTTP endpoint, for both http roles and http sinks. It sends the requests,
-// bisects rejected blocks, and decides whether a failure is the fault of the record or of the endpoint.
+// and splits a rejected block in halves until it has found the bad lines. It also decides whether a failure is the
+// fault of the record or of the endpoint.
 //
-//	Deliver ──> the record, or parts of it ──> Config.Post ──> Do ──> ClassifyResponse ──> BlameTracker.Finish
+// Client.Deliver passes a record, or a range of its lines, to the caller's function Config.Post. That function sends it
+// with Client.Do, and turns a failed response into an error with Client.ClassifyResponse. The client's BlameTracker then
+// decides whose fault the error is.
 //
 // The package never sleeps to retry a failure: a record that must be retried goes back to package stream. It starts no
 // goroutines.
@@ -42,9 +45,11 @@ type Config struct {
 	Header      map[string]string
 	Dead, Retry []int         // the statuses that make a dead letter, and those that cause a later retry
 	Timeout     time.Duration // the time that Post allows for one request
-	Attempts    int           // the first attempt at which a failure that may be the endpoint's fault can be blamed on the record
-	Conns       int           // the maximum number of concurrent requests
-	Ordered     bool          // The lines of a block must be delivered in order.
+	// Attempts is how many attempts a record gets when it is unclear whether the record or the endpoint is at fault. From
+	// that attempt on, such a failure can be blamed on the record.
+	Attempts int
+	Conns    int  // the maximum number of concurrent requests
+	Ordered  bool // The lines of a block must be delivered in order.
 	// Post sends one request by calling Client.Do, and returns the body of a 2xx response.
 	Post func(context.Context, *Request) ([]byte, error)
 }
@@ -100,8 +105,11 @@ func (c *Client) Close() { c.pooled.CloseIdleConnections() }
 // A Request is one HTTP request for a record, or for a part of it.
 type Request struct {
 	Record *stream.Record
-	Part   string       // the range of lines, counted from 0, as in "-0-499"; "" for the whole record
-	Moved  atomic.Int64 // body bytes transferred so far, in both directions
+	// Part identifies the lines of the record that the request covers: "-0-499" means lines 0 to 499, and "" the entire
+	// record.
+	Part string
+	// Moved counts the body bytes that have been sent and received so far.
+	Moved atomic.Int64
 
 	// Config.Post sets the next two fields. Config.Header overrides ContentType, and Header overrides Config.Header.
 	ContentType string
@@ -128,6 +136,8 @@ func (q *Request) bodyReader() io.ReadCloser {
 
 // requestProgress records how far a request got. httptrace callbacks set its fields.
 type requestProgress struct {
+	// connected means that the request got a connection, reused that it was an idle one from the pool, and multiplexed
+	// that it speaks HTTP/2.
 	connected, reused, multiplexed, wroteHeaders, gotResponse atomic.Bool
 }
 
@@ -184,7 +194,9 @@ func (c *Client) Do(ctx context.Context, q *Request) (resp *http.Response, conne
 // newHTTPRequest builds the http.Request for q, with a trace that updates progress.
 func (c *Client) newHTTPRequest(ctx context.Context, q *Request, progress *requestProgress) *http.Request {
 	ctx = httptrace.WithClientTrace(context.WithValue(ctx, progressKey{}, progress), &httptrace.ClientTrace{
-		GetConn: func(string) { progress.connected.Store(progress.wroteHeaders.Load()) }, // net/http retries unsent requests.
+		// net/http may retry a request on another connection. The earlier connection then counts only if the headers were
+		// written to it.
+		GetConn: func(string) { progress.connected.Store(progress.wroteHeaders.Load()) },
 		GotConn: func(got httptrace.GotConnInfo) {
 			secure, ok := got.Conn.(*tls.Conn)
 			progress.multiplexed.Store(ok && secure.ConnectionState().NegotiatedProtocol == "h2")

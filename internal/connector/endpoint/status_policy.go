@@ -16,8 +16,8 @@ const (
 	// maxErrorBodyBytes is how much of an error response is read and searched for secrets. It exceeds the amount that
 	// is shown, so that truncation cannot cut a secret in two and leave its first half visible.
 	maxErrorBodyBytes = 4 << 10
-	// isolatedRejectionDelay applies if only a few records are being rejected, and no later request shows that the endpoint
-	// works. They must keep being rejected for this long before they, and not the endpoint, are held to be at fault.
+	// isolatedRejectionDelay is how long a record must keep being rejected before the record, and not the endpoint, is held
+	// to be at fault. It applies if only a few records are being rejected, and no later request has succeeded.
 	isolatedRejectionDelay = 8 * time.Second
 )
 
@@ -25,13 +25,14 @@ const (
 // it a dead letter.
 type StatusPolicy struct {
 	// Dead lists the statuses that make a dead letter, and Retry those that cause a later retry. Both override the
-	// defaults of post.Outcome.
+	// default meaning of a status.
 	Dead, Retry []int
 	Secrets     urltemplate.Secrets // removed from error messages
 }
 
-// Classify returns nil for a 2xx response, and otherwise an error as post.Outcome does, but with secrets redacted. A
-// rejection that could be the fault of either side, such as a 404, is an *AmbiguousError.
+// Classify returns nil for a 2xx response. Otherwise it returns an error, with secrets redacted, whose type says whether
+// to retry the record, make it a dead letter, or stop the run. A rejection that could be the fault of either the endpoint
+// or the record, such as a 404, is an *AmbiguousError.
 func (p StatusPolicy) Classify(resp *http.Response, body []byte) error {
 	if resp.StatusCode/100 == 2 {
 		return nil

@@ -12,10 +12,10 @@ import (
 	"weir/internal/connector/parquet"
 )
 
-// NewPartsConfig returns the configuration of a sink that chooses a file for each line, or encodes lines as CSV or
-// Parquet. name is the template for the names of the files. The file sink and the object store sink share this code,
-// and the validation below.
-func NewPartsConfig(name string, env connector.SinkEnv) write.PartitionedConfig {
+// NewPartitionedConfig returns the configuration of a partitioned sink, which is one that chooses a file for each line,
+// or encodes lines as CSV or Parquet. name is the template for the names of the files. The file sink and the object
+// store sink share this code, and the validation below.
+func NewPartitionedConfig(name string, env connector.SinkEnv) write.PartitionedConfig {
 	// With the option hive, columns that appear in directory names such as app=web are left out of the files.
 	if env.Hive {
 		env.RemoveColumns(write.HiveKeys(env.Dir, name))
@@ -28,9 +28,9 @@ func NewPartsConfig(name string, env connector.SinkEnv) write.PartitionedConfig 
 	return cfg
 }
 
-// CheckPartsOptions rejects sink options that do not fit the name template of the files or objects, such as columns
-// without Parquet. n is the sink's mapping in the pipeline file.
-func CheckPartsOptions(d *configkey.Decoder, n configkey.Node, name string, o *connector.SinkOptions) error {
+// CheckPartitionedOptions rejects sink options that do not fit the name template of the files or objects, such as
+// columns without Parquet. n is the sink's mapping in the pipeline file.
+func CheckPartitionedOptions(d *configkey.Decoder, n configkey.Node, name string, o *connector.SinkOptions) error {
 	for _, c := range o.Columns {
 		if err := parquet.CheckType(c.Type); err != nil {
 			return d.Errorf(configkey.ValueOf(configkey.ValueOf(n, "columns"), c.Name), "column %s: %v", configkey.Truncate(c.Name), err)
@@ -94,7 +94,8 @@ func checkFileName(d *configkey.Decoder, n configkey.Node, _ string) error {
 
 // checkDirectoryName rejects URLs, and placeholders other than {node}, in the path of a directory sink.
 func checkDirectoryName(d *configkey.Decoder, n configkey.Node, _ string) error {
-	// Reject the placeholders that depend on a line's fields or time. Variables are masked, since they have braces too.
+	// NeedsNamer reports whether a name has placeholders that depend on a line's fields or time. Variables are masked first,
+	// since they have braces too.
 	if fileseries.NeedsNamer(variableRE.ReplaceAllString(n.Value, "x")) {
 		return d.Errorf(n, "directory can have only {node}: to sort lines into files, write {file: 'out/{json:app}/{date}.jsonl'}")
 	}

@@ -22,20 +22,24 @@ var SinkKind = connector.Sink[string]{
 	Type:    pathType("sink: stdout").WithCheck(checkFileName),
 	Options: []string{"append", "header", "rotate", "time", "zone", "csv", "formulas", "columns", "hive"},
 	Check: func(d *configkey.Decoder, n configkey.Node, path string, o *connector.SinkOptions) error {
-		// Check the name against the rotation settings, unless it still contains an unset variable or a placeholder for one.
+		// Series describes how the sink names and rotates its files. Check the name against those settings, unless the name is
+		// not final because it still refers to a variable that has no value.
 		if err := o.Series(path).Check(); err != nil && !d.IsUnresolved(path) {
 			return d.Errorf(configkey.KeyNodes(n)["rotate"], "%v", err)
 		}
-		return CheckPartsOptions(d, n, path, o)
+		// Reject the options that do not fit the file name, such as columns without Parquet.
+		return CheckPartitionedOptions(d, n, path, o)
 	},
 	Traits: fileSinkTraits,
 	Open: func(path string, env connector.SinkEnv) (stream.Sink, error) {
+		// Reject a path such as /dev/stdout. The error suggests "sink: stdout" instead.
 		if err := rejectPerProcessStream(path, "sink: stdout"); err != nil {
 			return nil, err
 		}
-		// A sink that chooses a file for each line, or encodes lines as CSV or Parquet, cannot copy blocks unchanged.
+		// A sink that chooses a file for each line, or encodes lines as CSV or Parquet, cannot copy blocks unchanged. It is
+		// called a partitioned sink, and NewPartitionedConfig returns its configuration.
 		if env.ProcessesEachLine(path) {
-			return write.OpenPartitioned(NewPartsConfig(path, env))
+			return write.OpenPartitioned(NewPartitionedConfig(path, env))
 		}
 		path = env.ExpandNode(path)
 		if env.Series(path).Rotates() {
@@ -47,15 +51,16 @@ var SinkKind = connector.Sink[string]{
 
 // fileSinkTraits describes a file sink to the planner and to lint, without opening it.
 func fileSinkTraits(path string, o connector.SinkOptions) connector.SinkTraits {
-	// Records can be stored twice only if another node takes over (Repeats). The sink locks its file. Sample is an example
-	// of a path that it writes, and Shown is the destination in the summary of a run.
+	// Repeats says when a record can be stored twice: here, only if another node takes over. Locks says that the sink locks
+	// its file. Sample is an example of a path that it writes, and Shown is the destination in the summary of a run.
 	t := connector.SinkTraits{Repeats: connector.DuplicatesOnOtherNode, Stores: connector.StoresText, Locks: true, File: path, Sample: path, Shown: path}
 	t.ByLine = o.ProcessesEachLine(path)
 	t.ReadsJSON = o.ReadsJSON(path)
 	// A Parquet sink buffers records, and acks them long after it receives them.
 	t.HoldsAcks = connector.IsParquet(path)
 	if t.HoldsAcks {
-		// After the sink has closed, check that no acked rows are left in a hidden file, as a kill can cause.
+		// Delivered runs after the sink has closed. A Parquet sink collects rows in a hidden file before it publishes them, so
+		// check that no acked rows were left there, which happens if the sink is killed after its last ack.
 		t.Delivered = func(node string) error { return write.CheckNoHiddenOutput(strings.ReplaceAll(path, "{node}", node)) }
 	}
 	if s := o.Series(path); s.Rotates() || t.ByLine {

@@ -27,10 +27,11 @@ var TapKind = connector.Tap[string]{
 			return nil, err
 		}
 		if env.Follow {
-			// The user has left the framing open (AnyRecords), records carry line numbers, other nodes serve the role too, and there
-			// is no data directory for a journal.
+			// Blocks can be resent after a restart only with a journal, whereas single lines need none. So read single lines if the
+			// user has not chosen a framing (AnyRecords), records carry line numbers, lines are not joined into events, there is no
+			// data directory for a journal, and other nodes serve the role too (not Alone).
 			if env.AnyRecords && env.Text.Numbered && env.Events == nil && env.DataDir == "" && !env.Alone {
-				env.Text.Block = false // Blocks need a journal to be resent after a restart, and single lines do not.
+				env.Text.Block = false
 			}
 			tap, err := read.NewFollowFileTap(path, env.Text, env.FromEnd)
 			return applyUntilEnd(tap, err, env)
@@ -98,9 +99,15 @@ func checkFollowOptions[S any](d *configkey.Decoder, n configkey.Node, _ S, o *c
 func tapTraits(path string, patterns []string, o connector.TapOptions) connector.TapTraits {
 	unbounded := o.Follow && !o.UntilEnd || o.Watch
 	interleavesFiles := o.Follow && patterns != nil
-	// Endless means unbounded, and Suspends that the tap ends although its input does not. Origin says that the tap knows
-	// where each line came from. Journals says that even single lines keep their IDs only thanks to a journal, and SkipsOld
-	// that a first run starts at the current end of the input.
+	// Some of the traits need an explanation:
+	//
+	//   - Endless: the input is unbounded.
+	//   - Suspends: the tap stops although its input has not ended.
+	//   - Sharable: the role's nodes can divide the input among them.
+	//   - Origin: the tap knows where each line came from.
+	//   - WholeFiles: the tap reads complete files, not growing ones.
+	//   - Journals: even with one line per record, the tap needs a journal to keep the record IDs stable.
+	//   - SkipsOld: a first run starts at the current end of the input.
 	return connector.TapTraits{
 		Endless: unbounded, Suspends: o.UntilEnd, Resumes: true, Rereadable: !unbounded, StableIDs: true, Ordered: !o.Watch && !interleavesFiles,
 		Sharable: true, Origin: true, WholeFiles: !o.Follow, Follows: o.Follow, Journals: interleavesFiles || o.UntilEnd || o.Follow && o.Events != nil,

@@ -58,7 +58,8 @@ func (a Alphabet) appendEscaped(dst []byte, c byte) []byte {
 	return append(dst, byte(a), hex[c>>4], hex[c&15])
 }
 
-// appendValue gives the same result as Alphabet.appendValue, with a fast path for short ASCII values.
+// appendValue appends the escaped form of a non-empty field value. It handles short ASCII values itself, for speed, and
+// leaves all others to Alphabet.appendValue.
 func (n *Namer) appendValue(dst, value []byte) []byte {
 	out, orOfBytes := dst, byte(0)
 	for _, c := range value[:min(len(value), n.maxEscapedBytes+1)] {
@@ -82,8 +83,8 @@ func (a Alphabet) allows(r rune) bool {
 	return a == PathAlphabet && r != utf8.RuneError && unicode.IsPrint(r) && !strings.ContainsRune(`/\%="*:<>?|#[]{}`, r)
 }
 
-// appendValue appends the escaped form of a non-empty value, which contains no slash and does not start with a dot. If
-// that form would exceed limit bytes, it is truncated and ends with a hash of the value.
+// appendValue appends the escaped form of a non-empty value. That form contains no slash and does not start with a dot.
+// If it would exceed limit bytes, it is truncated and ends with a hash of the value.
 func (a Alphabet) appendValue(dst, value []byte, limit int) []byte {
 	start := len(dst)
 	hashOffset := start // the last character boundary after which the hash still fits
@@ -147,7 +148,7 @@ func NewNamer(template, timeField string, a Alphabet) *Namer {
 			p.field = new(fieldPathOf(t))
 			t = "\x00"
 		}
-		sampleName += SampleName(t, time.Time{})
+		sampleName += SampleName(t, time.Time{}) // SampleName fills in placeholders such as {date} with example text.
 		n.parts = append(n.parts, p)
 	}
 	for segment := range strings.SplitSeq(sampleName, "/") {
@@ -190,6 +191,7 @@ func (n *Namer) Name(line []byte, now time.Time) (_ []byte, err error) {
 			continue
 		}
 		found := p.field.Find(line)
+		// The canonical form is the same for equal JSON values, such as 1 and 1.0, so they get the same name.
 		n.valueBuf = fieldpath.AppendCanonicalKey(n.valueBuf[:0], found)
 		if len(n.valueBuf) > 0 {
 			name = n.appendValue(name, n.valueBuf)
@@ -207,8 +209,9 @@ func looksLikeJSON(line []byte) bool {
 	return last > 0 && (line[0] == '{' && line[last] == '}' || line[0] == '[' && line[last] == ']')
 }
 
-// setHour formats the time placeholders for the hour that contains t. If t comes from a line, it has the UTC offset
-// with which it was written there, so setHour can warn if the default zone puts the line under a different date.
+// setHour formats the time placeholders for the hour that contains t. It also warns if a line is filed under a
+// different date from the one written in it. That can happen if the user chose no zone, so that names use UTC, and the
+// line's time has another UTC offset.
 func (n *Namer) setHour(t time.Time) {
 	n.hourStart, n.hourEnd = n.zone.hourBounds(t)
 	for i := range n.parts {

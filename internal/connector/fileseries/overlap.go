@@ -6,9 +6,9 @@ import (
 	"strings"
 )
 
-// Meets reports whether a series overlaps a regular expression, that is, whether expr matches the start of any name that
-// the series' template can produce. weir uses it to find patterns in a pipeline that would match a sink's own outputs.
-// The assertions \b and \B are assumed to hold.
+// Meets reports whether a regular expression overlaps a series, the set of file names that a sink's name template can
+// produce. They overlap if expr matches the start of any such name. weir uses Meets to find patterns in a pipeline that
+// would match a sink's own outputs. The assertions \b and \B are assumed to hold.
 func (s Series) Meets(expr string) bool {
 	namesProg, exprProg := compileProgram(s.nameRegexp().String()), compileProgram("(?:"+expr+")(?s:.*)")
 	if namesProg == nil || exprProg == nil {
@@ -62,9 +62,9 @@ func compileProgram(expr string) *syntax.Prog {
 	return prog
 }
 
-// Typical returns a sample of the series, with the fixed value "x" in place of {node} and of each {json:PATH}, the
-// placeholder for a field of the line. If an expression overlaps the sample, the overlap does not depend on particular
-// values of the fields.
+// Typical returns a copy of the series whose template has the fixed text "x" in place of {node} and of each
+// {json:PATH}, the placeholder for a field of the line. Those placeholders could expand to almost anything. If an
+// expression still overlaps the copy, the overlap does not depend on a node or a field having a particular value.
 func (s Series) Typical() Series {
 	tokens := tokenize(s.Name)
 	for i, t := range tokens {

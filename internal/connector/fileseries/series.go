@@ -15,7 +15,8 @@ import (
 	"time"
 )
 
-// The placeholders that every series supports. template.go has the additional ones that a Namer fills in for each line.
+// The placeholders that every series supports. A template may also have placeholders whose values depend on each line:
+// parts of a time, such as {day} and {hour}, and the line's fields. The type Namer fills those in.
 const (
 	datePlaceholder   = "{date}"
 	numberPlaceholder = "{n}"
@@ -38,8 +39,8 @@ type Series struct {
 	Zone  Zone          // the time zone of {date} and of the periods
 }
 
-// Rotates reports whether the series has a size or time limit. Without one, the name in a pipeline file is taken
-// literally, as in earlier releases.
+// Rotates reports whether the series has a size or time limit. Without one, a sink takes the name in its pipeline file
+// literally and expands no placeholders, for compatibility with earlier releases.
 func (s Series) Rotates() bool { return s.Size > 0 || s.Every > 0 }
 
 // HasPlaceholder reports whether the template has {date} or {n}.
@@ -53,8 +54,7 @@ func (s Series) Numbered() bool { return strings.Contains(s.Name, numberPlacehol
 
 // Check returns an error if rotation could give two outputs the same name.
 func (s Series) Check() error {
-	// Each day gets its own name if the template has {date} or {day} and the period is a whole number of days. A Namer
-	// fills in {day} and {hour}.
+	// Each day gets its own name if the template has {date} or {day} and the period is a whole number of days.
 	daily := (s.HasPlaceholder() || strings.Contains(s.Name, "{day}")) && s.Every%day == 0
 	hourly := strings.Contains(s.Name, "{hour}") && s.Every == time.Hour
 	if s.Numbered() || s.Size == 0 && (s.Every == 0 || daily || hourly) {
@@ -68,7 +68,8 @@ func (s Series) Path(startAt time.Time, n int64) string {
 	return WithNumber(strings.ReplaceAll(s.Name, datePlaceholder, startAt.In(s.Zone.locationOrUTC()).Format(time.DateOnly)), n)
 }
 
-// Shown returns the wildcard pattern of the series: the template with a * for each placeholder other than {node}.
+// Shown returns the form in which the series is shown to users: the template with a * for each placeholder other than
+// {node}.
 func (s Series) Shown() string { return maskPlaceholders(s.Name, "*") }
 
 // End returns the rotation time of an output that starts at startAt, or the zero time for never. Periods are aligned to

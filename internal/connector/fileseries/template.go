@@ -10,10 +10,11 @@ import (
 	"weir/internal/base/fieldpath"
 )
 
-// timeLayouts maps each time placeholder to its layout for time.Format.
+// timeLayouts maps each time placeholder to its layout for time.Format. datePlaceholder is {date}.
 var timeLayouts = map[string]string{datePlaceholder: time.DateOnly, "{year}": "2006", "{month}": "01", "{day}": "02", "{hour}": "15"}
 
-// fixedPlaceholders lists all placeholders except {json:PATH}, which stands for a field of the line.
+// fixedPlaceholders lists all placeholders except {json:PATH}, which stands for a field of the line. The last two are
+// {n}, the sequence number of a file, and {node}, the node that writes it.
 var fixedPlaceholders = []string{datePlaceholder, "{year}", "{month}", "{day}", "{hour}", numberPlaceholder, nodePlaceholder}
 
 const fieldPrefix = "{json:"
@@ -49,8 +50,8 @@ func HasField(name string) bool { return slices.ContainsFunc(tokenize(name), isF
 // HasTime reports whether a name has a time placeholder, such as {date} or {hour}.
 func HasTime(name string) bool { return slices.ContainsFunc(tokenize(name), isTimePlaceholder) }
 
-// NeedsNamer reports whether a name must be expanded for each line, which is the job of a Namer. That is so if it has a
-// field, or a time placeholder other than {date}.
+// NeedsNamer reports whether a name must be expanded separately for each line, which the type Namer does. That is so if
+// the name has a {json:PATH} field, or a time placeholder other than {date}.
 func NeedsNamer(name string) bool {
 	return slices.ContainsFunc(tokenize(name), func(t string) bool { return isFieldPlaceholder(t) || isTimePlaceholder(t) && t != datePlaceholder })
 }
@@ -74,8 +75,8 @@ func CheckName(name string) error {
 	return nil
 }
 
-// SampleName returns a name that a line could get at the given time. It leaves {node} and unknown placeholders
-// unchanged.
+// SampleName returns an example of what a name template could expand to at the given time. It leaves {node} and unknown
+// placeholders unchanged.
 func SampleName(name string, now time.Time) string {
 	tokens := tokenize(WithNumber(name, 1))
 	for i, t := range tokens {

@@ -35,7 +35,8 @@ var TapKind = connector.Tap[*TapSettings]{
 	Doc:  "Generates numbered test lines.",
 	Type: configkey.Object[TapSettings]{Keys: (*TapSettings).keys}.Type(),
 	Traits: func(s *TapSettings, _ connector.TapOptions) connector.TapTraits {
-		// With a rate, lines arrive one at a time (Trickles). Spent is the message that explains why a second run reads nothing.
+		// Trickles means that lines arrive one at a time, as they do with a rate. Spent is set for input that can be consumed
+		// only once: it is the message that explains why a second run reads nothing.
 		return connector.TapTraits{
 			Endless: s.Records == 0, Resumes: true, Rereadable: s.Records > 0, StableIDs: true, Ordered: true, Trickles: s.Rate > 0,
 			Spent: "generates its lines only once: use a program, as in tap: {sh: seq 10}",

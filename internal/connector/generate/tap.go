@@ -61,7 +61,7 @@ func NewTap(params Lines, cfg text.Config) (stream.Tap, error) {
 	if params.Size > text.MaxRecordBytes(cfg) {
 		return nil, fmt.Errorf("tap generate: Size: %d is more than a record may hold, %d bytes: raise record-max", params.Size, text.MaxRecordBytes(cfg))
 	}
-	// The partition is not shared between nodes, and can be read again from a position.
+	// The arguments mean that the partition is not divided among nodes, and that it can be read again from a position.
 	return &generateTap{PartitionScope: text.NewPartitionScope(false, true), cfg: cfg, params: params}, nil
 }
 
@@ -81,6 +81,8 @@ func (t *generateTap) Open(_ context.Context, partition string, pos stream.Posit
 		return nil, fmt.Errorf("open tap generate: it has no partition %s", partition)
 	}
 	line := lineTemplate(t.params.Size)
+	// The rule says how the text is split into records. By default, blocks start small and grow with the input. Cut is the
+	// kind of framing.
 	rule := text.NewFramingRule(t.cfg, text.FrameGrowingBlocks)
 	if t.cfg.Block && t.params.Rate > 0 {
 		rule.Cut = text.FrameFixedBlocks

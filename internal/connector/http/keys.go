@@ -49,7 +49,8 @@ var TapKind = connector.Tap[*TapSettings]{
 		Keys: (*TapSettings).keys, Default: TapSettings{Path: "/"}, Short: "listen", Needs: []string{"listen"}, Example: "{listen: ':8080'}",
 	}.Type().WithCheck(checkAccess),
 	Traits: func(*TapSettings, connector.TapOptions) connector.TapTraits {
-		// The tap is unbounded, listens on a port, makes one record of each request, and knows where each came from.
+		// Endless means that the input is unbounded, Listens that the tap listens on a port, Messages that each request
+		// becomes one record, and Origin that the tap can add headers that say where a record came from.
 		return connector.TapTraits{Endless: true, Listens: true, Messages: true, Origin: true}
 	},
 	Open: func(s *TapSettings, env connector.TapEnv) (stream.Tap, error) {
@@ -201,8 +202,10 @@ func readHeader(d *configkey.Decoder, n configkey.Node, _ string) (map[string]co
 	return header, err
 }
 
-// statusesType parses a list of HTTP statuses, none of which may also be in the other list.
+// statusesType parses the list of HTTP statuses under the key dead or retry. other points to the list of the other key,
+// and a status must not be in both.
 func statusesType(other *[]int) configkey.Type[[]int] {
+	// 300 is the lowest status that the schema allows.
 	return configkey.NewType(configkey.ListOf(configkey.IntegerSchema(300)), func(d *configkey.Decoder, n configkey.Node, key string) ([]int, error) {
 		statuses, err := configkey.DecodeList(d, n, key, "[404, 409]", func(v configkey.Node) (int, error) {
 			status, err := d.Int(v, "a status of "+key, 300, 599)

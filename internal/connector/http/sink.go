@@ -31,8 +31,8 @@ type SinkConfig struct {
 	// Dead lists the statuses that make a dead letter, and Retry those that cause a later retry. Both override the
 	// default meaning of a status.
 	Dead, Retry []int
-	// Attempts is the role's number of attempts. A record gets all of them before it is blamed for a failure that may
-	// be the endpoint's fault. With 0, it can be blamed at any attempt.
+	// Attempts is the role's number of attempts. If a failure may be the fault of either the endpoint or the record, the
+	// record gets all its attempts before it is blamed, that is, held to be at fault. With 0, it can be blamed at any attempt.
 	Attempts int
 }
 
@@ -86,10 +86,10 @@ func NewSink(cfg SinkConfig) (stream.Sink, error) {
 }
 
 type sink struct {
-	store.NoDedup
-	cfg      SinkConfig
-	client   *endpoint.Client
-	outcomes map[stream.ID]cachedOutcome // for the records of failed Writes
+	store.NoDedup // The sink stores no dedup set, and relies on the idempotency key instead.
+	cfg           SinkConfig
+	client        *endpoint.Client
+	outcomes      map[stream.ID]cachedOutcome // for the records of failed Writes
 }
 
 // A cachedOutcome is the result of posting one record in a Write that failed.
@@ -165,6 +165,7 @@ var errNotTried = errors.New("not tried, as others failed")
 // mostSevere returns the most severe error. From most to least severe, the order is: configuration error, retry,
 // poison, deferral.
 func mostSevere(results []error) error {
+	// An error's class is given by its exit code: Busy stands for a retry, and Data for a poison record.
 	for _, code := range [...]int{exitcode.Config, exitcode.Busy, exitcode.Data} {
 		for _, err := range results {
 			if stream.ExitCode(err) == code && !stream.IsDeferred(err) {
@@ -183,7 +184,7 @@ func (s *sink) post(ctx context.Context, q *endpoint.Request) ([]byte, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, s.cfg.Timeout, fmt.Errorf("no answer for %v", s.cfg.Timeout))
 	defer cancel()
 	q.ContentType = "application/octet-stream"
-	q.Header = map[string]string{"Idempotency-Key": store.HexID(q.Record.ID) + q.Part}
+	q.Header = map[string]string{"Idempotency-Key": store.HexID(q.Record.ID) + q.Part} // Part is the range of lines of a bisected block, or ""
 	resp, connected, err := s.client.Do(ctx, q)
 	switch {
 	case err == nil:
@@ -192,8 +193,9 @@ func (s *sink) post(ctx context.Context, q *endpoint.Request) ([]byte, error) {
 	case !connected:
 		return nil, stream.Retry(0, store.NetworkCause(err))
 	default:
-		// No response arrived. The record is blamed after the delay Proven if the endpoint accepts later requests, or after
-		// Alone if only a few records fail. While many fail, Stands keeps further records from being tried.
+		// No response arrived. Pause is the delay before the next try. The record is blamed after the delay Proven if the
+		// endpoint accepts later requests, or after the delay Alone if only a few records fail. Stands means that no further
+		// records are tried while many are failing.
 		return nil, &endpoint.AmbiguousError{Err: store.NetworkCause(err), Pause: ambiguousRetryDelay,
 			Proven: minBlameDelay, Alone: store.RetryTimeout, Stands: true}
 	}
@@ -202,7 +204,8 @@ func (s *sink) post(ctx context.Context, q *endpoint.Request) ([]byte, error) {
 	defer discardTimer.Stop()
 	err = s.client.ClassifyResponse(resp)
 	_, _ = io.CopyN(io.Discard, resp.Body, maxDiscardBytes)
-	// An error without an exit code is unclassified, as a 500 is. After the delay Ever, the record is blamed in any case.
+	// An error without an exit code, such as a 500, may be the fault of either side. Ever is the delay after which the
+	// record is blamed even if nothing shows that the endpoint works.
 	if err != nil && stream.ExitCode(err) == 0 {
 		err = &endpoint.AmbiguousError{Err: err, Pause: ambiguousRetryDelay, Proven: minBlameDelay, Alone: store.RetryTimeout, Ever: store.RetryTimeout}
 	}

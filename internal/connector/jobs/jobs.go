@@ -31,7 +31,8 @@ type TapSettings struct {
 	History int           // the number of finished jobs to retain
 	Timeout time.Duration `json:",omitempty"` // per job; 0 means none
 	Bytes   int           `json:",omitempty"` // the maximum total size of unfinished jobs; 0 means the default
-	Partial bool          `json:",omitempty"` // A job with any result succeeds, even if a part of it failed.
+	// Partial makes a job succeed if it has any result, even if one of its branches failed.
+	Partial bool `json:",omitempty"`
 
 	hasMax   bool // The pipeline file sets Max explicitly.
 	schedule topology.Schedule
@@ -41,16 +42,20 @@ func defaultSettings() *TapSettings {
 	return &TapSettings{Max: state.JobsMaxUnset, History: maxHistory}
 }
 
-// limits converts the settings to the form that the Raft log stores. state.JobsMaxUnset is 10,000, the default of
-// releases before 0.4.0. In the log, that Max with zero Bytes means that both limits have their current defaults.
+// limits converts the settings to the form that the Raft log stores.
+//
+// The log has no flag for "max was not set". Instead, Max == state.JobsMaxUnset with Bytes == 0 means that both limits
+// have their current defaults. JobsMaxUnset is 10,000, because that was the default of releases before 0.4.0.
 func (s *TapSettings) limits() *topology.Jobs {
 	limits := &topology.Jobs{Max: s.Max, Bytes: s.Bytes, History: s.History, Timeout: s.Timeout, Partial: s.Partial}
 	switch {
+	// Any other Max is stored as it is.
 	case s.Max != state.JobsMaxUnset:
-	case s.hasMax && s.Bytes == 0: // The user wrote that very number, so set Bytes to keep Max from being taken for the default.
+	// The user wrote max: 10000, so set Bytes to keep that Max from being taken for "not set".
+	case s.hasMax && s.Bytes == 0:
 		limits.Bytes = state.BacklogBytesDefault
-	// Bytes exceeds what releases before 0.4.0 allow, so use the newer default for Max too. A pipeline file that was written
-	// for 0.3.0 keeps its limits.
+	// NeedsBacklog reports that Bytes exceeds what releases before 0.4.0 allow. The file is then meant for a newer release,
+	// so use the newer default for Max too. A pipeline file that was written for 0.3.0 keeps its limits.
 	case !s.hasMax && state.NeedsBacklog(topology.Jobs{Bytes: s.Bytes}):
 		limits.Max = state.JobsMaxDefault
 	}
@@ -78,10 +83,11 @@ func checkBytes(d *configkey.Decoder, n configkey.Node, bytes int) error {
 
 // TapKind declares the jobs tap, which reads the jobs in the cluster's Raft log.
 var TapKind = connector.Tap[*TapSettings]{
-	Name:    "jobs",
-	Doc:     "Accepts jobs from weir submit and the HTTP API.",
-	Type:    configkey.Object[TapSettings]{Keys: (*TapSettings).keys, Default: *defaultSettings(), Check: checkSchedule}.Type(),
-	Bare:    defaultSettings, // for "tap: jobs" without a value
+	Name: "jobs",
+	Doc:  "Accepts jobs from weir submit and the HTTP API.",
+	Type: configkey.Object[TapSettings]{Keys: (*TapSettings).keys, Default: *defaultSettings(), Check: checkSchedule}.Type(),
+	// Bare supplies the settings for "tap: jobs" without a value.
+	Bare:    defaultSettings,
 	Ignores: []string{"csv"}, // has no effect, but an earlier release accepted it
 	Traits: func(s *TapSettings, _ connector.TapOptions) connector.TapTraits {
 		// The tap is unbounded, all nodes see the same jobs (Remote), and each job is one record (Messages).
@@ -97,6 +103,7 @@ var SinkKind = connector.Sink[bool]{
 	Name: "result",
 	Doc:  "Returns the record to the job's submitter, as a result.",
 	Type: configkey.Flag,
+	// Bare allows "sink: result" without a value.
 	Bare: connector.NoSettings,
 	Traits: func(bool, connector.SinkOptions) connector.SinkTraits {
 		return connector.SinkTraits{Repeats: connector.DuplicatesNever, Results: true} // Results: each record goes to its job's submitter.

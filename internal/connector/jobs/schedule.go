@@ -9,7 +9,8 @@ import (
 	"weir/internal/configkey"
 )
 
-// scheduleKeys declares the keys with which a jobs tap submits a job on a cron schedule.
+// scheduleKeys declares the keys of the pipeline file with which a jobs tap submits a job on a cron schedule. The second
+// argument of Bind is the effect of editing the key after the pipeline has run: TuningOnly means that no result changes.
 func (s *TapSettings) scheduleKeys() configkey.Set {
 	document := configkey.NewType(configkey.AnyOf(configkey.TextSchema, configkey.Schema{"type": "object"}), readDocument)
 	return configkey.Set{

@@ -53,8 +53,9 @@ const HeaderID = "weir-id"
 // nor written to it.
 func isControlHeader(name string) bool {
 	switch name {
-	// In order, these headers give the form of a Kafka value, whether it was one line or document, the metadata of its
-	// messages, whether the record is a file, its location in the input, its job, and that it has no final newline.
+	// In order, these headers say: that a Kafka value was null or had newlines; that such a value was nevertheless one item;
+	// the offsets, times, keys and headers of a record's messages; that the record is a file; its file name and line number;
+	// its job; and that it has no final newline.
 	case brokermsg.HeaderValue, brokermsg.HeaderSingle, brokermsg.HeaderMessages, stream.HeaderRecord, stream.HeaderAt, "weir-job", "weir-unended":
 		return true
 	}

@@ -16,9 +16,9 @@ import (
 // can show the reason. The records stay in flight.
 const writeStallTimeout = 3 * time.Second
 
-// Sink writes weir records to Kafka. Each line, or each entire file, becomes one Kafka record. Write succeeds once all
-// in-sync replicas have the records. The sink stores no dedup set, so a record that is redelivered after a restart is
-// written again, with the same HeaderID.
+// Sink writes weir records to Kafka. Each line, or each entire file, becomes one Kafka record, which this file calls a
+// message. Write succeeds once all in-sync replicas have the messages. The sink stores no dedup set, so a record that is
+// redelivered after a restart is written again. Both copies have the same record ID in their weir-id header.
 //
 // The sink waits for unreachable brokers. If the brokers reject the sink itself, as for wrong credentials, the error is
 // a *stream.ConfigError. A record that they reject becomes a dead letter.
@@ -28,9 +28,9 @@ type Sink struct {
 	encoder       messageEncoder
 
 	inflight *inflightWrite // nil if there is none
-	// lastRejections is filled when a line of the last write was rejected. It maps every record of that write to its
-	// rejected lines, or to nil if it has none. The caller then isolates the bad records by repeating the write in smaller
-	// parts. Those calls are answered from this map, so that the accepted lines are not written again.
+	// lastRejections is filled when the brokers rejected a line of the last write. It maps every record of that write to its
+	// rejected lines, or to nil if it has none. The caller then isolates the bad records by calling Write again with subsets
+	// of them. Those calls are answered from this map, so that the accepted lines are not written again.
 	lastRejections map[stream.ID]stream.FailedLines
 }
 
@@ -50,6 +50,7 @@ func NewSink(cfg SinkSettings, log *slog.Logger) (*Sink, error) {
 	if err != nil {
 		return nil, err
 	}
+	// The producer sends messages in rounds. A round is a set of messages that are in flight together.
 	s := &Sink{producer: orderedProducer{clientFactory: factory, roundBytesLimit: maxRoundBytes}, lastRejections: make(map[stream.ID]stream.FailedLines)}
 	s.encoder.log = cmp.Or(log, slog.New(slog.DiscardHandler))
 	if cfg.Key != nil {

@@ -58,8 +58,8 @@ func isSingleMessage(r *stream.Record) bool {
 	if r.IsFile() || bytes.IndexByte(r.Body, '\n') < 0 {
 		return true
 	}
-	// The tap sets HeaderValue if the Kafka value was not a plain line. It adds HeaderSingle if the value was one line or
-	// one JSON document despite its newlines.
+	// A tap sets HeaderValue to the form of a Kafka value that was not a plain line: it had several lines, ended in a
+	// newline, or was null. It adds HeaderSingle if the value was one line or one JSON document despite its newlines.
 	valueForm := r.Header[brokermsg.HeaderValue]
 	return (valueForm == brokermsg.ValueMultiline || valueForm == brokermsg.ValueFinalNewline) &&
 		(r.Header[brokermsg.HeaderSingle] == "" || isSingleLineOrDocument(r.Body))
@@ -82,13 +82,13 @@ func (e *messageEncoder) encode(records []stream.Record) []outgoingMessage {
 		if len(r.Header) > 0 {
 			for _, name := range slices.Sorted(maps.Keys(r.Header)) {
 				if !isControlHeader(name) && name != HeaderID {
-					recordHeaders = append(recordHeaders, kgo.RecordHeader{Key: name, Value: e.commitToArena(append(e.arena, r.Header[name]...))})
+					recordHeaders = append(recordHeaders, kgo.RecordHeader{Key: name, Value: e.extendArena(append(e.arena, r.Header[name]...))})
 				}
 			}
 		}
 		var key []byte
 		if r.Key != nil {
-			key = e.commitToArena(append(e.arena, r.Key...))
+			key = e.extendArena(append(e.arena, r.Key...))
 		}
 		id, isSingle := hexID(r.ID), isSingleMessage(r)
 		for line, rest, more := 0, r.Body, true; more; line++ {
@@ -98,7 +98,7 @@ func (e *messageEncoder) encode(records []stream.Record) []outgoingMessage {
 				idHeader = strconv.AppendInt(append(idHeader, '-'), int64(line+1), 10)
 			}
 			first := len(e.headers)
-			e.headers = append(append(e.headers, recordHeaders...), kgo.RecordHeader{Key: HeaderID, Value: e.commitToArena(idHeader)})
+			e.headers = append(append(e.headers, recordHeaders...), kgo.RecordHeader{Key: HeaderID, Value: e.extendArena(idHeader)})
 			m := outgoingMessage{key: e.messageKey(r, text, key), value: e.messageValue(r, text),
 				headers: slices.Clip(e.headers[first:]), recordIndex: i, lineIndex: line}
 			e.messages = append(e.messages, m)
@@ -107,9 +107,9 @@ func (e *messageEncoder) encode(records []stream.Record) []outgoingMessage {
 	return e.messages
 }
 
-// commitToArena takes the result of appending to e.arena, makes it the new arena, and returns the appended bytes.
-// The result is never nil, so an empty key or value stays distinct from null.
-func (e *messageEncoder) commitToArena(grown []byte) []byte {
+// extendArena takes the result of appending to e.arena, makes it the new arena, and returns the appended bytes. The
+// result is never nil, so an empty key or value stays distinct from null.
+func (e *messageEncoder) extendArena(grown []byte) []byte {
 	added := slices.Clip(grown[len(e.arena):])
 	e.arena = grown
 	return added
@@ -122,9 +122,9 @@ func (e *messageEncoder) messageValue(r *stream.Record, text []byte) []byte {
 	case form == brokermsg.ValueNull && len(r.Body) == 0:
 		return nil
 	case form == brokermsg.ValueFinalNewline:
-		return e.commitToArena(append(append(e.arena, text...), '\n'))
+		return e.extendArena(append(append(e.arena, text...), '\n'))
 	}
-	return e.commitToArena(append(e.arena, text...))
+	return e.extendArena(append(e.arena, text...))
 }
 
 // messageKey returns the configured key of a line. If none is configured or the line lacks it, it returns recordKey.
@@ -132,7 +132,7 @@ func (e *messageEncoder) messageKey(r *stream.Record, text, recordKey []byte) []
 	if e.extractKey == nil {
 		return recordKey
 	}
-	if key := e.commitToArena(e.extractKey(e.arena, r, text)); len(key) > 0 {
+	if key := e.extendArena(e.extractKey(e.arena, r, text)); len(key) > 0 {
 		return key
 	}
 	if recordKey == nil && !e.warnedMissingKey && !fieldpath.IsBlank(text) {

@@ -27,18 +27,18 @@ const maxRoundBytes = 960_000
 type orderedProducer struct {
 	*clientFactory
 	client           *kgo.Client     // nil before the first use and after a failure
-	router           *topicRouter    // picks each message's topic if the topic name has placeholders; otherwise nil
+	router           *topicRouter    // picks each message's topic if the topic name has placeholders for fields of the record; otherwise nil
 	discoveredTopics map[string]bool // the topics whose partitions the client has discovered, keyed by outgoingMessage.topic
 	roundBytesLimit  int             // in bytes; lowered if the topic accepts only smaller batches
 	records          []kgo.Record    // reused by every round
 
-	// retryReason is the error after which produceAll is retrying. It is nil if there is none, and also while the
-	// client retries internally.
+	// retryReason is the error after which produceAll is retrying. It is nil if there is none. Retries within the Kafka
+	// client (kgo) do not set it.
 	retryReason atomic.Pointer[error]
 }
 
-// produceAll returns nil once every message has been acknowledged or has its rejection set. It retries until the
-// brokers reject the client itself or ctx is done.
+// produceAll returns nil once every message has either been acknowledged, or been rejected with the reason stored in its
+// rejection field. It retries other failures until ctx is done, or until the brokers reject the client's configuration.
 func (p *orderedProducer) produceAll(ctx context.Context, messages []outgoingMessage) error {
 	defer p.retryReason.Store(nil)
 	pending := make([]*outgoingMessage, len(messages))

@@ -76,7 +76,7 @@ func newTopicNamer(s *SinkSettings, env connector.SinkEnv) *fileseries.Namer {
 
 // NewRejectFunc returns a function that predicts, without a broker, which lines of a record the sink would reject:
 // those from which no topic name can be built. It returns nil for a sink with a single topic. A line that lacks the
-// key is not rejected, but written without one.
+// field for the message key is not rejected, but written without a key.
 func NewRejectFunc(s *SinkSettings, env connector.SinkEnv) connector.RejectFunc {
 	namer := newTopicNamer(s, env)
 	if namer == nil {
@@ -85,7 +85,7 @@ func NewRejectFunc(s *SinkSettings, env connector.SinkEnv) connector.RejectFunc 
 	var e messageEncoder
 	return func(r *stream.Record) (failed stream.FailedLines) {
 		for _, m := range e.encode([]stream.Record{*r}) {
-			if _, err := namer.Name(m.value, time.Now()); err != nil && isSingleMessage(r) {
+			if _, err := namer.Name(m.value, time.Now()); err != nil && isSingleMessage(r) { // The entire record is one Kafka message.
 				return stream.FailedLines{{Body: r.Body, Err: err}}
 			} else if err != nil {
 				failed = append(failed, stream.FailedLine{Index: m.lineIndex, Body: slices.Clone(m.value), Err: err})
@@ -128,7 +128,7 @@ func (r *topicRouter) checkTopicExists(ctx context.Context, factory clientFactor
 	// A broker that closes the connection after the handshake may be rejecting the login, or only shutting down. Several
 	// attempts tell the two apart.
 	if errors.Is(err, errClosedAfterHandshake) {
-		_, err = factory.checkTopic(ctx)
+		_, err = factory.checkTopic(ctx) // Unlike checkTopicOnce, this retries.
 	}
 	switch code, _ := errors.AsType[*kerr.Error](err); {
 	case err == nil:

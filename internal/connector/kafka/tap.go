@@ -25,22 +25,28 @@ import (
 type TapConfig struct {
 	TapSettings
 	NoCommit   bool // commit no offsets to the consumer group; set if downstream roles ack records that are not durable
-	Blocks     bool // put many values into each record as lines, without keys or headers; excludes Files and Origin
+	Blocks     bool // put many values into each record as lines, without keys or headers; cannot be combined with Files or Origin
 	Files      bool // treat each value as an entire file instead of as text
 	Origin     bool // add headers that locate each record: host (a broker), path (TOPIC/PARTITION) and line (the offset)
 	SkipBlank  bool // skip blank values and tombstones
 	Tombstones bool // keep tombstones even with SkipBlank
 	Documents  bool // reformat each multi-line JSON document as one line
 	Meta       bool // include message metadata (offset, time, key, headers) in the header brokermsg.HeaderMessages
-	AnyRecords bool // with Blocks: either framing is acceptable, so the tap may fall back to one value per record
+	AnyRecords bool // with Blocks: blocks are optional, so the tap may fall back to one value per record
 
-	Counted   connector.Counted // names the downstream roles that have state, whose results skipped input would falsify
-	RecordMax int               // the size limit of a value in bytes; 0 means stream.RecordBytesMax
-	Log       *slog.Logger      // nil discards the log
+	// Counted names the downstream roles that have state, such as aggregates. Their results would be wrong if the tap
+	// skipped any input.
+	Counted   connector.Counted
+	RecordMax int          // the size limit of a value in bytes; 0 means stream.RecordBytesMax
+	Log       *slog.Logger // nil discards the log
 }
 
 // Tap reads the committed records of one Kafka topic into a pipeline. Each Kafka partition is a partition of the tap,
 // named TOPIC/NUMBER. weir assigns those partitions to nodes, and stores a position for each.
+//
+// The tap is bounded if cfg.UntilEnd is set. Its partition readers share one reference-counted connection to the
+// brokers, the session. Besides stream.Tap, it implements optional interfaces that dictate the names of its methods:
+// stream.GrowingTap for partitions that are added later, and stream.RereadTap for continuing after an earlier generation.
 //
 // The tap waits for unreachable brokers. If the brokers reject it, as for wrong credentials, the error is a
 // *stream.ConfigError. A Tap is safe for concurrent use.
@@ -54,9 +60,11 @@ type Tap struct {
 	compactionCheck     sync.Once   // runs detectCompaction
 	missingStateWarning sync.Once   // warns that downstream state lacks the records before the group's offsets
 	topicCompacted      atomic.Bool
-	topicAddedLater     atomic.Bool   // the topic matched a pattern only after the group had offsets in other topics, so it ignores `from: latest`
-	topicDeleted        atomic.Bool   // the topic was listed before, but the brokers report that it does not exist
-	topicID             atomic.Uint64 // as of the last call of Partitions
+	// topicAddedLater is set if the topic began to match a topic pattern when the consumer group already had offsets in
+	// other topics. The setting `from: latest` does not apply to such a topic.
+	topicAddedLater atomic.Bool
+	topicDeleted    atomic.Bool   // the topic was listed before, but the brokers report that it does not exist
+	topicID         atomic.Uint64 // as of the last call of Partitions
 
 	mu            sync.Mutex
 	session       *tapSession // nil while sessionRefs is 0
@@ -113,7 +121,7 @@ func (t *Tap) Partitions(ctx context.Context) (names []string, err error) {
 		switch {
 		case listedBefore && hasSession:
 			err = t.withSession(func(s *tapSession) (err error) { meta, err = s.metadataSince(ctx, time.Now()); return err })
-		case listedBefore && t.Grows(): // checkTopic would treat a deleted topic as a configuration error.
+		case listedBefore && t.Grows(): // Avoid checkTopic, which would treat a deleted topic as a configuration error.
 			meta, err = t.checkTopicOnce(ctx)
 		default:
 			meta, err = t.checkTopic(ctx)
@@ -145,9 +153,9 @@ func (t *Tap) Partitions(ctx context.Context) (names []string, err error) {
 // Grows implements stream.GrowingTap. An unbounded tap also reads partitions that are added while it runs.
 func (t *Tap) Grows() bool { return !t.cfg.UntilEnd }
 
-// Beside implements stream.GrowingTap. Before a partition without a checkpoint is opened, weir calls Beside with the
-// checkpoint of each sibling partition. Every position stores how many partitions the topic had at first, which shows
-// whether the partition to be opened was added later.
+// Beside implements stream.GrowingTap. It passes the tap the checkpoint of another partition of the topic. weir calls
+// it for each such checkpoint before it opens a partition that has none. Every position stores how many partitions the
+// topic had at first, which shows whether the partition to be opened was added later.
 func (t *Tap) Beside(position stream.Position) {
 	if pos, ok := parsePosition(position); ok && pos.initialPartitions > 0 {
 		t.observePartitionCount(int(pos.initialPartitions))
@@ -179,8 +187,8 @@ func (t *Tap) Open(ctx context.Context, partition string, after stream.Position)
 }
 
 // Again implements stream.Comparer. It reopens a partition at the start of a generation, given that generation's first
-// position, so that the caller can check whether the input was replaced. A reader's first result is a marker without a
-// record, whose position holds the starting offset. The new reader returns that marker again.
+// position, so that the caller can check whether the input was replaced. The first result of a generation's reader is
+// a start marker: it has no record, only a position with the starting offset. The new reader returns that marker again.
 func (t *Tap) Again(ctx context.Context, partition string, first stream.Position) (stream.Reader, error) {
 	r, err := t.Open(ctx, partition, first)
 	if err == nil {
@@ -263,6 +271,7 @@ func (t *Tap) Unread(ctx context.Context, partition string, history []byte) (unr
 // tap reports input that is watched for more data, and a bounded tap input that may consist of several files.
 func (t *Tap) Input(partition string) stream.Input {
 	_, err := t.parsePartition(partition)
+	// Watched means that the input is watched for more data, and Several that it may consist of several files.
 	return stream.Input{Watched: err == nil && !t.cfg.UntilEnd, Several: err == nil && t.cfg.UntilEnd}
 }
 

@@ -45,13 +45,13 @@ func (t *Tap) currentFraming() uint8 {
 }
 
 // canResumeFraming reports whether the tap can continue a generation that was read with the given framing code. Code 0,
-// one record per value, is also acceptable if the configuration allows either framing.
+// one record per value, is also acceptable if the pipeline works with both blocks and single values (AnyRecords).
 func (t *Tap) canResumeFraming(framing uint8) bool {
 	return framing == t.configuredFraming() || framing == 0 && t.cfg.AnyRecords
 }
 
-// detectCompaction asks the brokers whether the topic is compacted, and sets t.compacted. The blocks of a compacted
-// topic would change between two reads, and sinks would then fail to detect duplicates.
+// detectCompaction asks the brokers whether the topic is compacted, and sets t.topicCompacted. The blocks of a
+// compacted topic would change between two reads, and sinks would then fail to detect duplicates.
 func (t *Tap) detectCompaction(ctx context.Context) {
 	const name = "cleanup.policy"
 	req := kmsg.NewPtrDescribeConfigsRequest()
@@ -134,7 +134,7 @@ func (r *partitionReader) nextBlock(ctx context.Context) (stream.Out, stream.Pos
 
 // advancePastBlock moves the position to the next unread record of the batch, or to the end of the batch.
 func (r *partitionReader) advancePastBlock() {
-	r.pos.offset = r.decodedUpTo
+	r.pos.offset = r.decodedUpTo // the offset after the batch
 	if len(r.records) > 0 {
 		r.pos.offset = r.records[0].Offset
 	}

@@ -24,7 +24,7 @@ func (r *partitionReader) convertRecord(rec *kgo.Record) (stream.Out, error) {
 	switch i := bytes.IndexByte(rec.Value, '\n'); {
 	case rec.Value == nil:
 		valueForm = brokermsg.ValueNull
-	case i < 0 || cfg.Files: // A plain line or an entire file needs no header.
+	case i < 0 || cfg.Files: // A value without a newline needs no header, and neither does one that is treated as a file (cfg.Files).
 	case rec.Value[len(rec.Value)-1] == '\n':
 		out.Body, valueForm = rec.Value[:len(rec.Value)-1], brokermsg.ValueFinalNewline
 	default:
@@ -36,10 +36,12 @@ func (r *partitionReader) convertRecord(rec *kgo.Record) (stream.Out, error) {
 	if valueForm != "" && cfg.Documents { // Put a multi-line JSON document on one line.
 		out.Body = brokermsg.FlattenDocuments(out.Body)
 	}
-	// The pipeline expects blocks, which have no key or headers unless message metadata (cfg.Meta) was requested.
+	// If the pipeline expects blocks of lines (cfg.Blocks), the record gets no key or headers, unless a downstream filter
+	// reads the message's metadata (cfg.Meta).
 	if cfg.Blocks && !cfg.Meta {
 		return stream.Out{Body: out.Body}, nil
 	}
+	// cfg.Origin asks for headers that say where each record came from.
 	if valueForm != "" || len(rec.Headers) > 0 || cfg.Files || cfg.Origin || cfg.Meta {
 		out.Header = r.resetHeaders(rec, valueForm)
 		for _, h := range rec.Headers {
@@ -68,15 +70,16 @@ func (r *partitionReader) resetHeaders(rec *kgo.Record, valueForm string) map[st
 	if valueForm != "" {
 		r.header[brokermsg.HeaderValue] = valueForm
 	}
-	// Mark a value that is one line or one JSON document despite its newlines. If a program turns it into several, the
-	// sink then writes each as a message.
+	// HeaderSingle marks a value that has newlines, but is still only one line or one JSON document. If a program turns it
+	// into several, a broker sink then knows to write each of them as a message of its own.
 	if valueForm != "" && valueForm != brokermsg.ValueNull && isSingleLineOrDocument(rec.Value) {
 		r.header[brokermsg.HeaderSingle] = "true"
 	}
 	if r.tap.cfg.Files {
 		r.header[stream.HeaderRecord] = stream.RecordFile
 	}
-	if r.tap.cfg.Meta { // A downstream filter reads the message's metadata.
+	// For a downstream filter, HeaderMessages holds TOPIC/PARTITION, followed by the offset and time of the message.
+	if r.tap.cfg.Meta {
 		r.resetMessagesHeader()
 		r.messagesHeader = brokermsg.Metadata{Offset: rec.Offset, Time: rec.Timestamp}.AppendEntry(r.messagesHeader)
 		r.header[brokermsg.HeaderMessages] = string(r.messagesHeader)

@@ -65,7 +65,7 @@ func (t *Tap) missingPartitions(ctx context.Context, topic string, partitions []
 	}
 	return slices.DeleteFunc(partitions, func(partition string) bool {
 		n, err := strconv.Atoi(strings.TrimPrefix(partition, topic+"/"))
-		return err != nil || n < len(meta.leaders)
+		return err != nil || n < len(meta.leaders) // meta.leaders has one entry for each existing partition
 	})
 }
 
@@ -78,7 +78,8 @@ func (t *Tap) Idle() string {
 	return ""
 }
 
-// Deleted returns those of the given partitions that no longer exist, exactly as a single-topic Tap does.
+// Deleted returns those of the given partitions that no longer exist. A multiTopicTap reads several topics, through one
+// Tap for each.
 func (t *multiTopicTap) Deleted(ctx context.Context, partitions []string) []string {
 	return t.lister.Deleted(ctx, partitions) // Deleted works for any topic, so the Tap that lists the topics can serve it.
 }
@@ -106,6 +107,6 @@ func (t *multiTopicTap) dropAbsentTapsLocked() {
 		_, present := t.partitionCounts[topic]
 		tap.mu.Lock()
 		defer tap.mu.Unlock()
-		return !present && tap.sessionRefs == 0
+		return !present && tap.sessionRefs == 0 // sessionRefs counts the current users of the tap's Kafka client
 	})
 }

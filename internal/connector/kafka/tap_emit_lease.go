@@ -18,8 +18,8 @@ const (
 	maxLeaseDuration = 100 * time.Millisecond
 )
 
-// emitLease is one reader's temporary hold on the tap's emit mutex. It applies only to single records, not to blocks.
-// The zero value is a lease that is not held.
+// emitLease is one reader's temporary hold on the mutex that a tap's readers must have in order to emit. Readers use it
+// only if each record is a single message, and not if records are blocks of lines. The zero value is not held.
 type emitLease struct {
 	remaining   atomic.Int32 // how many more records the lease covers
 	expiryTimer *time.Timer  // unlocks the mutex after maxLeaseDuration

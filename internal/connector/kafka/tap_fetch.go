@@ -1,7 +1,8 @@
 package kafka
 
-// This file fetches record batches for all partition readers that share a tapSession. weir sends its own Fetch
-// requests, because franz-go's consumer discards its buffer when a partition is paused.
+// This file fetches record batches for all partition readers of a tapSession, the Kafka client that a tap's readers
+// share on one node. weir sends its own Fetch requests, because the consumer of the client library, franz-go, discards
+// its buffer when a partition is paused.
 //
 //  1. A reader that has capacity for more data queues a pendingFetch for its partition's leader.
 //  2. One goroutine per broker combines all queued fetches into a single Fetch request.

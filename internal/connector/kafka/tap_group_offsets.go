@@ -29,8 +29,8 @@ const (
 	// `weir up` kills a node.
 	finalCommitTimeout = 3 * time.Second
 	// partitionCountPrefix begins the metadata string of a committed offset. It is followed by the number of partitions
-	// that the topic had when the tap first saw it. A run without stored positions uses that count to recognize partitions
-	// that were added later.
+	// that the topic had when the tap first saw it. A run of weir that has no stored positions of its own uses that count
+	// to recognize partitions that were added later.
 	partitionCountPrefix = "weir-partitions="
 )
 
@@ -56,6 +56,8 @@ func (t *Tap) fetchGroupOffsets(ctx context.Context, client *kgo.Client, topics 
 // fetchCommittedOffset returns the group's offset for a partition, which is negative if the group has none, and its
 // leader epoch plus one, which is 0 if the epoch is unknown. As a side effect, the tap records how many partitions the
 // topic had when the group started to read it.
+//
+// A tapSession is the Kafka client that all partition readers of a tap share on one node.
 func (s *tapSession) fetchCommittedOffset(ctx context.Context, partition int32) (offset int64, epochPlusOne int32, _ error) {
 	if s.tap.cfg.Group == "" {
 		return -1, 0, nil
@@ -144,8 +146,8 @@ func (s *tapSession) commitAndForgetPartition(partition int32) {
 	delete(s.commits, partition)
 }
 
-// commitPending commits the acked offsets that have changed or are due for a refresh. A failure is only logged, once
-// for a run of failures, because the weir cluster stores the positions too.
+// commitPending commits the acked offsets that have changed or are due for a refresh. A failure is only logged, because
+// the weir cluster stores the positions too. Of consecutive failures, only the first is logged.
 func (s *tapSession) commitPending(ctx context.Context) {
 	if s.commitMu.lock(ctx) != nil {
 		return

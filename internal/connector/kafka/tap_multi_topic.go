@@ -116,9 +116,9 @@ func (t *multiTopicTap) activeTaps() (taps []*Tap) {
 	return taps
 }
 
-// Conform adapts the tap to its cluster. It receives the partitions that the Raft log has for the role, and adds their
-// topics to initialTopics. It ignores the second argument, which says whether nodes of an older release serve the role,
-// because no older release can read several topics.
+// Conform is how weir tells a tap what the cluster already knows: it passes the partitions that the Raft log has for the
+// role. Conform adds their topics to initialTopics. It ignores the second argument, which says whether nodes of an older
+// release serve the role, because no older release can read several topics.
 func (t *multiTopicTap) Conform(knownPartitions []string, _ bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -138,8 +138,9 @@ func (t *multiTopicTap) listTopics(ctx context.Context) (map[string]int, error) 
 	if len(t.patterns) == 0 {
 		return topics, nil
 	}
+	// While the call is retried, the tap's status shows the error as a reason for waiting, stored under waitKeyListing.
 	err := t.lister.retryTransient(ctx, waitKeyListing, func() error {
-		meta, err := t.lister.checkTopic(ctx)
+		meta, err := t.lister.checkTopic(ctx) // The lister has no topic, so this fetches the metadata of all topics.
 		if err != nil {
 			return err
 		}
@@ -200,10 +201,10 @@ func (t *multiTopicTap) Partitions(ctx context.Context) (names []string, _ error
 	return names, nil
 }
 
-// markTopicsAddedLater finds the matching topics that appeared while the tap was stopped, so that they are read
-// from their start despite `from: latest`. A topic counts as added later if the group has no offset in it, but has
-// one in another topic of this tap. The check must run before the tap reads, because a first run commits one topic
-// after another.
+// markTopicsAddedLater finds the matching topics that appeared while the tap was stopped, so that they are read from
+// their start despite `from: latest`. A topic counts as added later if the consumer group has no offset in it, but has
+// one in another topic of this tap. The check must run before the tap reads. A first run commits offsets topic by topic,
+// so a later check would mistake the topics that it has not reached for new ones.
 func (t *multiTopicTap) markTopicsAddedLater(ctx context.Context, topics map[string]int) error {
 	if cfg := &t.lister.cfg; !cfg.Latest || cfg.Group == "" || len(t.patterns) == 0 {
 		return nil
@@ -228,12 +229,13 @@ func (t *multiTopicTap) markTopicsAddedLater(ctx context.Context, topics map[str
 // Shared implements stream.SharedTap. All nodes see the same partitions, and divide them among themselves.
 func (t *multiTopicTap) Shared() bool { return true }
 
-// Grows implements stream.GrowingTap. An unbounded tap also reads topics and partitions that are added while it runs.
+// Grows reports whether the tap also reads topics and partitions that are added while it runs, as an unbounded tap
+// does. It implements stream.GrowingTap.
 func (t *multiTopicTap) Grows() bool { return t.lister.Grows() }
 
-// Beside implements stream.GrowingTap. Before a partition without a checkpoint is opened, weir calls Beside with the
-// checkpoint of each other partition, from which a Tap learns whether the partition was added later. Beside forwards
-// the position to the Tap of its topic, which a position identifies only by ID.
+// Beside tells the tap about the checkpoint of a sibling partition. Before weir opens a partition that has no checkpoint,
+// it calls Beside once for each other partition, so that a Tap can tell whether that partition was added later. A
+// position holds its topic's ID but not its name, so the Tap is found by ID. Beside implements stream.GrowingTap.
 func (t *multiTopicTap) Beside(position stream.Position) {
 	pos, _ := parsePosition(position)
 	t.mu.Lock()

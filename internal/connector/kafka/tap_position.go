@@ -14,8 +14,10 @@ import (
 // reader cannot continue the numbering, for example after a truncation, it ends the generation. The last position is
 // then stored as the partition's read history, and the next generation starts from it.
 type partitionPosition struct {
-	endsGeneration    bool   // the generation ends here, and the next one starts at this offset
-	framing           uint8  // 0 means one record per Kafka value; other codes give the size limit of a block (see Tap.currentFraming)
+	endsGeneration bool // the generation ends here, and the next one starts at this offset
+	// framing says how Kafka messages become records. 0 means one record per message. Any other code means that messages
+	// are grouped into blocks, and stands for the size limit of a block.
+	framing           uint8
 	initialPartitions uint16 // how many partitions the topic had when the tap first saw it
 	topicID           uint64 // the topic's UUID folded into 64 bits; 0 if the brokers report none
 	offset            int64  // of the next record; offsetStart means the earliest one in the partition

@@ -44,11 +44,11 @@ const (
 //  3. If the numbering cannot continue, as after a truncation, the reader ends the generation: it waits until all its
 //     records are acked and returns stream.ErrReset. A new reader then numbers from the beginning.
 //
-// If pos.framing is above 0, the reader returns blocks, which hold many values in one record. Each number then stands
-// for one block: see tap_blocks.go.
+// pos.framing is 0 if each Kafka value is a record of its own. Any other value encodes a size limit for blocks, which
+// hold many values in one record. The reader then returns blocks, and each number stands for one block.
 type partitionReader struct {
 	tap       *Tap
-	session   *tapSession
+	session   *tapSession // the Kafka client that the tap's readers on this node share
 	partition int32
 
 	pos                 partitionPosition // the position after the last result of Next
@@ -63,13 +63,13 @@ type partitionReader struct {
 	records       []*kgo.Record // the records of the current batch from pos on
 	decodedUpTo   int64         // the offsets from pos up to this one are decoded; those that are not in records are gaps
 
-	emitLease emitLease // keeps the tap's readers from interleaving their records
+	emitLease emitLease // this reader's temporary hold on tap.emitMu, which keeps readers from interleaving their records
 	refetches int       // how many times the batch at the current offset has been fetched again
 
 	// The buffers in this group back the results of Next, and are reused by every call.
 	encodedPos     []byte
 	blockBody      []byte
-	messagesHeader []byte // the value of the header brokermsg.HeaderMessages
+	messagesHeader []byte // the value of the record header that describes the Kafka messages in a block
 	header         map[string]string
 	warnedTrim     bool // the warning about a trimmed key or header has been logged
 
@@ -179,7 +179,7 @@ func (r *partitionReader) decodeNextBatch(ctx context.Context) (err error) {
 	}
 	if nextOffset > r.pos.offset {
 		r.refetches = 0
-		r.pos.epochPlusOne = batchEpochPlusOne(batch)
+		r.pos.epochPlusOne = batchEpochPlusOne(batch) // the batch's Kafka leader epoch plus one, so that 0 means unknown
 	}
 	if r.tap.hasOldReleaseNodes.Load() { // Nodes of releases before 0.4.0 cannot parse a position with a leader epoch.
 		r.pos.epochPlusOne = 0
@@ -207,6 +207,7 @@ func (r *partitionReader) initialize(ctx context.Context) error {
 		if !r.startMarkerReturned {
 			return r.resolveStart(ctx, topic)
 		}
+		// applyMetadata switches to the new metadata. If the partition no longer holds what was read, it ends the generation.
 		if positionValid, err := r.applyMetadata(ctx, topic); !positionValid || !r.tap.cfg.UntilEnd {
 			return err
 		}

@@ -52,7 +52,8 @@ func (t *Tap) retryOffsetReset(ctx context.Context, attempt func(context.Context
 	timeoutErr := exitcode.Errorf(exitcode.Busy, "%s: the offsets of group %s cannot be forgotten, since the brokers do not answer", t.errorPrefix, t.cfg.Group)
 	ctx, cancel := context.WithTimeoutCause(ctx, offsetResetTimeout, timeoutErr)
 	defer cancel()
-	return t.retryTransient(ctx, waitKeyListing, func() error { return attempt(ctx) }) // The key files the error under the whole tap, not a partition, in status output.
+	// Status output shows the error of a retry under a key. waitKeyListing stands for the entire tap, not one partition.
+	return t.retryTransient(ctx, waitKeyListing, func() error { return attempt(ctx) })
 }
 
 // ClearState implements connector.StateClearer. It clears the group's offsets in every topic that the tap would read.
@@ -85,7 +86,7 @@ func isGroupInUse(err error) bool {
 // seen the records before that offset. It returns an error if an upsert would then overwrite complete totals with
 // partial ones, and logs one warning if any other downstream role has state.
 func (t *Tap) checkDownstreamState() error {
-	// Counted describes the downstream roles that accumulate state from this tap's lines.
+	// cfg.Counted names the downstream roles that count this tap's lines, or accumulate other state from them.
 	statefulRoles := t.cfg.Counted
 	if statefulRoles.Replaces != "" { // Replaces names a role whose partial result would overwrite a total in a table.
 		return t.configError(fmt.Errorf("group %s has offsets, but role %s lacks the lines before them, so upsert would replace its totals by a part: "+

@@ -32,7 +32,7 @@ type tapSession struct {
 
 	mu            sync.Mutex
 	topicID       uint64                    // from the last metadata response
-	fetchQueues   map[int32][]*pendingFetch // by broker; a broker has an entry exactly while its fetch loop runs
+	fetchQueues   map[int32][]*pendingFetch // by broker; a broker has an entry exactly while the goroutine that fetches from it runs
 	bufferedBytes int                       // fetched bytes that readers have not released yet
 	bufferFreed   chan struct{}             // closed when bufferedBytes drops below the limit; nil if nobody waits
 	commits       map[int32]*commitProgress // by partition
@@ -146,13 +146,16 @@ func (s *tapSession) offsetForStartTime(ctx context.Context, partition int32) (i
 	return offset, err
 }
 
-// initialPosition returns where to start a partition for which weir has no position: at the group's offset if there is
-// one, and otherwise as the `from` setting specifies. A partition or topic that was added after the tap's first start
-// ignores `from: latest`, because all of its records are new.
+// initialPosition returns where to start a partition for which weir has no position: at the consumer group's committed
+// offset if there is one, and otherwise as the `from` setting specifies. A partition or topic that was added after the
+// tap's first start ignores `from: latest`, because all of its records are new.
 func (s *tapSession) initialPosition(ctx context.Context, partition int32, topic *topicMetadata) (pos partitionPosition, err error) {
+	// A position also stores how Kafka messages are grouped into records (framing), and Kafka's leader epoch plus one, so
+	// that 0 means unknown.
 	pos = partitionPosition{framing: s.tap.currentFraming(), topicID: topic.topicID()}
 	pos.offset, pos.epochPlusOne, err = s.fetchCommittedOffset(ctx, partition)
-	initialPartitions := s.tap.observePartitionCount(len(topic.leaders)) // Returns the fewest partitions that the topic is known to have had.
+	// observePartitionCount returns the fewest partitions that the topic is known to have had. Any others were added later.
+	initialPartitions := s.tap.observePartitionCount(len(topic.leaders))
 	pos.initialPartitions = uint16(initialPartitions)
 	if pos.offset < 0 || s.tap.hasOldReleaseNodes.Load() { // Nodes of older releases cannot parse a position with an epoch.
 		pos.epochPlusOne = 0

@@ -49,7 +49,8 @@ func (s *tapSession) validEndOffset(ctx context.Context, topic *topicMetadata, p
 }
 
 // applyMetadata switches the reader to new topic metadata, and reports whether the partition still holds what has been
-// read. If it does not, the reader rewinds and ends its generation (the current run of sequence numbers).
+// read. If it does not, the reader rewinds. The records that it reads from there on belong to a new generation, so
+// their IDs differ from those of the lost records.
 func (r *partitionReader) applyMetadata(ctx context.Context, topic *topicMetadata) (positionValid bool, err error) {
 	r.topicMeta = topic
 	if !r.verifyTopicID() { // The topic was deleted and recreated, and the reader has been rewound.

@@ -16,9 +16,9 @@ import (
 	"weir/internal/connector/stdio"
 )
 
-// Taps registers every kind of tap, in the order in which messages list them. The function in each row returns the
-// field of Tap in which an existing kind stores its settings. A new kind passes nil and needs no field: its settings go
-// in Tap.Other.
+// Taps registers every kind of tap, in the order in which error messages list them. The function in each row returns
+// the field of the struct Tap that holds the settings of that kind. To add a kind, pass nil instead of a function: its
+// settings are then stored in Tap.Other, and it needs no field.
 var Taps = tapRegistry{
 	NewTapRow(file.TapKind, func(t *Tap) *string { return &t.File }),
 	NewTapRow(file.GlobTapKind, func(t *Tap) *[]string { return &t.Glob }),

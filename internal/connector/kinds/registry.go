@@ -10,17 +10,21 @@ import (
 	"weir/stream"
 )
 
+// A kind is one type of tap or sink, such as file or kafka. In a pipeline file, its name is a key whose value holds the
+// kind's settings. Options are the other keys that may appear next to it, such as csv in {file: PATH, csv: true}.
+//
 // settingsByKind holds the settings of a kind that has no field of its own in Tap or Sink, under the kind's name. Only
 // the kind's registryRow knows their type.
 type settingsByKind map[string]any
 
 // A registryRow is a connector.Kind with the type of its settings erased, so that all kinds fit in one slice. Its
-// functions find the settings in a Holder, which is a Tap or a Sink.
+// functions find the settings in a Holder, which is the parsed configuration: a Tap or a Sink. open turns that into an
+// Instance, the running tap or sink, with what the node provides in Env.
 type registryRow[Holder, Options, Traits, Env, Instance any] struct {
 	Name    string
 	Options []string
 
-	ignoredOptions []string
+	ignoredOptions []string                    // options that have no effect, but that an earlier release accepted
 	key            func(*Holder) configkey.Key // declares the pipeline file key that selects the kind
 	setDefaults    func(*Holder)               // for a name without a value; nil if a value is required
 	isSet          func(*Holder) bool

@@ -48,7 +48,8 @@ func RejectFuncOf(s *Sink, headers HeaderFidelity) (connector.RejectFunc, error)
 		return write.DirectoryRejectFunc(s.Name), nil
 	// The sink parses each line as JSON in order to encode it or to choose its output file.
 	case traits.ReadsJSON || s.Time != "":
-		return write.PartitionedRejectFunc(file.NewPartsConfig(cmp.Or(traits.File, traits.Objects), env))
+		// traits.File or traits.Objects is the template that names the outputs, from which NewPartitionedConfig configures the sink.
+		return write.PartitionedRejectFunc(file.NewPartitionedConfig(cmp.Or(traits.File, traits.Objects), env))
 	}
 	return nil, nil
 }

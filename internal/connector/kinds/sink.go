@@ -24,7 +24,7 @@ type Sink struct {
 	Rotate connector.Rotate `json:",omitzero"`  // for File or S3, whose name must then contain {date} or {n}
 
 	Directory string `json:",omitempty"` // a path at which each record becomes a file; {node} is the node's ID
-	Name      string `json:",omitempty"` // for Directory: the template for file names; see CheckFileName
+	Name      string `json:",omitempty"` // for Directory: the template for file names
 
 	Stdout  bool `json:",omitempty"`
 	Discard bool `json:",omitempty"`
@@ -37,7 +37,7 @@ type Sink struct {
 	S3       *s3.SinkSettings       `json:",omitempty"`
 	Kafka    *kafka.SinkSettings    `json:",omitempty"`
 	Exec     []string               `json:",omitempty"` // a program to run for each batch, given as for a role
-	Sh       string                 `json:",omitempty"`
+	Sh       string                 `json:",omitempty"` // like Exec, but a shell command
 
 	Other settingsByKind `json:",omitempty"` // a kind without a field of its own; only a pipeline file can set it
 
@@ -68,7 +68,7 @@ func (s *Sink) options() connector.SinkOptions {
 }
 
 type (
-	// A SinkRow is an entry of the registry Sinks.
+	// A SinkRow is an entry of Sinks, the table of all kinds of sink. It parses, describes and opens one kind.
 	SinkRow      = registryRow[Sink, connector.SinkOptions, connector.SinkTraits, connector.SinkEnv, stream.Sink]
 	sinkRegistry = registry[Sink, connector.SinkOptions, connector.SinkTraits, connector.SinkEnv, stream.Sink]
 )
@@ -96,6 +96,7 @@ func SinkType() configkey.Type[*Sink] {
 		s.Columns = o.Columns
 		s.Hive = o.Hive
 		if err == nil {
+			// Reject the option formulas unless the sink writes CSV.
 			err = o.CheckFormulas(d, n)
 		}
 		s.ByLine = err == nil && SinkTraits(&s).ByLine

@@ -16,8 +16,10 @@ import (
 )
 
 // Tap is the parsed configuration of a tap, the source of a pipeline's records. Exactly one field that selects a kind
-// is set, along with any options such as Follow and CSV. Its JSON encoding is part of the program hash, by which nodes
-// check that they run the same role.
+// is set, along with any options such as Follow and CSV. A kind is "shared" if the nodes of the role divide its input
+// among themselves. An option "for text" applies to every kind that reads lines of text.
+//
+// The JSON encoding of a Tap is part of the hash by which nodes check that they run the same role.
 type Tap struct {
 	File     string                `json:",omitempty"` // a path; .gz and .zst files are decompressed
 	Follow   bool                  `json:",omitempty"` // for File or Glob: keep reading lines as they are appended
@@ -107,8 +109,9 @@ func FormatTapKinds(hasTrait func(connector.TapTraits) bool) string {
 // OpenTap opens the tap that t describes. It must be of a kind that nodes serve, which excludes put.
 func OpenTap(t *Tap, env connector.TapEnv) (stream.Tap, error) {
 	env.TapOptions = t.options()
-	// A tap that reads rows from files may be reading a data lake with Hive-style key=value directories. The trait
-	// WholeFiles identifies taps of files, and Text.Files means that each file is one record instead of rows.
+	// The path of a file may have directories named key=value, as in Hive, whose values can be added to each row as
+	// columns. That applies only to a tap that reads files (the trait WholeFiles), and only if it splits them into rows,
+	// instead of making each file one record (Text.Files).
 	if TapTraits(t).WholeFiles && !env.Text.Files && t.Events == nil && (t.Hive || t.Columns == nil) {
 		env.Text = text.WithHive(env.Text, t.Hive, env.Dir)
 	}

@@ -20,8 +20,9 @@ const (
 	julianEpoch = 2440588
 )
 
-// timeRenderer returns the renderer for a time or timestamp column, which formats each value with appendTime and adds
-// the quotes. It returns nil if the unit is unknown.
+// timeRenderer returns the renderer for a time or timestamp column: a function that appends the JSON for a raw column
+// value v to dst. The renderer formats the value with appendTime, and adds the quotes. timeRenderer returns nil if the
+// unit is unknown.
 func timeRenderer(unit format.TimeUnit, utc bool, appendTime func(dst []byte, n int64, unit time.Duration) []byte) renderer {
 	if unit.Value == nil {
 		return nil

@@ -15,9 +15,11 @@ const minUnprunedRows = 1000
 // reads. It returns a root with only the needed fields, in their existing order, or with just the first field if none
 // is needed.
 //
-// It returns n unchanged if a needed field is missing, because the warning about a misspelled field looks for a similar
-// name among the others. It also does so if a step may merge objects among the needed fields (needed.Merges), because
-// the order of the members in that step's output then depends on the entire line.
+// It returns n unchanged in two cases:
+//
+//   - A needed field is missing. The warning about a misspelled field looks for a similar name among the other fields.
+//   - A needed field is not a scalar, and a step may combine JSON objects into one (needed.Merges). The order of the
+//     members in that step's output then depends on the entire line.
 func (n *schemaNode) withOnlyFields(needed fieldprune.Columns) *schemaNode {
 	names := needed.Fields
 	for _, name := range names {
@@ -35,7 +37,8 @@ func (n *schemaNode) withOnlyFields(needed fieldprune.Columns) *schemaNode {
 	return root
 }
 
-// planPruning computes the pruned schema, and disables pruning if the file has nothing to skip.
+// planPruning computes the pruned schema, and disables pruning if the file has nothing to skip. r.in.Pruning lists the
+// needed fields. Its Gate is the pipeline's switch for pruning, and is nil if pruning is off.
 func (r *Reader) planPruning() {
 	r.fullRoot = r.root
 	r.prunedRoot = r.root.withOnlyFields(r.in.Pruning)
@@ -44,9 +47,9 @@ func (r *Reader) planPruning() {
 	}
 }
 
-// choosePrunedOrFullSchema decides whether the next rows are pruned. It consults the pipeline's fieldprune.Gate, a
-// switch that is turned off for good once somebody needs complete rows. The gate also remembers up to which offset each
-// file is pruned, so that reading a file again gives the same lines.
+// choosePrunedOrFullSchema decides whether the next rows are pruned, and sets the offset at which to decide again. It
+// consults the pipeline's Gate, which is turned off for good once complete rows are needed. The gate also remembers up
+// to which offset each file is pruned, so that reading a file again gives the same lines.
 func (r *Reader) choosePrunedOrFullSchema() error {
 	// While pruning is on, Extend moves the end of the file's pruned range past the current offset.
 	prunedUntil := r.in.Pruning.Gate.Extend(r.in.Name, r.pos.Offset)

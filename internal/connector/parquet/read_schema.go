@@ -47,7 +47,7 @@ type schemaNode struct {
 	isScalar   bool            // the field's JSON is never an object or an array
 
 	element  *format.SchemaElement
-	constant []byte // the JSON value of a field that has no columns; see addPathColumns
+	constant []byte // the JSON value of a field that comes from the file's path rather than from a column
 }
 
 // schemaParser builds a tree of schemaNodes from the elements of a Parquet schema, which are listed depth first.
@@ -127,8 +127,8 @@ func (n *schemaNode) addChild(child *schemaNode) {
 }
 
 // unwrapListOrMap turns a group around a single repeated field into a list or a map, if the group is annotated as one.
-// Older writers omit the inner group around a list's element. As in Parquet's compatibility rules, the names reveal
-// that.
+// Older writers omit the inner group around a list's element. As Parquet's compatibility rules prescribe, that case is
+// recognized by the name of the repeated field.
 func (n *schemaNode) unwrapListOrMap(e *format.SchemaElement) {
 	_, isList := e.LogicalType.Value.(*format.ListType)
 	_, isMap := e.LogicalType.Value.(*format.MapType)
@@ -143,7 +143,7 @@ func (n *schemaNode) unwrapListOrMap(e *format.SchemaElement) {
 	switch entry := n.children[0]; {
 	case isMap && len(entry.children) == 2:
 		n.form = formMap
-	// With these two names, the group itself is the element.
+	// Unwrap the inner group too, unless it is named "array" or "NAME_tuple": such a group is itself the list's element.
 	case entry.form == formObject && len(entry.children) == 1 && entry.name != "array" && entry.name != n.name+"_tuple":
 		n.children = entry.children
 	}
@@ -194,6 +194,7 @@ func (n *schemaNode) appendJSON(dst []byte) ([]byte, error) {
 		return append(dst, n.constant...), nil
 	}
 	first := n.columns[0]
+	// ensureEntry reads further pages if necessary, so that nextEntry indexes the levels of an entry in defs and reps.
 	if err := first.ensureEntry(); err != nil {
 		return nil, err
 	}

@@ -43,8 +43,10 @@ type Reader struct {
 	groupStarts   []RowPosition // of the row groups started so far
 	totalRows     int64         // in all selected row groups
 
-	fullRoot, prunedRoot *schemaNode // the schema with all selected columns, and without those that Pruning skips; root is one of them
-	recheckPruningAt     int64       // the output offset at which to decide again between those two
+	// fullRoot is the schema with all selected columns. prunedRoot omits those that no downstream step reads. root is one
+	// of the two: pruning is switched off for good once the pipeline needs complete rows.
+	fullRoot, prunedRoot *schemaNode
+	recheckPruningAt     int64 // the output offset at which to choose again between fullRoot and prunedRoot
 
 	lines         []byte // buffered output
 	returnedBytes int    // bytes of lines that Read has already returned

@@ -17,7 +17,9 @@ import (
 // fileEncoding is the connector.FileEncoding with which a sink writes JSON lines as Parquet. It holds the sink's
 // columns, which the user declares or the sink infers from its first rows. Once the columns are known, it is immutable.
 type fileEncoding struct {
-	columnsDeclared bool                   // the user listed the columns, so other fields are dropped and strings are converted
+	// columnsDeclared is set if the user listed the columns. Fields that are not listed are then dropped, and JSON strings
+	// are converted to the type of their column.
+	columnsDeclared bool
 	root            *fieldSchema           // nil while the columns are not known
 	schemaJSON      []byte                 // root as JSON, the form in which a sink stores it
 	schema          []format.SchemaElement // root as the schema of a Parquet footer
@@ -56,6 +58,7 @@ func (e *fileEncoding) InferSchema(lines [][]byte) {
 	root := new(fieldSchema)
 	for _, line := range lines {
 		if line = jsonl.Trim(line); json.Valid(line) && line[0] == '{' {
+			// Widen the inferred types so that they also fit this line. 0 is the nesting depth.
 			root.observe(jsonl.FixUnicode(line), 0)
 		}
 	}
@@ -87,45 +90,45 @@ func (e *fileEncoding) setSchema(root *fieldSchema) {
 	e.schema[0].RepetitionType = thrift.New(format.Required)
 }
 
-// addToSchema appends a field and its descendants to e.schema and e.leafColumns, depth first, and fills in their
-// derived fields. lv holds the field's definition and repetition levels. A list gets Parquet's standard three-level
-// structure.
-func (e *fileEncoding) addToSchema(s *fieldSchema, path []string, lv levels) {
-	element := s.schemaElement()
+// addToSchema appends a field and its descendants to e.schema and e.leafColumns, depth first. In each fieldSchema, it
+// also sets what follows from the field's place in the schema, such as the range of its leaf columns. lv holds the
+// field's definition and repetition levels. A list gets Parquet's standard three-level structure.
+func (e *fileEncoding) addToSchema(field *fieldSchema, path []string, lv levels) {
+	element := field.schemaElement()
 	element.Name = path[len(path)-1]
-	s.jsonKey = string(appendString(nil, []byte(s.Name))) + ":"
-	s.id = len(e.schema)
-	s.levels = lv
-	s.firstColumn = len(e.leafColumns)
+	field.jsonKey = string(appendString(nil, []byte(field.Name))) + ":"
+	field.id = len(e.schema)
+	field.levels = lv
+	field.firstColumn = len(e.leafColumns)
 	e.schema = append(e.schema, element)
-	switch s.Kind {
+	switch field.Kind {
 	case kindStruct:
-		s.indexByName = make(map[string]int)
-		for i, f := range s.Fields {
-			s.indexByName[f.Name] = i
-			f.displayPath = s.displayPath + fieldpath.JQSelector(f.Name)
+		field.indexByName = make(map[string]int)
+		for i, f := range field.Fields {
+			field.indexByName[f.Name] = i
+			f.displayPath = field.displayPath + fieldpath.JQSelector(f.Name)
 			e.addToSchema(f, append(path, f.Name), levels{lv.def + 1, lv.rep})
 		}
 	case kindList:
 		e.schema = append(e.schema, format.SchemaElement{Name: "list", RepetitionType: thrift.New(format.Repeated), NumChildren: thrift.New[int32](1)})
-		s.Fields[0].displayPath = s.displayPath + "[]"
-		e.addToSchema(s.Fields[0], append(path, "list", "element"), levels{lv.def + 2, lv.rep + 1})
+		field.Fields[0].displayPath = field.displayPath + "[]"
+		e.addToSchema(field.Fields[0], append(path, "list", "element"), levels{lv.def + 2, lv.rep + 1})
 	default:
 		e.leafColumns = append(e.leafColumns, leafColumn{lv, element.Type.V, slices.Clone(path[1:])})
 	}
-	s.endColumn = len(e.leafColumns)
+	field.endColumn = len(e.leafColumns)
 }
 
 // schemaElement returns the field's entry in a Parquet schema. Its Type is set only if the field is a valid primitive.
-func (s *fieldSchema) schemaElement() format.SchemaElement {
+func (field *fieldSchema) schemaElement() format.SchemaElement {
 	e := format.SchemaElement{RepetitionType: thrift.New(format.Optional)}
 	annotate := func(logical format.LogicalTypeValue, legacy deprecated.ConvertedType) {
 		e.LogicalType.Value = logical
 		e.ConvertedType = thrift.New(legacy)
 	}
-	switch s.Kind {
+	switch field.Kind {
 	case kindStruct:
-		e.NumChildren = thrift.New(int32(len(s.Fields)))
+		e.NumChildren = thrift.New(int32(len(field.Fields)))
 	case kindList:
 		e.NumChildren = thrift.New[int32](1)
 		annotate(new(format.ListType), deprecated.List)
@@ -149,16 +152,16 @@ func (s *fieldSchema) schemaElement() format.SchemaElement {
 	case kindTimestamp, kindTimestampTZ:
 		e.Type = thrift.New(format.Int64)
 		micros := format.TimeUnit{Value: new(format.MicroSeconds)}
-		annotate(&format.TimestampType{IsAdjustedToUTC: s.Kind == kindTimestampTZ, Unit: micros}, deprecated.TimestampMicros)
+		annotate(&format.TimestampType{IsAdjustedToUTC: field.Kind == kindTimestampTZ, Unit: micros}, deprecated.TimestampMicros)
 	case kindDecimal:
-		if s.Precision > int64Precision {
+		if field.Precision > int64Precision {
 			e.Type = thrift.New(format.FixedLenByteArray)
 			e.TypeLength = thrift.New[int32](16)
-		} else if s.Precision > 0 {
+		} else if field.Precision > 0 {
 			e.Type = thrift.New(format.Int64)
 		}
-		e.Precision = thrift.New(int32(s.Precision))
-		e.Scale = thrift.New(int32(s.Scale))
+		e.Precision = thrift.New(int32(field.Precision))
+		e.Scale = thrift.New(int32(field.Scale))
 		annotate(&format.DecimalType{Precision: e.Precision.V, Scale: e.Scale.V}, deprecated.Decimal)
 	}
 	return e

@@ -20,7 +20,8 @@ import (
 // convertedRowGroupBytes is the size of the row groups in a converted file, before compression.
 const convertedRowGroupBytes = 16 << 20
 
-// HasColumn reports whether the sink writes a top-level column of that name. It implements connector.SeriesEncoding.
+// HasColumn reports whether the sink writes a top-level column of that name. e.root is the schema of the sink's rows, and
+// nil while that is unknown. HasColumn implements connector.SeriesEncoding.
 func (e *fileEncoding) HasColumn(column string) bool {
 	return e.root != nil && slices.ContainsFunc(e.root.Fields, func(f *fieldSchema) bool { return f.Name == column })
 }
@@ -105,7 +106,9 @@ func schemaFromLeaf(e *format.SchemaElement) (s fieldSchema) {
 
 // findMissingField returns the name of a field that old has and s lacks, at any depth, or "" if there is none.
 func (s *fieldSchema) findMissingField(old *fieldSchema) string {
-	if s.Kind != old.Kind { // Either s stores the entire value, or the conversion fails later.
+	// If the types differ, the fields need not be compared: either s stores the entire old value, for example as JSON, or
+	// the conversion of the value fails later.
+	if s.Kind != old.Kind {
 		return ""
 	}
 	for _, f := range old.Fields {
@@ -121,11 +124,12 @@ func (s *fieldSchema) findMissingField(old *fieldSchema) string {
 	return ""
 }
 
-// convertFile rewrites a file that has other columns with the declared ones, by way of JSON lines. It yields the result
-// as a sequence of files with one row group each. It fails rather than lose a value.
-func (e *fileEncoding) convertFile(file *io.SectionReader, schema []format.SchemaElement) iter.Seq2[*io.SectionReader, error] {
+// convertFile rewrites an existing file, whose columns are oldSchema, so that it has the sink's declared columns. It
+// decodes the rows to JSON lines and encodes them again. It yields the result as a sequence of files with one row group
+// each. It fails rather than lose a value.
+func (e *fileEncoding) convertFile(file *io.SectionReader, oldSchema []format.SchemaElement) iter.Seq2[*io.SectionReader, error] {
 	return func(yield func(*io.SectionReader, error) bool) {
-		old, err := schemaFromFile(schema)
+		old, err := schemaFromFile(oldSchema)
 		if err == nil && e.root.findMissingField(old) != "" {
 			err = text.BadDataErrorf("the Parquet file has the column %.60q: add that to columns, or move the file away", e.root.findMissingField(old))
 		}
@@ -135,9 +139,9 @@ func (e *fileEncoding) convertFile(file *io.SectionReader, schema []format.Schem
 		}
 		lines := bufio.NewReader(NewReader(Input{File: file, Name: "the file", Size: file.Size()}))
 		for more := true; more; {
-			var part []byte
-			part, more, err = e.convertNextRowGroup(lines)
-			if !yield(io.NewSectionReader(bytes.NewReader(part), 0, int64(len(part))), err) || err != nil {
+			var converted []byte
+			converted, more, err = e.convertNextRowGroup(lines)
+			if !yield(io.NewSectionReader(bytes.NewReader(converted), 0, int64(len(converted))), err) || err != nil {
 				return
 			}
 		}

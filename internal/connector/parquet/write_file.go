@@ -8,8 +8,8 @@ import (
 	"weir/internal/connector"
 )
 
-// createdBy identifies the files that weir wrote, which are the only ones that it adds rows to (see Join). The version
-// is that of the file layout. It must be present, because readers ignore the statistics of a file without one.
+// createdBy marks the files that weir wrote. weir adds rows to an existing file only if it has this mark. The version is
+// that of the file layout. It must be present, because readers ignore the statistics of a file without one.
 const createdBy = "weir version 1.0.0"
 
 // Finish encodes the buffered rows as a complete Parquet file with one row group.

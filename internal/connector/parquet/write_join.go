@@ -23,11 +23,13 @@ const (
 	obsoleteFooterDivisor = 32
 )
 
-// Join writes one Parquet file that has the rows of all files. A Parquet file ends with its metadata, so a sink cannot
-// simply append to it. To add rows, the sink either joins the old file with the new ones, or uses AppendableSuffix.
+// Join concatenates files into one Parquet file, which it writes to w. A Parquet file ends with its metadata, so a sink
+// cannot simply append to it. To add rows, the sink either joins the old file with the new ones, or uses
+// AppendableSuffix.
 //
-// Join copies the row groups without decoding them. It rejects files from other writers, because it would not preserve
-// all of their metadata. If the user declared the columns, it converts any file that has different ones.
+// Join copies the row groups without decoding them. It rejects files that weir did not write, because it would not
+// preserve all of their metadata. If the user declared the columns, Join rewrites (converts) the rows of any file with
+// different columns, so that they have the declared ones.
 func (e *fileEncoding) Join(w io.Writer, files []*io.SectionReader) error {
 	if _, err := io.WriteString(w, magic); err != nil {
 		return err
@@ -99,7 +101,7 @@ func rowGroupBytes(g format.RowGroup) (size int64) {
 var errForeignFile = text.BadDataErrorf("weir adds rows only to a complete Parquet file of its own: move it away, or put {n} in the name")
 
 // readOwnFooter reads the footer of a file that weir wrote, and returns errForeignFile for any other file. It also
-// checks that the column chunks of each row group are contiguous, as Finish writes them.
+// checks that the column chunks of each row group are contiguous, as they are in all files that weir writes.
 func readOwnFooter(f *io.SectionReader) (*format.FileMetaData, error) {
 	meta, footerOffset, err := readFooter[format.FileMetaData](f, f.Size())
 	if _, isIOErr := errors.AsType[*fs.PathError](err); isIOErr {
@@ -125,8 +127,8 @@ func readOwnFooter(f *io.SectionReader) (*format.FileMetaData, error) {
 	return meta, nil
 }
 
-// copyRowGroups writes the row groups of files to w, followed by a footer. The output continues a file that already has
-// offset bytes and the metadata merged, which copyRowGroups updates.
+// copyRowGroups writes the row groups of files to w, followed by a footer. offset is the number of bytes that the
+// output file already has, and merged is its metadata so far, to which the copied row groups are added.
 func copyRowGroups(w io.Writer, offset int64, merged *format.FileMetaData, files iter.Seq2[*io.SectionReader, error]) error {
 	for f, err := range files {
 		if err != nil {

@@ -16,8 +16,12 @@ import (
 	"weir/internal/connector"
 )
 
-// minEarlyPageBytes is how many bytes of values a column needs before EncodePending turns them into a page. Smaller
-// pages compress worse.
+// A rowBuffer collects the rows of a Parquet file, column by column. Each entry of a column is a value or a null. It
+// has a definition level (defs) and a repetition level (reps), with which Parquet encodes nulls and list nesting.
+// Entries are pending until they are compressed into a page. The rowBuffer's Finish method writes the file.
+//
+// minEarlyPageBytes is how many bytes of values a column needs before EncodePending turns them into a page, ahead of
+// Finish. Smaller pages compress worse.
 const minEarlyPageBytes = 32 << 10
 
 // zstdEncoder is shared by all sinks, and compresses one page per core at a time. Thanks to that and its small
@@ -47,8 +51,9 @@ func (b *rowBuffer) EncodePending() {
 	}
 }
 
-// MoveFrom implements connector.ChunkedRowBuffer. It appends the rows of chunk to b, and empties chunk. If a column of chunk
-// has pages, b first turns its own pending entries into a page, which keeps the rows in order.
+// MoveFrom implements connector.ChunkedRowBuffer. chunk is another rowBuffer, which was filled in parallel. MoveFrom
+// appends its rows to b, and empties it. If a column of chunk has pages, b first turns its own pending entries into a
+// page, which keeps the rows in order.
 func (b *rowBuffer) MoveFrom(chunk connector.ChunkedRowBuffer) {
 	other := chunk.(*rowBuffer)
 	b.initColumns()
@@ -59,11 +64,11 @@ func (b *rowBuffer) MoveFrom(chunk connector.ChunkedRowBuffer) {
 			dst.pages = append(dst.pages, src.pages...)
 			src.pages = nil
 		}
-		// Each entry has a definition level and a repetition level, which encode nulls and list nesting.
 		dst.defs = append(dst.defs, src.defs...)
 		dst.reps = append(dst.reps, src.reps...)
 		dst.data = append(dst.data, src.data...)
-		dst.committedEntries = len(dst.defs) // Everything belongs to complete rows, so a later failed row must not roll it back.
+		// A row that fails halfway is rolled back to the committed sizes. All entries so far belong to complete rows.
+		dst.committedEntries = len(dst.defs)
 		dst.committedBytes = len(dst.data)
 		src.resetPending()
 	}
@@ -83,20 +88,21 @@ type pageWriter struct {
 	uncompressed, compressed []byte
 }
 
-// flushPage encodes the pending entries of a column, if it has any, as a new page.
-func (w *pageWriter) flushPage(l leafColumn, c *columnBuffer) {
+// flushPage encodes the pending entries of a column, if it has any, as a new page. leaf gives the column's type, and its
+// maximum definition and repetition levels (def and rep).
+func (w *pageWriter) flushPage(leaf leafColumn, c *columnBuffer) {
 	if len(c.defs) == 0 {
 		return
 	}
 	w.uncompressed = w.uncompressed[:0]
-	levelsErr := cmp.Or(w.appendLevels(c.reps, l.rep), w.appendLevels(c.defs, l.def))
-	if l.typ == format.Boolean {
+	levelsErr := cmp.Or(w.appendLevels(c.reps, leaf.rep), w.appendLevels(c.defs, leaf.def))
+	if leaf.typ == format.Boolean {
 		w.uncompressed = packBits(w.uncompressed, c.data)
 	} else {
 		w.uncompressed = append(w.uncompressed, c.data...)
 	}
 	w.compressed = zstdEncoder().EncodeAll(w.uncompressed, slices.Grow(w.compressed[:0], 1<<10)) // Without a buffer, zstd allocates the size of its input.
-	stats := pageStatistics(l, c)
+	stats := pageStatistics(leaf, c)
 	header, err := thrift.Marshal(new(thrift.CompactProtocol), &format.PageHeader{
 		Type:                 format.DataPage,
 		UncompressedPageSize: int32(len(w.uncompressed)),
@@ -138,10 +144,10 @@ func packBits(dst, booleans []byte) []byte {
 
 // pageStatistics counts the nulls among a column's pending entries. For integers and times it also finds the minimum
 // and the maximum, which let queries skip row groups.
-func pageStatistics(l leafColumn, c *columnBuffer) format.Statistics {
-	present := bytes.Count(c.defs, []byte{l.def}) // Only entries at the maximum definition level have a value.
+func pageStatistics(leaf leafColumn, c *columnBuffer) format.Statistics {
+	present := bytes.Count(c.defs, []byte{leaf.def}) // Only entries at the maximum definition level have a value.
 	s := format.Statistics{NullCount: int64(len(c.defs) - present)}
-	if present == 0 || l.typ != format.Int32 && l.typ != format.Int64 {
+	if present == 0 || leaf.typ != format.Int32 && leaf.typ != format.Int64 {
 		return s
 	}
 	for v := range slices.Chunk(c.data, len(c.data)/present) {

@@ -19,18 +19,18 @@ var errNotRow = errors.New("the line is no JSON object with fields, which a row 
 // Parquet stores nested data as flat leaf columns. Each entry of a column has a definition level (def: how much of its
 // path is present) and a repetition level (rep: which list it continues, or 0 at the start of a row).
 type rowBuffer struct {
-	*fileEncoding
-	columns []columnBuffer // indexed like leafColumns
-	numRows int64
-	size    int // uncompressed bytes of all rows
-	writer  pageWriter
+	*fileEncoding                // the schema, and whether the user has declared its columns or they were inferred
+	columns       []columnBuffer // indexed like leafColumns
+	numRows       int64
+	size          int // uncompressed bytes of all rows
+	writer        pageWriter
 
 	unparsed          []byte  // the rest of the line that is being added
 	numObjects        int64   // JSON objects started so far; gives each one an ID
 	lastObjectByField []int64 // by fieldSchema.id: the ID of the last object that had the field
 }
 
-// columnBuffer holds the entries of one leaf column.
+// columnBuffer holds the entries of one leaf column. An entry is pending until it is encoded into a Parquet page.
 type columnBuffer struct {
 	defs, reps []uint8 // levels of the pending entries; reps is empty unless the column is in a list
 	data       []byte  // their values in the PLAIN encoding, but with one byte per boolean

@@ -64,7 +64,7 @@ type fieldSchema struct {
 	Scale     int `json:"scale,omitempty"`     // the digits after its point
 
 	indexByName map[string]int // index into Fields
-	numbers     numberStats    // used during inference
+	numbers     numberStats    // what inference has seen of the field's numbers, such as whether a double preserves them
 
 	// fileEncoding.addToSchema sets the fields below.
 	jsonKey                string // the name as a JSON key, with its colon
@@ -120,7 +120,7 @@ func parseType(text string, depth int) (*fieldSchema, error) {
 	if k, ok := typeAliases[lower]; ok {
 		return &fieldSchema{Kind: k}, nil
 	}
-	// Only the names of primitive kinds map to a physical Parquet type.
+	// Accept the name if it has a physical Parquet type, which only the primitive kinds do.
 	if s := (&fieldSchema{Kind: typeKind(lower)}); s.schemaElement().Type.Valid {
 		return s, nil
 	}

@@ -44,9 +44,9 @@ func (s *TapSettings) configKeys() configkey.Set {
 	}
 }
 
-// TapKind defines the postgres tap, which reads a table or a query. It lacks the trait Rereadable, because there is
-// no way to tell whether rows have changed since they were read. The record IDs of a table's rows are stable as
-// long as the node keeps its data directory.
+// TapKind defines the postgres tap, which reads a table or a query. It does not declare that its input can be read
+// again with the same result (the trait Rereadable), because there is no way to tell whether rows have changed since
+// they were read. The record IDs of a table's rows are stable as long as the node keeps its data directory.
 var TapKind = connector.Tap[*TapSettings]{
 	Name: "postgres",
 	Doc:  "Reads rows of Postgres as JSON objects.",

@@ -41,7 +41,7 @@ var LookupType = configkey.Object[LookupSettings]{
 // Lookup fetches the rows of a table by the values of one column. The lookup step uses it to add columns of a
 // database to its records. A Lookup is not safe for concurrent use.
 type Lookup struct {
-	session session
+	session session // the connection to the server, which is opened on demand
 	column  string
 }
 
@@ -81,6 +81,7 @@ func (l *Lookup) query(ctx context.Context, texts []string, yield func(textIndex
 	if i < 0 {
 		return configErrorf("it has no column %s", l.column)
 	}
+	// The encoder is a slice with one element for each column of the table.
 	expr, typeName, err := l.comparisonExpr(ctx, encoder[i])
 	if err != nil {
 		return err

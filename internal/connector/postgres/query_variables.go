@@ -25,8 +25,9 @@ var (
 // constant that it is in.
 func decodeQuery(d *configkey.Decoder, n configkey.Node, key string) (string, error) {
 	sql, err := d.Text(n, key)
-	// The pipeline file is decoded a second time, with placeholders for its variables, to compute a hash that is equal on
-	// all machines. ShouldValidate is false then, and the hash covers the query as written.
+	// To check that they run the same role, nodes compare a hash of the pipeline file. For that hash the file is decoded a
+	// second time, without the values of its variables, which may differ between machines. ShouldValidate is false then,
+	// and the query is returned as written.
 	if err != nil || !d.ShouldValidate() {
 		return sql, err
 	}

@@ -1,7 +1,7 @@
 package postgres
 
-// This file encodes the rows of a Postgres result as lines of JSON, which the taps and the lookup emit. The output
-// equals that of the server's to_json function, but common types are converted here to take load off the server.
+// This file encodes the rows of a Postgres result as lines of JSON, for the Postgres taps and for the lookup step. The
+// output equals that of the server's to_json function, but common types are converted here to take load off the server.
 
 import (
 	"bytes"

@@ -60,6 +60,8 @@ func NewSink(url string, tableCfg table.Config) (stream.Sink, error) {
 
 // sink is the Postgres implementation of table.Database. The embedded table.Writer turns records into rows and
 // decides which rows are bad, and calls back into the sink to run transactions.
+//
+// In upsert mode, rows are matched by a key that the user chooses, and have no columns for the record ID and line.
 type sink struct {
 	*table.Writer
 	connConfig      *pgx.ConnConfig
@@ -79,8 +81,9 @@ type sink struct {
 // IsOpen implements table.Database.
 func (s *sink) IsOpen() bool { return s.conn != nil }
 
-// Transact implements table.Database. If the server does not respond within store.ResponseTimeout, the sink closes the
-// connection and returns a stream.Retry.
+// Transact implements table.Database: it runs fn in a transaction. With useSavepoints, a rejected insert rolls back only
+// its own rows. If the server does not respond within store.ResponseTimeout, the sink closes the connection and returns
+// a stream.Retry.
 func (s *sink) Transact(ctx context.Context, useSavepoints bool, fn func(table.Transaction) error) error {
 	attemptCtx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -154,13 +157,14 @@ func (s *sink) insertUnderSavepoint(ctx context.Context, tx pgx.Tx, rows []table
 	if pe == nil || len(rows) > 1 {
 		return insertErr
 	}
+	// A duplicate is a row whose record ID and line are already stored, which means that it was redelivered.
 	switch duplicate, err := s.isDuplicate(ctx, pe); {
 	case err != nil:
 		return err
 	case duplicate:
 		return table.ErrDuplicate
 	case pe.Code == codeUniqueViolation && ClassifyError(pe) == store.BadRecord:
-		// The row violates another unique key than the one of record ID and line, so it is a bad record and no redelivery.
+		// The row violates some other unique key, so it is a bad record.
 		return stream.Poison(errors.New(insertErr.Error()))
 	}
 	return insertErr
@@ -276,8 +280,8 @@ func (s *sink) prepareDedupTable(ctx context.Context) error {
 	return nil
 }
 
-// classifyError converts err to one of the kinds that table.Database may return. It closes the connection unless
-// the error may have been caused by a row.
+// classifyError marks err as a bad record, a transient failure to retry, a permanent configuration error, or an error
+// whose cause is unknown. It closes the connection unless the error may have been caused by a row.
 func (s *sink) classifyError(err error) error {
 	if stream.IsPoison(err) {
 		return err

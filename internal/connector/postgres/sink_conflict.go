@@ -71,7 +71,7 @@ func (s *sink) conflictClause(ctx context.Context, schema table.Schema, explainS
 		}
 		return schema.OnConflictSQL(), nil
 	}
-	id, line := schema.IDColumns()
+	id, line := schema.IDColumns() // the names of the columns for the record ID and the line number
 	key := []string{id, line}
 	keyIndex := slices.IndexFunc(indexes, func(idx uniqueIndex) bool { return idx.hasColumns(key) })
 	if keyIndex < 0 && isBaseTable {

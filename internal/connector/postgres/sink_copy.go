@@ -25,8 +25,8 @@ const MinCopyRows = 128
 // If the server rejects it for any reason, nothing is written and copied is false. The caller then falls back to an
 // INSERT, which skips the rows that already exist, or reports what is wrong.
 func (s *sink) copyRows(ctx context.Context, tx pgx.Tx, rows []table.Row) (copied bool, err error) {
-	// COPY would also fill a table that has lost the sink's unique key, or whose column types have changed. Planning the
-	// INSERT with EXPLAIN fails in those cases.
+	// The sink's INSERT fails if the table has lost the unique key that detects duplicates, or if its column types have
+	// changed. COPY would not notice either, so first check the table by running EXPLAIN on the INSERT.
 	if _, err := tx.Exec(ctx, s.stmts.explain+"; SAVEPOINT weir_copy"); err != nil {
 		return false, err
 	}
@@ -97,7 +97,8 @@ func (c *copyReader) stop() error {
 	return c.encodeErr
 }
 
-// appendCopyRow appends a row in the text format of COPY (PostgreSQL manual, "COPY", "Text Format").
+// appendCopyRow appends a row in the text format of COPY (PostgreSQL manual, "COPY", "Text Format"). The first two
+// columns identify the row: the ID of its record, and the index of its line in that record. The values follow.
 func appendCopyRow(b []byte, r *table.Row, values []table.Value, types []columnType) []byte {
 	b = hex.AppendEncode(append(b, `\\x`...), r.ID)
 	b = strconv.AppendInt(append(b, '\t'), int64(r.Line), 10)

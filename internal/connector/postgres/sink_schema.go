@@ -39,6 +39,8 @@ func (s *sink) buildStatements(ctx context.Context) (stmts sinkStatements, err e
 		arrayParams = append(arrayParams, fmt.Sprintf("$%d::%s[]", len(arrayParams)+1, elemType))
 		nullArrays = append(nullArrays, "NULL::"+elemType+"[]")
 	}
+	// Unless the sink upserts by the user's key columns, each row starts with a key of two columns: the record's ID and
+	// the number of the line within that record. KeySQL lists them.
 	if !s.IsUpsert() {
 		selectExprs = []string{s.KeySQL()}
 		stmts.copy = `COPY ` + s.quotedTable + ` (` + schema.ColumnListSQL() + `) FROM STDIN (ENCODING 'UTF8')`
@@ -57,7 +59,8 @@ func (s *sink) buildStatements(ctx context.Context) (stmts sinkStatements, err e
 		selectExprs = append(selectExprs, value+" AS "+c.Quoted())
 		stmts.columnTypes = append(stmts.columnTypes, typ)
 		addArrayParam("bytea")
-		// Tell the value extractor whether the column stores JSON, accepts any bytes, and is NOT NULL.
+		// Tell the code that extracts the column's value from each line whether the column stores JSON, accepts any bytes,
+		// and is NOT NULL. c.Header is set if the value comes from a record header instead.
 		s.SetColumnType(i, typ.isJSON() && c.Header == "", typ.name == "bytea", typ.notNull)
 		if !typ.supportsCopy {
 			stmts.copy = ""

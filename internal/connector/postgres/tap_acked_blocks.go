@@ -5,10 +5,12 @@ import (
 	"sync"
 )
 
-// ackedBlocks tracks the blocks (records of several rows) that were acked with exactly the contents that the table
-// tap's journal has. The journal is a copy on disk of the rows that were sent, which the next reader replays. That
-// reader may update rows to their current values, but it must leave these blocks alone. A record's ID includes a hash
-// of its body, so one changed row would give the block a new ID, and sinks would store all of its rows a second time.
+// ackedBlocks tracks which blocks of a Postgres table tap must not change when they are sent again.
+//
+// The tap sends rows in blocks, and keeps a copy of each block on disk, in its journal. After a restart, the next reader
+// sends the journal's blocks again, and may first update their rows to the table's current values. It must not do so for
+// a block that was acked with exactly the contents that the journal has. A record's ID includes a hash of its body, so
+// one changed row would give the block a new ID, and sinks would store all of its rows a second time.
 //
 // ackedBlocks is safe for concurrent use.
 type ackedBlocks struct {

@@ -23,8 +23,9 @@ type tableInfo struct {
 	// isBaseTable is false for views and similar relations, whose rows have no xmin system column.
 	isBaseTable bool
 	keyIsUnique bool // no two rows have the same sortKey
-	// mayGetLateTies is true if a late tie is possible: a new row that has the same first key column as the last row
-	// read, and yet does not sort after it. The tap recognizes such a row by its xmin.
+	// mayGetLateTies is true if a late tie is possible. A late tie is a row that is inserted after the tap has read
+	// another row with the same value in the first key column, and that does not sort after the tap's position. Paging
+	// by key would miss it, so the tap finds it by its xmin, the ID of the inserting transaction.
 	mayGetLateTies   bool
 	indexedPrefixLen int   // length of the longest prefix of sortKey that an index covers
 	identityHash     int64 // hash of the table's OID and the sort key's collations; never 0
@@ -216,7 +217,7 @@ func (info *tableInfo) keyHash() uint32 {
 	return crc32.ChecksumIEEE(fmt.Append(nil, joinColumnNames(info.sortKey, quoteIdent), info.mayGetLateTies))
 }
 
-// boundColumns returns the columns that define the upper bound of one scan of the table. If late ties are possible,
+// boundColumns returns the columns whose values mark where one scan of the table stops. If late ties are possible,
 // that is only the first key column.
 func (info *tableInfo) boundColumns() []tableColumn {
 	if info.mayGetLateTies {

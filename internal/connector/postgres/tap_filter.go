@@ -12,12 +12,15 @@ import (
 // rowFilter builds the FROM and WHERE clauses of a SELECT on the tap's table, which has the alias r. Values that came
 // from the table are always passed as parameters.
 //
-// The tap reads the table in the order of a sort key, in scans called rounds. Each round ends at a roundBound: the
-// greatest key when the round started, and the xmax of that snapshot. A tablePosition holds the bounds of the previous
-// round (lower) and of the current one (upper), and the last key read.
+// The tap polls the table, and reads new rows in the order of a sort key. One such scan is a round. Its end is fixed
+// when it starts, as a roundBound: the greatest key in the table, and the snapshot's xmax, the first transaction ID that
+// the snapshot does not see. A tablePosition holds the bound of the previous round (lower), that of the current round
+// (upper), and the last key read.
 //
-// A late tie is a new row whose first key column equals that of a bound. If the table may get those, a bound has only
-// that column, and the xmin of a row decides on which side of the bound it falls.
+// In some tables, a row can be inserted later with the same first key column as a bound, for example with the same
+// timestamp. Such a row is a late tie, and its key alone does not show that it is new. If mayGetLateTies is set, a bound
+// therefore has only the first column. A row that equals it counts as after the bound if the transaction that wrote the
+// row (its xmin) is not below the bound's xmax.
 type rowFilter struct {
 	*tableInfo
 	snapshotXmax int64 // first transaction ID that the current snapshot does not see as finished
@@ -109,8 +112,8 @@ func (f *rowFilter) upToBound(b roundBound) *rowFilter {
 	return f
 }
 
-// beforePosition selects the rows that a reader resuming at pos would never see, even if they were new. pos must not
-// be at the start of the table.
+// beforePosition selects the rows whose keys sort too early for a reader that resumes at pos. That reader would miss
+// them even if they were inserted later. pos must not be at the start of the table.
 func (f *rowFilter) beforePosition(pos tablePosition) *rowFilter {
 	last := cmp.Or(pos.lastKey, pos.lower.key)
 	if f.mayGetLateTies {

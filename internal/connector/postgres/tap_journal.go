@@ -18,10 +18,11 @@ import (
 	"weir/internal/base/atomicfile"
 )
 
-// pageJournal is the write-ahead log of a table tap. Sinks recognize a duplicate by its record number and the hash
-// of its body, so a restarted reader must produce the same records under the same numbers, even though the table
-// may have changed. The reader therefore syncs each page (the rows of one SELECT) to the journal before it emits
-// any of them, and the next reader replays those pages.
+// pageJournal is the write-ahead log of a tap that reads a table. Sinks recognize a duplicate by its record number and
+// the hash of its body, so a restarted reader must produce the same records under the same numbers, even though the
+// table may have changed. The reader therefore syncs each page (the rows of one SELECT) to the journal before it emits
+// any of them, and the next reader replays those pages. A round is a series of pages that scans the table up to a fixed
+// value of the cursor columns, by which the tap orders the rows.
 //
 // A journal belongs to one generation, that is, one numbering of the tap's records. It has a file for each page
 // whose records may have been sent and are not all acked yet.
@@ -32,12 +33,14 @@ type pageJournal struct {
 	id         int64
 	pathPrefix string  // common prefix of the paths of the journal's files
 	pageStarts []int64 // number of the first record of each page, in ascending order
-	// staleBelow marks the pages that start below this record number as stale. A reader that was closed left them
-	// behind, perhaps because of a bad row that the user has corrected since. A replay therefore reads their rows from
-	// the table again.
+	// staleBelow marks the pages that start below this record number as stale. They were left by a reader that was closed
+	// rather than crashed, perhaps because of a bad row that the user has corrected since. A replay therefore reads their
+	// rows from the table again.
 	staleBelow int64
 
-	ackedBlocks ackedBlocks // blocks that a replay must emit unchanged, even from a stale page
+	// ackedBlocks lists the blocks that were acked. A replay must emit them unchanged even from a stale page, because one
+	// changed row would give a block a new ID, and sinks would store all its rows again.
+	ackedBlocks ackedBlocks
 }
 
 // pageHeader starts the file of a page. It is followed by the encoded tablePosition before the page, and then by
@@ -48,7 +51,7 @@ type pageHeader struct {
 	Before, RecordMax int64
 	Rows              int64  // number of rows in the page
 	MarkBytes         uint16 // length of the encoded position, in bytes
-	Last              bool   // the page is the last of its round (one scan up to a fixed cursor value)
+	Last              bool   // the page is the last of its round
 }
 
 // staleFileSuffix names the file that markStale writes.
@@ -105,8 +108,8 @@ func (j *pageJournal) pagePath(first int64) string {
 	return j.pathPrefix + strconv.FormatInt(first, 10)
 }
 
-// writePage durably stores the page that framer holds. It must be called before any record is taken from the page.
-// pos is the position before the page's first row.
+// writePage durably stores the page held by framer, which groups rows into records. It must be called before any record
+// is taken from the page. pos is the position before the page's first row.
 func (j *pageJournal) writePage(pos tablePosition, framer *recordFramer, lastInRound bool) error {
 	if j.id == 0 {
 		return nil

@@ -13,8 +13,8 @@ import (
 // query planner.
 const maxExactCount = 10_000
 
-// lagMeter measures the lag of a table tap: the number of rows that come after a position. It has its own
-// connection, which stays open between measurements only while the tap has an open reader.
+// lagMeter measures the lag of a tap that reads a Postgres table: the number of rows that come after a position. It has
+// its own connection, which stays open between measurements only while the tap has an open reader.
 type lagMeter struct {
 	// mu guards the fields below. It is held during a query, for as long as the caller's deadline allows.
 	mu         sync.Mutex
@@ -51,12 +51,15 @@ func (m *lagMeter) measure(ctx context.Context, pos tablePosition) (stream.Lag, 
 	return lag, nil
 }
 
-// countRowsAfter returns how many rows come after pos. The tap reads in rounds, which are scans from the bound
-// pos.lower up to the bound pos.upper. If pos is in the middle of a round, the result is the rest of that round plus
-// all rows beyond it.
+// countRowsAfter returns how many rows come after pos.
+//
+// The tap reads a table in key order, in successive scans that are called rounds. A round starts after pos.lower, where
+// the previous round ended. It ends at pos.upper, the greatest key that the table had when the round started. If pos is
+// in the middle of a round, the result is the rest of that round plus all rows beyond it.
 func (ts *tableSession) countRowsAfter(ctx context.Context, pos tablePosition) (int64, error) {
 	if pos.upper.key == "" { // between two rounds
-		return ts.countRows(ctx, ts.newFilter().afterBound(pos.lower, "")) // "": no row after the bound has been read
+		// The empty key means that no row after pos.lower has been read yet.
+		return ts.countRows(ctx, ts.newFilter().afterBound(pos.lower, ""))
 	}
 	leftInRound, err := ts.countRows(ctx, ts.newFilter().restOfRound(pos))
 	if err != nil {
@@ -69,7 +72,8 @@ func (ts *tableSession) countRowsAfter(ctx context.Context, pos tablePosition) (
 // countRows returns the number of rows that match filter. From maxExactCount on, the result is an estimate.
 func (ts *tableSession) countRows(ctx context.Context, filter *rowFilter) (int64, error) {
 	order := ""
-	if ts.info.indexedPrefixLen > 0 { // the ORDER BY makes the server use the index
+	// If an index covers the first column of the sort key, an ORDER BY makes the server use it.
+	if ts.info.indexedPrefixLen > 0 {
 		order = " ORDER BY " + joinColumnNames(ts.info.sortKey[:1], qualifiedName)
 	}
 	row, err := ts.queryRow(ctx, fmt.Sprintf("SELECT count(*) FROM (SELECT%s%s LIMIT %d) c", filter.fromClause(), order, maxExactCount), filter.args...)

@@ -25,8 +25,9 @@ func (k rowKey) values() []string {
 // roundBound is the upper limit of a round. The tap reads a table in rounds, and each round covers the rows up to
 // the greatest key that the table had when the round started. The zero value sorts before all rows.
 type roundBound struct {
-	// key is that greatest key. It has only the first column if new rows may share that column's value with the bound.
-	// Their xmin, compared with xmax, then decides whether they belong to the round.
+	// key is that greatest key. If rows that are inserted later may have the same value in the first key column, key holds
+	// only that column. For a row with that value, the ID of the transaction that wrote it (its xmin) is then compared with
+	// xmax to decide whether the row belongs to the round.
 	key rowKey
 	// xmax is the xmax of the snapshot that saw the key: no transaction with this ID or a higher one had finished.
 	xmax int64
@@ -42,7 +43,7 @@ type tablePosition struct {
 
 	// Release 0.3.0 ignores the following fields, and they are zero in the positions that it wrote.
 	identityHash int64 // hash of the table's OID and the sort key's collations
-	journalID    int64 // ID of the on-disk journal that holds the next records, or 0 if there is none
+	journalID    int64 // ID of the on-disk journal from which the next records are resent after a crash; 0 if there is none
 	nextRecord   int64 // number of the next record; the numbering restarts with each journal
 }
 

@@ -32,8 +32,8 @@ type queryPosition struct {
 	Taken   int64 // number of rows that were emitted before the position
 }
 
-// resultFingerprint identifies a result by its size and a CRC-32 of its rows, Sum. With blocks, Sum also covers the
-// size settings, since those determine how rows are grouped into records.
+// resultFingerprint identifies a result by its size and a CRC-32 of its rows, Sum. If the tap emits blocks of lines, Sum
+// also covers the settings for their size, since those determine how rows are grouped into records.
 type resultFingerprint struct {
 	Rows, Bytes int64
 	Sum         uint32
@@ -67,8 +67,9 @@ func (t *queryTap) Open(_ context.Context, _ string, resumeAt stream.Position) (
 	return r, nil
 }
 
-// Again reopens the result at its first row, so that weir can check whether the input has changed (stream.Comparer).
-// The reader fails unless the result has the fingerprint in firstPos, the position after the first record.
+// Again implements stream.Comparer. It reopens the result at its first row, so that weir can check whether the input has
+// changed since an earlier read. firstPos is the position after the first record of that read. The new reader fails
+// unless the result has the fingerprint in firstPos.
 func (t *queryTap) Again(ctx context.Context, partition string, firstPos stream.Position) (stream.Reader, error) {
 	opened, err := t.Open(ctx, partition, firstPos)
 	if r, ok := opened.(*queryReader); ok {
@@ -91,11 +92,11 @@ func (t *queryTap) Lag(_ context.Context, _ string, acked stream.Position) (stre
 
 // queryReader is the stream.Reader of a queryTap.
 type queryReader struct {
-	recordFramer
-	tap     *queryTap
-	pos     queryPosition // zero if there was no earlier reader and the query has not run yet
-	fetched bool          // the query does not need to run any more
-	posBuf  []byte        // reused for the position that Next returns
+	recordFramer // buffers the rows, and groups them into records; rowsFramed counts the rows grouped so far
+	tap          *queryTap
+	pos          queryPosition // zero if there was no earlier reader and the query has not run yet
+	fetched      bool          // the query does not need to run any more
+	posBuf       []byte        // reused for the position that Next returns
 }
 
 // Next implements stream.Reader.

@@ -1,8 +1,11 @@
 package postgres
 
-// This file lets a table reader continue where an earlier reader stopped. The earlier reader wrote each page (the
-// rows of one SELECT) to a journal on disk. Replaying those pages yields the same records under the same numbers,
-// so sinks can drop the ones that they already have.
+// This file lets a table reader continue where an earlier reader stopped. A reader works in rounds: each round scans
+// the table in the order of its cursor column, such as updated_at, up to a fixed value. A round is fetched in pages,
+// each the rows of one SELECT, and a row's key is its position in that order.
+//
+// The earlier reader wrote each page to a journal on disk. Replaying those pages yields the same records under the same
+// numbers, so sinks can drop the ones that they already have.
 
 import (
 	"bytes"
@@ -13,8 +16,8 @@ import (
 	"weir/stream"
 )
 
-// replayNextPage loads the next page of the journal into the reader's row buffer. A stale page, which was left by a
-// reader that was closed and did not crash, is also refreshed from the table.
+// replayNextPage loads the next page of the journal into the reader's row buffer. If the earlier reader was closed and
+// did not crash, its pages count as stale, and their rows are also read from the table again (refreshPage).
 func (r *tableReader) replayNextPage(ctx context.Context) error {
 	firstRecord := r.pagesToReplay[0]
 	pos, lastInRound, err := r.journal.readPage(firstRecord, &r.recordFramer)
@@ -27,7 +30,7 @@ func (r *tableReader) replayNextPage(ctx context.Context) error {
 	}
 	r.pagesToReplay = r.pagesToReplay[1:]
 	r.pos = pos
-	r.isLastPage = lastInRound // a round is one scan of the table up to a fixed cursor value
+	r.isLastPage = lastInRound
 	r.recordFramer.lastKey = append(r.recordFramer.lastKey[:0], pos.lastKey...)
 	if r.isEmpty() || firstRecord >= r.journal.staleBelow {
 		return nil
@@ -45,13 +48,15 @@ func (r *tableReader) refreshPage(ctx context.Context) error {
 		return err
 	}
 	current := &currentRows{lineByKey: make(map[string]string), lineCounts: make(map[string]int)}
+	// The reader calls rewriteRow for each row of the page, and emits the result in its place.
 	r.rewriteRow = func(key, line []byte) ([]byte, error) {
 		revised, err := current.currentLine(key, line)
 		switch {
 		case r.journal.ackedBlocks.contains(r.pos.nextRecord):
 			return line, nil
 		case !bytes.Equal(revised, line):
-			r.journal.ackedBlocks.addIfAbsent(r.pos.nextRecord, false) // false: the block differs from the journal
+			// With false, this marks the block as differing from the journal, so that its later ack does not add it to ackedBlocks.
+			r.journal.ackedBlocks.addIfAbsent(r.pos.nextRecord, false)
 		}
 		return revised, err
 	}

@@ -1,7 +1,11 @@
 package postgres
 
-// When the data files of a table change, the tap must find out whether its position is still valid. TRUNCATE and
-// VACUUM FULL both create new files, but only VACUUM FULL preserves the rows, including their xmin.
+// The tap reads a table in the order of its cursor columns, and its position marks the last row that it has read. When
+// the data files of the table change, the tap must find out whether that position is still valid. TRUNCATE and VACUUM
+// FULL both create new files, but only VACUUM FULL preserves the rows, including their xmin, the ID of the transaction
+// that wrote them.
+//
+// In this file, "partition" means a partition of a Postgres table.
 
 import (
 	"context"

@@ -1,13 +1,17 @@
 package postgres
 
-// The table tap reads rows in the order of a cursor, such as a serial ID or a timestamp. Transactions do not commit
-// in that order, so a row may appear after the tap has passed its value. To miss no row, the tap reads in rounds:
+// The table tap reads rows in the order of a cursor column, such as a serial ID or a timestamp. A row's key is its
+// values in the columns that the tap sorts by. Transactions do not commit in cursor order, so a row may appear after
+// the tap has passed its value. To miss no row, the tap reads in rounds:
 //
 //  1. Take the greatest cursor value in the table as the bound of the round.
 //  2. Wait until the transactions that are open at that moment have finished.
 //  3. Read the rows up to the bound in pages, with one SELECT for each page.
 //
 // A row that appears after step 2 comes from a later transaction, so its cursor value is not below the bound.
+//
+// The reader's position holds the bounds of the previous round (lower) and the current one (upper), and the key of the
+// last row that was read in this round.
 
 import (
 	"bytes"
@@ -91,8 +95,8 @@ func (r *tableReader) startRound(ctx context.Context) error {
 	}
 }
 
-// checkTableAndWarn starts each transaction in which the reader looks for rows. It rewinds the position if the table
-// was replaced, and logs the warnings about the table once for each reader.
+// checkTableAndWarn is called first in each transaction in which the reader looks for rows. It rewinds the position if
+// the table was replaced, and logs the warnings about the table once for each reader.
 func (r *tableReader) checkTableAndWarn(ctx context.Context) error {
 	restartReason, err := r.checkTable(ctx, &r.pos)
 	if err != nil {
@@ -117,9 +121,10 @@ type openTransaction struct{ id, description string }
 func (t openTransaction) sameAs(other openTransaction) bool { return t.id == other.id }
 
 // listOpenTransactions returns all open transactions in the database, since there is no way to tell which of them
-// holds a cursor value up to the bound. The snapshot lists the transactions from its xmin on that have written. The
-// others appear only in pg_locks, and they may have called now() or nextval all the same. Every user may read
-// pg_locks and the columns of pg_stat_activity that are used here.
+// holds a cursor value up to the bound. The query combines two sources. Postgres's current snapshot lists the
+// transactions that have written, of which those with an ID below bound.xmax began before the bound was taken.
+// Transactions that have not written appear only in pg_locks, but may already have taken a cursor value from now() or
+// nextval. Every user may read pg_locks and the columns of pg_stat_activity that are used here.
 func (ts *tableSession) listOpenTransactions(ctx context.Context, bound roundBound) (open []openTransaction, err error) {
 	sql := `SELECT id, coalesce('the transaction of process ' || pid, 'a prepared transaction') FROM (
 		SELECT virtualtransaction, pid FROM pg_locks l LEFT JOIN pg_stat_activity a USING (pid), pg_database d
@@ -173,7 +178,9 @@ func (r *tableReader) fetchPage(ctx context.Context) error {
 	if r.info.indexedPrefixLen < len(r.info.sortKey) {
 		target = targetSortedPageBytes
 	}
+	// Choose the next row limit from the average size of this page's rows.
 	r.pageRowLimit = max(1, min(4*limit, target/(r.rowBuffer.lineBytes/(r.rowBuffer.rowCount+1)+1)))
+	// A short page ends the round. The framer, which groups the rows into records, starts from the position's key.
 	r.isLastPage, r.recordFramer.lastKey = r.rowBuffer.rowCount < limit, append(r.recordFramer.lastKey[:0], r.pos.lastKey...)
 	return r.finishWriting()
 }
@@ -185,7 +192,7 @@ func (info *tableInfo) pageSQL(encoder rowEncoder, limit int64) (selectList, suf
 	columns := encoder.selectList()
 	for _, col := range info.sortKey {
 		i := encoder.columnIndex(col.name)
-		if i < 0 || encoder[i].format == formatServerJSON {
+		if i < 0 || encoder[i].format == formatServerJSON { // The column is not selected, or only as JSON, so add it.
 			i, columns = len(columns), append(columns, qualifiedName(col.name))
 		}
 		keyIndexes = append(keyIndexes, i)

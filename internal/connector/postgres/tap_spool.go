@@ -16,16 +16,19 @@ import (
 const (
 	// bufferSegmentBytes is how much of a rowBuffer is held in memory, not counting its last row.
 	bufferSegmentBytes = 4 << 20
-	// minBlockBytes and maxBlockBytes are the sizes of the first blocks and of the largest, as in the taps for files. In
-	// between, the size of a block is the number of bytes before it, divided by blockGrowthDivisor.
+	// Blocks start at minBlockBytes and grow up to maxBlockBytes. In between, the size of a block is the number of bytes
+	// before it, divided by blockGrowthDivisor.
 	minBlockBytes      = 4 << 10
 	maxBlockBytes      = 512 << 10
 	blockGrowthDivisor = 16
 )
 
-// rowBuffer holds the rows of one result, so that a tap can finish its transaction without waiting for the pipeline.
-// Each row is a line of JSON with its sort key. A buffer is filled, completed with finishWriting, and then read once.
-// It has one segment of rows in memory, and further segments spill to an unlinked temporary file.
+// rowBuffer holds the rows of one query result, so that a tap can finish its transaction without waiting for the
+// pipeline. Each row is a line of JSON with its sort key. Of consecutive rows with equal keys, only the last stores the
+// key, and the others have an empty one.
+//
+// A buffer is filled, completed with finishWriting, and then read once. It has one segment of rows in memory, and
+// further segments spill to an unlinked temporary file.
 type rowBuffer struct {
 	rowCount      int64  // rows added since the last reset
 	lineBytes     int64  // total size of their lines

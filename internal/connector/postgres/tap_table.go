@@ -102,12 +102,12 @@ func (t tableTap) Ledger(_ context.Context, _ string, history []byte, pos stream
 // it returns true and leaves the error to the reader, which knows whether to retry.
 func (t tableTap) Unread(ctx context.Context, _ string, history []byte) (bool, error) {
 	pos := parseTablePosition(history)
-	if t.Poll > 0 || pos.upper.key != "" { // the tap polls, or stopped in the middle of a scan
+	if t.Poll > 0 || pos.upper.key != "" { // the tap polls, or stopped before it reached upper, the last key of its scan
 		return true, nil
 	}
 	ts := newTableSession(t.dataSource)
 	defer ts.close()
-	var bound roundBound
+	var bound roundBound // the last key that a new scan would read; its key is empty if there are no new rows
 	err := ts.runTxWithTimeout(ctx, func(ctx context.Context) (err error) {
 		if _, err = ts.checkTable(ctx, &pos); err == nil {
 			bound, err = ts.nextBound(ctx, pos)
@@ -121,10 +121,11 @@ func (t tableTap) Unread(ctx context.Context, _ string, history []byte) (bool, e
 }
 
 // Input describes the partition to the runner, and implements stream.RereadTap. Watched means that the tap polls for
-// more input. Several normally describes a set of files that can change. It is set here because a node does not read
-// such input while there is no leader: its copy of the cluster state may not show that the generation has started.
+// more input.
 func (t tableTap) Input(partition string) stream.Input {
 	isOurs := partition == t.partitionName()
+	// Despite its name, Several is set for this single table, because of its effect: a node does not read such input while
+	// there is no leader, since its copy of the cluster state may not show that the generation has started.
 	return stream.Input{Several: isOurs, Watched: isOurs && t.Poll > 0}
 }
 
@@ -154,7 +155,7 @@ type tableReader struct {
 	nextToEmit    int64        // number of the record that the next call of Next returns
 	ackedBelow    atomic.Int64 // all records below this number are acked
 
-	pos            tablePosition // position after the last framed record; lags nextToEmit while a replay skips records
+	pos            tablePosition // position after the last framed record; it is before nextToEmit while a replay skips records
 	pageRowLimit   int64         // LIMIT of the next page
 	isLastPage     bool          // the row buffer holds the last rows of the round
 	roundStartedAt time.Time     // zero if this reader has not started a round
@@ -213,7 +214,7 @@ func (r *tableReader) readRecord(ctx context.Context) (body []byte, err error) {
 // refillStep takes one step toward refilling the empty row buffer: it replays a page, finishes the round, fetches a
 // page or starts a round. The buffer may still be empty afterwards.
 func (r *tableReader) refillStep(ctx context.Context) error {
-	r.rewriteRow = nil
+	r.rewriteRow = nil // only a replay sets this function, which substitutes rows
 	if len(r.pagesToReplay) > 0 {
 		return r.replayNextPage(ctx)
 	}
@@ -223,6 +224,7 @@ func (r *tableReader) refillStep(ctx context.Context) error {
 		return errJournalMissing
 	case r.isLastPage:
 		r.isLastPage = false
+		// Finish the round. lower and upper are the bounds of the previous and the current round.
 		r.pos.lower = r.pos.upper
 		r.pos.upper = roundBound{}
 		r.pos.lastKey = ""
@@ -242,6 +244,7 @@ func (r *tableReader) handleOversizedRecord(ctx context.Context, body []byte) er
 		return fmt.Errorf("%w: a block has outgrown record-max", stream.ErrReset)
 	}
 	row := "a row"
+	// Name the row by its sort key, unless the next row has the same one.
 	if !r.lastRowSharesKey {
 		columns := "the key"
 		if r.info != nil { // A replay may not have loaded the table's definition.
@@ -265,12 +268,14 @@ func (r *tableReader) Acked(pos stream.Position) {
 // Done implements stream.Reader. It records the ack of a block, which may be far ahead of the checkpoint.
 func (r *tableReader) Done(pos stream.Position, err error) {
 	if err == nil && r.Block && r.journal.id != 0 {
-		r.journal.ackedBlocks.addIfAbsent(parseTablePosition(pos).nextRecord-1, true) // true: acked with the contents that the journal has
+		// Record that the block was acked with the rows that the journal has (true), so that a replay emits it unchanged.
+		r.journal.ackedBlocks.addIfAbsent(parseTablePosition(pos).nextRecord-1, true)
 	}
 }
 
 // Close closes the connections. If all rows are acked, it replaces the journal's pages with an empty one, so that no
-// rows remain on disk. Otherwise it marks the pages as stale, and the next reader refreshes their rows.
+// rows remain on disk. Otherwise it marks the pages as stale: the next reader reads their rows from the table again,
+// since the user may have corrected them.
 func (r *tableReader) Close() error {
 	finished := r.isEmpty() && len(r.pagesToReplay) == 0 && r.ackedBelow.Load() == r.pos.nextRecord
 	r.lag.setReaderOpen(false)

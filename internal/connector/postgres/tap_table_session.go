@@ -8,9 +8,14 @@ import (
 	"weir/internal/connector/text"
 )
 
-// tableSession is a database session for reading the tap's table. The table may be truncated, replaced or altered
-// between two transactions, so each transaction that reads rows starts with checkTable, which verifies that the
-// tap's position still applies.
+// tableSession is a database session for reading the tap's table. The tap reads rows in the order of a sort key, which
+// starts with the cursor: the columns that the user has chosen to tell new rows from old ones. It reads in rounds, each
+// of which covers the rows up to the greatest key that the table had when the round started. That key, with the xmax of
+// the snapshot that saw it, is the round's bound. A tablePosition has the bounds of the previous round (lower) and of
+// the current one (upper).
+//
+// The table may be truncated, replaced or altered between two transactions. Each transaction that reads rows therefore
+// starts with checkTable, which verifies that the tap's position still applies.
 type tableSession struct {
 	session
 	info                 *tableInfo // nil until the table's definition has been loaded
@@ -53,7 +58,7 @@ func (ts *tableSession) checkTable(ctx context.Context, pos *tablePosition) (res
 	}
 	ts.filenodeHash = parseInt(state[2])
 	switch lastXmax := max(pos.lower.xmax, pos.upper.xmax); {
-	case lastXmax == 0: // pos has not started any scan, so it fits every table
+	case lastXmax == 0: // pos has not started any round, so it fits every table
 	case pos.keyHash != ts.info.keyHash():
 		restartReason = "its cursor or its unique key has other columns than before"
 	case pos.identityHash != 0 && pos.identityHash != ts.info.identityHash:
@@ -64,6 +69,7 @@ func (ts *tableSession) checkTable(ctx context.Context, pos *tablePosition) (res
 		}
 	}
 	if restartReason != "" {
+		// Forget which rows were read, but keep the tap's crash recovery journal and its numbering of records.
 		*pos = tablePosition{journalID: pos.journalID, nextRecord: pos.nextRecord}
 	}
 	pos.keyHash, pos.filenodeHash = ts.info.keyHash(), ts.filenodeHash
@@ -71,8 +77,8 @@ func (ts *tableSession) checkTable(ctx context.Context, pos *tablePosition) (res
 	return restartReason, nil
 }
 
-// nextBound returns the upper bound of the next round (one scan of the table): the greatest key among the rows after
-// pos.lower, which is the bound of the previous round. The key is empty if there are no new rows.
+// nextBound returns the bound of the next round: the greatest key among the rows after pos.lower. The key is empty if
+// there are no new rows.
 func (ts *tableSession) nextBound(ctx context.Context, pos tablePosition) (roundBound, error) {
 	if err := ts.rejectNullKeys(ctx, pos.lower); err != nil {
 		return roundBound{}, err

@@ -41,7 +41,8 @@ func (s *session) loadOrderingRisks(ctx context.Context, info *tableInfo) (order
 	return orderingRisks{isSubscriber: row[0] == "t", unorderedSequence: row[1]}, nil
 }
 
-// logTableWarnings logs the conditions that make reading slow, or may make the tap miss rows.
+// logTableWarnings logs the conditions that make reading slow, or may make the tap miss rows. ts.info.sortKey lists the
+// columns of the cursor, and indexedPrefixLen says how many of its leading columns an index covers.
 func (ts *tableSession) logTableWarnings() {
 	if ts.info.indexedPrefixLen == 0 && ts.info.isBaseTable {
 		ts.Log.Warn("no index begins with the cursor, so the server scans the whole table for each page and each poll", "tap", ts.displayName,

@@ -31,18 +31,21 @@ func newTapKind[S any](name, doc string, value configkey.Type[S], toProgram func
 		Type:    value,
 		Options: connector.TextOptions(),
 		Traits: func(s S, _ connector.TapOptions) connector.TapTraits {
-			return connector.TapTraits{Ordered: true, Trickles: true, Program: toProgram(s)} // Trickles: lines arrive one at a time.
+			// Ordered means that the lines have a defined order. Trickles means that they arrive slowly, about one at a time.
+			return connector.TapTraits{Ordered: true, Trickles: true, Program: toProgram(s)}
 		},
 		Open: func(s S, env connector.TapEnv) (stream.Tap, error) {
 			cfg := workerConfig(toProgram(s), env.Env)
 			cfg.OK = shellcmd.DefaultOKCodes(cfg.Exec, cfg.Sh) // the exit codes that count as success
-			// Prints returns a function that runs the program once, and writes its output to a given file.
+			// worker.Prints prepares the program as a source of text. It returns a function that runs the program once, and writes
+			// its output to a given file.
 			run, err := worker.Prints(cfg)
 			if err != nil {
 				return nil, err
 			}
 			name := filepath.Base(append(cfg.Exec, "sh")[0])
-			// Counted.By names a downstream role that would count lines twice if the program were restarted, or is "".
+			// A restarted program prints its lines again. Counted.By names a downstream role, such as an aggregate, that would then
+			// count them twice. It is "" if there is no such role.
 			return &programTap{cfg: env.Text, name: name, run: run, countingRole: env.Counted.By}, env.Text.Validate()
 		},
 	}

@@ -55,8 +55,8 @@ type programTap struct {
 	name                string
 	run                 RunFunc
 
-	// countingRole names a downstream whole-input role (mode: whole) that accumulates the tap's lines, or is "". With such
-	// a role, a program that has printed anything cannot be restarted, because its lines would be counted twice.
+	// countingRole names a downstream role in mode: whole that accumulates the tap's lines, or is "" if there is none. With
+	// such a role, a program that has printed anything cannot be restarted, because its lines would be counted twice.
 	countingRole string
 }
 
@@ -107,7 +107,8 @@ func (s *programSource) Read(ctx context.Context, p []byte) (int, error) {
 			_ = s.stdout.SetReadDeadline(time.Now().Add(leftoverChildTimeout))
 		}
 		stop := context.AfterFunc(ctx, func() { _ = s.stdout.SetReadDeadline(time.Unix(1, 0)) })
-		doneWaiting := stream.Starved(ctx) // Count the wait as idle time in the tap's metrics.
+		// Until doneWaiting is called, the time counts in the tap's metrics as idle for lack of input.
+		doneWaiting := stream.Starved(ctx)
 		n, err := s.stdout.Read(p[:min(len(p), text.MaxReadBytes)])
 		doneWaiting()
 		interrupted := !stop()
@@ -121,7 +122,7 @@ func (s *programSource) Read(ctx context.Context, p []byte) (int, error) {
 			return 0, context.Cause(ctx)
 		case !errors.Is(err, os.ErrDeadlineExceeded):
 			return 0, fmt.Errorf("read what %s prints: %w", s.tap.name, err)
-		case exited && pipes.Unread(s.stdout) == 0: // A timeout alone does not prove that the pipe is empty.
+		case exited && pipes.Unread(s.stdout) == 0: // A timeout alone does not prove that the pipe has no unread bytes.
 			text.Logger(s.tap.cfg).Warn("a program has ended, and something it started holds its output and prints nothing: it is killed",
 				"program", s.tap.name, "after", leftoverChildTimeout, "remedy", "have the program wait for it, or send its output elsewhere")
 			return 0, s.waitForExit(ctx, true)
@@ -205,11 +206,13 @@ func (s *programSource) waitForExit(ctx context.Context, heldOpen bool) (err err
 // Endless implements text.UnboundedSource. It reports true because the program may never end, like tail -F.
 func (s *programSource) Endless() bool { return true }
 
+// Consume counts the bytes p of the next record. It returns no position, because the output cannot be read again.
 func (s *programSource) Consume(p []byte) stream.Position {
 	s.consumedBytes += int64(len(p))
 	return nil
 }
 
+// Location returns the name of the input for messages, and the offset of its first unconsumed byte.
 func (s *programSource) Location() (string, int64) {
 	return "what " + s.tap.name + " prints", s.consumedBytes
 }

@@ -45,8 +45,8 @@ var TapKind = connector.Tap[*TapSettings]{
 	// Needs lists the required keys.
 	Type: configkey.Object[TapSettings]{Keys: (*TapSettings).configKeys, Needs: []string{"url", "stream"}, Example: exampleSettings}.Type(),
 	Traits: func(*TapSettings, connector.TapOptions) connector.TapTraits {
-		// The tap is unbounded, and all nodes see the same stream (Remote). Each entry is one record (Messages), and the tap
-		// can add headers that tell where it came from (Origin).
+		// The tap is unbounded (Endless), and continues from a stored position (Resumes). All nodes see the same stream
+		// (Remote). Each entry is one record (Messages), and the tap can add headers that tell where it came from (Origin).
 		return connector.TapTraits{Endless: true, Resumes: true, StableIDs: true, Ordered: true, Remote: true, Messages: true, Origin: true}
 	},
 	Open: func(s *TapSettings, env connector.TapEnv) (stream.Tap, error) {
@@ -73,7 +73,8 @@ var SinkKind = connector.Sink[*SinkSettings]{
 	Doc:  "Appends each line to a Redis stream.",
 	Type: configkey.Object[SinkSettings]{Keys: (*SinkSettings).configKeys, Needs: []string{"url", "stream"}, Example: exampleSettings}.Type(),
 	Traits: func(s *SinkSettings, _ connector.SinkOptions) connector.SinkTraits {
-		// The dedup set is stored with this node's stream, so only a redelivery to another node is stored twice.
+		// Repeats says when the sink can write a record twice. The dedup set is stored with this node's stream, so that happens
+		// only if the record is redelivered to another node.
 		t := connector.SinkTraits{Repeats: connector.DuplicatesOnOtherNode}
 		if !strings.Contains(s.Stream, "{node}") {
 			// A stream can have only one writer. Clash names what several nodes would conflict on, and gives the remedy.

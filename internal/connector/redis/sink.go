@@ -38,8 +38,10 @@ type SinkConfig struct {
 //
 // A record that is delivered twice is stored once, even if a connection breaks before the response arrives: each Write
 // has a sequence number, and Redis applies each number once. Therefore a stream can have only one sink, and a sink
-// waits if another one has started to write to its stream. For a stream STREAM, the sink also uses the writer key
-// weir:seen:{STREAM}:writer, and the key weir:seen:{STREAM}:SOURCE for the dedup set of each source (tap partition).
+// waits if another one has started to write to its stream. For a stream STREAM, the sink uses these additional keys:
+//
+//   - weir:seen:{STREAM}:writer, the writer key, identifies the current sink and counts its Writes.
+//   - weir:seen:{STREAM}:SOURCE holds the dedup set of one source, that is, of one partition of a tap.
 //
 // The sink waits for a server that is unavailable, loading, full or a replica. Any other error is a
 // *stream.ConfigError. No error contains the password of the URL.
@@ -76,7 +78,7 @@ type sink struct {
 	writerID    string // random; distinguishes this sink from all others
 	displayName string // identifies the sink in errors
 
-	retryBudget store.RetryBudget // limits how long unclassified errors are retried
+	retryBudget store.RetryBudget // limits how long errors that are neither known to be transient nor permanent are retried
 
 	client     rueidis.Client // client of conn, as of the last call of ensureOwnership
 	ownsStream bool           // this sink has stored its token in the writer key
@@ -88,11 +90,11 @@ func (s *sink) Load(ctx context.Context, source uint64) ([]byte, error) {
 	if err := s.ensureOwnership(ctx); err != nil {
 		return nil, s.classifyError(ctx, err)
 	}
-	seen, err := s.client.Do(ctx, s.client.B().Get().Key(s.sameSlotKey(store.HexSource(source))).Build()).AsBytes()
+	dedupSet, err := s.client.Do(ctx, s.client.B().Get().Key(s.sameSlotKey(store.HexSource(source))).Build()).AsBytes()
 	if err != nil && !rueidis.IsRedisNil(err) {
 		return nil, s.classifyError(ctx, err)
 	}
-	return seen, nil
+	return dedupSet, nil
 }
 
 // Write implements stream.Sink. It appends the entries and updates the dedup set atomically, and at most once.

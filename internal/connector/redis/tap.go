@@ -63,7 +63,7 @@ func NewTap(streamCfg Stream, cfg text.Config) (stream.Tap, error) {
 		return nil, &stream.ConfigError{Err: err}
 	}
 	return &redisTap{
-		// The partition is shared, since all nodes see it, and it is replayable from any stored position.
+		// The two arguments say that all nodes see the same partition, and that it can be reread from any stored position.
 		PartitionScope: text.NewPartitionScope(true, true), cfg: cfg, streamCfg: streamCfg, connTemplate: *conn,
 		name: fmt.Sprintf("redis://%s/%d/%s", conn.Addr, conn.DB, streamCfg.Stream),
 	}, nil
@@ -110,8 +110,9 @@ func (t *redisTap) Open(_ context.Context, partition string, resumeAt stream.Pos
 	return r, nil
 }
 
-// Again reopens the stream at its start, so that weir can check whether it was replaced (stream.Comparer). The reader
-// returns a stream.ErrReset if the first entry that it receives is not the one at firstPos.
+// Again implements stream.Comparer, by which weir checks whether a tap's input has been replaced. It reopens the stream
+// at its start. firstPos is the position that an earlier reader returned for its first entry. If the first entry is a
+// different one now, the new reader returns a stream.ErrReset.
 func (t *redisTap) Again(ctx context.Context, partition string, firstPos stream.Position) (stream.Reader, error) {
 	opened, err := t.Open(ctx, partition, firstPos) // does no I/O
 	if err != nil {
@@ -144,11 +145,11 @@ func parseEntryPosition(b stream.Position) (p entryPosition, err error) {
 		return p, fmt.Errorf("mark %x: of another tap or version", []byte(b))
 	}
 	p.settingsHash = binary.LittleEndian.Uint32(b[1:])
-	entriesRead, n := binary.Uvarint(b[5:])
+	ordinal, n := binary.Uvarint(b[5:])
 	if n <= 0 {
 		return p, fmt.Errorf("mark %x: cut short or damaged", []byte(b))
 	}
-	p.entryOrdinal, p.entryID = entriesRead, string(b[5+n:])
+	p.entryOrdinal, p.entryID = ordinal, string(b[5+n:])
 	if _, _, ok := parseEntryID(p.entryID); !ok {
 		return p, fmt.Errorf("mark %x: damaged", []byte(b))
 	}
@@ -176,7 +177,7 @@ type entryReader struct {
 	conn            Conn
 	client          rueidis.Client // client of conn, as of the last call of fetchBatch
 	pos             entryPosition  // position after the last returned entry
-	expectedFirstID string         // ID that the next entry must have, or "" for any; see redisTap.Again
+	expectedFirstID string         // set by redisTap.Again: the ID that the next entry must have; "" for any
 	checkedAt       time.Time      // time of the last checkStream
 	retryDelay      time.Duration  // latest backoff; 0 while the server is responding
 

@@ -9,15 +9,17 @@ import (
 	"weir/stream"
 )
 
-// Lag implements stream.LagTap. It returns how many entries of the stream come after the acked position, as Behind.
-// Each call uses a connection of its own, so none stays open while nobody requests the lag.
+// Lag implements stream.LagTap. It counts the entries of the Redis stream that come after the acked position, and
+// returns that number in Lag.Behind. Each call uses a connection of its own, so none stays open while nobody requests
+// the lag.
 func (t *redisTap) Lag(ctx context.Context, _ string, acked stream.Position) (stream.Lag, error) {
 	type infoResult struct {
 		info map[string]rueidis.RedisMessage
 		err  error
 	}
 	resultCh := make(chan infoResult, 1) // buffered, since the result may arrive after Lag has returned
-	go func() {                          // exits with ctx, or after tapResponseTimeout while connecting, which takes no context
+	// The goroutine exits when ctx is done. Connecting ignores ctx, and gives up after tapResponseTimeout instead.
+	go func() {
 		info, err := t.fetchStreamInfo(ctx)
 		resultCh <- infoResult{info, err}
 	}()
@@ -75,7 +77,7 @@ func countEntriesAfter(pos entryPosition, info map[string]rueidis.RedisMessage) 
 	case added == 0:
 		return stream.Lag{} // the lag is unknown
 	default:
-		lag.Behind = min(max(added-int64(pos.entryOrdinal), 1), length)
+		lag.Behind = min(max(added-int64(pos.entryOrdinal), 1), length) // entryOrdinal is the value of entries-added as of the entry at pos.
 	}
 	return lag
 }

@@ -41,8 +41,8 @@ var (
 )
 
 // Bucket sends the requests of the S3 sinks. It attempts each request once, within a time limit, and leaves retries to
-// the caller. Its errors are a stream.Retry or a *stream.ConfigError, unless the context is done or a method documents
-// others. It is safe for concurrent use.
+// the caller. It wraps a transient error with stream.Retry, and returns a permanent one as a *stream.ConfigError, unless
+// the context is done or a method documents other errors. It is safe for concurrent use.
 type Bucket struct {
 	Client *Client
 	Name   string
@@ -107,6 +107,7 @@ func (b Bucket) putOnce(ctx context.Context, in sdk.PutObjectInput, body [][]byt
 	addr := Address{Bucket: b.Name, Key: *in.Key}
 	ctx, watchdog := withStallTimeout(ctx, uploadStallTimeout)
 	defer watchdog.finish(nil)
+	// callInBucketRegion supplies the option that signs the request for the bucket's AWS region.
 	err := b.Client.callInBucketRegion(ctx, b.Name, func(signingOption requestOption) error {
 		// Each read of the body counts as progress, and restarts the watchdog's timeout.
 		in.Body = io.TeeReader(new(net.Buffers(slices.Clone(body))), watchdog)

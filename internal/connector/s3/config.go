@@ -44,7 +44,7 @@ var TapKind = connector.Tap[*TapSettings]{
 		}
 		cfg := env.Text
 		cfg.Shared = !env.Alone     // other nodes serve the role, and see the same objects
-		cfg.Series = env.OwnObjects // do not read the numbered objects that this pipeline writes
+		cfg.Series = env.OwnObjects // the name templates of this pipeline's own output objects, which the tap must not read
 		if env.Divided {            // the user wants the nodes to split the objects among them
 			return read.NewObjectsTap(NewStore(client, env.Log), s.Patterns, cfg)
 		}
@@ -94,8 +94,8 @@ var SinkKind = connector.Sink[*SinkSettings]{
 	Options: []string{"header", "rotate", "time", "zone", "csv", "formulas", "columns", "hive"},
 	Check:   validateSinkOptions,
 	Traits: func(s *SinkSettings, o connector.SinkOptions) connector.SinkTraits {
-		// Repeats says when a record may be stored twice. Shown is the destination in a run's summary, and Stored lists the
-		// existing objects. RecordName is the template for the name of each record's object.
+		// Repeats says when a record may be stored twice. Shown is the destination as a run's summary displays it. Stored is a
+		// function that lists the existing objects. RecordName is the template for the name of each record's object.
 		if !s.isNumbered() {
 			return connector.SinkTraits{Repeats: connector.DuplicatesNever, Objects: s.Address, RecordName: s.Address,
 				Shown: s.Address, Stored: s.listStoredObjects}
@@ -114,6 +114,7 @@ var SinkKind = connector.Sink[*SinkSettings]{
 		}
 		return NewSink(SinkConfig{
 			Address: env.ExpandNode(s.Address), Size: env.Rotate.Size, Every: env.Rotate.Every, Header: env.Header, Role: env.QualifiedRole(), Log: env.Log,
+			// With {node} in the address, no other node writes the same objects, so the sink has them exclusively.
 			timeField: env.Time, zone: env.NameZone(), exclusive: strings.Contains(s.Address, "{node}"),
 		})
 	},
@@ -183,5 +184,5 @@ func validateSinkOptions(d *configkey.Decoder, n configkey.Node, s *SinkSettings
 		return o.CheckTime(d, n, s.Address)
 	}
 	// Reject the options that do not fit the address, such as columns without Parquet. The file sink has the same rules.
-	return file.CheckPartsOptions(d, n, s.Address, o)
+	return file.CheckPartitionedOptions(d, n, s.Address, o)
 }

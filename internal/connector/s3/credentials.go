@@ -109,8 +109,8 @@ func (c *credentialCache) resolve(ctx context.Context) (creds aws.Credentials, e
 }
 
 // loadProvider returns the credentials provider that the settings select. The SDK creates its STS clients before it has
-// resolved the global endpoint, so they would ask Amazon for a role that belongs to another store. The settings are
-// therefore loaded twice, and the second load fixes those clients.
+// resolved a custom endpoint such as AWS_ENDPOINT_URL, so they would ask Amazon for an IAM role that belongs to another
+// S3-compatible service. The settings are therefore loaded twice, and the second load fixes those clients.
 func loadProvider(ctx context.Context) (aws.CredentialsProvider, error) {
 	baseConfig, err := loadConfig(ctx)
 	if err != nil {

@@ -20,14 +20,14 @@ import (
 
 const (
 	// maxRangeBytes is the most that one request asks for. Each request verifies that the object is unchanged, and costs a
-	// round trip. Two requests cover one of the byte ranges into which a tap splits a large object, including the end of
-	// the range's last line.
+	// round trip. A tap splits a large object into byte ranges, and reads a little past the end of each to finish its last
+	// line. The extra 32 KiB let two requests cover all of that.
 	maxRangeBytes = 32<<20 + 32<<10
-	// versionRecheckThreshold is how long the last request may have taken before an extra request verifies that the object
-	// is unchanged.
+	// versionRecheckThreshold is a limit on the duration of the last request for an object. If that request took longer,
+	// an extra request verifies that the object is unchanged.
 	versionRecheckThreshold = time.Second
-	// maxSkipBytes is how much of a response is discarded in one step. Even a slow connection delivers that within
-	// defaultStallTimeout.
+	// maxSkipBytes is how much of a response is discarded in one step, when a store ignores the Range header and sends
+	// bytes that were already read. Even a slow connection delivers that much before the request counts as stalled.
 	maxSkipBytes = 64 << 10
 	// unknownOffset stands for an offset or size that no response has revealed yet.
 	unknownOffset = math.MaxInt64
@@ -91,6 +91,7 @@ func (d *download) Read(ctx context.Context, p []byte) (n int, err error) {
 // isObjectSpecificFailure reports whether err means that this object cannot be opened, although the store can be
 // listed.
 func (d *download) isObjectSpecificFailure(ctx context.Context, err error) bool {
+	// The failure must be a status 500 before the first byte. The listing is only a test, and stops at its first object.
 	return d.offset == 0 && errorResponseOf(err).status == http.StatusInternalServerError &&
 		d.store.listOnce(ctx, &listCursor{prefix: d.addr}, func(read.Object) bool { return false }) == nil
 }

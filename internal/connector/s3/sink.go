@@ -22,8 +22,8 @@ import (
 // SinkConfig specifies where and how a sink stores objects. Only Address is required.
 type SinkConfig struct {
 	// Address is s3://BUCKET/KEY, where KEY is a template. If it contains {n}, the sink writes a series of numbered
-	// objects, like rotated files. Otherwise each record becomes an object, and the key contains the placeholders of
-	// write.CheckFileName. Both forms may contain {date}.
+	// objects, like rotated files. Otherwise each record becomes an object, and the key contains placeholders that are
+	// filled in from the record (write.CheckFileName validates them). Both forms may contain {date}.
 	Address string
 	Size    int64         // size limit of a numbered object in bytes, unless it has a single line; 0 means 128 MiB
 	Every   time.Duration // rotation interval of numbered objects; 0 means one minute
@@ -107,7 +107,8 @@ func (s *recordObjectSink) Write(ctx context.Context, records []stream.Record, _
 	return err
 }
 
-// recordObjectKey returns the key of the object for a record, split as by SplitObjectKey.
+// recordObjectKey returns the key of the object for a record, in two parts: the leading directories that do not depend
+// on the record, and the rest.
 func recordObjectKey(namer *fileseries.Namer, r *stream.Record, now time.Time) (prefix, name string, _ error) {
 	key, err := namer.Name(r.Body, now)
 	if err != nil {

@@ -8,6 +8,9 @@ package s3
 //
 // An entry lists only records that are stored, so any subset of the entries is still correct. Omitting an entry may
 // cause duplicates, but never loses data.
+//
+// An update consists of pages, which are bitmaps of sequence numbers. Most pages list the IDs of stored records. Result
+// pages instead list the source records for which all outputs, their result, are stored.
 
 import (
 	"encoding/base64"
@@ -39,9 +42,9 @@ func newDedupMetadata(role string) dedupMetadata {
 	return dedupMetadata{xxh3.HashString(role), make(map[uint64][]byte)}
 }
 
-// encode returns the metadata for the object that completes the given Writes, or "" if nothing fits. If space is short,
-// it keeps only the record IDs, and drops the result pages (see stripResultPages). The IDs usually suffice, since most
-// redelivered records are unchanged.
+// encode returns the metadata for an object, or "" if nothing fits. writes are the calls of the sink's Write whose
+// records are all stored once that object is. If space is short, encode keeps only the record IDs, and drops the result
+// pages. The IDs usually suffice, since most redelivered records are unchanged.
 func (d dedupMetadata) encode(writes []pendingWrite) string {
 	meta, complete := d.encodeEntries(writes, func(seen []byte) []byte { return seen })
 	if !complete {
@@ -77,17 +80,18 @@ func (d dedupMetadata) encodeEntries(writes []pendingWrite, filter func(seen []b
 }
 
 // These constants belong to the encoding of stream.Seen, which stream/dedup_set.go describes. It is part of stored
-// objects, so it does not change. An update starts with a version byte and a 4-byte length. It lists records in pages,
-// each a bitmap of 64 sequence numbers. An 8-byte path at the start of a page tells which set the page belongs to.
+// objects, so it does not change. An update starts with a version byte and a 4-byte length. Each of its pages is a
+// bitmap of 64 sequence numbers. A page starts with an 8-byte path, which is not a file path, but the part of a record's
+// ID that tells the outputs of one source record apart.
 const (
 	seenVersion      = 1
 	seenHeaderBytes  = 1 + 4
 	resultPathPrefix = "rslt" // starts the path of each result page
 )
 
-// stripResultPages returns one encoded update of a dedup set without its result pages. Those pages list the source
-// records whose results are stored. They only serve to drop a second, different result if such a record is processed
-// again. Bytes in an unknown format are returned unchanged.
+// stripResultPages returns one encoded update of a dedup set without its result pages. Those only serve to drop the
+// outputs of a source record that is processed again, if they differ from the first ones. Bytes in an unknown format are
+// returned unchanged.
 func stripResultPages(update []byte) []byte {
 	if len(update) < seenHeaderBytes || update[0] != seenVersion {
 		return update

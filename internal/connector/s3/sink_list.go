@@ -14,8 +14,8 @@ import (
 // maxListedKeys limits how many keys listStoredObjects reads. That is 200 pages, which take a few seconds.
 const maxListedKeys = 200_000
 
-// listStoredObjects implements connector.SinkTraits.Stored. It finds the existing objects that match the sink's key
-// template, and returns a map from the address of each to a string that changes when the object is overwritten.
+// listStoredObjects finds the existing objects that match the sink's key template. It returns a map from the address of
+// each to a string that changes when the object is overwritten. The sink offers it as connector.SinkTraits.Stored.
 func (s *SinkSettings) listStoredObjects(ctx context.Context) (map[string]string, error) {
 	bucket, key, err := openBucket(s.Address, false) // false: no exclusive access, which only uploads need
 	if err != nil {

@@ -18,9 +18,9 @@ import (
 	"weir/stream"
 )
 
-// openPartitionedSink returns the sink for numbered objects whose keys depend on the contents of each line, as in
-// Hive-style partitioning, or that have an encoding such as CSV or Parquet. The package write buffers and encodes the
-// lines, and this file stores the objects.
+// openPartitionedSink returns the sink that writes numbered objects to S3. It is used if the keys depend on the contents
+// of each line, as in Hive-style partitioning, or if the objects have an encoding such as CSV or Parquet. Package write
+// buffers and encodes the lines, and this file stores the objects.
 func openPartitionedSink(address string, env connector.SinkEnv) (stream.Sink, error) {
 	// With {node} in the address, this node has exclusive access to its keys.
 	bucket, key, err := openBucket(env.ExpandNode(address), strings.Contains(address, "{node}"))
@@ -30,8 +30,8 @@ func openPartitionedSink(address string, env connector.SinkEnv) (stream.Sink, er
 	env.Rotate.Size = cmp.Or(env.Rotate.Size, defaultObjectBytes)
 	objects := &numberedObjectStore{bucket: bucket, keyTemplate: fileseries.Series{Name: key},
 		allNodesTemplate: fileseries.Series{Name: address}, store: NewStore(bucket.Client, env.Log)}
-	// NewPartsConfig builds the same settings for naming, rotation and encoding that the file sink uses.
-	return write.NewPartitionedObjectSink(file.NewPartsConfig(key, env), address, objects), nil
+	// NewPartitionedConfig builds the same settings for naming, rotation and encoding that the file sink uses.
+	return write.NewPartitionedObjectSink(file.NewPartitionedConfig(key, env), address, objects), nil
 }
 
 // numberedObjectStore implements write.ObjectStore for an S3 bucket. The key of each object contains a running number, the
@@ -122,10 +122,11 @@ func (s *numberedObjectStore) recordUsedNumber(n int64) int64 {
 	return s.highestNumber
 }
 
-// Create implements write.ObjectStore. It stores body under the key name, with {n} replaced by the first free number
-// from number on. token identifies this object, and goes into its metadata. Create tries the numbers in order, so a
-// retry finds the object of an earlier attempt, and recognizes it by the token. It checks each key before uploading,
-// because some stores ignore the condition of a conditional upload.
+// Create implements write.ObjectStore. name is a key that contains {n}. Create stores body under that key, with {n}
+// replaced by the first free number that is at least number. token is a random value that identifies this object, and
+// goes into its metadata. Create tries the numbers in order, so a retry finds the object of an earlier attempt, and
+// recognizes it by the token. It checks each key before uploading, because some stores ignore the condition of a
+// conditional upload.
 func (s *numberedObjectStore) Create(ctx context.Context, name string, number int64, token string, body []byte) error {
 	for putConflicted := false; ; {
 		key := fileseries.WithNumber(name, number)

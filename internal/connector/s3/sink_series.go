@@ -189,8 +189,8 @@ func (s *seriesSink) Buffered() (bytes int, due time.Time) {
 	return bytes + int(s.current.size) + len(s.unencodedText), s.keySeries.End(s.firstWriteAt)
 }
 
-// Flush implements stream.BufferedSink. It uploads the sealed objects in order, and with all it seals the current one
-// first. It returns the number of Writes that are still not completely stored.
+// Flush implements stream.BufferedSink. It uploads the sealed objects in order. If all is set, it first seals the
+// current object too. It returns the number of Writes that are still not completely stored.
 func (s *seriesSink) Flush(ctx context.Context, all bool) (remaining int, err error) {
 	if all {
 		s.sealAll()

@@ -22,7 +22,8 @@ var TapKind = connector.Tap[string]{
 	Doc:  "The small file to read.",
 	Type: configkey.Path,
 	Traits: func(string, connector.TapOptions) connector.TapTraits {
-		// The tap can resume from a position, always gives a line the same ID, and makes one record of each line (Messages).
+		// The tap can resume from a position, always gives a line the same ID, and emits its lines in order. Messages means that
+		// each line is a record of its own, and is never put into a block.
 		return connector.TapTraits{Resumes: true, StableIDs: true, Ordered: true, Messages: true}
 	},
 	Open: func(path string, _ connector.TapEnv) (stream.Tap, error) {

@@ -20,7 +20,8 @@ type SinkSettings struct {
 }
 
 func (s *SinkSettings) configKeys() configkey.Set {
-	// The table name has 1 part, with no schema.
+	// The keys that all SQL sinks have, plus "file". The argument 1 is how many dot-separated parts a table's name may have,
+	// so it cannot include a schema. ChangesLocation says that an edit of the key sends the output to another place.
 	return table.ConfigKeys(&s.Table, 1, &s.Columns).With(configkey.Set{"file": configkey.Path.Bind(&s.File,
 		configkey.ChangesLocation, "The path of the database file.")})
 }
@@ -45,6 +46,7 @@ var SinkKind = connector.Sink[*SinkSettings]{
 	},
 	Open: func(s *SinkSettings, env connector.SinkEnv) (stream.Sink, error) {
 		cfg := table.NewConfig(s.Table, s.Columns, s.Upsert, env)
+		// The wrapper warns of a column that is always NULL, since its source is probably misspelled.
 		return table.WarnOfNullColumns(NewSink(env.ExpandNode(s.File), cfg), cfg.Columns, env.Log), nil
 	},
 }

@@ -184,7 +184,8 @@ func (s *sink) runTx(ctx context.Context, useSavepoints bool, fn func(table.Tran
 // notNullColumnPattern extracts the column name from the error of a NOT NULL constraint.
 var notNullColumnPattern = regexp.MustCompile(`NOT NULL constraint failed: [^.]*\.(\w+)`)
 
-// classifyError converts err to one of the kinds that table.Database may return.
+// classifyError wraps err with a store.ErrorClass, from which table.Writer decides what to do: retry (Transient), stop
+// (Permanent), or make a dead letter (BadRecord). Unclassified means that either the row or the table may be at fault.
 func (s *sink) classifyError(err error) error {
 	if store.MayBeBadRecord(err) {
 		return err

@@ -51,6 +51,7 @@ func (s *sink) insertSQL(shape insertShape) string {
 		keyword = "INSERT OR FAIL"
 	}
 	for i := range rows {
+		// Each row starts with its record ID and line number, which form its key. An upsert has neither column.
 		key := "?, ?, "
 		if s.IsUpsert() {
 			key = ""

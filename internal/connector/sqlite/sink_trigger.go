@@ -16,9 +16,12 @@ var (
 	raiseMessagePattern = regexp.MustCompile(`(?s)constraint failed: (.+) \(\d+\)$`)
 )
 
-// MayComeFromAfterTrigger implements table.Database, whose caller needs to know whether an insert failed before or
-// after the unique keys were checked. SQLite's errors do not name the trigger. So the result is true if the table has
-// an AFTER INSERT trigger, and no other trigger that could have fired contains the message of the error.
+// MayComeFromAfterTrigger implements table.Database. It reports whether cause, the error of a failed insert, may come
+// from an AFTER INSERT trigger. The caller needs to know, because such a trigger runs after the unique keys are checked,
+// so a row with a duplicate key never reaches it.
+//
+// SQLite's errors do not name the trigger. So the result is true if the table has an AFTER INSERT trigger, and the
+// error's message does not occur in the SQL of any other trigger that could have fired.
 func (s *sink) MayComeFromAfterTrigger(tx table.Transaction, cause store.UnclassifiedError) (hasAfterTrigger bool, err error) {
 	triggersJSON, err := tx.Query(`SELECT json_group_array(sql) FROM sqlite_master WHERE type = 'trigger' AND '"' || tbl_name || '"' = ? COLLATE NOCASE`,
 		s.quotedTable)

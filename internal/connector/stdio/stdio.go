@@ -16,7 +16,7 @@ var StdinKind = connector.Tap[bool]{
 	Name:    "stdin",
 	Doc:     "Reads standard input.",
 	Type:    configkey.Flag,
-	Bare:    connector.NoSettings, // "tap: stdin" needs no value.
+	Bare:    connector.NoSettings, // The bare form "tap: stdin", without a value, is allowed.
 	Options: connector.TextOptions(),
 	Traits: func(bool, connector.TapOptions) connector.TapTraits {
 		return connector.TapTraits{Stdin: true, Ordered: true}
@@ -33,7 +33,8 @@ var PutKind = connector.Tap[bool]{
 	Bare:    connector.NoSettings,
 	Options: []string{"csv"},
 	Traits: func(bool, connector.TapOptions) connector.TapTraits {
-		// The input is unbounded, no node serves the tap, each line's origin is known, and lines arrive one at a time.
+		// Endless: the input is unbounded. Unserved: no node is assigned to run the tap. Origin: it is known where each
+		// line came from. Trickles: lines arrive one at a time.
 		return connector.TapTraits{Endless: true, Unserved: true, Origin: true, Trickles: true}
 	},
 }
@@ -52,7 +53,8 @@ var StdoutKind = connector.Sink[bool]{
 		return o.CheckHeader(d, n)
 	},
 	Traits: func(_ bool, o connector.SinkOptions) connector.SinkTraits {
-		// With CSV, the sink parses and encodes each line (ReadsJSON, ByLine) instead of copying bytes.
+		// Repeats says when the sink may write a record twice. With CSV, the sink parses each line as JSON (ReadsJSON) and
+		// encodes it separately (ByLine), instead of copying bytes.
 		return connector.SinkTraits{Repeats: connector.DuplicatesAfterCrash, Stores: connector.StoresText, Stdout: true, ByLine: o.CSV, ReadsJSON: o.CSV}
 	},
 	Open: func(_ bool, env connector.SinkEnv) (stream.Sink, error) {

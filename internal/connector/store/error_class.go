@@ -31,8 +31,8 @@ func (c ErrorClass) Wrap(err error) error {
 	case Transient:
 		return stream.Retry(0, err) // A delay of 0 lets the caller choose when to retry.
 	case Permanent:
-		// A ConfigError stops the run, unless another node can take over. MarkLocal permits that, because credentials and files
-		// may differ between machines.
+		// A ConfigError stops the run, unless another node can take over. MarkLocal permits such a takeover: it says that the
+		// fault may be specific to this node, because credentials and files may differ between machines.
 		return &stream.ConfigError{Err: health.MarkLocal(err)}
 	}
 	return UnclassifiedError{Err: err}
@@ -42,7 +42,7 @@ func (c ErrorClass) Wrap(err error) error {
 type UnclassifiedError struct {
 	Err   error
 	Where string // Postgres's error context: the call stack of the functions in which the error occurred
-	Late  bool   // the error may come from an AFTER trigger, which runs only once the unique keys have been checked
+	Late  bool   // the error may come from an AFTER trigger, and so after the rows have passed the check of the unique keys
 }
 
 func (e UnclassifiedError) Error() string { return e.Err.Error() }
@@ -74,7 +74,7 @@ const (
 type RetryBudget struct {
 	Endless bool          // no limit: retry forever
 	timeout time.Duration // 0 means InitialRetryTimeout
-	Since   time.Time     // the start of the current run of failures; zero after a success
+	Since   time.Time     // when the current series of failures started; zero after a success
 }
 
 // RecordSuccess records that the store has accepted a Write, which resets the budget.

@@ -15,9 +15,9 @@ import (
 	"weir/stream"
 )
 
-// ResponseTimeout is how long a server may take to respond before its connection is considered dead and the Write is
-// retried on another one. It is longer than any supported server normally stalls, and equals the timeout of an HTTP
-// endpoint.
+// ResponseTimeout is how long a server may take to respond before its connection is considered dead and the sink retries
+// the write on another one. It is longer than any supported server normally stalls, and equals the timeout with which a
+// worker calls an HTTP endpoint.
 const ResponseTimeout = 30 * time.Second
 
 // NetworkCause returns the underlying cause of a network error, without the operation and the address.
@@ -39,8 +39,9 @@ const IDBytes = 40
 
 // AppendID appends the binary encoding of a record ID. Encoded IDs sort in the order of the records of their source.
 func AppendID(b []byte, id stream.ID) []byte {
-	// The five parts of an ID: its source, the source's generation, the sequence number of its source record, a hash of the
-	// path by which it descends from that record, and the checksum of its body.
+	// An ID has five parts. Source is a number that identifies the partition, Gen is its generation, and Seq is the
+	// sequence number of the source record. Path is a hash of the route by which the record descends from that source
+	// record, and Sum is the checksum of its body.
 	for _, part := range [...]uint64{id.Source, id.Gen, id.Seq, id.Path, id.Sum} {
 		b = binary.BigEndian.AppendUint64(b, part)
 	}
@@ -56,12 +57,12 @@ func ParseID(b []byte) stream.ID {
 // HexID returns an ID as 80 hex digits.
 func HexID(id stream.ID) string { return hex.EncodeToString(AppendID(nil, id)) }
 
-// HexSource returns a source number as 16 hex digits.
+// HexSource returns the Source of an ID, the number that identifies a partition, as 16 hex digits.
 func HexSource(source uint64) string { return fmt.Sprintf("%016x", source) }
 
 // NoDedup can be embedded in a sink that stores no dedup set (stream.Seen), and so cannot recognize redelivered records
 // after a restart.
 type NoDedup struct{}
 
-// Load implements stream.Sink. It always returns nothing.
+// Load implements stream.Sink, where it returns the stored dedup set. There is none, so it returns nil.
 func (NoDedup) Load(context.Context, uint64) ([]byte, error) { return nil, nil }

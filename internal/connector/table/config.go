@@ -33,6 +33,8 @@ func ConfigKeys(name *string, maxNameParts int, columns *map[string]string) conf
 		}
 		return nil
 	}
+	// Bind gives each key the variable that receives its value, the effect of editing it, and its documentation.
+	// ChangesLocation means that an edit selects a different output, and ChangesResults that later lines get other results.
 	return configkey.Set{
 		"table": configkey.Text.WithCheck(checkName).Bind(name, configkey.ChangesLocation, "The name of the table."),
 		"columns": configkey.NewType(configkey.MapOf(configkey.TextSchema), decodeColumns).Bind(columns,
@@ -43,7 +45,7 @@ func ConfigKeys(name *string, maxNameParts int, columns *map[string]string) conf
 	}
 }
 
-// decodeColumns decodes the key columns, which maps each column name to its source.
+// decodeColumns decodes the setting "columns", which maps each column name to its source.
 func decodeColumns(d *configkey.Decoder, n configkey.Node, _ string) (map[string]string, error) {
 	columns := make(map[string]string)
 	err := d.ForEachPair(n, "columns", func(name string, keyNode, valueNode configkey.Node) error {
@@ -70,8 +72,8 @@ func decodeColumns(d *configkey.Decoder, n configkey.Node, _ string) (map[string
 	return columns, err
 }
 
-// DecodeUpsert decodes the key upsert in the sink's mapping: the columns that form the table's unique key. It returns
-// nil if the key is absent.
+// DecodeUpsert decodes the setting "upsert" in the sink's mapping: the columns that form the table's unique key. It
+// returns nil if the setting is absent.
 func DecodeUpsert(d *configkey.Decoder, sinkNode configkey.Node, columns map[string]string) ([]string, error) {
 	n := configkey.ValueOf(sinkNode, "upsert")
 	if n == nil {

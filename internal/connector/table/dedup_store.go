@@ -26,8 +26,8 @@ const fullDedupRowBytes = 16 << 10
 type dedupStore struct {
 	role    string // "pipeline/role"; the value of the column sink
 	enabled bool   // false if the sink lacks the privileges for weir_seen
-	// isUpsert enables saveRejectedLines. Without upsert it is not needed, because the unique key skips the stored rows
-	// of a partly rejected block that is delivered again.
+	// isUpsert is set if the sink updates existing rows by key. Only such a sink needs saveRejectedLines. A sink that
+	// only inserts can write a redelivered block again, because the table's unique key skips the rows that it has.
 	isUpsert bool
 
 	// fullRowCounts caches, for each source, how many rows of its chain were full at the last append.
@@ -120,9 +120,10 @@ func (d *dedupStore) put(tx Transaction, key string, value []byte) error {
 	return err
 }
 
-// saveRejectedLines records that a block (a record of several lines) was written except for some rejected lines. The
-// block cannot be added to the dedup set, because if it is delivered again, those lines must still become dead letters.
-// The entry is a row of weir_seen that has the block's ID in the column source.
+// saveRejectedLines records that a block (a record of several lines) was written, except for some lines that the
+// database rejected. The block cannot be added to the dedup set, because if it is delivered again, those lines must
+// still become dead letters. The entry is an extra row of weir_seen, whose column source holds the block's ID instead
+// of a source.
 func (d *dedupStore) saveRejectedLines(tx Transaction, block *stream.Record, rejected rejectedLines) error {
 	if !d.enabled || !d.isUpsert {
 		return nil

@@ -20,14 +20,15 @@ const (
 	nullSampleInterval = 101
 )
 
-// WarnOfNullColumns wraps a table sink to detect misspelled column sources. A header or JSON field that does not exist
-// is not an error, and just leaves its column NULL. The wrapper logs the columns that are NULL in all of the first
-// rows, and lets the node's status list those that are NULL in most rows. log may be nil.
+// WarnOfNullColumns wraps a table sink to detect typos in its configuration. Each column has a source, the record header
+// or JSON field that supplies its value. A source that does not exist is not an error, and just leaves its column NULL.
+// The wrapper logs the columns that are NULL in all of the first rows, and lets the node's status list those that are
+// NULL in most rows. log may be nil.
 func WarnOfNullColumns(s stream.Sink, columns []Column, log *slog.Logger) stream.Sink {
 	m := &nullMonitor{Sink: s, extractor: newValueExtractor(columns, nil), log: cmp.Or(log, slog.New(slog.DiscardHandler))}
 	for i, c := range columns {
 		if !c.IsLine() { // a column that holds the entire line is never NULL
-			// What is the column's label in the warning.
+			// The field named What holds the column's label for the warning.
 			m.columns = append(m.columns, monitoredColumn{Column: c, index: i,
 				count: fieldpath.Count{What: "the column " + c.Name + " (" + c.sourceText() + ")"}})
 		}

@@ -16,8 +16,8 @@ import (
 //
 // If a single row fails with an error that clearly blames it, the row is rejected. If the error is unclassified (a
 // store.UnclassifiedError, as from a trigger), the row is undecided, since the database may be failing for all rows.
-// The success of a later row is evidence against the undecided ones, and if that happens in two transactions, they are
-// rejected. A transaction with an undecided row is never committed.
+// If a later row succeeds, the database works, so the undecided rows are probably bad. Once that has happened to a row
+// in two transactions, it is rejected. A transaction with an undecided row is never committed.
 type rowBisector struct {
 	writer *Writer
 	tx     Transaction
@@ -93,7 +93,8 @@ func (b *rowBisector) tryInsert(rows []Row) (split bool, err error) {
 	case errors.Is(err, ErrDuplicate): // the row is already stored
 	case store.IsUnclassified(err):
 		b.undecided = append(b.undecided, undecidedRow{rows[0], err, time.Now()})
-		// After too many undecided rows in succession, the database is probably broken. Stop instead of trying every row.
+		// After too many undecided rows in succession, the database is probably broken. Stop instead of trying every row. The
+		// limit is minFailureStreak, plus any number by which the Writer has raised it for this bisection.
 		if len(b.undecided) >= minFailureStreak+b.writer.extraFailuresAllowed || time.Since(b.undecided[0].failedAt) > failureStreakTimeout {
 			return false, errRollback
 		}
@@ -103,7 +104,8 @@ func (b *rowBisector) tryInsert(rows []Row) (split bool, err error) {
 	return false, nil
 }
 
-// recordSuccess records that r was inserted, which counts as evidence against the undecided rows before it.
+// recordSuccess records that r was inserted. The database therefore works, and the undecided rows before r are probably
+// bad.
 func (b *rowBisector) recordSuccess(r Row) {
 	for _, row := range b.undecided {
 		id := rowIDOf(&row.Row)

@@ -80,7 +80,8 @@ func forEachRowBatch(records []stream.Record, write func([]Row) error) error {
 var newline = []byte{'\n'}
 
 // NewLineValidator returns a function that finds the lines that a sink with this configuration would reject, without
-// contacting a database. It finds only the lines that do not fit the columns regardless of their types.
+// contacting a database. That function does not know the SQL types of the columns, so it finds only the lines that
+// would be rejected whatever those types are.
 func NewLineValidator(cfg Config) connector.RejectFunc {
 	extractor := newSchema(cfg).extractor
 	return func(r *stream.Record) (failed stream.FailedLines) {
@@ -108,11 +109,12 @@ type Database interface {
 	IsOpen() bool
 	// Transact runs fn in a transaction, and commits if fn succeeds.
 	//
-	// With useSavepoints, an insert that fails with a stream.Poison or a store.UnclassifiedError writes nothing, and leaves the other
-	// inserts intact. Without it, such an error aborts the transaction, and is conclusive only for a single row.
+	// With useSavepoints, an insert that fails with a stream.Poison or a store.UnclassifiedError writes nothing, and leaves
+	// the other inserts intact. Without it, such an error aborts the transaction, and shows which row is at fault only if
+	// the transaction had a single row.
 	Transact(ctx context.Context, useSavepoints bool, fn func(Transaction) error) error
-	// MayComeFromAfterTrigger reports whether an error may come from a trigger that runs after the unique keys are
-	// checked. A row with a duplicate key never reaches such a trigger.
+	// MayComeFromAfterTrigger reports whether an error may come from an SQL AFTER trigger, which runs after the unique keys
+	// are checked. A row with a duplicate key never reaches such a trigger.
 	MayComeFromAfterTrigger(tx Transaction, cause store.UnclassifiedError) (bool, error)
 }
 
@@ -127,7 +129,7 @@ type Transaction struct {
 func isBlock(r *stream.Record) bool { return !r.IsFile() && bytes.Contains(r.Body, newline) }
 
 // rejectedLines maps each error message to the indexes of the lines of a block that the table rejected with it. It is
-// stored as JSON in the table weir_seen.
+// stored as JSON in weir_seen, the table in which the sink keeps its dedup set.
 type rejectedLines map[string][]int32
 
 func (r rejectedLines) add(line int32, reason error) {

@@ -20,8 +20,9 @@ import (
 // its memory.
 const maxRetainedBufferBytes = 4 << 20
 
-// Value is the content of one column of a row. The line itself and headers have the kind jq.String, although they may
-// contain any bytes. So does a JSON null that is to be stored as JSON, and not as SQL NULL.
+// Value is the content of one column of a row, with its JSON kind. A column that holds the entire line or a header has
+// the kind jq.String, although it may contain any bytes. A JSON null that must be stored as the JSON text null, and not
+// as SQL NULL, also has the kind jq.String.
 type Value struct {
 	Kind jq.Kind
 	Text []byte // a string without its quotes, or any other value as JSON

@@ -18,9 +18,11 @@ import (
 )
 
 const (
-	// minFailureStreak is the number of consecutive undecided rows (see Writer) after which the first bisection stops, so
-	// that a broken database is not tried for every row. Each further bisection goes about eight times as far, up to
-	// maxFailureStreak.
+	// A row is undecided if its insert fails, and it is not known whether the row or the database is at fault. A bisection
+	// inserts ever smaller halves of a batch to find the failing rows.
+	//
+	// minFailureStreak is the number of consecutive undecided rows after which the first bisection stops, so that a broken
+	// database is not tried for every row. Each further bisection allows about eight times as many, up to maxFailureStreak.
 	minFailureStreak = 16
 	maxFailureStreak = 1 << 20
 	// failureStreakTimeout also ends a streak, in case each of its rows waits for a timeout.
@@ -46,9 +48,11 @@ var errRollback = stream.Poison(errors.New("the transaction was a trial"))
 // database is at fault and the sink has to wait. Guessing could turn an entire input into dead letters, so an
 // unclassified error (a store.UnclassifiedError, as from a trigger) is settled by experiment:
 //
-//  1. A rowBisector isolates the rows that fail on their own. Those without further evidence are "undecided".
-//  2. Each undecided row is probed between two inserts of a known good row, all of which are rolled back.
-//  3. If that proves nothing either, the records are deferred, so that other records can supply evidence.
+//  1. A rowBisector isolates the rows that fail on their own. They are undecided until there is further evidence.
+//  2. Each undecided row is probed: it is inserted between two inserts of a control row, which is known to be good. All
+//     three inserts are rolled back.
+//  3. If that proves nothing either, the records are deferred: they are retried later, and other records are written in
+//     the meantime, which shows whether the database works.
 //
 // A transaction with an undecided row is never committed. A Writer is not safe for concurrent use.
 type Writer struct {
@@ -89,7 +93,7 @@ func (w *Writer) SetDedupEnabled(enabled bool) { w.dedup.enabled = enabled }
 // table was dropped or replaced. So it makes a second attempt, which inspects the table again and creates it if it is
 // missing.
 func (w *Writer) transact(ctx context.Context, useSavepoints bool, fn func(Transaction) error) error {
-	fn = w.extractor.wrapTransaction(ctx, fn)
+	fn = w.extractor.wrapTransaction(ctx, fn) // adds the validation of column values, and omits the rows that are to be skipped
 	wasOpen := w.db.IsOpen()
 	err := w.db.Transact(ctx, useSavepoints, fn)
 	if _, isConfigErr := errors.AsType[*stream.ConfigError](err); isConfigErr && wasOpen {
@@ -129,6 +133,7 @@ func (w *Writer) Write(ctx context.Context, records []stream.Record, dedupUpdate
 	}
 	var rejected rejectedLines
 	err := w.transact(ctx, false, func(tx Transaction) (err error) {
+		// An earlier delivery may have stored a block except for some bad lines. It then only remains to report those again.
 		if rejected, err = w.dedup.loadRejectedLines(tx, records); err != nil || len(rejected) > 0 {
 			return err
 		}
@@ -169,7 +174,7 @@ func (w *Writer) recordCommit(r *Row) {
 	w.extraFailuresAllowed = 0
 	w.deferredRecords = nil
 	w.deferErr = nil
-	if len(r.Body) > fullBatchBytes {
+	if len(r.Body) > fullBatchBytes { // too large to keep a copy of
 		return
 	}
 	w.knownGoodRow = &Row{ID: bytes.Clone(r.ID), Line: r.Line, Body: bytes.Clone(r.Body), header: maps.Clone(r.header)}
@@ -181,6 +186,8 @@ func (w *Writer) recordCommit(r *Row) {
 // isolateBadRows bisects the records repeatedly, until each row is either inserted or proven bad, and commits only
 // then. cause is the error of the plain attempt.
 func (w *Writer) isolateBadRows(ctx context.Context, records []stream.Record, dedupUpdate stream.Seen, cause error) (rejectedLines, error) {
+	// failedBeforeSuccess collects the rows that failed before another row succeeded. The database may just have recovered in
+	// between, so the bisector asks for another transaction (needsRerun). A row that fails like that twice is at fault.
 	startedAt, failedBeforeSuccess := time.Now(), make(map[rowID]bool)
 	for range maxBisectionsPerWrite {
 		var bisector rowBisector

@@ -126,14 +126,16 @@ func (r *Reader) checkIsJSONLines(pending []byte) error {
 	if offset != 0 {
 		return nil
 	}
-	// After log rotation, an unbounded tap starts another file at offset 0. If the source cannot skip that file, an error
-	// would stop the tap, so the file is accepted and its lines become dead letters.
+	// After log rotation, an unbounded tap starts another file at offset 0, although it has read earlier bytes of the
+	// partition (bytesBefore). If the source cannot skip that file, an error would stop the tap, so the file is accepted
+	// and its lines become dead letters.
 	if _, canSkipFile := r.src.(FileSkipper); r.unbounded && !canSkipFile && r.bytesBefore > 0 {
 		return nil
 	}
 	if problem := jsonl.DiagnoseInput(pending); problem != "" {
 		return BadDataErrorf("%s %s", name, problem)
 	}
+	// r.rule holds the framing settings. Reject a JSON array whose first line alone exceeds the maximum record size.
 	if limit := r.rule.RecordMax; len(pending) > limit && jsonl.IsArrayOfObjects(pending) && bytes.IndexByte(pending[:limit+1], '\n') < 0 {
 		return BadDataErrorf("%s is a JSON array of more than %d bytes, not JSON Lines: read its elements by json: '.[]' on the tap", name, limit)
 	}

@@ -24,10 +24,12 @@ type Cutter struct {
 }
 
 // NewCutter returns a Cutter that reads f and never closes it. Only the fields of cfg that determine block sizes apply:
-// RecordMax, Workers, BlockMax and Spread.
+// the size limits RecordMax and BlockMax, the number of Workers that process the blocks, and Spread, which shrinks
+// blocks to keep all workers of a cluster busy.
 func NewCutter(f *os.File, cfg Config) *Cutter {
 	cfg.Block = true
 	src := newStdinSource(f, cfg)
+	// FrameAvailableLines ends a block at the last newline that has arrived, instead of waiting for a fixed size.
 	return &Cutter{reader: Reader{src: src, rule: NewFramingRule(cfg, FrameAvailableLines), blockLimiter: cfg.Spread}, src: src}
 }
 
@@ -94,8 +96,9 @@ func NewAdaptiveSplitter(c *Cutter) *AdaptiveSplitter {
 	return s
 }
 
-// Next is like Cutter.Next, but blocks grow to size bytes if the input arrives fast enough. To avoid a copy, a block
-// larger than DefaultMaxBlockBytes takes the read buffer with it, and the Cutter continues with one from newBuffer.
+// Next is like Cutter.Next, but blocks grow to size bytes if the input arrives fast enough. The caller gets a copy of a
+// small block. For a block larger than DefaultMaxBlockBytes, it gets the read buffer itself, and the Cutter continues
+// with a buffer from newBuffer.
 func (s *AdaptiveSplitter) Next(ctx context.Context, size int, newBuffer func() []byte) ([]byte, error) {
 	s.requestedBytes = size
 	r := &s.cutter.reader

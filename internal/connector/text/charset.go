@@ -112,9 +112,9 @@ func (s *charset) hasUndecodableBytes(text, raw []byte) bool {
 	return err != nil || bytes.Count(raw, encodedReplacement) < replaced
 }
 
-// DecodesLines reports whether the conversion to UTF-8 is done by Reader, which splits text into lines, while offsets
-// count the undecoded bytes. In that mode a record never spans two files. CSV and input with a JSONPath are decoded by
-// their own converters, and with c.Files each file is one record of unchanged bytes.
+// DecodesLines reports whether the tap converts its input to UTF-8 line by line, while offsets count the undecoded
+// bytes. In that mode a record never spans two files. CSV and input with a JSONPath are decoded by their own converters
+// instead, and with c.Files each file is one record of unchanged bytes.
 func DecodesLines(c Config) bool { return c.Encoding != "" && !c.CSV && !c.Files && c.JSONPath == "" }
 
 // DetectRowFormat returns the format with which a caller can find the row boundaries of CSV, or the line boundaries of
@@ -133,19 +133,20 @@ func DetectRowFormat(c Config, in io.Reader) *csv.FileFormat {
 }
 
 // SplitsEvent reports whether offset falls inside a multi-line log event, that is, whether the line before offset
-// belongs to the same event as a later line. around is an excerpt of a file, offset is an index into around, and head
-// is the start of the same file.
-func SplitsEvent(c Config, head, around []byte, offset int) bool {
-	before := around[:min(offset, len(around))]
+// belongs to the same event as a later line. excerpt is a part of a file, offset is an index into excerpt, and head is
+// the start of the same file.
+func SplitsEvent(c Config, head, excerpt []byte, offset int) bool {
+	before := excerpt[:min(offset, len(excerpt))]
 	if DecodesLines(c) {
 		s := detectCharset(c, head)
 		before, _ = s.appendUTF8(nil, before, true)
-		around, _ = s.appendUTF8(nil, around, true)
+		excerpt, _ = s.appendUTF8(nil, excerpt, true)
 	}
 	lastLineStart := bytes.LastIndexByte(bytes.TrimSuffix(before, newline), '\n') + 1
-	// Parse the event that starts at the last line before offset, as if no earlier event had consumed any of its lines.
-	// Reach is the offset at which that event ends.
-	_, event := NewEventJoiner(c).Next(nil, around[lastLineStart:], ConsumedAhead{}, InputEnded)
+	// Parse the event that starts at the last line before offset. In a log that interleaves stdout and stderr, an earlier
+	// event can own some of the following lines; the empty ConsumedAhead assumes that none does. Reach is the offset at
+	// which the event ends.
+	_, event := NewEventJoiner(c).Next(nil, excerpt[lastLineStart:], ConsumedAhead{}, InputEnded)
 	return event.Reach > len(before)-lastLineStart
 }
 

@@ -141,7 +141,8 @@ func (d *charsetDecoder) initCharset() error {
 		// of a big-endian character or of a little-endian newline. Restore it to realign the code units.
 		d.raw = slices.Insert(d.raw, 0, 0)
 		d.padding = 1
-		d.decodedBytes = 2 * bytes.IndexByte(d.charset.lineEnd, 0) // Skip the code unit if it is the little-endian newline.
+		// If the restored code unit is the little-endian newline, whose NUL is at index 1, skip its two bytes.
+		d.decodedBytes = 2 * bytes.IndexByte(d.charset.lineEnd, 0)
 	}
 	return nil
 }

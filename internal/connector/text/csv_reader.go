@@ -23,10 +23,12 @@ import (
 // The format (encoding, separator and column names) is detected separately for each file. A position is an offset into
 // the CSV text, so a reader that resumes within a file reopens that file to detect the format again.
 type CSVReader struct {
+	// Reader buffers the input from its Source: buf[head:] is the text that is read but not yet consumed, and fill reads
+	// more. Its numberer is nil unless records carry line numbers.
 	Reader
 	files         FileSource // the source, or nil if the source is a single stream
 	cfg           Config
-	legacyParsing bool // The generation was started under the CSV parsing of the first releases.
+	legacyParsing bool // This generation of the partition was started by an early release, and keeps that release's CSV parsing.
 	// polled is set if the reader belongs to a PolledReader, whose source returns ErrWouldBlock instead of blocking. Such
 	// a source knows its current file only after it has read from it.
 	polled        bool
@@ -77,7 +79,8 @@ type FileSource interface {
 	Reopen(path string) (io.ReadCloser, error)
 }
 
-// NewCSVReader is like NewReader for CSV. If legacy is set, it parses rows as the first releases of weir did.
+// NewCSVReader returns a reader of the CSV in src, which starts bytesBefore bytes into the input. If legacy is set, it
+// parses rows as the first releases of weir did.
 func NewCSVReader(c Config, src Source, r FramingRule, bytesBefore int64, legacy bool) *CSVReader {
 	files, _ := src.(FileSource)
 	return &CSVReader{Reader: *NewReader(c, src, r, bytesBefore), files: files, cfg: c, legacyParsing: legacy, warningCounts: make(map[string]int)}
@@ -149,6 +152,7 @@ func (r *CSVReader) Next(ctx context.Context) (stream.Out, stream.Position, erro
 	if r.files != nil && r.files.Exhausted() {
 		return stream.Out{}, nil, io.EOF
 	}
+	// A tap with unbounded input skips a bad row instead of failing. Discard the rest of such a row first.
 	if r.skippingLine {
 		return r.skipLine(ctx, r.format.FirstLineLen)
 	}
@@ -178,7 +182,7 @@ func (r *CSVReader) Next(ctx context.Context) (stream.Out, stream.Position, erro
 			if !complete {
 				err = r.fillOrNextFile(ctx)
 			} else if out, position := r.finishRecord(); len(out.Body) > 0 { // Otherwise all rows were empty.
-				// If the block was admitted for pruning (see collectRows), mark it as pruned, and track it until it is acked.
+				// If collectRows has decided to prune the block, mark it as pruned, and track it until it is acked.
 				r.pruneMarker.markIfEntered(&out, position)
 				return out, position, nil
 			}
@@ -265,6 +269,7 @@ func (r *CSVReader) finishRecord() (stream.Out, stream.Position) {
 	if r.hive != nil && len(r.body) > 0 {
 		r.warnIfHiveColumnMissing(r.body)
 	}
+	// origin, if set, adds headers that name the file and offset that the record came from.
 	if path, offset := r.src.Location(); r.origin != nil {
 		out.Header = r.origin.newHeader(path, offset+int64(r.preambleBytes))
 	}
@@ -369,8 +374,8 @@ func (r *CSVReader) collectRows(text []byte, atEOF bool, maxRows int) (complete 
 			r.rowCount++
 		}
 		// After a block's first row, decide whether to prune the rest. That row must have all required fields, because the
-		// warning about a misspelled field searches the other fields for a similar name. The marker must also admit the block,
-		// which it does not once some role needs complete rows.
+		// warning about a misspelled field searches the other fields for a similar name. tryEnterGate then registers the block
+		// as pruned. It fails once pruning has been switched off, because some role needs complete rows.
 		if prevLen == 0 && len(r.body) > 0 && r.pruneMarker != nil && r.hiveColumns == nil {
 			r.pruned = fieldprune.HasAllFields(r.body, r.cfg.pruning.fields) && r.pruneMarker.tryEnterGate(r.bytesBefore)
 		}
@@ -378,8 +383,8 @@ func (r *CSVReader) collectRows(text []byte, atEOF bool, maxRows int) (complete 
 	return true, nil
 }
 
-// appendRow converts one row on the general path, and returns its size in text. It appends nothing for a row that is
-// skipped. See csv.FileFormat.Append.
+// appendRow converts a row that the fast path cannot handle, and returns the size of its CSV text. It appends nothing
+// for a row that is skipped.
 func (r *CSVReader) appendRow(text []byte, atEOF, atSizeLimit bool) (n int, err error) {
 	line := r.line
 	if r.uncountedBytes > 0 {
@@ -390,7 +395,7 @@ func (r *CSVReader) appendRow(text []byte, atEOF, atSizeLimit bool) (n int, err 
 	case nil:
 	case csv.ErrNoValues, csv.ErrRepeatedHeader:
 		r.warn(1, err.Error())
-	case csv.ErrRagged:
+	case csv.ErrRagged: // the row has the wrong number of fields, and is skipped
 		err = r.countLinesBeforeResume()
 		r.warn(maxWarnings, csv.ErrRagged.Error(), "line", r.line)
 		return n, err

@@ -16,7 +16,7 @@ import (
 // The decoder therefore runs as a coroutine (see iter.Pull). When a read is interrupted, the coroutine is suspended
 // inside that read, and the decoder never sees the error.
 type streamDecompressor struct {
-	name      string
+	name      string // names the input in errors
 	readInput readFunc
 
 	formatKnown bool
@@ -28,7 +28,8 @@ type streamDecompressor struct {
 	ctx    context.Context      // the context of the read that last resumed the coroutine
 }
 
-// read is a readFunc that returns the decompressed text. The format is detected again for each file.
+// read returns the decompressed text. The input may consist of several files, between which readInput returns
+// ErrNextFile. The format is detected again for each file.
 func (z *streamDecompressor) read(ctx context.Context, p []byte) (n int, err error) {
 	for !z.formatKnown {
 		n, err := z.readInput(ctx, p)
@@ -66,8 +67,11 @@ func (z *streamDecompressor) read(ctx context.Context, p []byte) (n int, err err
 	return n, err
 }
 
-// runDecoder is the body of the coroutine. It appends to z.out until the stream ends or fails, and then sets z.err. It
-// yields nil when z.out is full, or has data and the next read might block. It yields the error of an interrupted read.
+// runDecoder is the body of the coroutine. It appends to z.out until the stream ends or fails, and then sets z.err.
+// head has the bytes that were read to detect the format.
+//
+// The coroutine yields nil when z.out is full, and also before a read that might block, if z.out has data. When a read
+// is interrupted, it yields that read's error.
 func (z *streamDecompressor) runDecoder(compression string, head io.Reader, yield func(error) bool) {
 	var sourceErr error // a failure of the source, as opposed to corrupt data
 	input := readerFunc(func(p []byte) (int, error) {

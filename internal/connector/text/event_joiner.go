@@ -13,8 +13,8 @@ import (
 // This file decides which log lines form an event. It does no I/O.
 
 const (
-	// maxScanFactor limits how far after its start an event may end in the input, as a multiple of record-max. The
-	// distance includes the container log's wrapping and the lines of the other stream.
+	// maxScanFactor limits the input that one event may span, as a multiple of the maximum record size (record-max). The
+	// input is longer than the event, because a container log adds metadata to each line, and interleaves stdout and stderr.
 	maxScanFactor = 4
 	// minPartialLineTimeout is the least time that a partial line waits for its remainder. Container runtimes split a long
 	// line into several log entries, of which all but the last are marked as partial. The remainder is certain to come, but
@@ -39,7 +39,7 @@ const (
 // Events are therefore emitted in the order of their first lines. The joiner keeps no state between calls, so one
 // goroutine may use it for many logs.
 type EventJoiner struct {
-	format              string         // "cri", "docker", or "" for unwrapped lines
+	format              string         // "cri" or "docker" for a container log; "" for plain lines
 	pattern             *regexp.Regexp // nil if every line is an event
 	matchesContinuation bool           // pattern matches continuation lines instead of first lines.
 	timeout             time.Duration  // how long an event waits for its next line
@@ -71,9 +71,12 @@ const (
 	InputEnded
 )
 
-// ConsumedAhead holds a byte count for stdout and one for stderr. Within that many bytes after an offset, the lines of
-// the stream are already part of earlier events. Both counts are zero unless events of the two streams overlap. An
-// offset and its ConsumedAhead are all that is needed to resume reading.
+// ConsumedAhead tells which lines after the read offset were already emitted. That happens when an event of one stream
+// extends past the start of an event of the other stream, where the offset then stops.
+//
+// There is one byte count for stdout and one for stderr. A line is skipped if it starts within its stream's count of
+// bytes after the offset. Both counts are zero unless events overlap. An offset and its ConsumedAhead are all that is
+// needed to resume reading.
 type ConsumedAhead [2]int
 
 // Advance returns the ConsumedAhead for the offset n bytes later.
@@ -145,8 +148,8 @@ func (j *EventJoiner) Next(dst, text []byte, ahead ConsumedAhead, state InputSta
 		return dst, skipResult
 	case result.Wait > 0 && state == InputGrowing:
 		return dst, result
-	// The event is still open at the scan limit. Report it as split if its own lines are to blame, rather than those of
-	// the other stream.
+	// The event has not ended at the scan limit. Report it as split only if its last line is partial, or if its own stream
+	// makes up most of the scanned text.
 	case result.Wait > 0 && atScanLimit && (s.lastLinePartial || s.ownStreamBytes > len(text)/2):
 		result.Flaw = DefectSplit
 	case first.stream == noStream:
@@ -175,7 +178,8 @@ func (j *EventJoiner) DefectError(f EventDefect, file string, offset int64) erro
 	return BadDataErrorf("%s: the line at byte %d is longer than %d bytes as JSON: raise record-max", file, offset, j.maxRecordBytes)
 }
 
-// An eventScanner collects the lines of one event during a call to Next.
+// An eventScanner collects the lines of one event during a call to Next. An entry is one line of the log file, which
+// holds a line that the program printed, or a part of one.
 type eventScanner struct {
 	*EventJoiner
 	text   []byte
@@ -196,7 +200,7 @@ func (s *eventScanner) appendEvent(dst []byte, next logEntry) (_ []byte, result 
 	for capacity := limit - len(dst); ; {
 		l := s.joinPartialEntries(next, capacity)
 		prevLen := len(dst)
-		if result.Reach > 0 {
+		if result.Reach > 0 { // This is not the event's first line.
 			if s.pattern.Match(l.text) != s.matchesContinuation {
 				if l.incomplete { // The complete line may match differently.
 					result.Wait = s.timeout

@@ -19,13 +19,17 @@ const minReadTimeout = 20 * time.Millisecond
 //
 // An EventJoiner decides which lines form an event. The EventReader buffers the input for it, collects the events into
 // records, and ends an event whose next line does not arrive in time. An event never spans two files.
+//
+// An event may have a defect, which the joiner reports in JoinResult.Flaw: its line does not match the log format, its
+// first line is too long (DefectLineTooLong), or the event is so long that it must be split (DefectSplit).
 type EventReader struct {
+	// The embedded Reader buffers the input. Its unconsumed text is buf[head:], and bytesBefore counts the bytes before it.
 	Reader
 	joiner         *EventJoiner
 	cfg            Config
 	mayBlock       bool                   // A read from the source may block.
 	lastWarnedFile map[EventDefect]string // for each defect, the file for which it was last logged
-	patternStats   multilineStats
+	patternStats   multilineStats         // evidence for warnings that the user's multiline pattern is wrong
 
 	// The following fields describe the record under construction.
 	body            []byte
@@ -33,8 +37,9 @@ type EventReader struct {
 	textLines       int   // input lines that the record covers
 	attrsBytes      int   // bytes of body that hold a Docker container's tag and labels ("attrs")
 	eventStartLines []int // the first line of each event, counted from 0
-	// consumedAhead says which lines after the record already belong to earlier events. That happens if stdout and stderr
-	// lines are interleaved, because an event collects the lines of only one of them.
+	// consumedAhead holds, for stdout and for stderr, the number of bytes after the record within which that stream's lines
+	// already belong to earlier events. A container log interleaves both streams, and an event collects the lines of only
+	// one, so it may skip over lines of the other.
 	consumedAhead ConsumedAhead
 
 	pending pendingEvent
@@ -55,12 +60,13 @@ type pendingEvent struct {
 type ConsumedAheadStore interface {
 	// StoreConsumedAhead is called before each Consume, with the value that applies after the consumed bytes.
 	StoreConsumedAhead(ConsumedAhead)
-	// LoadConsumedAhead returns the value for the byte that Location names. It can be nonzero at the first call for a
+	// LoadConsumedAhead returns the value for the source's current offset. It can be nonzero at the first call for a
 	// file, if an earlier run stopped within that file.
 	LoadConsumedAhead() ConsumedAhead
 }
 
-// NewEventReader is like NewReader for a Config with Events. ahead is the value for the offset at which src starts.
+// NewEventReader returns a reader of the events in src. r says how they are grouped into records. bytesBefore is the
+// amount of input that precedes src, and ahead is the ConsumedAhead at that point.
 func NewEventReader(c Config, src Source, r FramingRule, bytesBefore int64, ahead ConsumedAhead) *EventReader {
 	return &EventReader{Reader: *NewReader(c, src, r, bytesBefore), joiner: NewEventJoiner(c),
 		cfg: WithSharedWarnings(c), lastWarnedFile: make(map[EventDefect]string), consumedAhead: ahead}
@@ -86,7 +92,7 @@ func (r *EventReader) Next(ctx context.Context) (stream.Out, stream.Position, er
 		case bad.Flaw != 0: // The next event has a defect that cannot be tolerated.
 			return r.rejectEvent(ctx, bad)
 		case r.atEOF:
-			r.checkPatternAtEOF()
+			r.checkPatternAtEOF() // Warn if the multiline pattern never matched.
 			return r.handleBadFile(ctx, cmp.Or(r.corruptionErr, r.firstSkipErr, io.EOF))
 		case r.atFileEnd:
 			r.atFileEnd = false
@@ -112,9 +118,9 @@ func (r *EventReader) collectEvents(maxEvents int) (complete bool, bad JoinResul
 	if r.blockLimiter != nil {
 		target = min(target, r.blockLimiter.targetBytes(r.bytesBefore, 0)) // Use smaller blocks if that keeps a cluster's workers busy.
 	}
-	// Docker attrs do not count towards the target. Release 0.4.0 omitted them, and a run that it started must keep its
-	// block boundaries. The header with the events' line numbers is a bitmap of one bit per line and one per event, which
-	// must fit in maxLineBitmapBits.
+	// Docker's tag and labels do not count towards the target size. Release 0.4.0 omitted them, and a run that it started
+	// must keep its block boundaries. The record's header stores the events' line numbers as a bitmap of one bit per line
+	// and one per event, which must fit in maxLineBitmapBits.
 	for max(len(r.body)-r.attrsBytes, r.textBytes) < target && r.textLines+len(r.eventStartLines) < maxLineBitmapBits &&
 		(maxEvents == 0 || len(r.eventStartLines) < maxEvents) {
 		text := r.buf[r.head+r.textBytes:]
@@ -137,6 +143,7 @@ func (r *EventReader) collectEvents(maxEvents int) (complete bool, bad JoinResul
 				r.pending.timedOut = true
 				continue
 			}
+			// Send the record as it is if no more input will come, or if its framing does not wait for full blocks.
 			return r.textBytes > 0 && (r.inputState() == InputEnded || r.rule.Cut == FrameAvailableLines), JoinResult{}
 		case len(body) > len(prefix):
 			r.checkEvent(text, body[len(prefix):], result) // Warn if the encoding or the multiline pattern seems wrong.
@@ -221,7 +228,7 @@ func (r *EventReader) finishRecord(ctx context.Context) (stream.Out, stream.Posi
 	if r.origin != nil {
 		out.Header = r.origin.newHeader(r.src.Location())
 	}
-	raw := r.decoder.rawBytesOf(text)
+	raw := r.decoder.rawBytesOf(text) // the same text as it was in the file, before decoding
 	if r.numberer != nil {
 		if err := r.numberer.numberRecord(ctx, r.src, &out, len(raw)); err != nil {
 			return stream.Out{}, nil, err

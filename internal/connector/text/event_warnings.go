@@ -6,9 +6,11 @@ import (
 	"unicode/utf8"
 )
 
-// This file detects settings that silently distort a log's events, which are groups of lines such as stack traces: a
-// wrong encoding, which replaces bytes, and a multiline pattern that does not fit the log. That pattern matches either
-// the first line of each event ("start") or all other lines ("continue"). A tap warns about each problem once.
+// This file detects two settings that silently distort a log's events, which are groups of lines such as stack traces.
+// One is a wrong encoding, which replaces bytes. The other is a multiline pattern that does not fit the log.
+//
+// A start pattern (multiline.start) matches the first line of each event. A continue pattern (multiline.continue)
+// matches all other lines instead, and EventJoiner.matchesContinuation is then set. A tap warns about each problem once.
 
 // WithSharedWarnings returns a Config whose readers share one record of logged warnings, so that each warning is logged
 // once for all of them. Otherwise each reader logs it once.
@@ -33,8 +35,8 @@ const (
 	minLinesWithoutStartOnResume = 10
 )
 
-// maxSingleLineEvents is the number of events, none with a second line, at which the continue pattern is suspected of
-// being wrong even though no event was indented.
+// maxSingleLineEvents is how many events may pass, all of a single line, before the continue pattern is suspected of
+// being wrong. An event that is indented like a line of a stack trace raises that suspicion sooner.
 const maxSingleLineEvents = 20
 
 // multilineStats is what an EventReader has observed about how well the multiline pattern fits the log.
@@ -57,6 +59,8 @@ func (r *EventReader) checkEvent(text, eventJSON []byte, result JoinResult) {
 		r.cfg.warnOnce("bytes that are not UTF-8 become U+FFFD", "file", name, "remedy", "set encoding on the tap, as in encoding: gbk")
 	}
 	j, stats := r.joiner, &r.patternStats
+	// Skip the check if there is no pattern, if the line is not in the log's format (Flaw is the defect found in an
+	// event), or if the pattern has already been seen to work.
 	if j.pattern == nil || result.Flaw == DefectWrongFormat || stats.sawEventStart && (stats.sawMultilineEvent || !j.matchesContinuation) {
 		return
 	}
@@ -75,8 +79,9 @@ func (r *EventReader) checkEvent(text, eventJSON []byte, result JoinResult) {
 // checkFirstEvent warns if the lines of a file run together because none of them starts an event.
 func (r *EventReader) checkFirstEvent(text []byte, lines int, result JoinResult) {
 	j, stats := r.joiner, &r.patternStats
-	// Wait is nonzero only if the event ran to the end of the available text. Otherwise the first line of the next event
-	// ended it. An event with a defect (Flaw) is too long, which has its own message.
+	// A start has been seen if the next event's first line ended this event, which is the case if result.Wait is 0.
+	// Otherwise the event ran to the end of the available text, and its own first line is tested. An event with a defect
+	// is too long, which has its own message, so it needs no warning here.
 	stats.sawEventStart = result.Wait == 0 || result.Flaw != 0 || j.pattern.Match(j.firstLineText(text)) != j.matchesContinuation
 	name, offset := r.src.Location()
 	if stats.linesBeforeStart == 0 {
@@ -112,7 +117,8 @@ func (r *EventReader) warnContinueNeverMatches() {
 	r.cfg.warnOnce("multiline.continue matches no line, so each line is an event", "file", name, "pattern", r.joiner.pattern.String())
 }
 
-// firstLineText returns the first line of text without the container log's wrapping.
+// firstLineText returns the first line of text. For a container log, it removes the metadata that the container
+// runtime puts around each line.
 func (j *EventJoiner) firstLineText(text []byte) []byte {
 	line, _, _ := bytes.Cut(text, newline)
 	return bytes.TrimSuffix(j.parseEntry(line).text, []byte("\r"))

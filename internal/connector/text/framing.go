@@ -60,8 +60,8 @@ const (
 	FrameAvailableLines
 	// FrameFiles makes one record of each file.
 	FrameFiles
-	// FramePlannedBlocks is like FrameGrowingBlocks, but blocks quickly reach a size that is derived from the size of
-	// the input. See framing_plan.go.
+	// FramePlannedBlocks is like FrameGrowingBlocks, but blocks quickly reach the planned size, FramingRule.Block, which is
+	// derived from the size of the input.
 	FramePlannedBlocks
 	// FramePlannedPerFile is like FramePlannedBlocks, and also ends a record at the end of each file.
 	FramePlannedPerFile

@@ -6,16 +6,17 @@ import (
 	"weir/stream"
 )
 
-// This file plans the block size for a tap of files.
+// This file plans the block size for a tap of files, that is, derives it from the size of the input and the number of
+// workers.
 //
-// The size is chosen once per generation, from the size of the input and the number of workers. A reader that resumes
-// the generation must produce the same blocks, even on a machine with a different number of workers. The size is part
-// of the FramingRule and is thus hashed into every position. Only a few sizes are allowed, so the later reader recovers
+// The size is chosen once per generation. A reader that resumes the generation must produce the same blocks, even on a
+// machine with a different number of workers. The size is part of the FramingRule, the settings that decide where
+// records end. A position stores only a hash of that rule. Only a few sizes are allowed, so the later reader recovers
 // the rule by trying them all.
 
 const (
-	// MaxPlannedBlockBytes is the upper limit for Config.BlockMax. Starting jq 1.6 takes a fifth of the time that it
-	// needs to process this much JSON.
+	// MaxPlannedBlockBytes is the upper limit for Config.BlockMax. A program is started for each block, and at this size
+	// the startup of jq 1.6 costs only a fifth as much as processing the block's JSON.
 	MaxPlannedBlockBytes = 4 << 20
 	// minBlocksPerWorker is the least number of blocks that each worker should get. The last block then keeps the other
 	// workers idle for at most 1/16 of the run.
@@ -23,7 +24,7 @@ const (
 )
 
 // plannedBlockLimit returns the largest block size that may be planned, in bytes. Config.BlockMax can raise it above the
-// default, except for CSV, for multi-line log events, and if record-max was lowered.
+// default, except for CSV, for multi-line log events (Events), and if the user has lowered the record size limit.
 func (c Config) plannedBlockLimit() int {
 	if c.CSV || c.Events != nil || MaxRecordBytes(c) < stream.RecordBytesMax {
 		return DefaultMaxBlockBytes
@@ -31,8 +32,9 @@ func (c Config) plannedBlockLimit() int {
 	return max(c.BlockMax, DefaultMaxBlockBytes)
 }
 
-// OversizedBlockLimit returns the maximum size of a block if blocks may exceed the record size limit, and 0 otherwise.
-// The result is not c.BlockMax, because the generation may have planned its blocks on another machine.
+// OversizedBlockLimit returns the maximum size of a block if blocks may exceed the record size limit, which is so when
+// c.BlockMax is set. Otherwise it returns 0. The result is not c.BlockMax itself, because the generation may have
+// planned its blocks on another machine.
 func OversizedBlockLimit(c Config) int {
 	if c.BlockMax == 0 {
 		return 0
@@ -48,9 +50,12 @@ func (c Config) planBlockBytes(inputBytes int64) int {
 	return n >> lowBits << lowBits
 }
 
-// FindByHash returns the rule with the given hash, provided that a tap configured with r may continue under that rule.
-// If r has the mode FramePlannedBlocks and no size, it stands for every rule with which a generation of files may have
-// started, including the rule of earlier releases.
+// FindByHash recovers the rule with which a generation started, from the hash in one of its positions. r is the rule
+// that the tap is configured with now, and settings are the tap's other settings that are part of the hash. ok is false
+// if the tap may not continue that generation.
+//
+// Normally only r itself may match. But if the mode of r (Cut) is FramePlannedBlocks and it has no block size yet,
+// FindByHash tries every rule with which a generation of files may have started, including that of earlier releases.
 func (r FramingRule) FindByHash(hash uint32, settings ...any) (_ FramingRule, ok bool) {
 	if r.Hash(settings...) == hash {
 		return r, true
@@ -58,7 +63,8 @@ func (r FramingRule) FindByHash(hash uint32, settings ...any) (_ FramingRule, ok
 	if r.Cut != FramePlannedBlocks {
 		return r, false
 	}
-	// Each candidate is {mode, RecordMax, block size}. The loop visits every size that planBlockBytes can return.
+	// Each candidate is {mode, RecordMax, block size}. FrameGrowingBlocks has no planned size, and FramePlannedPerFile also
+	// ends a block at the end of each file. The loop visits every size that planBlockBytes can return.
 	candidates := []FramingRule{{FrameGrowingBlocks, r.RecordMax, 0}, {FramePlannedPerFile, r.RecordMax, 0}}
 	for n := MinBlockBytes; n <= MaxPlannedBlockBytes; n += 1 << (bits.Len(uint(n)) - 2) {
 		candidates = append(candidates, FramingRule{FramePlannedBlocks, r.RecordMax, n}, FramingRule{FramePlannedPerFile, r.RecordMax, n})

@@ -5,6 +5,7 @@ import (
 	"sync"
 )
 
+// In this file, a worker is one of the processes that handle a tap's blocks, on any node.
 const (
 	// spreadBlocksPerWorker is how many full-size blocks of an input each worker gets.
 	spreadBlocksPerWorker = 10
@@ -64,18 +65,20 @@ func (s *Spread) targetBytes(bytesBefore, bytesAhead int64) int {
 		i--
 	}
 	workers, size := int64(s.workerCounts[i].workers), max(s.inputBytes, bytesBefore+bytesAhead)
-	// Both shares are the total for one block per worker. Taking the minimum with bytesBefore makes the first blocks small.
-	fullShare := size / spreadBlocksPerWorker
-	taperedShare := max((size-bytesBefore)/spreadTaperFactor, fullShare/spreadTaperFactor)
-	return int(max(1, min(min(bytesBefore, fullShare, taperedShare)/workers, DefaultMaxBlockBytes)))
+	// A round is one block for each worker. Compute its size for full-size blocks, and for the shrinking blocks near the
+	// end. Taking the minimum with bytesBefore makes the first blocks small.
+	fullRoundBytes := size / spreadBlocksPerWorker
+	taperedRoundBytes := max((size-bytesBefore)/spreadTaperFactor, fullRoundBytes/spreadTaperFactor)
+	return int(max(1, min(min(bytesBefore, fullRoundBytes, taperedRoundBytes)/workers, DefaultMaxBlockBytes)))
 }
 
-// nextRecordLen applies the reader's FramingRule to the pending bytes, but ends a block earlier if the reader's Spread
-// requires it.
+// nextRecordLen returns the length of the next record in pending. It applies the reader's framing rule, but ends a
+// block earlier if blockLimiter, the reader's Spread, requires it.
 func (r *Reader) nextRecordLen(pending []byte, atEOF bool) (n int, ok bool) {
 	if r.blockLimiter != nil {
 		bytesAhead := 0
-		// Only this mode ends a block with whatever has arrived. In the others, boundaries must not depend on the size of reads.
+		// Only the framing mode FrameAvailableLines ends a block with whatever input has arrived. In the other modes, block
+		// boundaries must not depend on the size of reads.
 		if r.rule.Cut == FrameAvailableLines {
 			bytesAhead = len(pending)
 		}

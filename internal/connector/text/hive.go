@@ -22,7 +22,7 @@ type hivePartitioning struct {
 	baseDir        string // the directory of the pipeline file
 	log            *slog.Logger
 	warned         atomic.Bool
-	isStringColumn sync.Map // column name -> whether its first value was a string
+	isStringColumn sync.Map // maps a column name to whether the first value seen for it was a string
 }
 
 // WithHive returns c configured for the key=value directories below dir. With addColumns, the tap adds their columns to
@@ -75,8 +75,8 @@ func (r *Reader) warnIfHiveColumnMissing(lines []byte) {
 	}
 }
 
-// withHiveColumns returns a FileDecoder that adds the columns in the path of f to the JSON lines of dec. dec is nil for
-// a plain file, and is returned unchanged if there is nothing to add.
+// withHiveColumns returns a FileDecoder that adds the columns in the path of f to the JSON lines of dec. dec decompresses
+// f or converts its format to lines, and is nil if f needs neither. dec is returned unchanged if there is nothing to add.
 func withHiveColumns(f InputFile, dec *FileDecoder, c Config) *FileDecoder {
 	columns := HiveColumns(c, f.Name())
 	if len(columns) == 0 || c.CSV {
@@ -86,6 +86,7 @@ func withHiveColumns(f InputFile, dec *FileDecoder, c Config) *FileDecoder {
 		dec = newFileDecoder(f, f.Name(), "")
 		dec.decompressed = dec.input // The file is not compressed, so read it as it is.
 	}
+	// converter is the decoder's last stage, and is nil if the file is only decompressed. Put the new reader after it.
 	input := dec.converter
 	if input == nil {
 		input = readerFunc(dec.readDecompressed)

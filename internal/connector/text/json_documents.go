@@ -10,7 +10,7 @@ import (
 	"weir/internal/base/jsonl"
 )
 
-// A readFunc has the same contract as Source.Read.
+// A readFunc is like the Read method of an io.Reader, but takes a context. It returns ErrNextFile between two files.
 type readFunc func(ctx context.Context, p []byte) (int, error)
 
 // readerFunc adapts a function to io.Reader.
@@ -19,8 +19,9 @@ type readerFunc func(p []byte) (int, error)
 func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 
 // convertsJSON reports whether the tap converts other JSON layouts, such as pretty-printed documents, to JSON Lines.
-// Adding columns from key=value directories (hive) requires that too. Nothing is converted if the tap reads CSV, makes
-// one record of each file (Files), or joins log lines into events.
+// The tap also has to convert if it adds Hive partition columns, which are fields taken from directories named
+// key=value in a file's path. Nothing is converted if the tap reads CSV, makes one record of each file (Files), or
+// joins log lines into multi-line events (Events).
 func (c Config) convertsJSON() bool {
 	return (c.JSON || c.JSONPath != "" || c.hive != nil && c.hive.addsColumns) && !c.CSV && !c.Files && c.Events == nil
 }
@@ -32,15 +33,17 @@ func CanStartAtAnyLine(c Config) bool {
 	return !c.CSV && !c.Files && c.Events == nil && c.JSONPath == "" && c.Encoding == ""
 }
 
-// WithJSONConversion returns a FileDecoder that converts f to JSON Lines and adds any Hive partition columns. If f
-// needs neither, it returns decompressor, which is nil for an uncompressed file.
+// WithJSONConversion returns a FileDecoder that converts f to JSON Lines and adds any Hive partition columns. A
+// FileDecoder reads a file through two optional stages: decompression, and then a converter. decompressor has only the
+// first stage, and is nil for an uncompressed file. It is returned unchanged if f needs no conversion.
 func WithJSONConversion(f InputFile, decompressor *FileDecoder, c Config) *FileDecoder {
 	return withHiveColumns(f, withDocumentSplitting(f, decompressor, c), c)
 }
 
 // withDocumentSplitting adds the conversion to JSON Lines on top of decompressor, if f needs it.
 func withDocumentSplitting(f InputFile, decompressor *FileDecoder, c Config) *FileDecoder {
-	// If DecodesLines holds, the reader maps each line back to offsets in the undecoded file, so lines cannot be rewritten.
+	// DecodesLines means that the file is not UTF-8, and that the line reader decodes it. That reader maps each line back
+	// to offsets in the undecoded file, so lines cannot be rewritten.
 	if !c.convertsJSON() || DecodesLines(c) || decompressor == nil && c.JSONPath == "" && !needsDocumentSplit(f) {
 		return decompressor
 	}

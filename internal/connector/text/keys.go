@@ -21,14 +21,14 @@ const (
 // Events configures how a tap turns the lines of a log into events, which are JSON objects whose message may span
 // several lines. Its JSON encoding is part of the program hash, by which nodes check that they run the same role.
 type Events struct {
-	Format   string        `json:",omitempty"` // "cri" or "docker"; "" if the lines are not wrapped
+	Format   string        `json:",omitempty"` // the container log format to unwrap, "cri" or "docker"; "" for plain lines
 	Start    string        `json:",omitempty"` // a regular expression for the first line of an event
 	Continue string        `json:",omitempty"` // a regular expression for all other lines of an event
 	Wait     time.Duration `json:",omitempty"` // how long to wait for an event's next line; 0 means 1 s
 }
 
-// String returns the settings that determine the event boundaries in a complete file. Positions contain a hash of the
-// result.
+// String returns the settings that determine where events begin and end. It omits Wait, which matters only while a file
+// is growing. A tap's positions contain a hash of this string.
 func (e *Events) String() string {
 	return fmt.Sprintf("events %q %q %q", e.Format, e.Start, e.Continue)
 }

@@ -10,30 +10,33 @@ import (
 
 // Origin configures the headers that tell where a record came from.
 type Origin struct {
-	// Host is, for text taps, the name of the machine that has the input.
+	// Host is the name of the machine that has the input. It applies to taps that read text, such as files or stdin.
 	Host string
-	// Path is, for text taps, reported in place of the source's own name. If it is empty, that name is used.
+	// Path, if not empty, is reported in place of the name of the file or other input. It also applies to text only.
 	Path string
 
-	fileNamer    *lineNumberer // used only to shorten the file name in brokermsg.HeaderFile; nil if records lack that header
-	fileNameOnly bool          // Records get no header but brokermsg.HeaderFile.
-	listsFiles   bool          // A tap that follows a glob also reports the list of its files.
+	// fileNamer is set if records get brokermsg.HeaderFile, the header with the name of their file. It serves only to
+	// shorten that name, and numbers no lines here.
+	fileNamer    *lineNumberer
+	fileNameOnly bool // Records get no header but brokermsg.HeaderFile.
+	// listsFiles makes a tap that follows the files of a glob also report which files the glob matches.
+	listsFiles bool
 }
 
 // WithFileNames returns an Origin that adds the name of its file to each record, relative to dir if the file is below
 // dir. Records also get the headers of o, which may be nil.
 func WithFileNames(o *Origin, dir string) *Origin {
-	named := *cmp.Or(o, &Origin{fileNameOnly: true})
-	named.fileNamer = &lineNumberer{dir: dir + "/"}
-	return &named
+	origin := *cmp.Or(o, &Origin{fileNameOnly: true})
+	origin.fileNamer = &lineNumberer{dir: dir + "/"}
+	return &origin
 }
 
 // WithFileListing is like WithFileNames, and also makes a tap that follows a glob report which files the glob matches.
 // A downstream role that aggregates by time window needs that list.
 func WithFileListing(o *Origin, dir string) *Origin {
-	listing := WithFileNames(o, dir)
-	listing.listsFiles = true
-	return listing
+	origin := WithFileNames(o, dir)
+	origin.listsFiles = true
+	return origin
 }
 
 // ListsFiles reports whether the Origin of c came from WithFileListing.

@@ -49,10 +49,12 @@ func CheckParquet(c Config, name string, isParquet bool) error {
 	return nil
 }
 
-// WithReadColumns returns c configured to prune Parquet files: the tap decodes only the given columns, until something
-// needs complete rows and closes columns.Gate. Positions are offsets into the JSON text of the rows, which pruning
-// shortens. The gate records which parts of each file were pruned, so the tap's positions are valid only with that
-// gate. Each block must come from a single file, and each file must be read from its start.
+// WithReadColumns returns c configured to prune Parquet files, which means that the tap decodes only the given columns.
+// columns.Gate is a switch that turns pruning off for good when something needs complete rows, such as a new edge.
+//
+// Positions are offsets into the JSON text of the rows, which pruning shortens. The gate also records which parts of each
+// file were pruned, so the tap's positions are valid only with that gate. Each block must come from a single file, and
+// each file must be read from its start.
 func WithReadColumns(c Config, columns fieldprune.Columns) Config {
 	c.readColumns = columns
 	return c
@@ -61,9 +63,10 @@ func WithReadColumns(c Config, columns fieldprune.Columns) Config {
 // ReadColumns returns the value that was passed to WithReadColumns, or the zero value.
 func ReadColumns(c Config) fieldprune.Columns { return c.readColumns }
 
-// prunedBlockLen returns the size of the first fieldprune.MaxNumberedLines lines of block. A pruned block may have no
-// more: errors identify a pruned line by its number, and a step that drops lines passes the numbers of the others on as
-// a bitmap in a header of limited size.
+// prunedBlockLen returns the size in bytes of the first fieldprune.MaxNumberedLines lines of block, which is the most
+// lines that a pruned block may have. The limit exists because an error identifies a pruned line by its number within the
+// block. A step that drops lines must therefore pass on the numbers of the remaining ones, as a bitmap in a record header
+// of limited size.
 func prunedBlockLen(block []byte) (n int) {
 	for linesLeft := fieldprune.MaxNumberedLines; linesLeft > 0 && n < len(block); {
 		end := min(len(block), n+linesLeft) // A line has at least one byte, so this cannot overshoot.

@@ -33,8 +33,9 @@ type SharedBuffers struct {
 	joiner          *EventJoiner
 }
 
-// NewPolledReader is like NewReader, NewEventReader or NewCSVReader, depending on c, for a non-blocking source. For
-// CSV, src must implement FileSource.
+// NewPolledReader returns a reader of lines, log events or CSV rows, as c specifies. For CSV, src must implement
+// FileSource. bytesBefore is the offset in the input at which src starts. ahead is the result of ConsumedAhead from the
+// reader that stopped at that offset, if there was one.
 func NewPolledReader(c Config, src Source, bytesBefore int64, ahead ConsumedAhead, b *SharedBuffers) *PolledReader {
 	if c.CSV {
 		rows := NewCSVReader(c, src, NewFramingRule(c, FrameAvailableLines), bytesBefore, false) // false: not the legacy CSV parser
@@ -85,6 +86,7 @@ func (p *PolledReader) Next(ctx context.Context) (stream.Out, error) {
 		out, _, err := p.base.Next(ctx)
 		return out, err
 	}
+	// pending is the timer of the incomplete event. After its timeout, the event is emitted without waiting for more lines.
 	for pending := &p.events.pending; ; {
 		out, _, err := p.events.Next(ctx)
 		if err != ErrWouldBlock || pending.timeout == 0 || pending.timedOut {
@@ -104,8 +106,9 @@ func (p *PolledReader) Next(ctx context.Context) (stream.Out, error) {
 	}
 }
 
-// ConsumedAhead returns which unconsumed lines already belong to earlier events, as happens when stdout and stderr are
-// interleaved. A new reader needs that in order to start after the bytes consumed so far.
+// ConsumedAhead returns which lines beyond the current offset were already emitted as part of earlier events. That
+// happens when the lines of stdout and stderr are interleaved, since each stream forms its own events. A new reader that
+// starts at this offset must skip those lines.
 func (p *PolledReader) ConsumedAhead() ConsumedAhead {
 	if p.events == nil {
 		return ConsumedAhead{}

@@ -8,8 +8,9 @@ import (
 	"weir/stream"
 )
 
-// unprunedPrefixBytes is how much of the start of an input is never pruned. A small input has nothing to gain, and
-// steps take the samples for their warnings from the first lines.
+// unprunedPrefixBytes is how much of the start of an input is never pruned. To prune is to drop the fields that no later
+// step reads. A small input has nothing to gain from that. Also, steps inspect the first lines in order to warn the user
+// of likely mistakes, and need them complete.
 const unprunedPrefixBytes = 64 << 10
 
 // pruneConfig is the part of a Config that WithPruning sets.
@@ -18,19 +19,19 @@ type pruneConfig struct {
 	fields []string
 }
 
-// WithPruning returns c configured to mark blocks as prunable while gate is open. In a marked block of CSV, rows need
-// to contain only the given fields.
+// WithPruning returns c configured to mark blocks as prunable for as long as gate allows it. In a marked block of CSV,
+// rows need to contain only the given fields.
 func WithPruning(c Config, gate *fieldprune.Gate, fields []string) Config {
 	c.pruning = pruneConfig{gate, fields}
 	return c
 }
 
 // A pruneMarker marks the blocks of one reader as prunable: the roles that process such a block may drop the fields
-// that no later step reads.
+// that no later step reads. The tap makes this choice, so that every attempt at a block yields the same records.
 //
-// The tap makes this choice, so that every attempt at a block yields the same records. A fieldprune.Gate counts the marked
-// blocks in flight, and closes when something needs complete lines. The marker enters the gate once for each marked
-// block, and leaves it when that block is acked or the reader is closed.
+// A fieldprune.Gate is a counter of the marked blocks in flight. The marker increments it (Enter) for each block that it
+// marks, and decrements it (Leave) when that block is acked or the reader is closed. Once something needs complete
+// lines, such as a new edge, the gate closes: Enter fails from then on, and no more blocks are marked.
 //
 // A nil *pruneMarker marks nothing.
 type pruneMarker struct {
@@ -44,7 +45,7 @@ type pruneMarker struct {
 // newPruneMarker returns nil if pruning is off, if records are single lines, or if the input is a pipe, where a block
 // may wait a long time for its end.
 func newPruneMarker(c Config, r FramingRule) *pruneMarker {
-	if c.pruning.gate == nil || r.Cut == FrameLines || r.Cut == FrameAvailableLines {
+	if c.pruning.gate == nil || r.Cut == FrameLines || r.Cut == FrameAvailableLines { // Cut is the framing; FrameAvailableLines is that of a pipe.
 		return nil
 	}
 	return &pruneMarker{gate: c.pruning.gate, unacked: make(map[string]bool)}

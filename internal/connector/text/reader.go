@@ -38,22 +38,29 @@ type Source interface {
 //
 // The buffer holds the pending bytes, which have been read but not yet returned. Until the next call to Next, it also
 // holds the last record.
+//
+// A Reader also takes part in pruning, an optimization that omits the fields which no later step reads. It marks a
+// block with a header if later roles may prune it, or if it holds Parquet rows that were decoded without their unused
+// columns. A fieldprune.Gate permits the marking until something needs complete lines, such as a new edge.
 type Reader struct {
 	src          Source
 	readDecoded  readFunc            // reads src through decoders; nil if src is read directly
 	decompressor *streamDecompressor // nil unless readDecoded includes one
 	// decoder maps decoded text back to the bytes of src. It is nil if they are the same, or if the source is never
 	// resumed.
-	decoder      *charsetDecoder
-	rule         FramingRule
-	blockLimiter *Spread           // shrinks blocks for a cluster; nil if only rule applies
+	decoder *charsetDecoder
+	rule    FramingRule
+	// blockLimiter makes blocks smaller, so that they spread over a cluster's workers. It is nil if only rule applies.
+	blockLimiter *Spread
 	origin       *Origin           // adds headers that tell where a record came from; may be nil
 	numberer     *lineNumberer     // nil if records get no line numbers
-	pruneMarker  *pruneMarker      // marks blocks from which roles may drop unused fields ("pruning"); may be nil
+	pruneMarker  *pruneMarker      // marks the blocks that later roles may prune; may be nil
 	columnGate   *fieldprune.Gate  // knows which Parquet rows were pruned of unused columns; nil if none are
 	hive         *hivePartitioning // handles columns that are given as key=value directories in a path; may be nil
 
-	expectsJSON, allowsBinary, skipBlank bool // Config.JSON, Config.Raw and Config.SkipBlank
+	// expectsJSON is set if the lines must be JSON, allowsBinary if the input need not be text, and skipBlank if blank
+	// records are dropped.
+	expectsJSON, allowsBinary, skipBlank bool
 
 	buf           []byte // buf[head:] holds the pending bytes
 	head          int
@@ -62,9 +69,11 @@ type Reader struct {
 	corruptionErr error // the data error that ended the source early, or nil
 	atFileEnd     bool  // The pending bytes end a file, and another file follows.
 
-	unbounded    bool  // Bad lines, rows and files are skipped instead of failing the tap.
-	skippingLine bool  // The pending bytes start inside a line that is being skipped.
-	firstSkipErr error // the first bad input that a source without files has skipped; returned instead of io.EOF
+	unbounded    bool // Bad lines, rows and files are skipped instead of failing the tap.
+	skippingLine bool // The pending bytes start inside a line that is being skipped.
+	// firstSkipErr is the error for the first bad input that was skipped in a stream, as opposed to a sequence of files.
+	// Next returns it at the end, instead of io.EOF.
+	firstSkipErr error
 }
 
 // NewReader returns a reader of lines or blocks. bytesBefore is how many bytes of the partition precede the start of
@@ -98,6 +107,7 @@ func NewLiveReader(c Config, src Source) stream.Reader {
 		r.addStreamDecoders(c)
 		return r
 	case c.Events != nil:
+		// The empty ConsumedAhead says that no bytes of src already belong to earlier events.
 		r := NewEventReader(c, src, rule, 0, ConsumedAhead{})
 		r.mayBlock = true
 		r.addStreamDecoders(c)
@@ -172,7 +182,7 @@ func (r *Reader) Next(ctx context.Context) (stream.Out, stream.Position, error) 
 			}
 			if pruned {
 				setPruneHeader(&out)
-				// Otherwise allow later roles to prune the block, unless something needs complete lines.
+				// Otherwise mark the block as prunable, if the gate still permits that.
 			} else if r.pruneMarker.tryEnterGate(r.bytesBefore - int64(len(raw))) {
 				r.pruneMarker.markIfEntered(&out, pos)
 			}
@@ -198,6 +208,7 @@ func (r *Reader) advance(n int, raw []byte) stream.Position {
 
 // maxLines returns how many lines the next block may have in a run with --limit, or 0 if there is no limit.
 func (r *Reader) maxLines(ctx context.Context) int {
+	// rule.Cut is the framing. Records that are single lines need no limit.
 	if r.rule.Cut == FrameLines {
 		return 0
 	}
@@ -249,7 +260,8 @@ func (r *Reader) fill(ctx context.Context) error {
 		r.atFileEnd = true
 	case errors.Is(err, ErrRewind):
 		r.buf = r.buf[:r.head]
-	case stream.ExitCode(err) == 65: // Corrupt data: still emit the complete lines before it, even as a short block.
+	// Exit code 65 means corrupt data. Still emit the complete lines before it, even as a short block.
+	case stream.ExitCode(err) == 65:
 		r.buf = r.buf[:r.head+bytes.LastIndexByte(r.buf[r.head:], '\n')+1]
 		r.atEOF, r.corruptionErr = true, err
 	default:
@@ -276,8 +288,8 @@ func (r *Reader) readInto(ctx context.Context, limit int) error {
 	}
 }
 
-// Done implements stream.Reader. It only informs the prune marker: a position already holds everything that is needed
-// to resume.
+// Done implements stream.Reader, and is called when the record at pos is finished. It only tells pruneMarker, which
+// tracks the marked blocks in flight. Nothing is stored, because a position holds everything that is needed to resume.
 func (r *Reader) Done(pos stream.Position, _ error) { r.pruneMarker.onAck(pos) }
 
 // Close releases the reader and closes its source.

@@ -25,16 +25,17 @@ type FileSkipper interface {
 	SkipFile() stream.Position
 }
 
-// maxLineEndBytes is the length of the longest line terminator, CR CR LF in UTF-16. That many bytes must stay buffered
-// for a terminator to be recognized.
+// maxLineEndBytes is the length of the longest line terminator that is accepted: two carriage returns and a line feed,
+// in UTF-16. That many bytes must stay buffered for a terminator to be recognized.
 const maxLineEndBytes = 6
 
-// maxSkippedLineBytes is how much of one line is discarded before the reader concludes that a source without files has
-// no lines at all, like /dev/zero. It is four times the largest record-max.
+// maxSkippedLineBytes applies to a source that does not read files, such as a program's output. After discarding this
+// much of one line, the reader concludes that the source has no lines at all, like /dev/zero. It is four times the
+// largest value of record-max, the setting that limits the size of a record.
 const maxSkippedLineBytes = 256 << 20
 
-// reportSkip reports a skipped item. A source without files, such as a program, may turn out to end after all. Its
-// input was then incomplete, so it ends with the first such error.
+// reportSkip counts and logs a skipped item. For a source that does not read files, such as a program, it also saves
+// the first cause. If that source ends after all, its input was incomplete, so the reader then returns that error.
 func (r *Reader) reportSkip(ctx context.Context, cause error) {
 	badinput.Report(ctx, cause)
 	// Only a source that reads files can supply line numbers, so NumberedSource identifies one.
@@ -43,7 +44,8 @@ func (r *Reader) reportSkip(ctx context.Context, cause error) {
 	}
 }
 
-// discard consumes n pending bytes without making a record of them.
+// discard consumes n pending bytes without making a record of them, and returns the position after them. The pending
+// bytes, r.buf[r.head:], have been read from the source but are not in a record yet.
 func (r *Reader) discard(n int) stream.Position {
 	raw := r.decoder.rawBytesOf(r.buf[r.head:][:n]) // Positions count the bytes before charset decoding.
 	if r.numberer != nil {
@@ -56,7 +58,7 @@ func (r *Reader) discard(n int) stream.Position {
 // line of its argument, or 0 if that line does not end there.
 func (r *Reader) skipLine(ctx context.Context, firstLineLen func([]byte) int) (stream.Out, stream.Position, error) {
 	_, readsFiles := r.src.(NumberedSource)
-	for start := r.bytesBefore; readsFiles || r.bytesBefore-start < maxSkippedLineBytes; {
+	for start := r.bytesBefore; readsFiles || r.bytesBefore-start < maxSkippedLineBytes; { // bytesBefore counts the bytes consumed so far.
 		pending := r.buf[r.head:]
 		if n := firstLineLen(pending); n > 0 || r.atEOF || r.atFileEnd {
 			r.skippingLine = false

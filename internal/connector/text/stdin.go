@@ -61,8 +61,8 @@ type stdinSource struct {
 	consumedBytes int64    // bytes that are part of records
 	readBytes     int64    // bytes read, including an incomplete line
 	err           error    // the error of the last read; stored because a socket reports it only once
-	// plannedBlockBytes returns the target ("planned") block size, which depends on the size of the input and the number of
-	// workers, and which blocks reach quickly. If it is nil, blocks grow slowly.
+	// plannedBlockBytes returns the target size of a block, which depends on the size of the input and the number of
+	// workers. Blocks start small and reach the target quickly. If it is nil, there is no target, and blocks grow slowly.
 	plannedBlockBytes func() int
 }
 
@@ -70,13 +70,13 @@ const (
 	// MaxReadBytes limits one read from a pipe to one block. Further data is better left in the pipe, where the next
 	// block accumulates.
 	MaxReadBytes = DefaultMaxBlockBytes
-	// blockFillTimeout is how long a block with a planned size waits for a writer that was ahead of the tap. A pipe
-	// holds less than such a block, and the writer needs CPU time to refill it.
+	// blockFillTimeout is how long Read waits for more data to reach the target block size, if the writer is faster than
+	// the tap. A pipe holds less than such a block, and the writer needs CPU time to refill it.
 	blockFillTimeout = 20 * time.Millisecond
 )
 
-// newStdinSource returns a source that reads r. With cfg.Workers, its blocks grow like those of a file. The total size
-// of a pipe is unknown, so the bytes read so far stand in for it.
+// newStdinSource returns a source that reads r. If cfg.Workers is set, the target block size grows with the size of the
+// input. The total size of a pipe is unknown, so the bytes read so far stand in for it.
 func newStdinSource(r io.Reader, cfg Config) *stdinSource {
 	pipes.Grow(r) // Enlarge the kernel's buffer if r is a pipe.
 	s := &stdinSource{r: r}
@@ -89,8 +89,8 @@ func newStdinSource(r io.Reader, cfg Config) *stdinSource {
 		if size > 0 {
 			return cfg.planBlockBytes(size)
 		}
-		// For a pipe, use the size that suits a file of the bytes read so far, or a fixed fraction of the consumed bytes if that
-		// is larger. The fraction is capped at the size for the largest file.
+		// For a pipe, take the larger of two sizes: the target for a file as long as the input so far, and a fixed fraction of
+		// the consumed bytes. The second never exceeds the target for a file of unlimited size.
 		return max(cfg.planBlockBytes(s.readBytes), int(min(s.consumedBytes/liveGrowthDivisor, int64(cfg.planBlockBytes(math.MaxInt64)))))
 	}
 	return s
@@ -106,7 +106,8 @@ func RemainingBytes(f *os.File) int64 {
 	return info.Size() - offset
 }
 
-// Read implements Source. If the first read shows that the writer is ahead, Read continues for up to blockFillTimeout.
+// Read implements Source. A first read of at least MinReadBytes shows that the writer is faster than the tap. Read then
+// keeps filling p for up to blockFillTimeout.
 func (s *stdinSource) Read(ctx context.Context, p []byte) (int, error) {
 	defer stream.Starved(ctx)() // Count the time in Read as idle in the tap's metrics.
 	n, err := s.readOnce(ctx, p)
@@ -186,5 +187,6 @@ func WaitReadable(ctx context.Context, f *os.File) error {
 	return errors.Join(err, pollErr)
 }
 
-// BlockMax returns the maximum size of a block if blocks may exceed the record size limit, and 0 otherwise.
+// BlockMax returns the maximum size of a block if the tap's blocks may be larger than the setting record-max, which
+// normally limits every record. It returns 0 if record-max applies.
 func (t *stdinTap) BlockMax() int { return OversizedBlockLimit(t.cfg) }

@@ -28,8 +28,8 @@ import (
 // Config configures how a tap splits its input into records, and which nodes see that input. The zero value makes one
 // record per line.
 type Config struct {
-	// Block makes each record a block of complete lines instead of a single line. A live tap (Follow, Program, Stdin)
-	// emits the lines that have arrived, and does not wait for more.
+	// Block makes each record a block of complete lines instead of a single line. A tap that follows a log, runs a program
+	// or reads stdin emits the lines that have arrived, and does not wait for more.
 	Block bool
 
 	// Dialect holds the CSV settings, such as the separator. It may be nil.
@@ -47,7 +47,8 @@ type Config struct {
 	Shared bool
 	// Watch makes a glob unbounded: its node reads each new file once that file is complete.
 	Watch bool
-	// Attempts is how many times in a row a program may fail soon after it starts. 0 means stream.AttemptsDefault.
+	// Attempts is how many times in a row the program that a tap runs may fail soon after it starts. 0 means
+	// stream.AttemptsDefault.
 	Attempts int
 	// Origin adds headers that tell where each record came from. If it is nil, none are added.
 	Origin *Origin
@@ -84,19 +85,20 @@ type Config struct {
 	// keep their IDs.
 	SkipBlank bool
 
-	// Numbered adds the header stream.HeaderAt (line number and file name) to each text record, and keeps a block from
-	// spanning files. The header is omitted where the number is unknown. That is the case if nodes divide a shared file into
-	// byte ranges, in all ranges but the first. It is also the case in a block with lines from two files, which a run still
-	// produces if it was started without Numbered.
+	// Numbered adds the header stream.HeaderAt, with the line number and file name, to each text record, and keeps a block
+	// from spanning files. The header is omitted in two cases, in which the number is unknown:
+	//
+	//   - Nodes divide a shared file into byte ranges, and the record is not in the first range.
+	//   - A block has lines from two files. That still happens in a run that was started without Numbered.
 	Numbered bool
 	// Workers is how many handlers or processes work on the blocks concurrently. Blocks from files and stdin then
 	// quickly reach a size that gives each worker at least 16 blocks. If it is 0, blocks grow slowly, to 1/64 of the
 	// bytes before them.
 	Workers int
-	// BlockMax is the size in bytes to which blocks may grow with Workers. It may be up to 4 MiB (tap.BlockBytesMax),
-	// and values below 512 KiB count as 512 KiB. Set it only if every role that reads from the tap accepts blocks
-	// larger than RecordMax, as programs in mode "each" do. RecordMax then limits lines instead of records. BlockMax
-	// has no effect on CSV or Events, or if RecordMax is below its default.
+	// BlockMax is the size in bytes to which blocks may grow if Workers is set. It may be up to 4 MiB (tap.BlockBytesMax),
+	// and values below 512 KiB count as 512 KiB. Set it only if every role that reads from the tap accepts blocks larger
+	// than RecordMax, as a program does that is started once for each record (mode "each"). RecordMax then limits lines
+	// instead of records. BlockMax has no effect on CSV or Events, or if RecordMax is below its default.
 	BlockMax int
 	// Spread is a block size limiter. Together with Block, it shrinks blocks as needed to keep the workers of a cluster
 	// busy. It may be nil.
@@ -161,7 +163,7 @@ func (s PartitionScope) Replayable() bool { return s.replayable }
 func NewFramingRule(c Config, blockMode FramingMode) FramingRule {
 	r := FramingRule{RecordMax: MaxRecordBytes(c)}
 	if c.Block {
-		r.Cut = blockMode
+		r.Cut = blockMode // Cut is the framing mode.
 	}
 	if r.Cut == FrameGrowingBlocks && c.BlockBytes > 0 {
 		r.Cut, r.Block = FrameFixedBlocks, c.BlockBytes

@@ -43,8 +43,8 @@ type Sample struct {
 // Sizer computes the limit on open jobs from a series of samples. The zero value is ready to use.
 type Sizer struct {
 	prevBaseLimit   int     // limit that the previous sample called for, without lookahead
-	blockedBaseline int     // open jobs without a worker when the ramp-up was last reset
-	prevLookahead   int     // jobs that the roles could process within Sample.Ahead, at the previous sample
+	blockedBaseline int     // open jobs without a worker when the exponential growth in rampUpIncrement last restarted
+	prevLookahead   int     // extra jobs that the roles could have started within Sample.Ahead, at the previous sample
 	completionRate  float64 // jobs per second
 	rateSampledAt   time.Time
 	rateSampleCount uint64                  // Sample.Ended at rateSampledAt
@@ -62,24 +62,26 @@ type roleActivity struct {
 func (s *Sizer) Next(sample Sample) (limit int, steady bool) {
 	isFirst := s.rateSampledAt.IsZero()
 	s.updateRate(sample)
+	// The load graph combines the loads of all nodes by role, to estimate how many more jobs the pipeline can take.
 	g := newLoadGraph(sample, s.completionRate)
 	s.countBypasses(g, sample.Ended)
 	spare := g.spareCapacity(0) // jobs that could start without any wait for a worker
-	// The lookahead is the smaller of two estimates, because each can be too high by itself. Slow jobs that finish together
-	// inflate the measured rate, and idle, fast roles appear to have unlimited capacity. The capacity estimate also uses
-	// the previous sample, because a single slow record makes its role appear slow.
+	// lookaheadJobs is how many extra jobs are opened to keep the workers busy for sample.Ahead. It is the smaller of two
+	// estimates, one from the roles' capacity and one from the measured completion rate, because each can be too high by
+	// itself. Slow jobs that finish together inflate the rate, and idle, fast roles appear to have unlimited capacity. The
+	// capacity is the higher of this sample's and the previous one's, because a single slow record makes its role appear slow.
 	capacityEstimate := g.spareCapacity(sample.Ahead) - spare
 	lookaheadJobs := min(max(capacityEstimate, s.prevLookahead), int(s.completionRate*sample.Ahead.Seconds()))
 	s.prevLookahead = capacityEstimate
 	baseLimit := sample.Flying + spare + s.rampUpIncrement(sample, spare)
-	confirmed := baseLimit
+	confirmedLimit := baseLimit
 	// Raise the limit only if two samples in a row call for it. A worker also appears free while the end of its job is
 	// being committed, and that commit opens the next job anyway.
 	if sample.Flying > 0 && !isFirst {
-		confirmed = min(baseLimit, s.prevBaseLimit)
+		confirmedLimit = min(baseLimit, s.prevBaseLimit)
 	}
 	s.prevBaseLimit = baseLimit
-	return max(confirmed+lookaheadJobs, 1), confirmed == baseLimit && lookaheadJobs == 0
+	return max(confirmedLimit+lookaheadJobs, 1), confirmedLimit == baseLimit && lookaheadJobs == 0
 }
 
 // rampUpIncrement returns an increment that grows the limit exponentially while newly opened jobs leave the workers free.

@@ -20,8 +20,8 @@ const (
 	maxUpstreamWait = 50 * time.Millisecond
 )
 
-// loadGraph estimates how many more jobs a pipeline could start without making them queue for a worker. It is built
-// from one load Sample in three steps:
+// loadGraph estimates how many more jobs a pipeline could start without making them queue for a worker. It is built in
+// three steps from a Sample, which is a snapshot of the load of each role on each node:
 //
 //  1. newLoadGraph sums the load of each role over all nodes.
 //  2. computeUpstream works out how long a new job takes to reach each role, and how many records will arrive before it.
@@ -38,10 +38,10 @@ type roleLoad struct {
 	inputs        []*roleLoad
 	ports         map[string][]*roleLoad // downstream roles, by output port
 
-	// busy, free and queued count records in handlers, free handlers and waiting records. bypassed counts the jobs that have
-	// finished since the role was last active.
+	// busy counts the records in handlers, free the idle handlers, and queued the waiting records. bypassed counts the jobs
+	// that have finished since the role was last active, and so did not pass through it.
 	busy, free, queued, bypassed int
-	handled                      uint64
+	handled                      uint64        // records that the role has processed
 	throughput                   float64       // records per second that the role could handle
 	serviceTime                  time.Duration // time per record
 
@@ -51,14 +51,14 @@ type roleLoad struct {
 	incoming       int           // records in upstream handlers that will arrive here
 }
 
-// newLoadGraph builds the graph for a sample. It omits failure edges and lossy edges, which never delay a job.
-// completionRate is the measured number of jobs that finish per second.
+// newLoadGraph builds the graph for a sample. It omits lossy edges and the edges for dead letters and stderr, which
+// never delay a job. completionRate is the measured number of jobs that finish per second.
 func newLoadGraph(sample Sample, completionRate float64) *loadGraph {
 	p := sample.Pipeline
 	g := &loadGraph{roles: make(map[string]*roleLoad), tap: new(roleLoad)}
 	for _, r := range p.Roles {
 		g.roles[r.Name] = &roleLoad{Role: r, ports: make(map[string][]*roleLoad)}
-		if r.Jobs != nil {
+		if r.Jobs != nil { // the tap that reads the jobs
 			g.tap = g.roles[r.Name]
 		}
 	}
@@ -86,7 +86,8 @@ func newLoadGraph(sample Sample, completionRate float64) *loadGraph {
 	}
 	for _, r := range g.roles {
 		r.computeUpstream()
-		// Records terminate at this role. A sink's time per record falls as its batches grow.
+		// Ends is true of a sink or a whole-input role, which stores records and passes none on. Its time per record falls as
+		// its batches grow, so assume that it can at least keep up with the jobs that finish.
 		if r.Kind.Ends() {
 			r.throughput = max(r.throughput, completionRate)
 		}
@@ -98,7 +99,7 @@ func newLoadGraph(sample Sample, completionRate float64) *loadGraph {
 func (r *roleLoad) addLoad(l Load) {
 	r.busy += l.Busy
 	r.free += l.Free
-	r.queued += l.Lined // records that wait for earlier ones of their key or order
+	r.queued += l.Lined // Lined counts the records that wait their turn behind earlier ones, because of a key or an ordering
 	r.handled += l.Handled
 	// Service is the recent time per record, and Age is how long the handlers have held their current records.
 	r.serviceTime = max(r.serviceTime, l.Service, l.Age)
@@ -123,7 +124,8 @@ func (r *roleLoad) computeUpstream() {
 	for _, from := range r.inputs {
 		from.computeUpstream()
 		r.upstreamTime = max(r.upstreamTime, from.upstreamTime+from.serviceTime)
-		if len(from.ports) == 1 && from.Send != topology.SendSplit { // otherwise the records may all go to another branch
+		// With several ports, or with each record sent to only one target, the records may all go elsewhere.
+		if len(from.ports) == 1 && from.Send != topology.SendSplit { // With several ports, or with each record sent to only one target, the records may all go elsewhere.
 			r.incoming = max(r.incoming, from.incoming+from.busy)
 		}
 	}

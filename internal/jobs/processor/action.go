@@ -16,13 +16,14 @@ import (
 	"weir/topology"
 )
 
-// completeTimeout bounds the forwarding of a completion to the node that called the processor.
+// completeTimeout bounds the RPC that forwards a processor's asynchronous result to the node that called the processor.
 const completeTimeout = 5 * time.Second
 
 // action is the body of POST /action. An action passes a JSON document through a list of processors, which are external
-// HTTP workers. It runs as a job in a pipeline that has one role for each of them.
+// HTTP workers. It runs as one weir job, in a pipeline that has one role for each processor.
 //
-// The names of the types action, Outcome and step are part of the OpenAPI document.
+// This API has its own terms: a step is one processor's turn, and the fields Jobs and Job hold the names of processors,
+// not weir jobs. The names of the types action, Outcome and step are part of the OpenAPI document.
 type action struct {
 	ID       string          `json:"action_id,omitempty" doc:"what comes twice with one id is one action; default: a random id"`
 	Jobs     []string        `json:"jobs" doc:"the names of processors, in their order"`
@@ -62,7 +63,7 @@ type step struct {
 // submitAction handles POST /action. It creates the pipeline for the list of processors if necessary, and submits the
 // action as a job. With ?wait=1, it responds only when the action has ended.
 func (ps *Processors) submitAction(ctx context.Context, r *actionRequest) (*actionResponse, error) {
-	in, s := r.Body, ps.cfg.Log.State()
+	in, s := r.Body, ps.cfg.Log.State() // Log gives access to the Raft log's state.
 	if err := in.validate(s.Processors); err != nil {
 		return nil, err
 	}
@@ -83,7 +84,8 @@ func (ps *Processors) submitAction(ctx context.Context, r *actionRequest) (*acti
 			return nil, err
 		}
 	}
-	// Register before submitting, so that the outcome is captured even if the job leaves the history immediately.
+	// The state keeps only a bounded history of finished jobs. Await does not block: it asks for this job's outcome to be
+	// captured, until the returned function is called. Do that before submitting, since the job may leave the history at once.
 	defer ps.cfg.Log.Await(p.Name, in.ID)()
 	job, err := ps.cfg.Jobs.Submit(ctx, submit)
 	if err != nil {
@@ -93,7 +95,7 @@ func (ps *Processors) submitAction(ctx context.Context, r *actionRequest) (*acti
 	if !r.Wait {
 		return &actionResponse{http.StatusAccepted, location, Outcome{ID: job.ID, State: job.State}}, nil
 	}
-	if !job.Gone { // Gone means that an earlier job with this ID has left the history
+	if !job.Gone { // Gone means that a job with this ID has already finished and left the history, so there is nothing to wait for
 		_, err = ps.cfg.Jobs.Wait(ctx, p.Name+"/"+job.ID)
 	}
 	if err != nil {
@@ -111,8 +113,8 @@ func (ps *Processors) submitAction(ctx context.Context, r *actionRequest) (*acti
 
 // validate returns an error if the action names an unregistered processor, or exceeds a limit.
 func (in action) validate(registered []consensus.Processor) error {
-	if len(in.Jobs) == 0 || len(in.Jobs) > maxSteps {
-		return api.Invalid.Errorf("jobs: name 1 to %d processors", maxSteps)
+	if len(in.Jobs) == 0 || len(in.Jobs) > maxProcessorsPerAction {
+		return api.Invalid.Errorf("jobs: name 1 to %d processors", maxProcessorsPerAction)
 	}
 	for _, name := range in.Jobs {
 		if !slices.ContainsFunc(registered, func(p consensus.Processor) bool { return p.Name == name }) {
@@ -146,9 +148,10 @@ func OutcomeOf(p topology.Pipeline, j *consensus.Job) Outcome {
 	return out
 }
 
-// forwardCompletion handles POST /complete, with which a processor delivers the result of a call that it accepted with
-// status 202. The body is an item: the result and the token of the call. Any node can receive the request, and forwards
-// it to the node that made the call. It has no effect if that call is no longer waiting.
+// forwardCompletion handles POST /complete. A processor may respond to a call with status 202, and deliver the result
+// later through this request. Its body, of type item, holds the result and the token that identifies the call. Any node
+// can receive the request, and forwards it to the node that made the call. It has no effect if that call is no longer
+// waiting.
 func (ps *Processors) forwardCompletion(ctx context.Context, r *struct{ Body item }) (*api.Answer[struct{}], error) {
 	token := r.Body.Token // callProcessor builds it as NODE.RANDOM
 	node := topology.NodeID(token[:max(strings.LastIndex(token, "."), 0)])

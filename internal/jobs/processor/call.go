@@ -25,7 +25,8 @@ import (
 )
 
 const (
-	// callCheckInterval is how often active calls are checked against the State, to cancel those that are obsolete.
+	// callCheckInterval is how often active calls are checked against the cluster's State, to cancel those that are
+	// obsolete. A call is a request to a processor, an external HTTP worker that has registered with the cluster.
 	callCheckInterval = 250 * time.Millisecond
 	// dialRetryDelay is the pause before a retry when a connection to a processor could not be opened.
 	dialRetryDelay = 100 * time.Millisecond
@@ -35,9 +36,11 @@ const (
 	maxResponseBytes = consensus.JobBytesMax + 1<<10
 )
 
-// item is one document of an action, that is, of a job that passes through a list of processors. It is the body of POST
-// /process, which weir sends to a processor, and of POST /complete, which a processor sends back. The type's name is
-// part of the OpenAPI document.
+// item is one document of a job. It is the body of POST /process, which weir sends to a processor, and of POST
+// /complete, which a processor sends back. The type's name is part of the OpenAPI document.
+//
+// The processors' HTTP API has its own terms: an "action" is a job that passes through a list of processors, and the
+// field "job" holds the name of a processor.
 type item struct {
 	Action string          `json:"action_id" required:"false"`
 	Job    string          `json:"job" required:"false"` // the processor's name
@@ -151,8 +154,8 @@ func (ps *Processors) pickProcessor(ctx context.Context, c *activeCall, name str
 
 // postItem sends an item to a processor, and returns the resulting data. If the processor responds with status 202,
 // postItem waits for the data to arrive through POST /complete.
-func (ps *Processors) postItem(ctx context.Context, p consensus.Processor, c *activeCall, it item) ([]byte, error) {
-	body, err := json.Marshal(it)
+func (ps *Processors) postItem(ctx context.Context, p consensus.Processor, c *activeCall, payload item) ([]byte, error) {
+	body, err := json.Marshal(payload)
 	if err != nil {
 		return nil, stream.Poison(err) // no retry can help, so the record becomes a dead letter
 	}
@@ -212,7 +215,7 @@ func (ps *Processors) cancelStaleCalls(s *consensus.State) bool {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	for _, c := range ps.calls {
-		// A job has ended if its number is no longer among the open jobs.
+		// OpenAt looks up an unfinished job by its number, and returns nil if the job has ended.
 		if p, _ := s.Pipeline(c.pipeline); p.Jobs.OpenAt(c.jobNumber) == nil {
 			c.cancel(errActionEnded)
 		}

@@ -15,7 +15,8 @@ import (
 )
 
 const (
-	// healthCheckInterval is how often a processor's health is checked, and healthCheckTimeout bounds each check.
+	// healthCheckInterval is how often the health of a processor, an external HTTP service that executes jobs, is checked.
+	// healthCheckTimeout bounds each check.
 	healthCheckInterval, healthCheckTimeout = 2 * time.Second, 2 * time.Second
 	// maxMissedChecks is the number of consecutive failed checks after which a processor is marked as unreachable.
 	maxMissedChecks = 3
@@ -93,6 +94,7 @@ func (ps *Processors) checkHealth(ctx context.Context, p consensus.Processor) {
 		if p.AwayMS = now; !down {
 			p.AwayMS, p.SinceMS = 0, now
 		}
+		// cfg.Slog is the logger, and cfg.Log is the Raft log. Registering p again stores its new times there.
 		ps.cfg.Slog.Info("processor has gone or is back", "processor", p.Name, "id", p.ID, "away", down, "err", err)
 		if err := ps.cfg.Log.Propose(ctx, consensus.Register(p)); err != nil {
 			ps.cfg.Slog.Info("the log does not know that yet", "processor", p.Name, "err", err) // the next check proposes it again

@@ -15,10 +15,10 @@ import (
 // runs the actions for one such list. It is pure, so all nodes build the same pipeline for the same list.
 
 const (
-	// maxSteps is the maximum number of processors in an action.
-	maxSteps = 32
-	// defaultJobLimit is the value that the log interprets as the default limit on a pipeline's unfinished jobs.
-	// historySize is the number of ended actions that are kept for each pipeline.
+	// maxProcessorsPerAction limits the length of an action's list of processors.
+	maxProcessorsPerAction = 32
+	// defaultJobLimit limits a pipeline's unfinished jobs. The Raft state machine recognizes this value as the default, as
+	// opposed to a limit that a user chose. historySize is the number of finished actions that are kept for each pipeline.
 	defaultJobLimit, historySize = 10_000, 1000
 	// defaultTimeout applies to an action that sets no timeout, and maxTimeout is the longest that one may set.
 	defaultTimeout, maxTimeout = 5 * time.Minute, 24 * time.Hour

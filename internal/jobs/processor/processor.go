@@ -33,7 +33,7 @@ import (
 type Log interface {
 	State() *consensus.State
 	Changed() <-chan struct{}
-	// Await makes the node capture the outcome of a job until release is called, and Awaited returns that outcome.
+	// Await makes the node retain the outcome of a job until release is called. Awaited returns that outcome.
 	Await(pipeline, id string) (release func())
 	Awaited(pipeline, id string) *consensus.Job
 	Propose(context.Context, consensus.Command) error
@@ -63,7 +63,7 @@ type Processors struct {
 
 	mu    sync.Mutex                       // guards the fields below
 	stats map[processorKey]*processorStats // for the processors that this node has called or checked
-	calls map[string]*activeCall           // by token
+	calls map[string]*activeCall           // by the token that identifies the call
 }
 
 // processorKey identifies a processor.
@@ -71,7 +71,7 @@ type processorKey struct{ name, id string }
 
 func keyOf(p consensus.Processor) processorKey { return processorKey{p.Name, p.ID} }
 
-// processorStats holds this node's observations of one processor. It is guarded by Processors.mu.
+// processorStats holds what this node has measured about one processor. It is guarded by Processors.mu.
 type processorStats struct {
 	activeCalls  int
 	failedAt     time.Time       // time of the last failed call
@@ -170,8 +170,8 @@ func (ps *Processors) pruneStats(s *consensus.State) {
 	})
 }
 
-// Routes adds the package's HTTP endpoints to the API table, each with the permission that it requires. RightLook needs
-// no access token.
+// Routes adds the package's HTTP endpoints to the API table, each with the permission (api.Right) that it requires.
+// RightLook is the lowest permission, which needs no access token.
 func (ps *Processors) Routes(t *api.Table) {
 	api.Add(t, api.RightSubmit, "POST /register", "Register a processor", ps.register)
 	api.Add(t, api.RightSubmit, "POST /action", "Pass data through a list of processors, in order", ps.submitAction)
@@ -180,7 +180,8 @@ func (ps *Processors) Routes(t *api.Table) {
 	api.Add(t, api.RightAdmin, "DELETE /v1/processors/{name}/{id}", "Unregister a processor", ps.unregister)
 }
 
-// Answers returns the RPC handlers for requests from other nodes, by request name. Each sends a single response (Once).
+// Answers returns the RPC handlers for requests from other nodes, by request name. Despite the name, it has nothing to
+// do with the response cache. peers.Once adapts a function to a handler that sends a single response.
 func (ps *Processors) Answers() map[string]peers.Answer {
 	return map[string]peers.Answer{"processor/complete": peers.Once(ps.deliverCompletion), "processor/figures": peers.Once(ps.localStats)}
 }

@@ -75,7 +75,7 @@ func (ps *Processors) register(ctx context.Context, r *struct{ Body registration
 			in.URL, m.Name, m.ID, in.Name, in.ID)
 	}
 	p := consensus.Processor{Name: in.Name, ID: in.ID, URL: in.URL, Node: ps.cfg.Self, SinceMS: time.Now().UnixMilli()}
-	// Propose waits until the processor is registered and reachable (AwayMS is 0) in this node's State.
+	// Propose waits until this node's State lists the processor as reachable, which an AwayMS of 0 means.
 	err = ps.proposer.Propose(ctx, consensus.Register(p), func(s *consensus.State) bool {
 		return slices.ContainsFunc(s.Processors, func(other consensus.Processor) bool {
 			return other.Compare(p) == 0 && other.URL == p.URL && other.AwayMS == 0
@@ -103,7 +103,7 @@ func (ps *Processors) unregister(ctx context.Context, in *unregisterRequest) (*s
 	return nil, ps.proposer.Propose(ctx, consensus.Unregister(in.Name, in.ID), isUnregistered)
 }
 
-// shown is the entry for one processor in the response to GET /meta.
+// shown is the status of one processor, as listed in the response to GET /meta.
 type shown struct {
 	Name      string          `json:"name"`
 	ID        string          `json:"id"`
@@ -121,7 +121,8 @@ type usage struct {
 	RSSMax     int64   `json:"rss_max_bytes"`
 }
 
-// manager is the response to GET /meta. It describes this node, and lists all processors.
+// manager is weir's own response to GET /meta, which processors serve too. It describes this node in its capacity as
+// the manager of the processors, and lists all of them.
 type manager struct {
 	Name       string          `json:"name"`
 	ID         topology.NodeID `json:"id"`
@@ -131,10 +132,12 @@ type manager struct {
 
 // listProcessors handles GET /meta. It sums each processor's statistics over all nodes that respond in time.
 func (ps *Processors) listProcessors(ctx context.Context, _ *struct{}) (*api.Answer[manager], error) {
-	// Collect the statistics from all nodes by RPC; localStats serves it. Nodes that do not respond are left out.
+	// Collect the statistics from all nodes by the RPC "processor/figures", which localStats serves. Nodes that do not
+	// respond are left out.
 	reportsByNode, _ := peers.AskAll[[]statsReport](ctx, ps.cfg.Peers, ps.cfg.Peers.Roster(), "processor/figures", struct{}{}, statsTimeout)
 	list := []shown{}
 	for _, p := range ps.cfg.Log.State().Processors {
+		// In this package, cfg.Log is the Raft log. A processor is available if it has no time of becoming unreachable (AwayMS).
 		entry := shown{Name: p.Name, ID: p.ID, URL: urltemplate.Redact(p.URL), Available: p.AwayMS == 0, Connected: time.UnixMilli(p.SinceMS).UTC()}
 		var totalTime time.Duration
 		for node, reports := range reportsByNode {

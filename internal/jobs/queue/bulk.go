@@ -22,13 +22,17 @@ const (
 
 // bulkOp describes an operation, retry or cancel, on all jobs of a pipeline that are in one state. There may be millions
 // of them, so Manager.runBulk selects the jobs once, and then changes them in batches of one log entry each.
+//
+// The log is the Raft log, which limits how much job data it stores. A batch that would exceed that space fails with
+// api.ErrBusy. A retried job starts a new attempt, and an operation changes only the attempt that it has selected.
 type bulkOp struct {
 	name        string
 	states      []string // job states that the operation accepts
 	newestFirst bool
 	busyTimeout time.Duration // how long to wait for space in the log without progress
 	command     func(pipeline string, nowMS int64, jobs ...state.Job) state.Command
-	// isPending reports whether the command would still change a job. current is the attempt that was selected, as it is now.
+	// isPending reports whether the command would still change a job. selectedState is the state that the job had when it
+	// was selected, and current is the job as it is now, in the same attempt.
 	isPending func(selectedState string, current *state.Job) bool
 	// tookEffect reports whether it was this command, and not some other event, that made isPending false. current is nil if
 	// the job is unknown or in a later attempt.
@@ -41,8 +45,9 @@ var bulkRetry = bulkOp{
 	tookEffect: func(*state.Job) bool { return true },
 }
 
-// bulkCancel starts with the newest jobs, which are furthest from the workers. In the opposite order, the workers would
-// keep starting jobs that are about to be cancelled. It waits for pending callbacks to free space in the log.
+// bulkCancel starts with the newest jobs, which would run last. In the opposite order, the workers would keep starting
+// jobs that are about to be cancelled. An ended job occupies space in the log until its HTTP callback has been
+// delivered, so bulkCancel waits up to busyTimeout for those deliveries.
 var bulkCancel = bulkOp{
 	name: "cancel", states: []string{"scheduled", "accepted", api.JobRunning}, command: state.Cancel,
 	newestFirst: true, busyTimeout: 10 * time.Second,
@@ -113,11 +118,13 @@ func (m *Manager) selectJobs(ctx context.Context, op bulkOp, pipeline, jobState 
 	case p.Jobs == nil:
 		return nil, nil
 	}
+	// Collect the jobs newest first, beginning with those that wait in the backlog.
 	if slices.Contains(waitingStates, state.JobState(jobState)) {
 		for job := range p.Jobs.Backlog.NewestIn(state.JobState(jobState), math.MaxInt64, math.MaxUint64) { // the maxima start the scan at the newest job
 			selected = append(selected, jobRef{job.ID, job.Attempt})
 		}
 	}
+	// Add the jobs outside the backlog: the "open" ones, which have been released to the tap, and the ended ones.
 	running, _ := m.runningJobs(ctx, []state.Pipeline{p})
 	listing, _ := newPageBuilder(api.PickJobs{State: jobState}) // the query only filters by state; it cannot fail without a cursor
 	listing.addOpenAndEnded(p, running)
@@ -135,7 +142,8 @@ func (m *Manager) runBulkBatch(ctx context.Context, op bulkOp, pipeline, jobStat
 	jobs := make([]state.Job, len(refs))
 	for i, ref := range refs {
 		jobs[i] = state.Job{ID: ref.id, Attempt: ref.attempt, State: state.JobState(jobState)}
-		// Capture the job's outcome until this function returns, even if the job is evicted from the history of ended jobs.
+		// Await makes this node retain the job's outcome, even if the job is evicted from the history of ended jobs. The
+		// deferred call ends that.
 		defer m.log.Await(pipeline, ref.id)()
 	}
 	current := m.findAttempts(m.log.State(), pipeline, jobs)

@@ -44,7 +44,8 @@ type callbackLog interface {
 	Moved() <-chan struct{} // closed on the next change of the State, including changes to jobs
 }
 
-// Callbacks delivers webhooks: it posts each ended job to the callback URL that its submitter gave.
+// Callbacks delivers webhooks: it posts each ended job to the callback URL that its submitter gave. A delivery consists
+// of all attempts to post one job. Its outcome is a short text: the HTTP status, or the reason for giving up.
 //
 //  1. The leader scans the State for ended jobs whose callbacks have no outcome.
 //  2. It starts a goroutine for each, which posts the job with retries.
@@ -60,15 +61,15 @@ type Callbacks struct {
 	outcomeReady chan struct{} // wakes Run when a delivery finishes
 
 	mu         sync.Mutex               // guards the fields below
-	deliveries map[attemptKey]string    // outcomes that are not committed yet; "" while in progress
+	deliveries map[deliveryKey]string   // outcomes that are not committed yet; "" while in progress
 	hosts      map[string]*callbackHost // hosts with deliveries in progress
 }
 
-// attemptKey identifies an attempt of a job. It includes the pipeline's creation index, because a recreated pipeline
-// reuses job numbers.
-type attemptKey struct {
-	pipeline        string
-	created, number uint64
+// deliveryKey identifies one execution of a job, and so its delivery. It includes the log index at which the pipeline
+// was created, because a recreated pipeline reuses job numbers.
+type deliveryKey struct {
+	pipeline             string
+	createdIndex, number uint64
 }
 
 // callbackHost limits the concurrent requests to one host.
@@ -82,7 +83,7 @@ type callbackHost struct {
 func NewCallbacks(log callbackLog, slog *slog.Logger) *Callbacks {
 	return &Callbacks{
 		log: log, slog: slog, semaphore: make(chan struct{}, maxCallbacks), outcomeReady: make(chan struct{}, 1),
-		deliveries: make(map[attemptKey]string), hosts: make(map[string]*callbackHost),
+		deliveries: make(map[deliveryKey]string), hosts: make(map[string]*callbackHost),
 		client: &http.Client{
 			Transport: endpoint.NewTransport(callbackTimeout), Timeout: callbackTimeout,
 			// Do not follow redirects, which would drop the request body.
@@ -114,9 +115,9 @@ func (cs *Callbacks) Run(ctx context.Context) error {
 			continue
 		}
 		for _, p := range cs.log.State().Pipelines {
-			var updates []consensus.News         // job updates, which carry the outcomes in Called
+			var updates []consensus.News         // job updates; the field Called of each holds the outcome of the job's callback
 			for job := range p.Jobs.Uncalled() { // ended jobs whose callbacks are pending
-				key := attemptKey{p.Name, p.Created, job.Number}
+				key := deliveryKey{p.Name, p.Created, job.Number}
 				switch outcome, started := outcomes[key]; {
 				case outcome != "":
 					updates = append(updates, consensus.News{Number: job.Number, Called: outcome})
@@ -131,7 +132,7 @@ func (cs *Callbacks) Run(ctx context.Context) error {
 		}
 		cs.mu.Lock()
 		// What is left in outcomes is no longer pending in the State, so the finished deliveries among it can be dropped.
-		maps.DeleteFunc(cs.deliveries, func(key attemptKey, _ string) bool { return outcomes[key] != "" })
+		maps.DeleteFunc(cs.deliveries, func(key deliveryKey, _ string) bool { return outcomes[key] != "" })
 		cs.mu.Unlock()
 	}
 }
@@ -159,7 +160,7 @@ func (cs *Callbacks) proposeOutcomes(ctx context.Context, pipeline string, updat
 }
 
 // startDelivery records that a job's delivery is in progress, and returns the limiter for its host.
-func (cs *Callbacks) startDelivery(key attemptKey, job *consensus.Job) *callbackHost {
+func (cs *Callbacks) startDelivery(key deliveryKey, job *consensus.Job) *callbackHost {
 	name := "" // stays empty for an invalid URL, which postOnce reports
 	if u, err := neturl.Parse(job.Callback); err == nil {
 		name = u.Host
@@ -175,7 +176,7 @@ func (cs *Callbacks) startDelivery(key attemptKey, job *consensus.Job) *callback
 }
 
 // finishDelivery records the outcome of a delivery, and wakes Run to commit it.
-func (cs *Callbacks) finishDelivery(key attemptKey, host *callbackHost, outcome string) {
+func (cs *Callbacks) finishDelivery(key deliveryKey, host *callbackHost, outcome string) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	cs.deliveries[key] = outcome
@@ -189,7 +190,9 @@ func (cs *Callbacks) finishDelivery(key attemptKey, host *callbackHost, outcome 
 // returns "" if ctx is done first, in which case the next leader starts over.
 func (cs *Callbacks) deliver(ctx context.Context, host *callbackHost, p topology.Pipeline, job *consensus.Job) string {
 	var payload any = toAPIJob(p.Name, job, true) // true: with the document and the result
-	if p.HasProcessors() {                        // the job was submitted with POST /action, whose clients expect another format
+	// Processors are HTTP workers that register themselves. Jobs for them are submitted with POST /action, whose clients
+	// expect another format.
+	if p.HasProcessors() {
 		payload = processor.OutcomeOf(p, job)
 	}
 	body, err := json.Marshal(payload)

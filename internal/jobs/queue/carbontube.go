@@ -25,8 +25,8 @@ type carbontubeAPI struct {
 	monitor Monitor
 }
 
-// CarbontubeRoutes adds the carbontube-compatible endpoints to the API table. Their permission, RightLook, needs no
-// access token.
+// CarbontubeRoutes adds the carbontube-compatible endpoints to the API's routing table. They require only RightLook, the
+// permission to read status, which needs no access token.
 func (m *Manager) CarbontubeRoutes(t *api.Table, monitor Monitor) {
 	c := carbontubeAPI{m, monitor}
 	api.Add(t, api.RightLook, "GET /api/pipelines", "List the pipelines that take jobs, as carbontube does", c.listPipelines)

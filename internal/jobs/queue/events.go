@@ -17,6 +17,9 @@ const maxOldJobsScanned = 50_000
 
 // Events derives the job events for the API's event stream by comparing two States. For each pipeline, it returns the
 // jobs that were accepted between old and current, followed by those that ended. It is a pure function.
+//
+// A job gets the next Ticket, a sequence number, when it enters the backlog. It gets the next Number when it is opened,
+// that is, handed to the tap. In state.Jobs, Tickets and Last are the highest Ticket and Number assigned so far.
 func Events(old, current *state.State) (events []api.Event) {
 	for _, p := range current.Pipelines {
 		before, _ := old.Pipeline(p.Name)
@@ -44,26 +47,24 @@ func Events(old, current *state.State) (events []api.Event) {
 }
 
 // hadEnded reports whether job, which has ended, had already ended in the earlier snapshot prev.
-//
-// A job gets the next Ticket when it enters the backlog, and the next Number when it is opened, that is, handed to the
-// tap. prev.Tickets and prev.Last are the highest values of each that had been assigned.
 func hadEnded(prev *state.Jobs, job *state.Job) bool {
 	if job.Number == 0 { // the job ended while it was still in the backlog
 		return job.Ticket <= prev.Tickets && !prev.Backlog.Has(job.ID)
 	}
-	return job.Number <= prev.Last && prev.OpenAt(job.Number) == nil
+	return job.Number <= prev.Last && prev.OpenAt(job.Number) == nil // it had been opened, and was no longer open
 }
 
-// acceptedSince returns the job attempts that were accepted after the snapshot prev, in the order of acceptance.
+// acceptedSince returns the jobs that were accepted after the snapshot prev, in the order of acceptance. Each attempt at
+// a job counts separately.
 //
-// Each attempt that enters the backlog gets the next sequence number (Job.Ticket). The difference of the two counters is
-// therefore the number of attempts to find, and the search of the backlog can stop as soon as it has them all.
+// Every entry into the backlog takes one Ticket. The difference between the snapshots' Tickets is therefore the number
+// of jobs to find, and the search of the backlog can stop as soon as it has them all.
 func acceptedSince(prev, current *state.Jobs) (accepted []*state.Job) {
-	missing := current.Tickets - prev.Tickets
+	toFind := current.Tickets - prev.Tickets
 	for _, job := range current.All() {
 		switch {
 		case job.Ticket > prev.Tickets:
-			missing--
+			toFind--
 			accepted = append(accepted, job)
 		case job.Ticket == 0 && job.Number > prev.Last: // the job bypassed the backlog
 			accepted = append(accepted, job)
@@ -72,14 +73,14 @@ func acceptedSince(prev, current *state.Jobs) (accepted []*state.Job) {
 	for _, jobState := range waitingStates {
 		scanned := 0
 		for job := range current.Backlog.NewestIn(jobState, math.MaxInt64, math.MaxUint64) { // the maxima start the scan at the newest job
-			if missing == 0 || scanned == maxOldJobsScanned {
+			if toFind == 0 || scanned == maxOldJobsScanned {
 				break
 			}
 			if job.Ticket <= prev.Tickets {
 				scanned++
 				continue
 			}
-			missing--
+			toFind--
 			accepted = append(accepted, new(job))
 		}
 	}

@@ -27,8 +27,8 @@ const (
 )
 
 // List returns one page of the jobs that match query, without their documents and results. The jobs come from this
-// node's copy of the replicated State. That does not record which jobs are running, so List queries the other nodes for
-// this, and names those that did not respond in the result's field Silent.
+// node's copy of the replicated State. The State does not record which jobs are running, so List asks the other nodes.
+// The result's field Silent names the nodes that did not respond.
 func (m *Manager) List(ctx context.Context, query api.PickJobs) (api.Jobs, error) {
 	pipelines, err := pipelinesWithJobs(m.log.State(), query.Pipeline)
 	if err != nil {
@@ -66,7 +66,7 @@ var waitingStates = []state.JobState{state.JobAccepted, state.JobScheduled}
 
 type jobKey struct{ pipeline, id string }
 
-// withRunning marks a job as running if steps lists any role that is processing it.
+// withRunning marks a job as running unless steps is empty. Each api.JobStep is one role that is processing the job.
 func withRunning(job api.Job, steps []api.JobStep) api.Job {
 	if len(steps) > 0 {
 		job.State, job.Running = api.JobRunning, steps
@@ -74,7 +74,8 @@ func withRunning(job api.Job, steps []api.JobStep) api.Job {
 	return job
 }
 
-// runningJobs is like queryRunningJobs, but skips the query if none of the pipelines has released a job to its tap.
+// runningJobs returns the roles that are processing each job, and the nodes that did not respond. It queries the nodes
+// only if a pipeline has an open job: one that has left the backlog and has not ended.
 func (m *Manager) runningJobs(ctx context.Context, pipelines []consensus.Pipeline) (running map[jobKey][]api.JobStep, unresponsive []string) {
 	if !slices.ContainsFunc(pipelines, func(p consensus.Pipeline) bool { return len(p.Jobs.Open) > 0 }) {
 		return nil, nil
@@ -129,7 +130,7 @@ func toAPIJob(pipeline string, j *consensus.Job, detailed bool) api.Job {
 		}
 	}
 	if detailed {
-		// Called is the outcome of the callback.
+		// The field Called holds the outcome of posting the finished job to its callback URL.
 		out.Doc, out.Callback, out.Called = jsonl.FixUnicode(j.Doc), j.Callback, j.Called
 		for _, s := range j.Steps {
 			out.Steps = append(out.Steps, api.JobStep(s))

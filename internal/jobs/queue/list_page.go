@@ -12,12 +12,12 @@ import (
 	"weir/node/api"
 )
 
-// sortKey determines the position of a job in a listing. It does not change when an attempt changes its state, so
-// pagination neither repeats nor skips a job that moves between two requests.
+// sortKey determines the position of a job in a listing. The key stays the same when the job changes its state, so
+// pagination neither repeats nor skips a job that starts or ends between two requests.
 type sortKey struct {
 	acceptedMS int64
 	enqueueSeq uint64 // Job.Ticket: the order of arrival in the backlog
-	number     uint64 // Job.Number; set only for a job that bypassed the backlog, as with older releases
+	number     uint64 // Job.Number, a serial number; set only for a job that bypassed the backlog, as with older releases
 	pipeline   string
 }
 
@@ -80,8 +80,8 @@ func newPageBuilder(query api.PickJobs) (*pageBuilder, error) {
 	return &pageBuilder{query: query, after: after, exactID: query.ID[strings.LastIndex(query.ID, "/")+1:], counts: make(map[string]int)}, nil
 }
 
-// listPage returns the page of jobs that query selects. Unless the query searches by ID, the cost does not depend on the
-// length of the backlogs.
+// listPage returns the page of jobs that query selects. running lists, for each job in progress, the roles that are
+// processing it. Unless the query searches by ID, the cost does not depend on the length of the backlogs.
 func listPage(ctx context.Context, pipelines []state.Pipeline, running map[jobKey][]api.JobStep, query api.PickJobs) (api.Jobs, error) {
 	p, err := newPageBuilder(query)
 	if err != nil {
@@ -91,6 +91,7 @@ func listPage(ctx context.Context, pipelines []state.Pipeline, running map[jobKe
 		p.addOpenAndEnded(pl, running)
 		backlog := pl.Jobs.Backlog
 		if query.ID == "" {
+			// A waiting job is either accepted, which means ready to run, or scheduled for a later time.
 			p.addWaiting(pl, state.JobAccepted, backlog.Ready())
 			p.addWaiting(pl, state.JobScheduled, backlog.Len()-backlog.Ready())
 			continue

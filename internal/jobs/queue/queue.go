@@ -1,11 +1,14 @@
 // Package queue implements the client-facing side of jobs. A job is a JSON document that a pipeline processes, and that
 // is stored in the cluster's Raft log together with its outcome. Any node can therefore serve any request.
 //
-//	submit.go, submit_chosen_id.go   accept jobs
-//	queue.go, bulk.go                wait for, retry and cancel jobs
-//	list.go, list_page.go            list jobs
-//	callback.go                      post ended jobs to their callback URLs
-//	routes.go, carbontube.go         the HTTP endpoints
+//	submit.go, submit_chosen_id.go  accept jobs
+//	queue.go, bulk.go               wait for, retry and cancel jobs
+//	list.go, list_page.go           list jobs
+//	callback.go                     post ended jobs to their callback URLs
+//	routes.go, carbontube.go        the HTTP endpoints
+//
+// A job waits in the backlog, then is open while the pipeline processes it, and finally ends. It gets a number each
+// time that it is opened.
 //
 // Package jobs runs the jobs as records. In this package, only Callbacks starts goroutines: one for each job that it
 // delivers.
@@ -34,7 +37,7 @@ import (
 
 const (
 	// maxConcurrentProbes limits the concurrent calls of probeJob, which asks the leader whether a job exists. Like a
-	// submission, each takes a stream to the leader.
+	// submission, each call occupies a QUIC stream to the leader.
 	maxConcurrentProbes = 8
 	// probeQueueTimeout is how long probeJob waits for its semaphore.
 	probeQueueTimeout = 5 * time.Second
@@ -43,8 +46,9 @@ const (
 // Manager serves requests about the cluster's jobs on one node. It reads from the node's own State, and proposes changes
 // to the log. It is safe for concurrent use.
 //
-// The State keeps only a bounded history of ended jobs, and one log entry can both end a job and evict it. A method that
-// needs a job's outcome therefore calls log.Await before it proposes or waits, which makes the node capture the outcome.
+// The State keeps only a bounded history of ended jobs, and one log entry can both end a job and push it out of that
+// history. A method that needs a job's outcome therefore first calls log.Await. That call does not block: it makes the
+// node capture the outcome, which log.Awaited then returns, until the function that Await returned is called.
 type Manager struct {
 	self           topology.NodeID
 	log            *consensus.Consensus
@@ -98,13 +102,13 @@ func (m *Manager) Wait(ctx context.Context, name string) (api.Job, error) {
 		changed := m.log.Moved() // closed on the next change of the State
 		s := m.log.State()
 		p, _ := s.Pipeline(pipeline)
-		// Fast path, since there may be many waiters: the job is usually still open, that is, in the pipeline.
+		// Fast path, since there may be many waiters: the job is usually still open. OpenAt finds an open job by its number.
 		pending := p.Jobs.OpenAt(job.Number)
 		if pending == nil && p.Jobs != nil && p.Jobs.Backlog.Has(job.ID) {
 			pending = job
 		}
 		switch {
-		case pending == nil: // the job has ended, or has a new number
+		case pending == nil: // the job has ended, or was opened again under a new number
 			if job = m.findAwaitedJob(s, pipeline, job.ID); job == nil {
 				return api.Job{}, noSuchJobError(name)
 			}
@@ -242,6 +246,7 @@ func findJob(s *consensus.State, name string) (pipeline string, job *consensus.J
 		switch {
 		case found == nil || wantPipeline != "" && p.Name != wantPipeline:
 		case job != nil:
+			// Misplaced is the class of errors for a request that does not apply to this cluster or pipeline.
 			return "", nil, api.Misplaced.Errorf("pipelines %s and %s both have a job %s: choose %[1]s/%[3]s or %[2]s/%[3]s",
 				pipeline, p.Name, id)
 		default:

@@ -15,8 +15,9 @@ import (
 const (
 	// maxLongPoll is the longest that one request may wait for a job to end. A client that wants to wait longer polls again.
 	maxLongPoll = 10 * time.Minute
-	// repollGracePeriod is how long a node keeps capturing a job's outcome after a request has returned. It covers the gap
-	// until the client's next poll, during which the job could end and be evicted from the history of ended jobs.
+	// The cluster keeps only a bounded history of ended jobs, so a job can end and be evicted before its client sees the
+	// outcome. m.log.Await prevents that: it makes this node retain the job's outcome until the returned function is called.
+	// repollGracePeriod is how long that continues after a request has returned, to cover the gap until the client's next poll.
 	repollGracePeriod = 5 * time.Second
 )
 
@@ -68,7 +69,7 @@ type submitResponse struct {
 // handleSubmit submits one job, and optionally waits for it to end.
 func (m *Manager) handleSubmit(ctx context.Context, in *submitRequest) (*submitResponse, error) {
 	id := cmp.Or(in.ID, api.NewJobID())
-	// Capture the job's outcome for the duration of the request, even if the job leaves the history immediately.
+	// Retain the job's outcome for the duration of the request, even if the job leaves the history immediately.
 	defer m.log.Await(in.Pipeline, id)()
 	job, err := m.submitWithID(ctx, id, api.Submit{
 		Pipeline: in.Pipeline, ID: in.ID, Doc: in.Body, Timeout: in.Timeout.Duration, Callback: in.Callback, AllowPartial: in.Partial,
@@ -116,7 +117,7 @@ func (m *Manager) handleBatch(ctx context.Context, in *batchRequest) (*api.Answe
 		isRandomID := in.RandomID || j.ID == ""
 		if in.Keep {
 			j.ID = cmp.Or(j.ID, api.NewJobID())
-			// Start capturing the job's outcome now, and stop when the grace period after this request has passed.
+			// Start retaining the job's outcome now, and stop when the grace period after this request has passed.
 			defer time.AfterFunc(repollGracePeriod, m.log.Await(in.Pipeline, j.ID))
 		}
 		all[i] = api.Submit{
@@ -128,7 +129,7 @@ func (m *Manager) handleBatch(ctx context.Context, in *batchRequest) (*api.Answe
 	outcomes := make([]api.JobOutcome, len(all))
 	for i := range all {
 		if ctx.Err() != nil && errors.Is(errs[i], context.Cause(ctx)) {
-			errs[i] = api.ErrLeft // this node is shutting down, unless the client has disconnected
+			errs[i] = api.ErrLeft // ErrLeft says that this node is shutting down. The only other cause is a client that has disconnected.
 		}
 		outcomes[i] = api.OutcomeOf(jobs[i], errs[i])
 	}
@@ -160,15 +161,15 @@ type getJobRequest struct {
 func (m *Manager) longPoll(ctx context.Context, name string, wait api.Duration) (api.Job, error) {
 	waitCtx, cancel := context.WithTimeout(ctx, min(wait.Duration, maxLongPoll))
 	defer cancel()
-	stopCapture := m.log.Await(splitJobName(name))
+	stopRetaining := m.log.Await(splitJobName(name))
 	job, err := m.Wait(waitCtx, name)
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = nil
-		time.AfterFunc(repollGracePeriod, stopCapture)
+		time.AfterFunc(repollGracePeriod, stopRetaining)
 	} else {
-		stopCapture()
+		stopRetaining()
 	}
-	// Query the nodes for the roles that are processing the job only if the client is not just waiting for its end.
+	// For an accepted job, ask the nodes which roles are processing it. Skip that if the client only waits for the job's end.
 	if err != nil || job.State != string(state.JobAccepted) || wait.Duration > 0 {
 		return job, err
 	}

@@ -47,15 +47,16 @@ type submission struct {
 	done        chan struct{} // closed once err is set
 	err         error
 
-	previous     *submission // the job before this one in SubmitAll, which it must not overtake; may be nil
+	previous     *submission // the job before this one in SubmitAll; if that is rejected as busy, so is this one, to keep their order
 	rejectedBusy bool        // the pipeline had no capacity for the job
 
 	replace  bool           // the job replaces any existing job with its ID
 	replaced *consensus.Job // the job that it replaced, or nil
 }
 
-// remembersID reports whether the job's ID should be kept for deduplication after the job has left the history of ended
-// jobs. Only such a job has a Nonce, a random number that identifies its submission.
+// remembersID reports whether the cluster should keep the job's ID for deduplication even after the job has dropped out
+// of the history, the bounded list of recently ended jobs. Only such a job has a Nonce, a random number that identifies
+// its submission.
 func (sub *submission) remembersID() bool { return sub.job.Nonce != 0 }
 
 // finishSubmissions completes submissions with err, which may be nil, and wakes their callers.
@@ -78,14 +79,16 @@ func (m *Manager) submitWithID(ctx context.Context, id string, j api.Submit) (ap
 	if err != nil {
 		return api.Job{}, err
 	}
-	// Capture the job's outcome until this call returns, even if the job leaves the history immediately.
+	// Await does not block. It makes this node retain the job's outcome, even if the job drops out of the history, until the
+	// function that it returns is called.
 	defer m.log.Await(j.Pipeline, id)()
 	if !m.submissions.Do(ctx, sub, sub.done, func(subs []*submission) { m.submitBatch(context.WithoutCancel(ctx), subs) }) {
 		return api.Job{}, context.Cause(ctx)
 	}
 	<-sub.done // even if ctx is done: the job is being proposed, and the log responds within seconds
 	job, err := m.submitResult(sub)
-	// If a job with this ID already existed and has been handed to the tap (Open), report whether it is running.
+	// Existed describes an earlier job with the same ID. Open means that it has left the backlog for the tap, and has not
+	// ended. In that case, ask the nodes whether it is running.
 	if job.Existed != nil && !job.Existed.Replaced && existingJob(m.log.State(), sub).Version().Open {
 		running, _ := m.queryRunningJobs(ctx)
 		job.Existed.State = withRunning(job, running[jobKey{job.Pipeline, job.ID}]).State
@@ -176,7 +179,9 @@ func (m *Manager) newSubmission(id string, j api.Submit) (*submission, error) {
 	return sub, nil
 }
 
-// submitResult returns the API result of a finished submission. The caller must still hold its log.Await for the job.
+// submitResult returns the API result of a finished submission. The caller's log.Await for the job must still be in
+// effect.
+// A job without its document has ended, and has dropped out of the history.
 func (m *Manager) submitResult(sub *submission) (api.Job, error) {
 	if sub.err != nil {
 		return api.Job{}, sub.err
@@ -255,7 +260,8 @@ func (m *Manager) submitBatch(ctx context.Context, subs []*submission) {
 	}
 	s := m.log.State()
 	useBacklog := m.supportsBacklog(s)
-	// Accepts and Enqueues are the dry runs of Submit and Enqueue.
+	// Jobs go straight to the tap with the command Submit, or into the backlog with Enqueue. The methods Accepts and Enqueues
+	// predict which jobs each command would reject.
 	dryRun, command := s.Accepts, consensus.Submit(pipeline)
 	if useBacklog {
 		dryRun, command = s.Enqueues, state.Enqueue(pipeline)
@@ -289,7 +295,8 @@ func (m *Manager) proposeJobs(ctx context.Context, command consensus.Command, su
 	if len(subs) == 0 {
 		return
 	}
-	// The fencing token makes the log reject this entry if it arrives after a later copy was rejected as busy.
+	// Fenced stamps the command with this node's log index. If a later proposal of the same jobs is rejected as busy, the log
+	// then rejects this one too, so that a delayed entry cannot commit a job whose client was told that it failed.
 	c := command.Fenced(m.log.State())
 	var awaited []*submission // jobs to wait for in the local State; the last one stands in for all with random IDs
 	for i, sub := range subs {
@@ -312,8 +319,9 @@ func (m *Manager) proposeJobs(ctx context.Context, command consensus.Command, su
 	finishSubmissions(err, subs...)
 }
 
-// rejectUnlessKnown handles jobs with client IDs for which this node sees no capacity. It rejects them with ErrBusy,
-// unless a Probe, a command that only tests whether jobs exist, finds one of them from an earlier request.
+// rejectUnlessKnown handles jobs with client IDs for which this node sees no capacity. Such a job may be a repeat of one
+// that the log already has, which needs no capacity. So it proposes a Probe, a command that fails with ErrBusy if none of
+// the IDs exists. If one does, the jobs are proposed after all.
 func (m *Manager) rejectUnlessKnown(ctx context.Context, command consensus.Command, subs []*submission) {
 	if len(subs) == 0 {
 		return
@@ -337,8 +345,9 @@ const featureWaitTimeout = 3 * time.Second
 // supportsBacklog reports whether all nodes support job backlogs. Until they do, jobs go straight to the tap, as older
 // releases expect.
 func (m *Manager) supportsBacklog(s *consensus.State) bool {
-	// Rules is the cluster's feature version, and RulesQueue the one that has backlogs. If the cluster is not there yet, it
-	// suffices that all nodes support it, including those that gossip has not seen (hence false).
+	// Rules is the cluster's feature version, and RulesQueue is the version that introduced backlogs. If the cluster has not
+	// reached it yet, it suffices that all nodes support it, which AllKnow checks. With false, AllKnow makes no exception for
+	// nodes that gossip has not seen.
 	return s.Rules >= consensus.RulesQueue || orchestrator.AllKnow(consensus.RulesQueue, s, m.members.Members(), false)
 }
 

@@ -18,8 +18,11 @@ import (
 // This file handles submissions whose job ID was chosen by the client. Such an ID is an idempotency key: a job with the
 // same ID may already exist, and the submission then either returns that job or replaces it.
 //
-// Each such submission puts a random Nonce into its job. By comparing nonces, it can tell whether the job in the State
-// is its own or an earlier one.
+// Each such submission puts a random Nonce into its job. By comparing nonces, it can tell whether the job in the
+// replicated State is its own or an earlier one.
+//
+// The State retains only the most recently ended jobs, which are called the history here. Of an older job it remembers
+// little more than the ID.
 
 // maxReplaceAttempts bounds the compare-and-swap retries of replaceJob while other nodes keep changing the job.
 const maxReplaceAttempts = 100
@@ -28,11 +31,11 @@ const maxReplaceAttempts = 100
 // the result is a stub without a document.
 func existingJob(s *consensus.State, sub *submission) *consensus.Job {
 	p, _ := s.Pipeline(sub.pipeline)
-	return p.Jobs.Holder(&sub.job)
+	return p.Jobs.Holder(&sub.job) // Holder finds the job that has the same ID.
 }
 
-// resolveJob is like existingJob, but returns the complete job instead of a stub if this node captured its outcome when
-// it ended. The node does that for the jobs that callers have registered with log.Await.
+// resolveJob is like existingJob, but returns the complete job instead of a stub if this node has a copy. The node
+// copies a job when it ends, if a caller is waiting for it, and m.log.Awaited returns that copy.
 func (m *Manager) resolveJob(s *consensus.State, sub *submission) *consensus.Job {
 	job := existingJob(s, sub)
 	if job != nil && job.Doc != nil {
@@ -59,7 +62,7 @@ func toExistingJob(job *consensus.Job) *api.ExistingJob {
 	existing := &api.ExistingJob{State: string(job.State), TimeMS: job.AcceptedMS}
 	switch {
 	case job.State == consensus.JobScheduled:
-		existing.TimeMS = job.AtMS
+		existing.TimeMS = job.AtMS // when the job is due
 	case job.Ended():
 		existing.TimeMS = job.EndedMS
 	}
@@ -109,7 +112,8 @@ func (m *Manager) awaitNewestFeatures(ctx context.Context) (supported bool) {
 	isOutdated := func(n gossip.Member) bool { return n.State == gossip.StateAlive && n.Rules < consensus.NewestRules() }
 	err := wait.Until(ctx, m.members.Changed, func() bool {
 		members := m.members.Members()
-		supported = orchestrator.AllKnow(consensus.NewestRules(), m.log.State(), members, false) // false: nodes that gossip has not seen count too
+		// AllKnow reports whether all nodes support the version. With false, it also considers nodes that gossip has not seen.
+		supported = orchestrator.AllKnow(consensus.NewestRules(), m.log.State(), members, false)
 		return supported || m.gossipTimedOut.Load() || slices.ContainsFunc(members, isOutdated)
 	})
 	if err != nil {
@@ -132,13 +136,15 @@ func (m *Manager) replaceJob(ctx context.Context, sub *submission) error {
 		s := m.log.State()
 		old := existingJob(s, sub)
 		version := old.Version()
-		if version.Open {
+		if version.Open { // The job has left the backlog for the tap, and has not ended.
 			return api.Conflict.Errorf("job %s was %s, and is running or about to: wait for its end, or weir jobs cancel %s/%[1]s first",
 				old.ID, describeState(old), sub.pipeline)
 		}
 		sub.replaced = old
+		// visible is set once this node's State shows that the old job was replaced.
 		visible := false
-		// The fencing token (Fenced) makes the log reject this entry if it arrives after a later copy was rejected as busy.
+		// A proposal may be sent more than once, and the copies may reach the log out of order. Fenced adds a token, so that if
+		// the log rejects one copy because the pipeline is too busy, it also rejects the older copies that arrive later.
 		err = m.proposer.Propose(ctx, state.Replace(sub.pipeline, sub.job, version).Fenced(s), func(s *consensus.State) bool {
 			visible = existingJob(s, sub).Version().Nonce != version.Nonce
 			return visible

@@ -1,5 +1,5 @@
-// Package casefile declares and parses the key tests of a pipeline file, which holds the cases that weir test runs. It
-// checks only the form of each case; package testcases checks a case against the pipeline. It performs no I/O.
+// Package casefile declares and parses the "tests" section of a pipeline file, which holds the cases that weir test
+// runs. It checks only the form of each case; package testcases checks a case against the pipeline. It performs no I/O.
 package casefile
 
 import (
@@ -59,7 +59,8 @@ const AnyCount = -1
 
 var linesSchema = configkey.Schema{"type": "array", "items": configkey.TextSchema}
 
-// TestsKey declares the key tests, which is parsed into cases.
+// TestsKey declares the "tests" key of a pipeline file, which is parsed into cases. Every key in this file is marked
+// TuningOnly, which means that editing it does not invalidate a pipeline's stored progress.
 func TestsKey(cases *[]Case) configkey.Key {
 	schema := configkey.ListOf(new(Case).keySet().Schema("name", "input", "expect"))
 	return configkey.NewType(schema, readCases).Bind(cases, configkey.TuningOnly, "The cases that weir test runs. They are no part of the running pipeline.")

@@ -33,14 +33,17 @@ func (s *Service) Memory(pipeline, role string, fingerprint [16]byte, maxAge tim
 }
 
 // cacheRoute returns a function that locates a pipeline's response cache, or nil if it cannot have one. A long-running
-// pipeline, which has a nonempty scope, uses the replicated shard. A single run uses its own directory.
+// pipeline uses a replicated shard, and a single run uses a store in its own directory. s.scope tells them apart: it
+// returns the prefix that separates a long-running pipeline's entries from those of others, and "" for a single run.
 func (s *Service) cacheRoute(pipeline string) func() storeLocation {
 	roster := s.cfg.Ledger.State().Roster // cfg.Ledger is the Raft log
+	// cfg.Older reports whether a node runs a release that has no response cache.
 	predatesCache := func(n topology.Node) bool { return s.cfg.Older(n.ID) }
 	switch longRunning := s.scope(pipeline) != ""; {
 	case longRunning && slices.ContainsFunc(roster, hasDisk) && !slices.ContainsFunc(roster, predatesCache):
 		return s.shardStore.locate
-	// OfRun means that this node has the run's directory. Otherwise look for the run's store, without creating it.
+	// cfg.OfRun is set if this node has the run's directory. Otherwise look for a node with the run's store, without
+	// creating one.
 	case !longRunning && (s.cfg.OfRun || s.locateRunStore(pipeline, false).node != ""):
 		return func() storeLocation { return s.locateRunStore(pipeline, true) } // true: create the store on first use
 	}
@@ -58,10 +61,11 @@ func (s *Service) Forget(ctx context.Context, pipeline, role string, fingerprint
 	if s.scope(pipeline) != "" {
 		route = s.shardStore.locate
 	}
-	if route == nil || s.scope(pipeline) != "" && s.cfg.Ledger.State().Answers == nil { // nil: the cache's shard was never created
+	// State.Answers is nil if the shard of the response cache was never created.
+	if route == nil || s.scope(pipeline) != "" && s.cfg.Ledger.State().Answers == nil {
 		return nil
 	}
-	_, err := s.sendWithRetry(ctx, route, message{op: opDeleteRole, role: scopedRoleName(s.scope(pipeline), role), value: concatDigests(fingerprints)})
+	_, err := s.sendWithRetry(ctx, route, message{op: opDeleteRole, role: scopedRoleName(s.scope(pipeline), role), value: concatFingerprints(fingerprints)})
 	return err
 }
 

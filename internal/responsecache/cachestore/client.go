@@ -14,7 +14,10 @@ import (
 var errStreamClosed = errors.New("the stream to the store of answers has ended")
 
 // storeClient is the client end of a stream to the node that owns a store of cached responses or output journals. All
-// roles on a node share it. It multiplexes concurrent requests, and matches replies to them by ID.
+// roles on a node share it. It multiplexes concurrent requests, and matches replies to them by ID. Messages for the user
+// call the stored data "answers".
+//
+// A lookup that misses the cache locks its key for the caller, so that two callers do not compute the same response.
 type storeClient struct {
 	outgoing *sendQueue
 	ctx      context.Context // done when the stream ends

@@ -17,9 +17,9 @@ const (
 	gcStepDelay   = 10 * time.Millisecond
 )
 
-// expiryCollector reclaims the disk space of expired responses. Cached responses are grouped by role fingerprint (a
-// digest of the role's definition and files), and each fingerprint has its own maximum age. The collector scans them in
-// small steps, so that it can run between the commits of a storeServer.
+// expiryCollector reclaims the disk space of expired responses. Cached responses are grouped by role fingerprint, also
+// called digest, which is a hash of the role's definition and files. Each fingerprint has its own maximum age. The
+// collector scans the responses in small steps, so that it can run between the store's commits without delaying them.
 type expiryCollector struct {
 	store     store.Store
 	resumeKey []byte // where the current scan continues; nil between scans
@@ -49,22 +49,23 @@ func (c *expiryCollector) step(b *store.Batch, now time.Time) (time.Duration, er
 	})
 }
 
-// nextRange returns the smallest key at or after resumeKey whose fingerprint has a maximum age, or nil. If several
-// roles share a fingerprint, the longest age applies, and 0 means forever.
+// nextRange returns the key at which the scan continues, and the maximum age of the responses there. It skips the
+// fingerprints whose responses never expire, and returns nil when none is left. If several roles share a fingerprint,
+// the longest age applies, and 0 means forever.
 func (c *expiryCollector) nextRange() (from []byte, maxAge time.Duration, err error) {
 	ages := make(map[string]time.Duration)
 	// Each entry under prefixRoles has a key that ends in a fingerprint, and one role's maximum age as its value.
 	roles := prefixRoles.key(nil)
 	err = c.store.Scan(roles, store.PrefixEnd(roles), func(key, value []byte) bool {
 		age, _ := binary.Uvarint(value)
-		other, shared := ages[string(digestOfRoleKey(key))]
-		if !shared || age == 0 || other != 0 && time.Duration(age) > other {
+		longest, seen := ages[string(digestOfRoleKey(key))]
+		if !seen || age == 0 || longest != 0 && time.Duration(age) > longest {
 			ages[string(digestOfRoleKey(key))] = time.Duration(age)
 		}
 		return true
 	})
-	for digest, age := range ages {
-		start := prefixResponses.key([]byte(digest))
+	for fingerprint, age := range ages {
+		start := prefixResponses.key([]byte(fingerprint))
 		if bytes.HasPrefix(c.resumeKey, start) {
 			start = c.resumeKey
 		}

@@ -63,7 +63,7 @@ func decodeResponse(value []byte, now time.Time, maxAge time.Duration) (text []b
 }
 
 // journalKey returns a prefix of journal keys. scope is the pipeline's name, or "" in the store of a single run. numbers
-// are the leading fields of a record's ID, starting with its source and generation.
+// are the leading fields of a record's ID, starting with the ID of its tap's partition and that partition's generation.
 func journalKey(scope string, numbers ...uint64) []byte {
 	key := varint.AppendBytes(nil, scope)
 	for _, n := range numbers {

@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// journalTimeout is how long a request waits for its store. That is enough to detect that its owner has died, and
-	// for another node to open it.
+	// journalTimeout is how long a request waits for the key-value store that holds the journal. That is enough to detect
+	// that the store's node has died, and for another node to open the store.
 	journalTimeout = 5 * time.Second
 	// unreachableSkipPeriod is how long Find skips a store after a timeout, unless a write succeeds in the meantime.
 	unreachableSkipPeriod = time.Minute
@@ -29,6 +29,10 @@ const (
 // outputJournal implements responsecache.Journal. It saves a slow role's outputs until their records are acked, so that a
 // record that is delivered again after a crash does not repeat its calls. The unit is a chunk (responsecache.Piece): the
 // outputs for some adjacent lines of a record.
+//
+// The chunks are in a key-value store, which may be on another node, its owner. A single run, which is a pipeline that one
+// CLI command starts and waits for, has a store of its own. Long-running pipelines use the store on the node that reads
+// the record's source partition, and prefix their keys with their name.
 //
 // The journal is best effort. Add writes asynchronously and drops chunks under pressure, and Find treats an unreachable
 // store as empty.
@@ -53,8 +57,8 @@ type pendingChunk struct {
 // role. The pipeline must exist in the cluster state.
 func (s *Service) Journal(pipeline, role string, digest [16]byte) responsecache.Journal {
 	scope := s.scope(pipeline)
-	// A single run has a store if this node has the run's directory (OfRun), or if the node that started the run has one.
-	// The false argument, here and below, means that a missing store is not created.
+	// OfRun means that this node's data directory belongs to a single run, and so holds that run's store. Otherwise the node
+	// that started the run may have one. The false argument, here and below, means that a missing store is not created.
 	hasStore := s.cfg.OfRun || s.locateRunStore(pipeline, false).node != ""
 	if scope != "" {
 		hasStore = slices.ContainsFunc(s.cfg.Ledger.State().Roster, hasDisk) // cfg.Ledger is the Raft log
@@ -68,8 +72,9 @@ func (s *Service) Journal(pipeline, role string, digest [16]byte) responsecache.
 	}
 }
 
-// Passed deletes the journal chunks that a source's checkpoint has passed, in the background. The checkpoint is at record
-// next of generation gen. The chunks before that record are deleted, and so are those of the other generations.
+// Passed is called when a source's checkpoint has advanced, and deletes the chunks that are no longer needed, in the
+// background. next is the sequence number of the first unacked record of generation gen. The chunks before that record are
+// deleted, and so are those of the other generations.
 func (s *Service) Passed(pipeline string, source, gen, next uint64) {
 	scope := s.scope(pipeline)
 	all := journalKey(scope, source)
@@ -78,7 +83,8 @@ func (s *Service) Passed(pipeline string, source, gen, next uint64) {
 		message{op: opDeleteChunks, key: store.PrefixEnd(journalKey(scope, source, gen)), value: store.PrefixEnd(all)})
 }
 
-// Removed deletes this node's journal chunks for a long-running pipeline that was removed, in the background.
+// Removed is called when a long-running pipeline has been removed. It deletes this node's chunks for that pipeline, in the
+// background.
 func (s *Service) Removed(pipeline string) {
 	all := journalKey(pipeline)
 	s.sendDeletes(func() storeLocation { return storeLocation{node: s.dirStore.owner(false)} },

@@ -8,9 +8,12 @@ import (
 	"weir/topology"
 )
 
-// This file determines which node owns the store for a pipeline's cached responses or output journal. A single run
-// keeps both in one directory. A long-running pipeline keeps its responses in a replicated shard, and each source's
-// journal on the node that reads the source.
+// This file determines which node owns the store for a pipeline's cached responses or output journal. That depends on
+// how the pipeline is run:
+//
+//   - A single run lasts as long as one command, such as `weir run`. It keeps both in one directory.
+//   - A long-running pipeline keeps its responses in a replicated shard. Its journal is divided by source, that is, by
+//     partition of a tap, and each part is on the node that reads the source.
 
 // storeLocation identifies a store on a node. An empty node means that there is no such store.
 type storeLocation struct {
@@ -30,8 +33,8 @@ const (
 // run, whose store has only one pipeline, and whose pipeline name may change.
 func (s *Service) scope(pipeline string) string {
 	p, _ := s.cfg.Ledger.State().Pipeline(pipeline) // cfg.Ledger is the Raft log
-	// OfRun means that this node's directory belongs to a single run. In a cluster, a single run's pipeline has an Owner:
-	// the node of the CLI command that started it.
+	// The pipeline is a single run if this node's directory belongs to one (OfRun). On a cluster, it is a single run if it
+	// has an Owner, which is the node of the CLI command that started it.
 	if s.cfg.OfRun || p.Owner != "" {
 		return ""
 	}
@@ -44,7 +47,7 @@ func scopedRoleName(scope, role string) string { return scope + "/" + role }
 // created if necessary.
 func (s *Service) locateRunStore(pipeline string, create bool) storeLocation {
 	if s.cfg.OfRun {
-		return storeLocation{node: s.dirStore.owner(create)}
+		return storeLocation{node: s.dirStore.owner(create)} // dirStore manages the store in Config.Dir, which one node owns at a time
 	}
 	state := s.cfg.Ledger.State()
 	p, _ := state.Pipeline(pipeline)
@@ -81,14 +84,14 @@ func (s *Service) locateJournal(pipeline string, source uint64, create bool) sto
 
 // sourceIndex maps each source ID to the node that reads it. It omits nodes whose release cannot store a journal.
 type sourceIndex struct {
-	logIndex uint64 // identifies the cluster state; a pointer to the state would keep its backlog in memory
+	logIndex uint64 // the Raft index of the state that readers reflects; a pointer to the state would keep its job backlog in memory
 	readers  map[uint64]topology.NodeID
 }
 
 func (s *Service) buildSourceIndex(state *consensus.State) *sourceIndex {
 	predatesJournal := make(map[topology.NodeID]bool)
 	for _, n := range state.Roster {
-		predatesJournal[n.ID] = s.cfg.Older(n.ID)
+		predatesJournal[n.ID] = s.cfg.Older(n.ID) // Older reports whether the node's release has no journal
 	}
 	readers := make(map[uint64]topology.NodeID)
 	for _, p := range state.Pipelines {

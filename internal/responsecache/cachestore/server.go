@@ -12,12 +12,14 @@ import (
 	"weir/internal/state/store"
 )
 
-// commitStallThreshold is how long a commit may take before replies to cache misses are delayed, so that no new call
-// starts. Such a commit is probably waiting for disk space or for a replica.
+// commitStallThreshold is how long a commit may take before replies to cache misses are delayed. A miss makes the client
+// call its program or endpoint, and no such call should start while its response cannot be stored. A commit this slow
+// is probably waiting for disk space or for a replica.
 const commitStallThreshold = 50 * time.Millisecond
 
-// storeServer serves the requests of all nodes for one store of cached responses and output journals. Reads run on the
-// goroutine of the requesting session. Writes are queued for commitLoop.
+// storeServer serves the requests of all nodes for one store of cached responses and output journals. Each client
+// connection is a session. Reads run on the goroutine of the requesting session. Writes are queued, and a separate
+// goroutine commits them in batches.
 //
 // The server also ensures that identical lines cause only one expensive call across the cluster:
 //
@@ -36,8 +38,9 @@ type storeServer struct {
 	writes          []request // queued for the next commit
 	commitStartedAt time.Time // zero if no commit is in progress
 	delayedMisses   []request // lookups that missed, and get their reply after the current commit
-	// writtenRoleEntries has the maximum age for each pair of fingerprint and role that this server has stored. A
-	// fingerprint is a digest of a role's definition and files. The entries let expiry and deletion find a role's responses.
+	// Each cache key starts with a fingerprint, a digest of a role's definition and files. A role entry in the store says
+	// that a role uses a fingerprint, so that expiry and deletion can find the role's responses. writtenRoleEntries maps the
+	// entries that this server has written, by fingerprint and role, to the age at which their responses expire.
 	writtenRoleEntries map[string]time.Duration
 }
 
@@ -212,7 +215,8 @@ func (s *storeServer) closeSession(ses *session) {
 	}
 }
 
-// handleFindChunks replies with the journal chunks whose keys start with r.key, as many as fit into a message.
+// handleFindChunks looks up a record in the output journal, which stores its outputs in one or more chunks. It replies
+// with the chunks whose keys start with r.key, as many as fit into a message.
 func (s *storeServer) handleFindChunks(r request) {
 	var chunks []byte
 	from := prefixJournal.key(r.key)

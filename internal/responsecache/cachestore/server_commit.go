@@ -10,7 +10,12 @@ import (
 )
 
 // This file has the write path of a storeServer, which is a group commit: one goroutine commits all queued requests
-// together, and replies to them once they are durable.
+// together, and replies to them once they are durable. The store holds three kinds of entries:
+//
+//   - The responses of the response cache. Each key starts with the role's fingerprint, a digest of the role's
+//     definition and files.
+//   - Role entries, which record the fingerprints that each role has used.
+//   - The chunks of the output journal.
 
 // targetCommitBytes is the size at which a commit stops accepting further requests.
 const targetCommitBytes = 4 << 20
@@ -68,8 +73,7 @@ func (s *storeServer) applyWrites(requests []request) error {
 		var err error
 		switch r.op {
 		case opLookup:
-			// A queued opLookup is a request from trackRoleLocked to record which fingerprint (digest of its definition and
-			// files) a role uses.
+			// This is not a real lookup. The server itself queues a copy of one when the role's entry has yet to be written.
 			putRoleEntry(&b, r.message)
 		case opStore:
 			text, found := stored[string(r.key)]
@@ -103,14 +107,16 @@ func (s *storeServer) applyWrites(requests []request) error {
 			r.reply(text, found)
 		}
 		if r.op == opStore {
-			s.unlockKey(nil, string(r.key)) // the lock of a response that awaits its commit has no owner
+			// The key was locked when its lookup missed. Release it now that the response is durable. nil stands for the owner,
+			// because no client holds the lock of a response that awaits its commit.
+			s.unlockKey(nil, string(r.key))
 		}
 	}
 	return nil
 }
 
-// commit writes b durably, and blocks while the disk is full. Lookups that miss during a long commit get their reply
-// only after it.
+// commit writes b durably, and blocks while the disk is full. It then replies to the lookups that missed during a long
+// commit, whose replies were held back in delayedMisses.
 func (s *storeServer) commit(b *store.Batch) error {
 	if b.Size() == 0 {
 		return nil
@@ -125,10 +131,10 @@ func (s *storeServer) commit(b *store.Batch) error {
 	}
 	s.mu.Lock()
 	s.commitStartedAt = time.Time{}
-	stalled := s.delayedMisses
+	delayed := s.delayedMisses
 	s.delayedMisses = nil
 	s.mu.Unlock()
-	for _, r := range stalled {
+	for _, r := range delayed {
 		r.reply(nil, false)
 	}
 	return nil

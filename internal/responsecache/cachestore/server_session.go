@@ -11,8 +11,10 @@ import (
 	"weir/topology"
 )
 
-// session is the server end of a stream from one node's storeClient. It identifies that node as the owner of key locks,
-// which a cache miss grants until the response is stored.
+// session is the server end of a stream from another node's cache client.
+//
+// A cache miss locks the key for the node that asked, until that node stores the response. Other nodes therefore do
+// not repeat the same call. The session identifies the holder of these key locks.
 type session struct {
 	outgoing *sendQueue
 	server   *storeServer // nil while there is no store; used only by the reading goroutine
@@ -54,6 +56,7 @@ func (s *Service) serveRequests(ctx context.Context, ses *session, r io.Reader, 
 		if err != nil {
 			return err
 		}
+		// The header selects either the replicated store, which is a shard, or the one in this node's data directory.
 		if ses.server == nil {
 			if storeKind(head[1]) == storeShard {
 				ses.server, err = s.shardStore.currentServer(ctx)

@@ -1,13 +1,15 @@
 // Package cachestore stores the results of expensive calls, so that they are not paid for twice. It implements the two
-// interfaces of package responsecache: the response cache of a role with remember, and the output journal of a slow
-// role. DESIGN.md describes where the data is stored, and in which format.
+// interfaces of package responsecache: Memory, the response cache of a role with remember, and Journal, the output
+// journal of a slow role. DESIGN.md describes where the data is stored, and in which format.
 //
-// One node has each store open, and all nodes send it their requests:
+// A store is a key-value database, in a local directory or in a replicated shard. One node has each store open, and all
+// nodes send it their requests:
 //
 //	role ──> Memory, Journal ──> storeClient ══ one stream ══> session ──> storeServer ──> store
 //
 // A role reaches a store on its own node in the same way. Service.Run waits for all goroutines: one for each
-// storeServer, three for each storeClient, and one for each journal chunk in flight. Serve has two of its own.
+// storeServer, three for each storeClient, and one for each chunk of outputs that is on its way to a journal. Serve has
+// two of its own.
 package cachestore
 
 import (
@@ -28,17 +30,17 @@ type Config struct {
 	Self topology.NodeID
 	// Dir is the directory of the store that this node may open. If it is empty, there is none.
 	Dir string
-	// OfRun indicates that Dir belongs to a single run, and holds its response cache as well as its journals. Several
-	// nodes on a machine may then share Dir: whichever locks it serves the others. Without OfRun, Dir holds only
-	// journals.
+	// OfRun is set if Dir is the data directory of a single run, such as one of weir run. Dir then holds that run's response
+	// cache as well as its output journals, and several nodes on a machine may share it: whichever locks it serves the
+	// others. Otherwise Dir holds only output journals.
 	OfRun  bool
 	NoSync bool                 // skips fsync
-	Ledger shardhost.ClusterLog // the cluster's Raft log and its state
+	Ledger shardhost.ClusterLog // the cluster's Raft log and its state; despite the name, not a read history
 	Stores *shardhost.Host      // hosts the replicated shards of this node
 	// Dial opens a stream to Service.Serve on a node, which may be this one.
 	Dial func(context.Context, topology.NodeID) (net.Conn, error)
-	// Beat exchanges heartbeats with a node. It blocks while the node responds, and breaks its streams when it has
-	// died.
+	// Beat monitors a node by exchanging heartbeats with it. It blocks while the node responds. When the node has died, it
+	// closes the streams to that node.
 	Beat func(context.Context, topology.NodeID) error
 	// Older reports whether a node runs a release that predates this package.
 	Older func(topology.NodeID) bool

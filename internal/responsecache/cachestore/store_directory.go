@@ -16,7 +16,8 @@ import (
 	"weir/topology"
 )
 
-// DirName is the name of the store's subdirectory in a data directory.
+// DirName is the name of the store's subdirectory in a data directory. "Answers", here and in messages, are the cached
+// responses.
 const DirName = "answers"
 
 // DirPath returns the path of the store in a data directory, or "" if dataDir is empty.
@@ -38,14 +39,14 @@ var errNotOwner = errors.New("this node does not have the store of answers")
 // dies, the next node that needs the store takes over. The store is opened on first use, and created on the first
 // write.
 type directoryStore struct {
-	service     *Service
+	service     *Service                      // this node's service for the response cache and the output journal, which uses the store
 	diskProblem atomic.Pointer[store.Trouble] // such as a full disk; "" or nil if there is none
 
 	mu      sync.Mutex // protects the fields below; held while the store opens, which all callers must wait for
 	lock    *os.File   // nil unless this node is the owner
 	db      *store.DB
-	server  *storeServer
-	openErr error // why the store could not be locked or opened
+	server  *storeServer // executes the requests of all nodes on db; nil until the store is open
+	openErr error        // why the store could not be locked or opened
 }
 
 // owner returns the node that owns the store, and makes this node the owner if there is none. It returns "" if there is
@@ -116,16 +117,16 @@ func lockDir(dir string, self topology.NodeID) (*os.File, error) {
 	return f, nil
 }
 
-// serverFor returns the server for a request, opening the store if necessary. It returns nil if no store exists and the
-// request does not create one.
+// serverFor returns the server for a request of the kind op, opening the store if necessary. It returns nil if no store
+// exists and the request does not create one.
 //
-// If the store has failed, the first request for the response cache stops the service, because calls would otherwise
-// wait forever. A journal request merely fails.
-func (d *directoryStore) serverFor(o opcode) (*storeServer, error) {
+// If the store has failed and holds a run's response cache, the first request for that cache stops the service, because
+// the roles that need it would otherwise wait forever. A request for the output journal merely fails.
+func (d *directoryStore) serverFor(op opcode) (*storeServer, error) {
 	s := d.service
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if !o.createsStore() && !d.exists() {
+	if !op.createsStore() && !d.exists() {
 		return nil, nil
 	}
 	if s.ctx.Err() != nil || d.ownerLocked(true) != s.cfg.Self || d.lock == nil && d.openErr == nil { // true: create the store if it is missing
@@ -138,7 +139,7 @@ func (d *directoryStore) serverFor(o opcode) (*storeServer, error) {
 	if err == nil {
 		err = context.Cause(d.server.ctx)
 	}
-	if err != nil && o.needsCache() && s.cfg.OfRun { // OfRun: the directory holds a single run's response cache
+	if err != nil && op.needsCache() && s.cfg.OfRun { // OfRun: the directory holds a single run's response cache
 		s.cancel(err)
 	}
 	return d.server, err
@@ -158,6 +159,7 @@ func (d *directoryStore) openLocked() error {
 	return nil
 }
 
+// openStore opens the database, and returns it together with the one named key-value store in it that holds all data.
 func openStore(cfg store.Config) (*store.DB, *store.Local, error) {
 	db, err := store.OpenDB(cfg)
 	if err != nil {
@@ -182,11 +184,12 @@ func (d *directoryStore) close() {
 	}
 }
 
-// DeleteResponses deletes a role's cached responses from the store of a run, which no node may have open. It also
-// deletes the responses under the given fingerprints, which the role may have used under another name.
-func DeleteResponses(dir, role string, digests ...[digestBytes]byte) error {
+// DeleteResponses deletes a role's cached responses from the store of a run, which no node may have open. Responses are
+// stored under a fingerprint, a hash of the role's command and files. DeleteResponses also deletes those under the
+// given fingerprints, which the role may have used under another name.
+func DeleteResponses(dir, role string, fingerprints ...[digestBytes]byte) error {
 	return updateOffline(dir, func(s store.Store, b *store.Batch) error {
-		return deleteRoleResponses(s, b, scopedRoleName("", role), concatDigests(digests)) // "": a run's store has only one pipeline
+		return deleteRoleResponses(s, b, scopedRoleName("", role), concatFingerprints(fingerprints)) // "": a run's store has only one pipeline
 	})
 }
 
@@ -197,9 +200,9 @@ func DeleteJournal(dir string) error {
 	return updateOffline(dir, func(s store.Store, b *store.Batch) error { return deleteRange(s, b, all, store.PrefixEnd(all)) })
 }
 
-func concatDigests(digests [][digestBytes]byte) (all []byte) {
-	for _, digest := range digests {
-		all = slices.Concat(all, digest[:])
+func concatFingerprints(fingerprints [][digestBytes]byte) (all []byte) {
+	for _, fingerprint := range fingerprints {
+		all = slices.Concat(all, fingerprint[:])
 	}
 	return all
 }

@@ -10,13 +10,14 @@ import (
 )
 
 // This file has the response cache of long-running pipelines. It is stored in one shard, which the leader assigns to a
-// node and package shardhost replicates.
+// node and package shardhost replicates. Package consensus calls the cached responses "answers".
 
-// ownershipTimeout is how long a stream waits for this node to learn that it owns the shard, and for its backup to
-// agree.
+// ownershipTimeout is how long a request from a client of the cache waits for this node to learn that it owns the
+// shard, and for the shard's backup to accept this node as the owner.
 const ownershipTimeout = 2 * time.Second
 
-// shardStore locates the response cache's shard, and runs its storeServer while this node is the owner.
+// shardStore locates the response cache's shard. While this node owns the shard, shardStore runs the storeServer that
+// serves the cache's lookups and writes for all nodes.
 type shardStore struct {
 	service        *Service
 	creationNeeded chan struct{} // signals that a role needs the shard, and the cluster state has none
@@ -35,11 +36,11 @@ func cacheShard(state *consensus.State) consensus.Shard {
 
 // locate returns the location of the shard's owner. If the shard does not exist yet, it triggers its creation.
 func (sh *shardStore) locate() storeLocation {
-	state := sh.service.cfg.Ledger.State() // cfg.Ledger is the Raft log
+	state := sh.service.cfg.Ledger.State() // Here, Ledger is this node's access to the Raft log, not a read history.
 	if state.Answers == nil {
 		wait.Notify(sh.creationNeeded)
 	}
-	return storeLocation{cacheShard(state).Owner.Node, storeShard}
+	return storeLocation{cacheShard(state).Owner.Node, storeShard} // storeShard tells this store from the other kinds of store
 }
 
 // proposeCreation proposes the shard to the cluster's log. It does not retry, because a waiting role signals

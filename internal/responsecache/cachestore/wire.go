@@ -12,8 +12,12 @@ import (
 	"weir/internal/responsecache"
 )
 
-// This file defines the protocol between a storeClient and a storeServer. A stream starts with two bytes from the
-// client: wireVersion and a storeKind. Both ends then send messages, each preceded by its length in 4 bytes.
+// This file defines the protocol by which a node uses the response cache and the output journals that another node
+// stores. A stream starts with two bytes from the client: wireVersion, and a storeKind that selects one of the server's
+// stores. Both ends then send messages, each preceded by its length in 4 bytes.
+//
+// A cache key is a role's fingerprint followed by the hash of an input line. The fingerprint is a digest of everything
+// besides the line that determines the response. A journal chunk holds a role's outputs for adjacent lines of a record.
 
 const (
 	wireVersion = 1
@@ -25,10 +29,10 @@ const (
 type opcode uint64
 
 const (
-	opLookup       opcode = iota + 1 // get the cached response for key; on a miss, the caller holds the key's lock
-	opStore                          // store value as the response for key; the reply has an earlier one, if any
+	opLookup       opcode = iota + 1 // get the cached response for key; a miss locks the key for the caller, who is to compute the response
+	opStore                          // store value as the response for key; if one is stored already, the reply returns that one
 	opUnlock                         // release the lock on key; has no reply
-	opDeleteRole                     // delete the responses of role, and those under the fingerprints in value
+	opDeleteRole                     // delete the responses of role, and those of the fingerprints that are concatenated in value
 	opFindChunks                     // get the journal chunks whose keys start with key
 	opAddChunk                       // store value as the journal chunk for key
 	opDeleteChunks                   // delete the journal chunks in the range [key, value)

@@ -23,15 +23,16 @@ const (
 	minRunNumber, maxRunNumber = 2, 255
 )
 
-// hasCallerDir reports whether a run on a cluster has used the data directory at path. See CreateCallerDir.
+// hasCallerDir reports whether a run on a cluster has used the data directory at path. Such a run creates a subdirectory
+// for its "caller", the node inside the command that started the run.
 func hasCallerDir(path string) bool {
 	_, err := os.Lstat(filepath.Join(path, callerdir.NodeName, callerdir.PositionsDirName))
 	return err == nil
 }
 
-// CreateCallerDir prepares the data directory for a run on a cluster (--join or --on). It creates the subdirectory of
-// the caller, which is the node in the process that starts the run. It also chooses the pipeline's name on the
-// cluster, NAME-HASH~NUMBER, and returns that in the field Pass.
+// CreateCallerDir prepares the data directory for a run on a cluster (--join or --on), by creating the caller's
+// subdirectory. It also chooses the name under which the cluster knows the pipeline in this run, NAME-HASH~NUMBER. The
+// result's field Pass holds that name; here a "pass" is one run of the pipeline.
 //
 // HASH derives from the directory's secret. It is the same in every run, so record IDs are stable, and it
 // distinguishes this pipeline from those of other directories. NUMBER is chosen at random for this run.

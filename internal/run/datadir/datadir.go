@@ -25,7 +25,7 @@ const RunNodeID = "run"
 // Unlock after they have stopped. A Dir is not safe for concurrent use.
 type Dir struct {
 	Path string // if "", nothing is persisted and the methods do nothing
-	// Again means "previously used": an earlier run has used the directory. Lock sets it.
+	// Again is true if an earlier run has used the directory. Lock sets it.
 	Again bool
 
 	plan *plan.Plan
@@ -34,8 +34,8 @@ type Dir struct {
 	pipelineFile *os.File
 	// previous is the state that the last run left. current is the state that this run leaves if it is killed.
 	previous, current resumeState
-	// duplicateRisk explains why this run may store lines twice if its input turns out to be bounded. It is "" if there is
-	// no such risk.
+	// duplicateRisk explains why this run may store lines twice. The risk applies only if the input turns out to be
+	// bounded. duplicateRisk is "" if there is no such risk.
 	duplicateRisk string
 }
 
@@ -46,7 +46,8 @@ func New(path string, p *plan.Plan) (*Dir, error) {
 	entries, _ := os.ReadDir(path) // Lock reports any problem with the directory.
 	for _, e := range entries {
 		creator := subcommandOf(path, e.Name())
-		if creator != "" && creator != subcommandByTarget[p.RunMode().Place] { // Place is the execution target.
+		// Place is the run's execution target: where its nodes run, such as in this process or on a cluster.
+		if creator != "" && creator != subcommandByTarget[p.RunMode().Place] {
 			return nil, exitcode.Errorf(exitcode.Config, "data dir %s belongs to weir %s: go on with that command, or choose another directory", path, creator)
 		}
 	}
@@ -60,10 +61,13 @@ var subcommandByTarget = map[plan.ExecutionTarget]string{
 
 // subcommandOf returns the subcommand that created the entry name in dir, or "" if the entry does not reveal that.
 func subcommandOf(dir, name string) string {
+	// Each node has a directory with a file node.json. `weir start` uses dir itself for that, and the other subcommands
+	// use subdirectories that are named after their nodes.
 	_, err := os.Lstat(filepath.Join(dir, name, "node.json"))
 	switch {
 	case name == "node.json", name == "log.restore": // `weir cluster restore` leaves log.restore.
 		return subcommandByTarget[plan.LongRunning]
+	// A run on a remote cluster keeps only the directory of its caller, the temporary local node of the command.
 	case name == callerdir.NodeName && hasCallerDir(dir):
 		return subcommandByTarget[plan.RemoteCluster]
 	case err != nil:

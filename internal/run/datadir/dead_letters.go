@@ -94,21 +94,21 @@ func (dl *DeadLetters) All(f dead.Filter) (all []dead.Letter, _ error) {
 	return all, err
 }
 
-// List returns the dead letters of the pipeline or role that the filter p names, newest first. If p.Limit is positive,
+// List returns the dead letters of the pipeline or role that filter names, newest first. If filter.Limit is positive,
 // it returns at most that many, and the result's More counts the rest.
-func (dl *DeadLetters) List(p api.Pick) (api.Letters, error) {
+func (dl *DeadLetters) List(filter api.Pick) (api.Letters, error) {
 	out := api.Letters{Letters: []dead.Letter{}}
-	storeOf, err := dl.IDs(dead.Filter{Name: p.Name})
+	storeOf, err := dl.IDs(dead.Filter{Name: filter.Name})
 	if err != nil {
 		return out, err
 	}
 	for i, store := range dl.stores {
 		count := 0
-		if err := store.Each(dead.Filter{Name: p.Name}, func(l dead.Letter) {
+		if err := store.Each(dead.Filter{Name: filter.Name}, func(l dead.Letter) {
 			if first, selected := storeOf[l.ID]; !selected || first != i {
 				return
 			}
-			if count++; count > p.Limit && p.Limit > 0 {
+			if count++; count > filter.Limit && filter.Limit > 0 {
 				out.More++
 				return
 			}
@@ -119,8 +119,8 @@ func (dl *DeadLetters) List(p api.Pick) (api.Letters, error) {
 		}
 	}
 	slices.SortStableFunc(out.Letters, func(a, b dead.Letter) int { return cmp.Compare(b.TimeMS, a.TimeMS) })
-	if excess := len(out.Letters) - p.Limit; p.Limit > 0 && excess > 0 {
-		out.Letters, out.More = out.Letters[:p.Limit], out.More+excess
+	if excess := len(out.Letters) - filter.Limit; filter.Limit > 0 && excess > 0 {
+		out.Letters, out.More = out.Letters[:filter.Limit], out.More+excess
 	}
 	return out, nil
 }
@@ -143,9 +143,9 @@ func (dl *DeadLetters) resolvePrefix(prefix string) (id string, storeIndex int, 
 	return ids[0], storeOf[ids[0]], nil
 }
 
-// Show returns the dead letter that p.IDs[0] identifies, with its body.
-func (dl *DeadLetters) Show(p api.Pick) (out api.Letter, err error) {
-	id, i, err := dl.resolvePrefix(p.IDs[0])
+// Show returns the dead letter whose ID starts with filter.IDs[0], with its body.
+func (dl *DeadLetters) Show(filter api.Pick) (out api.Letter, err error) {
+	id, i, err := dl.resolvePrefix(filter.IDs[0])
 	if err != nil {
 		return out, err
 	}
@@ -154,15 +154,16 @@ func (dl *DeadLetters) Show(p api.Pick) (out api.Letter, err error) {
 	return api.Letter{Letter: l, Body: content.Body}, err
 }
 
-// Drop removes the dead letters that p selects, along with the merge parts that were stored for them.
-func (dl *DeadLetters) Drop(p api.Pick) (out api.Dropped, err error) {
+// Drop removes the dead letters that filter selects. If one of them failed in a branch of a fork, Drop also removes the
+// parts (the results of the other branches) that the merge has stored for its replay.
+func (dl *DeadLetters) Drop(filter api.Pick) (out api.Dropped, err error) {
 	selected := make(map[string]int)
-	if len(p.IDs) == 0 {
-		if selected, err = dl.IDs(dead.Filter{Name: p.Name}); err != nil {
+	if len(filter.IDs) == 0 {
+		if selected, err = dl.IDs(dead.Filter{Name: filter.Name}); err != nil {
 			return out, err
 		}
 	}
-	for _, prefix := range p.IDs {
+	for _, prefix := range filter.IDs {
 		id, i, err := dl.resolvePrefix(prefix)
 		if err != nil {
 			return out, err

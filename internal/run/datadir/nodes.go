@@ -116,6 +116,8 @@ func (d *Dir) NodeIDs() (names []string) {
 	if d.Path == "" {
 		return nil
 	}
+	// If the directory was used for a run on a remote cluster, its only node is the caller: the local node through which
+	// the command joined that cluster.
 	if hasCallerDir(d.Path) {
 		return []string{callerdir.NodeName}
 	}

@@ -26,8 +26,8 @@ const resetMarkerText = "weir is starting over. The next run completes that.\n"
 // deadLettersFile is the dead letter database in each node's directory.
 const deadLettersFile = "dead.db"
 
-// The first two lists hold the glob patterns of what a reset deletes. Everything else is kept, because the directory
-// may contain the user's own files.
+// The first two lists hold the glob patterns of what a reset deletes: in the data directory itself, and in the
+// subdirectory that each node has there. Everything else is kept, because the directory may contain the user's own files.
 var (
 	runFilesToReset = []string{"unfinished.json", "unfinished.json.new", storesFile, storesFile + ".new",
 		upsertcheck.DirName, limitBlocksFile, limitBlocksFile + ".new"}
@@ -52,7 +52,7 @@ func (d *Dir) PreviousPipelineName() string {
 		return ""
 	}
 	if prev, err := d.loadResumeState(); err == nil && prev.Basis != nil {
-		return prev.Basis.Pipeline // Basis is the fingerprint of that run's plan.
+		return prev.Basis.Pipeline // Basis is the stored summary of that run's plan.
 	}
 	return ""
 }
@@ -96,9 +96,10 @@ func (d *Dir) FinishReset(keepDeadLetters bool) (res ResetResult, err error) {
 	res.Letters = d.countDeadLetters(nodes)
 	res.Nodes = len(nodes)
 	if d.Again || len(nodes) > 0 { // Again means that an earlier run has used the directory.
+		// pipelineFile is emptied and not deleted, because the directory's lock is an flock on it.
 		err = errors.Join(removeMatching(d.Path, runFilesToReset), d.pipelineFile.Truncate(0), d.pipelineFile.Sync())
 	}
-	err = errors.Join(err, cachestore.DeleteJournal(cachestore.DirPath(d.Path)))
+	err = errors.Join(err, cachestore.DeleteJournal(cachestore.DirPath(d.Path))) // the output journal; the response cache stays
 	for _, name := range nodes {
 		dir := filepath.Join(d.Path, name)
 		if !keepDeadLetters {

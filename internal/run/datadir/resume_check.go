@@ -1,7 +1,13 @@
 package datadir
 
 // This file decides whether a pipeline file, which may have been edited, can resume from the state that earlier runs
-// left in the data directory.
+// left in the data directory. Each run stores a resumeState there. Its field names are part of the stored format:
+//
+//   - Basis is the fingerprint of the run's plan, or nil if an older release stored none.
+//   - Used lists the roles that may have processed a line.
+//   - Emitted lists the roles that have emitted a result over all their input.
+//   - Open is set if the run did not finish.
+//   - Ways has an entry for each role that may have stored unacked records: a hash of the graph upstream of that role.
 
 import (
 	"cmp"
@@ -34,6 +40,7 @@ func PreviewResume(path string, f *pipefile.File, machine plan.Machine) (plan.Co
 	if slices.Contains(nodes, RunNodeID) {
 		mode.Place = plan.SingleNode
 	}
+	// Only "weir run --join" leaves a "caller" directory, the data directory of its temporary node.
 	if hasCallerDir(path) {
 		mode.Place = plan.RemoteCluster
 	}
@@ -51,8 +58,7 @@ func PreviewResume(path string, f *pipefile.File, machine plan.Machine) (plan.Co
 
 // IsResuming reports whether an earlier run of the same pipeline has used the directory. Call it after BeginRun.
 func (d *Dir) IsResuming() bool {
-	// Again means that any run has used the directory. Basis is the fingerprint of a run's plan, or nil if the run did
-	// not store one.
+	// Again means that some earlier run has used the directory.
 	return d.Again && (d.previous.Basis == nil || d.previous.Basis.Pipeline == d.current.Basis.Pipeline)
 }
 
@@ -86,7 +92,8 @@ func (s resumeState) checkResume(p *plan.Plan, cur resumeState) plan.CompareResu
 		result = plan.Compare(prevPlan, s.roleProgress(), *cur.Basis)
 		reason = ""
 	}
-	// Check the roles that must continue to emit blocks, in case that breaks an order downstream.
+	// Record IDs depend on framing, so some roles must continue to emit blocks as in the previous run. Check whether that
+	// breaks the order of lines downstream. Records is the framing of a role.
 	result = result.CheckFraming(prevPlan, func(role string) string { return cur.Basis.Roles[role].Records })
 	// BeginFiles lists the sinks that would replace an existing file.
 	reason = cmp.Or(reason, s.inputDuplicateRisk(p, cur), overwriteRisk(p, result.BeginFiles))
@@ -108,8 +115,8 @@ func overwriteRisk(p *plan.Plan, sinks []string) string {
 	return ""
 }
 
-// roleProgress summarizes how far each role got. The keys of s.Ways are the roles that may have stored unacked records.
-// After an unfinished run (s.Open), any used role may hold input whose result is still pending.
+// roleProgress summarizes how far each role got. After an unfinished run, any used role may hold input whose result is
+// still pending.
 func (s resumeState) roleProgress() plan.Progress {
 	progress := plan.Progress{Used: s.Used, Emitted: s.Emitted, InFlight: slices.Collect(maps.Keys(s.Ways))}
 	if s.Open {
@@ -121,8 +128,8 @@ func (s resumeState) roleProgress() plan.Progress {
 // compareLegacyHashes replaces plan.Compare for a directory that was last used by a release which stored no plan
 // fingerprint. It returns the reason why the run cannot resume, or "" if it can.
 func (s resumeState) compareLegacyHashes(cur resumeState) string {
-	// Flow hashes everything that record IDs depend on, Ways the graph upstream of each role with unacked records, and
-	// Sums the aggregates that hold partial results. An empty hash imposes no restriction.
+	// Flow is a hash of everything that record IDs depend on. Sums is a hash of the aggregates that hold partial results.
+	// An empty hash, also in Ways, imposes no restriction.
 	differs := s.Flow != "" && s.Flow != cur.Flow
 	for role, hash := range s.Ways {
 		differs = differs || cur.Ways[role] != "" && cur.Ways[role] != hash
@@ -137,12 +144,12 @@ func (s resumeState) compareLegacyHashes(cur resumeState) string {
 	return ""
 }
 
-// retainedRoles filters roles down to those that still exist in the plan with fingerprint b. It returns none if s
-// belongs to a pipeline with a different name.
-func (s resumeState) retainedRoles(b plan.Fingerprint, roles []string) []string {
+// retainedRoles filters roles down to those that still exist in newPlan. It returns none if s belongs to a pipeline
+// with a different name.
+func (s resumeState) retainedRoles(newPlan plan.Fingerprint, roles []string) []string {
 	return slices.DeleteFunc(slices.Clone(roles), func(name string) bool {
-		_, exists := b.Roles[name]
-		return !exists || s.Basis != nil && s.Basis.Pipeline != b.Pipeline
+		_, exists := newPlan.Roles[name]
+		return !exists || s.Basis != nil && s.Basis.Pipeline != newPlan.Pipeline
 	})
 }
 

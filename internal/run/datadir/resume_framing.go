@@ -8,24 +8,24 @@ import (
 	"weir/internal/plan"
 )
 
-// Plan returns the plan that the run must use after BeginRun. It may differ from the plan passed to New, because roles
-// may have to keep the framing of an unfinished run.
+// Plan returns the plan that the run must use once Dir.BeginRun has returned. It may differ from the plan with which the
+// Dir was created, because roles may have to keep the framing of an unfinished run.
 func (d *Dir) Plan() *plan.Plan { return d.plan }
 
 // planWithPreviousFraming returns d's plan, adjusted to the framing of the previous run if that run did not finish.
 // Framing is how a role splits data into records (`records: line`, `block` and so on). Record IDs depend on it, so a
 // change could defeat the deduplication of records that are read again.
 func (d *Dir) planWithPreviousFraming(prev resumeState) *plan.Plan {
-	if !prev.Open { // The previous run finished.
+	if !prev.Open { // Open stays set until a run finishes, so the previous run is complete.
 		return d.plan
 	}
 	framing := make(map[string]string)
-	if prev.Basis != nil { // Basis is the fingerprint of the previous run's plan.
+	if prev.Basis != nil { // Basis is a stored summary of the previous run's plan, with each role's framing in Records.
 		for name, r := range prev.Basis.Roles {
 			framing[name] = r.Records
 		}
 	} else {
-		// Older releases stored no fingerprint, so read the framing from the pipeline that they applied.
+		// Older releases stored no such summary, so read the framing from their copy of the pipeline definition.
 		var applied struct {
 			Roles []struct{ Name, Records string }
 		}
@@ -37,6 +37,7 @@ func (d *Dir) planWithPreviousFraming(prev resumeState) *plan.Plan {
 			framing[r.Name] = r.Records
 		}
 	}
-	// The hashes Flow and Ways are set only while records are in flight. In that case, steps must keep their framing too.
+	// Taps and whole-input roles always keep their framing, and steps only if the previous run left records in flight.
+	// The hashes in prev.Flow and prev.Ways are stored only in that case, so their presence serves as the test.
 	return d.plan.WithOriginalFraming(framing, prev.Flow != "" || len(prev.Ways) > 0)
 }

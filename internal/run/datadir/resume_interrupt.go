@@ -12,12 +12,18 @@ import (
 // run saved at its start, prev is the state that the run before it left, and st is the final status. It performs no
 // I/O.
 //
-// A drain normally acks every record, so nothing is in flight. The exception is a slow role that has halted, which
-// means that it left its queued records unprocessed. Records then count as in flight only at the sinks and stateful
-// roles that have stored results beyond the taps' checkpoint.
+// The resume state tells the next run what the user must not have edited. Its field names match the stored JSON:
+//
+//   - Open means that the run is unfinished, and Stored that sinks may hold its records.
+//   - Sums is a hash of the aggregates that hold partial results.
+//   - Flow is a hash of everything that record IDs depend on. While it is set, the next run must produce the same IDs.
+//   - Ways maps each role that may have stored unacked records to a hash of the graph upstream of that role.
+//
+// A drain normally acks every record, so the last two can be cleared. The exception is a slow role that has halted,
+// which means that it left its queued records unprocessed. The next run reads those records again, which matters only
+// to the sinks and stateful roles that have stored results beyond the taps' checkpoint.
 func (s resumeState) afterInterrupt(prev resumeState, pipeline string, st api.Status) resumeState {
-	// The run is unfinished (Open), and sinks may hold its records (Stored). Aggregates keep their partial results, so
-	// their hash (Sums) carries over.
+	// Aggregates keep their partial results, so their hash carries over.
 	next := resumeState{Sums: s.Sums, Open: true, Stored: true}
 	p := runmonitor.PipelineOf(st, pipeline)
 	halted := slices.ContainsFunc(st.Roles, func(r api.Role) bool { return r.Halted })
@@ -25,15 +31,13 @@ func (s resumeState) afterInterrupt(prev resumeState, pipeline string, st api.St
 	if p.RecordsIn > 0 && !(halted && unacked) {
 		return next
 	}
-	// Flow is a hash of everything that record IDs depend on. While it is set, the next run must produce the same IDs.
+	// The previous run's constraint on record IDs still holds.
 	next.Flow = prev.Flow
-	// The output journal of a slow role only helps if the same records are read again, so --limit must not split them
-	// differently.
+	// The output journal of a slow role only helps if the unacked records are read again with the same IDs. The next run
+	// must therefore not split the input differently, as another --limit would.
 	if unacked {
 		next.Flow = s.Flow
 	}
-	// Ways maps each role that may have stored unacked records to a hash of the graph upstream of it, which the next run
-	// must not change.
 	next.Ways = make(map[string]string)
 	maps.Copy(next.Ways, prev.Ways) // This run may not have got as far as the previous one.
 	for role, hash := range s.Ways {

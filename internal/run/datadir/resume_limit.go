@@ -8,8 +8,8 @@ import (
 
 const limitBlocksFile = "limit.blocks"
 
-// LimitBlocksFile returns the path of the file in which runs with --limit record where they have truncated blocks of
-// lines. It returns "" if the run has no data directory.
+// LimitBlocksFile returns the path of the file in which runs with --limit, which read only so many lines, record the
+// blocks that they have cut short. It returns "" if the run has no data directory.
 func (d *Dir) LimitBlocksFile() string {
 	if d.Path == "" {
 		return ""
@@ -18,7 +18,11 @@ func (d *Dir) LimitBlocksFile() string {
 }
 
 // HasRecordsInFlight reports whether sinks may have stored records of an earlier run that the taps will read again.
-// A run leaves the hashes Flow and Ways in its resume state only in that case. Call it after BeginRun.
+// Call it after BeginRun.
+//
+// Each run leaves a resume state in the data directory for the next one. While records are in flight, that state holds
+// hashes by which the next run detects edits that would change those records. Flow hashes everything that record IDs
+// depend on, and Ways has a hash of everything upstream of each sink or whole-input role.
 func (d *Dir) HasRecordsInFlight() bool { return d.previous.Flow != "" || len(d.previous.Ways) > 0 }
 
 // EndRunAtLimit saves the resume state in place of EndRun, for a run that --limit has stopped with all its records
@@ -30,8 +34,9 @@ func (d *Dir) EndRunAtLimit(st api.Status) error {
 	}
 	next := d.current
 	if !d.HasRecordsInFlight() {
-		// Drop the hashes and file fingerprints that protect records in flight. Keep the plan's fingerprint (Basis) and the
-		// hash of the aggregates (Sums). The run is unfinished (Open), and sinks hold its records (Stored).
+		// Nothing is in flight, so drop Flow, Ways and the fingerprints of the input files. Keep the plan's fingerprint (Basis),
+		// the roles that have emitted a final result (Emitted), the pipeline file's directory (Folder) and the hash of the
+		// aggregates (Sums). Open marks the run as unfinished, and Stored says that sinks hold its records.
 		next = resumeState{Basis: next.Basis, Emitted: next.Emitted, Folder: next.Folder, Sums: next.Sums, Open: true, Stored: true}
 	}
 	// Record which roles have processed lines, in this run or an earlier one.

@@ -34,8 +34,8 @@ import (
 //
 // The state of step 2 is on disk before any node starts, so it also covers a run that is killed.
 type resumeState struct {
-	// Basis is the fingerprint of the run's plan. Releases before 0.5.0 drop it when they rewrite the file, so it is
-	// never older than a run of such a release.
+	// Basis is the fingerprint of the run's plan, with which the next run compares its own. Releases before 0.5.0 drop the
+	// field when they rewrite the file. If it is present, it therefore describes the most recent run.
 	Basis *plan.Fingerprint `json:"basis,omitempty"`
 	// Used lists the roles that may have processed a line, and Emitted those that have emitted a result over all their
 	// input. See plan.Progress.
@@ -44,18 +44,18 @@ type resumeState struct {
 	// Folder is the directory of the pipeline file.
 	Folder string `json:"folder,omitempty"`
 
-	// Flow is the record ID hash: a hash of everything that record IDs depend on, or "" if no record is in flight.
-	// Releases that do not know Basis compare Flow, Sums and Ways instead.
+	// Flow is a hash of everything that record IDs depend on, or "" if no record is in flight. Releases before 0.5.0 detect
+	// an unsafe edit by comparing the three hashes Flow, Sums and Ways.
 	Flow string `json:"flow,omitempty"`
-	// Sums is the aggregate hash: a hash of the aggregates that emit at the end of their input, or "" if none holds
-	// partial results.
+	// Sums is a hash of the settings of the aggregates that emit at the end of their input, or "" if none holds partial
+	// results.
 	Sums string `json:"sums,omitempty"`
-	// Ways holds the upstream hashes. It maps each sink or whole-input role that may have stored unacked records to a
-	// hash of everything upstream of it.
+	// Ways maps each sink or whole-input role that may have stored unacked records to a hash of the paths that lead to it,
+	// that is, of everything upstream of it.
 	Ways map[string]string `json:"ways,omitempty"`
 	// Files maps the path of each input file to its fingerprint from before those records were read.
 	Files map[string]fileFingerprint `json:"files,omitempty"`
-	// Open means unfinished: it is set if the run did not finish.
+	// Open is set if the run did not finish.
 	Open bool `json:"open,omitempty"`
 	// Rejected is set if bad input ended the run after sinks had stored records.
 	Rejected bool `json:"rejected,omitempty"`
@@ -99,7 +99,7 @@ func (s resumeState) inputDuplicateRisk(p *plan.Plan, cur resumeState) string {
 	}
 	for _, name := range p.Roles() {
 		r := p.File().Roles[name]
-		// A Shared tap is one whose nodes all see the same input.
+		// r.Shared is set if all nodes of the tap see the same input, and divide it among them.
 		if t := kinds.TapTraits(r.Tap); len(s.Ways) > 0 && s.folderMoved(cur) && r.Shared && t.File+strings.Join(t.Globs, "") != "" {
 			return "the folder of the shared role " + name + " has moved" + inFlight + "move it back until the run has ended"
 		}
@@ -107,7 +107,8 @@ func (s resumeState) inputDuplicateRisk(p *plan.Plan, cur resumeState) string {
 	// RepeatingTaps are the taps that store no position, and so start over in every run.
 	for _, tap := range p.RepeatingTaps() {
 		for role := range p.Downstream(tap) {
-			// Repeats ranks a sink's risk of duplicates. From DuplicatesOnOtherNode up, the sink is meant to store each line once.
+			// sink.Repeats says when the sink may store a record twice, and higher values are safer. DuplicatesOnOtherNode and
+			// above mean that the sink drops duplicates.
 			if sink := kinds.SinkTraits(p.File().Roles[role].Sink); s.Rejected && sink.Repeats >= connector.DuplicatesOnOtherNode && !sink.Upserts {
 				return "its sinks have the lines before the bad one, and role " + tap + " starts over, so lines may arrive twice: " +
 					"give only the remaining input to a run with a new --data-dir"
@@ -153,12 +154,14 @@ func (s resumeState) changedFile(p *plan.Plan, cur resumeState) (_ string, isNew
 // rereadDuplicateRisk describes a tap that starts over while a sink may still hold its lines from an unfinished run.
 // It returns "" if there is none.
 //
-// A pipe or a program may be a live stream, which must be allowed to restart. So the risk is certain only if bounded is
-// set. Otherwise only the end of the input reveals that it was not a live stream.
+// bounded is set if the tap reads a regular file on stdin, in which case the risk is certain. A pipe or a program may
+// instead be a live stream that delivers only new lines, and must be allowed to restart. Only the end of its input
+// reveals that it was not one.
 func (s resumeState) rereadDuplicateRisk(p *plan.Plan) (reason string, bounded bool) {
 	roles := p.File().Roles
 	for _, tap := range p.RepeatingTaps() {
-		// The search stops at roles that reduce their entire input to one result. checkRepeatingTaps covers those.
+		// The search stops at roles that compute one result from their entire input, which checkRepeatingTaps covers.
+		// CountsIncrementally is true for a role that adds each line to its state on arrival.
 		for _, role := range p.DownstreamUntilTotals(tap) {
 			if s.Stored && (mayHaveStoredLines(kinds.SinkTraits(roles[role].Sink)) || p.CountsIncrementally(role) && p.WouldCountTwice(tap, role)) {
 				stdin, err := os.Stdin.Stat()
@@ -200,8 +203,8 @@ func isAppendSafe(f *pipefile.File, path string) bool {
 // afterFailure returns the state to save after a run has failed. s is the state that the run saved at its start, and
 // prev is the state that the run before it left. It performs no I/O.
 //
-// The user may have to edit the file or the input to fix the failure. So the result restricts only the paths to those
-// roles that may have received records without acking them.
+// The user may have to edit the pipeline file or the input to fix the failure. The result therefore forbids as little as
+// possible: its Ways lists only the roles that may have stored unacked records, so edits elsewhere are allowed.
 func (s resumeState) afterFailure(prev resumeState, runPlan *plan.Plan, st api.Status) resumeState {
 	p := runmonitor.PipelineOf(st, runPlan.Pipeline().Name)
 	badInput := p.ExitCode == exitcode.Data
@@ -273,6 +276,7 @@ func (d *Dir) BeginRun(replaying bool, notify func(msg string)) error {
 		return exitcode.Errorf(exitcode.Config, "the run in %s cannot go on: %s, so lines may arrive twice: start over with --from-start", d.Path, risk)
 	}
 	cur.Basis = &result.Basis
+	// Keep only the roles that still exist in the new plan.
 	cur.Emitted = prev.retainedRoles(result.Basis, prev.Emitted)
 	d.previous, d.current, d.duplicateRisk = prev, cur, risk
 	if err := d.checkRepeatingTaps(replaying, notify); err != nil {
@@ -291,7 +295,7 @@ func (d *Dir) AllFailed() bool { return d.previous.AllFailed }
 type RunOutcome struct {
 	Status   api.Status // the last status that included the pipeline
 	Complete bool       // all readable input is acked, although some of it may have failed
-	// Cut means killed: a second Ctrl-C killed the nodes before they had drained.
+	// Cut is set if the run was cut short: a second Ctrl-C killed the nodes before they had drained.
 	Cut       bool
 	Unstarted bool // the pipeline was never submitted to a cluster
 	AllFailed bool // the value that Dir.AllFailed will return in the next run
@@ -303,7 +307,8 @@ func (d *Dir) EndRun(outcome RunOutcome, err error) error {
 		return err
 	}
 	next, used := d.current, d.current.Used
-	// usedByStatus applies only in some of the cases below, because in the others the last status may be out of date.
+	// usedByStatus lists the roles that have processed a line according to the last status. Only some of the cases below
+	// take it, because in the others that status may be out of date.
 	usedByStatus := usedRoles(d.plan, d.previous.retainedRoles(*next.Basis, d.previous.Used), outcome.Status)
 	readInput := runmonitor.PipelineOf(outcome.Status, d.plan.Pipeline().Name).RecordsIn > 0
 	_, failed := errors.AsType[*node.FailedError](err)
@@ -313,7 +318,8 @@ func (d *Dir) EndRun(outcome RunOutcome, err error) error {
 	case outcome.Complete:
 		next = resumeState{AllFailed: outcome.AllFailed}
 		used = usedByStatus
-	case outcome.Unstarted && d.Again, rejected && !failed && !readInput && d.Again: // The nodes may not have applied the file.
+	// The nodes may not have applied the file, so restore the state of the earlier run. d.Again is set if there was one.
+	case outcome.Unstarted && d.Again, rejected && !failed && !readInput && d.Again:
 		return cmp.Or(err, d.saveResumeState(d.previous))
 	case outcome.Unstarted, (failed || rejected) && !readInput:
 		next = d.previous

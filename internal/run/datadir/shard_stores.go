@@ -44,6 +44,7 @@ func (d *Dir) CheckShardStores(nodes []plan.LocalNode) error {
 	for _, role := range d.plan.DeclaredRoles() {
 		var roleNodes []string
 		for _, n := range nodes {
+			// RunNodeID is the single node of `weir run`, which serves all roles.
 			if (n.Role == role || n.ID == RunNodeID) && slices.Contains(hadStore, n.ID) {
 				roleNodes = append(roleNodes, n.ID)
 			}

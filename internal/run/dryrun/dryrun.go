@@ -40,16 +40,16 @@ const (
 
 // Config configures a dry run.
 type Config struct {
-	Limit  int   // number of lines to read from each tap and to show for each edge
-	Memory int64 // memory budget of the node, and size limit of each sample, in bytes
-	Funcs  node.Funcs
+	Limit  int        // number of lines to read from each tap and to show for each edge
+	Memory int64      // memory budget of the node, and size limit of each sample, in bytes
+	Funcs  node.Funcs // the Go functions that the pipeline's steps may name
 	Log    *slog.Logger
 }
 
 // Run performs a dry run of f. If the pipeline fails or ctx is canceled, the report covers the records up to that
 // point. The report is nil if the pipeline never started.
 func Run(ctx context.Context, f *pipefile.File, cfg Config) (*Report, error) {
-	// Trial tells the planner that the taps deliver only samples, which no later run continues.
+	// Here Trial means a dry run: it tells the planner that the taps deliver only samples, which no later run continues.
 	p := plan.New(f, plan.RunMode{Place: plan.SingleNode, Machine: assemble.ThisMachine(), DataDir: true, Memory: cfg.Memory, Trial: true})
 	for _, name := range f.Pipeline.Graph.Roles() {
 		if input := inputLostByReading(kinds.TapTraits(f.Roles[name].Tap)); input != "" {
@@ -90,7 +90,7 @@ func inputLostByReading(t connector.TapTraits) string {
 		return "the requests of its clients"
 	case t.Jobs != nil:
 		return "jobs"
-	case t.Unserved: // No node serves this tap.
+	case t.Unserved: // No node runs this tap, because its records come from weir put.
 		return "the lines of weir put"
 	case err == nil && info.Mode()&fs.ModeNamedPipe != 0:
 		return "the lines of the pipe " + t.File
@@ -159,7 +159,7 @@ func runToEnd(ctx context.Context, n *node.Node, p topology.Pipeline, report *Re
 		}
 		return nil
 	}
-	// Hasty makes an interrupt abort the run, and Look is the status handler.
+	// Hasty makes an interrupt abort the run instead of draining it. Look is called with each status that the run polls.
 	err := run.Run(ctx, run.Config{Pipeline: p, Hasty: true, Look: onStatus}, run.InProcess{Node: n})
 	return cmp.Or(context.Cause(ctx), err)
 }

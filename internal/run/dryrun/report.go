@@ -17,7 +17,7 @@ import (
 	"weir/topology"
 )
 
-// maxLineBytes is how much of each line is shown, the same as in `weir peek`.
+// maxLineBytes is how much of each line is shown. `weir peek`, which shows the records on a live edge, has the same limit.
 const maxLineBytes = stream.PeekBytesMax
 
 var newline = []byte{'\n'}
@@ -26,7 +26,7 @@ var newline = []byte{'\n'}
 // letters of each role. The node fills it through hooks while the pipeline runs.
 type Report struct {
 	plan        *plan.Plan
-	samples     []*tapSample
+	samples     []*tapSample // for each tap, how much it has read and why it stopped
 	edges       map[topology.Edge]*linePreview
 	deadLetters map[string]*linePreview // by role
 	progressed  atomic.Bool             // set by every emitted record and dead letter; cleared by the status poll
@@ -82,7 +82,8 @@ func (r *Report) String() string {
 	for _, declared := range graph.Edges {
 		e := declared
 		if e.Port == "" {
-			// The output of an aggregate comes from its generated second role. For any other role, the name is unchanged.
+			// The plan splits an aggregate into two roles, and its output comes from the second, which StateOwner returns. For any
+			// other role, StateOwner returns the name unchanged.
 			e.From = r.plan.StateOwner(e.From)
 		}
 		fmt.Fprintf(&b, "%s: %s", declared, r.edges[e])
@@ -116,8 +117,8 @@ type previewLine struct {
 	text string
 }
 
-// add counts the lines of a record, and retains those that are among the first, each followed by suffix. A record that
-// is a whole file counts as one line.
+// add counts the lines in out, the body and headers of a record, and retains those that are among the first, each
+// followed by suffix. A record that is a whole file counts as one line.
 func (p *linePreview) add(seq uint64, out stream.Out, suffix string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -25,7 +25,7 @@ const (
 	firstRecordTimeout = 10 * time.Second
 	// nextRecordTimeout is how long such a tap may take for each further record.
 	nextRecordTimeout = 2 * time.Second
-	// watchPollInterval is how often a watched partition is polled for new input, the same as in a real run.
+	// watchPollInterval is how often a tap that watches for new files is polled, the same as in a real run.
 	watchPollInterval = 250 * time.Millisecond
 )
 
@@ -112,8 +112,8 @@ func (s *tapSample) add(out stream.Out, cfg Config) {
 // readAll sends the records of all partitions to dst. Bounded partitions are read one after another, so that every dry
 // run shows the same sample.
 func (s *tapSample) readAll(ctx context.Context, dst chan<- stream.Out) error {
-	// A tap whose nodes share their input must first learn which partitions the Raft log has (none here), and whether
-	// an old release also serves its role (no).
+	// Conform makes a tap choose the same partitions as the other nodes of its role, and must be called first. In a dry run,
+	// the Raft log has no partitions (nil), and no node runs an old release (false).
 	if conform := connector.TapCapabilitiesOf(s.tap).Conform; conform != nil {
 		conform(nil, false)
 	}
@@ -158,6 +158,7 @@ func (s *tapSample) readPartition(ctx context.Context, partition string, dst cha
 		if !connector.IsRoutineReset(err) {
 			return err
 		}
+		// Ledger returns the read history, extended by everything before pos.
 		if history, err = rereader.Ledger(ctx, partition, history, pos); err != nil {
 			return err
 		}

@@ -17,9 +17,9 @@ func NewChunkTap(f *os.File, maxRecordBytes int) *ChunkTap {
 	return &ChunkTap{splitter: tap.NewCutter(f, tap.Config{}), buf: make([]byte, min(maxRecordBytes, cmdchain.ChunkBytes))}
 }
 
-// ChunkTap is a tap (source) that passes a file through as raw bytes. Its records are split at arbitrary offsets, and
-// are marked so that a sink adds no newline. A `mode: whole` role that receives them in order therefore sees exactly
-// the bytes of the file.
+// ChunkTap is a tap (source) that passes a file through as raw bytes. Each record is a chunk of bytes that may start and
+// end within a line, and is marked so that a sink adds no newline. A `mode: whole` role that receives the records in
+// order therefore sees exactly the bytes of the file.
 type ChunkTap struct {
 	nonReplayableTap
 	splitter *tap.Cutter // a block splitter, used here only for its cancelable Read

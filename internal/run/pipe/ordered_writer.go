@@ -54,7 +54,7 @@ func (w *orderedWriter) Write(_ context.Context, rs []stream.Record, _ stream.Se
 		if w.err = w.acceptChunk(&rs[i]); w.err != nil {
 			w.stop(w.err)
 		}
-		// Tell the spill limiter, which pauses blocks other than the head while too much output is in files.
+		// w.spill limits the output in temporary files. While there is too much, it pauses all blocks other than the head.
 		w.spill.update(func() {
 			w.spill.spilledBytes = w.spilledBytes
 			w.spill.headSeq = w.headSeq

@@ -42,7 +42,7 @@ type Config struct {
 	Log    *slog.Logger
 
 	// Spans means that a value may span lines, as JSON values can, and that the commands fail on a block that ends within
-	// a value. After a failure, the commands run once over the failed block and all later input. They must be
+	// a value. After a failure, the commands run once over the failed block and all later input. The commands must be
 	// deterministic, and Unordered must not be set.
 	Spans bool
 
@@ -67,8 +67,8 @@ func NewParallelStep(cfg Config) cmdchain.Step {
 		maxBlockBytes := min(max(cfg.Memory/4/int64(cfg.Procs+1)*31/32, 1), tap.BlockBytesMax)
 		splitCfg := tap.Config{RecordMax: cfg.RecordMax, Workers: cfg.Procs, BlockMax: int(maxBlockBytes)}
 		if cfg.deployment != nil {
-			// On a cluster, Procs is not the number of workers. Instead, a Spread derives the block size from the cluster's
-			// workers and the number of bytes that remain in the input.
+			// On a cluster, Procs is not the number of workers. A tap.Spread instead limits the block size so that every worker
+			// gets some blocks, based on the number of input bytes that remain (tap.Unread).
 			splitCfg.Workers, splitCfg.Spread = 0, tap.NewSpread(tap.Unread(in))
 		}
 		splitter := tap.NewCutter(in, splitCfg)
@@ -162,7 +162,8 @@ func (r *parallelRun) runBlocks(ctx context.Context, in, out *os.File) error {
 
 // runLocally runs the blocks on this machine, until ctx is done.
 func (r *parallelRun) runLocally(ctx context.Context, in *os.File, w *orderedWriter) {
-	// The handler calls End on a fatal error, Begin before each attempt at a block, and Pace before it emits a chunk.
+	// The handler calls End on a fatal error, Begin before each attempt at a block, and Pace before it emits a part of a
+	// block's output. The last two let r.spill hold back blocks whose out-of-order output would take too much disk space.
 	handler := &cmdchain.Handler{Commands: r.cfg.Commands, Spans: r.cfg.Spans, RecordMax: r.cfg.RecordMax,
 		End: r.stop, Begin: r.spill.markRunning, Pace: r.spill.waitToEmit}
 	r.freeBuffers = make(chan []byte, r.cfg.Procs+1) // This many blocks may finish at the same time.
@@ -257,8 +258,8 @@ func (r *parallelRun) takeSubBlock(block []byte) []byte {
 	return bytes.Clone(block[:len(block)-len(r.pendingInput)]) // Copy, since a block's buffer may be reused when it finishes.
 }
 
-// awaitCapacity waits until at most maxInflight blocks are in flight, and neither the memory limit nor the spill limit
-// is exceeded. Up to one block per process is allowed regardless of those two limits.
+// awaitCapacity waits until at most maxInflight blocks are in flight, and neither the memory limit nor the limit on
+// output that is spilled to files is exceeded. Up to one block per process is allowed regardless of those two limits.
 func (r *parallelRun) awaitCapacity(ctx context.Context, maxInflight int) error {
 	for ctx.Err() == nil {
 		spillFull := r.spill.currentBytes() >= r.spill.limit

@@ -57,8 +57,8 @@ func prepareDeployment(cluster run.Cluster, pipeSpec cmdchain.PipeSpec, patterns
 
 // runOnCluster runs the step's pipeline on the cluster, until it fails or ctx is done. r is the tap, and w the sink.
 func (r *parallelRun) runOnCluster(ctx context.Context, w *orderedWriter) error {
-	cluster, packed := r.cfg.deployment.cluster, r.cfg.deployment.pipeline
-	// Let the run adapt the tap's block size to the number of workers in the cluster.
+	cluster, packed := r.cfg.deployment.cluster, r.cfg.deployment.pipeline // packed is the pipeline that prepareDeployment has bundled.
+	// Spreads lists the limits on block size that the run adapts to the number of workers in the cluster.
 	cluster.Spreads = []*tap.Spread{r.blockSizeCap}
 	p := topology.Pipeline{Name: packed.Name, Bundle: packed.Bundle, Graph: packed.Graph, RecordMax: max(r.cfg.RecordMax, stream.RecordBytesMax)}
 	p.Roles = []topology.Role{

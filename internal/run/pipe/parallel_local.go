@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// A tool that weir recognizes as line-by-line should work on a block for blockTimeToStartupRatio times as long as it
-	// takes to start, but no longer than maxBlockTime. For example, jq 1.6 starts in 25 ms, and grep in 2 ms.
+	// For a known tool, one that weir recognizes as working line by line, a block should take blockTimeToStartupRatio
+	// times the tool's startup time, but no longer than maxBlockTime. For example, jq 1.6 starts in 25 ms, and grep in 2 ms.
 	blockTimeToStartupRatio = 32
 	maxBlockTime            = time.Second
 	// maxTailShrinkFactor limits how much blocks shrink near the end of a file. Smaller blocks would cost more in process
@@ -40,8 +40,8 @@ const (
 // grow until the startup cost is negligible. For an unknown program, whose lines may be slow, a block is divided into
 // sub-blocks so that all processes get work.
 type localExecutor struct {
-	*parallelRun
-	handler           *cmdchain.Handler
+	*parallelRun                        // the settings, and the splitting of the input into blocks
+	handler           *cmdchain.Handler // runs the commands on one block
 	in                *os.File
 	procPermits       chan struct{}             // semaphore with one permit per running block
 	targetBlockBytes  atomic.Int64              // how much input the commands process in the target time for a block
@@ -50,11 +50,11 @@ type localExecutor struct {
 	warnTempfailOnce  sync.Once
 
 	sizerMu         sync.Mutex
-	sizer           chunksize.Sizer // sizes sub-blocks if Config.Divides is set; protected by sizerMu
+	sizer           chunksize.Sizer // sizes the sub-blocks of an unknown program; protected by sizerMu
 	attemptFinished chan struct{}   // signaled after each attempt at a block
 
 	writerMu sync.Mutex
-	writer   *orderedWriter // protected by writerMu
+	writer   *orderedWriter // writes the outputs of the blocks in input order; protected by writerMu
 }
 
 // dispatchBlocks starts a goroutine for each block until the run stops, which cancels ctx. It waits for those
@@ -73,7 +73,7 @@ func (l *localExecutor) dispatchBlocks(ctx context.Context) {
 	for {
 		r := stream.Record{ID: stream.ID{Seq: l.nextSeq}, Attempt: 1}
 		var err error
-		if r.Out, _, err = l.Next(ctx); err != nil {
+		if r.Out, _, err = l.Next(ctx); err != nil { // Out is the record's content, here the next block or sub-block.
 			return
 		}
 		if pausedUntil := l.pausedUntil.Load(); pausedUntil != nil && wait.Sleep(ctx, time.Until(*pausedUntil)) != nil {
@@ -101,8 +101,8 @@ func (l *localExecutor) nextSubBlockLines(remaining int) int {
 }
 
 // awaitFreshTiming waits until a permit is free, so that the next sub-block is sized from the latest timings. For a
-// short time after the first block started, it waits until no block is running, because a fast program finishes its
-// first lines without help from other processes.
+// short grace period after the first block started, it even waits until no block is running. A fast program finishes
+// its first lines within that period, so starting more processes for them would be wasted.
 func (l *localExecutor) awaitFreshTiming(ctx context.Context, firstStartedAt time.Time) {
 	graceCtx, cancel := context.WithDeadline(ctx, firstStartedAt.Add(chunksize.ParallelizeDelay))
 	defer cancel()
@@ -172,15 +172,16 @@ func (l *localExecutor) processBlock(ctx context.Context, r stream.Record) {
 		<-l.procPermits
 		wait.Notify(l.attemptFinished)
 		if err == nil || ctx.Err() != nil {
-			// If JSON values may span lines, the block is retained until its output has been written, for a possible rerun.
+			// Spans means that a JSON value may span lines, and so blocks. The block may then have to be run again, so it is
+			// retained until its output has been written.
 			if !l.cfg.Spans {
 				l.recycleBuffer(r.Body)
 			}
 			l.recordBlockTime(len(r.Body), time.Since(startedAt))
 			return
 		}
-		// An ordinary failure uses up an attempt, and waits for a role's default backoff. A transient one, such as exit code
-		// 75, uses none, and also pauses new blocks.
+		// An ordinary failure uses up an attempt, and is retried after the default backoff of a pipeline's roles. A transient
+		// failure, such as exit code 75, uses up no attempt, but pauses new blocks too.
 		pause := stream.Backoff{}.OrDefault().Pause(r.Attempt)
 		if _, retry := stream.RetryAfter(err); retry {
 			l.warnTempfailOnce.Do(func() { l.cfg.Log.Warn("role tries again", "role", commandRoleName, "err", err) })

@@ -28,8 +28,8 @@ type Stage struct {
 	Number int
 }
 
-// Part is a group of consecutive stages that become one cmdchain.Step of `weir pipe`. It is either a single stage that
-// runs once over all input, or a chain of stages that runs in parallel on blocks of lines.
+// Part is a group of consecutive stages that `weir pipe` runs as a unit. It is either a single stage that runs once
+// over all input, or a chain of stages that runs in parallel on blocks of lines. It is unrelated to the parts of a fork.
 type Part struct {
 	Stages    []Stage
 	Unordered bool // the outputs of blocks may be written in any order
@@ -52,8 +52,8 @@ func SplitIntoParts(line CommandLine) (parts []Part, err error) {
 	canExtendPart := false // The previous stage prints complete lines, which can be the next stage's block.
 	for _, st := range stages {
 		// Only a known line-by-line tool joins the previous part. An unknown program may have side effects, so it must not be
-		// started on a block that an upstream command has emptied. In addition, neither it nor a compressor may be among the
-		// commands that are rerun when a JSON value spans blocks.
+		// started on a block that an upstream command has emptied. Also, if a block ends within a JSON value, all commands of
+		// the part are run again, which suits neither an unknown program nor a compressor.
 		if !canExtendPart || st.Scope != shellcmd.PerLine || st.Concat && parts[len(parts)-1].readsJSON() {
 			parts = append(parts, Part{})
 		}
@@ -86,7 +86,7 @@ func parseStages(line CommandLine) (stages []Stage, err error) {
 		if len(commandStages) == 0 {
 			return nil, fmt.Errorf("command %d is empty", i+1)
 		}
-		// With --whole or --each, the entire command is one stage. Why records the flag as the reason for its scope.
+		// With --whole or --each, the entire command is one stage. The field Why records the flag as the reason for its scope.
 		forced := shellcmd.Stage{Text: command, Name: commandStages[0].Name, OK: commandStages[len(commandStages)-1].OK}
 		switch {
 		case slices.Contains(line.Whole, i+1):
@@ -101,7 +101,7 @@ func parseStages(line CommandLine) (stages []Stage, err error) {
 	// Some stages are line-by-line on their own, but not next to certain others. Those must run once over all input.
 	shellcmd.ApplyPipelineRules(parsed)
 	if last := &parsed[len(parsed)-1]; grepQuietFlag.MatchString(last.Text) && last.Scope == shellcmd.WholeInput {
-		last.OK = nil
+		last.OK = nil // Count only exit code 0 as success, so that a quiet grep without a match fails the pipeline.
 	}
 	for i := range parsed {
 		stages[i].Stage = parsed[i]
@@ -113,17 +113,19 @@ func parseStages(line CommandLine) (stages []Stage, err error) {
 // comes last, its exit code must not be hidden.
 var grepQuietFlag = regexp.MustCompile(`\s(-[[:alpha:]]*q[[:alnum:]]*|--quiet|--silent)(\s|$)`)
 
-// NewStep returns the step that runs the part. cfg provides the limits and the logger.
+// NewStep returns a cmdchain.Step, the runnable form of the part. cfg provides the limits and the logger.
 //
 // If cluster is not nil, a parallel part runs there, with nodeProcs processes on each node, or one per CPU if nodeProcs
 // is 0. The files that match patterns are shipped to the nodes.
 func (p Part) NewStep(cfg Config, cluster *run.Cluster, nodeProcs int, patterns []string) (cmdchain.Step, error) {
-	// A compressor accepts binary blocks, JSON values may span lines, and an unknown program's blocks may be divided.
-	// Pure, which means free of side effects, stays true only if all stages are known line-by-line tools.
+	// Binary means that blocks need not be text, which suits a compressor. Spans means that a JSON value may span lines.
+	// Pure means free of side effects, and stays true only if all stages are known line-by-line tools.
 	cfg.Unordered, cfg.Binary, cfg.Pure, cfg.Spans = p.Unordered, p.Stages[0].Concat, true, p.readsJSON()
+	// Divides allows splitting blocks into smaller ones, because an unknown program may be slow on each line.
 	cfg.Divides = p.Stages[0].Scope == shellcmd.Unknown
 	pipeSpec := cmdchain.PipeSpec{Spans: cfg.Spans, Procs: nodeProcs}
 	for _, st := range p.Stages {
+		// Piped means that a | follows the stage within its command, so a shell would ignore its exit code.
 		pipeSpec.Commands = append(pipeSpec.Commands, cmdchain.Command{Text: st.Text, Name: st.Name, OK: st.OK, Piped: st.Piped, Argv: st.Argv()})
 		cfg.Pure = cfg.Pure && st.Scope == shellcmd.PerLine
 	}

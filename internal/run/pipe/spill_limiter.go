@@ -5,13 +5,14 @@ import (
 	"sync"
 )
 
-// spillHardLimitFactor is the multiple of the spill limit at which the run fails. The limit can be exceeded where
-// blocks cannot be paused: on other nodes, and while the head block is waiting to be retried (see waitToEmit).
+// spillHardLimitFactor is the multiple of spillLimiter.limit at which the run fails. The limit can be exceeded where
+// blocks cannot be paused: on other nodes, and while the block whose output is due next is waiting to be retried.
 const spillHardLimitFactor = 16
 
-// spillLimiter bounds the disk space that a parallel step uses for out-of-order output. Only the output of the head
-// block, which is next in order, can be written immediately. That of later blocks is buffered, and spills to temporary
-// files. Once those files reach the limit, the limiter pauses the blocks that would add to them.
+// spillLimiter bounds the disk space that `weir pipe` uses for out-of-order output. `weir pipe` runs its commands on
+// several blocks of the input in parallel, but writes their output in input order. Only the output of the head block,
+// which is next in that order, can be written immediately. The output of later blocks is buffered, and spills to
+// temporary files. Once those files reach the limit, the limiter pauses the blocks that would add to them.
 type spillLimiter struct {
 	limit int64 // in bytes
 
@@ -49,8 +50,8 @@ func (s *spillLimiter) markRunning(block uint64) (unmark func()) {
 	return func() { s.update(func() { delete(s.running, block) }) }
 }
 
-// waitToEmit blocks until the given block may emit more output. It waits only while the head block is running. Only a
-// fixed number of blocks run at a time, so paused blocks could otherwise keep the head block from ever starting.
+// waitToEmit blocks until the given block may emit more output. It never waits unless the head block is running. The
+// reason is that a fixed number of blocks run at a time, so paused blocks could keep the head block from ever starting.
 func (s *spillLimiter) waitToEmit(ctx context.Context, block uint64) {
 	defer context.AfterFunc(ctx, func() { s.update(func() {}) })()
 	s.mu.Lock()

@@ -17,9 +17,9 @@ import (
 //
 // The steps that are most likely to fail come first, so that a failure usually destroys nothing:
 //
-//  1. Open and lock the external state of all taps and sinks.
+//  1. Open what taps and sinks keep outside the data directory: committed offsets, and output files, which it locks.
 //  2. Mark the data directory as being reset.
-//  3. Reset the offsets that are stored on servers.
+//  3. Reset the offsets that are stored on servers, such as Kafka brokers.
 //  4. Reset the output files.
 //  5. Clear the data directory, and remove the mark.
 func (s *Session) resetIfNeeded(requested bool) error {
@@ -29,7 +29,8 @@ func (s *Session) resetIfNeeded(requested bool) error {
 	case !requested && !s.Dir.ResetPending():
 		return nil
 	case !requested:
-		s.Verb.Notify("the last run was stopped in the middle of --from-start, so this one starts over") // Verb prints the subcommand's output.
+		// s.Verb is the running subcommand, and its Notify prints a message for the user.
+		s.Verb.Notify("the last run was stopped in the middle of --from-start, so this one starts over")
 	}
 	ctx, notify := context.Background(), s.notifyRelative
 	external, err := assemble.OpenExternalState(s.Plan, s.nodeIDsForRole)
@@ -57,7 +58,7 @@ func (s *Session) resetIfNeeded(requested bool) error {
 	if err != nil {
 		return err
 	}
-	if result.Nodes > 0 {
+	if result.Nodes > 0 { // the number of nodes whose positions and state were deleted
 		notify("the positions and the state in " + s.DataDir + " are forgotten")
 	}
 	if result.Nodes > 0 && slices.ContainsFunc(s.Plan.Roles(), s.Plan.ReceivesJobs) {

@@ -15,13 +15,14 @@ import (
 	"weir/node/api"
 )
 
-// This file implements --limit, which stops each tap after a number of lines. Once those lines are acked, the run ends
-// as it would after a Ctrl-C that drained all records: stateful roles keep their state, and a role that totals its
-// input emits no result, because the input has not ended.
+// This file implements --limit, which stops each tap after a number of lines, its quota. Once those lines are acked, the
+// run ends as it would after a Ctrl-C that drained all records: stateful roles keep their state, and a role that totals
+// its input emits no result, because the input has not ended.
 //
-// A block of lines that an earlier run left in flight must be read again unchanged, so it cannot be truncated at the
-// limit. If all records pass through a single program or endpoint (plan.Plan.SoleCallingRole), the limit then counts the
-// calls of that role instead. The run ends as it would after a Ctrl-C that left that role's queue unprocessed.
+// A tap truncates its last block of lines to fit the quota. It logs that in a file (LimitBlocksFile), so that a later run
+// forms the same blocks. However, a block that an earlier run left in flight must be read again unchanged, so it cannot
+// be truncated. In that case, if all records pass through a single program or endpoint, the limit counts the calls of
+// that role instead. The run then ends as it would after a Ctrl-C that left that role's queue unprocessed.
 
 // limitState holds a session's state for --limit, including the blocks that earlier runs with a limit have truncated.
 type limitState struct {
@@ -42,7 +43,7 @@ func (s *Session) checkLimit() error {
 	switch {
 	case s.Limit == 0:
 		return nil
-	case s.Plan.RunMode().Place != plan.SingleNode: // Place is the execution target.
+	case s.Plan.RunMode().Place != plan.SingleNode: // Place says where the roles run.
 		return exitcode.Errorf(exitcode.Usage, "--limit works only in weir run, without --join and --on")
 	case s.ReplayDead:
 		return exitcode.Errorf(exitcode.Usage, "--limit does not go with --replay-dead: replay in a run of its own")
@@ -64,7 +65,7 @@ func (s *Session) limitProblem(name string) string {
 		return "cannot continue where a run has stopped: write its input to a file, and read that"
 	case kind.HasState() && s.DataDir == "":
 		return "keeps its state for the next run, which needs --data-dir"
-	case kind != plan.KindOperator:
+	case kind != plan.KindOperator: // KindOperator is a stateful step that emits while input still arrives.
 		return ""
 	}
 	for _, downstream := range s.Plan.Roles() {
@@ -105,7 +106,7 @@ func (s *Session) openLimit() (err error) {
 // checkQueuedOutput rejects --limit if a stateful role may hold any amount of output from an earlier run for a program
 // or an endpoint. Those lines no longer pass through a tap, so the limit would not apply to them.
 func (s *Session) checkQueuedOutput() error {
-	// That is possible only if an earlier run without a limit has left records in flight.
+	// That is possible only if an earlier run without a limit, which logs no blocks, has left records in flight.
 	if s.Limit == 0 || !s.limit.quotas.HasUnloggedBlocksInFlight() {
 		return nil
 	}
@@ -124,7 +125,7 @@ func (s *Session) checkQueuedOutput() error {
 	return nil
 }
 
-// attachQuota gives a role its quota. It is used as run.Config.Adapt.
+// attachQuota gives a role its quota. It is called for each role before the role starts.
 func (l *limitState) attachQuota(name string, role *node.Role) {
 	role.Quota = l.taps[name]
 	if name == l.callLimitedRole {
@@ -165,7 +166,7 @@ func (s *Session) reportLimit() (err error) {
 		return nil
 	}
 	if s.limit.callLimitedRole != "" {
-		// Verb prints the subcommand's output.
+		// s.Verb is the subcommand that started the run. Its Notify method prints a message for the user.
 		s.Verb.Notify("role " + s.limit.callLimitedRole + " has stopped at the --limit, and the next run continues there")
 	}
 	for _, name := range s.Plan.Roles() {
@@ -173,7 +174,8 @@ func (s *Session) reportLimit() (err error) {
 		if tap == nil || !tap.Spent() {
 			continue
 		}
-		// If the tap stopped early because a record did not fit into its quota, oversizeLines is the size of that record.
+		// Short reports how far the tap got. If it stopped short of its quota because the next record did not fit,
+		// oversizeLines is the number of lines in that record.
 		linesRead, oversizeLines := tap.Short()
 		reason := fmt.Sprintf("the next record of role %s has %d lines and cannot be cut", name, oversizeLines)
 		if s.limit.inFlight {

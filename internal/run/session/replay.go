@@ -21,13 +21,13 @@ import (
 
 // deadLetterReplay implements --replay-dead. Once all nodes are running, it sends the dead letters that earlier runs
 // left in the data directory through their roles again. Apart from that, the run is an ordinary one. All methods are
-// called from the goroutine of the run.
+// called from the run's main goroutine.
 type deadLetterReplay struct {
 	dir, pipeline string
 	clusterName   string         // the pipeline's name in the cluster
 	toReplay      map[string]int // its keys are the IDs of the dead letters to replay
-	// createdBeforeMS is a Unix time that separates the dead letters to replay, which are all older, from those of this
-	// run, which are not.
+	// createdBeforeMS is a Unix time in milliseconds. The dead letters to replay were all created before it, and those that
+	// this run creates are not.
 	createdBeforeMS int64
 
 	done     chan struct{} // nil until the replay starts; closed once progress and err are final
@@ -47,12 +47,13 @@ type ReplayStats struct {
 
 // checkReplay rejects --replay-dead if it conflicts with other flags, or if there is no earlier run.
 func (s *Session) checkReplay() error {
+	// Every run stores the cluster's secret, so that file shows whether there was an earlier run.
 	_, err := os.Stat(s.Dir.SecretFile())
 	switch {
 	case !s.ReplayDead:
 	case s.DataDir == "":
 		return exitcode.Errorf(exitcode.Usage, "--replay-dead needs --data-dir: that of the run that has left the dead letters")
-	case s.Job != nil:
+	case s.Job != nil: // The run has --submit.
 		return exitcode.Errorf(exitcode.Usage, "--replay-dead does not go with --submit: a job is done again by submitting it again")
 	case err != nil:
 		return exitcode.Errorf(exitcode.Usage, "--replay-dead: %s is not the data dir of an earlier run", s.DataDir)
@@ -60,7 +61,8 @@ func (s *Session) checkReplay() error {
 	return nil
 }
 
-// newDeadLetterReplay finds the dead letters to replay, and moves those of removed nodes to a node that will run.
+// newDeadLetterReplay finds the dead letters to replay. nodes are the nodes of this run. The dead letters of any other
+// node, which only an earlier run had, are moved to one of them.
 func newDeadLetterReplay(dir, pipeline string, nodes []plan.LocalNode) (r *deadLetterReplay, err error) {
 	inUse := func(id string) bool {
 		return slices.ContainsFunc(nodes, func(n plan.LocalNode) bool { return n.ID == id })
@@ -70,6 +72,7 @@ func newDeadLetterReplay(dir, pipeline string, nodes []plan.LocalNode) (r *deadL
 		if r.toReplay, err = store.IDs(dead.Filter{Name: pipeline}); err != nil {
 			return err
 		}
+		// List returns the newest first, so this selects the pipeline's newest dead letter.
 		newest, err := store.List(api.Pick{Name: pipeline, Limit: 1})
 		for _, l := range newest.Letters {
 			r.createdBeforeMS = max(time.Now().UnixMilli(), l.TimeMS+1) // The clock may have been set back.
@@ -124,22 +127,22 @@ func (r *deadLetterReplay) startOrPoll(socket string, ready bool) bool {
 	return !wait.Poll(r.done) // The replay is pending until done is closed.
 }
 
-// replayAll repeats a replay request until want dead letters are replayed, or a response explains in its Notes why
-// some cannot be. A single request skips any node that responds late, or that is running but not yet a cluster member.
-// replayAll waits up to ResumeTimeout for such a node.
+// replayAll repeats a replay request until want dead letters are replayed, or until a response has Notes, which are
+// messages that explain why some cannot be. A single request skips any node that responds late, or that is running but
+// not yet a cluster member. replayAll waits up to ResumeTimeout for such a node.
 func replayAll(want int, request func() (api.Replayed, error)) (sum api.Replayed, err error) {
 	for deadline := time.Now().Add(ResumeTimeout); ; time.Sleep(run.MaxPollInterval) {
-		round, err := request()
-		sum.Letters += round.Letters
-		sum.Again += round.Again
-		sum.Notes = round.Notes
+		resp, err := request()
+		sum.Letters += resp.Letters
+		sum.Again += resp.Again // the dead letters that failed again
+		sum.Notes = resp.Notes
 		switch {
-		case err != nil, sum.Letters >= want, len(round.Notes) > 0:
+		case err != nil, sum.Letters >= want, len(resp.Notes) > 0:
 			return sum, err
-		case round.Letters > 0:
+		case resp.Letters > 0:
 			deadline = time.Now().Add(ResumeTimeout)
 		case time.Now().After(deadline):
-			for _, id := range round.Silent { // Silent lists the nodes that did not respond.
+			for _, id := range resp.Silent { // Silent lists the nodes that did not respond.
 				sum.Notes = append(sum.Notes, "node "+id+" did not answer, and may keep dead letters")
 			}
 			return sum, nil

@@ -21,14 +21,15 @@ func (s *Session) checkResponseCache() error {
 // must be locked.
 func (s *Session) deleteCachedResponses() error {
 	for _, role := range s.Forget {
+		// The cache identifies a role's responses by the fingerprint of its configuration.
 		if err := cachestore.DeleteResponses(cachestore.DirPath(s.DataDir), role, s.Plan.File().RoleFingerprint(role).Digest); err != nil {
 			return err
 		}
 		msg := "the answers of role " + role + " are forgotten"
-		if s.Dir.Again { // An earlier run has used the directory, so its input will not be read again.
+		if s.Dir.Again { // Again: an earlier run has used this data directory, and the input that it read will be skipped.
 			msg += "; to ask again for the lines that were read, add --from-start"
 		}
-		s.Verb.Notify(msg) // Print the message for the user.
+		s.Verb.Notify(msg) // Verb is the running subcommand, which prints the message for the user.
 	}
 	return nil
 }

@@ -35,7 +35,8 @@ type previousFailure struct {
 // failure is that of an earlier run, it instead applies the file, so that the pipeline resumes where it stopped. It
 // does so for only one pipeline version, because any later failure belongs to this run.
 func (s *Session) handleFailure(p api.Pipeline, quorum bool) error {
-	// The failure is that of an earlier run if one has used the directory (Again), and this run has read nothing yet.
+	// Dir.Again means that an earlier run has used the directory. The failure is from that run if this one has read
+	// nothing yet.
 	if s.prevFailure.version == 0 && s.Dir.Again && p.RecordsIn == 0 {
 		s.prevFailure.version = p.Version
 	}
@@ -73,7 +74,7 @@ func (s *Session) applyFile(p api.Pipeline) (bool, error) {
 // reportResume tells the user that the run resumes, if the replaced pipeline p had failed.
 func (s *Session) reportResume(p api.Pipeline) {
 	if p.State == "failed" {
-		s.Verb.Notify("the run goes on where it had failed: " + p.Reason) // Verb prints the subcommand's output.
+		s.Verb.Notify("the run goes on where it had failed: " + p.Reason) // Verb is the subcommand that started the run; Notify prints a message.
 	}
 }
 
@@ -113,18 +114,20 @@ func (s *Session) applyEditInProcess(ctx context.Context, nodeCfg node.Config) e
 	return firstError(run.Run(ctx, run.Config{Plan: s.Plan, Look: onStatus}, run.InProcess{Node: n}))
 }
 
-// applyEditInChildren is applyEditInProcess for `weir up`. It runs all nodes without their roles, until the edited
-// pipeline is in their log.
+// applyEditInChildren commits an edited pipeline to the log of the child processes of `weir up`. It runs all nodes
+// without their roles, until the edited pipeline is in their log.
 func (s *Session) applyEditInChildren(ctx context.Context, target run.LocalProcesses) error {
 	start := time.Now()
-	// Start the nodes without roles, extra flags for the first node, the job of --submit, or --kill-orchestrator.
+	// Start the nodes without roles. Also clear what only the real run needs: the extra flags for the first node
+	// (FirstArgs), the job of --submit (Task), and the timer of --kill-orchestrator (KillAfter).
 	target.NoRoles, target.FirstArgs, target.Task, target.KillAfter = true, nil, nil, 0
 	onStatus := func(st api.Status) error {
 		hasRoles := func(n api.Node) bool { return len(n.Roles) > 0 && n.State != "left" }
 		switch p := runmonitor.PipelineOf(st, s.Name); {
 		case time.Since(start) > ResumeTimeout:
 			return s.Dir.CannotResumeError("its nodes do not take the changed file")
-		// Wait until every process is in the member list (none is Missing), and none is listed with roles.
+		// target.Seen.Missing is true while one of the node processes is not in the member list. Wait until all of them are
+		// listed, and none is listed with roles.
 		case s.isReadyToApply(st) && !target.Seen.Missing && !slices.ContainsFunc(st.Nodes, hasRoles):
 			if applied, err := s.applyFile(p); !applied {
 				return cmp.Or(err, runmonitor.ErrKeepWatching)

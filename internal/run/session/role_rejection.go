@@ -11,8 +11,9 @@ import (
 	"weir/node/api"
 )
 
-// rejectionGracePeriod is how long a role must stay rejected before the run fails. A restarted node evaluates its roles
-// against its saved cluster state, which may be outdated, until it hears from a leader.
+// rejectionGracePeriod is how long all nodes of a role must decline to run it (reject it) before the run fails. A
+// restarted node evaluates its roles against its saved cluster state, which may be outdated, until it hears from a
+// leader.
 const rejectionGracePeriod = 2 * time.Second
 
 // rejectionTracker detects a role that all of its nodes reject, for example because they lack a required tag.
@@ -37,8 +38,9 @@ func (r *rejectionTracker) check(p *plan.Plan, runNodes []plan.LocalNode, st api
 	return nil
 }
 
-// findRejectedRole returns the first role that all of its nodes permanently reject, and one of their reasons. Only
-// runNodes count, not nodes that were joined by hand, such as a standby.
+// findRejectedRole returns the first role that all of its nodes permanently reject, and one of their reasons. nodes has
+// the status of every node. Only runNodes count, which are those that this run has started, and not nodes that the user
+// has added by hand.
 func findRejectedRole(p *plan.Plan, runNodes []plan.LocalNode, nodes []api.Node) (role, reason string) {
 	for _, name := range p.Roles() {
 		var reasons []string

@@ -1,6 +1,6 @@
 // Package session implements what `weir run` and `weir up` add to run.Run. Both subcommands lock the data directory,
-// evaluate each status, resume after a failure, replay dead letters, time out and collect statistics in the same way.
-// They differ only in where the nodes run. The package prints nothing itself: see Reporter.
+// poll the pipeline's status, resume after a failure, replay dead letters, time out and collect statistics in the same
+// way. They differ only in where the nodes run. The package prints nothing itself: see Reporter.
 //
 // Statuses are evaluated by one goroutine at a time. The job of --submit, the dead letter replay and the Watchdog each
 // have their own goroutine.
@@ -49,10 +49,10 @@ type Config struct {
 	DataDir    string           // if "", nothing is persisted
 	ReplayDead bool
 	FromStart  bool
-	Limit      int64    // number of lines to read from each tap; 0 means all input
-	Forget     []string // roles whose cached responses are deleted
-	Watchdog   *Watchdog
-	// Verb is the reporter, which prints the output of the subcommand.
+	Limit      int64     // number of lines to read from each tap; 0 means all input
+	Forget     []string  // roles whose cached responses are deleted
+	Watchdog   *Watchdog // stops the run when it times out
+	// Verb prints the output of the subcommand ("verb") that the session runs for.
 	Verb Reporter
 
 	// Job runs the job of --submit, and the run ends when it returns. If Job is nil, the run ends when its taps do.
@@ -69,20 +69,20 @@ type Session struct {
 	Socket string // path of the Unix socket with the first node's API
 
 	secret      []byte
-	callerDir   callerdir.Dir     // zero unless the run is on a cluster and has a data directory
+	callerDir   callerdir.Dir     // the directory of the temporary node with which the run joins a cluster; zero without one, or without a data directory
 	replay      *deadLetterReplay // nil without --replay-dead
-	rejections  rejectionTracker
-	prevFailure previousFailure
-	limit       limitState
+	rejections  rejectionTracker  // detects a role that none of the nodes is able to run
+	prevFailure previousFailure   // a pipeline failure that an earlier run has left in the data directory
+	limit       limitState        // the progress towards --limit
 
-	prevOutputs outputSnapshots
+	prevOutputs outputSnapshots     // the output files before the run, to warn later about those that it did not overwrite
 	prevRowKeys map[string][]string // by sink, the keys of the rows that were upserted before --from-start
 
 	outcome      datadir.RunOutcome // its Status is the most recent status
 	polledAt     time.Time          // when that status was recorded; zero before the first
 	nodeCount    int
 	maxHeldBytes int64 // highest observed memory use for records on any one node
-	finished     bool  // the previous status already showed the pipeline as finished
+	sawFinished  bool  // the previous status already showed the pipeline as finished
 }
 
 // Open locks the data directory and prepares it for the run. It returns an error if the options conflict, or if the
@@ -121,7 +121,7 @@ func Open(cfg Config) (s *Session, err error) {
 		err = s.Dir.BeginRun(s.replay.hasWork(), cfg.Verb.Notify)
 	}
 	if err == nil {
-		err = s.prepareUpsertCheck()
+		err = s.prepareUpsertCheck() // At the end, checkStaleRows looks for rows of earlier runs that this one did not replace.
 	}
 	if err == nil {
 		err = s.deleteCachedResponses()
@@ -162,8 +162,8 @@ func (s *Session) trackHeldBytes(st api.Status) {
 	}
 }
 
-// checkStatus evaluates a status of a run on this machine. It is a runmonitor.StatusHandler that never returns nil, so
-// it alone decides when the run ends.
+// checkStatus evaluates a polled status of a run on this machine. It returns ErrKeepWatching to poll again, ErrDone to
+// end the run, or the run's error. It never returns nil, which would leave that decision to the polling loop.
 func (s *Session) checkStatus(st api.Status, procs supervisor.ProcessInfo) error {
 	p, now := runmonitor.PipelineOf(st, s.Name), time.Now()
 	if p.State == "" && s.polledAt.IsZero() {
@@ -183,13 +183,13 @@ func (s *Session) checkStatus(st api.Status, procs supervisor.ProcessInfo) error
 		return runmonitor.ErrDone
 	// The run continues while a replay is pending. The replay starts once there is a leader and every process has joined.
 	case s.replay.startOrPoll(s.Socket, st.Quorum && !procs.Missing), p.State != "finished":
-		s.finished = false
+		s.sawFinished = false
 	// The leader was killed on purpose. Keep polling until its successor is known.
 	case procs.Kill.Node != "" && !hasNewLeader && now.Sub(procs.Kill.At) < failoverTimeout:
-	case s.finished:
+	case s.sawFinished:
 		return runmonitor.ErrDone
 	default:
-		s.finished = true // Poll once more, because a sink's counts may be older than the tap's.
+		s.sawFinished = true // Poll once more, because a sink's counts may be older than the tap's.
 	}
 	return runmonitor.ErrKeepWatching
 }
@@ -213,6 +213,7 @@ func (s *Session) finishRun(out supervisor.Outcome) error {
 	if unreadErr != nil && s.DataDir != "" {
 		unreadErr = fmt.Errorf("%w, and the next run in %s reads what is mended", unreadErr, s.DataDir)
 	}
+	// A run without new input also counts as failed if all lines of the previous run failed and are still dead letters.
 	onlyOldDeadLetters := stats.LinesIn == 0 && stats.LinesOut == 0 && stats.DeadLetters > 0
 	// The number of failed lines may be lower than the number read, because blank lines are skipped, and a filter or an
 	// aggregate may be upstream. So also check whether every path to a sink passes through a failing role.
@@ -248,7 +249,8 @@ func (s *Session) finalStats(out supervisor.Outcome) RunStats {
 	return stats
 }
 
-// checkSinksDelivered returns an error if a sink failed to complete its output when it was closed.
+// checkSinksDelivered returns an error if a sink failed to complete its output when it was closed. A sink for which that
+// can happen provides the check in its Delivered trait.
 func (s *Session) checkSinksDelivered() error {
 	for _, name := range s.Plan.Roles() {
 		check := kinds.SinkTraits(s.Plan.File().Roles[name].Sink).Delivered

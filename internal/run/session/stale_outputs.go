@@ -36,6 +36,7 @@ func (s *Session) snapshotOutputs() outputSnapshots {
 	if s.Dir.IsResuming() || s.Plan.Endless() {
 		return all
 	}
+	// These are the sinks whose files are meant to hold the result of exactly one pass over the entire input.
 	for _, name := range s.Plan.MultiFileSnapshotSinks() {
 		sink := kinds.SinkTraits(s.Plan.File().Roles[name].Sink)
 		var before outputSnapshot

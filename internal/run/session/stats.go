@@ -26,7 +26,8 @@ type RunStats struct {
 	Redelivered uint64    `json:"redelivered"`
 	Duplicates  uint64    `json:"duplicates"`        // duplicate records that were dropped
 	Deduped     uint64    `json:"deduped,omitempty"` // lines that dedupe roles have dropped
-	// Nondeterministic counts the records whose lines may have been stored twice.
+	// Nondeterministic counts the records whose lines may have been stored twice, because a role produced different results
+	// for the same input.
 	Nondeterministic  uint64           `json:"nondeterministic,omitempty"`
 	DeadLetters       int              `json:"dead_letters"`
 	FailedLines       uint64           `json:"failed_lines,omitempty"` // lines in this run's dead letters
@@ -38,7 +39,7 @@ type RunStats struct {
 	HeldBytesMax      int64            `json:"held_bytes_max"`      // highest observed memory use for records on any one node
 	Seconds           float64          `json:"seconds"`
 	Nodes             int              `json:"nodes"`
-	AtLeast           bool             `json:"at_least,omitempty"` // the final poll failed, so the counts are lower bounds
+	AtLeast           bool             `json:"at_least,omitempty"` // the last request for the status failed, so the counts are lower bounds
 
 	Replayed *ReplayStats    `json:"replayed,omitempty"`   // only with --replay-dead
 	Missing  []api.Missing   `json:"missing,omitempty"`    // keys, columns and fields that had no value in most lines
@@ -120,6 +121,7 @@ func allLinesFailed(st api.Status, pipeline string) bool {
 	emittedNothing := func(d api.DeadLetters) bool {
 		var edges, records uint64
 		for _, e := range st.Edges {
+			// Count the role's outgoing edges, except those that carry its stderr (PortErr).
 			if role, port, _ := strings.Cut(e.From, "."); e.Pipeline == pipeline && role == d.Role && port != topology.PortErr {
 				edges++
 				records += e.RecordsTotal

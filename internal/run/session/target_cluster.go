@@ -19,18 +19,19 @@ import (
 // run in this process. cfg is as for RunInProcess.
 func (s *Session) RunOnCluster(ctx context.Context, cfg run.Config, target run.Cluster) error {
 	var out supervisor.Outcome
-	// Omit the callback for unhealthy nodes, because the summary already lists them.
+	// target.Sick is the callback for unhealthy nodes. Omit it, because the summary already lists them.
 	target.Sick = nil
 	cfg.Plan, cfg.Node.Socket = s.Plan, s.Socket
 	cfg.Node.Caller = s.callerDir // where the local node stores its tap positions and dead letters
+	// AnswersDir is where the node stores the response cache.
 	cfg.Node.AnswersDir = cachestore.DirPath(s.DataDir)
 	cfg.Env.RunDir = s.DataDir
 	s.replay.setClusterName(s.clusterPipelineName())
-	// The run counts as aborted (Cut), with records in flight, unless the target reports that it has drained.
+	// out.Cut means that the run was cut short with records in flight. Assume so until the target reports a drain.
 	out.Cut = true
 	target.Applying = func() { s.outcome.Unstarted = false } // called just before the pipeline is applied
 	target.Drained = func() { out.Cut = false }
-	// Install the status handler.
+	// cfg.Look is called with each status that is polled from the cluster.
 	cfg.Look = func(st api.Status) error {
 		// The cluster may be shared. Reduce the status to this run's pipeline, its nodes, and the elections during the run.
 		st = s.filterStatus(st)
@@ -66,8 +67,8 @@ func (s *Session) awaitReplay(p api.Pipeline, quorum bool) error {
 		return nil
 	}
 	// Here s.finished means that the replay had already ended at the previous poll.
-	replayCounted := s.finished
-	s.finished = !s.replay.startOrPoll(s.Socket, quorum)
+	replayCounted := s.sawFinished
+	s.sawFinished = !s.replay.startOrPoll(s.Socket, quorum)
 	if p.State == "finished" && !replayCounted {
 		return runmonitor.ErrKeepWatching
 	}
@@ -76,7 +77,8 @@ func (s *Session) awaitReplay(p api.Pipeline, quorum bool) error {
 
 // clusterPipelineName returns the name under which the pipeline is stored in the cluster's replicated log.
 func (s *Session) clusterPipelineName() string {
-	// With a data directory, the name is Pass: one that is fixed for the directory, plus a suffix for this run.
+	// With a data directory, the name is callerDir.Pass, which gives each rerun a suffix, as in "etl~2". Without one, that
+	// field is empty.
 	return cmp.Or(s.callerDir.Pass, s.Plan.File().Pipeline.Name)
 }
 

@@ -29,13 +29,14 @@ func (s *Session) RunInProcess(ctx context.Context, cfg run.Config) error {
 	cfg.Adapt = s.limit.attachQuota // gives each role its quota for --limit
 	cfg.Env.RunDir = s.DataDir
 	nodeCfg := &cfg.Node
-	nodeCfg.AnswersDir = cachestore.DirPath(s.DataDir)
+	nodeCfg.AnswersDir = cachestore.DirPath(s.DataDir) // the directory of the response cache and the output journals
 	// The data directory stores the secret, so the cluster must not rotate it (FixedSecret).
 	nodeCfg.ID, nodeCfg.Secret, nodeCfg.FixedSecret, nodeCfg.Socket = datadir.RunNodeID, s.secret, true, s.Socket
 	if s.DataDir != "" {
 		nodeCfg.DataDir, nodeCfg.DeadLetters = filepath.Join(s.DataDir, datadir.RunNodeID), true
 	}
 	var n *node.Node
+	// If the pipeline was edited since the last run in this data directory, first commit the edit to the node's Raft log.
 	err := s.Dir.ApplyIfChanged(func() error { return s.applyEditInProcess(ctx, *nodeCfg) })
 	if err == nil {
 		n, err = run.NewNode(cfg)
@@ -59,13 +60,14 @@ func (s *Session) runNode(ctx context.Context, n *node.Node) (out supervisor.Out
 	requestCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	defer s.NotifyOnInterrupt(ctx)()
-	// checkStatus normally polls once more after the pipeline finishes, to get exact counts. Unless there is a replay, skip
-	// that poll, because the counts come from the final status below.
-	s.finished = s.replay == nil
+	// checkStatus normally polls once more after the pipeline finishes, to get exact counts. Setting finished in advance
+	// skips that poll, because the counts come from the final status below. A replay of dead letters still needs the poll.
+	s.sawFinished = s.replay == nil
 	var jobErr chan error // nil until the job of --submit is started
 	onStatus := func(st api.Status) error {
-		s.trackHeldBytes(st)
+		s.trackHeldBytes(st) // records the peak memory that is used for records
 		p := runmonitor.PipelineOf(st, s.Name)
+		// Fail the run if all nodes of some role reject it, for example because they lack a required tag.
 		result := cmp.Or(s.rejections.check(s.Plan, s.Nodes, st, time.Now()), runmonitor.ErrKeepWatching)
 		if runmonitor.IsTerminal(p) || time.Since(s.polledAt) >= run.MaxPollInterval { // the same rate as in `weir up`
 			result = s.checkStatus(st, supervisor.ProcessInfo{})
@@ -130,7 +132,7 @@ func (s *Session) RunInChildProcesses(ctx context.Context, target run.LocalProce
 	target.Nodes = s.nodesWithOldVoters()
 	target.Secret = hex.EncodeToString(s.secret)
 	target.Socket, target.DataDir = s.Socket, s.DataDir
-	target.Task = s.Job
+	target.Task = s.Job // runs the job of --submit, if there is one
 	if err := s.Dir.ApplyIfChanged(func() error { return s.applyEditInChildren(ctx, s.withVoterFirst(target)) }); err != nil {
 		return err
 	}

@@ -23,6 +23,6 @@ func (s *Session) CountUnmergeable() int {
 	defer store.Close()
 	// Load the dead letters together with the parts that merges have stored. A replay would report this error too.
 	all, _ := store.All(dead.Filter{Name: s.Name, Parts: true})
-	// Count the dead letters whose merge could not complete with those parts.
+	// Stranded counts the dead letters whose merge could not complete with those parts.
 	return letters.Stranded(s.Plan.Pipeline(), all)
 }

@@ -17,7 +17,8 @@ import (
 	"weir/stream"
 )
 
-// prepareUpsertCheck prepares the detection of stale rows in tables that receive aggregate totals by `upsert`.
+// prepareUpsertCheck prepares the detection of stale rows in tables that receive totals by `upsert`. Totals are the
+// results of an aggregate or another whole-input role.
 //
 // An upsert never deletes. If a later run has no total for some key, the old row stays in the table and looks current.
 // So each run records the keys of its rows in the data directory, and checkStaleRows compares them at the end. Releases
@@ -29,13 +30,13 @@ func (s *Session) prepareUpsertCheck() error {
 	_, statErr := os.Lstat(upsertcheck.Dir(s.DataDir))
 	for _, name := range s.Plan.Roles() {
 		u := s.Plan.UpsertInputs(name)
-		if u.Totals == nil { // The role is not a sink that upserts totals.
+		if u.Totals == nil { // Totals lists the roles whose totals this role upserts. It is nil for any other role.
 			continue
 		}
 		// Warn if an earlier run has used the directory (Again) without recording keys, and if a later result may lack a
 		// row that an earlier one had (MayLose).
 		if statErr != nil && s.Dir.Again && u.MayLose {
-			s.Verb.Notify("warning: role " + name + " has upsert, and the earlier runs have not noted its rows, " + // Verb prints the subcommand's output.
+			s.Verb.Notify("warning: role " + name + " has upsert, and the earlier runs have not noted its rows, " + // Verb is the running subcommand, and Notify prints a message to its user.
 				"so a row that this run lacks or counts in part goes unnoticed: to be sure, empty the table and use --from-start")
 		}
 		if err := os.MkdirAll(upsertcheck.Dir(s.DataDir), 0o700); err != nil {
@@ -71,7 +72,7 @@ func (s *Session) checkStaleRows(st api.Status) (firstErr error) {
 		table := kinds.DescribeDestination(s.Plan.File().Roles[name].Sink)
 		switch {
 		case errors.Is(err, upsertcheck.ErrTooManyRows):
-			s.notifyRelative("warning: " + table + " is not checked for stale rows, since " + upsertcheck.ErrTooManyRows.Error())
+			s.notifyRelative("warning: " + table + " is not checked for stale rows, since " + upsertcheck.ErrTooManyRows.Error()) // notifyRelative prints a message with its paths made relative.
 		case err != nil:
 			return err
 		case len(stale) > 0:
@@ -87,9 +88,9 @@ func (s *Session) checkStaleRows(st api.Status) (firstErr error) {
 	return firstErr
 }
 
-// completeSources returns the argument for upsertcheck.RowLog.FinishRun. Its keys are the source IDs of the aggregate
-// and whole-input partitions whose results cover all input. A value is true if this run certainly produced such a
-// result, even an empty one.
+// completeSources tells the stale-row check which results it may compare with the table. Each partition of an aggregate
+// or whole-input role is the source of one result. The map has the source IDs of those whose results cover all input.
+// A value is true if this run certainly produced such a result, even an empty one.
 func (s *Session) completeSources(u plan.UpsertInputs, st api.Status) map[uint64]bool {
 	complete := make(map[uint64]bool)
 	// Repeaters are the taps that must deliver their entire input again. If one has not, no result covers all input.
@@ -97,6 +98,7 @@ func (s *Session) completeSources(u plan.UpsertInputs, st api.Status) map[uint64
 		return complete
 	}
 	for _, role := range u.Totals {
+		// The status lists the partitions of whole-input roles under Taps, since records originate there too.
 		partitions := slices.DeleteFunc(slices.Clone(runmonitor.PipelineOf(st, s.Name).Taps), func(t api.Tap) bool { return t.Role != role })
 		gotInput := slices.ContainsFunc(st.Edges, func(e api.Edge) bool { return e.To == role && e.RecordsTotal > 0 })
 		for _, t := range partitions {

@@ -109,11 +109,11 @@ func (w *Watchdog) longestCallWait(ctx context.Context) (longest time.Duration) 
 	return longest
 }
 
-// StatsOfHungRun returns the statistics of a run that does not stop. The counts are 0 if the first node does not
+// StatsOfHungRun returns the statistics of a run that does not stop. The counts are 0 if the node at s.Socket does not
 // respond. It may be called from any goroutine.
 func (s *Session) StatsOfHungRun(ctx context.Context, err error, elapsed time.Duration) RunStats {
 	st, _ := api.Get(ctx, "unix:"+s.Socket)
-	stats := StatsFromStatus(s.filterStatus(st), s.Name, supervisor.LeaderKill{})
+	stats := StatsFromStatus(s.filterStatus(st), s.Name, supervisor.LeaderKill{}) // The empty LeaderKill means that --kill-orchestrator has killed no leader.
 	stats.State = "failed"
 	stats.Reason = err.Error()
 	stats.Seconds = elapsed.Round(time.Millisecond).Seconds()

@@ -12,8 +12,8 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// Subcommand is the hidden weir subcommand that runs on a host of --on. It must call Serve, which runs the host's node,
-// or print ExecutableHash if it is given the argument "hash".
+// Subcommand is the hidden weir subcommand that is started over SSH on each host that the user names with the flag --on.
+// It must call Serve, which runs the host's node, or print ExecutableHash if it is given the argument "hash".
 const Subcommand = "on-node"
 
 //go:embed install.sh
@@ -59,8 +59,8 @@ func ExecutableHash() (string, error) {
 // architecture, the host simply tries to run the binary.
 var unamePatterns = map[string]string{"amd64": "*x86_64 | *amd64", "arm64": "*aarch64 | *arm64", "arm": "*arm* | *aarch64"}
 
-// renderInstallScript returns install.sh with its placeholders filled in for this binary. No user input goes into the
-// script.
+// renderInstallScript returns install.sh with its placeholders filled in for this binary. @VERB@ is the subcommand to
+// run, and @MARKER@ the prefix that identifies weir's messages in the host's output. No user input goes into the script.
 func (e *executable) renderInstallScript() string {
 	machine, known := unamePatterns[runtime.GOARCH]
 	if !known {

@@ -82,7 +82,7 @@ type Fleet struct {
 	stopHub     func() error
 
 	mu                 sync.Mutex
-	logins             map[string]*semaphore.Weighted // limits concurrent logins, by first-hop server
+	logins             map[string]*semaphore.Weighted // limits concurrent logins, by the server that ssh contacts first, such as a jump host
 	pendingDeadline    time.Time                      // when to stop waiting for pending hosts
 	numPending         int
 	workingNodes       []topology.NodeID // the nodes that are in the cluster
@@ -218,8 +218,9 @@ func (f *Fleet) ensureHub(ctx context.Context, host netip.AddrPort) error {
 	return f.hubErr
 }
 
-// markAdmitted records that the node of h has joined the cluster, and reports earlier failures as warnings.
-func (f *Fleet) markAdmitted(h *remoteHost) {
+// markJoined records that the node of h has joined the cluster, which sets h.admitted. It reports earlier failures as
+// warnings.
+func (f *Fleet) markJoined(h *remoteHost) {
 	f.mu.Lock()
 	f.decPendingLocked()
 	f.workingNodes = append(f.workingNodes, h.id)

@@ -219,7 +219,7 @@ func TestNodeExitsWithoutHeartbeats(t *testing.T) {
 }
 
 func TestRoutedConnTranslatesHubAddress(t *testing.T) {
-	c := routedConn{hub: netip.MustParseAddrPort("192.0.2.1:10"), via: netip.MustParseAddrPort("198.51.100.1:20")}
+	c := routedConn{hub: netip.MustParseAddrPort("192.0.2.1:10"), reachableAddr: netip.MustParseAddrPort("198.51.100.1:20")}
 	for to, want := range map[string]string{
 		"192.0.2.1:10": "198.51.100.1:20", "[::ffff:192.0.2.1]:10": "198.51.100.1:20", "192.0.2.1:11": "198.51.100.1:11", "192.0.2.2:10": "192.0.2.2:10",
 	} {

@@ -35,8 +35,8 @@ const (
 	// absenceTimeout is how long a host's node may be missing from the cluster, at startup or later. It is several times
 	// what a busy machine needs to join.
 	absenceTimeout = 15 * time.Second
-	// admissionPollInterval is how often the hub's member list is checked for a new node. Once the node is admitted, the
-	// list is checked with each heartbeat.
+	// admissionPollInterval is how often the roster is checked for a new node. Once the node is admitted, that is, listed
+	// in the roster, it is checked with each heartbeat.
 	admissionPollInterval = 20 * time.Millisecond
 )
 
@@ -44,7 +44,7 @@ const (
 // alive. The node joins the hub, which is the cluster's only Raft voter and runs in this process. A remoteHost is used
 // by a single goroutine.
 type remoteHost struct {
-	fleet    *Fleet
+	fleet    *Fleet // all hosts of this command, and their hub
 	name     string // the destination argument of ssh
 	id       topology.NodeID
 	config   hostConfig
@@ -85,7 +85,8 @@ func (h *remoteHost) run(ctx context.Context) error {
 		return err
 	}
 	cfg := h.fleet.cfg
-	// The node advertises the address at which the probe arrived. It reaches the hub via the probe's source address.
+	// The node advertises the address at which the probe arrived (To). It reaches the hub via the probe's source address
+	// (From).
 	s := nodeSetup{
 		ID: h.id, Secret: cfg.Secret, Addr: probeAck.To, Hub: h.fleet.hubAddr, Via: probeAck.From,
 		Memory: cfg.Memory, LogLevel: cfg.LogLevel,
@@ -179,7 +180,7 @@ func (h *remoteHost) sendHeartbeats(ctx context.Context) error {
 	for seenAt, interval := time.Now(), admissionPollInterval; ; {
 		if slices.Contains(h.fleet.hub.View().Roster, h.id) {
 			if seenAt, interval = time.Now(), heartbeatInterval; !h.admitted {
-				h.fleet.markAdmitted(h)
+				h.fleet.markJoined(h)
 			}
 		}
 		_, _ = io.WriteString(h.session.stdin, "\n") // If this fails, the next read reports why.

@@ -24,7 +24,7 @@ type hostConfig map[string]string
 func loadHostConfig(ctx context.Context, host string) hostConfig {
 	c := make(hostConfig)
 	cmd := exec.CommandContext(ctx, "ssh", "-G", "--", host)
-	cmd.WaitDelay = logoutTimeout
+	cmd.WaitDelay = logoutTimeout // bounds the wait for ssh's output to close
 	// Each output line is an option name and its value.
 	cmd.Stdout = &terminal.LineWriter{BytesMax: maxLineBytes, Each: func(line string) {
 		name, value, _ := strings.Cut(line, " ")

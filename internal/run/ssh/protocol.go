@@ -10,8 +10,9 @@ import (
 	"weir/topology"
 )
 
-// This file defines the line protocol between the local process and a host of --on, which runs over the stdin and
-// stdout of ssh. Both ends are the same binary, so the protocol has no version.
+// With the flag --on, weir starts temporary nodes on other hosts through ssh. This file defines the line protocol between
+// the local process and such a host, which runs over the stdin and stdout of ssh. Both ends are the same binary, so the
+// protocol has no version.
 
 // messagePrefix starts each message from a host, and distinguishes it from the output of the login shell. The rest of
 // the line is the message kind, a space, and the text.

@@ -6,24 +6,25 @@ import (
 	"net/netip"
 )
 
-// This file translates the address of the hub, the node in the process that started the hosts of --on.
+// With the flag --on, a weir process starts nodes on other hosts over SSH. The node in that first process is the hub.
+// This file translates the hub's address on those hosts.
 //
 // A node advertises a single address to its cluster. But the hub's machine may be on several networks or behind a NAT,
 // so each host may reach it at a different address. The hub advertises one of them, and a host that needs another one
 // rewrites the destination of its outgoing packets.
 
-// newRoutedConn returns a connection that redirects packets for the advertised address hub to the address via.
-func newRoutedConn(conn *net.UDPConn, hub, via netip.AddrPort) net.PacketConn {
-	if hub == via {
+// newRoutedConn returns a connection that redirects packets for hub, the advertised address, to reachableAddr.
+func newRoutedConn(conn *net.UDPConn, hub, reachableAddr netip.AddrPort) net.PacketConn {
+	if hub == reachableAddr {
 		return conn
 	}
-	return &routedConn{conn, hub, via}
+	return &routedConn{conn, hub, reachableAddr}
 }
 
 // routedConn rewrites destination addresses in both methods that quic-go sends packets with.
 type routedConn struct {
 	*net.UDPConn
-	hub, via netip.AddrPort
+	hub, reachableAddr netip.AddrPort
 }
 
 func (c *routedConn) WriteTo(b []byte, to net.Addr) (int, error) {
@@ -37,14 +38,14 @@ func (c *routedConn) WriteMsgUDP(b, oob []byte, to *net.UDPAddr) (n, oobn int, e
 	return c.UDPConn.WriteMsgUDP(b, oob, c.translate(to))
 }
 
-// translate returns the actual destination for an address. Other nodes on the hub's machine get via's IP address, but
-// keep their ports.
+// translate returns the actual destination for an address. Other nodes on the hub's machine get the IP address of
+// reachableAddr, but keep their ports.
 func (c *routedConn) translate(to *net.UDPAddr) *net.UDPAddr {
 	switch addr := unmapAddrPort(to.AddrPort()); {
 	case addr == c.hub:
-		return net.UDPAddrFromAddrPort(c.via)
+		return net.UDPAddrFromAddrPort(c.reachableAddr)
 	case addr.Addr() == c.hub.Addr():
-		return net.UDPAddrFromAddrPort(netip.AddrPortFrom(c.via.Addr(), addr.Port()))
+		return net.UDPAddrFromAddrPort(netip.AddrPortFrom(c.reachableAddr.Addr(), addr.Port()))
 	}
 	return to
 }

@@ -19,9 +19,13 @@ import (
 	"weir/node"
 )
 
-// Serve is the remote side of --on, and runs on a host with its stdin and stdout connected to ssh. It waits for a UDP
-// probe and for its configuration. Then it runs a node that joins the cluster of the user's machine and executes the
-// pipeline's programs. It returns when stdin is closed, the heartbeats on stdin stop, or ctx is canceled.
+// Serve is the remote side of the flag --on, which runs a pipeline's programs on other hosts through ssh. Serve runs on
+// such a host, with its stdin and stdout connected to ssh. It waits for a UDP probe, a packet by which the user's
+// machine tests that it can reach this host, and for its configuration. Then it runs a node that joins the cluster of
+// the user's machine and executes the programs. It returns when stdin is closed, the heartbeats on stdin stop, or ctx
+// is canceled.
+//
+// The user's machine prints the errors after the host's name, so "it" in their text means this host.
 //
 // After Serve returns, the process must kill any remaining programs and exit, because a goroutine may still be reading
 // stdin, and the node may still be running.
@@ -62,7 +66,9 @@ func serve(ctx context.Context, stdin io.Reader, stdout io.Writer, idleTimeout t
 		ID: s.ID, Secret: s.Secret, AllowExec: true, Voters: 1, Memory: s.Memory,
 		// The hub is the node on the user's machine. It advertises s.Hub, but this host reaches it at s.Via.
 		Conn: newRoutedConn(conn, s.Hub, s.Via), Advertise: s.Addr.String(), Join: []string{s.Hub.String()},
-		JoinWait: 2 * absenceTimeout, // The other side times out first, and until then the node does not log that it is waiting.
+		// Wait longer than the user's machine waits for this node (absenceTimeout). That side then reports a failure to join
+		// before this node logs that it is still waiting.
+		JoinWait: 2 * absenceTimeout,
 		Log:      slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: s.LogLevel})),
 	})
 	if err != nil {

@@ -24,15 +24,18 @@ const (
 	logoutTimeout = nodeStopTimeout + 2*time.Second
 	// maxLineBytes is the length at which a line from a host is cut off.
 	maxLineBytes = 16 << 10
-	// maxQueuedMessages is the capacity of sshSession.messages. A host sends only three such messages in total.
+	// maxQueuedMessages is the capacity of sshSession.messages. Apart from log and failure messages, which are not queued,
+	// a host sends only three messages in total.
 	maxQueuedMessages = 4
 )
 
 // errNoMessage means that a host sent no message within the timeout.
 var errNoMessage = errors.New("no message")
 
-// sshSession is one ssh child process that runs sh on a host of --on. It extracts the host's protocol messages from
-// stdout, and keeps the most useful line of stderr to explain a failure.
+// sshSession is one ssh child process, through which weir starts a node on a remote host that the user has named with
+// the flag --on. The session runs sh there. The host reports back in messages, which are lines of the form
+// "weir-on: KIND TEXT". sshSession extracts them from stdout, and keeps the most useful line of stderr to explain a
+// failure.
 type sshSession struct {
 	stdin      io.WriteCloser
 	messages   chan hostMessage
@@ -53,7 +56,7 @@ func startSession(ctx context.Context, host string, options []string, log func(s
 	ctx, cancel := context.WithCancel(ctx)
 	s := &sshSession{messages: make(chan hostMessage, maxQueuedMessages), log: log, cancel: cancel, exited: make(chan struct{})}
 	// ssh stays in the terminal's process group, so that it can prompt for a password. It ignores SIGINT, because a run
-	// still needs its nodes to drain after Ctrl-C. The remote command is a single word, which every login shell understands.
+	// still needs its nodes to drain after Ctrl-C. The remote command is just "sh", which every login shell understands.
 	args := slices.Concat([]string{"-c", `trap '' INT; exec ssh "$@"`, "ssh"}, options, []string{"--", host, "sh"})
 	cmd := exec.CommandContext(ctx, "/bin/sh", args...)
 	cmd.Stdout = &terminal.LineWriter{BytesMax: maxLineBytes, Each: s.handleStdout}
@@ -136,7 +139,7 @@ func (s *sshSession) handleStdout(line string) {
 // login completes, the last line is the best explanation, because a banner comes first. After that, the first line is.
 func (s *sshSession) handleStderr(line string) {
 	line = strings.TrimSpace(line)
-	if _, _, isMessage := strings.Cut(line, messagePrefix); isMessage { // install.sh has started, so earlier lines were not errors.
+	if _, _, isMessage := strings.Cut(line, messagePrefix); isMessage { // weir's script on the host has started, so earlier lines were not errors.
 		s.stderrReason = ""
 		return
 	}

@@ -21,8 +21,8 @@ import (
 const (
 	// maxLogLineBytes is the length at which a line of a child's log is cut off.
 	maxLogLineBytes = 4 << 10
-	// maxHelloBytes limits the size of a helloMessage, which holds an address, or one error with the tail of a program's
-	// stderr.
+	// maxHelloBytes limits the size of a helloMessage, the line with which a child reports its startup. The line holds an
+	// address, or one error with the tail of a program's stderr.
 	maxHelloBytes = 64 << 10
 	// HelloFD is the descriptor to which a child writes its helloMessage. It is the first of exec.Cmd.ExtraFiles.
 	HelloFD = 3
@@ -114,6 +114,7 @@ func (c *nodeProcess) start(secret string, barrier DrainBarrier, logLine func(st
 	defer secretFile.Close() // The child has its own copy.
 	log := newLogWriter(logLine)
 	c.cmd.Stderr = log
+	// The barrier is a pipe that nobody writes to. Each node closes its write end once it has drained, and waits for EOF.
 	c.cmd.ExtraFiles = []*os.File{w, secretFile, barrier.read, barrier.write}
 	c.cmd.WaitDelay = outputCloseTimeout
 	c.cmd.SysProcAttr = &syscall.SysProcAttr{

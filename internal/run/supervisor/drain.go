@@ -10,12 +10,15 @@ import (
 	"weir/node/api"
 )
 
-// drainState tracks the graceful shutdown of `weir up` after the first Ctrl-C. Nodes are terminated in an order that
-// lets all records in flight reach the sinks:
+// drainState tracks the graceful shutdown of `weir up` after the first Ctrl-C. Each node is a child process. The nodes
+// are terminated in an order that lets all records in flight reach the sinks:
 //
 //  1. The taps, so that no new records enter.
 //  2. The roles with a time window (`every`), so that each can flush its open window downstream.
 //  3. All other nodes.
+//
+// The supervisor gets the status of the run from the first node that it started, which is a tap if there is any. That
+// node exits early, so it is asked to send a final status when it does.
 type drainState struct {
 	started        bool
 	awaitingStatus bool        // the final status of the first node has not arrived yet
@@ -26,7 +29,7 @@ type drainState struct {
 func (s *Supervisor) onSignal(ctx context.Context) {
 	switch {
 	case s.drain.started || s.isStopping():
-		s.outcome.Cut = true // Record that the nodes were killed before they had drained.
+		s.outcome.Cut = true // Cut means that the run was cut short: the nodes were killed before they had drained.
 		s.stop(exitcode.ErrInterrupted)
 		s.children.forEach((*nodeProcess).kill)
 	case len(s.children) < len(s.Nodes): // Not all nodes have started, so no records are flowing yet.
@@ -48,7 +51,8 @@ func (s *Supervisor) fetchFinalStatus(ctx context.Context) {
 	// AtEnd returns once the node has accepted the request. await then blocks until the node sends the status.
 	await, err := api.AtEnd(ctx, "unix:"+s.Socket)
 	s.runInLoop(ctx, func() {
-		if !s.isStopping() { // A second signal would keep them from finishing.
+		// If the run is already stopping, the taps have been signaled, and a second signal would keep them from draining.
+		if !s.isStopping() {
 			s.children.running(s.isTap).forEach((*nodeProcess).terminate)
 		}
 	})
@@ -63,6 +67,7 @@ func (s *Supervisor) fetchFinalStatus(ctx context.Context) {
 func (s *Supervisor) onFinalStatus(st api.Status, err error) {
 	s.drain.awaitingStatus = false
 	if p := runmonitor.PipelineOf(st, s.Plan.File().Pipeline.Name); p.State != "" && err == nil && !s.isStopping() {
+		// Last is the last known status of the run. Exact says whether its record counts are final.
 		s.outcome.Last, s.outcome.Exact = &st, !slices.ContainsFunc(s.children[1:], s.isTap)
 		if p.State == "failed" {
 			s.stop(&node.FailedError{Pipeline: p})

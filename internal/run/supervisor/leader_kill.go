@@ -26,9 +26,9 @@ func (k *leaderKiller) selectProcess(procs processList, leader string, reachedSi
 	if k.delay > 0 && k.timer == nil && reachedSink {
 		k.timer = time.After(k.delay)
 	}
-	for _, c := range procs.running(nil) { // nil applies no filter
-		if k.timerFired && c.ID == leader && (c.Role == "" || len(procs.runningWithRole(c.Role)) > 1) {
-			return c
+	for _, proc := range procs.running(nil) { // nil applies no filter
+		if k.timerFired && proc.ID == leader && (proc.Role == "" || len(procs.runningWithRole(proc.Role)) > 1) {
+			return proc
 		}
 	}
 	return nil

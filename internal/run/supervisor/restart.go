@@ -29,7 +29,8 @@ func (s *Supervisor) isMultiNodeAggregate(role string) bool {
 // of a multi-node aggregate get a temporary one for their partial results.
 func (s *Supervisor) dataDirArgs(n plan.LocalNode) []string {
 	if s.DataDir != "" {
-		return []string{"--data-dir", filepath.Join(s.DataDir, n.ID), "--answers-dir", cachestore.DirPath(s.DataDir)} // --answers-dir holds the response cache.
+		// --answers-dir is the directory of the response cache.
+		return []string{"--data-dir", filepath.Join(s.DataDir, n.ID), "--answers-dir", cachestore.DirPath(s.DataDir)}
 	}
 	args := []string{"--dead-letters=false"} // There is nowhere to store them.
 	if !s.isMultiNodeAggregate(n.Role) || s.isStopping() {

@@ -56,7 +56,7 @@ type Config struct {
 
 // ProcessInfo is what the supervisor knows about the processes in addition to a polled status.
 type ProcessInfo struct {
-	Kill LeaderKill
+	Kill LeaderKill // the leader that was killed because of Config.KillAfter; zero if none
 	// Missing is set if a running process is not yet listed as alive in the status. The status may still list that node's
 	// process from an earlier run.
 	Missing bool
@@ -64,15 +64,15 @@ type ProcessInfo struct {
 
 // Outcome describes how a run ended.
 type Outcome struct {
-	Err     error     // nil if the run finished
-	Ended   time.Time // when the run began to stop
-	Started int       // number of processes started
-	Kill    LeaderKill
+	Err     error      // nil if the run finished
+	Ended   time.Time  // when the run began to stop
+	Started int        // number of processes started
+	Kill    LeaderKill // the leader that was killed because of Config.KillAfter; zero if none
 	// Last is the final status, which the first node sent on exit after Ctrl-C, or nil.
 	Last *api.Status
 	// Exact means that the counts are complete: the last status includes everything that was read and written.
 	Exact bool
-	// Cut means killed: a second Ctrl-C killed the nodes before they had drained.
+	// Cut means that the run was cut short: a second Ctrl-C killed the nodes before they had drained.
 	Cut bool
 }
 
@@ -82,9 +82,9 @@ type Supervisor struct {
 	Config
 	children     processList
 	joinAddr     string       // the first node's address
-	tempDir      string       // see dataDirArgs
+	tempDir      string       // holds the partial results of multi-node aggregates if DataDir is ""
 	leaderKiller leaderKiller // implements KillAfter
-	drain        drainState
+	drain        drainState   // progress of the graceful shutdown after the first Ctrl-C
 	barrier      DrainBarrier // tells the nodes when all of them have drained, so that they can exit
 	outcome      Outcome
 	graceTimer   <-chan time.Time // fires when the grace period after SIGTERM is over
@@ -95,7 +95,8 @@ type Supervisor struct {
 }
 
 // Run starts the nodes, and returns when the run has ended: because Watch or Task returned, a signal arrived, or a role
-// lost its last node. No child process outlives the call. Run must be called on the main thread: see nodeProcess.start.
+// lost its last node. No child process outlives the call. Run must be called on the main thread: the children are set
+// to die with their parent, and Linux ties that to the thread that started them.
 func Run(cfg Config, signals <-chan os.Signal) Outcome {
 	barrier, err := newDrainBarrier()
 	if err != nil {
@@ -112,6 +113,7 @@ func Run(cfg Config, signals <-chan os.Signal) Outcome {
 	for len(s.children.running(nil)) > 0 {
 		select {
 		case ev := <-s.events:
+			// hello is the startup message of a node, which has its address or an error.
 			if ev.hello != nil {
 				s.onHello(ctx, ev.proc, ev.hello)
 			} else {
@@ -158,7 +160,8 @@ func (s *Supervisor) startNode(n plan.LocalNode) {
 		args = append(args, "--role", n.Role)
 	}
 	role := s.Plan.File().Roles[n.Role]
-	for _, tag := range role.Needs { // In a local run, this machine counts as having every tag.
+	// Needs lists the tags that a node must have to serve the role. In a local run, this machine counts as having them all.
+	for _, tag := range role.Needs {
 		args = append(args, "--tag", tag)
 	}
 	if s.joinAddr != "" {
@@ -261,6 +264,7 @@ func (s *Supervisor) onExit(c *nodeProcess, err error) {
 		if c.fatalError != "" {
 			s.printLogLine(c, c.fatalError)
 		}
+	// The exit is an expected step of the drain: first the taps exit, then the nodes that flush their open windows.
 	case s.drain.started && (s.isTap(c) || slices.Contains(s.drain.flushing, c)):
 		s.advanceDrain()
 	case code == exitcode.BrokenPipe:
@@ -308,8 +312,8 @@ func (s *Supervisor) isStopping() bool { return s.graceTimer != nil }
 func (s *Supervisor) stop(err error) {
 	if !s.isStopping() {
 		s.outcome.Err, s.outcome.Ended, s.graceTimer = err, time.Now(), time.After(cmp.Or(s.Grace, defaultGracePeriod))
-		// Nodes without roles run only to commit a pipeline change, which may not have reached all of them yet. So they are not
-		// released through the barrier.
+		// Closing the barrier's pipe tells the nodes that they may exit without waiting for each other. Nodes without roles
+		// are not told so: they run only to commit a pipeline change, which may not have reached all of them yet.
 		if !s.NoRoles {
 			s.barrier.write.Close()
 		}

@@ -123,7 +123,8 @@ func isJSONLines(lines []string) bool {
 var errMixedTypes = errors.New("a number is compared with text, null or another type: use tonumber, or check the type first")
 
 // checkAllFilter checks an `all` expectation: for each record, the jq filter must produce at least one value, and only
-// true values. A record that is not JSON is passed to the filter as a string. The result is as for checkInline.
+// true values. A record that is not JSON is passed to the filter as a string. It returns "" on success, and otherwise a
+// description of the failure.
 func checkAllFilter(ctx context.Context, filter string, records []string) string {
 	if len(records) == 0 {
 		return "has no records, so all shows nothing: write [] if that is meant"

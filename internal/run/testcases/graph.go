@@ -73,8 +73,8 @@ func newTestGraph(f *pipefile.File, c Case) (*testGraph, error) {
 	return g, nil
 }
 
-// lookupRole returns the role that a case refers to at pos. The internal role that totals an aggregate cannot be
-// referred to.
+// lookupRole returns the role that a case refers to at pos. A case cannot refer to the role that the plan adds after an
+// aggregate to combine its partial results (KindTotal).
 func (g *testGraph) lookupRole(pos configkey.Pos, name string) (pipefile.Role, error) {
 	r, ok := g.file.Roles[name]
 	if !ok || g.fullPlan.Kind(name) == plan.KindTotal {
@@ -101,7 +101,7 @@ func (g *testGraph) addInput(in Input) {
 		g.inputsByTap[in.Role] = in
 		return
 	}
-	// InjectedInput returns the framing that the role normally receives, and the routing key of that edge, if any.
+	// InjectedInput describes the input that the role normally receives: its framing, and its routing key, if any.
 	framing, key, keyed := g.fullPlan.InjectedInput(in.Role)
 	tap := g.addRole(topology.Role{Kind: topology.KindTap, Records: framing})
 	g.inputsByTap[tap] = in
@@ -129,7 +129,8 @@ func (g *testGraph) addExpectation(e Expect) error {
 		}
 	}
 	if !hasPort {
-		// The output of an aggregate comes from its generated second role. For any other role, the name is unchanged.
+		// The plan splits an aggregate into two roles, and its output comes from the second, which StateOwner returns. For any
+		// other role, StateOwner returns the name unchanged.
 		name = g.fullPlan.StateOwner(name)
 	}
 	exp := expectation{Expect: e, ordered: g.fullPlan.PreservesOrder(name)}

@@ -20,9 +20,10 @@ import (
 	"weir/topology"
 )
 
-// BuildMockRole builds a role as assemble.BuildRole does, but replaces its endpoint, program or Go code with a mock that
-// replies or fails as spec prescribes. Everything that weir does around the call stays real: documents, ordering, and
-// the substitution of record fields into a URL. The variables that the role refers to need not be set.
+// BuildMockRole builds a role for a pipeline's test case. It replaces the role's endpoint, program or Go code with a mock
+// that replies or fails as spec prescribes. Everything that weir does around the call stays real: the handling of JSON
+// documents, ordering, and the substitution of record fields into a URL. The variables that the role refers to need not
+// be set.
 func BuildMockRole(p *plan.Plan, name string, spec Mock, env assemble.Env) (node.Role, error) {
 	f := p.File()
 	r, reply := f.Roles[name], spec.Reply
@@ -34,6 +35,7 @@ func BuildMockRole(p *plan.Plan, name string, spec Mock, env assemble.Env) (node
 		m.url = mockURLTemplate(string(r.HTTP.URL))
 		m.repliesPerLine = m.url != nil
 	}
+	// A role that batches its requests or caches its responses (`remember`) gets one reply for each line.
 	if r.Batch != nil || r.Remember != nil {
 		m.repliesPerLine = true
 		r.Batch = nil

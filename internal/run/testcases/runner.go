@@ -27,9 +27,9 @@ import (
 const (
 	// nodeMemoryBytes is the node's memory budget for records, the same as in `weir run`.
 	nodeMemoryBytes = 64 << 20
-	// unboundedWindow replaces the period of a role with `every`, so that the wall clock cannot split the lines of a case
-	// across windows.
-	unboundedWindow = 100 * 365 * 24 * time.Hour
+	// neverEndingPeriod replaces the period of a role that emits its results at intervals (the key `every`), so that the
+	// wall clock cannot split the lines of a case across periods.
+	neverEndingPeriod = 100 * 365 * 24 * time.Hour
 	// stopTimeout is how long an aborted case may take to stop. Programs are killed within 2 s, but Go code cannot be
 	// killed.
 	stopTimeout = 4 * time.Second
@@ -44,7 +44,7 @@ type Runner struct {
 	Log     *slog.Logger  // nil discards the log
 
 	// protected holds the files that Update must not overwrite, because the pipeline, an input or an earlier expectation
-	// uses them.
+	// uses them. An expectation is the output that a case expects from one role or port, given inline or in a file.
 	protected map[string]bool
 }
 
@@ -141,7 +141,8 @@ func (r *Runner) execute(ctx context.Context, g *testGraph) ([]actualOutput, err
 		if sink := sinks[def.Name]; sink != nil {
 			role.Sink = sink
 		}
-		// Apply the checks of the real sink, so that a line which it would reject fails the case.
+		// Apply the checks of the real sink, so that a line which it would reject fails the case. headerFidelity says whether
+		// the records' headers in a test match those of a real run.
 		rejectedLines, err := kinds.RejectFuncOf(g.file.Roles[def.Name].Sink, g.headerFidelity())
 		if err != nil {
 			return nil, err
@@ -172,7 +173,7 @@ func (g *testGraph) planForTest() *plan.Plan {
 		r.Rate = 0
 		r.Backoff = pipefile.Backoff{Min: time.Millisecond, Max: time.Millisecond}
 		if r.Every > 0 {
-			r.Every = unboundedWindow
+			r.Every = neverEndingPeriod
 			r.Zone = ""
 		}
 		f.Roles[name] = r
@@ -217,7 +218,7 @@ func runToEnd(ctx context.Context, cfg run.Config) error {
 	stopCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
 	defer cancel()
 	st, _ := n.Status(stopCtx) // The status only adds detail to the error.
-	// Remove the pipeline; true aborts its programs first. If that fails, the node drains instead.
+	// Dismiss removes the pipeline, and the argument true aborts its programs first. If that fails, the node drains instead.
 	_ = n.Dismiss(stopCtx, cfg.Pipeline.Name, true)
 	stop()
 	select {

@@ -41,23 +41,25 @@ func ColumnsFor(t *kinds.Tap, path string) []string {
 }
 
 // buildStubTap returns a file tap that parses and frames an input as the real tap would. Lines that are written inline
-// in the case are first saved to files in dir.
+// in the case are first saved to files in dir. A case may also give input directly to a role in the middle of the
+// pipeline. The stub is then an additional tap, with an edge to that role.
 func (g *testGraph) buildStubTap(testPlan *plan.Plan, name, dir string, env assemble.Env) (node.Role, error) {
 	in := g.inputsByTap[name]
 	realRole := g.file.Roles[name]
 	traits := kinds.TapTraits(realRole.Tap)
-	// Use the framing that the role normally receives. Origin adds headers that say where each record came from.
+	// InjectedInput returns the framing that the role receives in a real run.
 	framing, _, _ := testPlan.InjectedInput(in.Role)
+	// Records is the framing. Origin adds headers that say where each record came from.
 	r := pipefile.Role{Tap: &kinds.Tap{File: in.File}, Nodes: 1, Records: framing, Origin: realRole.Origin}
 	if realRole.Tap != nil { // Copy the options that control how the input is parsed.
 		r.Tap.CSV = realRole.Tap.CSV
 		r.Tap.Dialect = realRole.Tap.Dialect
-		r.Tap.Events = realRole.Tap.Events
+		r.Tap.Events = realRole.Tap.Events // joins the lines of a multi-line event, such as a stack trace
 		r.Tap.JSON = realRole.Tap.JSON
 		if in.File != "" { // Inline lines are always UTF-8.
 			r.Tap.Encoding = realRole.Tap.Encoding
 		}
-		r.Tap.Hive = realRole.Tap.Hive
+		r.Tap.Hive = realRole.Tap.Hive // adds fields from key=value directories in the path
 		r.Tap.Columns = ColumnsFor(realRole.Tap, in.File)
 	}
 	var err error
@@ -71,7 +73,8 @@ func (g *testGraph) buildStubTap(testPlan *plan.Plan, name, dir string, env asse
 	default:
 		lines := slices.Clone(in.Lines)
 		for i, line := range lines {
-			// A tap of requests or broker messages reads each as one record, so JSON that spans lines must stay together.
+			// A tap that reads broker messages (Messages) or HTTP requests (Headers) makes one record of each, so JSON that spans
+			// lines must stay together.
 			if (traits.Messages || traits.Headers) && json.Valid([]byte(line)) {
 				lines[i] = string(jsonl.ToSingleLine([]byte(strings.TrimSuffix(line, "\n"))))
 			}

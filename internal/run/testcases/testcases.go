@@ -80,14 +80,14 @@ func Load(path string, f *pipefile.File) ([]Case, error) {
 // isWholeFileInput reports whether an input is a regular file that is read as a single record. Such a file need not be
 // text.
 func (g *testGraph) isWholeFileInput(in Input) bool {
-	// Look up the framing in which the role normally receives its input.
+	// Look up the framing in which the role normally receives its input, and in which a test must therefore provide it.
 	framing, _, _ := g.fullPlan.InjectedInput(in.Role)
 	info, err := os.Stat(in.File)
 	return err == nil && info.Mode().IsRegular() && framing == plan.Files
 }
 
 // parseCases parses the `tests` key of a YAML file. If onlyTests is set, the file must have that key, and its only
-// other keys may be those that start with "x-".
+// other keys may be those that start with "x-", which weir ignores.
 func parseCases(name string, source []byte, onlyTests bool) ([]Case, error) {
 	const missingKeyMsg = "the file needs the key tests, with a list of cases"
 	all, err := configkey.Parse(name, source, func(d *configkey.Decoder, doc configkey.Node) (*[]Case, error) {

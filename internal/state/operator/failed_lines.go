@@ -61,7 +61,8 @@ func (f *failedLineStore) add(b *store.Batch, id stream.ID, order uint64, line s
 	f.extendRange(id)
 	value := appendString(binary.AppendUvarint(nil, uint64(line.Index)), line.Err.Error())
 	value = appendRecord(value, stream.Out{Body: line.Body, Header: line.Header})
-	b.Set(makeKey(keyFailedLine, id.Source, id.Gen, id.Seq, id.Path, id.Sum, order), value) // Path distinguishes the outputs of one source record, and Sum is a checksum of the body.
+	// Path distinguishes the outputs of one source record, and Sum is a checksum of the body.
+	b.Set(makeKey(keyFailedLine, id.Source, id.Gen, id.Seq, id.Path, id.Sum, order), value)
 }
 
 // lookup returns the failed lines of a record. It ignores id.Sum, because a redelivered record may have a different

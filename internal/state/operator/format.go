@@ -1,7 +1,11 @@
 package operator
 
-// This file defines how an operator's bookkeeping and output are encoded in its store. DESIGN.md has a table of the
-// keys. The code does no I/O.
+// This file defines how an operator's bookkeeping and output are encoded in its key-value store. DESIGN.md has a table
+// of the keys. The code does no I/O.
+//
+// The output is stored in the outbox, a queue of numbered entries. An entry is either a record or an annotation. An
+// annotation is metadata for downstream roles, such as a watermark, that the step adds with Tx.Annotate. The outbox is
+// read like a tap's partition, and each position in it includes the latest annotation.
 
 import (
 	"encoding/binary"
@@ -12,10 +16,10 @@ import (
 
 // The first byte of each key that this package stores.
 const (
-	keyFormat         = 1 // the fingerprint of the step's settings (Config.Format)
+	keyFormat         = 1 // a fingerprint of the step's settings, which determine the format of its state
 	keyRunnerMetadata = 2 // opaque data that the runner stores with the state
 	keyNextEntry      = 3 // the number of the next outbox entry
-	keyDedupSet       = 4 // a segment of the set of records already seen
+	keyDedupSet       = 4 // a segment of the dedup set, the IDs of the records already processed
 	keyFailedLine     = 5 // a line that is to become a dead letter
 	keyOutbox         = 6 // a page (consecutive entries) of the outbox, the stored queue of output
 )
@@ -23,7 +27,7 @@ const (
 // The kinds of entries in an outbox page.
 const (
 	entryRecord     = 0
-	entryAnnotation = 1 // no record, but bytes that all later output positions carry; see Tx.Annotate
+	entryAnnotation = 1 // an annotation, which all later positions include
 )
 
 // ErrDamaged means that a store has data that no operator has written, or lacks data that it should have.

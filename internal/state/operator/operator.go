@@ -65,8 +65,8 @@ type instance struct {
 	cfg          Config
 	store        store.Store
 	outbox       *outbox
-	failedLines  *failedLineStore
-	droppedLines atomic.Uint64 // lines dropped as duplicates by committed transactions
+	failedLines  *failedLineStore // lines that the operator failed on, stored until they have become dead letters
+	droppedLines atomic.Uint64    // lines dropped as duplicates by committed transactions
 
 	// ctx is canceled by the first error, and when the sink's Run returns. The tap's methods that commit have no context
 	// parameter, and use this one.
@@ -86,7 +86,7 @@ type instance struct {
 	inputReopened   bool                     // records have arrived after the end of the input, and the tap has not been reopened since
 	needsAdvance    bool                     // something has happened since the last Advance started
 	pendingLowWater map[uint64]wire.LowWater // low-water marks received since the last Advance started, by source
-	runnerMetadata  []byte                   // cached copy of the value under keyRunnerMetadata
+	runnerMetadata  []byte                   // opaque data that the node's runner stores with the state; a cache of the stored value
 }
 
 // errFormatMismatch rejects a store that holds the state of a step with different settings.
@@ -176,6 +176,7 @@ func (inst *instance) runTx(ctx context.Context, fn func(*Tx) error) error {
 	if err := fn(tx); err != nil {
 		return err
 	}
+	// The outbox stores its entries, the outputs, in pages. sealPage adds the last, partly filled page to the batch.
 	tx.sealPage()
 	if len(tx.sealedPages) > 0 {
 		tx.batch.Set([]byte{keyNextEntry}, binary.BigEndian.AppendUint64(nil, tx.nextEntry))

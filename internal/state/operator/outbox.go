@@ -10,14 +10,16 @@ import (
 	"weir/stream"
 )
 
-// maxUnreadBytes is how much committed output may wait for the tap before the operator blocks. It equals two of a
-// sink's largest batches. Output that has been read but not acked does not count: the limit on unacked records already
-// bounds it, and a buffering sink may need more records before it acks.
+// maxUnreadBytes is how much committed output may wait to be read from the outbox before the operator blocks. It equals
+// two of a sink's largest batches. Output that has been read but not acked does not count: the limit on unacked records
+// already bounds it, and a buffering sink may need more records before it acks.
 const maxUnreadBytes = 8 << 20
 
-// outbox tracks the queue of an operator's output. The operator commits entries to the store together with its state,
-// and the tap reads them from there. The outbox holds no entries itself. It records how far they have been committed,
-// read, acked and deleted, applies backpressure to the operator, and wakes the reader. Entries are numbered from 0.
+// outbox tracks the queue of an operator's output. The operator commits entries to the store together with its state.
+// The role has an internal tap, also called the reader here, which reads them from the store and sends them downstream.
+//
+// The outbox holds no entries itself. It records how far they have been committed, read, acked and deleted, applies
+// backpressure to the operator, and wakes the reader. Entries are numbered from 0.
 type outbox struct {
 	readable    chan struct{} // signals the reader
 	spaceFreed  chan struct{} // signals the operator

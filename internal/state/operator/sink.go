@@ -15,19 +15,22 @@ import (
 )
 
 // operatorSink is the input half of a stateful step. Each Write passes records to the Operator, and commits their
-// effect atomically with the dedup set (stream.Seen), by which redelivered records are recognized. It implements
-// stream.Sink and state.StepSink.
+// effect atomically with the dedup set (stream.Seen), by which redelivered records are recognized. The output half is a
+// tap that reads the outbox. operatorSink implements stream.Sink and state.StepSink.
+//
+// The sink also calls Operator.Advance, which does the work that no single record triggers, such as closing windows or
+// expiring keys.
 type operatorSink struct {
-	*instance
+	*instance                       // the running operator with its store and outbox, shared with the output half
 	formatStored  bool              // the store contains Config.Format, the fingerprint of the step's settings
-	dedupSegments map[uint64]uint64 // how many segments of the dedup set are stored, by source
+	dedupSegments map[uint64]uint64 // by source: how many segments are stored; each Write stores its update to the dedup set as one
 
 	// Prepare sets the two fields below for the next Write.
 	inputLocations []string
 	canDeadLetter  bool
 }
 
-// Run advances the operator until ctx is done, or the operator or the store fails.
+// Run calls Operator.Advance at each tick and on request, until ctx is done, or the operator or the store fails.
 func (s *operatorSink) Run(ctx context.Context) error {
 	defer context.AfterFunc(ctx, func() { s.cancel(context.Cause(ctx)) })()
 	var group sync.WaitGroup
@@ -76,7 +79,7 @@ func (s *operatorSink) Write(ctx context.Context, records []stream.Record, seen 
 		if err := s.advanceIfNeeded(ctx); err != nil {
 			return err
 		}
-		s.outbox.setComplete(false)
+		s.outbox.setComplete(false) // More output may follow, even if the input had ended.
 		if err := s.runTx(ctx, func(tx *Tx) error { return s.applyRecords(ctx, tx, records, seen) }); err != nil {
 			return err
 		}
@@ -117,7 +120,8 @@ func (s *operatorSink) applyRecords(ctx context.Context, tx *Tx, records []strea
 	return nil
 }
 
-// afterWrite records a successful Write and schedules an Advance. If the input had ended, it is open again.
+// afterWrite records a successful Write and schedules an Advance. If the input was thought to have ended, afterWrite
+// marks it as open again, and signals that on lateRecords.
 func (s *operatorSink) afterWrite() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -141,13 +145,13 @@ func (s *operatorSink) Failed(id stream.ID) (stream.FailedLines, error) {
 	return lines, nil
 }
 
-// HoldsAcks reports whether a record is acked only when its output is.
+// HoldsAcks reports whether the ack of an input record is delayed until its output has been acked downstream.
 func (s *operatorSink) HoldsAcks() bool { return s.cfg.HoldAcks }
 
 // AfterOutput delays an ack: it calls ack once all output committed so far is acked.
 func (s *operatorSink) AfterOutput(ack func()) { s.outbox.delayAck(ack) }
 
-// AskFlush passes on an upstream role's request for acks, so that downstream sinks flush their buffers.
+// AskFlush asks the downstream sinks to flush their buffers, because an upstream role is waiting for acks.
 func (s *operatorSink) AskFlush() { s.outbox.requestFlush() }
 
 // LowWater stores a low-water mark, below which all records of a source are acked, for the next Advance.
@@ -182,7 +186,8 @@ func (s *operatorSink) Missing() []fieldpath.Count {
 // unless bad input has ended the run.
 func (s *operatorSink) Close() error {
 	s.cancel(context.Canceled)
-	if op, ok := s.operator.(Windowed); ok && !s.cfg.Kept() && !stream.IsPoison(context.Cause(s.ctx)) { // Kept reports durability, and a poison error means bad input.
+	// Kept reports whether the store survives a restart. A poison error means bad input.
+	if op, ok := s.operator.(Windowed); ok && !s.cfg.Kept() && !stream.IsPoison(context.Cause(s.ctx)) {
 		op.WarnOfLoss()
 	}
 	return nil

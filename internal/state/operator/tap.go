@@ -10,9 +10,16 @@ import (
 	"weir/stream"
 )
 
-// outboxTap is the output half of a stateful step. It reads the outbox, the queue of output that the operator has
-// committed to its store. Since it reads only committed entries, a new owner of the store emits the same records under
-// the same sequence numbers. It implements stream.SpoolTap.
+// outboxTap is the output half of a stateful step. The input half is a sink, which applies records to the operator and
+// commits their output to the outbox, a queue in the operator's store. The embedded instance is the state that both
+// halves share.
+//
+// outboxTap reads the outbox. Since it reads only committed entries, a new owner of the store emits the same records
+// under the same sequence numbers. Consecutive entries are stored together under one key, as a page.
+//
+// outboxTap implements stream.SpoolTap, the interface through which the runner reads any role with state. That
+// interface was designed for whole-input roles, which run a program over their input, optionally once per period. Some
+// of its methods therefore have little to do here.
 type outboxTap struct{ *instance }
 
 func (t *outboxTap) Partitions(context.Context) ([]string, error) { return []string{"output"}, nil }
@@ -23,7 +30,9 @@ func (t *outboxTap) Open(_ context.Context, _ string, pos stream.Position) (stre
 		return nil, ErrDamaged
 	}
 	t.outbox.setAcked(n)
-	t.Cut() // The new reader covers any records that arrived after the end of the input.
+	// Cut clears inputReopened, because the new reader covers any records that arrived after the end of the input.
+	t.Cut()
+	// A position is an entry number in 8 bytes, followed by the latest annotation.
 	return &outboxReader{instance: t.instance, next: n, pos: append(make([]byte, 8), AnnotationOf(pos)...)}, nil
 }
 
@@ -53,8 +62,8 @@ func (t *outboxTap) Late() <-chan struct{} { return t.lateRecords }
 // Kept reports whether the store is durable.
 func (t *outboxTap) Kept() bool { return t.cfg.Kept() }
 
-// Periodic reports whether there is output before the input ends. It returns true, so that a departing node reads the
-// outbox to its end.
+// Periodic reports whether there is output before the input ends. It returns true, so that a node which is leaving the
+// cluster first reads the outbox to its end.
 func (t *outboxTap) Periodic() bool { return true }
 
 // Cut ends the current period of a periodic role. An operator has no periods, so Cut only clears inputReopened, which
@@ -89,7 +98,7 @@ func (t *outboxTap) Forget(pos stream.Position) {
 	}
 }
 
-// Note durably stores a small piece of metadata for the runner, together with the state.
+// Note durably stores a small, opaque value in the operator's store. The runner uses it to record where to resume.
 func (t *outboxTap) Note(metadata []byte) error {
 	var b store.Batch
 	b.Set([]byte{keyRunnerMetadata}, metadata)
@@ -118,11 +127,12 @@ func (t *outboxTap) commitOrStop(b *store.Batch) error {
 	return err
 }
 
-// outboxReader reads the outbox page by page. A page holds consecutive entries under one key.
+// outboxReader reads the outbox page by page. An entry is either a record or an annotation: metadata that the operator
+// has passed to Tx.Annotate, and that downstream roles read from the positions of all later records.
 type outboxReader struct {
 	*instance
 	next   uint64          // the number of the next entry
-	pos    stream.Position // next in 8 bytes, followed by the latest annotation (see Tx.Annotate)
+	pos    stream.Position // next in 8 bytes, followed by the latest annotation
 	buffer []byte          // the current page
 	page   valueDecoder    // decodes buffer, and is positioned at the next entry
 }

@@ -11,31 +11,32 @@ import (
 )
 
 const (
-	// targetPageBytes is the size at which a page is sealed. A page holds consecutive output entries under one key, so that
-	// small outputs do not cost one key each.
+	// targetPageBytes is the size at which a page is sealed, which means added to the batch. A page is a value of the
+	// outbox that holds consecutive output entries, so that small outputs do not cost one key each.
 	targetPageBytes = 64 << 10
 	// maxReasonBytes limits the reason header of a line that is emitted on the port `dead`. All headers of a record
 	// together are limited to 4 KiB.
 	maxReasonBytes = 1 << 10
 )
 
-// Tx is the transaction of one call to an Operator. It collects the state changes, the output and the failed lines of
-// that call, which are committed atomically when the call returns.
+// Tx is the transaction of one call to an Operator: either Apply, which processes a list of input records, or Advance,
+// which does work that no record triggers, such as closing windows. Tx collects the state changes, the output and the
+// failed lines of that call, which are committed atomically when the call returns.
 //
 // Reads see only what earlier transactions have committed, not this one's writes. An operator's keys must begin with a
 // byte of 'A' or greater, because lower ones are reserved for this package. All arguments are copied. Get, Scan,
 // At and HasEdge are safe for concurrent use.
 type Tx struct {
-	inst       *instance
+	inst       *instance // the running operator, with its store and configuration
 	batch      store.Batch
 	wroteState bool // the operator has called Set
 
-	nextEntry   uint64     // the number of the next output entry
+	nextEntry   uint64     // the number of the next output entry, which is a record or an annotation
 	openPage    []byte     // the encoded output that has not been added to batch yet
 	sealedPages []pageInfo // the pages of output in batch
 
 	records         []stream.Record // the records passed to Apply
-	inputLocations  []string        // where in the input each record starts
+	inputLocations  []string        // for each record, where it starts in the tap's input
 	firstLineErr    error           // the reason of the first failed line that was stored
 	failedLineCount uint64          // how many failed lines were stored
 	droppedLines    uint64
@@ -87,8 +88,8 @@ func (tx *Tx) HasEdge(port string) bool { return tx.inst.cfg.HasEdge(port) }
 
 // Emit adds a record to the output. The record must be within weir's size limits.
 func (tx *Tx) Emit(out stream.Out) {
-	// Headers whose names begin with UntilAck, such as a job's ID, are valid only until the input record is acked. Remove
-	// them, unless HoldAcks delays that ack until the output is acked.
+	// cfg.UntilAck is a prefix of header names. Such headers, for example a job's ID, are valid only until the input
+	// record is acked. Remove them, unless cfg.HoldAcks delays that ack until the output is acked.
 	if cfg := &tx.inst.cfg; cfg.UntilAck != "" && !cfg.HoldAcks {
 		out.Header = maps.Clone(out.Header)
 		maps.DeleteFunc(out.Header, func(name, _ string) bool { return strings.HasPrefix(name, cfg.UntilAck) })
@@ -99,8 +100,9 @@ func (tx *Tx) Emit(out stream.Out) {
 // CountDropped counts lines that the operator has dropped as duplicates.
 func (tx *Tx) CountDropped(lines uint64) { tx.droppedLines += lines }
 
-// Annotate attaches at most 1 KiB of metadata to the output stream. It adds an entry without a record, whose position
-// and all later positions carry the annotation. Downstream roles extract it with AnnotationOf.
+// Annotate attaches at most 1 KiB of the operator's own metadata to the output, as an entry without a record. The outbox
+// is read like a tap's partition, so each entry has a stream.Position. The positions of this entry and the later ones
+// include the annotation, and downstream roles extract it with AnnotationOf.
 func (tx *Tx) Annotate(annotation []byte) {
 	tx.appendEntry(entryAnnotation, stream.Out{Body: annotation})
 }
@@ -133,7 +135,7 @@ func (tx *Tx) deadLetterHeaders(r *stream.Record, line stream.FailedLine) map[st
 	for _, header := range []map[string]string{r.Header, line.Header, diagnostics} {
 		maps.Copy(merged.Header, header)
 	}
-	if merged.Check() != nil {
+	if merged.Check() != nil { // The headers exceed the size limit.
 		return diagnostics
 	}
 	return merged.Header

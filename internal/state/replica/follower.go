@@ -51,9 +51,9 @@ func (r *Replica) Serve(ctx context.Context, conn io.ReadWriteCloser) error {
 	}
 }
 
-// Reject replaces Serve on a node whose disk accepts no writes. It declines the handshake, so that the owner has
-// this node dropped from the replica group without waiting for a timeout. Reject returns when the owner has closed
-// conn.
+// Reject is called instead of Serve on a node whose disk accepts no writes. It declines the handshake, so that the owner
+// can get this node removed from the shard's replicas without waiting for a timeout. Reject returns when the owner has
+// closed conn.
 func Reject(conn io.ReadWriter) error {
 	_, err := expectFrame(conn, frameHello)
 	if err != nil {
@@ -78,13 +78,14 @@ func (r *Replica) acceptOwner(ctx context.Context, s *followerSession, hello fra
 			return
 		}
 		err = r.err
-		r.deposeLocked()
+		r.deposeLocked() // If this node was the shard's owner, it no longer is.
 	})
 	if err != nil {
 		return frame{}, err
 	}
 	r.replaceSession(s)
-	// The welcome carries the ID of this node's store, the owner's version (From) and this node's version (To).
+	// A version identifies the contents of a store, and each commit advances it. The welcome carries the ID of this node's
+	// store (Number), the owner's version as the hello gave it (From), and this node's version (To).
 	welcome := frame{frameHeader: frameHeader{Type: frameWelcome, Number: r.self.Store, From: hello.To, To: r.meta.Version}}
 	// If the owner lacks exactly the last commit, send that commit back.
 	if r.lastCommit.isCommitBetween(welcome.From, welcome.To) {

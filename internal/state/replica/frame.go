@@ -9,13 +9,15 @@ import (
 	"weir/internal/state/store"
 )
 
-// frame is a message of the replication protocol between a shard's owner and a follower. On the wire it is the
-// header in big-endian order, followed by the batch.
+// frame is a message of the replication protocol between a shard's owner and a follower, which here means its backup or
+// a candidate. On the wire it is the header in big-endian order, followed by the batch of key-value changes.
 //
-// The owner opens a stream with a hello, and the follower answers with a welcome. If one side lacks only a commit
-// that the other still has in memory, that commit is passed on. If they differ otherwise, the owner sends a full copy.
-// After that it sends each new commit. The owner ends every group of frames with a flush, whose echo acknowledges the
-// group.
+//  1. The owner opens a stream with a hello, and the follower responds with a welcome. Both state their store's version.
+//  2. If one side lacks only a commit that the other still has in memory, that commit is passed on. If the stores differ
+//     in any other way, the owner sends a full copy.
+//  3. From then on, the owner sends each new commit.
+//
+// The owner ends every group of frames with a flush. The follower acknowledges the group by sending the flush back.
 type frame struct {
 	frameHeader
 	batch *store.Batch // nil means empty

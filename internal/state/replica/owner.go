@@ -27,7 +27,7 @@ var ErrDeposed = errors.New("this node no longer owns the state")
 //
 // So reads see only commits that would survive a failover. If a commit fails or is abandoned, the owner steps down.
 type Owner struct {
-	r         *Replica
+	r         *Replica // this node's replica of the shard; r.group names the shard's owner, backup and candidate
 	done      chan struct{}
 	commitSem chan struct{} // a semaphore with capacity 1, held during a commit
 
@@ -112,7 +112,8 @@ func (o *Owner) replicateAndWait(ctx context.Context, b *store.Batch) error {
 	}
 	err := o.withWriteLock(func() error {
 		from := o.r.meta.Version
-		return o.appendCommit(ctx, b, store.Version{Commits: from.Commits + 1, Tag: rand.Uint64()}) // The random Tag distinguishes two owners' commits with the same number.
+		// The random Tag distinguishes two owners' commits with the same number.
+		return o.appendCommit(ctx, b, store.Version{Commits: from.Commits + 1, Tag: rand.Uint64()})
 	})
 	if err != nil || o.r.cfg.Bugs.AckBeforeCopy { // A planted bug skips the wait for the backup.
 		return err
@@ -152,7 +153,8 @@ func (o *Owner) requiredStoreIDLocked(node string) uint64 {
 	case node == g.Backup.Node:
 		return g.Backup.Store
 	case node == g.Candidate && meta.Epoch == g.Epoch:
-		return meta.Promised // the candidate's store ID, which the owner persists before it proposes the promotion; otherwise 0
+		// Promised is the candidate's store ID, which the owner persists before it proposes the promotion. Until then it is 0.
+		return meta.Promised
 	}
 	return 0
 }
@@ -192,7 +194,8 @@ func (o *Owner) run(ctx context.Context) {
 			o.reconcilePeersLocked(ctx, &peers)
 		})
 		if inSync {
-			// Until the owner is ready, a handshake may apply a commit that only the follower has. The lock excludes that.
+			// Until the owner is ready, the handshake with a follower may copy a commit that only the follower has to the local
+			// store. Holding writeMu keeps that from happening during this check.
 			o.r.writeMu.Lock()
 			o.r.updateAndNotify(func() { o.ready = o.followersInSyncLocked() })
 			o.r.writeMu.Unlock()
@@ -216,7 +219,7 @@ func (o *Owner) reconcilePeersLocked(ctx context.Context, peers *sync.WaitGroup)
 	for _, node := range []string{g.Backup.Node, g.Candidate} {
 		if node != "" && o.peers[node] == nil && o.deposedErr() == nil {
 			ctx, stop := context.WithCancel(ctx)
-			p := &peer{o: o, r: o.r, node: node, stop: stop}
+			p := &peer{owner: o, replica: o.r, node: node, stop: stop}
 			o.peers[node] = p
 			peers.Go(func() { p.run(ctx) }) // exits when ctx is done
 		}

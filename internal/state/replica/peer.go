@@ -35,20 +35,22 @@ var (
 	errFollowerDiskStalled = errors.New("its disk is full or hangs")
 )
 
-// peer replicates an owner's commits to one follower: the shard's backup, or the candidate to become the backup.
-// For each stream that it opens, it does the following:
+// peer replicates an owner's commits to one follower: the shard's backup, or the candidate to become the backup. These
+// replicas form the shard's group, which the Raft log records. For each stream that it opens, the peer does the
+// following:
 //
-//  1. The handshake finds the follower's version. From then on, the owner queues its commits for the follower.
+//  1. In the handshake, the owner sends a hello frame, and the follower replies with a welcome frame that has the
+//     version of its store. From then on, the owner queues its commits for the follower.
 //  2. If a single commit cannot bring the two into sync, the peer sends a full copy, interleaved with the
 //     queued commits.
 //  3. The peer forwards the queued commits. Once a candidate has caught up, it is proposed as the backup.
 //
 // A failed stream is redialed. After followerTimeout without progress, the peer proposes to drop the follower.
 type peer struct {
-	o    *Owner
-	r    *Replica
-	node string
-	stop context.CancelFunc
+	owner   *Owner
+	replica *Replica // the owner's own replica, on this node
+	node    string   // the follower's node
+	stop    context.CancelFunc
 
 	// The fields below are used only by the goroutine of run.
 	conn          io.ReadWriteCloser
@@ -56,9 +58,9 @@ type peer struct {
 	watchdog      *time.Timer // enforces followerTimeout; stopped while there is nothing to send
 	redialBackoff wait.Backoff
 
-	// The fields below are protected by r.mu.
+	// The fields below are protected by replica.mu.
 	stream   streamState
-	proposal Change // the change of the group that this peer needs; valid only in its epoch
+	proposal Change // the change to the group that this peer asks the Raft log for; valid only in the epoch that it names
 }
 
 // streamState is what a peer knows about its follower through the current stream. It is zero while there is no stream.
@@ -79,7 +81,7 @@ func (p *peer) enqueueLocked(commit frame) {
 
 // drainQueue removes and returns the queued commits and their total size.
 func (p *peer) drainQueue() (queue []frame, bytes int) {
-	p.r.updateAndNotify(func() {
+	p.replica.updateAndNotify(func() {
 		queue, bytes = p.stream.queue, p.stream.queuedBytes
 		p.stream = streamState{storeID: p.stream.storeID, ackedVersion: p.stream.ackedVersion}
 	})
@@ -95,15 +97,15 @@ func (p *peer) run(ctx context.Context) {
 		var err error
 		for attemptCtx.Err() == nil {
 			err = p.runStream(attemptCtx)
-			p.r.updateAndNotify(func() { p.stream = streamState{} })
+			p.replica.updateAndNotify(func() { p.stream = streamState{} })
 			_ = wait.Sleep(attemptCtx, p.redialBackoff.Next()) // The loop condition checks attemptCtx.
 		}
 		p.watchdog.Stop()
 		if ctx.Err() != nil {
 			return
 		}
-		p.r.cfg.Log.Warn("a copy of state makes no progress", "peer", p.node, "err", err)
-		p.r.updateAndNotify(p.proposeDropLocked)
+		p.replica.cfg.Log.Warn("a copy of state makes no progress", "peer", p.node, "err", err)
+		p.replica.updateAndNotify(p.proposeDropLocked)
 	}
 }
 
@@ -113,12 +115,12 @@ func (p *peer) proposeDropLocked() {
 	if p.proposal.Kind == StateLost {
 		return
 	}
-	p.proposal = Change{DropFollower, p.r.group.Epoch, Member{p.node, p.o.requiredStoreIDLocked(p.node)}}
+	p.proposal = Change{DropFollower, p.replica.group.Epoch, Member{p.node, p.owner.requiredStoreIDLocked(p.node)}}
 }
 
 // runStream dials the follower, and replicates over that stream until it fails.
 func (p *peer) runStream(ctx context.Context) error {
-	conn, err := p.r.cfg.Dial(ctx, p.node)
+	conn, err := p.replica.cfg.Dial(ctx, p.node)
 	if err != nil {
 		return err
 	}
@@ -139,10 +141,11 @@ func (p *peer) runStream(ctx context.Context) error {
 // handshake exchanges versions with the follower, and reports whether the follower needs a full copy. After it has
 // succeeded, commits are queued for the follower.
 func (p *peer) handshake(ctx context.Context) (needsCopy bool, err error) {
-	r := p.r
+	r := p.replica
 	r.mu.Lock()
-	hello := frame{frameHeader: frameHeader{Type: frameHello, Number: r.group.Epoch, To: r.meta.Version}} // The hello carries the owner's epoch and version.
-	err = p.o.deposedErr()                                                                                // The hello must carry an epoch in which this node is the owner.
+	// The header fields depend on the type of frame. In a hello, Number is the owner's epoch, and To is its version.
+	hello := frame{frameHeader: frameHeader{Type: frameHello, Number: r.group.Epoch, To: r.meta.Version}}
+	err = p.owner.deposedErr() // The hello must carry an epoch in which this node is the owner.
 	r.mu.Unlock()
 	if err != nil {
 		return false, err
@@ -155,20 +158,20 @@ func (p *peer) handshake(ctx context.Context) (needsCopy bool, err error) {
 	case err != nil:
 		return false, err
 	case welcome.Type == frameReject:
-		// The follower's disk is full or hung. Taking the write lock first means that an owner whose own write is blocked does
-		// not drop its follower.
-		return false, p.o.withWriteLock(func() error {
+		// The follower's disk is full or hung, so propose to drop it. Take the write lock first: if the owner's own disk hangs
+		// too, it then blocks here, and keeps its follower.
+		return false, p.owner.withWriteLock(func() error {
 			r.updateAndNotify(p.proposeDropLocked)
 			return errFollowerDiskStalled
 		})
 	case welcome.Type != frameWelcome:
 		return false, errProtocol
 	}
-	err = p.o.withWriteLock(func() (err error) {
+	err = p.owner.withWriteLock(func() (err error) {
 		var adoptCommit bool
 		r.updateAndNotify(func() { adoptCommit, err = p.validateFollowerLocked(welcome) })
 		if adoptCommit {
-			err = p.o.appendCommit(ctx, welcome.batch, welcome.To)
+			err = p.owner.appendCommit(ctx, welcome.batch, welcome.To)
 		}
 		if err != nil {
 			return err
@@ -186,23 +189,27 @@ func (p *peer) handshake(ctx context.Context) (needsCopy bool, err error) {
 	return needsCopy, err
 }
 
-// validateFollowerLocked checks the welcome of a follower that the log may promote. It reports whether the owner
-// must adopt a commit that only the follower has, as happens after owner and backup were swapped. That commit never
-// returned to its caller, but undoing it would require a full copy.
+// validateFollowerLocked checks the welcome of a follower that the Raft log may promote to owner. It reports whether the
+// owner must adopt a commit that only the follower has, as happens after owner and backup were swapped. That commit was
+// never reported as successful, so it could be undone, but that would require a full copy.
+//
+// In a welcome, Number is the ID of the follower's store, and To is its version. If Size is not 0, the welcome also
+// carries the commit that led from version From to version To.
 func (p *peer) validateFollowerLocked(welcome frame) (adopt bool, err error) {
-	local := p.r.meta.Version
-	switch required := p.o.requiredStoreIDLocked(p.node); {
+	local := p.replica.meta.Version
+	switch required := p.owner.requiredStoreIDLocked(p.node); {
 	case required == 0: // The log cannot promote this follower, so its content does not matter.
 		return false, nil
 	case required != welcome.Number:
 		p.proposeDropLocked()
 		return false, errWrongStore
 	case welcome.To.Commits > local.Commits+1: // This node's files were damaged, or replaced by older ones.
-		p.proposal = Change{StateLost, p.r.group.Epoch, p.r.self}
+		p.proposal = Change{StateLost, p.replica.group.Epoch, p.replica.self}
 		return false, errOwnerOutdated
 	}
 	p.proposal = Change{}
-	return !p.o.ready && welcome.Size > 0 && welcome.From == local, nil // The welcome includes the commit that follows the owner's version.
+	// An owner that is ready has begun to use its store, and can no longer adopt a commit.
+	return !p.owner.ready && welcome.Size > 0 && welcome.From == local, nil
 }
 
 // sendFullCopy sends the entire store, without taking a snapshot. Each chunk is sent after the commits that
@@ -212,14 +219,15 @@ func (p *peer) sendFullCopy() error {
 	var from []byte
 	for {
 		var version store.Version
-		err := p.o.withWriteLock(func() error {
+		err := p.owner.withWriteLock(func() error {
 			commits, bytes := p.drainQueue()
-			// The chunk grows with the queued commits, so that the copy outpaces commits that append keys.
-			chunk, next, err := p.r.cfg.Local.ReadChunk(from, copyChunkBytes+2*min(bytes, maxQueuedBytes))
+			// The chunk grows with the queued commits. Otherwise the copy might never finish while commits keep adding keys at the
+			// end of the store.
+			chunk, next, err := p.replica.cfg.Local.ReadChunk(from, copyChunkBytes+2*min(bytes, maxQueuedBytes))
 			frames = append(append(frames, commits...), frame{frameHeader{Type: frameCopyChunk}, chunk})
 			from = next
-			version = p.r.meta.Version
-			return p.r.stopOnError(err)
+			version = p.replica.meta.Version
+			return p.replica.stopOnError(err)
 		})
 		if err != nil {
 			return err
@@ -240,23 +248,23 @@ func (p *peer) forwardCommits(ctx context.Context) error {
 	var promotion Change
 	var shouldPromote bool
 	p.watchdog.Stop()
-	err := p.o.waitUntil(ctx, func() bool {
-		promotion = Change{CopyComplete, p.r.group.Epoch, Member{p.node, p.stream.storeID}}
-		shouldPromote = p.r.group.Candidate == p.node && p.proposal != promotion
+	err := p.owner.waitUntil(ctx, func() bool {
+		promotion = Change{CopyComplete, p.replica.group.Epoch, Member{p.node, p.stream.storeID}}
+		shouldPromote = p.replica.group.Candidate == p.node && p.proposal != promotion
 		return shouldPromote || len(p.stream.queue) > 0 || p.hasWrongStoreLocked()
 	})
 	p.watchdog.Reset(followerTimeout)
 	if err != nil {
 		return err
 	}
-	p.r.mu.Lock()
+	p.replica.mu.Lock()
 	wrongStore := p.hasWrongStoreLocked()
-	p.r.mu.Unlock()
+	p.replica.mu.Unlock()
 	if wrongStore {
 		return errWrongStore
 	}
 	if shouldPromote { // Commits after persistPromotion wait for the candidate, and earlier ones are in the queue.
-		if err := p.o.withWriteLock(func() error { return p.persistPromotion(ctx, promotion) }); err != nil {
+		if err := p.owner.withWriteLock(func() error { return p.persistPromotion(ctx, promotion) }); err != nil {
 			return err
 		}
 	}
@@ -265,7 +273,7 @@ func (p *peer) forwardCommits(ctx context.Context) error {
 		return err
 	}
 	if shouldPromote {
-		p.r.updateAndNotify(func() { p.proposal = promotion })
+		p.replica.updateAndNotify(func() { p.proposal = promotion })
 	}
 	return nil
 }
@@ -273,21 +281,21 @@ func (p *peer) forwardCommits(ctx context.Context) error {
 // hasWrongStoreLocked reports whether the log names a different store on the follower's node than the one on this
 // stream.
 func (p *peer) hasWrongStoreLocked() bool {
-	required := p.o.requiredStoreIDLocked(p.node)
+	required := p.owner.requiredStoreIDLocked(p.node)
 	return required != 0 && required != p.stream.storeID
 }
 
 // persistPromotion durably records that the candidate may become the backup. From then on, every commit waits for
 // the candidate. The record must be durable because the proposal may be applied after this node has crashed.
-// r.writeMu must be held.
+// The caller must hold the write lock.
 func (p *peer) persistPromotion(ctx context.Context, promotion Change) error {
-	meta := p.r.meta
+	meta := p.replica.meta
 	if promotion.Epoch < meta.Epoch { // A later epoch is already stored, possibly with another candidate.
 		return errStaleEpoch
 	}
 	meta.Epoch = promotion.Epoch
 	meta.Promised = promotion.Member.Store // the store that may become the backup
-	return p.r.afterWrite(p.r.cfg.Local.Write(ctx, new(store.Batch), meta))
+	return p.replica.afterWrite(p.replica.cfg.Local.Write(ctx, new(store.Batch), meta))
 }
 
 // sendAndRecordVersion sends frames like sendAndWait, and then records that the follower has the version of the last frame.
@@ -295,7 +303,7 @@ func (p *peer) sendAndRecordVersion(frames []frame) error {
 	if err := p.sendAndWait(frames); err != nil || len(frames) == 0 {
 		return err
 	}
-	p.r.updateAndNotify(func() { p.stream.ackedVersion = frames[len(frames)-1].To })
+	p.replica.updateAndNotify(func() { p.stream.ackedVersion = frames[len(frames)-1].To })
 	return nil
 }
 

@@ -55,16 +55,16 @@ type InjectedBugs struct {
 // Update delivers. It is safe for concurrent use.
 type Replica struct {
 	cfg  Config
-	self Member
+	self Member // identifies this replica by its node and the ID of its store; unrelated to a gossip member
 
 	// writeMu serializes writes to the store, and protects lastCommit and session. It is never held while waiting for the
 	// network. It must be acquired before mu.
 	writeMu    store.ChanMutex
-	lastCommit frame            // retained for a replica that lacks only this commit
+	lastCommit frame            // the message with the latest commit, retained for a replica that lacks only that commit
 	session    *followerSession // the only incoming replication stream that may write to the store, or nil
 
-	mu      sync.Mutex // protects the fields below, and parts of the Owner and its peers
-	group   Group
+	mu      sync.Mutex        // protects the fields below, and parts of the Owner and its peers
+	group   Group             // the replica group: the shard's owner, backup and candidate, and its epoch
 	meta    store.ReplicaMeta // a copy of the store's metadata; changed only with both writeMu and mu held
 	owner   *Owner            // nil if this node is not acting as the owner
 	err     error             // why the replica has stopped
@@ -132,8 +132,9 @@ func (r *Replica) isOwnerLocked() bool {
 	return r.group.Owner == r.self && r.group.Epoch >= r.meta.Epoch
 }
 
-// becomeOwner fences off earlier owners, stores the epoch, and discards any partial copy. It returns nil if this
-// node turns out not to be the owner, or if the store fails.
+// becomeOwner fences off earlier owners, stores the epoch, and discards any partial copy of the shard that this node
+// was receiving, which is in the store's staging area. It returns nil if this node turns out not to be the owner, or if
+// the store fails.
 func (r *Replica) becomeOwner(ctx context.Context) (o *Owner) {
 	r.writeMu.Lock()
 	defer r.writeMu.Unlock()
@@ -166,7 +167,7 @@ func (r *Replica) persistEpoch(ctx context.Context, epoch uint64) error {
 // applyCommit writes a commit to the local store. r.writeMu must be held.
 func (r *Replica) applyCommit(ctx context.Context, commit frame) error {
 	meta := r.meta
-	meta.Version = commit.To
+	meta.Version = commit.To // To is the version that the store has after the commit.
 	r.lastCommit = commit
 	return r.afterWrite(r.cfg.Local.Write(ctx, commit.batch, meta))
 }
@@ -227,7 +228,9 @@ func (r *Replica) neededChangeLocked() Change {
 		return Change{}
 	}
 	for _, node := range []string{g.Backup.Node, g.Candidate} {
-		if p := r.owner.peers[node]; p != nil && p.proposal.Kind != 0 && p.proposal.Epoch == g.Epoch { // A peer replicates to one follower, and may need it promoted or dropped. Kind 0 means no change.
+		// The owner has one peer for each follower, which replicates to it. A peer sets its proposal if the follower should be
+		// promoted or dropped. Kind 0 means that it has no proposal.
+		if p := r.owner.peers[node]; p != nil && p.proposal.Kind != 0 && p.proposal.Epoch == g.Epoch {
 			return p.proposal
 		}
 	}

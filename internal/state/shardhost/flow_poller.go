@@ -44,12 +44,12 @@ func (p *flowPoller) snapshot() *state.Flow {
 
 // runFlowPoller polls on request until ctx is done.
 func (r *Role) runFlowPoller(ctx context.Context) {
-	queryNodes := r.host.cfg.AskFlow
+	queryNodes := r.host.cfg.AskFlow // requests the progress of a pipeline from the given nodes
 	for queryNodes != nil && wait.For(ctx, r.progressPoller.pollRequested) == nil {
 		flow := state.Flow{Asked: time.Now()} // Asked is the time of the poll.
 		for _, resp := range queryNodes(ctx, r.upstreamSourceNodes(), r.cfg.Pipeline.Name, flowPollTimeout) {
-			flow.Heads = append(flow.Heads, resp.Heads...)       // how far each source has been read and acked
-			flow.Cursors = append(flow.Cursors, resp.Cursors...) // how far each stateful role has received each source
+			flow.Heads = append(flow.Heads, resp.Heads...)       // for each source partition, how far it has been read and acked
+			flow.Cursors = append(flow.Cursors, resp.Cursors...) // for each stateful role, how far it has received the records of each source partition
 		}
 		r.progressPoller.latest.Store(&flow)
 		_ = wait.Sleep(ctx, flowPollInterval) // The loop condition checks ctx.
@@ -65,7 +65,8 @@ func (r *Role) upstreamSourceNodes() (others []topology.NodeID) {
 	upstream := pipeline.Index().Upstream(nil, r.cfg.Role.Name) // nil: the search stops at no role
 	for _, n := range s.Roster {
 		isUpstreamSource := func(role topology.Role) bool {
-			// Source records come from `weir put`, or from a tap or whole-input role (Kind.Reads) that node n serves.
+			// Source records come from `weir put`, or from a role that node n serves and whose kind originates records. Kind.Reads is
+			// true for those kinds: taps and whole-input roles.
 			return upstream[role.Name] && (role.Put || role.Kind.Reads() && pipeline.ServedBy(n, role.Name))
 		}
 		if n.ID != r.host.cfg.Self.ID && slices.ContainsFunc(pipeline.Roles, isUpstreamSource) {

@@ -63,8 +63,8 @@ type Host struct {
 	mu         sync.Mutex
 	replicas   map[string]*hostedReplica // by store name
 	diskErr    error                     // the error with which the disk has failed, or nil
-	diskStatus store.Trouble
-	changed    chan struct{} // closed and replaced when a field above changes or a replication stream ends
+	diskStatus store.Trouble             // whether the disk is full or hung; "" if it is healthy
+	changed    chan struct{}             // closed and replaced when a field above changes or a replication stream ends
 }
 
 // New creates a host. It accesses no files before Run.
@@ -128,7 +128,7 @@ func (h *Host) Changed() <-chan struct{} {
 func (h *Host) openDB(ctx context.Context) (err error) {
 	if h.db == nil {
 		h.db, err = store.OpenDB(store.Config{
-			// Writes wait for a full or hung disk until ctx is done. The DB reports each change of the disk's status.
+			// Writes wait for a full or hung disk until ctx is done. The DB calls Troubled with each change of the disk's status.
 			Dir: h.cfg.Dir, NoSync: h.cfg.NoSync, Log: h.cfg.Log, Until: ctx.Done(), Troubled: h.setDiskStatus, Fault: h.cfg.Fault,
 		})
 	}

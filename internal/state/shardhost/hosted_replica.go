@@ -29,8 +29,9 @@ var changeKinds = map[replica.ChangeKind]consensus.ShardChangeKind{
 	replica.StateLost:    consensus.ShardLost,   // report that a replica has lost its state
 }
 
-// hostedReplica is this node's copy of one shard, whether as owner, backup or candidate (a future backup). It connects
-// a replica.Replica, which knows nothing of the cluster, to the node's disk, its network and the Raft log.
+// hostedReplica is this node's copy of one shard, whether as owner, backup or candidate (a future backup). These three
+// form the shard's replica group. hostedReplica connects a replica.Replica, which knows nothing of the cluster, to the
+// node's disk, its network and the Raft log.
 type hostedReplica struct {
 	host     *Host
 	pipeline string

@@ -36,7 +36,7 @@ func (r *Role) openInstance(ctx context.Context, sh consensus.Shard) (*Instance,
 	if err != nil {
 		return nil, err
 	}
-	// Wait while the disk is full or hung, because r.cfg.Open may create files of its own.
+	// Wait while the disk is full or hung, which host.Waits reports, because r.cfg.Open may create files of its own.
 	err = wait.Until(ctx, r.host.Changed, func() bool { return !r.host.Waits() })
 	if err != nil {
 		return nil, err
@@ -50,7 +50,7 @@ func (r *Role) openInstance(ctx context.Context, sh consensus.Shard) (*Instance,
 		Records:  r.cfg.Role.Records,                                            // the framing of the output
 		Kept:     func() bool { return r.host.isDurable(*hosted.shard.Load()) }, // whether the state is durable
 		Dead:     r.cfg.Dead,                                                    // stores a dead letter
-		State:    cfg.Ledger.State,                                              // the current state of the Raft log
+		State:    cfg.Ledger.State,                                              // Ledger is the Raft log here, and State returns its current state
 		Flow:     r.progressPoller.snapshot,                                     // the progress of upstream nodes
 		Hooks:    cfg.Hooks,
 		Log:      log,
@@ -74,10 +74,10 @@ func (h *Host) isDurable(sh consensus.Shard) bool {
 func (r *Role) watchInstance(ctx context.Context, inst *Instance) error {
 	for {
 		select {
-		case <-inst.Tap.Late():
+		case <-inst.Tap.Late(): // signaled when records arrive after the end of the input
 			wait.Notify(r.lateRecords)
 		case <-inst.store.owner.Done():
-			r.cfg.Moved()
+			r.cfg.Moved() // stops the role, because its shard has moved to another node
 			return ErrMoved
 		case <-ctx.Done():
 			return nil
@@ -114,9 +114,9 @@ func (g *ownedStore) Scan(from, to []byte, yield func(key, value []byte) bool) e
 	return g.stopRoleIfDeposed(g.owner.Scan(from, to, yield))
 }
 
-// Commit uses the role's context instead of the caller's. A commit that is canceled makes this node give up its
-// ownership of the shard. That must not happen merely because the tap's reader has stopped, which it does before its
-// role.
+// Commit uses the role's context instead of the caller's, because a canceled commit makes this node give up its
+// ownership of the shard. The tap's reader also commits, and its context ends before the role's does. That alone must
+// not cost the node its shard.
 func (g *ownedStore) Commit(_ context.Context, b *store.Batch) error {
 	if g.activeCommits.Load() == 0 {
 		g.lastProgressAt.Store(time.Now().UnixNano())

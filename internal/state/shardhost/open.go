@@ -14,10 +14,14 @@ import (
 // the store, and a tap that reads the committed output. The store is empty in a new run. Closing the sink closes
 // both halves.
 //
-// The tap has one partition. It also persists a few bytes of metadata for the runner, and must put them in the store.
-// The sink may be a [weir/internal/state.StepSink]. A [stream.BufferedSink], which delays its acks until it is flushed,
-// is allowed only in a role with ordered input, and only if the node has no data directory or the pipeline ends with
-// the CLI command that started it.
+// The tap has one partition. As a stream.SpoolTap it also persists a few bytes of metadata for the runner. It must put
+// them in the store, and needs no spool files.
+//
+// The sink of a stateful step may implement the additional methods of [weir/internal/state.StepSink]. A
+// [stream.BufferedSink], which delays its acks until it is flushed, is allowed only if both of these hold:
+//
+//   - The role has ordered input.
+//   - The node has no data directory, or the pipeline ends with the CLI command that started it.
 type Open func(store.Store, Shard) (stream.SpoolTap, stream.Sink, error)
 
 // Shard describes the shard and the environment for which an Open function is called. Its functions are safe for
@@ -28,9 +32,11 @@ type Shard struct {
 	Records        string                  // the framing of the output according to the Raft log: "line", "block" or ""
 	Kept           func() bool             // reports whether the state is durable, in a data directory or on a backup
 	State          func() *consensus.State // returns the current cluster state
-	Flow           func() *state.Flow      // returns the latest progress of upstream nodes, and triggers another poll; may be nil
-	Hooks          *stream.Hooks           // switches on planted bugs in the simulator
-	Log            *slog.Logger
+	// Flow returns how far the pipeline's records had traveled at the last poll of the nodes, and triggers another poll. It
+	// may be nil.
+	Flow  func() *state.Flow
+	Hooks *stream.Hooks // switches on planted bugs in the simulator
+	Log   *slog.Logger
 
 	// Dead stores a dead letter that belongs to no input record. It is nil if there is nowhere to store dead letters.
 	Dead func(context.Context, stream.Letter) error

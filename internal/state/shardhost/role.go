@@ -24,29 +24,30 @@ var errMisrouted = errors.New("another node owns the record's shard")
 type RoleConfig struct {
 	Pipeline consensus.Pipeline
 	Role     topology.Role
-	Open     Open // creates the role's sink and tap over one shard
+	Open     Open // a function that creates the role's sink and tap over one shard
 	// Moved is called when this node loses a shard. It must cancel the contexts of Begin and Run before it returns, so
 	// that no record is blamed for the failed commit.
 	Moved func()
 	// Misrouted is called when a record arrives for a shard of another node. It must close the links to the role.
 	// Otherwise the receiver would retry the keyed record locally, and it would never reach the shard's owner.
 	Misrouted func()
-	// Dead stores a dead letter that belongs to no input record. It is passed on as Shard.Dead.
+	// Dead stores a dead letter that belongs to no input record. Each shard gets this function.
 	Dead func(context.Context, stream.Letter) error
 }
 
-// Role runs a stateful role over the shards that this node owns, with one Instance per shard. It implements state.Role,
-// dispatches incoming records to the instances, and is the tap that reads their output.
+// Role runs a stateful role over the shards that this node owns. It has an Instance for each shard, which consists of a
+// sink that applies records to the shard's store, and a tap that reads the committed output from it. Role implements
+// state.Role: it dispatches incoming records to those sinks, and is itself the tap for the output of all instances.
 //
 // The set of shards is fixed. When the node gains or loses a shard, a new Role replaces this one, and senders redeliver
-// their unacked records. Handle, Run and Open may be called only after Begin, and the other methods at any time.
+// their unacked records. Handle, Run and the tap's Open may be called only after Begin, and the other methods at any time.
 type Role struct {
 	cfg            RoleConfig
 	host           *Host
 	shards         []consensus.Shard // the shards that this node owns
 	shardIndex     []int             // maps a shard number to its index in shards, or to -1 if another node owns it
 	createdAt      time.Time
-	lateRecords    chan struct{}               // signaled when an instance receives records after the end of its input
+	lateRecords    chan struct{}               // signaled when an instance receives records although its input had ended
 	progressPoller *flowPoller                 // polls the progress of upstream nodes
 	instances      atomic.Pointer[[]*Instance] // parallel to shards; nil until Begin has returned
 
@@ -79,7 +80,8 @@ func (r *Role) ownedShards(p consensus.Pipeline) []consensus.Shard {
 // other node has owned one of them in between.
 func (r *Role) Current(p consensus.Pipeline) bool {
 	return slices.EqualFunc(r.shards, r.ownedShards(p), func(a, b consensus.Shard) bool {
-		return a.Number == b.Number && a.Born == b.Born && a.Term == b.Term // Born changes when a shard is recreated, and Term with each new owner.
+		// Born is the log index at which the shard was created, and Term changes with each new owner.
+		return a.Number == b.Number && a.Born == b.Born && a.Term == b.Term
 	})
 }
 
@@ -195,10 +197,12 @@ func (r *Role) Attach(inlet *stream.InletConfig) {
 }
 
 // OnFlush returns the callback with which the role's inlet makes the sinks flush their buffers, or nil if they cannot
-// buffer records. Only a role with ordered input can, and only if its state is temporary or a stateful step follows it.
+// buffer records. They can buffer only if the role has ordered input (GatherOrder), and in addition either its state is
+// not durable or a stateful step is downstream of it.
 func (r *Role) OnFlush() func() {
-	durable := r.host.cfg.Dir != "" && r.cfg.Pipeline.Owner == ""                                                                    // A pipeline with an Owner ends with the CLI command that started it.
-	if durable && !HasStatefulStepDownstream(r.cfg.Pipeline.Whole(), r.cfg.Role.Name) || r.cfg.Role.Gather != topology.GatherOrder { // Whole is the graph including draining roles.
+	durable := r.host.cfg.Dir != "" && r.cfg.Pipeline.Owner == "" // A pipeline with an Owner ends with the CLI command that started it.
+	// Pipeline.Whole returns the complete graph, including the roles that are draining.
+	if durable && !HasStatefulStepDownstream(r.cfg.Pipeline.Whole(), r.cfg.Role.Name) || r.cfg.Role.Gather != topology.GatherOrder {
 		return nil
 	}
 	return func() {
@@ -222,7 +226,8 @@ func (r *Role) Handlers() (handlers []*stream.SinkHandler) {
 func HasStatefulStepDownstream(p topology.Pipeline, role string) bool {
 	downstream := p.Index().Downstream(nil, role) // nil: the search stops at no role
 	return slices.ContainsFunc(p.Roles, func(r topology.Role) bool {
-		return downstream[r.Name] && r.Kind == topology.KindWhole && r.Gather == topology.GatherOrder // In the graph, a stateful step is a whole-input role with ordered input.
+		// The graph represents a stateful step as a whole-input role with ordered input.
+		return downstream[r.Name] && r.Kind == topology.KindWhole && r.Gather == topology.GatherOrder
 	})
 }
 

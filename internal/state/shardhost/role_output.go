@@ -15,8 +15,9 @@ import (
 )
 
 // This file implements the output side of a Role, which runs a stateful role over the shards that this node owns.
-// A Role is a tap with one partition per shard. Each shard has its own stream.SpoolTap, which reads the shard's
-// committed output. Role combines the results of those taps over all shards, and reports the role's status.
+// A Role is a tap with one partition per shard. Role.Begin opens the shards, and creates an Instance of the role for
+// each. An Instance has its own tap, a stream.SpoolTap, which reads the shard's committed output. Role combines the
+// results of those taps over all shards, and reports the role's status.
 
 // stallReportDelay is how long a role may wait for a commit, or for its start, before status output reports that.
 const stallReportDelay = 2 * time.Second
@@ -101,6 +102,7 @@ func (r *Role) Movable() bool { return true }
 
 // Watermark returns the event-time watermark of the role's step, or nil. A stateful step has only one shard.
 func (r *Role) Watermark() *state.Watermark {
+	// stepSink feeds the input to a built-in stateful step. It is nil for a role that runs a program.
 	if instances := r.Instances(); len(instances) > 0 && instances[0].stepSink != nil {
 		return instances[0].stepSink.Watermark()
 	}
@@ -124,7 +126,8 @@ func (r *Role) Missing() []fieldpath.Count {
 	return nil
 }
 
-// Stalled describes what the role has been waiting for since at least stallReportDelay, or returns "".
+// Stalled describes why a commit, or the start of the role, has been waiting for stallReportDelay or longer. It returns
+// "" if neither has.
 func (r *Role) Stalled() string {
 	instances := r.Instances()
 	diskStatus := r.host.Trouble() // "" if the disk is healthy

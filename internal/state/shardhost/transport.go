@@ -13,9 +13,10 @@ import (
 	"weir/topology"
 )
 
-// This file connects the replicas of a shard across nodes. The shard's owner opens a replication stream to each of its
-// followers: the backup and the candidate. The stream begins with the name of the store, preceded by its length in two
-// bytes, so that the receiving Host can find the right replica. The rest is the protocol of package replica.
+// This file connects the replicas of a shard across nodes. A Host runs all the replicas on one node. A shard's owner
+// opens a replication stream to the backup and to the candidate. The stream begins with the name of the shard's store,
+// preceded by its length in two bytes, so that the receiving Host can find the right replica. The rest is the protocol
+// of package replica.
 
 const (
 	// storeNameTimeout is how long the store name may take to arrive on a new stream.
@@ -52,7 +53,7 @@ func (h *Host) Serve(ctx context.Context, conn net.Conn) {
 		return
 	}
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	if h.Waits() { // The disk is full or hung.
+	if h.Waits() { // Waits reports whether this node is waiting for its disk, which is full or hung.
 		h.cfg.Log.Debug("stream of a replica refused", "store", name, "err", replica.Reject(conn))
 		return
 	}

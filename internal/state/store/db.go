@@ -34,8 +34,9 @@ type Config struct {
 	Fault func() error
 }
 
-// DB holds all stores of a node in one Pebble database, so that they share its cache and memtables. Each store has
-// its own key prefixes (see keyspace). DB is safe for concurrent use.
+// DB holds all stores of a node in one Pebble database, so that they share its cache and memtables. A store, of type
+// Local, is a named key-value map, such as the replica of one shard. Each store has its own key prefixes (see keyspace).
+// DB is safe for concurrent use.
 type DB struct {
 	engine        storageEngine
 	disk          *guardedFS // the file system for Pebble, which intercepts disk errors

@@ -24,12 +24,13 @@ const (
 	rangeDeleteFlushDelay = 10 * time.Second
 )
 
-// storageEngine is the subset of Pebble that a DB uses. Its only implementation is pebbleEngine.
+// storageEngine is the subset of Pebble that this package's DB uses. Its only implementation is pebbleEngine. A DB
+// holds many stores (type Local) in one Pebble database, and separates them by key prefixes called keyspaces.
 //
 // The interface exists to keep builds fast. Go recompiles the methods of a generic type in every package that can
 // reach the type through fields and signatures. Pebble's DB and Iterator reach so many generic types that every
 // package that imports this one would take a second longer to build. So no field or method of DB or Local may
-// mention those two types.
+// mention those two Pebble types.
 type storageEngine interface {
 	// prepareCommit copies the batches, and returns a function that applies them atomically.
 	prepareCommit(sync bool, batches []keyspaceBatch) func() error

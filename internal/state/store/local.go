@@ -11,16 +11,16 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Local is a Store that lives only on this node, as one part of the node's DB. It is written either through Commit,
-// or by package replica through the methods in replication.go.
+// Local is a Store that lives only on this node. It is one range of keys in the node's DB, a Pebble database that all
+// stores share. It is written either through Commit, or by package replica if it is a replica of a shard.
 //
 // Reads go through a view: a cached Pebble iterator, which is a consistent snapshot. A write discards the view,
 // unless it is pinned. Pinning hides a commit from reads until it is durable, without blocking them.
 type Local struct {
 	db       *DB
 	name     string
-	ownsDB   bool // Close closes db
-	commitMu sync.Mutex
+	ownsDB   bool       // Close closes db
+	commitMu sync.Mutex // serializes calls of Commit
 
 	mu         sync.Mutex
 	header     storeHeader
@@ -34,11 +34,11 @@ type Local struct {
 // fields must be added at the end.
 type storeHeader struct {
 	ID    uint64
-	Space keyspace // the key prefix of the store's current content
-	Meta  ReplicaMeta
+	Space keyspace    // the key prefix of the store's current content
+	Meta  ReplicaMeta // what package replica stores about this replica
 }
 
-// Open opens a DB with a single store, and returns that store. dir has the same meaning as in [Config].
+// Open opens a DB in dir with a single store, and returns that store. dir is used as Dir of [Config].
 func Open(dir string) (*Local, error) { return openSingleStore(Config{Dir: dir}) }
 
 // OpenInMemory returns a store without files, for tests. The caller must close it.
@@ -126,9 +126,9 @@ func (l *Local) DiskUsage() int64 {
 // of a file's last block.
 const spaceProbeBytes = 64 << 10
 
-// CheckRoom tests in the background whether the disk has free space, and returns immediately. It retries writing a
-// small file until that succeeds, so the DB reports DiskFull for as long as the condition lasts. It is for callers whose
-// own files have run out of space.
+// CheckRoom starts a background test of whether the disk has free space, and returns immediately. A caller uses it when
+// a write to its own files, outside the store, has run out of space. The test retries writing a small file until that
+// succeeds, and the DB reports DiskFull in the meantime.
 func (l *Local) CheckRoom() {
 	db := l.db
 	l.mu.Lock()

@@ -5,17 +5,21 @@ import (
 	"context"
 )
 
-// This file has the methods that package replica needs to keep a store on several nodes: writes that also record
-// replication metadata, a way to hide writes from reads, and the two ends of a full copy. A copy is received into a
-// staging area, which then replaces the store's content atomically.
+// This file has the methods that package replica needs to keep a store on several nodes. Local is the store of one
+// shard on this node's disk. The methods write replication metadata together with the data, hide writes from reads, and
+// send or receive a full copy of the store.
+//
+// A store has two keyspaces, each with its own key prefix. The store's header names the live one in its field Space.
+// The other is the staging area, which receives a copy and then replaces the live content atomically.
 //
 // At most one of the methods that take a context may run at a time.
 
 // ReplicaMeta is the replication state that is stored together with the content of a store.
 type ReplicaMeta struct {
-	Epoch uint64 // the latest epoch in which the replica has been an owner or a follower
-	// Promised is the store ID of the candidate that this replica, as the owner, may have proposed as the backup in Epoch.
-	// Every commit must then wait for that candidate. It is 0 if there is none.
+	Epoch uint64 // the latest shard epoch in which the replica has been the owner, or has replicated from the owner
+	// Promised is set on the owner once it may have proposed to the Raft log that a candidate become the backup in Epoch.
+	// It is the store ID of that candidate, or 0 if there is none. The proposal may have succeeded, so every commit must
+	// then wait for that candidate.
 	Promised uint64
 	Version  Version
 }
@@ -50,7 +54,7 @@ func (l *Local) UnpinView() {
 // Write applies a batch and stores m, atomically and durably.
 func (l *Local) Write(ctx context.Context, b *Batch, m ReplicaMeta) error {
 	return l.withOpenDB(func(h storeHeader) error {
-		return l.writeHeader(ctx, storeHeader{h.ID, h.Space, m}, keyspaceBatch{h.Space, b}) // h.Space is the key prefix of the store's content.
+		return l.writeHeader(ctx, storeHeader{h.ID, h.Space, m}, keyspaceBatch{h.Space, b})
 	})
 }
 
@@ -101,6 +105,7 @@ func (l *Local) PromoteStaging(ctx context.Context, m ReplicaMeta) error {
 
 // writeHeader durably commits changes together with a new header, and then updates the header in memory.
 func (l *Local) writeHeader(ctx context.Context, h storeHeader, changes keyspaceBatch) error {
+	// catalogUpdate is the change that stores h in the database's catalog of stores. true means that the write is synced.
 	if err := l.db.write(ctx, true, changes, l.catalogUpdate(h)); err != nil {
 		return err
 	}

@@ -101,9 +101,11 @@ func (s keySet) add(_ uint64, key []byte) error {
 // stale rows. Later calls return those keys again, until a result includes them.
 //
 // An earlier row is stale if its source has produced a new result that covers all input, and that result lacks the row.
-// fullInputSources has an entry for each source whose results cover all input. The value is true if the run has
-// certainly produced a result for it, even one without rows. If it is false, a result is assumed only if the source
-// has written a row.
+// The keys of fullInputSources are the sources whose results cover all input. The value tells how to know that such a
+// source has produced a new result:
+//
+//   - true: it certainly has, even if the result has no rows.
+//   - false: it has only if it wrote at least one row in this run.
 func (r RowLog) FinishRun(fullInputSources map[uint64]bool) (staleKeys []string, _ error) {
 	if err := os.MkdirAll(r.Dir, 0o700); err != nil {
 		return nil, wrapDiskError(err)
@@ -190,8 +192,9 @@ type rowLoggingSink struct {
 	keyBuf        []byte
 }
 
-// open is called by the first Write. The aggregate has a result by then, so its taps have ended. Each has stored a
-// sample of its lines, from which FindPartialInput can tell whether lines of an earlier run were missing.
+// open is called by the first Write. The aggregate has a result by then, so its taps have ended. In every run, each tap
+// stores a sample of the lines that it has read. FindPartialInput compares these samples, to tell whether this run
+// lacks lines that an earlier one had.
 func (s *rowLoggingSink) open() (err error) {
 	var isPartial bool
 	if s.partialTap, isPartial = FindPartialInput(s.rows.Dir, s.taps); isPartial {

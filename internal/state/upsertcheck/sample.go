@@ -22,9 +22,10 @@ import (
 // many. If one line in 400 is missing from such an input, the sample detects that with a probability of 99%.
 const maxSampleHashes = 4096
 
-// inputSample summarizes the lines of an input, independently of their order. It is used for taps that cannot
-// resume, such as stdin. If a later run gives such a tap only the new lines, upsert would overwrite complete totals
-// with partial ones. Comparing the input with the sample of earlier runs detects that.
+// inputSample summarizes the lines of an input, independently of their order. It protects an aggregate that reads from
+// a tap that cannot resume, such as stdin, and whose totals replace (upsert) the rows of a table. If a later run gives
+// such a tap only the new lines, partial totals would overwrite the complete ones. Comparing the input with the sample
+// of earlier runs detects that.
 //
 // A line is in the sample if its hash is at most Limit, so every run samples the same lines.
 type inputSample struct {

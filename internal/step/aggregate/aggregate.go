@@ -70,7 +70,7 @@ type column struct {
 // Special values of column.filterIndex.
 const (
 	noFilter        = -1 // a count without an argument
-	eventTimeFilter = -2 // the two hidden first columns of a session, which track its earliest and latest time
+	eventTimeFilter = -2 // the two hidden first columns of a session window, which track its earliest and latest time
 )
 
 // maxFields limits the fields of a row, because the stored state encodes a column index in two bytes.
@@ -135,10 +135,10 @@ func Compile(s Spec) (*Aggregate, error) {
 		filters.add(&a.timeColumn, argument{text: w.Time})
 		fingerprint = fmt.Append(fingerprint, "window", a.paneGrid.paneLength, a.paneGrid.gap, w.Zone)
 		if w.Weeks || w.Months > 0 {
-			fingerprint = fmt.Append(fingerprint, "calendar", a.paneGrid.months)
+			fingerprint = fmt.Append(fingerprint, "calendar", a.paneGrid.monthsPerPane)
 		}
 		if w.Gap > 0 {
-			// Sessions get two hidden columns, for their earliest and latest event time.
+			// A session window ends after a gap without events. It gets two hidden columns, for its earliest and latest event time.
 			a.into = append([]column{{function: funcMin, filterIndex: eventTimeFilter}, {function: funcMax, filterIndex: eventTimeFilter}}, a.into...)
 		}
 	}
@@ -226,7 +226,7 @@ func (a *Aggregate) WarnTo(log *slog.Logger) { a.program.SetWarningLogger(log) }
 // SetMaxRowBytes makes rows longer than limit fail with a *LimitError. Call it before any row is built.
 func (a *Aggregate) SetMaxRowBytes(limit int) { a.maxRowBytes = limit }
 
-// Missing returns the missing-field counts: for each field, in how many lines it was null. It omits count fields, whose
+// Missing returns, for each field, in how many lines it was null. It omits the fields that are computed by count, whose
 // purpose is to skip nulls.
 func (a *Aggregate) Missing() (counts []fieldpath.Count) {
 	a.mu.Lock()

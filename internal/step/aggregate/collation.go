@@ -7,16 +7,16 @@ import (
 	"weir/internal/step/jq"
 )
 
-// A collation key is an encoding of a JSON value whose bytes compare the way jq compares values. top, min_by, max_by,
-// distinct and collect use collation keys to compare values without parsing them again.
+// A collation key is an encoding of a JSON value whose bytes compare the way jq compares values. The aggregate functions
+// top, min_by, max_by, distinct and collect use collation keys to compare values without parsing them again.
 //
 // Equal values have the same key, and no key is a prefix of another. A key contains no control characters, so it can be
-// embedded in a partial result. It starts with a capital letter for the type, followed by:
+// embedded in the text of an aggregate's intermediate result. It starts with a capital letter for the type, followed by:
 //
-//	number   the position of the decimal point in two bytes, the digits, and a terminator; all inverted if negative
-//	string   its bytes, with the lowest byte values escaped, and a terminator
-//	array    the keys of its elements, and a terminator
-//	object   the keys of its sorted member names, a terminator, and the keys of their values
+//	number  the position of the decimal point in two bytes, the digits, and a terminator; all inverted if negative
+//	string  its bytes, with the lowest byte values escaped, and a terminator
+//	array   the keys of its elements, and a terminator
+//	object  the keys of its sorted member names, a terminator, and the keys of their values
 const (
 	collationTerminator = ' ' // ends a number, a string, an array or a list of member names
 	collationEscape     = '!' // precedes an escaped byte of a string
@@ -70,9 +70,9 @@ func (c *collator) encodeValue(dst, text []byte) (out, rest []byte) {
 func skipByte(text []byte) []byte { return text[min(1, len(text)):] }
 
 func encodeString(dst, text []byte) (out, rest []byte) {
-	end, plain := 1, true
+	end, needsNoEscaping := 1, true
 	for ; end < len(text) && text[end] != '"'; end++ {
-		plain = plain && text[end] > collationEscape && text[end] != '\\'
+		needsNoEscaping = needsNoEscaping && text[end] > collationEscape && text[end] != '\\'
 		if text[end] == '\\' {
 			end++
 		}
@@ -80,7 +80,7 @@ func encodeString(dst, text []byte) (out, rest []byte) {
 	if end >= len(text) {
 		return dst, nil
 	}
-	if plain {
+	if needsNoEscaping {
 		return append(append(dst, text[1:end]...), collationTerminator), text[end+1:]
 	}
 	for _, c := range unquote(text[:end+1]) {

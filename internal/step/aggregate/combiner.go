@@ -27,23 +27,27 @@ const (
 )
 
 // Combiner is the first phase of an aggregate. It accumulates lines in a hash table of groups, and Flush emits one
-// partial (partial result) per group, which is usually far less data than the lines. It is not safe for concurrent use.
+// partial result, or partial, per group, which is usually far less data than the lines. It is not safe for concurrent use.
 //
-// A line is added in two stages. First its group keys and column updates are computed, which may fail. Only then are
-// they applied to the table, so a line that fails changes nothing.
+// As in SQL, an aggregate has group keys and result columns. The jq filters in By give the keys. Each column in Into
+// applies a function, such as sum, to the outputs of its own filter. The function collect keeps all values in an array,
+// and top, min_by and max_by keep pairs of a sort key and a value.
+//
+// A line is added in two stages. First its group keys and column updates are computed (staged), which may fail. Only
+// then are they applied to the table, so a line that fails changes nothing.
 type Combiner struct {
 	aggregate *Aggregate
-	machine   *jq.Machine
+	machine   *jq.Machine // runs the aggregate's jq filters on the loaded line
 	table     *groupTable
 	line      []byte // the current line
 	lines     uint64 // lines loaded since the last Flush
 	// collectedBytes is the size of the values that those lines passed to collect. It is tracked separately because the
 	// table stores a repeated value once, whereas a partial repeats it.
 	collectedBytes int
-	nullCounts     []fieldpath.Count // for those lines, by filter index
+	nullCounts     []fieldpath.Count // by filter index: how often the filter gave null in those lines, for a warning about misspelled fields
 
-	// The next fields are used only with a window: the time of the current line, and a cache of the pane (time slice)
-	// of the last line that was added.
+	// The next fields are used only with a window. Time is divided into slices, called panes, and each window consists of
+	// whole panes. The fields hold the time of the current line, and cache the pane of the last line that was added.
 	eventTime          int64
 	paneStart, paneEnd int64
 	paneKey            []byte // the encoded pane number, followed by space for a group key
@@ -157,16 +161,17 @@ func (c *Combiner) Flush(dst []byte) []byte {
 	return c.aggregate.appendPartials(dst, c.table)
 }
 
-// FlushEntries is like Flush, but yields key-value entries instead of partials. Each group yields a head entry, with the
-// state of most functions, and then an item entry for each value of distinct or collect. yield must not retain the slices
-// of an Entry.
+// FlushEntries is like Flush, but yields key-value entries instead of partials. Each group yields one head entry, which
+// has the state of all functions whose state is a single value. An item entry follows for each value of distinct or
+// collect. yield must not retain the slices of an Entry.
 func (c *Combiner) FlushEntries(yield func(Entry) error) error {
 	defer c.reset()
 	var sortKey []byte
 	for group := range c.table.numGroups() {
-		pane, key := c.aggregate.cutPane(c.table.key(group))
+		pane, key := c.aggregate.splitPaneKey(c.table.key(group))
 		sortKey, _ = appendSortKey(sortKey[:0], key, len(c.aggregate.by)) // The Combiner's own keys are well-formed.
-		// true sorts the item entries. Those of distinct have a one-byte state that never changes, which makes them Fixed.
+		// The argument true sorts the item entries. An item of distinct has a one-byte state that never changes. It is marked
+		// as Fixed, which lets it be overwritten instead of merged.
 		err := c.table.yieldGroup(sortKey, c.table.row(group), true, func(key, state []byte) error {
 			return yield(Entry{Pane: pane, Group: sortKey, Item: key[len(sortKey):], State: state, Fixed: isItem(state) && len(state) == 1})
 		})
@@ -271,15 +276,17 @@ func (c *Combiner) extendKeys(values []jq.Value, needsSeparator bool) error {
 // stageUpdates runs the Into filters, and stores their values in c.updates.
 func (c *Combiner) stageUpdates(ctx context.Context) error {
 	c.updates, c.updateTexts = c.updates[:0], c.updateTexts[:0]
-	oneNumber := false // the last filter produced exactly one number
+	lastWasOneNumber := false // the last filter produced exactly one number
 	for i := range c.aggregate.into {
 		column := &c.aggregate.into[i]
-		if column.filterIndex < 0 { // no filter to run: a session column takes the event time, and a plain count ignores it
+		// These columns have no filter to run. A column of a session window takes the event time, and a plain count ignores it.
+		if column.filterIndex < 0 {
 			s := c.newUpdate(i)
 			s.count, s.number.small = 1, c.eventTime // small is the int64 form of a decimal
 			continue
 		}
-		if n := len(c.updates); column.sameInputAsPrevious && oneNumber && (n+1)*len(c.keys.ends) <= maxValuesPerLine {
+		// Reuse the number of the previous column if this one reads the same, like max(.ms) after mean(.ms).
+		if n := len(c.updates); column.sameInputAsPrevious && lastWasOneNumber && (n+1)*len(c.keys.ends) <= maxValuesPerLine {
 			s := c.newUpdate(i)
 			s.count, s.number = 1, c.updates[n-1].number
 			continue
@@ -288,7 +295,7 @@ func (c *Combiner) stageUpdates(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("%s: %w", column.Name, err)
 		}
-		oneNumber = len(values) == 1 && values[0].Kind() == jq.Number
+		lastWasOneNumber = len(values) == 1 && values[0].Kind() == jq.Number
 		if isNull(values) {
 			c.countNull(column)
 		}
@@ -363,7 +370,8 @@ func (c *Combiner) stagePairs(ctx context.Context, i int, keys []jq.Value) error
 	return nil
 }
 
-// initDistinctOrCollect is initState for distinct and collect. For distinct, values that are equal in jq get the same text.
+// initDistinctOrCollect sets the empty state s of distinct or collect to represent the single value v, or returns a
+// phrase that describes the problem. For distinct, values that are equal in jq get the same text.
 func (c *Combiner) initDistinctOrCollect(s *funcState, f aggregateFunc, v jq.Value) (problem string) {
 	start := len(c.updateTexts)
 	if f == funcDistinct && v.Kind() < jq.Array { // the kinds below Array are the scalars
@@ -374,7 +382,8 @@ func (c *Combiner) initDistinctOrCollect(s *funcState, f aggregateFunc, v jq.Val
 	if len(c.updateTexts)-start > maxValueBytes {
 		return fmt.Sprintf("which is longer than %d KiB", maxValueBytes>>10)
 	}
-	if f == funcDistinct && v.Kind() >= jq.Array { // A collation key is much cheaper than canonical JSON.
+	// A collation key is an encoding whose bytes compare as jq compares the values. It is much cheaper than canonical JSON.
+	if f == funcDistinct && v.Kind() >= jq.Array {
 		c.jsonBuf = append(c.jsonBuf[:0], c.updateTexts[start:]...)
 		c.updateTexts = c.table.appendCollationKey(c.updateTexts[:start], c.jsonBuf)
 	}

@@ -9,10 +9,12 @@ import (
 // Entry is the key-value form of aggregate state, used in spill files and in the store of a window over unbounded input.
 // An entry holds part of the state of one group in one pane (time slice). Its size does not grow with the input.
 //
-// There are two kinds of entries:
+// As in SQL's GROUP BY, a group is the lines that agree in the grouping fields (Aggregate.by). Each output column
+// (Aggregate.into) applies a function such as sum to them. The functions distinct and collect must store every value
+// that they see, so there are two kinds of entries:
 //
-//   - Each group has one head entry. Its State has the same encoding as the states in a partial result (partial.go),
-//     but omits the values of the functions distinct and collect.
+//   - Each group has one head entry. Its State holds the states of all columns, but omits the values of distinct and
+//     collect. Otherwise the encoding is that of the partial results that nodes send to each other.
 //   - Each value of distinct or collect has an item entry. Its Item is the column index in two bytes, followed by the
 //     value. Its State is itemMarker, followed for collect by the number of occurrences.
 type Entry struct {
@@ -52,8 +54,9 @@ func (a *Aggregate) decodeItem(item, itemState []byte) (column int, s funcState,
 	return column, funcState{count: n, text: item[columnIndexBytes:]}, nil
 }
 
-// yieldGroup yields the head entry of a row under key, and then each item entry under key followed by its Item. If
-// sorted is set, the items of a column come in byte order. The row must not be used afterwards.
+// yieldGroup yields the entries of one group, whose row has a state for each column. The head entry comes first, under
+// key. Each item entry follows, under key plus its Item. If sorted is set, the items of a column come in byte order.
+// The row must not be used afterwards.
 func (t *groupTable) yieldGroup(key []byte, row []stateCell, sorted bool, yield yieldFunc) error {
 	t.states = t.appendStates(t.states[:0], row, false) // false omits the values of distinct and collect
 	if err := yield(key, t.states); err != nil {
@@ -123,7 +126,7 @@ func (m *Merger) Merge(dst, x, y []byte) ([]byte, error) {
 		switch {
 		case !okx || !oky:
 			return nil, errCorruptState
-		case len(x) == 1:
+		case len(x) == 1: // a value of distinct, which has no count
 			return append(dst, itemMarker), nil
 		}
 		return strconv.AppendInt(append(dst, itemMarker), nx+ny, 10), nil

@@ -55,11 +55,11 @@ func parseUnixSeconds(text []byte) (t int64, ok bool) {
 	switch {
 	case !ok:
 	case d.scale <= fractionDigits:
-		t, ok = d.smallAtScale(fractionDigits)
+		t, ok = d.smallAtScale(fractionDigits) // fails if the result does not fit in an int64
 	case d.large == nil && d.scale < len(powersOfTen):
 		t = floorDiv(d.small, powersOfTen[d.scale-fractionDigits])
 	default:
-		var c calculator
+		var c calculator // holds reusable big.Int values; c.x receives the coefficient
 		n := new(big.Int).Div(c.largeAtScale(&c.x, d, d.scale), bigPowersOfTen()[d.scale-fractionDigits])
 		t, ok = n.Int64(), n.IsInt64()
 	}

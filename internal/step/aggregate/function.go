@@ -9,8 +9,9 @@ import (
 	"weir/internal/step/jq"
 )
 
-// aggregateFunc identifies the function that a field of Spec.Into computes, such as sum in "sum(.bytes)". The numeric
-// values are part of the checksum of partial results, so they must not change.
+// aggregateFunc identifies the function that computes one output field of an aggregate step, such as sum in
+// "sum(.bytes)". The user lists those fields under the key into. The numeric values are part of the checksum of partial
+// results, so they must not change.
 type aggregateFunc uint8
 
 const (
@@ -27,16 +28,17 @@ const (
 	funcMaxBy
 )
 
-// hasCollectionState reports whether the state of f is a collection, as opposed to a single value.
+// hasCollectionState reports whether the state of f, which is what it accumulates from the lines, is a collection as
+// opposed to a single value.
 func (f aggregateFunc) hasCollectionState() bool { return f > funcMean }
 
-// hasNumericState reports whether the state of f for a single number is that number itself.
+// hasNumericState reports whether f accumulates a plain number: after one input number, its state is that number.
 func (f aggregateFunc) hasNumericState() bool { return funcSum <= f && f <= funcMean }
 
 // storesAllValues reports whether f stores every different value, so that its state is unbounded.
 func (f aggregateFunc) storesAllValues() bool { return f == funcDistinct || f == funcCollect }
 
-// storesPairs reports whether f stores the best key-value pairs, ordered by key.
+// storesPairs reports whether f stores the key-value pairs with the highest or lowest keys, ordered by key.
 func (f aggregateFunc) storesPairs() bool { return f == funcTop || f == funcMinBy || f == funcMaxBy }
 
 // signature describes how a function is called, for error messages. The example also defines the number of arguments.
@@ -65,8 +67,8 @@ type argument struct {
 	offset int
 }
 
-// parseCall parses the expression of a field of Spec.Into. It sets the column's function and constant argument, and
-// returns the arguments that are jq filters.
+// parseCall parses the expression of a column, which is one output field of the step. It sets the column's function and
+// constant argument, and returns the arguments that are jq filters.
 func (c *column) parseCall() ([]argument, error) {
 	expr := strings.TrimRightFunc(c.Expr, unicode.IsSpace)
 	name, _, hasParen := strings.Cut(expr, "(")

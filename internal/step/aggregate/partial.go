@@ -11,21 +11,25 @@ import (
 	"strconv"
 )
 
+// An aggregate is like SQL's GROUP BY: Spec.By lists the fields to group by, and Spec.Into the output columns, each with
+// its aggregate function. As in MapReduce, a Combiner on each node aggregates some lines, and Reduce merges the results.
+//
 // A partial (partial result) carries the state of one group from a Combiner to Reduce. It is a single line:
 //
 //	KEY \t STATES CHECKSUM
 //
 // KEY is the canonical JSON of each field of Spec.By, joined by fieldSeparator, or noKey if there are no such fields.
-// STATES has the state of each field of Spec.Into, each followed by fieldSeparator. CHECKSUM is the CRC-32C of
+// STATES has the state of each column of Spec.Into, each followed by fieldSeparator. CHECKSUM is the CRC-32C of
 // everything before it, in hexadecimal.
 //
 // A state is empty if it has seen no value. For count, sum, min and max it is a number or a JSON string, and for mean
-// it is SUM/COUNT. The other functions have a sequence of elements, joined by elementSeparator:
+// it is SUM/COUNT. The other functions have a sequence of elements, joined by elementSeparator. A collation key is an
+// encoding of a value whose byte order is the sort order of the values.
 //
-//	quantile              BUCKET/COUNT
-//	collect               JSON
-//	distinct              canonical JSON, or the collation key (collation.go) of an array or object
-//	top, min_by, max_by   a collation key, pairSeparator, and JSON
+//	quantile             BUCKET/COUNT, for one bucket of a histogram
+//	collect              JSON
+//	distinct             canonical JSON, or the collation key of an array or object
+//	top, min_by, max_by  a collation key, pairSeparator, and JSON
 //
 // With a window, STATES is preceded by the number of the pane (time slice) and a fieldSeparator. The pane is not part
 // of KEY, so all panes of a group are shuffled to the same node.
@@ -62,7 +66,7 @@ func (a *Aggregate) appendChecksum(dst, data []byte) []byte {
 func (a *Aggregate) appendPartials(dst []byte, t *groupTable) []byte {
 	for group := range t.numGroups() {
 		start := len(dst)
-		pane, key := a.cutPane(t.key(group))
+		pane, key := a.splitPaneKey(t.key(group))
 		dst = append(append(dst, key...), '\t')
 		if a.paneGrid != nil {
 			dst = append(strconv.AppendInt(dst, pane, 10), fieldSeparator)
@@ -108,8 +112,8 @@ func (a *Aggregate) splitPartial(line []byte) (key, states []byte, err error) {
 	return line[:tab], line[tab+1 : end], nil
 }
 
-// appendStates appends the STATES of a row. Unless withAllValues is set, the states of distinct and collect are left
-// empty.
+// appendStates appends the STATES of a row, which holds one group's state with a cell for each column. Unless
+// withAllValues is set, the states of distinct and collect are left empty.
 func (t *groupTable) appendStates(dst []byte, row []stateCell, withAllValues bool) []byte {
 	for i := range row {
 		switch c, f := &row[i], t.columns[i].function; {

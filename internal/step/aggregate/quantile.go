@@ -45,8 +45,10 @@ func bucketOf(d decimal) (int64, bool) {
 }
 
 // appendQuantile appends the smallest value that is greater than or equal to a fraction q of the n values in the
-// sketch, like percentile_disc in SQL. In each element of sketch, ref is a bucket and size is its number of values.
+// sketch, like percentile_disc in SQL. sketch lists the non-empty buckets in ascending order. Its element type also
+// serves other aggregates: here, the field ref is the bucket's number, and size is how many values the bucket has.
 func appendQuantile(dst []byte, sketch []listElement, n int64, q decimal) []byte {
+	// rank is n*q, rounded up. The decimal q equals q.small / 10^q.scale.
 	high, low := bits.Mul64(uint64(n), uint64(q.small))
 	rank, remainder := bits.Div64(high, low, uint64(powersOfTen[q.scale]))
 	if remainder > 0 {

@@ -14,12 +14,12 @@ const (
 
 // sortEntry holds the index of a key and eight of its bytes, so that most of the sort does not have to access the keys.
 type sortEntry struct {
-	word  uint64
+	word  uint64 // the eight bytes of the key that are currently being compared, as a big-endian number
 	index int
 }
 
-// radixSorter sorts byte strings, such as the group keys of a run that is about to be spilled, with a
-// most-significant-digit radix sort. It holds reusable buffers.
+// radixSorter sorts byte strings with a most-significant-digit radix sort. An aggregate uses it to sort its groups by
+// key before it spills them to disk. It holds reusable buffers.
 type radixSorter struct{ entries, scratch []sortEntry }
 
 // sort returns the indexes in [0, n) in the order of their keys. The result is valid until the next call.

@@ -16,24 +16,28 @@ const (
 	// maxFanIn is the most sorted runs that are merged in one pass. With this value, up to about 10 million groups are
 	// written to disk only once.
 	maxFanIn = 128
-	// defaultRepeatCheckGroups is the number of groups at which the first table is checked for whether keys repeat. It is
-	// several times the number of lines in a block, because keys never repeat among the partials of one block.
+	// defaultRepeatCheckGroups is the number of groups at which Reduce first checks whether keys repeat often enough for a
+	// hash table to pay off. It is several times the number of lines in a block, because one block of input yields at most
+	// one partial result for each key.
 	defaultRepeatCheckGroups = 1 << 15
 	// ioBufferBytes is the buffer size for each file and stream.
 	ioBufferBytes = 64 << 10
-	// cancelCheckInterval is the number of partials or groups processed between two checks for cancellation.
+	// cancelCheckInterval is the number of partial results or groups processed between two checks for cancellation.
 	cancelCheckInterval = 1024
 )
 
-// yieldFunc receives groups in sort key order. Each group is a head entry, with the state of most functions, followed by
-// an item entry for each value of distinct or collect. yieldFunc must not retain either slice.
+// yieldFunc receives groups in sort key order, each as a sequence of entries. The first entry, the head, holds the
+// encoded running states of aggregate functions such as count and sum. The functions distinct and collect keep all
+// their values, and each such value follows as an item entry, whose key extends that of the head. yieldFunc must not
+// retain either slice.
 type yieldFunc func(sortKey, states []byte) error
 
-// Reduce is the second phase of an aggregate. It merges partials, the partial results produced by Combiners, and writes
-// one JSON line per group, sorted by window and then by key.
+// Reduce is the second phase of an aggregate. The first phase turns each block of input into partials, which are lines
+// with the partial result of one group. Reduce merges the partials, and writes one JSON line per group, sorted by
+// window and then by key.
 //
-// Without By and Window, it writes one row even if there are no partials, as SQL does. Such an aggregate must therefore
-// have only one Reduce.
+// If the aggregate has no grouping keys and no window, Reduce writes one row even if there are no partials, as SQL
+// does. Such an aggregate must therefore have only one Reduce.
 //
 // Groups that do not fit in memory are spilled to unlinked files in spillDir, or in the default temporary directory if
 // that is empty. After an error, the output is incomplete. Reduce stops when ctx is cancelled, but cannot interrupt a
@@ -66,13 +70,14 @@ type reducer struct {
 	observeWindow     WindowObserver // may be nil
 
 	table           *groupTable // keyed by sort key
-	sortBuffer      *sortBuffer // replaces the table while few keys repeat; otherwise nil
+	sortBuffer      *sortBuffer // a list of partials that is sorted later; replaces the table while few keys repeat, and is otherwise nil
 	addedSinceSpill int         // number of calls of addGroupStates since the last spill
 	sorter          radixSorter
 	keyBuf          []byte
 }
 
 func (a *Aggregate) newReducer(spillThreshold int, spillDir string, fanIn int) *reducer {
+	// a.into lists the output columns, each with its aggregate function.
 	return &reducer{
 		aggregate: a, spillThreshold: spillThreshold, repeatCheckGroups: defaultRepeatCheckGroups, table: newTable(a.into),
 		spill: spillStore{dir: spillDir, fanIn: fanIn, columns: a.into},
@@ -82,14 +87,16 @@ func (a *Aggregate) newReducer(spillThreshold int, spillDir string, fanIn int) *
 func (r *reducer) reduce(ctx context.Context, partials io.Reader, result io.Writer) error {
 	defer r.spill.close()
 	a := r.aggregate
+	// a.by lists the grouping keys. a.paneGrid is set if there are windows. It divides time into panes, which are
+	// non-overlapping slices from which the windows are built.
 	if len(a.by) == 0 && a.paneGrid == nil {
 		r.table.findOrAdd(nil)
 	}
 	if err := r.readPartials(ctx, partials); err != nil {
 		return err
 	}
-	// Partials are per pane, a non-overlapping slice of time. An overlapping window, or a session (gap > 0), consists of
-	// several panes, which a second reducer merges.
+	// Each partial covers one pane. An overlapping window consists of several panes, and so does a session, a window that
+	// ends after a gap without lines. A second reducer merges those panes.
 	if g := a.paneGrid; g != nil && (g.Panes > 1 || g.gap > 0) {
 		windows := a.newReducer(r.spillThreshold, r.spill.dir, r.spill.fanIn)
 		windows.observeWindow = r.observeWindow
@@ -270,11 +277,11 @@ func (r *reducer) writeRows(ctx context.Context, result io.Writer) error {
 		if !rowStarted {
 			return nil
 		}
-		window, group := r.aggregate.cutPane(current)
+		window, group := r.aggregate.splitPaneKey(current) // splits the sort key into the window's number and the group's key
 		switch g := r.aggregate.paneGrid; {
 		case r.observeWindow == nil:
 		case g.gap > 0:
-			// The first two columns of a session hold its earliest and its latest event time.
+			// The first two columns of a session hold its earliest and its latest event time. headMerger.row has their values.
 			r.observeWindow(group, row.headMerger.row[0].value, row.headMerger.row[1].value+g.gap)
 		default:
 			r.observeWindow(nil, window, window+1)

@@ -1,16 +1,21 @@
 package aggregate
 
-// This file reduces overlapping windows and sessions. Time is divided into panes, which are non-overlapping slices, and
-// such a window consists of several of them. Two reducers are therefore chained: the first merges the partial results
-// of each pane, and the second, whose methods are here, merges the panes of each window.
+// This file aggregates overlapping windows, and sessions, which are windows that end at a gap in event time. Time is
+// divided into panes, which are non-overlapping slices, and such a window consists of several of them.
+//
+// A reducer merges partial results that have the same key, and spills to disk when its memory is full. Two reducers are
+// chained here: the first merges the partial results of each pane, and the second, whose methods are in this file, merges
+// the panes of each window. A group is the set of lines with the same group-by key.
 
 import (
 	"bytes"
 	"context"
 )
 
-// addEntry merges an entry into the window whose number is e.Pane. An entry with an Item holds one value of distinct or
-// collect. The entry without one, which comes first in its group, holds the state of all other functions.
+// addEntry merges a partial result into its window. In the second reducer, e.Pane holds the number of the window.
+//
+// The aggregate functions distinct and collect gather any number of values, so each such value has an entry of its own,
+// with a non-empty Item. The entry without an Item comes first in its group, and holds the state of all other functions.
 func (r *reducer) addEntry(ctx context.Context, e Entry) error {
 	r.keyBuf = append(appendPane(r.keyBuf[:0], e.Pane), e.Group...)
 	if len(e.Item) == 0 {
@@ -23,6 +28,7 @@ func (r *reducer) addEntry(ctx context.Context, e Entry) error {
 	if err != nil {
 		return err
 	}
+	// aggregate.into lists the output columns, each with its aggregate function.
 	r.table.merge(&r.table.findOrAdd(r.keyBuf)[column], &r.aggregate.into[column], &s)
 	return r.spillIfFull(ctx)
 }
@@ -32,8 +38,8 @@ func (r *reducer) addEntry(ctx context.Context, e Entry) error {
 func (r *reducer) addOverlapping(ctx context.Context, panes *reducer) error {
 	a := panes.aggregate
 	return panes.yieldAllGroups(ctx, func(key, item, state []byte) error {
-		pane, group := a.cutPane(key)
-		for offset := range a.paneGrid.Panes { // Panes is the number of panes per window
+		pane, group := a.splitPaneKey(key)     // splits the key into its two fields
+		for offset := range a.paneGrid.Panes { // Panes is the number of panes per window; a window is numbered by its first pane
 			if err := r.addEntry(ctx, Entry{Pane: pane - offset, Group: group, Item: item, State: state}); err != nil {
 				return err
 			}
@@ -50,7 +56,7 @@ func (r *reducer) addSessions(ctx context.Context, panes *reducer) error {
 	sessionEnd := 2 * minTime // starts out earlier than any line
 	return panes.yieldAllGroups(ctx, func(key, item, state []byte) error {
 		if len(item) == 0 {
-			first, last := a.SessionBounds(state)
+			first, last := a.SessionBounds(state) // the earliest and the latest event time of the group's lines in this pane
 			if group := key[:len(key)-paneBytes]; first >= sessionEnd || !bytes.Equal(group, session.Group) {
 				session = Entry{Pane: first, Group: append(session.Group[:0], group...)}
 			}

@@ -6,12 +6,13 @@ import "context"
 // stall the other.
 const maxPrefetchedBuffers = 8
 
-// prefetchGroups runs groups in a separate goroutine, and passes what it produces to yield on the calling goroutine.
-// Reduce uses it to merge the sorted spill files on one core while it formats rows on another.
+// prefetchGroups runs produceGroups in a separate goroutine, and passes each group to yield on the calling goroutine. A
+// group is one sort key together with the encoded states of the aggregate functions, such as sums, for that key. When
+// an aggregate computes its result, this lets it merge its sorted files on one core while it formats rows on another.
 //
 // Groups are handed over in buffers of about ioBufferBytes, which circulate between the two goroutines. prefetchGroups
 // does not return before the producer has.
-func prefetchGroups(ctx context.Context, groups groupSource, yield yieldFunc) error {
+func prefetchGroups(ctx context.Context, produceGroups groupSource, yield yieldFunc) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	// Both channels have capacity for all buffers, so no send blocks.
@@ -20,11 +21,11 @@ func prefetchGroups(ctx context.Context, groups groupSource, yield yieldFunc) er
 	for range maxPrefetchedBuffers - 1 {
 		free <- nil
 	}
-	// The producer stops at the end of groups or when ctx is cancelled. The loop below waits for it.
+	// The producer stops after the last group, or when ctx is cancelled. The loop below waits for it.
 	go func() {
 		defer close(full)
 		var buf []byte
-		err := groups(ctx, func(sortKey, states []byte) error {
+		err := produceGroups(ctx, func(sortKey, states []byte) error {
 			buf = appendGroup(buf, sortKey, states)
 			if len(buf) < ioBufferBytes {
 				return nil

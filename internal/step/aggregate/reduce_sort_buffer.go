@@ -9,31 +9,34 @@ import (
 // cache, and leaves little work for the end of the input.
 const maxSortBufferBytes = 6 << 20
 
-// sortBuffer is the sort-based alternative to a reducer's hash table. It stores the sort key and the encoded states of
-// each partial result in arrival order, without hashing or parsing them, and merges equal keys only when it is drained.
-// That is much cheaper than a hash table when few keys repeat.
+// sortBuffer collects the partial results of an aggregate, so that those of the same group can be merged. A partial
+// result consists of its group's sort key and its states: the encoded running values, such as a sum and a count.
+//
+// The usual way to merge them is a hash table. A sortBuffer instead stores them in arrival order, without hashing or
+// parsing them, and merges equal keys only in flushSorted. That is much cheaper when few keys repeat.
 type sortBuffer struct {
-	texts   []byte
+	data    []byte
 	entries []bufferedEntry
 }
 
-// bufferedEntry holds the offsets in sortBuffer.texts of a sort key, of its states, and of their end.
+// bufferedEntry holds the offsets in sortBuffer.data of a sort key, of its states, and of their end.
 type bufferedEntry struct{ key, states, end uint32 }
 
-// bufferedEntryBytes is the size of a bufferedEntry plus its two entries in a radixSorter.
+// bufferedEntryBytes is the memory overhead of each partial result: 12 bytes for its bufferedEntry, and two elements of
+// 16 bytes in the arrays of the radixSorter.
 const bufferedEntryBytes = 12 + 2*16
 
-func (b *sortBuffer) sizeBytes() int { return len(b.texts) + len(b.entries)*bufferedEntryBytes }
+func (b *sortBuffer) sizeBytes() int { return len(b.data) + len(b.entries)*bufferedEntryBytes }
 
-func (b *sortBuffer) key(i int) []byte { return b.texts[b.entries[i].key:b.entries[i].states] }
+func (b *sortBuffer) key(i int) []byte { return b.data[b.entries[i].key:b.entries[i].states] }
 
-func (b *sortBuffer) states(i int) []byte { return b.texts[b.entries[i].states:b.entries[i].end] }
+func (b *sortBuffer) states(i int) []byte { return b.data[b.entries[i].states:b.entries[i].end] }
 
 func (b *sortBuffer) add(key, states []byte) {
-	start := len(b.texts)
-	b.texts = append(ensureCapacity(b.texts, len(key)+len(states)), key...)
-	b.texts = append(b.texts, states...)
-	b.entries = append(ensureCapacity(b.entries, 1), bufferedEntry{uint32(start), uint32(start + len(key)), uint32(len(b.texts))})
+	start := len(b.data)
+	b.data = append(ensureCapacity(b.data, len(key)+len(states)), key...)
+	b.data = append(b.data, states...)
+	b.entries = append(ensureCapacity(b.entries, 1), bufferedEntry{uint32(start), uint32(start + len(key)), uint32(len(b.data))})
 }
 
 // flushSorted yields the buffered groups in key order, merging the states of equal keys, and empties the buffer. It
@@ -50,7 +53,7 @@ func (b *sortBuffer) flushSorted(ctx context.Context, s *radixSorter, m *Merger,
 			n++
 		}
 		if n > 1 {
-			// Merge the states of the n equal keys. A Merger calls the encoded states of a group its "head".
+			// Merge the states of the n equal keys. In the names addHead and mergedHead, "head" means the encoded states.
 			m.reset()
 			for _, e := range order[:n] {
 				if err := m.addHead(b.states(e.index)); err != nil {
@@ -64,6 +67,6 @@ func (b *sortBuffer) flushSorted(ctx context.Context, s *radixSorter, m *Merger,
 		}
 		order = order[n:]
 	}
-	b.texts, b.entries = b.texts[:0], b.entries[:0]
+	b.data, b.entries = b.data[:0], b.entries[:0]
 	return groups, nil
 }

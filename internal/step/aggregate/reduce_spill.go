@@ -14,11 +14,13 @@ import (
 
 var errSpillCorrupt = errors.New("a temporary file of the aggregate is damaged")
 
-// spillStore holds the groups that do not fit in a reducer's memory, as sorted runs on disk.
+// spillStore holds the groups that do not fit in memory while an aggregate is computed, as sorted runs on disk. A group
+// is what GROUP BY forms in SQL. It consists of a sort key, which is a byte-comparable encoding of the group's key, and
+// of states, which are the partial results of the aggregate functions, one for each output column.
 //
-// It uses tiered compaction: as soon as fanIn runs have the same level, they are merged into one run of the next level.
-// The number of open files, and the number of times that a group is written, therefore grow logarithmically with the
-// input.
+// spillStore uses tiered compaction: as soon as fanIn runs have the same level, they are merged into one run of the next
+// level. The number of open files, and the number of times that a group is written, therefore grow logarithmically with
+// the input.
 type spillStore struct {
 	dir     string
 	fanIn   int
@@ -226,7 +228,8 @@ func (h cursorHeap) hasDuplicateMin() bool {
 // mergeMin advances all cursors that are at sortKey, the smallest key, and returns their merged states. It builds the
 // result in buffer, which must be empty.
 func (h *cursorHeap) mergeMin(buffer, sortKey []byte, m *Merger, maxFrameBytes int) (_ []byte, err error) {
-	// An item entry holds one value of distinct or collect. A head entry holds the state of a group's other functions.
+	// The functions distinct and collect can hold many values, so each value is stored under a sort key of its own, as an
+	// "item" entry. The states of all other functions of the group are stored together, as its "head" entry.
 	isItemEntry := isItem((*h)[0].states)
 	m.reset()
 	for len(*h) > 0 && bytes.Equal((*h)[0].sortKey, sortKey) {
@@ -257,7 +260,8 @@ func (s *spillStore) mergeRuns(ctx context.Context, runs []sortedRun, yield yiel
 	maxFrameBytes := (8 + len(s.columns)) * (maxValueBytes + 1)
 	for _, c := range s.columns {
 		if c.function.hasCollectionState() {
-			// The state of top has a byte-comparable key for each value, which takes at most four times the space of its JSON.
+			// The function top keeps a list of values as its state. It stores a byte-comparable key with each value, which takes
+			// at most four times the space of the value's JSON.
 			maxFrameBytes = min(maxFrameBytes+5*maxArrayBytes, 1<<30)
 		}
 	}

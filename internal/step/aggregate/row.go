@@ -9,7 +9,8 @@ import (
 	"weir/internal/exitcode"
 )
 
-// maxArrayBytes limits the JSON size of the array that collect or top produces, because a row is built in memory.
+// maxArrayBytes limits the JSON size of the array that the aggregate functions collect and top produce, because a row
+// is built in memory.
 const maxArrayBytes = 16 << 20
 
 // LimitError reports that the row of a group exceeds a size limit. Other groups are not affected.
@@ -25,16 +26,23 @@ func (e *LimitError) Error() string {
 // ExitCode returns the exit status for bad input data.
 func (e *LimitError) ExitCode() int { return exitcode.Data }
 
-// RowBuilder turns the entries of a group into its output row, a JSON line. Call Add for each entry of the group and
-// then Append, and repeat for the next group. A group has one head entry per pane (time slice), with the state of most
-// functions, and an item entry for each value of distinct and collect.
+// RowBuilder builds the output row, a JSON line, of one group of an aggregate. A row has the bounds of the time window
+// if there is one, the group key, and the result columns. The aggregate's fields by and into list the key columns and
+// the result columns, and are named after the keys of the pipeline file.
 //
-// A RowBuilder is not safe for concurrent use.
+// A window consists of panes, which are slices of time. In each pane, a group's state is stored as entries of two kinds:
+//
+//   - One head entry has the state of most aggregate functions, such as sum and max.
+//   - The functions distinct and collect have an item entry for each value. Its key, the item, encodes the column and
+//     identifies the value.
+//
+// Call Add for each entry of the group and then Append, and repeat for the next group. A RowBuilder is not safe for
+// concurrent use.
 type RowBuilder struct {
 	aggregate        *Aggregate
-	headMerger       *Merger
+	headMerger       *Merger       // combines the head entries of the panes
 	items            []columnItems // indexed by column
-	lastDistinctItem []byte        // the previous Item of a distinct column, to skip duplicates
+	lastDistinctItem []byte        // the previous item of a distinct column, to skip duplicates
 
 	// statesAreResults is set if all functions are count, sum, min or max, whose encoded state is also their result. If
 	// such a row has only one head entry, it is printed without parsing.
@@ -49,8 +57,8 @@ type RowBuilder struct {
 
 // columnItems accumulates the item entries of one column.
 type columnItems struct {
-	size   int64 // for distinct, the number of values; for collect, their total bytes, including a comma each
-	texts  []byte
+	size   int64  // for distinct, the number of values; for collect, their total bytes, including a comma each
+	texts  []byte // for collect, the JSON texts of the values, concatenated
 	values []collectedValue
 }
 
@@ -63,33 +71,36 @@ type collectedValue struct {
 
 // NewRowBuilder returns an empty RowBuilder.
 func (a *Aggregate) NewRowBuilder() *RowBuilder {
-	// The functions after funcMax compute their result from their state. A session's hidden time columns must be parsed too.
+	// The function constants up to funcMax are count, sum, min and max. All others compute their result from their state.
+	// A session window, which ends after a gap in activity, also needs parsing. It has two hidden columns, marked by
+	// eventTimeFilter, that hold its earliest and its latest event time.
 	needsComputing := slices.ContainsFunc(a.into, func(c column) bool { return c.function > funcMax || c.filterIndex == eventTimeFilter })
 	return &RowBuilder{aggregate: a, statesAreResults: !needsComputing, headMerger: a.NewMerger(), items: make([]columnItems, len(a.into))}
 }
 
-// Add adds an entry of the current group, from any pane of the window. Equal items must be added consecutively.
+// Add adds an entry of the current group, from any pane of the window. item is empty for a head entry. Equal items must
+// be added consecutively.
 func (r *RowBuilder) Add(item, state []byte) error {
 	if len(item) == 0 {
 		return r.addHead(state)
 	}
-	column, s, err := r.aggregate.decodeItem(item, state)
+	column, decoded, err := r.aggregate.decodeItem(item, state)
 	if err != nil {
 		return err
 	}
-	b := &r.items[column]
+	items := &r.items[column]
 	if r.aggregate.into[column].function == funcDistinct {
 		if !bytes.Equal(item, r.lastDistinctItem) {
 			r.lastDistinctItem = append(r.lastDistinctItem[:0], item...)
-			b.size++
+			items.size++
 		}
 		return nil
 	}
-	b.size += min(s.count, maxArrayBytes) * int64(len(s.text)+1)
-	if b.size < maxArrayBytes {
-		from := len(b.texts)
-		b.texts = append(b.texts, s.text...)
-		b.values = append(b.values, collectedValue{from: int32(from), to: int32(len(b.texts)), count: int32(s.count)})
+	items.size += min(decoded.count, maxArrayBytes) * int64(len(decoded.text)+1)
+	if items.size < maxArrayBytes {
+		from := len(items.texts)
+		items.texts = append(items.texts, decoded.text...)
+		items.values = append(items.values, collectedValue{from: int32(from), to: int32(len(items.texts)), count: int32(decoded.count)})
 	}
 	return nil
 }
@@ -158,79 +169,80 @@ func (r *RowBuilder) reset() {
 	r.numHeads = 0
 	r.lastDistinctItem = r.lastDistinctItem[:0]
 	for i := range r.items {
-		if b := &r.items[i]; b.size > 0 {
-			*b = columnItems{texts: b.texts[:0], values: b.values[:0]}
+		if items := &r.items[i]; items.size > 0 {
+			*items = columnItems{texts: items.texts[:0], values: items.values[:0]}
 		}
 	}
 }
 
 func (r *RowBuilder) appendBounds(dst []byte, window int64) []byte {
-	switch g := r.aggregate.paneGrid; {
-	case g == nil:
-	case g.gap > 0: // a session; its first two columns hold its earliest and its latest event time
-		return g.appendBounds(dst, r.headMerger.row[0].value, r.headMerger.row[1].value+g.gap)
+	switch grid := r.aggregate.paneGrid; {
+	case grid == nil: // The aggregate has no time window.
+	case grid.gap > 0: // a session; its first two columns hold its earliest and its latest event time
+		return grid.appendBounds(dst, r.headMerger.row[0].value, r.headMerger.row[1].value+grid.gap)
 	case r.bounds == nil || window != r.window:
 		r.window = window
 		// A fixed window starts with the pane that has its number, and is g.Panes panes long.
-		r.bounds = g.appendBounds(r.bounds[:0], g.PaneStart(window), g.PaneStart(window+g.Panes))
+		r.bounds = grid.appendBounds(r.bounds[:0], grid.PaneStart(window), grid.PaneStart(window+grid.Panes))
 	}
 	return append(dst, r.bounds...)
 }
 
 // appendResult appends the value of column i.
 func (r *RowBuilder) appendResult(dst []byte, i int) []byte {
-	t, c := r.headMerger.table, &r.headMerger.row[i]
-	switch f := t.columns[i].function; {
+	table, cell := r.headMerger.table, &r.headMerger.row[i]
+	switch f := table.columns[i].function; {
 	case f == funcCount:
-		return strconv.AppendInt(dst, c.count, 10)
+		return strconv.AppendInt(dst, cell.count, 10)
 	case f == funcDistinct:
 		return strconv.AppendInt(dst, r.items[i].size, 10)
 	case f == funcCollect:
 		return r.appendCollected(dst, &r.items[i])
 	case f == funcTop:
 		dst = append(dst, '[')
-		for _, e := range t.list(c) {
-			_, value := splitPair(t.pairText(e))
+		for _, e := range table.list(cell) {
+			// Each element is a pair of a sort key and a value.
+			_, value := splitPair(table.pairText(e))
 			dst = append(append(dst, value...), ',')
 		}
 		return closeArray(dst)
-	case c.count == 0:
+	case cell.count == 0:
 		return append(dst, "null"...)
 	case f == funcMinBy || f == funcMaxBy:
-		_, value := splitPair(t.pairText(t.list(c)[0]))
+		_, value := splitPair(table.pairText(table.list(cell)[0]))
 		return append(dst, value...)
 	case f == funcQuantile:
-		return appendQuantile(dst, t.list(c), c.count, t.columns[i].quantileFraction)
+		return appendQuantile(dst, table.list(cell), cell.count, table.columns[i].quantileFraction)
 	case f == funcMean:
-		return t.appendMean(dst, t.number(c), c.count)
-	case c.kind == textCell:
-		return append(dst, t.text(c)...)
+		return table.appendMean(dst, table.number(cell), cell.count)
+	case cell.kind == textCell:
+		return append(dst, table.text(cell)...)
 	}
-	return t.number(c).appendCanonical(dst)
+	return table.number(cell).appendCanonical(dst)
 }
 
 // appendCollected appends the values of collect as an array, in jq's sort order. Equal values, such as 1 and 1.0, are
 // ordered by their text.
-func (r *RowBuilder) appendCollected(dst []byte, b *columnItems) []byte {
-	if len(b.values) > 1 {
+func (r *RowBuilder) appendCollected(dst []byte, items *columnItems) []byte {
+	if len(items.values) > 1 {
 		r.collationKeys = r.collationKeys[:0]
-		for i := range b.values {
-			v := &b.values[i]
+		for i := range items.values {
+			v := &items.values[i]
 			v.keyFrom = int32(len(r.collationKeys))
-			r.collationKeys = r.headMerger.table.appendCollationKey(r.collationKeys, b.texts[v.from:v.to])
+			r.collationKeys = r.headMerger.table.appendCollationKey(r.collationKeys, items.texts[v.from:v.to])
 			v.keyTo = int32(len(r.collationKeys))
 		}
-		slices.SortFunc(b.values, func(x, y collectedValue) int {
+		slices.SortFunc(items.values, func(x, y collectedValue) int {
 			if order := bytes.Compare(r.collationKeys[x.keyFrom:x.keyTo], r.collationKeys[y.keyFrom:y.keyTo]); order != 0 {
 				return order
 			}
-			return bytes.Compare(b.texts[x.from:x.to], b.texts[y.from:y.to])
+			return bytes.Compare(items.texts[x.from:x.to], items.texts[y.from:y.to])
 		})
 	}
 	dst = append(dst, '[')
-	for _, v := range b.values {
+	for _, v := range items.values {
 		for range v.count {
-			dst = append(append(dst, b.texts[v.from:v.to]...), ',')
+			dst = append(append(dst, items.texts[v.from:v.to]...), ',')
 		}
 	}
 	return closeArray(dst)

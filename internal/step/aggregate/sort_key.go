@@ -24,8 +24,8 @@ const (
 	compositeTag // arrays and objects, which are ordered by their JSON text
 )
 
-// appendSortKey appends the sort key for the group key of a partial result. It reports false unless key consists of
-// exactly numValues well-formed values.
+// appendSortKey appends the sort key for a group key, which consists of the JSON values of the grouping fields, joined by
+// fieldSeparator. It reports false unless key consists of exactly numValues well-formed values.
 func appendSortKey(dst, key []byte, numValues int) (out []byte, ok bool) {
 	if numValues == 0 {
 		return dst, string(key) == noKey // noKey is the placeholder for an aggregate without grouping keys
@@ -133,7 +133,7 @@ func compareStrings(a, b []byte) int {
 	return bytes.Compare(a, b)
 }
 
-// cutByte is like bytes.Cut. Keys and states are so short that an inline loop is faster than the call.
+// cutByte is like bytes.Cut. Its inputs are so short that an inline loop is faster than the call.
 func cutByte(text []byte, c byte) (before, after []byte, found bool) {
 	for i := range text {
 		if text[i] == c {

@@ -8,8 +8,9 @@ import (
 	"reflect"
 )
 
-// funcState is the state of an aggregate function over some values, in the form in which it is merged into a table. A
-// single value is a state with count 1.
+// funcState is the partial result of an aggregate function over some values, in the form in which it is merged into a
+// table. A single value is a state with count 1. The functions are those of the pipeline file, such as sum, quantile,
+// distinct, collect and top.
 type funcState struct {
 	count  int64   // 0 if there are no values; exact only for count, mean, quantile and collect
 	number decimal // the sum, the minimum, the maximum, or the histogram bucket of a quantile
@@ -40,7 +41,7 @@ const (
 // Sizes in bytes, from which a table estimates its memory use.
 const (
 	cellBytes           = 24
-	groupBytes          = 4 + 2*16 // a group's entry in groupTable.keyOffsets, and its two entries in a radixSorter
+	groupBytes          = 4 + 2*16 // a group's entry in groupTable.keyOffsets, and the two entries needed to sort it
 	slotBytes           = 8
 	bigIntOverheadBytes = 80 // a big.Int, a pointer to it and its spare capacity, excluding its digits
 )
@@ -48,8 +49,8 @@ const (
 // minSlots is the size of an empty hash table. It must be a power of two.
 const minSlots = 64
 
-// groupTable is the hash table in which both phases of an aggregate accumulate their groups. It maps a group key to a
-// row of cells, one per column. Groups are numbered in insertion order.
+// groupTable is the hash table in which an aggregate accumulates its groups, both when it computes partial results and
+// when it combines them. It maps a group key to a row of cells, one per column. Groups are numbered in insertion order.
 //
 // Keys, cells and variable-sized values are stored in a few large slices, so adding a group rarely allocates, and reset
 // can reuse the memory.
@@ -76,8 +77,8 @@ type groupTable struct {
 	inlineItemBuf   [wordBytes]byte
 	unsorted        []listElement
 	itemSorter      radixSorter
-	calculator
-	collator
+	calculator      // does decimal arithmetic
+	collator        // builds byte strings that sort like the values they encode
 }
 
 func newTable(columns []column) *groupTable {

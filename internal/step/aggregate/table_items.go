@@ -1,12 +1,15 @@
 package aggregate
 
-// This file stores the values of distinct and collect, called items, in the cells of a groupTable. A cell keeps its
-// items in first-seen order: in a short list at first, and in a hash set once there are more.
+// An aggregate accumulates its groups in a groupTable, which has one cell (stateCell) for each column of each group. The
+// aggregate functions distinct and collect have to keep the values that they have seen, called items. This file stores
+// those. A cell keeps its items in first-seen order: in a short list at first, and in a hash set once there are more. Its
+// kind is then setCell, and its value is the index of the set in groupTable.sets.
 //
-// Each item is a listElement whose size is the number of occurrences, and whose ref encodes the text:
+// Each item is a listElement. Its field size is not a length here, but the number of occurrences. Its field ref encodes
+// the item's text:
 //
-//   - A text of at most eight bytes is stored inline. Its ref is positive, because JSON and collation keys start with
-//     an ASCII byte and contain no zero byte.
+//   - A text of at most eight bytes is stored inline. Its ref is positive, because the text, which is JSON or a sort key,
+//     starts with an ASCII byte and contains no zero byte.
 //   - A longer text has a negative ref: 31 bits of its hash, followed by the offset in groupTable.texts at which its
 //     length and its bytes are stored.
 
@@ -23,8 +26,8 @@ const (
 	// maxListItems is the most items that are searched linearly in the cell's list. With more, the cell gets an
 	// itemSet.
 	maxListItems = 16
-	// Across a reset, a table retains the memory of up to maxRetainedSets sets with up to maxRetainedSetItems items
-	// each. That is enough for a typical block.
+	// A table is reset after each block of input. It retains the memory of up to maxRetainedSets sets with up to
+	// maxRetainedSetItems items each, which is enough for a typical block.
 	maxRetainedSets     = 32
 	maxRetainedSetItems = 4096
 	// setItemBytes is the memory for one item in a set, including its two hash slots.
@@ -32,8 +35,9 @@ const (
 	// sortedItemBytes is the additional memory for one item while its set is being sorted.
 	sortedItemBytes   = elementBytes + 2*16
 	lengthPrefixBytes = 4
-	// slotIndexMask selects the bits of a slot that hold the item's index. maxCombinerBytes keeps the number of items
-	// below this limit. The other bits are a fingerprint of the item's hash, which avoids most reads of other items.
+	// slotIndexMask selects the bits of a slot that hold the item's index. The memory limit of a table (maxCombinerBytes)
+	// keeps every index within them. The other bits are a fingerprint of the item's hash, which avoids most reads of other
+	// items.
 	slotIndexMask = 1<<24 - 1
 )
 
@@ -45,7 +49,8 @@ type itemSet struct {
 
 // addItem adds n occurrences of a value to a cell of distinct or collect.
 func (t *groupTable) addItem(c *stateCell, text []byte, n int64) {
-	// Compute the tag by which items are compared: the text itself if it fits in eight bytes, and otherwise its hash.
+	// Compute the tag by which items are compared: the text itself, as a number, if it fits in one word of eight bytes, and
+	// otherwise its hash.
 	tag := int64(firstWord(text))
 	if len(text) > wordBytes || tag < 0 {
 		tag = tagOf(int64(maphash.Bytes(t.seed, text)) | math.MinInt64)

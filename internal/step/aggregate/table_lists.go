@@ -1,8 +1,11 @@
 package aggregate
 
-// This file stores multi-valued state in the cells of a groupTable, as lists within groupTable.elements. quantile, top,
-// min_by and max_by use a sorted list of bounded length. The values of distinct and collect may not fit in memory, so
-// they are spilled one by one (see table_items.go).
+// A groupTable holds the running state of an aggregate, with one cell for each group and output column. This file
+// stores the state of columns that need several values per cell, as lists within the slice groupTable.elements.
+//
+// The aggregate functions quantile, top, min_by and max_by use a sorted list of bounded length. The last three store
+// pairs, each a sort key followed by a JSON value. The functions distinct and collect use lists too, but their values
+// may not fit in memory, so they are spilled to disk one by one (see table_items.go).
 
 import "sort"
 
@@ -16,7 +19,7 @@ type listElement struct{ ref, size int64 }
 
 const elementBytes = 16
 
-// list returns the list of a cell, whose value is the list's offset and whose size is its length.
+// list returns the list of a cell. c.value is the list's offset in t.elements, and c.size is its length.
 func (t *groupTable) list(c *stateCell) []listElement { return t.elements[c.value:][:c.size] }
 
 func (t *groupTable) pairText(e listElement) []byte { return t.texts[e.ref:][:e.size] }
@@ -40,7 +43,8 @@ func (t *groupTable) insertElement(c *stateCell, i int, e listElement) {
 func (t *groupTable) addToBucket(c *stateCell, bucket, n int64) {
 	list := t.list(c)
 	i := len(list)
-	if i > 0 && list[i-1].ref >= bucket { // An encoded histogram is already sorted, and needs no search.
+	// A histogram that is decoded from a partial result arrives in ascending order, so its buckets need no search.
+	if i > 0 && list[i-1].ref >= bucket {
 		i = sort.Search(i, func(i int) bool { return list[i].ref >= bucket })
 	}
 	if i < len(list) && list[i].ref == bucket {

@@ -33,11 +33,11 @@ type Window struct {
 // TimeField is the FieldError.Name for an error in Window.Time.
 const TimeField = "window time"
 
-// The names of the first two members of a window's row.
+// The names of the first two fields of the JSON object that is emitted as a window's row.
 const startField, endField = "window_start", "window_end"
 
-// maxPanesPerWindow limits Size / Step, which is also the number of windows that contain a given line. Each of them
-// costs a merge. The limit allows one day in steps of ten seconds.
+// maxPanesPerWindow limits Size / Step. That is the number of panes, the slices of time that are merged to compute a
+// window, and also the number of windows that contain a given line. The limit allows one day in steps of ten seconds.
 const maxPanesPerWindow = 10_000
 
 // maxMonthLength is the length of the longest month, ignoring daylight saving time.
@@ -88,7 +88,7 @@ type Grid struct {
 	Panes int64 // the number of panes per window; 1 for sessions
 
 	paneLength       int64 // the length of a pane; for months, the maximum length
-	months           int64 // per pane; 0 unless the panes are calendar months
+	monthsPerPane    int64 // 0 unless the panes are calendar months
 	epochShift       int64 // how long before 1970-01-01 pane 0 starts
 	gap              int64 // 0 unless the windows are sessions
 	zone             *time.Location
@@ -106,7 +106,7 @@ func newGrid(w *Window) (*Grid, error) {
 	}
 	step := cmp.Or(w.Step, time.Duration(w.StepMonths)*maxMonthLength, w.Length())
 	g := &Grid{Panes: int64(w.Length() / step), paneLength: step.Microseconds(), gap: w.Gap.Microseconds(), zone: zone}
-	g.months = int64(cmp.Or(w.StepMonths, w.Months))
+	g.monthsPerPane = int64(cmp.Or(w.StepMonths, w.Months))
 	if w.Weeks {
 		g.epochShift = 3 * microsPerDay // from Monday to Thursday
 	}
@@ -121,9 +121,9 @@ func newGrid(w *Window) (*Grid, error) {
 // PaneOf returns the number of the pane that contains time t.
 func (g *Grid) PaneOf(t int64) int64 {
 	pane := floorDiv(t+g.utcOffset+g.epochShift, g.paneLength)
-	if g.months > 0 {
+	if g.monthsPerPane > 0 {
 		year, month, _ := time.UnixMicro(t + g.utcOffset).UTC().Date()
-		pane = floorDiv(12*int64(year-1970)+int64(month-time.January), g.months)
+		pane = floorDiv(12*int64(year-1970)+int64(month-time.January), g.monthsPerPane)
 	}
 	for g.followsLocalTime && g.PaneStart(pane) > t {
 		pane--
@@ -137,8 +137,8 @@ func (g *Grid) PaneOf(t int64) int64 {
 // PaneStart returns the time at which a pane starts.
 func (g *Grid) PaneStart(pane int64) int64 {
 	wallTime := pane*g.paneLength - g.epochShift
-	if g.months > 0 {
-		wallTime = time.Date(1970, time.January+time.Month(pane*g.months), 1, 0, 0, 0, 0, time.UTC).UnixMicro()
+	if g.monthsPerPane > 0 {
+		wallTime = time.Date(1970, time.January+time.Month(pane*g.monthsPerPane), 1, 0, 0, 0, 0, time.UTC).UnixMicro()
 	}
 	if !g.followsLocalTime {
 		return wallTime - g.utcOffset
@@ -157,7 +157,7 @@ func (g *Grid) PaneStart(pane int64) int64 {
 	}
 }
 
-// appendBounds appends the opening brace of a row and its first two members, window_start and window_end.
+// appendBounds appends the opening brace of a row and its first two fields, window_start and window_end.
 func (g *Grid) appendBounds(dst []byte, start, end int64) []byte {
 	dst = g.appendTime(append(dst, `{"`+startField+`":"`...), start)
 	dst = g.appendTime(append(dst, `","`+endField+`":"`...), end)
@@ -180,8 +180,8 @@ func appendPane(dst []byte, pane int64) []byte {
 	return binary.BigEndian.AppendUint64(dst, uint64(pane)^1<<63)
 }
 
-// cutPane splits a key into its leading pane number and its group key. Without a window, keys have no pane number.
-func (a *Aggregate) cutPane(key []byte) (pane int64, group []byte) {
+// splitPaneKey splits a key into its leading pane number and its group key. Without a window, keys have no pane number.
+func (a *Aggregate) splitPaneKey(key []byte) (pane int64, group []byte) {
 	if a.paneGrid == nil {
 		return 0, key
 	}

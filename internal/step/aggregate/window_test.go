@@ -69,7 +69,7 @@ func aggregateViaEntries(t *testing.T, a *Aggregate, lines []string) string {
 	var rows []byte
 	row, keys := a.NewRowBuilder(), slices.Sorted(maps.Keys(store))
 	for i, key := range keys {
-		pane, rest := a.cutPane([]byte(key))
+		pane, rest := a.splitPaneKey([]byte(key))
 		n := a.GroupKeyLen(rest)
 		err := row.Add(rest[n:], store[key])
 		if err == nil && (i+1 == len(keys) || !strings.HasPrefix(keys[i+1], key[:paneBytes+n])) {

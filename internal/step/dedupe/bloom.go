@@ -86,7 +86,8 @@ func (p *keyPrefilter) continueBuild(tx Tx) error {
 		}
 		p.startBuild(words)
 	}
-	// The store keys of all lines that were let through start with prefixSeen and a time bucket, which is not hashed.
+	// The store has a key for each distinct line that the step has seen. It consists of the byte prefixSeen, a time bucket
+	// for expiry, and the line's own key. Only the last part is hashed.
 	err := tx.Scan(p.resumeKey, []byte{prefixSeen + 1}, func(key, _ []byte) bool {
 		p.building.add(hashKey(key[min(len(key), bucketPrefixBytes):]).hi)
 		remaining--

@@ -1,10 +1,10 @@
-// Package dedupe implements the dedupe step (step.go), which passes only the first line with each key. It starts no
-// goroutines.
+// Package dedupe implements the dedupe step (step.go), which forwards only the first line with each key. That line, and
+// its key, are then said to have passed. The package starts no goroutines.
 //
-// With a time limit (the within setting), a line is a duplicate if an earlier line with the same key has passed, and
-// their event times are less than the limit apart. Time is divided into buckets as long as the limit. A key therefore
-// passes at most once per bucket, a line needs to be checked against only three buckets, and expired keys are deleted
-// an entire bucket at a time (expiry.go). internal/state/operator/DESIGN.md describes the stored format.
+// With a time limit (the setting `within`), a line is a duplicate if an earlier line with the same key has passed, and
+// their event times are less than the limit apart. Time is divided into buckets whose length is the limit. A key
+// therefore passes at most once per bucket, a line needs to be checked against only three buckets, and expired keys are
+// deleted an entire bucket at a time (expiry.go). internal/state/operator/DESIGN.md describes the stored format.
 package dedupe
 
 import (
@@ -29,8 +29,9 @@ const (
 const bucketPrefixBytes = 1 + 8
 
 const (
-	// maxCachedKeys is the most keys that a Set caches in memory between transactions. That many fill three quarters of
-	// a 32 MiB table, which leaves space for the next transaction. With a time limit, half as many fill it.
+	// maxCachedKeys is the most keys that a Set caches in memory between transactions. They fill three quarters of a 32 MiB
+	// hash table, which leaves space for the next transaction. With a time limit, entries are larger, and half as many are
+	// cached.
 	maxCachedKeys = 3 << 19
 	// maxCachedKeysAfterEviction replaces maxCachedKeys once the cache has overflowed. From then on the store is read
 	// too, and its own cache needs the memory.
@@ -133,15 +134,15 @@ func (s *Set) IsKnownDuplicate(key Key) bool {
 	return found || s.prefilter.mayContain(h.hi) && s.diskCache.contains(h) // the Bloom filter uses the high half of the hash
 }
 
-// Add records a line from the partition source, and reports whether it is the first with its key. t is the line's event
-// time in microseconds, or 0 without a time limit.
-func (s *Set) Add(tx Tx, source uint64, key Key, t int64) (first bool, err error) {
+// Add records a line from the given partition of the input, and reports whether it is the first with its key. t is the
+// line's event time in microseconds, or 0 without a time limit.
+func (s *Set) Add(tx Tx, partition uint64, key Key, t int64) (first bool, err error) {
 	e, h := seenEntry{bucketKey: bucketKey{key: key}}, hashKey(key.bytes())
 	var duplicate bool
 	if s.timeLimit == 0 {
 		duplicate, err = s.hasKey(tx, &e.bucketKey, h)
 	} else {
-		now := s.expiry.observe(source, t) // the partition's event time before this line
+		now := s.expiry.observe(partition, t) // the partition's event time before this line
 		e.bucket, e.seenTimes = floorDiv(t, s.timeLimit), seenTimes{t, s.expiry.expiryTime(t, now)}
 		duplicate, err = s.hasKeyWithinLimit(tx, &e, h, now)
 	}
@@ -169,8 +170,8 @@ func (s *Set) hasKey(tx Tx, bk *bucketKey, h keyHash) (found bool, err error) {
 	return found, err
 }
 
-// hasKeyWithinLimit reports whether a line with the key of e has passed within the time limit of e, and has not expired
-// at event time now.
+// hasKeyWithinLimit reports whether an earlier line with the key of e has passed, is less than the time limit away from
+// e, and has not expired at event time now.
 func (s *Set) hasKeyWithinLimit(tx Tx, e *seenEntry, h keyHash, now int64) (bool, error) {
 	isDuplicateOf := func(p seenTimes) bool { return p.expiresAt > now && max(e.time-p.time, p.time-e.time) < s.timeLimit }
 	uncached := make([]int64, 0, 3)
@@ -272,7 +273,7 @@ func (s *Set) Maintain(tx Tx, inputEnded bool) error {
 		}
 	}
 	if s.cacheComplete {
-		s.prefilter.keysSinceScan = 0
+		s.prefilter.keysSinceScan = 0 // the Bloom filter is not needed yet, so postpone the scan of the store that builds it
 		return nil
 	}
 	return s.prefilter.continueBuild(tx)

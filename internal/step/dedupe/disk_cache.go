@@ -25,8 +25,8 @@ const (
 )
 
 // diskHashCache is a hash set in an unlinked temporary file, for the key hashes that the dedupe step has evicted from
-// memory. A lookup is one small read that any goroutine can do, so old duplicates are found in parallel and without the
-// store.
+// memory. The file is an array of fixed-size pages, each of which is one hash bucket. A lookup is one small read that
+// any goroutine can do, so old duplicates are found in parallel, and without querying the step's key-value store.
 //
 // The set is only a cache: any hash may be missing, and the first write error disables it. The garbage collector
 // closes the file.
@@ -59,7 +59,7 @@ func (c *diskHashCache) contains(h keyHash) bool {
 	return false
 }
 
-// add stores the hashes of slots that were evicted from a hashTable. It reorders slots.
+// add stores the hashes in slots, which are entries evicted from the in-memory hash table. It reorders slots.
 func (c *diskHashCache) add(slots []hashSlot[struct{}]) {
 	if len(slots) == 0 || c.failed || c.used >= maxPages*maxAveragePageLoad {
 		return

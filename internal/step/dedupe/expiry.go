@@ -17,8 +17,9 @@ const (
 	// prefixSkewFilter is the first byte of the store key of a partition's skew filter, which rejects implausible future
 	// timestamps.
 	prefixSkewFilter = 'v'
-	// linesPerSample is the number of lines whose median time advances a clock. Because of the median, a few wrong
-	// timestamps expire nothing, even if they are not in the future and so pass the skew filter.
+	// linesPerSample is the size of a sample: a group of consecutive lines of one partition, whose median time advances that
+	// partition's clock. Because of the median, a few wrong timestamps expire nothing, even if they are not in the future
+	// and so pass the skew filter.
 	linesPerSample = eventclock.SampleSize
 	// minOutOfOrderTolerance is how far, at least, a duplicate may lag behind the other lines of its partition and
 	// still be detected.
@@ -48,16 +49,16 @@ type partitionClock struct {
 // is deleted from the store only when it has expired by all clocks. Results therefore depend neither on the relative
 // speed of the partitions, nor on when deletion runs.
 type expiryTracker struct {
-	timeLimit           int64 // how close in event time a duplicate is to the first line, in microseconds
+	timeLimit           int64 // a line is a duplicate only within this event time of the first line with its key, in microseconds
 	unbounded           bool
-	clocks              map[uint64]*partitionClock // by source; nil until loaded
+	clocks              map[uint64]*partitionClock // by source, the ID of a partition; nil until loaded
 	lines               int64                      // lines seen, over all partitions
 	futureCutoff        int64                      // later times are in the future; updated by deleteExpiredIfDue
 	linesAtLastDeletion int64
 }
 
-// expiryTime returns when a key expires whose first line has event time t, and arrives while its partition's clock shows
-// now. The key of an old line is retained for as long as any other.
+// expiryTime returns when a key expires. t is the event time of its first line, and now is the time of the partition's
+// clock when that line arrives. The key of an old line is retained for as long as any other.
 func (e *expiryTracker) expiryTime(t, now int64) int64 {
 	return max(t, now) + e.timeLimit + max(e.timeLimit, minOutOfOrderTolerance.Microseconds())
 }
@@ -174,8 +175,8 @@ func (e *expiryTracker) deleteExpiredIfDue(tx Tx, inputEnded bool) error {
 }
 
 // deleteExpiredBuckets deletes the buckets whose keys have all expired at time now. A bucket is a span of event time as
-// long as the time limit. Its keys are stored under prefixSeen, and its expiry time under prefixBucket. Adjacent buckets
-// are deleted as one range.
+// long as the time limit. The keys that were seen in it are stored under prefixSeen, and its expiry time under
+// prefixBucket. Adjacent buckets are deleted as one range.
 func (e *expiryTracker) deleteExpiredBuckets(tx Tx, now int64) error {
 	var from, to int64 // the pending range of buckets to delete
 	deleteRange := func() {

@@ -10,8 +10,8 @@ import (
 // minSlots is the size of a new table.
 const minSlots = 1 << 10
 
-// keyHash represents a Key in memory. It has 127 hash bits, with a random seed so that input cannot be crafted to
-// collide. The lowest bit of lo is always set, so zero marks an empty slot.
+// keyHash stands in memory for a key by which the dedupe step recognizes duplicate lines. It has 127 hash bits, with a
+// random seed so that input cannot be crafted to collide. The lowest bit of lo is always set, so zero marks an empty slot.
 type keyHash struct{ hi, lo uint64 }
 
 var hashSeed = rand.Uint64()
@@ -21,7 +21,8 @@ func hashKey(key []byte) keyHash {
 	return keyHash{h.Hi, h.Lo | 1}
 }
 
-// inBucket derives the hash for the same key within a time bucket.
+// inBucket combines h with the number of a time bucket, which is a fixed interval of time. The same key thus has a
+// different hash in each interval.
 func (h keyHash) inBucket(bucket int64) keyHash {
 	const golden = 0x9e3779b97f4a7c15 // 2^64 divided by the golden ratio, whose multiples are evenly spread
 	return keyHash{h.hi + uint64(bucket)*golden, h.lo}

@@ -40,13 +40,13 @@ var Kind = kind.Kind[Settings, lineKey]{
 		}
 		return []string{s.Key, s.Time}
 	},
-	// Lasting clears the settings that may change without invalidating the stored keys.
+	// Lasting returns the settings on which the stored keys depend. It clears those that may change without invalidating them.
 	Lasting: func(s Settings) Settings {
 		s.Time = "" // Stored times stay comparable if the filter that extracts them changes.
 		return s
 	},
 	Open: func(s *Settings, env kind.Env) kind.Step[lineKey] {
-		gctune.LimitHeapGrowth()             // The Bloom filter and the store's cache will be most of the heap.
+		gctune.LimitHeapGrowth()             // Most of the heap will be the Set's Bloom filter and the cache of its key-value store.
 		set := NewSet(s.Within, env.Endless) // Endless: the input is unbounded
 		set.diskCache = diskHashCache{dir: env.SpillDir, onError: func(err error) {
 			env.Log.Warn("dedupe cannot write its temporary file, so repeats of old keys take longer", "err", err)
@@ -72,18 +72,19 @@ func readSettings(d *configkey.Decoder, n configkey.Node, key string) (*Settings
 	if err := d.DecodeMapping(n, key, settingsKeys(&s)); err != nil {
 		return nil, err
 	}
-	switch seen := configkey.KeyNodes(n); {
-	case seen["key"] == nil:
+	switch keyNodes := configkey.KeyNodes(n); {
+	case keyNodes["key"] == nil:
 		return nil, d.Errorf(n, "dedupe has no key: write key: .id, for example, or key: . for the whole line")
-	case seen["within"] != nil && seen["time"] == nil:
-		return nil, d.Errorf(seen["within"], "dedupe has within, which goes by the time in each line: add time: .time, for example")
-	case seen["time"] != nil && seen["within"] == nil:
-		return nil, d.Errorf(seen["time"], "dedupe has time, which goes with within: add within: 1h, for example")
+	case keyNodes["within"] != nil && keyNodes["time"] == nil:
+		return nil, d.Errorf(keyNodes["within"], "dedupe has within, which goes by the time in each line: add time: .time, for example")
+	case keyNodes["time"] != nil && keyNodes["within"] == nil:
+		return nil, d.Errorf(keyNodes["time"], "dedupe has time, which goes with within: add within: 1h, for example")
 	}
 	return &s, nil
 }
 
-// dedupeStep implements kind.Step. It passes the lines whose keys are not yet in its Set.
+// dedupeStep implements kind.Step. It forwards the lines whose keys are not yet in set, the stored set of all keys seen.
+// weir calls Read for many lines in parallel, then Take for each line in input order, and Flush at the end of a batch.
 type dedupeStep struct {
 	set             *Set
 	hasTimeLimit    bool
@@ -102,7 +103,7 @@ func (s *dedupeStep) Read(ctx context.Context, doc *kind.Document) (lk lineKey, 
 	if err != nil {
 		return lk, fmt.Errorf("key: %w", err)
 	}
-	text := doc.Key(key)
+	text := doc.Key(key) // the key's JSON, in the form in which keys are compared
 	// Reject empty keys: otherwise a misspelled or missing field would make different lines look like duplicates.
 	if !kind.IsValidKey(text) && !s.keyIsEntireLine {
 		return lk, missingKeyError(text)
@@ -138,8 +139,8 @@ func (s *dedupeStep) Take(tx *operator.Tx, line *kind.Line, lk lineKey) error {
 		line.Pass(portDuplicate)
 		return nil
 	}
-	first, err := s.set.Add(tx, line.Origin, lk.key, lk.time) // Origin identifies the line's partition
-	if first {
+	isNew, err := s.set.Add(tx, line.Origin, lk.key, lk.time) // Origin identifies the line's partition
+	if isNew {
 		line.Pass("")
 	} else {
 		line.Pass(portDuplicate)

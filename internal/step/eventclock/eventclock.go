@@ -90,8 +90,9 @@ func (f *SkewFilter) push(lead int64) {
 
 // outlierThreshold returns the largest lead that is consistent with the recent ones.
 //
-// If the leads rise evenly, as when buffered lines arrive in a burst, the newest is twice as far above the median as the
-// lower quartile is below it. The threshold allows twice that distance, plus an eighth of the median for jitter.
+// Leads may rise evenly, as when buffered lines arrive in a burst. The newest lead then exceeds the median by
+// 2*(median-quartile), where quartile is the lower quartile. The threshold allows twice that excess, plus an eighth of the
+// median for jitter.
 func outlierThreshold(leads []int64, samples int64) int64 {
 	sorted := slices.Sorted(slices.Values(leads))[SampleSize-samples:]
 	quartile, median := sorted[samples/4], sorted[samples/2]

@@ -13,7 +13,8 @@ import (
 
 // These tables list the jq builtins that are implemented directly on JSON text, which is much faster than the gojq
 // interpreter. An implementation handles only the common types. For anything else, including every error, it calls
-// Machine.fallBack, and gojq reruns the filter. Results are built in the Machine's scratch buffer.
+// Machine.fallBack, and gojq reruns the filter. A Machine holds the state of one goroutine that runs filters, and
+// results are built in its scratch buffer.
 var (
 	// noArgBuiltins are called with their input.
 	noArgBuiltins = map[string]unaryFunc{
@@ -112,8 +113,10 @@ var (
 )
 
 // compileTableBuiltin compiles a reference to a variable, or a call of a builtin from the tables above or of a few
-// others. It returns nil if the builtin is not supported. inputPath is the constant path of the input within the
-// line, or nil if that is not known.
+// others. It returns nil if the builtin is not supported. inputPath says where in the line the builtin's input is, such
+// as .user.id, or is nil if that is not known at compile time.
+//
+// The result has evalOne if it returns at most one output, and evalMany if it pushes its outputs on the Machine's stack.
 func (c *compiler) compileTableBuiltin(f *gojq.Func, inputPath *pathNode) *expr {
 	switch args := f.Args; {
 	case f.Name[0] == '$':
@@ -194,7 +197,7 @@ func lengthBuiltin(m *Machine, v Value) Value {
 	case Null:
 		return m.newInteger(0, 0) // The second argument, here and in finishValue, is the result's valueFlags.
 	case Number:
-		return v.subValue(len(v.text)-len(bytes.TrimPrefix(v.text, []byte("-"))), len(v.text))
+		return v.subValue(len(v.text)-len(bytes.TrimPrefix(v.text, []byte("-"))), len(v.text)) // The length of a number is its absolute value.
 	case String:
 		return m.newInteger(int64(utf8.RuneCount(m.stringContent(v))), 0)
 	case Array:
@@ -226,7 +229,7 @@ func fromJSON(m *Machine, text []byte) Value {
 	if err != nil {
 		return m.fallBack()
 	}
-	// The result is not the unchanged input line, so it must not be printed verbatim.
+	// flagVerbatim marks the unchanged input line, which may be printed without normalizing it. This value is not that line.
 	return Value{bytes.TrimSpace(text), v.flags &^ flagVerbatim}
 }
 
@@ -396,7 +399,7 @@ func addItems(m *Machine, items []Value) Value {
 		return m.popObject(m.pushMembers(items...))
 	}
 	total := nullValue
-	for i := 0; i < len(items) && m.canContinue(); i++ {
+	for i := 0; i < len(items) && m.canContinue(); i++ { // canContinue is false after a fallback, a cancellation or too much memory use.
 		total = addValues(m, total, items[i])
 	}
 	return total

@@ -1,8 +1,9 @@
 package jq
 
 // This file implements the jq builtins that sort, search and reshape arrays. They work directly on JSON text, and
-// build their results in the Machine's scratch buffer. They handle only the common cases: for anything else they
-// call Machine.fallBack, and the gojq interpreter reruns the filter.
+// build their results in the scratch buffer of the Machine, which holds the state of one run of a filter. They handle
+// only the common cases: for anything else they call Machine.fallBack, and the gojq interpreter reruns the filter.
+// Machine.canContinue returns false once the filter must stop or fall back.
 //
 // Loops read an array with Value.nextElement, which takes a byte offset, starting with 1 for the byte after the
 // bracket. After the last item it returns the zero Value, which is called absent.
@@ -34,7 +35,8 @@ var byKeyBuiltins = map[string]byKeyFunc{
 // byKeyExpr returns an expression that computes the key of each item of its input, and then calls f. If key
 // has no output for an item, the item gets the absent (zero) Value as its key, which sorts first.
 func byKeyExpr(key *expr, f byKeyFunc) *expr {
-	// evalOne is nil if key may have several outputs. The key is then the array of those outputs.
+	// evalOne evaluates an expression that has at most one output, and is nil for any other. If key may have several
+	// outputs, the sort key is the array of them.
 	if key.evalOne == nil {
 		key = collectOutputs(key, newArray)
 	}
@@ -46,7 +48,7 @@ func byKeyExpr(key *expr, f byKeyFunc) *expr {
 		for item, i := in.nextElement(1); !item.isAbsent() && m.canContinue(); item, i = in.nextElement(i) {
 			k := key.evalOne(m, item)
 			m.sortItems = append(m.sortItems, sortItem{k, item})
-			// Each item holds two Values, hence half the limit.
+			// Fall back if the array is too large. maxStackValues limits the Values held at a time, and each item holds two.
 			m.needsFallback = m.needsFallback || len(m.sortItems) > maxStackValues/2
 		}
 		if m.canContinue() {
@@ -65,12 +67,13 @@ func (m *Machine) arrayOfItems(items []sortItem) Value {
 		m.scratch = append(m.scratch, ',')
 	}
 	m.scratch = closeContainer(m.scratch, ']')
-	// The flag tells later arithmetic that gojq might hold an integer in this text as a float.
+	// finishValue wraps the text written since start in a Value. The flag warns later arithmetic that gojq might hold an
+	// integer in this text as a float64, which rounds above 2^53.
 	return m.finishValue(start, flagMaybeFloat)
 }
 
-// compareSortKeys orders two sort keys. It logs a warning about strings that look like numbers, since "95" sorts
-// after "1200". It is the counterpart of compareDecodedKeys for JSON text.
+// compareSortKeys orders two sort keys. Through compareForOrder, it logs a warning about strings that look like numbers,
+// since "95" sorts after "1200".
 func (m *Machine) compareSortKeys(l, r Value) int {
 	switch {
 	case l.isAbsent() || r.isAbsent() || !m.canContinue():
@@ -81,8 +84,8 @@ func (m *Machine) compareSortKeys(l, r Value) int {
 	return m.compareForOrder(l, r)
 }
 
-// compareWithoutWarning is like compare, but logs no warning, and returns 0 once the filter must stop or fall back.
-// The absent Value sorts first.
+// compareWithoutWarning orders two values as jq does, without the warning about strings that look like numbers. It
+// returns 0 once the filter must stop or fall back. The absent Value sorts first.
 func (m *Machine) compareWithoutWarning(l, r Value) int {
 	switch {
 	case !m.canContinue():

@@ -20,13 +20,16 @@ import (
 // indexResultFuncs maps each search builtin to the function that computes its result from the positions of all matches.
 var indexResultFuncs = map[string]func(*Machine, []Value) Value{"index": firstOutput, "rindex": lastOutput, "indices": newArray}
 
-// compileBuiltin compiles a call of a builtin. It passes those that it does not list on to compileTableBuiltin.
-// inputPath is the constant path of the input within the line, or nil if that is not known.
+// compileBuiltin compiles a call of a builtin. Builtins without a case here are looked up in tables of functions, by
+// compileTableBuiltin. inputPath is the location of the call's input within the JSON line, such as .a.b, or nil if that
+// is not known at compile time.
 func (c *compiler) compileBuiltin(f *gojq.Func, inputPath *pathNode) *expr {
 	name := nameAndArity(f)
 	withArgument := func(apply binaryFunc) *expr {
 		return c.binaryExpr(identityExpr(inputPath), c.compileQuery(f.Args[0], inputPath), apply)
 	}
+	// byKeyBuiltins are those that order or group an array by a key, such as sort_by. Without an argument, each item is its
+	// own key.
 	if apply := byKeyBuiltins[name]; apply != nil {
 		if len(f.Args) == 0 {
 			return byKeyExpr(identityExpr(nil), apply)
@@ -144,6 +147,8 @@ func getPath(m *Machine, v, path Value) Value {
 	if path.Kind() != Array {
 		return m.fallBack()
 	}
+	// Values are JSON text. nextElement returns the array item at a byte offset, and the offset of the next one. Offset 1
+	// is just after the opening bracket.
 	for step, i := path.nextElement(1); !step.isAbsent() && m.canContinue(); step, i = path.nextElement(i) {
 		v = indexValue(m, v, step)
 	}
@@ -246,6 +251,7 @@ func (c *compiler) compileFold(f gojq.Foreach, inputPath *pathNode) *expr {
 		if f.Extract != nil {
 			extract = pipeExpr(current, c.compileQuery(f.Extract, nil))
 		}
+		// Pipe the state through the update, check the result, store it as the new state, and then evaluate extract.
 		return bindRegister(pipeExpr(pipeExpr(current, c.compileQuery(f.Update, nil)), &expr{evalOne: checkStateDepth}), stateReg, extract)
 	})
 	if loop == nil {

@@ -128,7 +128,8 @@ func appendNumberKey(dst, text []byte) []byte {
 	}
 }
 
-// newInteger prints i to the scratch buffer, and returns it as a Value with the given flags, or 0 for none.
+// newInteger prints i to the scratch buffer, and returns it as a Value with the given flags. Those are either 0 or
+// flagMaybeFloat, which marks a number that prints like an integer, but that gojq may hold as a float.
 func (m *Machine) newInteger(i int64, flags valueFlags) Value {
 	start := len(m.scratch)
 	m.scratch = strconv.AppendInt(m.scratch, i, 10)
@@ -149,8 +150,8 @@ func (m *Machine) newFloat(f float64) Value {
 	return m.finishValue(start, flagMaybeFloat)
 }
 
-// canonicalNumber returns the result of v + null, in which a number loses its original spelling: 1.0 becomes 1.
-// Other types are unchanged.
+// canonicalNumber returns what the jq expression "v + null" yields. A number loses its original spelling, so that 1.0
+// becomes 1. Other types are unchanged.
 func (m *Machine) canonicalNumber(v Value) Value {
 	switch {
 	case v.Kind() != Number:

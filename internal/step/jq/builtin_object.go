@@ -16,9 +16,10 @@ const maxObjectMembers = 2048
 
 // A member is a name and a value of a JSON object that is being changed.
 //
-// Compiled jq filters hold objects as text. To change one, they split it onto the stack Machine.members
-// (pushMembers), edit it there (setMember), and print it to the Machine's scratch buffer (popObject). On an error
-// or an unusual case they set Machine.needsFallback, and the gojq interpreter reruns the filter.
+// weir compiles jq filters to Go closures, which run on a Machine and hold each Value as JSON text. To change an
+// object, they split it onto the stack Machine.members (pushMembers), edit it there (setMember), and print it to the
+// Machine's scratch buffer (popObject). finishValue then wraps the printed text in a Value. On an error or an unusual
+// case they set Machine.needsFallback, and the gojq interpreter reruns the filter.
 //
 // The name is in normal form, as jq -c prints it, so equal names have equal bytes.
 type member struct{ name, value Value }
@@ -31,13 +32,14 @@ func newArray(m *Machine, items []Value) Value {
 		m.scratch = append(m.scratch, ',')
 	}
 	m.scratch = closeContainer(m.scratch, ']')
-	// The flag tells later arithmetic that gojq might hold an integer in this text as a float.
+	// flagMaybeFloat tells later arithmetic that gojq might hold an integer in this text as a float64, which rounds above
+	// 2^53.
 	return m.finishValue(start, flagMaybeFloat)
 }
 
 // compileObject compiles the object constructor {...}, or returns nil if its form is not supported. If all names
-// are constant and distinct, they are encoded in advance. inputPath is the constant path, such as .user, at which
-// the constructor's input lies in the line, or nil if that is not known.
+// are constant and distinct, they are encoded in advance. If the constructor's input is known to be a fixed field of the
+// input line, as in `.user | {id}`, inputPath is the path of that field. Otherwise it is nil.
 func (c *compiler) compileObject(o *gojq.Object, inputPath *pathNode) *expr {
 	var operands, values []*expr
 	var keyPrefixes [][]byte // `"name":` for each distinct constant name
@@ -258,8 +260,8 @@ func fromEntries(m *Machine, entries []Value) Value {
 	return m.popObject(base)
 }
 
-// AppendMerged appends the loaded line with the members of object added, as the filter ". + object" would. object
-// must be a valid, compact JSON object.
+// AppendMerged appends to dst the Machine's current input line (m.document) with the members of object added, as the
+// filter ". + object" would. object must be a valid, compact JSON object.
 func (m *Machine) AppendMerged(dst, object []byte) ([]byte, error) {
 	if kind := m.document.Kind(); kind != Object {
 		return dst, fmt.Errorf("the line is a JSON %s, not an object", kind)

@@ -11,18 +11,18 @@ import (
 	"weir/internal/step/pattern"
 )
 
+// This file implements jq's regular expression builtins directly on JSON text. A Machine runs a compiled filter, and
+// builds the results in its scratch buffer. Unusual patterns and costly searches are left to gojq, a slower jq
+// interpreter. At compile time, a function does that by returning nil. At run time it calls Machine.fallBack, after which
+// gojq reruns the entire filter on the line.
+//
 // A dynamic pattern is one that a filter computes at run time. A Machine compiles the first maxDynamicPatterns that
 // it meets, of up to maxDynamicPatternBytes each, and leaves the others to gojq. Each must also be small enough to
 // search a text of referenceTextBytes in about a tenth of a second (Pattern.IsCheap), which bounds its memory at
 // about 200 KiB.
 const maxDynamicPatterns, maxDynamicPatternBytes, referenceTextBytes = 64, 256, 32 << 10
 
-// A compiledRegex is a regular expression for the jq builtins test, match, capture, scan, split, splits, sub and
-// gsub.
-//
-// This file implements those builtins directly on JSON text, and builds their results in the Machine's scratch
-// buffer. Unusual patterns and costly searches are left to the slower gojq interpreter, either at compile time, by
-// returning nil, or at run time, through Machine.fallBack.
+// A compiledRegex is a regular expression for the jq builtins test, match, capture, scan, split, splits, sub and gsub.
 type compiledRegex struct {
 	*pattern.Pattern
 	groupNames   []Value      // by group number, null for an unnamed group; group 0 is the entire match
@@ -88,8 +88,8 @@ type regexMatches struct {
 func (r *compiledRegex) offsetsPerMatch() int { return 2 * len(r.groupNames) }
 
 // findMatches searches the string v for the first match, or for all matches if global is set. It returns false if
-// the search is left to gojq or the context has ended. Costly global searches are left to gojq, where
-// regexCostCheck bounds them.
+// the search is left to gojq or the context has ended. Costly global searches are left to gojq, because weir limits
+// their cost there.
 func (m *Machine) findMatches(r *compiledRegex, v Value, global bool) (found regexMatches, ok bool) {
 	if r == nil || v.Kind() != String || global && !r.IsCheap(int64(len(v.text))) {
 		return found, false
@@ -121,7 +121,8 @@ func (m *Machine) findMatches(r *compiledRegex, v Value, global bool) (found reg
 // parseRegexFlags parses the optional flags argument, and returns the prefix, such as (?i), that it adds to the
 // pattern. ok is false unless the flags are constant and known.
 func parseRegexFlags(args []*gojq.Query) (prefix string, global, ok bool) {
-	// There are no flags, or they are the literal null.
+	// There are no flags, or they are the literal null. bareTerm returns nil unless an expression is just one term of the
+	// given type.
 	if len(args) == 0 || bareTerm(args[0], gojq.TermTypeNull) != nil {
 		return "", false, true
 	}
@@ -221,7 +222,7 @@ func captureObject(m *Machine, found regexMatches) Value {
 		}
 	}
 	m.scratch = closeContainer(m.scratch, '}')
-	return m.finishValue(start, 0) // 0: no valueFlags
+	return m.finishValue(start, 0) // the text in scratch from start on, as a Value without flags
 }
 
 // scanResult returns the output of scan for the first match: an array of the groups, or the matched text if the
@@ -306,7 +307,9 @@ func (m *Machine) joinUnmatched(found regexMatches, before, between, after strin
 // replacement yields exactly one string or null for each match.
 func (c *compiler) compileReplacement(q *gojq.Query) matchOutputFunc {
 	if text, ok := constantString(q); ok && utf8.ValidString(text) {
+		// A constant replacement is simply the text between the unmatched parts.
 		between := string(appendEscaped(nil, text))
+		// The two quotes delimit the resulting JSON string.
 		return func(m *Machine, found regexMatches) Value { return m.joinUnmatched(found, `"`, between, `"`) }
 	}
 	replacement := collectOutputs(c.compileQuery(q, nil), func(m *Machine, outputs []Value) Value {

@@ -15,9 +15,9 @@ import (
 
 // onString adapts f, which takes the unescaped content of a string, to a jq builtin.
 //
-// The string builtins and formats in this file work directly on JSON text, and build their results in the Machine's
-// scratch buffer. They handle only the common cases. For anything else, including every error, they call
-// Machine.fallBack, and the gojq interpreter reruns the filter.
+// The string builtins and formats in this file work directly on JSON text. They build their results in the scratch
+// buffer of the Machine, which runs compiled filters on one line at a time. They handle only the common cases. For
+// anything else, including every error, they call Machine.fallBack, and the gojq interpreter reruns the filter.
 func onString(f func(m *Machine, s []byte) Value) unaryFunc {
 	return func(m *Machine, v Value) Value {
 		if v.Kind() != String {
@@ -72,7 +72,9 @@ func explode(m *Machine, s []byte) Value {
 		m.scratch = append(strconv.AppendInt(m.scratch, int64(r), 10), ',')
 	}
 	m.scratch = closeContainer(m.scratch, ']')
-	return m.finishValue(start, 0) // the text written since start, with no valueFlags
+	// finishValue returns the text written since start as a Value. Its second argument holds flags for special text, such
+	// as text with whitespace. None applies here.
+	return m.finishValue(start, 0)
 }
 
 func implode(m *Machine, items []Value) Value {
@@ -81,7 +83,7 @@ func implode(m *Machine, items []Value) Value {
 		if len(item.text) > len("1114111") || !allDigits(item.text) { // 1114111 is the highest code point.
 			return m.fallBack()
 		}
-		m.scratch = utf8.AppendRune(m.scratch, rune(parseNumber(item.text).i))
+		m.scratch = utf8.AppendRune(m.scratch, rune(parseNumber(item.text).i)) // The field i holds the parsed integer.
 	}
 	return m.newString(m.scratch[start:])
 }
@@ -179,7 +181,8 @@ func fromBase64(m *Machine, s []byte) Value {
 	return m.newStringIfValid(m.scratch[start:])
 }
 
-// shellRowFormat prints an array as shell words: separated by spaces, with strings in single quotes.
+// shellRowFormat prints an array as shell words. The arguments are the separator, the quote around strings, the text
+// for null, and the escapes within strings.
 var shellRowFormat = rowFormat(' ', "'", "null", &[256]string{'\'': `'\''`, 0: `\0`})
 
 // toShell implements @sh.
@@ -206,7 +209,7 @@ func stringArithmetic(m *Machine, op gojq.Operator, s, operand Value) Value {
 	start := len(m.scratch)
 	m.scratch = append(m.scratch, '"')
 	for range int(times) {
-		m.writeWithoutDelimiters(s)
+		m.writeWithoutDelimiters(s) // appends s without its quotes
 	}
 	m.scratch = append(m.scratch, '"')
 	return m.finishValue(start, 0)

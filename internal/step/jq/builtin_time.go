@@ -1,15 +1,16 @@
 package jq
 
-// This file implements jq's date and time builtins. They accept more time formats than those of the gojq
-// interpreter, and never use the machine's time zone. Input that they cannot parse is passed on to gojq's own
-// builtin, which supports some rare directives and produces the error messages.
+// This file implements jq's date and time builtins. A Machine evaluates a jq filter with weir's own compiled code, and
+// falls back to the gojq interpreter for errors and unusual cases. The builtins here accept more time formats than
+// those of gojq, and never use the host's time zone. Input that they cannot parse is passed on to gojq's own builtin,
+// which supports some rare directives and produces the error messages.
 //
 // Most builtins have two versions:
 //
 //   - Functions named gojqX are called from gojq with decoded values. They return the result wrapped in a slice, an
 //     error, or nil to let gojq's own builtin handle the call.
-//   - Functions that return a Value work directly on JSON text. For input that they cannot handle they call
-//     Machine.fallBack, and gojq reruns the filter.
+//   - Functions that return a Value are called from compiled code, and work directly on JSON text. For input that they
+//     cannot handle they call Machine.fallBack, and gojq reruns the filter.
 //
 // A broken-down time is jq's array [year, month from 0, day, hour, minute, second, weekday, day of the year from
 // 0].
@@ -210,7 +211,8 @@ func (m *Machine) newBrokenDownTime(t time.Time) Value {
 	}
 	m.scratch = closeContainer(b, ']')
 	m.lastBrokenDownTime = brokenDownTimeCache{t, append(m.lastBrokenDownTime.text[:0], m.scratch[start:]...)}
-	// The flag tells later arithmetic that gojq might hold an integer in this text as a float.
+	// finishValue returns the text written since start as a Value. flagMaybeFloat records that gojq might hold an integer
+	// in this text as a float64, which rounds above 2^53, so that later arithmetic can give the same results as gojq.
 	return m.finishValue(start, flagMaybeFloat)
 }
 

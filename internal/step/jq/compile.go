@@ -9,19 +9,22 @@ import (
 	"github.com/itchyny/gojq"
 )
 
-// maxGojqScripts limits the subexpressions of one filter that are compiled for gojq. They may contain each other,
-// so the work is quadratic in their number.
+// maxGojqScripts limits how many subexpressions of one filter are compiled into scripts for gojq, the jq interpreter
+// that weir falls back on. Subexpressions may contain each other, so the work is quadratic in their number.
 const maxGojqScripts = 100
 
 // A compiler translates the syntax tree of one jq filter into exprs: closures that work directly on JSON text, and
-// are much faster than the gojq interpreter. Subexpressions that it does not support are delegated to gojq.
+// are much faster than the gojq interpreter. Subexpressions that it does not support are delegated to gojq. An expr
+// has evalOne if it has at most one output, and otherwise evalMany. Both take a Machine, which is the evaluation state
+// of one goroutine.
 //
-// Most methods take inputPath, the constant path (such as .user.id) at which their input lies in the line, or nil
-// if that is not known. A known path lets member accesses use offsets that the scanner has already recorded. Except
-// for compileQuery, the methods return nil for a construct that they do not support.
+// Before a filter runs, a scanner goes over the input line once, and records the offsets of the values at constant
+// paths, such as .user.id. Most methods take inputPath, the constant path at which their input lies in the line, or nil
+// if that is not known. A known path lets member accesses use the recorded offsets. Except for compileQuery, the
+// methods return nil for a construct that they do not support.
 type compiler struct {
 	program          *Program
-	hints            *orderHints   // for ordering the members of objects that gojq builds
+	hints            *orderHints   // gojq's objects are unordered maps; these hints restore jq's order of members
 	scope            *scope        // the variables and functions that are currently visible
 	inlinedBytes     int           // the total length of the function bodies inlined so far
 	numScripts       int           // the subexpressions compiled for gojq so far; each is a gojqScript
@@ -66,7 +69,8 @@ func (c *compiler) compileForGojq(q *gojq.Query) *expr {
 	}
 	c.numScripts++
 	return &expr{interpreted: true, evalMany: func(m *Machine, in Value) {
-		// gojq must decode the input, which counts against the limit on scanned bytes. true marks s as a subexpression.
+		// gojq must decode the input. That is charged to a budget of bytes that may be scanned again, and once the budget is
+		// used up, the entire filter falls back to gojq. The argument true tells run that s is only a subexpression.
 		if m.chargeScanBudget(in); m.needsFallback || s.run(m, in, true) != nil {
 			m.needsFallback = true
 		}
@@ -213,6 +217,7 @@ func (c *compiler) compileString(s *gojq.String, inputPath *pathNode) *expr {
 	// The parts are listed in reverse, because in jq the last interpolation varies most slowly.
 	for _, q := range slices.Backward(s.Queries) {
 		part := c.compileQuery(q, inputPath)
+		// Literal text is a string term. Any other part is an interpolation, whose value must be formatted as a string.
 		if q.Term.Str == nil {
 			part = pipeExpr(part, &expr{evalOne: formatBuiltins[s.Format]})
 		}
@@ -225,7 +230,7 @@ func (c *compiler) compileString(s *gojq.String, inputPath *pathNode) *expr {
 			m.writeWithoutDelimiters(part)
 		}
 		m.scratch = append(m.scratch, '"')
-		return m.finishValue(start, 0) // the text written since start, with no valueFlags
+		return m.finishValue(start, 0) // the JSON value written to scratch since start; 0 means that it has no flags such as flagMaybeFloat
 	})
 }
 

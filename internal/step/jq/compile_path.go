@@ -10,9 +10,15 @@ import (
 // compileSuffix compiles a jq term that ends in an index or a question mark, such as .a.b, .a[0] or .a?. It is the
 // entry point for path expressions.
 //
+// The compiled code runs on a Machine, and handles only the common cases. For anything else it sets needsFallback or
+// calls fallBack, and the gojq interpreter then reruns the entire filter. The same happens when a run has used up its
+// scan budget, a limit on the bytes that it may scan.
+//
 // Values are JSON text, so finding a member or an item normally means scanning its container. Two shortcuts avoid
-// that. For constant paths such as .a.b, the scanner records offsets while it validates the line (see
+// that. For constant paths such as .a.b, the scanner that validates each input line records where their values are (see
 // compileMember). For loops over an array, cursors remember where recent items were found (see arrayCursor).
+//
+// Throughout this file, inputPath is the constant path within the line of the term's input, or nil if it has none.
 func (c *compiler) compileSuffix(t *gojq.Term, inputPath *pathNode) *expr {
 	head, last := splitLastSuffix(t)
 	if last.Index != nil {
@@ -136,7 +142,7 @@ func (c *compiler) compileMember(name string, inputPath *pathNode, optional bool
 			m.pathWasMissing[index] = true // for the warning about misspelled fields
 			return nullValue
 		}
-		// Only the entire line is printed verbatim, with its original whitespace.
+		// Clear flagVerbatim, because only the entire line may be printed with its original whitespace.
 		return Value{m.scanner.line[s.start:s.end], in.flags &^ flagVerbatim}
 	}}
 }
@@ -164,9 +170,9 @@ func orNull(v Value) Value {
 
 // lookupMember returns the value of the last member of object with the given name, or the absent Value.
 func (m *Machine) lookupMember(object Value, name []byte) (found Value) {
-	// Count the object against the limit on the bytes that one run of a filter scans. Beyond it, gojq takes over.
 	m.chargeScanBudget(object)
 	b := object.text
+	// If either side may contain escape sequences, keys must be decoded before they are compared.
 	escapes := object.flags&flagExtraEscapes != 0 || !isPlainASCII(name)
 	for i := skipSeparator(b, 1); b[i] == '"'; i = skipSeparator(b, i) {
 		end := skipString(b, i)

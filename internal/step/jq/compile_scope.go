@@ -149,8 +149,8 @@ func (c *compiler) inlineCall(f *scope, args []*gojq.Query, inputPath *pathNode)
 			s = &scope{name: name + "/0", outer: s, def: &gojq.FuncDef{Body: args[i]}, definingScope: c.scope, isParameter: true}
 		}
 	}
-	// The flag is set by a subexpression that can neither be compiled nor run in gojq on its own. If the body has one,
-	// gojq must run this entire call.
+	// c.parentNeedsGojq is set by a subexpression that can neither be compiled nor run in gojq on its own. If the body has
+	// one, gojq must run this entire call.
 	savedFlag := c.parentNeedsGojq
 	c.parentNeedsGojq = false
 	body := c.compileInScope(s, func() *expr { return c.compileQuery(f.def.Body, inputPath) })
@@ -173,7 +173,7 @@ func addReferences(used map[string]bool, q *gojq.Query) map[string]bool {
 }
 
 // wrapWithDependencies wraps q in the variables and definitions that it needs, so that gojq can run it on its own. It
-// returns nil if q needs a filter parameter, which cannot be passed to gojq.
+// returns nil if q needs a parameter without $, which cannot be passed to gojq.
 func (s *scope) wrapWithDependencies(q *gojq.Query) *gojq.Query {
 	for used := addReferences(map[string]bool{}, q); s != nil; s = s.outer {
 		switch {

@@ -24,6 +24,7 @@ var failurePredicates = map[string]func(Value) bool{
 }
 
 // compileTry compiles the jq expression "try body catch handler". It returns nil if the body cannot be compiled.
+// inputPath is the constant path, such as .user, at which the expression's input lies in the line, if that is known.
 //
 // Filters are compiled to closures that cannot raise or catch errors: on an error they only set
 // Machine.needsFallback. The compiled body therefore runs first, and if it sets that flag, gojq reruns the try
@@ -41,7 +42,9 @@ func (c *compiler) compileTry(t *gojq.Term, inputPath *pathNode) *expr {
 	}
 	// A handler that is not a literal runs only in gojq, and may have any number of outputs.
 	if handler == nil {
-		c.numUnbounded++ // tells builtins such as limit not to compute all outputs in advance
+		// Count it as an expression with unbounded output, so that builtins such as limit do not compute all outputs in
+		// advance.
+		c.numUnbounded++
 	} else if willFail := c.compileFailureTest(t.Try.Body, inputPath); willFail != nil {
 		body = ifExpr(willFail, handler, body)
 	}
@@ -60,6 +63,7 @@ func (c *compiler) compileTry(t *gojq.Term, inputPath *pathNode) *expr {
 func (c *compiler) compileScalarLiteral(q *gojq.Query) *expr {
 	_, isLiteral := constantString(q)
 	for _, kind := range []gojq.TermType{gojq.TermTypeNull, gojq.TermTypeTrue, gojq.TermTypeFalse, gojq.TermTypeNumber} {
+		// bareTerm is not nil if q is just one term of that kind, without suffixes.
 		isLiteral = isLiteral || bareTerm(q, kind) != nil
 	}
 	if !isLiteral {

@@ -31,12 +31,14 @@ var compoundOperators = map[gojq.Operator]gojq.Operator{
 	gojq.OpUpdateDiv: gojq.OpDiv, gojq.OpUpdateMod: gojq.OpMod,
 }
 
-// compileAssignment compiles jq's assignment operators: =, |=, +=, //= and so on.
+// compileAssignment compiles jq's assignment operators: =, |=, +=, //= and so on. inputPath is the constant path, such as
+// .user, at which the expression's input lies within the document, or nil if there is no such path.
 //
 // jq defines an assignment as listing all paths of the left side and then setting each. Compiled code builds no
 // such list. It turns the path expression into nested editFuncs, each of which rewrites the JSON text of one level
 // and calls the next for the selected element. The functions in this file return nil for a path expression that
-// cannot be handled this way, and the gojq interpreter then runs the assignment.
+// cannot be handled this way, and the gojq interpreter then runs the assignment. Compiled code can also give up at run
+// time, by setting Machine.needsFallback. gojq then reruns the entire filter.
 func (c *compiler) compileAssignment(q *gojq.Query, inputPath *pathNode) *expr {
 	// |= replaces each old value with the first output of the right side. An editFunc returns the new value and whether
 	// it changed anything. If the new value is the zero Value, called absent, the element is deleted.
@@ -244,16 +246,16 @@ func (c *compiler) editAtIndex(head *gojq.Term, x *gojq.Index, change editFunc) 
 		q = stringQuery(x.Str)
 	}
 	index, register := atMostOneOutput(c.compileQuery(q, nil)), c.newRegister()
-	rest := c.editAtTerm(head, func(m *Machine, v Value) (Value, bool) {
+	editHead := c.editAtTerm(head, func(m *Machine, v Value) (Value, bool) {
 		return m.editMemberOrItem(v, m.registers[register], change)
 	})
-	if rest == nil {
+	if editHead == nil {
 		return nil
 	}
 	return func(m *Machine, v Value) (Value, bool) {
 		if m.registers[register] = index(m, v); m.registers[register].isAbsent() {
 			return v, false
 		}
-		return rest(m, v)
+		return editHead(m, v)
 	}
 }

@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// An expr is a jq expression compiled to a closure. The compiler builds a filter from the combinators in this file.
+// An expr is a jq expression compiled to a closure. The compiler builds a filter from the combinators in this file. The
+// closures run on a Machine, which holds the state of one evaluation: a stack of values, and registers for variables.
 //
 // A jq expression can have any number of outputs, so an expr has one of two forms. Most expressions have at most
 // one output, and return it from evalOne. The others set evalMany, which pushes the outputs on the Machine's stack.

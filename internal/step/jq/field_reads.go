@@ -20,9 +20,9 @@ type Reads struct {
 	Fields []string
 	// Passes is set if a filter passes the line through: its output is the line itself, at most once, as with select.
 	Passes bool
-	// Merges is set if a filter may merge objects within Fields, with + or *. The gojq interpreter loses the order of an
-	// object's members, and weir estimates it from the names in the entire line. The order of a merged object's members
-	// therefore depends on the entire line.
+	// Merges is set if a filter may merge objects within Fields, with + or *. The order of a merged object's members depends
+	// on the entire line. That is because the gojq interpreter keeps objects in Go maps, which have no order, so weir guesses
+	// the order from where each name occurs in the input line.
 	Merges bool
 }
 
@@ -75,7 +75,7 @@ func (r *readAnalyzer) checkConstructs(q *gojq.Query) {
 			var names []string
 			for _, kv := range node.KeyVals {
 				name, isConstant := constantKey(kv)
-				// metaFuncName is the internal function behind $meta.
+				// A key must be constant and unique. metaFuncName is the internal name of $meta, the record's metadata.
 				r.markUnknownUnless(isConstant && kv.Key != metaFuncName && !slices.Contains(names, name))
 				names = append(names, name)
 			}
@@ -194,7 +194,9 @@ func (r *readAnalyzer) addField(name string) {
 	}
 }
 
-// A Projection copies selected members out of a loaded line, using the offsets that the scanner has recorded.
+// A Projection copies selected members out of a line, without decoding them. It relies on a Machine, which evaluates the
+// filters of a Program. When a line is loaded into a Machine, its JSON scanner records the byte range of each member that
+// was registered with the Program.
 type Projection []projectedMember
 
 type projectedMember struct {
@@ -212,7 +214,8 @@ func (p *Program) Project(names []string) (projection Projection) {
 	return projection
 }
 
-// Append appends an object with those of p's members that the line loaded into m has. The line must be an object.
+// Append appends to dst a JSON object with the selected members of the line that is loaded into m. Members that the line
+// lacks are left out. The line must be an object.
 func (p Projection) Append(dst []byte, m *Machine) []byte {
 	dst = append(dst, '{')
 	start := len(dst)

@@ -1,11 +1,12 @@
 package jq
 
 // This file reimplements the jq builtins that compare or sort values, for filters that run in the gojq interpreter.
-// gojq's own versions cannot be interrupted and can run for a very long time. These versions report each step to
-// the Machine's resourceGuard, which aborts them when the context ends or a limit is exceeded.
+// gojq's own versions cannot be interrupted and can run for a very long time. A Machine holds the state of a running
+// filter. These versions report each step to its guard, which aborts them when the context ends or a limit is exceeded.
 //
-// The functions work on gojq's decoded values. Those that replace a builtin return its result wrapped in a slice,
-// or nil to let gojq's own builtin handle the call.
+// "Decoded" in a name means that the function works on gojq's Go values, such as []any and map[string]any, and not on
+// JSON text. A function that replaces a builtin returns its result wrapped in a slice, or nil to let gojq's own builtin
+// handle the call.
 
 import (
 	"cmp"

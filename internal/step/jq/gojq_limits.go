@@ -1,9 +1,10 @@
 package jq
 
-// The gojq interpreter cannot be interrupted inside a builtin. This file has the checks that run before each
-// builtin that recurses into its input, or whose cost can exceed the size of that input. A check estimates the
-// memory that the call needs, or performs the work itself under the Machine's resourceGuard, and aborts the current
-// Machine.Run if a limit is exceeded.
+// A Machine runs a jq filter as compiled Go closures, and falls back on the gojq interpreter for what those cannot do.
+// gojq cannot be interrupted inside a builtin. This file has the checks that run before each builtin that recurses into
+// its input, or whose cost can exceed the size of that input. A check either estimates the memory that the call needs,
+// or performs the work itself. The Machine's guard enforces the limits on memory, nesting and time, and aborts the
+// current Machine.Run if one is exceeded.
 //
 // Watching the heap is not enough: gojq's values share their parts, so a small heap can hold a value whose text
 // would take terabytes.
@@ -27,7 +28,7 @@ const (
 	maxNumberDigits = 100_000
 	// bytesPerItem is the memory of one array item, and bytesPerMatchGroup roughly that of one group of a regex match.
 	bytesPerItem, bytesPerMatchGroup = 16, 200
-	// maxEscapeExpansion is the most bytes that a format produces for one input byte, as in &quot;.
+	// maxEscapeExpansion is the most bytes that a jq format such as @html produces for one input byte, as in &quot;.
 	maxEscapeExpansion = 6
 	// maxSubscriptBytes limits the size of the array in .[array], which gojq compares with every position of the input.
 	maxSubscriptBytes = 4 << 10
@@ -39,7 +40,8 @@ const (
 
 var errTooManyDigits = fmt.Errorf("a number has more than %d digits", maxNumberDigits)
 
-// A gojqFunc is a Go function that gojq calls with an input v and arguments, all in decoded form.
+// A gojqFunc is a Go function that gojq calls with an input v and arguments. All are in decoded form, that is, Go values
+// such as []any and map[string]any instead of JSON text.
 type gojqFunc func(m *Machine, v any, args []any) any
 
 // builtinLimits lists the check that runs before each costly builtin. A check does one of three things:
@@ -87,7 +89,8 @@ var builtinLimits = []struct {
 	{"unique/0 _unique_by/1", gojqByKeyBuiltin(gojqUnique)},
 }
 
-// internalFuncs are the functions that rewriteWithLimits and the compiler insert into a filter before gojq runs it.
+// internalFuncs are functions that weir inserts into a filter before gojq runs it. Most replace an operator, or add a
+// check before an operation. A trailing comment shows the jq syntax that a function implements.
 var internalFuncs = map[string]gojqFunc{
 	"_compare":  func(m *Machine, _ any, args []any) any { return m.compareAndWarn(args[0], args[1], false) },             // == and !=
 	"_order":    func(m *Machine, _ any, args []any) any { return m.compareAndWarn(args[0], args[1], true) },              // <, <=, > and >=
@@ -109,7 +112,8 @@ var internalFuncs = map[string]gojqFunc{
 		}
 		return v
 	},
-	// _copied copies a replacement string of sub, so that the heap grows before gojq joins the strings.
+	// _copied copies a replacement string of sub. gojq would share one string among all matches until it joins them, so
+	// without the copies the guard, which watches the heap, would see the size too late.
 	"_copied": func(_ *Machine, v any, _ []any) any {
 		if s, ok := v.(string); ok && len(s) > bytesPerItem {
 			return strings.Clone(s)

@@ -65,7 +65,7 @@ var preludeDefinitions = sync.OnceValue(func() []*gojq.FuncDef {
 })
 
 // compileWithPrelude compiles q for gojq, with the prelude and with limits on costly builtins. The code must be run
-// with two variables: a *gojqCodec and a *Machine.
+// with two variables: the *gojqCodec that decoded the input, and the *Machine, which is the state of the running filter.
 func compileWithPrelude(q *gojq.Query) (*gojq.Code, error) {
 	withCodec := func(name string, f func(*gojqCodec, any) any) gojq.CompilerOption {
 		return gojq.WithFunction(name, 1, 1, func(v any, args []any) any { return f(args[0].(*gojqCodec), v) })

@@ -3,10 +3,11 @@ package jq
 // The gojq interpreter cannot be interrupted inside a builtin or an operator. This file rewrites the syntax tree of
 // a filter so that a resource check runs before each costly one:
 //
-//   - A builtin is shadowed by a jq definition that first calls its check from builtinLimits.
-//   - An operator is replaced with a call of one of internalFuncs.
+//   - A builtin is shadowed by a jq definition that first calls its check. The table builtinLimits has those checks.
+//   - An operator is replaced with a call of a Go function that checks and then computes. The table internalFuncs has
+//     those functions, whose jq names begin with an underscore.
 //
-// The checks receive the running Machine through the variable $_machine.
+// A Machine runs filters and tracks their resource limits. The checks receive it through the variable $_machine.
 
 import (
 	"fmt"
@@ -71,8 +72,8 @@ var checkedDefinitions = sync.OnceValues(func() (defs []*gojq.Query, options []g
 			if name == "setpath" { // Evaluate the last argument first, as gojq does for functions written in Go.
 				head = "(a; b): b as $b | a as $a |"
 			}
-			// Define the builtin to call its check first. A check that computes the result itself returns it in an array, which
-			// becomes $own. Otherwise it returns null, and the original builtin runs.
+			// Define the builtin to call its check first. A check that computes the result itself returns it in an array, which the
+			// jq code below names $own. Otherwise the check returns null, and the original builtin runs.
 			texts = append(texts, fmt.Sprintf(
 				"def _raw_%[1]s: %[2]s%[1]s; def %[2]s%[3]s _limit%[4]d(%[5]s$_machine) as $own | if $own then $own[0] else _raw_%[6]s end;",
 				strings.ReplaceAll(params, "$", ""), name, head, i, args, params))
@@ -154,7 +155,7 @@ func constantRegexCheck(f *gojq.Func) *gojq.Query {
 	flags := ""
 	for i, arg := range f.Args {
 		text, isConstant := constantString(arg)
-		// A long replacement string could take more memory for each match than the check allows for.
+		// The check budgets bytesPerMatchGroup of memory for each group of a match. A longer replacement string could exceed that.
 		if !isConstant || i > 0 && len(text) > bytesPerMatchGroup {
 			return nil
 		}
@@ -212,7 +213,8 @@ func withOperatorCheck(q gojq.Query) *gojq.Query {
 // withAssignmentCheck adds a check of the paths that an assignment writes. It omits the check if the syntax shows that
 // the paths are short and have small indexes.
 func withAssignmentCheck(q *gojq.Query) *gojq.Query {
-	if t := bareTerm(q.Left, gojq.TermTypeIndex); t != nil && indexNeedsCheck(t.Index) { // The common .[$key] is checked as the index is evaluated.
+	// The common .[$key] is checked as the index is evaluated. bareTerm returns nil unless q.Left is just one such term.
+	if t := bareTerm(q.Left, gojq.TermTypeIndex); t != nil && indexNeedsCheck(t.Index) {
 		t.Index.Start = binaryQuery(t.Index.Start, gojq.OpPipe, internalCall("_written"))
 		return q
 	}

@@ -15,15 +15,16 @@ const (
 	// maxMessageBytes is the length at which error messages are truncated. Otherwise error(.) would quote the entire
 	// line.
 	maxMessageBytes = 300
-	// maxWorkPerCompile is the work, in steps plus input bytes, after which a script with dynamic regexes is
-	// recompiled. That much work creates at most a few thousand patterns of a few KiB each, and takes twenty times as
-	// long as the recompilation.
+	// maxWorkPerCompile bounds the memory of a script that computes regexes at run time, all of which gojq caches. The script
+	// is recompiled, which empties the cache, after this much work: gojq instructions executed plus input bytes. That much
+	// work creates at most a few thousand patterns of a few KiB each, and takes twenty times as long as the recompilation.
 	maxWorkPerCompile = 1 << 18
 )
 
-// A gojqScript is a jq filter, or a subexpression of one, that runs in the gojq interpreter. Filters normally run
-// as compiled closures. A script handles the subexpressions that could not be compiled, and reruns the entire
-// filter when the closures meet an error or an unusual case. All Machines of a Program share its scripts.
+// A gojqScript is a jq filter, or a subexpression of one, that runs in the gojq interpreter. Filters normally run as Go
+// closures that this package builds, called compiled code below. A script handles the subexpressions that have no such
+// closure, and reruns the entire filter when the closures meet an error or an unusual case. Each goroutine evaluates
+// filters on a Machine of its own, and the Machines share the scripts.
 type gojqScript struct {
 	query           *gojq.Query
 	hints           *orderHints // what the filter's text suggests about the order of object members
@@ -35,7 +36,7 @@ type gojqScript struct {
 }
 
 func newGojqScript(q *gojq.Query, h *orderHints) (*gojqScript, error) {
-	code, err := compileWithPrelude(q)
+	code, err := compileWithPrelude(q) // the prelude holds weir's own definitions of jq functions
 	s := &gojqScript{query: q, hints: h, inputFields: fieldsRead(q)}
 	s.code.Store(code)
 	walkSyntax(q, func(node any) {
@@ -76,7 +77,7 @@ var errInexactOutput = errors.New("the whole filter must run in gojq")
 // will process them further, in which case they count against the limits of compiled code. A panic, whether from a
 // resource limit or a bug in gojq, is returned as an error.
 func (s *gojqScript) run(m *Machine, in Value, isSubexpr bool) (err error) {
-	steps := m.guard.steps // The guard counts each instruction of gojq as a step.
+	steps := m.guard.steps // The guard enforces cancellation and resource limits, and counts each instruction of gojq as a step.
 	defer func() {
 		if s.hasDynamicRegex {
 			s.recordWork(int(m.guard.steps-steps) + len(in.text))
@@ -90,10 +91,10 @@ func (s *gojqScript) run(m *Machine, in Value, isSubexpr bool) (err error) {
 			err = fmt.Errorf("the filter broke gojq: %s", oneLine(fmt.Sprint(cause)))
 		}
 	}()
-	c := &m.codec
+	c := &m.codec                     // converts between JSON text and gojq's values; c.root is the decoded input
 	remaining := m.maxOutputBytes + 1 // Each output is counted with a newline, which the last does not need.
 	if isSubexpr {
-		remaining = m.maxScratchLen - len(m.scratch)
+		remaining = m.maxScratchLen - len(m.scratch) // scratch is the buffer for the text of computed values
 	}
 	c.load(in, s.hints, s.inputFields)
 	for outputs := s.code.Load().RunWithContext(&m.guard, c.root, c, m); ; {

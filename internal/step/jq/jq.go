@@ -69,6 +69,7 @@ func Compile(filters ...string) (*Program, error) {
 			return nil, syntaxErr
 		}
 		rewriteIterations(q) // replaces .[] with a call that preserves the order of object members
+		// gojq's objects are unordered maps. The hints record the order of names in the filter, to restore jq's member order.
 		c := compiler{program: p, hints: newOrderHints(text, q)}
 		fallback, err := newGojqScript(q, c.hints)
 		if err != nil {

@@ -27,8 +27,8 @@ func skipString(b []byte, i int) int {
 		// Skip eight bytes at a time up to the next quote or backslash.
 		for ; i+8 <= len(b); i += 8 {
 			w := binary.LittleEndian.Uint64(b[i : i+8])
-			// The mask has the high bit set for the first quote, backslash, control or non-ASCII byte. Clearing the bits of w
-			// excludes the non-ASCII bytes, and the trailing zeros then give the byte's index.
+			// nonPlainByteMask sets the high bit of the first quote, backslash, control or non-ASCII byte in the 8-byte word w.
+			// Clearing the bits of w excludes the non-ASCII bytes, and the trailing zeros then give the byte's index.
 			if found := nonPlainByteMask(w) &^ w; found != 0 {
 				i += bits.TrailingZeros64(found) >> 3
 				break

@@ -31,15 +31,17 @@ type Machine struct {
 	guard              resourceGuard                  // stops a Run when its context ends or it uses too much memory
 	patternCache       map[[2]string]*pattern.Pattern // patterns of gojq's searches, by text and flags
 	regexCache         regexCache
-	lastBrokenDownTime brokenDownTimeCache // the latest array of time parts from gmtime or strptime
+	lastBrokenDownTime brokenDownTimeCache // caches the latest array of year, month, day and so on from gmtime or strptime
 	fromJSONScanner    *scanner            // created by the first call of fromjson
 
 	// These fields support warnings about likely mistakes in a filter.
 	currentFilter     int             // the index of the filter of the latest Run
 	numericTextCount  uint            // how often a string that looks like a number was compared
-	orderedMixedTypes bool            // the latest Run ordered a number against a value of another type
+	orderedMixedTypes bool            // the latest Run compared a number with a value of another type, as in 1 < "a"
 	unseenFields      []*watchedField // the possibly misspelled fields: filters read them, but no line has had them so far
-	pathWasMissing    []bool          // by pathNode.index: compiled code read this constant path, such as .a.b, and it was missing
+	// pathWasMissing records the constant paths, such as .a.b, that compiled code has looked up and not found. It is
+	// indexed by pathNode.index.
+	pathWasMissing []bool
 
 	// The remaining fields are the state of compiled code.
 	scratch       []byte     // the text of values built since Load; append-only, so they stay valid
@@ -99,6 +101,8 @@ func (m *Machine) Run(ctx context.Context, filter int) ([]Value, error) {
 	}
 	// Count this line for each field that it lacks, and stop checking the fields that it has.
 	if len(m.unseenFields) > 0 && m.document.Kind() == Object {
+		// countMissingField counts this line as a miss for a field that it lacks. A field that the line has is evidently not
+		// misspelled, and is removed from the list.
 		m.unseenFields = slices.DeleteFunc(m.unseenFields, m.countMissingField)
 	}
 	if m.guard.err != nil {

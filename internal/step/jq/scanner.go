@@ -32,8 +32,9 @@ func (p *pathNode) findChild(name []byte) *pathNode {
 	return nil
 }
 
-// A span is the byte range of the last value that the line has at a path. A span that starts before its parent's
-// span is invalid: the path was not found, or only within an earlier duplicate of the parent.
+// A span is the byte range of the value that the line has at a path. If member names repeat, the last value counts. A
+// span that starts before the span of its parent path is invalid: the path was not found, or only within an earlier
+// duplicate of the parent.
 type span struct{ start, end int }
 
 // A scanner validates a line of JSON according to RFC 8259 in one pass. On the way it records the span of each path
@@ -176,7 +177,8 @@ func (s *scanner) scanObject(b []byte, i int, path *pathNode, depth int, predict
 			}
 		default:
 			start = s.scanWhitespace(b, i)
-			// A nested value gets an arbitrary range of predictions, unlikely to collide with others.
+			// Scramble the index, so that the members of a nested value are unlikely to share entries of s.predictions with
+			// other members.
 			i = s.scanValue(b, start, child, depth, predictionIndex*29+131)
 		}
 		if i < 0 {

@@ -1,8 +1,8 @@
 package jq
 
-// This file gives jq filters access to the origin of a line: the builtin input_filename and the variable $meta.
-// Each has one implementation for compiled filters, which returns a Value, and is also available to the gojq
-// interpreter.
+// This file gives jq filters access to the origin of a line: the builtin input_filename and the variable $meta. A
+// filter runs on a Machine, one input line at a time. Normally it runs in weir's own compiled form, in which a Value is
+// JSON text, and otherwise in the gojq interpreter. Both can use input_filename and $meta.
 
 import (
 	"strings"
@@ -13,7 +13,7 @@ import (
 // metaFuncName is the internal function whose output is bound to $meta.
 const metaFuncName = "_meta_"
 
-// A LineSource describes where the line that a Machine has loaded came from.
+// A LineSource describes where a Machine's current input line came from.
 type LineSource interface {
 	// Filename returns the name of the file that the line came from, or "".
 	Filename() string
@@ -27,19 +27,19 @@ type SourceUsage struct{ Filename, Meta bool }
 // SourceUsage reports which information the filters of p need from their LineSource.
 func (p *Program) SourceUsage() (u SourceUsage) {
 	for _, f := range p.filters {
-		defined := false
+		redefined := false
 		called := false
 		// f.fallback is the filter's form for gojq, which holds its syntax tree.
 		walkSyntax(f.fallback.query, func(node any) {
 			switch node := node.(type) {
 			case *gojq.FuncDef:
-				defined = defined || node.Name == "input_filename"
+				redefined = redefined || node.Name == "input_filename"
 			case *gojq.Func:
 				called = called || node.Name == "input_filename"
 				u.Meta = u.Meta || node.Name == metaFuncName
 			}
 		})
-		u.Filename = u.Filename || called && !defined
+		u.Filename = u.Filename || called && !redefined
 	}
 	return u
 }
@@ -60,6 +60,7 @@ func resolveNames(q *gojq.Query) (*gojq.Query, error) {
 	if _, err := gojq.Compile(q, append(options, gojq.WithVariables([]string{"$meta"}))...); err != nil {
 		return nil, err
 	}
+	// Build the query `_meta_ as $meta | (q)`.
 	bound := binaryQuery(callQuery(metaFuncName), gojq.OpPipe, parenQuery(q))
 	bound.Patterns = []*gojq.Pattern{{Name: "$meta"}}
 	return bound, nil
@@ -70,7 +71,7 @@ func inputFilename(m *Machine, _ Value) Value {
 	if name, ok := m.filename().(string); ok {
 		start := len(m.scratch)
 		m.scratch = appendQuoted(m.scratch, name)
-		return m.finishValue(start, 0) // the text written since start, with no valueFlags
+		return m.finishValue(start, 0) // wraps the text written since start in a Value, with no flags set
 	}
 	return nullValue
 }

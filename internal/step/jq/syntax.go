@@ -80,7 +80,7 @@ func parseFilter(text string) (*gojq.Query, *SyntaxError) {
 	if syntaxErr := checkFilter(text, q); syntaxErr != nil {
 		return nil, syntaxErr
 	}
-	// Check that all names are defined, and bind $meta if the filter uses it.
+	// Check that all names are defined. Also declare $meta, a variable that weir provides, if the filter uses it.
 	if q, err = resolveNames(q); err != nil {
 		// gojq's messages end with the name: "function not defined: f/1", "variable not defined: $x", "label not defined:
 		// $x".
@@ -161,7 +161,7 @@ func AssignsInCondition(filter string, isCondition bool) bool {
 
 // conditionIsAssignment reports whether the condition q tests the result of an assignment.
 func conditionIsAssignment(q *gojq.Query) bool {
-	// Look inside parentheses.
+	// Look inside parentheses. bareTerm returns nil unless an expression is just one term of the given type.
 	if t := bareTerm(q, gojq.TermTypeQuery); t != nil {
 		return conditionIsAssignment(t.Query)
 	}

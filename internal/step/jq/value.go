@@ -34,8 +34,9 @@ var kindByFirstByte = [256]Kind{
 }
 
 // A Value is a JSON value that a filter outputs or passes between its expressions. It is held as text and never
-// decoded, so that compiled filters do not allocate. The text points into the memory of the Machine that produced
-// it: the loaded line, or the scratch buffer for computed values.
+// decoded, so that compiled filters do not allocate. The text points into the memory of the Machine, which runs the
+// filters: either its current input line, or its scratch buffer for computed values. Cases that compiled filters cannot
+// handle fall back to gojq, a jq interpreter that works on decoded values.
 //
 // Within this package the zero Value is called absent and means "no output". Callers see it as null.
 type Value struct {

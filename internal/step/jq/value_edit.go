@@ -5,15 +5,17 @@ import (
 	"slices"
 )
 
-// An editFunc returns a changed copy of v, and reports whether it changed anything. Assignments, del and setpath
-// are implemented as nested editFuncs, one for each step of a path. Each writes the new JSON text of its object or
-// array to the Machine's scratch buffer.
+// An editFunc returns a changed copy of v, and reports whether it changed anything. jq's assignments, del and setpath
+// are implemented as nested editFuncs, one for each step of a path. A Value is JSON text that is never decoded, so each
+// editFunc writes the new text of its object or array to the scratch buffer of the Machine, which evaluates the filter.
 //
-// An absent (zero) result means that v is deleted, unless Machine.needsFallback is set. That flag means that the
-// edit met an error or an unusual case, and that the gojq interpreter will rerun the filter.
+// The zero Value is called absent. An absent result means that v is deleted, unless Machine.fallBack has set
+// Machine.needsFallback. That flag means that the edit met an error or an unusual case, and that the gojq interpreter
+// will rerun the filter.
 type editFunc func(m *Machine, v Value) (out Value, changed bool)
 
-// setPath implements setpath for the steps that follow byte offset i in the array path.
+// setPath implements jq's setpath. path is the text of a JSON array of keys and indexes, and i is the byte offset in
+// that text of the next one to apply.
 func (m *Machine) setPath(v, path Value, i int, value Value) Value {
 	// Each step takes at least one byte, so the length of the text bounds the depth of the recursion.
 	if path.Kind() != Array || len(path.text) > maxNestingDepth {
@@ -84,7 +86,8 @@ func (m *Machine) editMember(v, name Value, change editFunc) (Value, bool) {
 		out = append(out, b[end+1:len(b)-1]...)
 	}
 	m.scratch = closeContainer(out, '}')
-	// flagMaybeFloat tells later arithmetic that gojq might hold an integer in this text as a float.
+	// finishValue returns the text written since scratchStart as a Value. flagMaybeFloat records that gojq might hold an
+	// integer in this text as a float64, which rounds above 2^53, so that later arithmetic can give the same results as gojq.
 	return m.finishValue(scratchStart, flagMaybeFloat|flagUniqueKeys), true
 }
 
@@ -95,7 +98,7 @@ func (m *Machine) normalizeObject(v Value) Value {
 	case v.flags&flagUniqueKeys != 0:
 		return v
 	case v.Kind() == Null:
-		return m.popObject(len(m.members)) // builds an object from no members
+		return m.popObject(len(m.members)) // popObject builds an object from the members above this index of m.members, here none
 	case v.Kind() != Object:
 		return m.fallBack()
 	}
@@ -105,7 +108,7 @@ func (m *Machine) normalizeObject(v Value) Value {
 	for i := base; i < len(m.members); i++ {
 		size += len(m.members[i].name.text) + len(m.members[i].value.text) + len(":,")
 	}
-	// The text needs no rewriting if its distinct members account for all of its bytes.
+	// The text needs no rewriting if it has no duplicate names, which the size shows, and no needless whitespace or escapes.
 	if size == len(v.text) && v.flags&(flagWhitespace|flagExtraEscapes) == 0 {
 		m.members = m.members[:base]
 	} else {

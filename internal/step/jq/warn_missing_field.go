@@ -3,9 +3,10 @@ package jq
 // In jq, a misspelled field is silently null. This file detects fields that filters read but that no line has, so
 // that weir can warn about them.
 //
-// WatchFields collects the constant paths, such as .user.id, from the filters' syntax trees. Each time a Machine has
-// run a filter, it checks which of them the line had. Once it has seen a field it stops checking it, so the field
-// costs nothing more.
+// A Program is a list of compiled filters, and a Machine runs them on one goroutine. WatchFields collects the constant
+// paths, such as .user.id, from the filters' syntax trees. A Machine's scanner locates these paths in each line. Each
+// time the Machine has run a filter, it checks which of them the line had. Once it has seen a field it stops checking
+// it, so the field costs nothing more.
 
 import (
 	"slices"
@@ -38,7 +39,7 @@ type watchedField struct {
 func (p *Program) WatchFields() {
 	root := &watchedField{node: &p.rootPath}
 	for i, f := range p.filters {
-		// f.fallback is the filter's form for gojq, which holds its syntax tree.
+		// Only the form of the filter for the gojq interpreter, f.fallback, retains the syntax tree.
 		fieldFinder{program: p, filter: i}.visitQuery(f.fallback.query, root)
 	}
 	p.watchedFields = slices.DeleteFunc(p.watchedFields, func(w *watchedField) bool { return w.optional })
@@ -69,13 +70,13 @@ func (m *Machine) countMissingField(w *watchedField) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if found || w.count.Found {
-		// One line with the field rules out a misspelling. Reset the counts, and keep only the field's description.
+		// One line with the field rules out a misspelling. Reset the counts, and keep only What, the field's description.
 		w.count = fieldpath.Count{What: w.count.What, Found: true}
 		return true
 	}
 	w.count.Lines++
 	w.count.Missing++
-	// Search the first few such lines for a similar field name, which the warning suggests.
+	// WantsSample is true for the first few such lines. Search them for a similar field name, which the warning suggests.
 	if w.count.WantsSample() {
 		w.count.Near = fieldpath.SuggestPath(w.path, m.document.text)
 	}
@@ -183,6 +184,7 @@ func (f fieldFinder) visitTerm(t *gojq.Term, in *watchedField) *watchedField {
 		case "select/1":
 			markOptional(f.visitQuery(t.Func.Args[0], in))
 			return in
+		// These functions accept a missing field. tryIterateFuncName is the function that replaces the syntax .[]?.
 		case "not/0", "type/0", "values/0", "nulls/0", "numbers/0", "strings/0", "arrays/0", "objects/0", tryIterateFuncName + "/0":
 			markOptional(in)
 		}

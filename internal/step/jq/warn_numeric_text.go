@@ -17,9 +17,9 @@ import (
 const (
 	// maxNumericTextBytes is the length of the longest string that is considered to look like a number.
 	maxNumericTextBytes = 40
-	// Finding the field that a string came from is costly, so a Machine does it for the first initialTextSamples
-	// strings, and then for one in every textSampleInterval. The interval is prime, so that every comparison in a
-	// filter is eventually sampled.
+	// Finding the field that a string came from is costly. A Machine, which runs the filters of a compiled Program, does it
+	// for the first initialTextSamples strings, and then for one in every textSampleInterval. The interval is prime, so
+	// that every comparison in a filter is eventually sampled.
 	initialTextSamples, textSampleInterval = 32, 1009
 	// maxWarnedFields is the approximate limit on the number of fields that a Program warns about.
 	maxWarnedFields = 32
@@ -70,8 +70,8 @@ func textOrderDiffers[T string | []byte](l, r T) bool {
 	return ok && x != y && x < y != (string(l) < string(r))
 }
 
-// compareForOrder is compare for callers that use the order, and not just equality. It also warns about strings
-// whose order differs from their numeric order, and records comparisons for OrderedMixedTypes.
+// compareForOrder compares two values in jq's sort order, for callers that need the order and not just equality. It
+// also warns about strings whose order differs from their numeric order, and sets the flag that OrderedMixedTypes returns.
 func (m *Machine) compareForOrder(l, r Value) int {
 	switch left, right := l.Kind(), r.Kind(); {
 	case left != right:
@@ -95,7 +95,8 @@ func warnIfNumeric[T string | []byte](m *Machine, text T) {
 		return
 	}
 	m.numericTextCount++
-	// After the first samples, skip long lines, because finding the field decodes the entire line.
+	// After the first samples, skip long lines, because finding the field decodes the entire line. The limit on the length of
+	// a filter doubles as the threshold.
 	if m.numericTextCount <= initialTextSamples || m.numericTextCount%textSampleInterval == 0 && len(m.document.text) <= maxFilterBytes {
 		m.logNumericText(string(text))
 	}
@@ -113,7 +114,8 @@ func (m *Machine) logNumericText(text string) {
 			fields = append(fields, name)
 		}
 		forEachDecoded(v, func(memberName string, item any) {
-			// Ignore a name unless the filter has it as a word or as a quoted string.
+			// Ignore a name unless the filter has it as a word or as a quoted string. firstWordIndex has a key for each word of the
+			// filter's text.
 			if _, isMentioned := m.program.filters[m.currentFilter].fallback.hints.firstWordIndex[memberName]; !isMentioned &&
 				!strings.Contains(filterText, `"`+memberName+`"`) {
 				memberName = ""

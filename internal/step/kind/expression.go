@@ -29,7 +29,8 @@ func readFilter(d *configkey.Decoder, n configkey.Node, label string) (string, e
 	if syntaxErr, ok := errors.AsType[*jq.SyntaxError](err); ok {
 		return "", e.ErrorAt(d, syntaxErr.Offset, syntaxErr.Text)
 	}
-	e.WarnOfAssignment(d, strings.HasPrefix(label, "route ")) // the filter of a route is a condition as a whole
+	// In a route step, the entire filter is a condition.
+	e.WarnOfAssignment(d, strings.HasPrefix(label, "route "))
 	return e.Text, err
 }
 
@@ -63,8 +64,10 @@ func ReadExpression(d *configkey.Decoder, n configkey.Node, label string) (e Exp
 	if _, err := d.Expand(n, e.original); err != nil { // also records the variables that are unset
 		return e, err
 	}
+	// lenient is a copy of the decoder for which an unset variable is empty, and not an error.
 	lenient, scanner := *d, jqScanner{}
 	lenient.Lookup = func(name string) (string, bool) { value, _ := d.Lookup(name); return value, true }
+	// The callback gets the substituted text before a reference, the variable's value, and the original text after it.
 	e.Text, err = lenient.ExpandFunc(n, e.original, func(before, value, after string) string {
 		value, end := escapeForJQ(scanner.contextAtEnd(before), value), len(e.original)-len(after)
 		e.substitutions = append(e.substitutions, substitution{len(before), len(before) + len(value), strings.LastIndex(e.original[:end], "${"), end})

@@ -20,23 +20,23 @@ import (
 	"weir/internal/step/jq"
 )
 
-// A Kind declares a kind of step that processes JSON lines in order and keeps state. Settings is its configuration, and
-// Found is the data that it extracts from each line.
+// A Kind declares a kind of step that processes JSON lines in order and keeps state. The type parameter Settings is its
+// configuration. Found is the data that Step.Read extracts from each line and passes to Step.Take, such as a key.
 type Kind[Settings, Found any] struct {
 	Name string // the YAML key that selects this kind in a role
 	Doc  string // describes that key to users
 	// Type decodes the value of that key. The JSON of the result is part of the program hash, the fingerprint of what a
 	// role runs.
 	Type    configkey.Type[*Settings]
-	Refuses []RejectedKeys // the rejected keys: role keys that this kind does not allow
+	Refuses []RejectedKeys // keys of the pipeline file that a role of this kind must not have
 
 	// Traits describes the step to the rest of weir. It is called often, so it must not do I/O or compile filters. It
 	// may be nil.
 	Traits func(*Settings) Traits
 	// Filters returns the jq filters that Read runs. Document identifies a filter by its index in this list.
 	Filters func(*Settings) []string
-	// Lasting is the filter for state-defining settings: it returns only those that stored state depends on. The others may
-	// change without invalidating the state. If Lasting is nil, no setting may change.
+	// Lasting returns a copy of the settings with only those that stored state depends on, and that must therefore stay the
+	// same from run to run. The others may change. If Lasting is nil, no setting may change.
 	Lasting func(Settings) Settings
 	// Open creates the step. It is called whenever a node becomes the owner of the step's state.
 	Open func(*Settings, Env) Step[Found]

@@ -22,7 +22,8 @@ type Traits struct {
 
 	// Ports lists the step's optional output ports, which do not need an edge.
 	Ports []string
-	// Routes lists the ports that the settings define. Each needs an edge.
+	// Routes lists the ports that the user defines in the settings, each with a condition that selects its lines. Each needs
+	// an edge.
 	Routes []string
 	// RoutesAll is set if every line matches a route, so that none is emitted on the default (unnamed) port.
 	RoutesAll bool
@@ -30,10 +31,12 @@ type Traits struct {
 	// Table describes the table in which the step looks up rows. It is nil if there is none.
 	Table *Table
 
-	// Stateful is set if the step always runs as an operator, which has a store and processes its input in order. Its
-	// output follows the input line by line, and keeps the keys and headers of those lines. Package step fills it in.
+	// Stateful is set if the step always runs as an operator, which has a store and processes its input in order. Each
+	// output line of such a step stems from one input line, and keeps that line's order, key and headers. Package step fills
+	// it in.
 	Stateful bool
-	// Sums marks a two-phase aggregate: one phase computes partial results, and the other reduces them to rows.
+	// Sums is set for an aggregate, whatever its functions are. An aggregate has two phases: one computes partial results,
+	// and the other reduces them to rows.
 	Sums bool
 	// OneGroup is set if those partial results reduce to a single row.
 	OneGroup bool
@@ -41,7 +44,8 @@ type Traits struct {
 	Window *Window
 	// DropsRepeats marks a deduplicating step: it forwards its input lines unchanged, except that it drops duplicates.
 	DropsRepeats bool
-	// Forgets means that keys expire: the step detects duplicates only within a span of event time.
+	// Forgets is set if a deduplicating step lets its keys expire, so that it detects duplicates only within a span of event
+	// time.
 	Forgets bool
 }
 

@@ -38,13 +38,14 @@ const (
 // errBeingWritten reports that a file may be incomplete.
 var errBeingWritten = errors.New("is being written, and is read when it is closed and stays the same")
 
-// fileTable is the Table of a lookup step that reads a file, in any format that the file tap supports.
+// fileTable is the Table of a lookup step that reads a file, in any format that the file tap supports. A lookup step
+// joins each line with the row of a table that has the same key.
 //
 // The entire file is loaded into memory. A refresh loads a new snapshot and swaps it in atomically. A file that is
 // still being written is never used, so lines are not matched against half a table.
 type fileTable struct {
 	spec      *Spec
-	keyFilter *jq.Program
+	keyFilter *jq.Program // computes the key of a row
 	path      string
 	recordMax int
 	log       *slog.Logger
@@ -70,6 +71,8 @@ func (f *fileTable) open() error {
 	return err
 }
 
+// Find returns all rows, whichever keys are requested, because the entire table is in memory. If the file was still
+// being written at start-up, Find loads it first.
 func (f *fileTable) Find(ctx context.Context, _ []string) (Rows, error) {
 	f.firstLoadMu.Lock()
 	defer f.firstLoadMu.Unlock()

@@ -18,11 +18,12 @@ const (
 	maxKeyBytes = 1 << 20
 )
 
-// indexBuilder builds the in-memory index of a lookup file. It runs the key filter on each row, and rejects duplicate
-// keys and files that are too large.
+// indexBuilder builds the in-memory index of a lookup table, the file in which the lookup step finds the matching row
+// for each line. It runs the key filter, a jq filter that yields a row's key, on each row. It rejects duplicate keys and
+// files that are too large.
 type indexBuilder struct {
 	spec      *Spec
-	machine   *jq.Machine
+	machine   *jq.Machine // runs the key filter
 	rows      Rows
 	sizeBytes int
 }

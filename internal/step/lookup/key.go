@@ -1,7 +1,8 @@
 package lookup
 
-// This file defines when the value from a line matches the key of a row in a lookup file. Values are matched by their
-// text, because CSV has no types. A key that is an array or object is flattened into a sequence of parts.
+// The lookup step joins each line with the row of a lookup file that has the same key. This file defines when the value
+// from a line matches the key of a row. Values are matched by their text, because CSV has no types. A key that is an
+// array or object is flattened into a sequence of parts.
 
 import (
 	"regexp"
@@ -30,7 +31,7 @@ func AppendKey(dst []byte, v jq.Value) ([]byte, bool) {
 	case jq.String:
 		return v.AppendText(dst), kind.IsValidKey(v.RawJSON()) // an empty string is not a valid key
 	case jq.Array, jq.Object:
-		value := v.AppendKey(nil)
+		value := v.AppendKey(nil) // jq.Value.AppendKey gives the value's canonical JSON
 		ok := kind.IsValidKey(value)
 		for _, part := range appendKeyParts(make([]keyPart, 0, 8), value) {
 			dst = append(append(dst, part.text...), partTerminator...)
@@ -81,7 +82,7 @@ func trimPadding(cell string) (string, bool) {
 	return strings.TrimSuffix(strings.TrimRight(cell, "0"), "."), true
 }
 
-// Rows maps keys to the JSON text of their rows.
+// Rows is the content of a lookup file. It maps keys to the JSON text of their rows.
 type Rows struct {
 	byKey map[string]string
 	// padded is a secondary index for keys in which a CSV cell matches paddedNumber. It maps the key with the padding
@@ -113,8 +114,8 @@ func (r *Rows) indexPaddedKey(key string) int {
 	return len(trimmed) + entryOverheadBytes
 }
 
-// Match returns the row for the value v, whose key is the result of AppendKey, or "" if there is none. Only numbers
-// match a padded cell by value, because the strings 1.1 and 1.10 may be two different version numbers.
+// Match returns the row for the value v, or "" if there is none. key is the result of AppendKey for v. The number 1.1
+// matches the padded cell 1.10, but the string "1.1" does not, because the two may be different version numbers.
 func (r Rows) Match(v jq.Value, key []byte) string {
 	row, found := r.byKey[string(key)]
 	if found || r.padded == nil || v.Kind() == jq.String {

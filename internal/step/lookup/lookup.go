@@ -1,8 +1,9 @@
-// Package lookup finds the rows of a table by key, for the lookup step.
+// Package lookup implements the tables of the lookup step, which adds to each line the row of a table that has the
+// line's key.
 //
 // A file is held entirely in memory (file.go). A database is queried for the keys of many lines at a time, and its rows
-// are cached (database.go). key.go defines which values match the rows of a file, whereas a database applies its own
-// equality.
+// are cached (database.go). For a file, this package decides when two keys are equal (key.go), whereas a database
+// applies its own equality.
 package lookup
 
 import (
@@ -59,9 +60,9 @@ func (s *Spec) Column() string {
 
 // A Table is a source of rows. It is safe for concurrent use.
 type Table interface {
-	// Find returns a superset of the rows that match any of the keys, which come from AppendKey. The caller must not
-	// modify the result. A file table ignores keys and returns all rows. If the table is not available yet, the error
-	// is a stream.Retry.
+	// Find returns a superset of the rows that match any of the keys, each of which must be encoded by AppendKey. The
+	// caller must not modify the result. A file table ignores keys and returns all rows. If the table is not available
+	// yet, the error is a stream.Retry.
 	Find(ctx context.Context, keys []string) (Rows, error)
 	// Run maintains the table until ctx is cancelled, and then closes its connections.
 	Run(ctx context.Context) error

@@ -12,13 +12,13 @@ import (
 //
 //	ip ident user [10/Oct/2000:13:55:36 -0700] "GET /url HTTP/1.0" 200 2326 "referer" "agent"
 //
-// Any further fields are output together as the member "rest". This file has the general parser. Typical lines take
-// the faster appendFast instead.
+// Each line becomes a JSON object with a member (a name and a value) for each field. Any further fields are output
+// together as the member "rest". This file has the general parser. Typical lines take the faster appendFast instead.
 type combinedFormat struct {
 	ip, ident, user, time, method, url, protocol, request, status, bytes, referer, agent, rest outputMember
 
-	// useFastPath is set unless the user has asked, in Spec.Numbers, for a number in a member that appendFast always
-	// writes as a string.
+	// useFastPath allows appendFast. It is false if Spec.Numbers, the members that the user wants as JSON numbers, includes
+	// one that appendFast always writes as a string.
 	useFastPath bool
 }
 
@@ -142,6 +142,8 @@ func appendTime(dst []byte, t *[accessTimeLen]byte) ([]byte, bool) {
 
 // allDigits reports whether all eight bytes of w are decimal digits.
 func allDigits(w uint64) bool {
+	// lowBits and highBits have the lowest and the highest bit of every byte set. The XOR maps digits to 0 through 9, and
+	// the addition sets the highest bit of any larger byte.
 	w ^= lowBits * '0'
 	return (w|(w+lowBits*(0x80-10)))&highBits == 0
 }

@@ -1,12 +1,13 @@
 package parse
 
-// appendFast is the fast path for parsing an access log line into JSON members:
+// appendFast is the fast path for parsing a line in the "combined" access log format of Apache and nginx into the
+// members of a JSON object:
 //
 //	ip - user [10/Oct/2000:13:55:36 -0700] "GET /url HTTP/1.0" 200 2326 "referer" "agent"
 //
-// It handles what nearly all lines look like: no ident, single spaces, a well-formed HTTP request, and no bytes
-// that JSON must escape. It reads each byte once, and appends exactly what the general parser in appendMembers
-// would. Any fields after the agent are returned in rest. For any other line, out is nil.
+// It handles what nearly all lines look like: "-" in the second field (the identd user), single spaces, a well-formed
+// HTTP request, and no bytes that JSON must escape. It reads each byte once, and appends exactly what the general
+// parser in appendMembers would. Any fields after the agent are returned in rest. For any other line, out is nil.
 func (c *combinedFormat) appendFast(dst, s []byte) (out, rest []byte) {
 	if len(s) == 0 || s[0] == ' ' || s[0] == '-' {
 		return nil, nil
@@ -50,7 +51,8 @@ func (c *combinedFormat) appendFast(dst, s []byte) (out, rest []byte) {
 	dst = c.method.dropIfOmitted(append(dst, '"'), start)
 	start = len(dst)
 	dst, s = appendPlain(append(dst, `,"url":"`...), s[1:], '!')
-	// Check the protocol and the three-digit status, which are at fixed offsets.
+	// Check the protocol and the three-digit status, which are at fixed offsets. Byte subtraction wraps around, so
+	// b-'0' > 9 means that b is not a digit.
 	if len(s) < len(` HTTP/1.1" 200 0`) || !hasPrefix(s, " HTTP/") || s[6]-'0' > 9 || s[7] != '.' || s[8]-'0' > 9 ||
 		!hasPrefix(s[9:], `" `) || s[11]-'1' > 8 || s[12]-'0' > 9 || s[13]-'0' > 9 || s[14] != ' ' {
 		return nil, nil

@@ -26,6 +26,7 @@ type logfmtPair struct {
 	isBare     bool // the key has no "="
 }
 
+// appendMembers appends the pairs of line to dst as members of a JSON object, each preceded by a comma.
 func (f logfmtFormat) appendMembers(_ context.Context, dst, line []byte) ([]byte, error) {
 	pairs, err := splitPairs(make([]logfmtPair, 0, 24), line)
 	if err != nil {
@@ -76,7 +77,8 @@ func splitPairs(pairs []logfmtPair, line []byte) ([]logfmtPair, error) {
 	return pairs, nil
 }
 
-// skipLeadingTimestamp skips the leading words that start with a digit and contain no "=".
+// skipLeadingTimestamp skips the timestamp that may precede the pairs of a multi-line log event. It takes the leading
+// words that start with a digit and contain no "=" to be that timestamp.
 func skipLeadingTimestamp(s []byte) []byte {
 	for len(s) > 0 && s[0]-'0' <= 9 {
 		word, rest := cutWord(s)

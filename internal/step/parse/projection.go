@@ -5,8 +5,9 @@ import (
 	"unicode/utf8"
 )
 
-// SelectMembers returns a Parser that may omit the JSON members that are not in names, which saves time when later
-// steps read only a few of them. The new Parser rejects the same lines as p, with the same errors.
+// SelectMembers returns a Parser that may omit the members that are not in names. A Parser turns each line of text into
+// a JSON object, and members are that object's fields. Omitting them saves time when later steps read only a few. The
+// new Parser rejects the same lines as p, with the same errors.
 func (p *Parser) SelectMembers(names []string) *Parser {
 	return &Parser{p.format.selectMembers(slices.Clone(names))}
 }
@@ -30,6 +31,7 @@ func (m *outputMember) dropIfOmitted(dst []byte, start int) []byte {
 	return dst
 }
 
+// selectMembers implements lineFormat for the "combined" access log format of Apache and nginx.
 func (c *combinedFormat) selectMembers(names []string) lineFormat {
 	n := *c
 	for _, m := range []*outputMember{

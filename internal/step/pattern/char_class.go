@@ -13,7 +13,7 @@ import (
 // UTF-8 counts as one U+FFFD.
 type charClass struct {
 	ranges        []rune    // sorted pairs of the first and last character of each range
-	matchesByte   [256]bool // by byte: every character whose encoding contains the byte is in the class
+	matchesByte   [256]bool // true for a byte if every character whose encoding contains that byte is in the class
 	asciiOnly     bool      // the class has only ASCII characters
 	needsDecoding bool      // the class has some non-ASCII characters, but not all
 	stopByte      int       // the only byte for which matchesByte is false, as in [^"], or -1 if there are none or several
@@ -123,8 +123,8 @@ func (c *charClass) matchUpTo(text []byte, pos, maxCount int) (end, count int) {
 	return pos, count
 }
 
-// A byteSet holds the bytes with which the rest of a match can start. It includes endOfText if the rest can match
-// at the end of the text.
+// A byteSet holds the bytes that may come next at some point of a pattern, which lets the engine skip attempts that
+// cannot match. It includes the pseudo-byte endOfText if the text may also end at that point.
 type byteSet [endOfText + 1]bool
 
 const endOfText = 256

@@ -19,7 +19,7 @@ const baseStepsPerByte = 8
 // If the budget runs out, package regexp repeats the search.
 type Matcher struct {
 	pattern *Pattern
-	program *program // nil if package regexp performs all searches
+	program *program // the pattern, compiled to backtracking instructions; nil if package regexp performs all searches
 
 	stepsLeft    int64         // the remaining budget; negative once the search is abandoned
 	choicePoints []choicePoint // the backtracking stack
@@ -43,7 +43,7 @@ func (m *Matcher) Find(ctx context.Context, text []byte) ([]int, error) {
 	case m.searchFrom(text, 0):
 		return m.captures, nil
 	case m.stepsLeft < 0:
-		return m.pattern.Search(ctx, text)
+		return m.pattern.Search(ctx, text) // Search uses package regexp.
 	}
 	return nil, nil
 }
@@ -133,7 +133,8 @@ func (p *program) nextCandidate(text []byte, pos int) int {
 		}
 		return len(text)
 	}
-	// This loop never stops inside a character: a set that has a UTF-8 continuation byte also has all leading bytes.
+	// firstBytes is the set of bytes with which a match can start. This loop never stops inside a character, because if the
+	// set has a UTF-8 continuation byte, it also has all leading bytes.
 	first := p.start.firstBytes
 	for pos < len(text) && !first[text[pos]] {
 		pos++

@@ -10,7 +10,7 @@ import (
 	"unicode/utf8"
 )
 
-// maxProgramSize is the size of the largest pattern that is compiled to a program, as measured by estimateSize. A
+// maxProgramSize is the size of the largest pattern that is compiled to a program, in the units of estimateSize. A
 // program takes about 700 bytes for each unit.
 const maxProgramSize = 2000
 
@@ -93,9 +93,9 @@ var assertions = map[syntax.Op]syntax.EmptyOp{
 	syntax.OpWordBoundary: syntax.EmptyWordBoundary, syntax.OpNoWordBoundary: syntax.EmptyNoWordBoundary,
 }
 
-// compile returns an instruction that matches tree and then continues with next. mayVary is set if tree is inside an
-// alternative or a repetition. Otherwise every match of the pattern passes through tree exactly once.
-func (p *program) compile(tree *syntax.Regexp, next *instruction, mayVary bool) *instruction {
+// compile returns an instruction that matches tree and then continues with next. conditional is set if tree is inside
+// an alternative or a repetition. Otherwise every match of the pattern passes through tree exactly once.
+func (p *program) compile(tree *syntax.Regexp, next *instruction, conditional bool) *instruction {
 	switch tree.Op {
 	case syntax.OpEmptyMatch:
 		return next
@@ -104,13 +104,13 @@ func (p *program) compile(tree *syntax.Regexp, next *instruction, mayVary bool) 
 	case syntax.OpCharClass, syntax.OpAnyChar, syntax.OpAnyCharNotNL:
 		return p.add(instruction{op: opExactCount, class: singleCharClass(tree), count: 1, next: next})
 	case syntax.OpLiteral:
-		return p.compileLiteral(tree, next, mayVary)
+		return p.compileLiteral(tree, next, conditional)
 	case syntax.OpCapture:
-		end := p.add(instruction{op: opSaveCapture, captureIndex: 2*tree.Cap + 1, needsChoicePoint: mayVary, next: next})
-		return p.add(instruction{op: opSaveCapture, captureIndex: 2 * tree.Cap, needsChoicePoint: mayVary, next: p.compile(tree.Sub[0], end, mayVary)})
+		end := p.add(instruction{op: opSaveCapture, captureIndex: 2*tree.Cap + 1, needsChoicePoint: conditional, next: next})
+		return p.add(instruction{op: opSaveCapture, captureIndex: 2 * tree.Cap, needsChoicePoint: conditional, next: p.compile(tree.Sub[0], end, conditional)})
 	case syntax.OpConcat:
 		for _, sub := range slices.Backward(tree.Sub) {
-			next = p.compile(sub, next, mayVary)
+			next = p.compile(sub, next, conditional)
 		}
 		return next
 	case syntax.OpAlternate:
@@ -129,7 +129,7 @@ func (p *program) compile(tree *syntax.Regexp, next *instruction, mayVary bool) 
 	return p.add(instruction{op: opAssert, assertion: assertions[tree.Op], next: next})
 }
 
-func (p *program) compileLiteral(tree *syntax.Regexp, next *instruction, mayVary bool) *instruction {
+func (p *program) compileLiteral(tree *syntax.Regexp, next *instruction, conditional bool) *instruction {
 	text := string(tree.Rune)
 	if tree.Flags&syntax.FoldCase != 0 || strings.ContainsRune(text, utf8.RuneError) { // More than one byte sequence matches such a literal.
 		for _, r := range slices.Backward(tree.Rune) {
@@ -137,7 +137,7 @@ func (p *program) compileLiteral(tree *syntax.Regexp, next *instruction, mayVary
 		}
 		return next
 	}
-	if !mayVary && len(text) > len(p.requiredLiteral) {
+	if !conditional && len(text) > len(p.requiredLiteral) {
 		p.requiredLiteral = []byte(text)
 	}
 	return p.add(instruction{op: opLiteral, literal: text, next: next})

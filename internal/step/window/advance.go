@@ -15,12 +15,13 @@ const (
 
 // Output receives what Advance emits.
 type Output interface {
-	// EmitRow receives a row, including its newline. line is valid only during the call. header is the row's
-	// brokermsg.HeaderWindow, or "" if there is no window downstream. If tooLarge is non-nil, the line has only the window
-	// and the group key.
+	// EmitRow receives a row, including its newline. line is valid only during the call. header holds the start and end of
+	// the row's window, for the record header brokermsg.HeaderWindow. It is "" unless another windowed role is downstream.
+	// If the row is too large, tooLarge is the error, and the line has only the window and the group key.
 	EmitRow(line []byte, header string, tooLarge error) error
-	// Annotate attaches an annotation to all output positions after the rows emitted so far. Downstream windows receive
-	// it in AdvanceInput.Stamps.
+	// Annotate publishes this role's encoded watermark, called an annotation, to windowed roles downstream. It travels
+	// with the low-water mark, so it takes effect only after the rows emitted so far. Those roles receive it in
+	// AdvanceInput.Stamps.
 	Annotate(annotation []byte)
 }
 
@@ -28,10 +29,12 @@ type Output interface {
 type AdvanceInput struct {
 	Now   time.Time
 	Ended bool // all input has arrived
-	// Stamps holds the encoded watermarks of upstream windows, by source. Each is the annotation (see Output.Annotate) in
-	// the newest low-water mark of its source.
+	// Stamps holds the newest encoded watermark that each upstream windowed role has passed to Output.Annotate, by source
+	// ID.
 	Stamps map[uint64][]byte
-	Flow   *Flow // the newest report of records in flight; nil if there is none
+	// Flow is the newest report of how far each partition has been read and received, or nil. It tells an idle partition
+	// from one whose records are still in flight.
+	Flow *Flow
 }
 
 // Status reports the watermark, and what is holding it back.
@@ -46,68 +49,72 @@ type Status struct {
 // Status returns the status as of the last Advance. It is safe for concurrent use.
 func (w *Windows) Status() Status { return *w.status.Load() }
 
-// Advance moves the watermark and emits the rows of closed windows. It runs between batches of input, in these steps:
+// Advance moves the watermark and emits the rows of closed windows. A window is a fixed period, or a session, which
+// ends after a gap without lines. An origin is a partition or a followed file, and has its own event time. Advance runs
+// between batches of input, in these steps:
 //
-//  1. Scan the origins (partitions and followed files) to find the slowest one that is not idle.
+//  1. Scan the origins to find the slowest one that is not idle.
 //  2. Move the watermark up to that origin's event time, minus the allowed lateness.
 //  3. Emit a bounded chunk of the rows whose windows end at or before the watermark.
 //  4. If none remain, pass the watermark on to downstream windows.
 //
-// As long as Advance returns more, the caller must call it again before adding any line.
+// As long as the result more is true, the caller must call Advance again before adding any line.
 func (w *Windows) Advance(st Store, input AdvanceInput, output Output) (more bool, err error) {
-	in := w.cfg.Inputs()
+	upstream := w.cfg.Inputs()   // describes the role's input partitions, according to the Raft log
 	var activeTime time.Duration // how long the role was able to accept records since the last call
 	if w.lastAdvanceAt.IsZero() {
 		if err := w.load(st); err != nil {
 			return false, err
 		}
-	} else if !in.Paused && !w.hasPendingRows {
+	} else if !upstream.Paused && !w.hasPendingRows {
 		activeTime = min(input.Now.Sub(w.lastAdvanceAt), maxIdleIncrement)
 	}
 	w.origins.activeTime += activeTime
 	w.lastAdvanceAt = input.Now
 	w.SetNow(input.Now)
 	if input.Flow != nil {
-		w.origins.inFlight.update(input.Flow, in)
+		w.origins.inFlight.update(input.Flow, upstream)
 	}
-	w.origins.applyWatermarkUpdates(input.Stamps, in)
-	s := w.origins.scan(in, input.Now, activeTime)
-	// A pipeline that stops at the end of its input, to continue in a later run, moves the watermark only at that end. At
-	// the start of a run, the Raft log still describes the previous run's partitions.
-	if input.Ended || !in.arrivesInRuns() {
+	w.origins.applyWatermarkUpdates(input.Stamps, upstream)
+	s := w.origins.scan(upstream, input.Now, activeTime)
+	// arrivesInRuns means that each run of the pipeline stops at the current end of its input, and a later run continues.
+	// The watermark then moves only at that end, because at the start of a run, the Raft log still describes the previous
+	// run's partitions.
+	if input.Ended || !upstream.arrivesInRuns() {
 		w.state.Closed = max(w.state.Closed, w.computeWatermark(&s, input.Now.UnixMicro())) // Closed is the stored watermark
 	}
 	limit := w.state.Closed
-	ended := input.Ended && !in.Suspends // with Suspends, the end is only a pause, so windows stay open
+	ended := input.Ended && !upstream.Suspends // Suspends means that a later run continues the input, so windows stay open.
 	if ended {
 		limit = posInfinity
 		s = originScan{}
 	}
-	out := outputChunk{output: output, withHeaders: in.FeedsWindow}
+	out := outputChunk{output: output, withHeaders: upstream.FeedsWindow}
 	if w.gap > 0 { // the windows are sessions
 		err = w.closeSessions(st, limit, &out)
 	} else {
 		err = w.closeFixedWindows(st, limit, &out)
 	}
 	w.hasPendingRows = out.isFull()
-	if err == nil && !w.hasPendingRows && in.FeedsWindow {
+	if err == nil && !w.hasPendingRows && upstream.FeedsWindow {
 		err = w.propagateWatermark(st, output, s.minTime == posInfinity)
 	}
 	w.save(st)
 	w.publishStatus(&s, ended)
 	// If sessions were deleted, only the next transaction can see which one is now the oldest.
 	deletedSessions := w.gap > 0 && out.entries > 0
-	return w.hasPendingRows || deletedSessions && in.FeedsWindow, err
+	return w.hasPendingRows || deletedSessions && upstream.FeedsWindow, err
 }
 
 // computeWatermark returns the event time that all origins have reached, minus the allowed lateness.
 //
 // If all origins are idle, nothing holds the windows open. However, a live log may resume within its current window.
-// Windows then close only when the wall clock passes their end, or when the newest event time plus the duration of the
-// silence does. The same applies if the only active origins have future timestamps that most lines disagree with.
+// A window then closes only when its end has been passed by the wall clock, or by the newest event time plus the time
+// for which the input has been silent. The same applies if the only active origins seem to have wrong clocks, because
+// their times are far ahead of most lines.
 func (w *Windows) computeWatermark(s *originScan, now int64) int64 {
 	switch {
-	case w.cfg.Hooks.Has(BugWatermarkAhead):
+	case w.cfg.Hooks.Has(BugWatermarkAhead): // a planted bug for the simulator: use the time of the fastest origin
 		return s.latest
 	// minTime is the event time of the slowest active origin. maxPlausible is the greatest time that is not suspected of
 	// coming from a wrong clock.
@@ -121,8 +128,8 @@ func (w *Windows) computeWatermark(s *originScan, now int64) int64 {
 	if newest := s.newestPlausibleTime(now); newest != negInfinity {
 		watermark = min(w.lastWindowEnd(newest), max(now, newest+s.minSilence.Microseconds())-s.allowedLateness)
 	}
-	// Pending is the greatest time that was rejected for being moderately far in the future. It counts once the wall clock
-	// has caught up with it.
+	// globalFilter rejects event times that are implausibly far in the future. Pending is the greatest time that it has
+	// rejected for being only moderately far ahead. That time counts once the wall clock has caught up with it.
 	if pending := s.globalFilter.Pending; pending != negInfinity && pending <= now {
 		watermark = max(watermark, min(w.lastWindowEnd(pending), now-s.allowedLateness))
 	}
@@ -146,6 +153,7 @@ func (w *Windows) propagateWatermark(st Store, output Output, idle bool) (err er
 	switch {
 	case watermark == negInfinity:
 	case w.gap > 0:
+		// No open session starts before the oldest stored pane.
 		w.oldestPane, err = firstPane(st, w.oldestPane, posInfinity)
 		if w.oldestPane != posInfinity {
 			update.Start = min(watermark, w.grid.PaneStart(w.oldestPane))
@@ -164,7 +172,8 @@ func (w *Windows) propagateWatermark(st Store, output Output, idle bool) (err er
 
 func (w *Windows) publishStatus(s *originScan, ended bool) {
 	status := Status{HeldBy: s.describeSlowest(), Silent: s.slowestIsSilent, Late: w.state.Late}
-	status.Open = !ended && w.state.Newest != negInfinity && w.lastWindowEnd(w.state.Newest) > w.state.Closed
+	// Newest is the greatest event time of any line.
+	status.Open = !ended && w.state.Newest != negInfinity && w.lastWindowEnd(w.state.Newest) > w.state.Closed // Newest is the greatest event time of any line.
 	if w.state.Closed != negInfinity {
 		status.Watermark = time.UnixMicro(w.state.Closed).UTC()
 	}

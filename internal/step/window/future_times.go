@@ -1,9 +1,12 @@
 package window
 
-// This file protects the watermark from timestamps in the future. Each origin (a partition or a followed file) has its
-// own eventclock.SkewFilter, which accepts a future time only if most of its recent lines agree. That does not stop a
-// device with a wrong clock that has an origin to itself, once the other origins are idle. The lines of all origins
-// therefore also pass through one global filter, whose result caps the watermark.
+// This file protects the watermark from timestamps in the future. Lines come from origins, each of which is a partition
+// or a followed file. Each origin has its own eventclock.SkewFilter, which accepts a future time only if most of that
+// origin's recent lines are in the future too.
+//
+// That is not enough if all lines of an origin come from one device with a wrong clock. Once the other origins are idle,
+// that origin alone would advance the watermark. The lines of all origins therefore also pass through one global
+// filter, whose result caps the watermark.
 
 import (
 	"encoding/binary"
@@ -23,11 +26,12 @@ type globalSkewFilter struct {
 // globalTimes is the fixed-size part of a globalSkewFilter's stored state.
 type globalTimes struct {
 	Latest  int64 // the greatest accepted time
-	Pending int64 // the greatest rejected time that was only moderately in the future; see observe
+	Pending int64 // the greatest rejected time that is near enough to take effect once the wall clock reaches it
 }
 
-// observe records the event time of a line. Times after futureCutoff are in the future. If a rejected time is at most
-// jumpThreshold beyond that, it is kept in Pending, and can close windows once the wall clock reaches it.
+// observe records the event time t of a line. Times after futureCutoff are in the future. jumpThreshold is the largest
+// forward jump in event time that needs no confirmation by another line. If a rejected time is at most that far beyond
+// futureCutoff, it is kept in Pending, and can close windows once the wall clock reaches it.
 func (g *globalSkewFilter) observe(t, futureCutoff, jumpThreshold int64) {
 	g.dirty = true
 	if g.filter.Accept(t, futureCutoff) {
@@ -59,6 +63,8 @@ func (g *globalSkewFilter) save(st Store) {
 	}
 }
 
+// encodeWithSkewFilter encodes a fixed-size struct followed by a filter. That is the stored form of both the global state
+// (globalTimes) and the state of one origin (originProgress).
 func encodeWithSkewFilter[T globalTimes | originProgress](fields T, filter *eventclock.SkewFilter) []byte {
 	value, _ := binary.Append(nil, binary.BigEndian, fields) // cannot fail: the struct has a fixed size
 	return filter.Append(value)

@@ -1,8 +1,8 @@
 package window
 
-// This file tracks lines that are in flight between a tap and the windows. A partition that is silent for the idle
-// timeout stops holding back the watermark, but it must not count as idle if its lines are only delayed by a slow step.
-// The code does no I/O.
+// This file tracks lines that are in flight between a tap and the role that aggregates them into time windows. The
+// watermark normally waits for every partition of the tap. A partition that delivers nothing for an idle timeout is no
+// longer waited for, but it must not count as idle if its lines are only delayed by a slow step. The code does no I/O.
 
 import (
 	"time"
@@ -10,11 +10,13 @@ import (
 	contract "weir/internal/state"
 )
 
-// Flow is a snapshot of how far each upstream source has read, and how many of its records have arrived.
+// Flow is a snapshot of a pipeline's progress, polled from its nodes. Its Heads say how far each source has been read,
+// and its Cursors how far each stateful role has received the records of each source.
 type Flow = contract.Flow
 
-// A Leg is one segment of the path that records take: from a role that reads them to the next stateful role. The lines
-// of a partition travel one leg, plus one more after each dedupe step.
+// A Leg is one section of the path that records take through the graph. It starts at a role that creates source
+// records, and ends at the next stateful role. The first leg starts at a tap. A dedupe step on the path ends one leg
+// and starts another, because it stores its output and emits it as new source records.
 type Leg struct {
 	From, To string
 	Source   uint64 // the source ID of the records; 0 means all sources of From
@@ -31,8 +33,9 @@ func (d transitDelay) add(other transitDelay) transitDelay {
 	return transitDelay{d.lag + other.lag, d.stillInFlight || other.stillInFlight, d.blocked || other.blocked}
 }
 
-// readMarker records how far a source had read at one time. The next marker is taken when all those records have
-// arrived. A file with no new lines therefore still becomes idle, even if a slow step always has some lines in flight.
+// readMarker records how far a source had read at one time. The delay of a leg is measured by how long those records
+// take to arrive, and only then is the next marker taken. Waiting for a marker, rather than for an empty leg, lets a
+// file with no new lines become idle even if a slow step always has some lines in flight.
 type readMarker struct {
 	gen, next uint64 // the source's generation, and the sequence number of its first unread record
 	takenAt   time.Time
@@ -50,13 +53,14 @@ func (t *inFlightTracker) update(flow *Flow, inputs *Inputs) {
 	if flow.Asked.Equal(t.polledAt) { // Asked is when the Flow was requested
 		return
 	}
-	// A Cursor tells below which sequence number (Next) a role has received all records of a source. Next is zero in the
-	// keys.
+	// arrived maps a role, a source and its generation to the sequence number below which the role has received all
+	// records. A Cursor holds that number in Next, so the map's keys are Cursors without it.
 	arrived := make(map[contract.Cursor]uint64)
 	for _, c := range flow.Cursors {
 		arrived[contract.Cursor{Role: c.Role, Source: c.Source, Gen: c.Gen}] = c.Next
 	}
 	next := inFlightTracker{polledAt: flow.Asked, markers: make(map[Leg]readMarker), delays: make(map[Leg]transitDelay)}
+	// A roleLeg stands for all sources between its two roles, and gets the worst of their delays.
 	for roleLeg := range inputs.roleLegs() {
 		// A Head tells how far a source has been read (Next) and acked.
 		for _, h := range flow.Heads {
@@ -107,7 +111,7 @@ func (t *inFlightTracker) totalDelay(legs []Leg, now time.Time) (d transitDelay)
 	return d
 }
 
-// roleLegs returns the set of the legs of all inputs, with Source cleared.
+// roleLegs returns the legs of all partitions that feed the windows, each with Source 0, which means all sources.
 func (in *Inputs) roleLegs() map[Leg]bool {
 	all := make(map[Leg]bool)
 	add := func(legs []Leg) {

@@ -20,18 +20,21 @@ const (
 	KindStream     Kind = iota // one unbounded sequence of lines
 	KindBounded                // finite input; no line is late, so it holds all windows open until it ends
 	KindFollowed               // files that grow concurrently, each of which is like a KindStream
-	KindWatched                // files that arrive complete; those of one generation may overlap in time
+	KindWatched                // files that appear complete in a watched directory; the event times of one generation's files may overlap
 	KindWindowRows             // the rows of an upstream window, which passes on its watermark
 )
 
-// Feed describes one upstream input of the windows, a tap or a stateful role, as derived from the pipeline file. Its
+// Feed describes one upstream input of a windowed role, a tap or a stateful role, as derived from the pipeline file. Its
 // JSON is stored in the cluster's Raft log.
+//
+// A tap with "until: end" stops at the current end of an unbounded input, and the next run continues from there. Such
+// an input is said to suspend, rather than to end.
 type Feed struct {
 	Kind      Kind `json:",omitempty"`
 	Unclaimed bool `json:",omitempty"` // the tap takes no claims, so its partitions never appear in the Raft log
 	Dedupes   bool `json:",omitempty"` // it is a dedupe step, whose lines keep their upstream partition
-	Suspends  bool `json:",omitempty"` // its end is only a pause until the next run: it is a tap with "until: end", or downstream of one
-	MayRunOn  bool `json:"-"`          // it may never pause, because this node's file and the Raft log disagree about Suspends
+	Suspends  bool `json:",omitempty"` // the input suspends: it is a tap with "until: end", or downstream of one
+	MayRunOn  bool `json:"-"`          // the input may keep running instead, because this node's file and the Raft log disagree about Suspends
 }
 
 // Inputs describes the input of a windowed role, according to the cluster's Raft log. The watermark can pass a time only
@@ -39,12 +42,14 @@ type Feed struct {
 type Inputs struct {
 	Partitions []Partition
 	Unclaimed  []string // names of the taps that take no claims, such as stdin; their partitions are not in the log
-	Paused     bool     // the input is paused, so silence does not count towards the idle timeout
-	Ends       bool     // the input is bounded after all, because stdin is a file
-	Suspends   bool     // the end of the input is only a pause, and a later run continues from there
-	MayRunOn   bool     // the input may continue without end, despite Suspends
+	Paused     bool     // an operator has paused the input, so silence does not count towards the idle timeout
+	Ends       bool     // the input is bounded although the pipeline file does not show that, because stdin is a regular file
+	Suspends   bool     // the input only suspends at its end, and a later run continues from there; see Feed
+	MayRunOn   bool     // the input may keep running despite Suspends; see Feed
 
-	UnclaimedLegs []Leg // the segments of the paths that the lines of the Unclaimed taps take
+	// UnclaimedLegs is the route that the lines of the Unclaimed taps take through the graph. A Leg is one stretch of such a
+	// route, from the role that reads the lines to the next stateful role.
+	UnclaimedLegs []Leg
 
 	FeedsWindow bool // there may be other windows downstream
 }
@@ -66,18 +71,20 @@ type Partition struct {
 	Source  uint64 // the source ID of its records; see SourceViaDedupe
 	Name    string // for display
 	Kind    Kind
-	Gen     uint64
-	Done    bool // all its records are acked, and no later run will have more
-	Awaited bool // a placeholder for partitions that are expected, but not in the log yet
-	Retired bool // a placeholder for a tap whose partitions no longer exist, as after a topic was deleted
+	Gen     uint64 // the generation, within which its records are numbered
+	Done    bool   // all its records are acked, and no later run will have more
+	Awaited bool   // a placeholder for partitions that are expected, but not in the log yet
+	Retired bool   // a placeholder for a tap whose partitions no longer exist, as after a topic was deleted
 
 	// Formers lists the previous source IDs under which the same files were read, before the tap was moved or edited. The
 	// partition continues from their event time.
 	Formers []uint64
 
-	Legs []Leg // the segments of its lines' path, each ending at a stateful role
+	Legs []Leg // the route of its lines through the graph, in stretches that each end at a stateful role
 
-	Stamp []byte // for KindWindowRows: the upstream watermark, an encoded watermarkUpdate, at its last position in the log
+	// Stamp is set for KindWindowRows. It is the upstream role's watermark, an encoded watermarkUpdate, as of that role's
+	// last position in the Raft log.
+	Stamp []byte
 
 	Files       []string // for KindFollowed: the files being followed
 	FileVersion uint64   // the version of Files; 0 if there is no list
@@ -87,7 +94,8 @@ type Partition struct {
 // whose own source ID is dedupe.
 func SourceViaDedupe(dedupe, source uint64) uint64 { return bits.RotateLeft64(dedupe, 1) ^ source }
 
-// SourceHeader returns the brokermsg.HeaderSource that a dedupe step sets on its outputs for r.
+// SourceHeader returns the value of the header brokermsg.HeaderSource that a dedupe step sets on its outputs for r. Those
+// outputs have new IDs, so the header tells a window which partition and generation they came from.
 func SourceHeader(r *stream.Record) string {
 	source, gen := sourceOf(r)
 	return formatPair(int64(source), int64(gen))
@@ -121,8 +129,8 @@ func parsePair(header string) (a, b int64, ok bool) {
 	return a, b, errA == nil && errB == nil
 }
 
-// watermarkUpdate is the watermark that a windowed role sends to downstream windows. It travels as an annotation of the
-// role's output positions.
+// watermarkUpdate is the watermark that a windowed role sends to downstream windows. The role's output is a partition
+// with positions, like a tap's, and the encoded update is attached to those positions.
 type watermarkUpdate struct {
 	Start, End int64 // lower bounds for the window_start and window_end of all later rows
 	Idle       bool  // all input of the role is idle

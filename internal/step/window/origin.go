@@ -13,7 +13,15 @@ import (
 	"weir/stream"
 )
 
-// originID identifies an origin: a partition, or one file of a KindFollowed partition.
+// An origin is a sequence of input lines that has its own watermark. It is usually a partition of a tap, and the Kind of
+// that partition decides how its event time advances:
+//
+//   - KindBounded is finite input, in which no line is late.
+//   - KindFollowed is a set of log files that grow concurrently. Each file is an origin of its own.
+//   - KindWatched is a set of files that arrive complete. Each generation reads the files that are new.
+//   - KindWindowRows is the output of an upstream window role.
+//
+// originID identifies an origin by the source ID of its partition and, for KindFollowed, by its file.
 type originID struct {
 	source uint64
 	file   string
@@ -23,26 +31,28 @@ func (id originID) key() []byte {
 	return append(binary.BigEndian.AppendUint64([]byte{prefixOrigin}, id.source), id.file...)
 }
 
-// origin is a sequence of lines that has its own watermark. A line is late if it lags too far behind the earlier lines
-// of its own origin, so the decision does not depend on how fast other origins are read.
-//
-// The Kind of its partition decides how event time advances. KindFollowed means files that grow concurrently, KindWatched
-// means files that arrive complete, and KindWindowRows means the rows of an upstream window.
+// origin is the state of one origin. A line is late if it lags too far behind the earlier lines of its own origin, so
+// the decision does not depend on how fast other origins are read.
 type origin struct {
 	originProgress
-	skewFilter     eventclock.SkewFilter // rejects implausible future times; stored along with originProgress
-	lastSeen       time.Duration         // the value of originTracker.activeTime at its last record
-	seenThisRun    bool                  // a record has arrived since the role started
-	upstreamIdle   bool                  // for KindWindowRows: all input of the upstream window is idle
-	lastScanNumber uint64                // the value of originTracker.scanCount when it was last found in Inputs
+	skewFilter   eventclock.SkewFilter // rejects implausible future times; stored along with originProgress
+	lastSeen     time.Duration         // the value of originTracker.activeTime at its last record
+	seenThisRun  bool                  // a record has arrived since the role started
+	upstreamIdle bool                  // for KindWindowRows: all input of the upstream window is idle
+	// lastScanNumber is the value of originTracker.scanCount when the origin was last found among the role's inputs.
+	lastScanNumber uint64
 }
 
 // originProgress is the fixed-size, stored state of an origin.
 type originProgress struct {
-	Clock  originClock // the event time of all its lines
-	Passed int64       // the reported watermark of an upstream window or, for KindWatched, the event time of earlier generations
+	Clock originClock // tracks the greatest event time among all its lines
+	// Passed is an event time that the origin is known to have reached. For KindWindowRows, it is the watermark that the
+	// upstream window has reported. For KindWatched, it is the greatest event time of the earlier generations.
+	Passed int64
 
-	FileVersion uint64 // for KindFollowed: the version of the file list in the latest record
+	// FileVersion is for KindFollowed, whose tap numbers the successive lists of the files that it follows. It is the
+	// number that the latest record carried.
+	FileVersion uint64
 
 	// The remaining fields are for KindWatched.
 	Gen, GenBefore uint64      // the current and the previous generation
@@ -58,14 +68,15 @@ type originTracker struct {
 	idleTimeout                    time.Duration // 0 means that origins never become idle
 	usesWindowEnd                  bool          // the event time of an upstream window's row is its end, not its start
 
-	byID           map[originID]*origin
-	dirty          map[originID]bool          // origins modified since the last save
-	pendingUpdates map[uint64]watermarkUpdate // from sources that are not in this node's Raft log yet
-	activeTime     time.Duration              // total time during which the role was able to accept records
-	scanCount      uint64
+	byID  map[originID]*origin
+	dirty map[originID]bool // origins modified since the last save
+	// pendingUpdates holds, by source ID, the watermarks from sources that are not in this node's Raft log yet.
+	pendingUpdates map[uint64]watermarkUpdate
+	activeTime     time.Duration // total time during which the role was able to accept records
+	scanCount      uint64        // how often the origins have been compared with the role's current inputs
 
 	globalFilter globalSkewFilter // rejects implausible future times, considering the lines of all origins
-	inFlight     inFlightTracker
+	inFlight     inFlightTracker  // estimates how long records are in transit to this role
 }
 
 func (tr *originTracker) getOrCreate(id originID) *origin {
@@ -86,8 +97,8 @@ func (tr *originTracker) markSeen(id originID) *origin {
 	return o
 }
 
-// latenessCheck determines, for the lines of one record, the event time that their origin has reached, and which clocks
-// the lines advance.
+// latenessCheck says, for the lines of one record, which event time they are compared with to decide whether they are
+// late, and which clocks they advance.
 type latenessCheck struct {
 	clock          *originClock           // tracks the earlier lines; nil if those cannot make a line late
 	secondaryClock *originClock           // is advanced, but not used for the check; may be nil
@@ -157,26 +168,27 @@ func (tr *originTracker) minRowTime(update watermarkUpdate) int64 {
 	return update.Start
 }
 
-// applyWatermarkUpdates applies the watermarks of upstream windows. They arrive as annotations of low-water marks, so
-// all rows that were emitted before them are already stored here.
-func (tr *originTracker) applyWatermarkUpdates(annotations map[uint64][]byte, in *Inputs) {
+// applyWatermarkUpdates applies the watermarks of upstream windows. annotations holds them in encoded form, by source
+// ID. Each arrives attached to its source's low-water mark, so all rows that were emitted before it are already stored
+// here. inputs lists the role's input partitions according to the Raft log.
+func (tr *originTracker) applyWatermarkUpdates(annotations map[uint64][]byte, inputs *Inputs) {
 	for source, annotation := range annotations {
-		if p, ok := decodeWatermarkUpdate(annotation); ok {
-			tr.pendingUpdates[source] = p
+		if update, ok := decodeWatermarkUpdate(annotation); ok {
+			tr.pendingUpdates[source] = update
 		}
 	}
-	for i := range in.Partitions { // Also use the Raft log: the last low-water mark of a run may arrive after the run ends.
-		if p, ok := decodeWatermarkUpdate(in.Partitions[i].Stamp); ok { // Stamp is the upstream watermark as stored in the log
-			o := tr.getOrCreate(originID{source: in.Partitions[i].Source})
-			o.Passed = max(o.Passed, tr.minRowTime(p))
+	for i := range inputs.Partitions { // Also use the Raft log: the last low-water mark of a run may arrive after the run ends.
+		if update, ok := decodeWatermarkUpdate(inputs.Partitions[i].Stamp); ok { // Stamp is the upstream watermark as stored in the log
+			o := tr.getOrCreate(originID{source: inputs.Partitions[i].Source})
+			o.Passed = max(o.Passed, tr.minRowTime(update))
 		}
 	}
-	for source, p := range tr.pendingUpdates {
-		kind, known := in.kindOf(source)
+	for source, update := range tr.pendingUpdates {
+		kind, known := inputs.kindOf(source)
 		if kind == KindWindowRows {
 			o := tr.markSeen(originID{source: source})
-			o.Passed = max(o.Passed, tr.minRowTime(p))
-			o.upstreamIdle = p.Idle
+			o.Passed = max(o.Passed, tr.minRowTime(update))
+			o.upstreamIdle = update.Idle
 		}
 		if known {
 			delete(tr.pendingUpdates, source)

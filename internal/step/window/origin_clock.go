@@ -9,7 +9,8 @@ const (
 	posInfinity int64 = math.MaxInt64 / 2
 )
 
-// originClock tracks the event time of one origin: a partition, or one followed file.
+// originClock tracks the event time of one origin, which is a sequence of lines with its own progress in time: a tap's
+// partition, or one followed file.
 //
 // A single wrong timestamp must not close all windows. The first timestamp, and any timestamp that jumps ahead by more
 // than a threshold, is therefore unconfirmed. It takes effect only when the next different timestamp confirms it, by

@@ -7,26 +7,33 @@ import (
 	"time"
 )
 
-// maxUnloggedOrigins limits how many origins are retained that do not appear in the Raft log. Each node, and each
-// concurrent "weir put", creates one.
+// maxUnloggedOrigins limits how many origins of lines are tracked for taps whose partitions are not in the Raft log, such
+// as stdin. Each node, and each concurrent "weir put", is a separate origin.
 const maxUnloggedOrigins = 1024
 
-// boundedSuffix follows the name of a bounded partition in Status.HeldBy.
+// boundedSuffix follows the name of a bounded partition when the status says what holds back the watermark.
 const boundedSuffix = ", until it is read to its end"
 
-// originScan is one pass over all origins of a role. An origin is a partition or a followed file, and has its own event
-// time. The scan finds the slowest origin that is not idle, which determines the role's watermark. Advance does one
-// scan per call.
+// originScan is one pass over all origins of a windowed role. An origin is a partition or a followed file from which
+// lines arrive. The scan finds the slowest origin that is not idle, which determines the role's watermark. The role does
+// one scan each time it tries to advance the watermark.
+//
+// Each origin has a Clock that tracks its event time. So that one wrong timestamp cannot close all windows, a first
+// timestamp or a large forward jump is unconfirmed until another line agrees with it. Clock.Latest is the greatest
+// confirmed time, and Clock.Ahead is the unconfirmed one. A clock's estimate is Latest or, without one, Ahead.
+//
+// An origin's silence is how long it has sent no line. It is measured in activeTime, which advances only while the role
+// can accept records.
 type originScan struct {
 	*originTracker
 	latest, secondLatest int64 // the two greatest time estimates among all origins
-	arrivesInRuns        bool  // each run stops at the current end of its input, so the wall clock is irrelevant
+	arrivesInRuns        bool  // the pipeline runs repeatedly, each time up to the current end of its input, so the wall clock is irrelevant
 	latestThisRun        int64 // the greatest time reached by an origin that has had lines in this run
-	maxPlausible         int64 // the greatest time not suspected of coming from a wrong clock, or reported by an upstream window
+	maxPlausible         int64 // the greatest time that is not suspected of being wrong, or that an upstream window has reported
 
 	now     time.Time
 	elapsed time.Duration // the growth of originTracker.activeTime since the last scan
-	delay   transitDelay  // of the partition that is currently being scanned
+	delay   transitDelay  // how long the lines of the partition that is being scanned take to arrive
 
 	// The results of the scan follow. minTime is the event time of the slowest origin, or posInfinity if all origins
 	// have ended or are idle.
@@ -61,8 +68,10 @@ func (tr *originTracker) scan(in *Inputs, now time.Time, elapsed time.Duration) 
 	hasFileList := make(map[uint64]bool) // the sources whose file lists are up to date
 	for i := range in.Partitions {
 		p := &in.Partitions[i]
+		// Legs are the segments of the path from the partition to this role. Each ends at a stateful role.
 		s.delay = tr.inFlight.totalDelay(p.Legs, now)
 		o := s.resolveOrigin(p, "")
+		// With KindWindowRows, the partition is the output of another windowed role.
 		if p.Kind == KindWindowRows {
 			s.maxPlausible = max(s.maxPlausible, o.Passed) // Passed is the watermark that the upstream window has reported
 		}
@@ -72,12 +81,14 @@ func (tr *originTracker) scan(in *Inputs, now time.Time, elapsed time.Duration) 
 			s.holdWatermark(negInfinity, p.Name+boundedSuffix, "", false)
 		case p.Kind == KindWindowRows && !o.upstreamIdle:
 			s.holdWatermark(o.Passed, p.Name, "", false)
-		// KindWatched means files that arrive complete. No record of the generation in the log has arrived yet, so use the time
-		// of the latest line. Otherwise use Passed, the time that the earlier generations reached.
+		// KindWatched is a tap that watches for complete files. Its origin remembers the last two generations that have sent
+		// records, Gen and GenBefore. If the generation in the Raft log is neither, none of its records has arrived yet, so use
+		// the time of the latest line. Otherwise the next case uses Passed, the time that the earlier generations reached.
 		case p.Kind == KindWatched && p.Gen != o.Gen && p.Gen != o.GenBefore:
 			s.holdUnlessIdle(o, o.Clock.Latest, p.Name, "")
 		case p.Kind == KindWindowRows, p.Kind == KindWatched:
 			s.holdUnlessIdle(o, o.Passed, p.Name, "")
+		// KindFollowed is a tap that follows growing files. The Raft log has a list of them, whose version is p.FileVersion.
 		case p.Kind == KindFollowed && len(p.Files) > 0 && p.FileVersion >= o.FileVersion:
 			hasFileList[p.Source] = true
 			for _, name := range p.Files {
@@ -90,14 +101,14 @@ func (tr *originTracker) scan(in *Inputs, now time.Time, elapsed time.Duration) 
 			s.holdUnlessIdle(o, s.reachedTime(o.Clock), p.Name, "")
 		}
 	}
-	// Unclaimed taps, such as stdin, have no partitions in the log. Legs are the segments of their lines' path.
+	// Unclaimed taps, such as stdin, have no partitions in the Raft log.
 	s.delay = tr.inFlight.totalDelay(in.UnclaimedLegs, now)
 	s.scanUnloggedOrigins(in.Unclaimed, hasFileList)
 	return s
 }
 
-// resolveOrigin returns the origin of a partition, or of one of its files. If a previous source of the partition had
-// reached a later time, it returns a copy with that time.
+// resolveOrigin returns the origin of a partition, or of one of its files. Moving or editing a tap changes the source ID
+// of its records. If the same input had reached a later time under an earlier ID, it returns a copy with that time.
 func (s *originScan) resolveOrigin(p *Partition, file string) *origin {
 	o := s.getOrCreate(originID{p.Source, file})
 	o.lastScanNumber = s.scanCount

@@ -9,9 +9,15 @@ import (
 	"weir/internal/step/aggregate"
 )
 
+// This file keeps the state of a windowed aggregate in a key-value store, and emits the windows that have closed.
+//
+// Event time is divided into panes, which are numbered slices that do not overlap. Each line is added to the state of
+// its group (as in GROUP BY) in exactly one pane. A fixed window consists of adjacent panes, which are merged when it
+// closes. A session window instead ends when its group has had no line for a time, the gap.
+//
 // The first byte of a store key identifies what its value holds. DESIGN.md describes the formats.
 const (
-	prefixOrigin     = 'o' // the event time of a partition or a followed file
+	prefixOrigin     = 'o' // the event time that one origin of lines, a partition or a followed file, has reached
 	prefixPane       = 'p' // the state of a group in a pane
 	prefixState      = 's' // the watermark, and the progress of emitting
 	prefixTimer      = 't' // when a session may end
@@ -29,14 +35,13 @@ func appendPrefix(dst []byte, prefix byte, number int64) []byte {
 // keyNumber decodes the number that appendPrefix wrote.
 func keyNumber(key []byte) int64 { return int64(binary.BigEndian.Uint64(key[1:]) ^ (1 << 63)) }
 
-// paneKey returns the store key of a group in a pane. A pane is a non-overlapping slice of time. Each line is stored in
-// exactly one pane, and a window is computed by merging adjacent panes when it closes.
+// paneKey returns the store key of a group in a pane.
 func paneKey(pane int64, group []byte) []byte {
 	return append(appendPrefix(nil, prefixPane, pane), group...)
 }
 
-// storeCombined moves the combiner's entries into the store. It sorts them first, because the store reads and writes
-// sorted keys several times faster.
+// storeCombined moves the entries of the combiner, which aggregates incoming lines in memory, into the store. It sorts
+// them first, because the store reads and writes sorted keys several times faster.
 func (w *Windows) storeCombined(st Store) error {
 	w.entries = w.entries[:0]
 	w.entryBytes = w.entryBytes[:0]
@@ -59,9 +64,11 @@ func (w *Windows) storeCombined(st Store) error {
 	return err
 }
 
-// storeEntry merges an entry with the stored one. An entry with an Item holds one value of distinct or collect, and the
-// entry without one holds the group's other state. For sessions (w.gap > 0), storeEntry also moves the timer of the
-// entry's group and pane: the key that records when the session would end.
+// storeEntry merges an entry into the stored one with the same key.
+//
+// The aggregate functions distinct and collect keep individual values, each of which is an entry of its own with an Item.
+// The entry without an Item holds the rest of the group's state. For sessions (w.gap > 0), storeEntry also replaces the
+// timer of the entry's group and pane, which is a key that records when the session would end.
 func (w *Windows) storeEntry(st Store, e aggregate.Entry) error {
 	w.keyBuf = append(append(appendPrefix(w.keyBuf[:0], prefixPane, e.Pane), e.Group...), e.Item...)
 	w.oldestPane = min(w.oldestPane, e.Pane)
@@ -101,8 +108,8 @@ func firstPane(st Store, from, to int64) (pane int64, err error) {
 	return pane, err
 }
 
-// closeFixedWindows emits the windows that end at or before limit, until out is full. It deletes the panes that no
-// later window needs.
+// closeFixedWindows emits the windows that end at or before limit, until out is full: out bounds the rows that one call
+// may emit. It deletes the panes that no later window needs.
 func (w *Windows) closeFixedWindows(st Store, limit int64, out *outputChunk) (err error) {
 	firstWindow := w.state.Next // the first window that has not been emitted
 	for !out.isFull() && w.isNextWindowDue(limit) {
@@ -151,6 +158,8 @@ func (w *Windows) emitWindow(st Store, out *outputChunk) error {
 		rowStarted bool // w.row has entries of group
 		rowErr     error
 	)
+	// mergeScan reads the panes together, so that the entries of each group are adjacent. rest is an entry's key without the
+	// pane: its group, followed by its Item. w.row accumulates the output row of the current group.
 	err := mergeScan(st, prefixes, from, func(_, rest, state []byte) bool {
 		if rowStarted && !bytes.HasPrefix(rest, group) {
 			rowStarted = false

@@ -7,18 +7,24 @@ import (
 	"weir/internal/state/store"
 )
 
-// This file closes session windows. A session ends when its group has had no line for the duration of the gap.
+// This file closes session windows. A group is the set of lines with the same grouping key, and its session ends when
+// it has had no line for a configured duration, the gap.
 //
 // State is stored per pane, a slice of time as long as the gap, so all lines of a group within one pane belong to the
-// same session. They are called a fragment. Each fragment has a timer, a store key for the time at which the session
-// would end if the fragment were its last. When the watermark passes a timer and the next pane does not continue the
-// session, the session's fragments are merged into a row and deleted.
+// same session. Their aggregated state is called a fragment. In the store, a fragment consists of:
+//
+//   - a head entry, with all state except the values of the aggregate functions distinct and collect;
+//   - an item entry for each of those values, whose key is the head's key plus a suffix;
+//   - a timer, a key that sorts by the time at which the session would end if the fragment were its last.
+//
+// When the watermark passes a timer and the next pane does not continue the session, the session's fragments are merged
+// into an output row and deleted.
 
 // maxPointDeletes is the most keys of a session that are deleted individually. Beyond that, range deletions are used,
 // which slow down later reads but need no memory.
 const maxPointDeletes = 4096
 
-// timerKey returns the key of a fragment's timer. head is the fragment's encoded state.
+// timerKey returns the key of a fragment's timer. head is the value of the fragment's head entry.
 func (w *Windows) timerKey(group, head []byte) []byte {
 	_, last := w.cfg.Aggregate.SessionBounds(head)
 	return append(appendPrefix(nil, prefixTimer, last+w.gap), group...)
@@ -35,6 +41,7 @@ func (w *Windows) closeSessions(st Store, limit int64, out *outputChunk) error {
 		st.Delete(key)
 		w.timerScanStart = bytes.Clone(key)
 		w.state.Closed = max(w.state.Closed, keyNumber(key)) // Closed is the watermark
+		// entries counts the store entries that were processed for this chunk of output, which limits its size.
 		out.entries++
 		fireErr = w.fireTimer(st, key[prefixBytes:], keyNumber(key), out)
 		return fireErr == nil && !out.isFull()
@@ -45,8 +52,7 @@ func (w *Windows) closeSessions(st Store, limit int64, out *outputChunk) error {
 	return cmp.Or(err, fireErr)
 }
 
-// sessionFragment is the state of one group in one pane. head, its head entry, has all of that state except the values
-// of distinct and collect, which are separate item entries.
+// sessionFragment is the state of one group in one pane. key and head are the key and the value of its head entry.
 type sessionFragment struct {
 	key, head   []byte
 	first, last int64 // earliest and latest event time; posInfinity and negInfinity if the group has no lines in the pane
@@ -99,18 +105,18 @@ func (w *Windows) moveItemsToRow(st Store, headKeys [][]byte, out *outputChunk) 
 	var rowErr error
 	items := 0
 	// Starting at the suffix {0} skips the head entries themselves, whose suffix is empty.
-	err := mergeScan(st, headKeys, []byte{0}, func(head, item, state []byte) bool {
+	err := mergeScan(st, headKeys, []byte{0}, func(headKey, item, state []byte) bool {
 		items++
 		if items <= maxPointDeletes {
-			w.keyBuf = append(append(w.keyBuf[:0], head...), item...)
+			w.keyBuf = append(append(w.keyBuf[:0], headKey...), item...)
 			st.Delete(w.keyBuf)
 		}
 		rowErr = w.row.Add(item, state)
 		return rowErr == nil
 	})
 	if items > maxPointDeletes {
-		for _, head := range headKeys {
-			st.DeleteRange(head, store.PrefixEnd(head))
+		for _, headKey := range headKeys {
+			st.DeleteRange(headKey, store.PrefixEnd(headKey))
 		}
 	}
 	out.entries += items

@@ -36,8 +36,8 @@ const (
 	// jumpThresholdWindows window lengths.
 	minJumpThreshold     = 24 * time.Hour
 	jumpThresholdWindows = 4
-	// maxIdleIncrement caps how much of the time between two calls of Advance counts towards the idle timeout. A longer gap
-	// means that the role itself was stalled.
+	// maxIdleIncrement caps how much of the time between two calls of Advance counts towards the idle timeout, after which
+	// a silent origin stops holding windows open. A longer pause means that the role itself was stalled.
 	maxIdleIncrement = 250 * time.Millisecond
 	// partitionWaitTimeout is how long the first record of a source waits for its partition to appear in this node's copy
 	// of the Raft log. partitionPollInterval is how often it checks.
@@ -58,35 +58,37 @@ type Store interface {
 type Config struct {
 	Aggregate *aggregate.Aggregate
 	Window    aggregate.Window
-	Inputs    func() *Inputs // called often; the result is never modified
+	Inputs    func() *Inputs // describes the upstream partitions; called often, and the result is never modified
 	Hooks     *stream.Hooks  // enables planted bugs in tests
 }
 
-// Windows holds the open windows of one role. The state is stored per pane, a non-overlapping slice of time, and a
-// window's row is computed by merging its panes once the watermark passes its end.
+// Windows holds the open windows of one role. Windows either have fixed bounds, or are sessions, which end after a gap
+// without lines. The state is stored per pane, a non-overlapping slice of time, and a window's row is computed by
+// merging its panes once the watermark passes its end.
 //
-// One goroutine uses a Windows. It calls Advance first, which loads the state. After that, each transaction consists
-// either of a call of Advance, or of BeginRecord and Add for some records, followed by Flush.
+// One goroutine uses a Windows. It first calls Advance, which loads the state, and in later calls closes windows and
+// emits their rows. After that, each transaction consists either of a call of Advance, or of BeginRecord and Add for
+// some records, followed by Flush.
 type Windows struct {
 	cfg      Config
-	grid     *aggregate.Grid
-	gap      int64 // the session gap in microseconds; 0 unless the windows are sessions
-	combiner *aggregate.Combiner
-	merger   *aggregate.Merger
+	grid     *aggregate.Grid     // maps times to panes
+	gap      int64               // the session gap in microseconds; 0 unless the windows are sessions
+	combiner *aggregate.Combiner // aggregates the added lines in memory, until Flush
+	merger   *aggregate.Merger   // merges the stored states of a group
 	row      *aggregate.RowBuilder
 	status   atomic.Pointer[Status]
 
 	origins        originTracker // tracks the event time of each partition and followed file
-	lateness       latenessCheck // for the lines of the current record
+	lateness       latenessCheck // what decides whether the lines of the current record are late
 	lastAdvanceAt  time.Time     // zero until the state is loaded
-	futureCutoff   int64         // later event times are in the future of the wall clock
+	futureCutoff   int64         // derived from the wall clock; later event times count as being in the future
 	hasPendingRows bool          // the last Advance left rows to emit, so the role has accepted no records since
 
 	// state is the current state, and saved is its value at the last write.
 	state, saved   windowState
-	resumeKey      []byte // the next group to emit in window state.Next; nil if that window is not partly emitted
+	resumeKey      []byte // the group at which to resume emitting the window numbered state.Next; nil if that window is not partly emitted
 	oldestPane     int64  // no earlier pane has lines; posInfinity if no pane has any
-	timerScanStart []byte // no session timer with a smaller key remains
+	timerScanStart []byte // where to start scanning the stored timers, which say when sessions may end; no smaller key remains
 
 	// Scratch space, reused across calls.
 	entries          []aggregate.Entry
@@ -101,7 +103,7 @@ type windowState struct {
 	Newest int64           // the greatest event time of any line
 	Late   uint64          // the number of late lines
 	Told   watermarkUpdate // the last watermark sent to downstream windows
-	Items  bool            // set once the store may hold item entries, each with one value of distinct or collect
+	Items  bool            // the store may hold values of the aggregate functions distinct or collect, each in an entry of its own
 }
 
 // New returns a Windows whose state is loaded by the first call of Advance.
@@ -122,7 +124,7 @@ func New(cfg Config) *Windows {
 	return w
 }
 
-// SetSource sets the provider of $meta and input_filename for the filters.
+// SetSource sets where the jq filters get $meta and input_filename, which describe where a line came from.
 func (w *Windows) SetSource(s jq.LineSource) { w.combiner.SetSource(s) }
 
 // SetNow sets the wall-clock time at which the following lines arrive. Advance also sets it.
@@ -138,8 +140,9 @@ func (w *Windows) BeginRecord(ctx context.Context, r *stream.Record) {
 	w.lateness = w.origins.beginRecord(r, w.partitionKind(ctx, r))
 }
 
-// partitionKind returns the kind of the record's partition. A record can arrive before this node's Raft log shows its
-// partition. If the kind could then matter, partitionKind waits up to partitionWaitTimeout, and falls back to KindStream.
+// partitionKind returns the Kind of the record's partition, which says how event time advances in it. A record can
+// arrive before this node's Raft log shows its partition. If the kind could then matter, partitionKind waits up to
+// partitionWaitTimeout. It falls back to KindStream, which is one unbounded sequence of lines.
 func (w *Windows) partitionKind(ctx context.Context, r *stream.Record) Kind {
 	if r.Header[brokermsg.HeaderFiles] != "" { // only a tap that follows files sets this header
 		return KindFollowed
@@ -149,7 +152,7 @@ func (w *Windows) partitionKind(ctx context.Context, r *stream.Record) Kind {
 	worthWaitingFor := func(p Partition) bool { return p.Awaited && p.Kind != KindStream && p.Kind != KindFollowed }
 	for waited := time.Duration(0); ; waited += partitionPollInterval {
 		in := w.cfg.Inputs()
-		if in.Ends { // stdin is a file, so all input is bounded
+		if in.Ends { // The input has turned out to be bounded, because stdin is a file.
 			return KindBounded
 		}
 		if kind, known := in.kindOf(source); known {
@@ -180,13 +183,13 @@ func (e *LateError) Error() string {
 // Add adds a line to its windows. After a *LateError, the line is in none of them. After any other error, nothing has
 // changed at all.
 func (w *Windows) Add(ctx context.Context, line []byte) error {
-	t, err := w.combiner.Load(ctx, line)
+	t, err := w.combiner.Load(ctx, line) // Load parses the line and returns its event time, but does not add it yet.
 	if err != nil {
 		return err
 	}
 	check := &w.lateness
 	originTime := check.originTime
-	if check.clock != nil {
+	if check.clock != nil { // The clock tracks the origin's earlier lines. It is nil if those cannot make a line late.
 		originTime = check.clock.referenceTime(t, w.origins.jumpThreshold)
 	}
 	switch {
@@ -234,6 +237,7 @@ func (w *Windows) load(st Store) error {
 	if err != nil {
 		return err
 	}
+	// globalFilter keeps implausible future times from closing windows, by comparing the lines of all origins.
 	if err := w.origins.globalFilter.load(st, w.state.Newest); err != nil {
 		return err
 	}

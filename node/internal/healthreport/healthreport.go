@@ -1,6 +1,7 @@
-// Package healthreport formats health findings for users. Each sender evaluates the nodes downstream of it, and
-// ejects one that fails or hangs, or sends less to one that is slow. This package turns those findings into the
-// api.SickNode entries that the status shows. It is pure.
+// Package healthreport formats the health of nodes for users. Each sender evaluates the nodes downstream of it, and
+// ejects one that fails or hangs, or sends less to one that is slow. A finding is such a conclusion of one sender about
+// one node. This package turns findings into the entries for unhealthy nodes (api.SickNode) that the status shows. It
+// is pure.
 package healthreport
 
 import (
@@ -17,8 +18,13 @@ import (
 // maxEvidenceRunes limits the evidence that is shown, such as a program's stderr, to a few lines of a terminal.
 const maxEvidenceRunes = 400
 
-// statesWorstFirst orders the health states by severity: ejected with keys that have yet to move to another node,
-// ejected, slow, recovered, and left the cluster. If senders disagree about a node, the worst state wins.
+// statesWorstFirst orders the health states by severity. If senders disagree about a node, the worst state wins.
+//
+//   - SickMoving: the node is ejected, and its keys have yet to move to another node.
+//   - SickOut: the node is ejected.
+//   - SickSlow: the node is slow.
+//   - SickBack: the node has recovered.
+//   - SickGone: the node has left the cluster.
 var statesWorstFirst = []api.SickState{api.SickMoving, api.SickOut, api.SickSlow, api.SickBack, api.SickGone}
 
 // FromFinding converts a sender's finding about one node of a role into a status entry.
@@ -42,9 +48,9 @@ func WithState(state api.SickState, n api.SickNode) api.SickNode {
 	if n.Times > 1 {
 		role += fmt.Sprintf(" (%d times)", n.Times)
 	}
-	past := "was taken out of " + role
+	pastAction := "was taken out of " + role
 	if n.Cause == string(health.CauseSlow) {
-		past = "got less work in role " + n.Role + " for a while"
+		pastAction = "got less work in role " + n.Role + " for a while"
 	}
 	var action string
 	switch state {
@@ -55,9 +61,9 @@ func WithState(state api.SickState, n api.SickNode) api.SickNode {
 	case api.SickSlow:
 		action = "is slow in role " + n.Role + ", and gets less work"
 	case api.SickBack:
-		action = past + ", and gets its share again"
+		action = pastAction + ", and gets its share again"
 	case api.SickGone:
-		action = past + ", and has left the cluster"
+		action = pastAction + ", and has left the cluster"
 	}
 	n.State = state
 	n.Text = fmt.Sprintf("node %s %s: %s", n.Node, action, n.Evidence)

@@ -21,7 +21,8 @@ type Halt struct {
 	Stores bool `json:"stores"`
 }
 
-// Halted is the response to a Halt. It reports the progress of a pipeline's halt on one node.
+// Halted is the response to a Halt. It reports the progress of a pipeline's halt on one node. Calls, Works and Buffers
+// are conditions, and not counts.
 type Halted struct {
 	Holding   []string `json:"holding"`   // Halted roles that keep their queued records.
 	Returning []string `json:"returning"` // Halted roles that give their queued records back to the senders, for other nodes.
@@ -39,14 +40,15 @@ type Halted struct {
 type HaltResult struct {
 	Begun, Calls bool // Some role has halted; a halted role has calls in flight.
 	Stores       bool // Sinks should flush their buffers, which is the only remaining work.
-	// Held lists the roles at which records are stuck for good: the role keeps its queue, or no node of it accepts
-	// records. Held is empty until all other activity has stopped.
+	// Held lists the roles at which records are stuck for good: either the role is halted and keeps its queued records, or it
+	// returns them and no other node of the role accepts them. Held is empty until all other activity has stopped.
 	Held    []string
 	Reading []string      // Sources with unacked records, on all nodes.
 	Longest time.Duration // The longest call of a halted role, on any node.
 }
 
-// HaltDetector decides, from successive rounds of Halted responses, when a halted pipeline has become idle.
+// HaltDetector decides when a halted pipeline has become idle. Its caller polls in rounds: in each round it sends a Halt
+// to every node, and passes their responses to Observe.
 type HaltDetector struct {
 	// Still is the quiet period: how long there must be no activity on any node. One idle round is not enough, because
 	// records and acks in transit between nodes appear in no response.
@@ -115,8 +117,8 @@ func HaltableRoles(p topology.Pipeline, canResend func(source topology.Role) boo
 	return roles
 }
 
-// BlockedRoles returns the held roles, and the roles upstream of them, up to the nearest sources. The records of all
-// these roles may be waiting at a held role.
+// BlockedRoles returns the roles in held (see HaltResult.Held), and the roles upstream of them, up to the nearest
+// sources. The records of all these roles may be waiting at a role in held.
 func BlockedRoles(p topology.Pipeline, held []string) map[string]bool {
 	blocked := p.Index().Upstream(func(name string) bool {
 		r, _ := p.Role(name)

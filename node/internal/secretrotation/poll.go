@@ -12,9 +12,11 @@ import (
 	"weir/topology"
 )
 
-// confirmRequest is the argument of the RPC confirmCall. A secret rotation has two working phases: in "spread" all
-// nodes store the new secret, and in "drop" they stop accepting the old one. The leader polls all live nodes with this
-// call until each has completed the current phase. Secret, if set, delivers the new secret.
+// confirmRequest is the argument of the RPC confirmCall, with which the leader asks a node for its progress in rotating
+// the cluster's secret.
+//
+// A rotation has two phases: in "spread" all nodes store the new secret, and in "drop" they stop accepting the old one.
+// The leader polls all live nodes until each has completed the current phase. Secret, if set, delivers the new secret.
 type confirmRequest struct {
 	Secret []byte `json:"secret,omitempty"`
 }
@@ -22,17 +24,19 @@ type confirmRequest struct {
 // confirmResponse reports one node's progress in a rotation.
 type confirmResponse struct {
 	Step     uint64   `json:"step"`               // the phase counter in the node's cluster state; grows with each phase
-	Names    []string `json:"names"`              // names (derived cluster IDs) of the node's secrets
+	Names    []string `json:"names"`              // identifies the node's secrets, each by the cluster ID that derives from it
 	Unproved int      `json:"unproved,omitempty"` // number of open connections that still rely on a dropped secret
 	Volatile bool     `json:"volatile,omitempty"` // the node has its newest secret only in memory
-	Fixed    bool     `json:"fixed,omitempty"`    // the node rejects rotations, because its command manages the secret
+	Fixed    bool     `json:"fixed,omitempty"`    // the node rejects rotations, because the command that started it, such as weir up, manages the secret
 	Trouble  string   `json:"trouble,omitempty"`  // the error that keeps the node from storing its secrets
 }
 
 // handleConfirm serves confirmCall. It stores the offered secret, if that is the one being distributed.
 func (r *Rotator) handleConfirm(_ context.Context, req confirmRequest) (confirmResponse, error) {
 	c := confirmResponse{Step: r.cfg.Log.State().Rotation.Step, Fixed: r.cfg.Fixed}
-	secrets, _ := r.reconcileSecrets(req.Secret) // the error is kept in storeError, so that every caller sees it
+	// reconcileSecrets stores and drops secrets as the current phase requires. Its error is kept in storeError, so that every
+	// caller sees it.
+	secrets, _ := r.reconcileSecrets(req.Secret)
 	for _, secret := range secrets {
 		c.Names = append(c.Names, secretName(secret))
 	}
@@ -55,7 +59,7 @@ type pollResult struct {
 func (r *Rotator) pollLiveNodes(ctx context.Context, s *consensus.State, secret []byte) pollResult {
 	ids := append(r.cfg.Peers.Roster(), r.cfg.Self)
 	for _, m := range r.cfg.Gossip.Members() {
-		if m.State == gossip.StateAlive && m.Rules >= 1 && !s.HasLeft(m.ID, m.Boot) {
+		if m.State == gossip.StateAlive && m.Rules >= 1 && !s.HasLeft(m.ID, m.Boot) { // Rules is the feature version.
 			ids = append(ids, m.ID)
 		}
 	}
@@ -66,7 +70,7 @@ func (r *Rotator) pollLiveNodes(ctx context.Context, s *consensus.State, secret 
 
 // callNodes sends confirmCall to the given nodes, and returns the responses that arrive in time.
 func (r *Rotator) callNodes(ctx context.Context, ids []topology.NodeID, secret []byte) map[topology.NodeID]confirmResponse {
-	responses, _ := peers.AskAll[confirmResponse](ctx, r.cfg.Peers, ids, confirmCall, confirmRequest{secret}, responseTimeout+r.cfg.Slack())
+	responses, _ := peers.AskAll[confirmResponse](ctx, r.cfg.Peers, ids, confirmCall, confirmRequest{secret}, responseTimeout+r.cfg.Slack()) // Slack is extra time under overload.
 	return responses
 }
 

@@ -4,10 +4,12 @@
 //
 //	Start ──> spread ──all nodes have stored the new secret──> drop ──no connection relies on the old one──> done
 //
-// The log holds only the phase and the names of the secrets. A name is the cluster ID that is derived from a secret.
-// The new secret itself travels by peer calls: from the node that received the request to the leader, and from the
-// leader to every live node. Each node that has the new secret keeps offering it to the leader, so any leader can
-// finish a rotation.
+// The log never holds a secret. It holds the phase, and identifies each secret by its public name, which is the cluster
+// ID derived from it. It also lists fingerprints of the dropped ("retired") secrets.
+//
+// The new secret itself travels by RPCs between nodes, called peer calls: from the node that received the request to
+// the leader, and from the leader to every live node. Each node that has the new secret keeps sending ("offering") it
+// to the leader, so any leader can finish a rotation.
 //
 // Rotator.Run is the only goroutine, apart from those of the calls that it waits for.
 package secretrotation
@@ -40,8 +42,8 @@ const (
 // Config holds the parts of a node that a Rotator uses.
 type Config struct {
 	Self   topology.NodeID
-	Fixed  bool // the node belongs to a command that manages the secret itself
-	Store  *Store
+	Fixed  bool     // rotations are rejected, because the command that started the node manages the secret
+	Store  *Store   // the node's secrets, oldest first
 	Mux    *mux.Mux // the QUIC transport
 	Gossip *gossip.Gossip
 	Log    *consensus.Consensus // the Raft log
@@ -70,8 +72,8 @@ func New(cfg Config) (*Rotator, error) {
 	return r, r.installSecrets()
 }
 
-// AdoptSecret stores the secret that the node was started with in a data directory that did not know it (see
-// Store.IsUnknownSecret). Call it once a peer has confirmed that the node missed a rotation.
+// AdoptSecret saves the secret that the node was started with, if its data directory has never had that secret. Such a
+// secret is either wrong, or the node has missed a rotation. Call AdoptSecret once a peer has confirmed the latter.
 func (r *Rotator) AdoptSecret() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -80,6 +82,7 @@ func (r *Rotator) AdoptSecret() error {
 
 // PeerHandlers returns the handlers for this package's peer calls, by name.
 func (r *Rotator) PeerHandlers() map[string]peers.Answer {
+	// peers.Once makes a handler that sends a single response.
 	return map[string]peers.Answer{confirmCall: peers.Once(r.handleConfirm)}
 }
 
@@ -111,6 +114,7 @@ func (r *Rotator) advancePhase(ctx context.Context, rot state.Rotation) {
 	switch s := r.cfg.Log.State(); {
 	case !rot.UnderWay():
 	case r.cfg.Log.IsLeader():
+		// The poll also delivers the new secret. Its blockers are the nodes that are not ready for the next phase.
 		if poll := r.pollLiveNodes(ctx, s, r.pendingSecret(rot)); len(poll.blockers(s, rot)) == 0 {
 			if err := r.cfg.Log.Propose(ctx, state.Rotate(rot.Advance())); err != nil {
 				r.cfg.Slog.Info("the rotation has not advanced, trying again", "err", err)

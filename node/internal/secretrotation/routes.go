@@ -15,8 +15,12 @@ import (
 	"weir/stream/mux"
 )
 
-// RegisterRoutes adds the HTTP routes with which an operator starts a rotation of the cluster's secret and follows its
-// progress.
+// RegisterRoutes adds the HTTP routes with which an administrator starts a rotation of the cluster's secret and follows
+// its progress.
+//
+// A rotation passes through phases, which the Raft log records: it first distributes the new secret (PhaseSpread), and
+// in the end discards the old one (PhaseDrop). The log refers to a secret only by its name, which is the cluster ID
+// derived from it. Rotation.To is the name of the new secret.
 func (r *Rotator) RegisterRoutes(t *api.Table) {
 	// RightLook is read-only access, which needs no token.
 	api.Add(t, api.RightLook, "GET /v1/cluster/rotation", "Show the progress of a rotation of the secret",
@@ -36,20 +40,20 @@ func (r *Rotator) Status(ctx context.Context) api.Rotation {
 	rot, poll := s.Rotation, r.pollLiveNodes(ctx, s, nil)
 	out := api.Rotation{Cluster: r.cfg.Mux.ClusterID(), Phase: cmp.Or(string(rot.Phase), "none"), To: rot.To}
 	if rot.UnderWay() {
-		out.Waiting = poll.blockers(s, rot)
+		out.Waiting = poll.blockers(s, rot) // the nodes that hold up the current phase
 	}
 	for _, id := range poll.live {
 		// A node reports whether it forbids rotations (Fixed), the names of its secrets, and whether it has the newest secret
-		// only in memory (Volatile). A secret's name is the cluster ID derived from it, and rot.To names the new secret.
-		c := poll.responses[id]
-		if c.Fixed {
+		// only in memory (Volatile).
+		resp := poll.responses[id]
+		if resp.Fixed {
 			out.Obstacle = fmt.Sprintf("node %s belongs to weir run or weir up, which keep a secret of their own: "+
 				"only a cluster of weir start can change its secret", id)
 		}
-		if slices.Contains(c.Names, rot.To) {
+		if slices.Contains(resp.Names, rot.To) {
 			out.Nodes = append(out.Nodes, string(id))
 		}
-		if c.Volatile {
+		if resp.Volatile {
 			out.Volatile = append(out.Volatile, string(id))
 		}
 	}
@@ -60,7 +64,7 @@ func (r *Rotator) Status(ctx context.Context) api.Rotation {
 	}
 	if s.LogID == 0 { // the node has no Raft log yet
 		out.Obstacle = proposal.NoClusterMessage
-	} else if s.Rules < 1 {
+	} else if s.Rules < 1 { // the feature version
 		out.Obstacle = "the cluster has nodes of an older release, which cannot change the secret: upgrade all nodes first"
 	}
 	return out
@@ -79,6 +83,7 @@ func (r *Rotator) Start(ctx context.Context, req api.Rotate) (api.Rotation, erro
 	if err := r.proposeRotation(ctx, secrets[0]); err != nil {
 		return api.Rotation{}, err
 	}
+	// reconcileSecrets brings this node's stored secrets in line with the log, and here adds the new one.
 	if _, err := r.reconcileSecrets(secrets[0]); err != nil {
 		return api.Rotation{}, err
 	}
@@ -92,7 +97,7 @@ func (r *Rotator) Start(ctx context.Context, req api.Rotate) (api.Rotation, erro
 // log. It does nothing if that rotation is already in progress, or if the secret is already in use.
 func (r *Rotator) proposeRotation(ctx context.Context, secret []byte) error {
 	rot := r.cfg.Log.State().Rotation
-	secrets, err := r.reconcileSecrets(nil)
+	secrets, err := r.reconcileSecrets(nil) // returns this node's secrets, with the one in use first
 	if err != nil {
 		return err
 	}
@@ -107,9 +112,10 @@ func (r *Rotator) proposeRotation(ctx context.Context, secret []byte) error {
 	case slices.Contains(rot.Retired, secretFingerprint(secret)):
 		return api.Conflict.Errorf("the cluster has had that secret before: choose a new one")
 	}
-	// Build the first phase of the rotation, in which the new secret is distributed (PhaseSpread).
+	// Build the first phase of the rotation.
 	next := rot.Begin(from, secretFingerprint(secrets[0]), to)
-	if rot.Phase == state.PhaseSpread && from == rot.To { // this node was started with the new secret that is being replaced
+	// Another rotation is still distributing its secret, and this node was started with only that secret.
+	if rot.Phase == state.PhaseSpread && from == rot.To {
 		return api.Conflict.Errorf("this node has only the secret of the change that is under way: ask another node")
 	}
 	return proposal.New(r.cfg.Log, r.cfg.Gossip).Propose(ctx, state.Rotate(next), func(s *consensus.State) bool {

@@ -16,9 +16,11 @@ import (
 )
 
 const (
-	// secretsFileName is the file in the data directory that holds the secrets. The first rotation creates it.
+	// secretsFileName is the file in the data directory that holds the secrets. The first rotation creates it. It is not
+	// the user's secret file, StoreConfig.File, with which the node is started.
 	secretsFileName = "secrets.json"
-	// maxSecretNames is how many earlier secrets a node can still be started with, in addition to its very first one.
+	// maxSecretNames is how many earlier secrets a node can still be started with, in addition to its very first one. The
+	// node remembers each by its name, which is the public cluster ID that is derived from the secret.
 	maxSecretNames = 256
 )
 
@@ -40,7 +42,7 @@ type Store struct {
 	lastClusterName string // see LastClusterName
 }
 
-// storedSecrets is the content of the secrets file.
+// storedSecrets is the content of secrets.json in the data directory.
 type storedSecrets struct {
 	Secrets [][]byte `json:"secrets"` // one secret, or the old and the new one during a rotation
 	Names   []string `json:"names"`   // names of the secrets that the node has had
@@ -59,7 +61,7 @@ func OpenStore(cfg StoreConfig) (*Store, error) {
 	if s.givenIsUnknown || len(s.Secrets) == 0 {
 		s.Secrets = [][]byte{cfg.Given}
 	}
-	// During a rotation the secret file holds both secrets, which matters for a node without a data directory.
+	// During a rotation the user's secret file holds both secrets, which matters for a node without a data directory.
 	if both := secretfile.TryLoad(cfg.File); len(both) == 2 && len(s.Secrets) == 1 && bytes.Equal(both[0], s.Secrets[0]) {
 		s.Secrets = both
 	}
@@ -96,8 +98,8 @@ func (s *Store) hasEverHad(secret []byte) bool {
 	return name == s.cfg.First || slices.Contains(s.Names, name)
 }
 
-// save stores secrets in the data directory. It also rewrites the secret file, if that is writable and holds a secret
-// of this cluster.
+// save stores secrets in the data directory. It also rewrites the user's secret file, if that is writable and holds a
+// secret of this cluster.
 func (s *Store) save(secrets [][]byte) error {
 	next := storedSecrets{secrets, slices.Clone(s.Names)}
 	for _, secret := range slices.Concat(s.Secrets, secrets) {

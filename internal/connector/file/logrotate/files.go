@@ -24,11 +24,13 @@ var ErrInProgress = errors.New("a log is being rotated")
 // File is a regular file in the directory of a followed log, and so possibly one of its rotations. A reader that has
 // fallen behind lists these files to find the text that it has missed.
 type File struct {
-	namingScheme // what the rotated names of one log have in common
-	Path         string
-	Log          string // base name of the followed log in that directory
-	inserted     string // the text that a rotation has added to that name; "" for an unrelated file
-	Info         os.FileInfo
+	// namingScheme is what the rotated names of one log have in common: their pattern, which is the name with its numbers
+	// masked, and whether those numbers are a date (dated) or a counter.
+	namingScheme
+	Path     string
+	Log      string // base name of the followed log in that directory
+	inserted string // the text that rotation has added to the log's name, such as a number or a date; "" for an unrelated file
+	Info     os.FileInfo
 
 	// Usual reports that the name is a conventional rotated name such as app.log.1, which only a rotation would produce,
 	// unlike app-2.log or app.log2.
@@ -38,7 +40,8 @@ type File struct {
 	Moved  bool   // the file was renamed or removed after it was listed; set by Prefix
 }
 
-// Prefix returns up to PrefixBytes of the file's decompressed text. All unreadable files have the same placeholder.
+// Prefix returns the first PrefixBytes of the file's decompressed text, or all of it if it is shorter. If the file
+// cannot be opened, Prefix returns a fixed placeholder text.
 func (f *File) Prefix() []byte {
 	if f.prefix != nil {
 		return f.prefix
@@ -156,7 +159,7 @@ func (f *File) compare(other *File) int {
 // compressed appears once. A listing can miss a file that is renamed meanwhile, so ListRotated lists twice, and returns
 // ErrInProgress if the results differ.
 func (d *DirCache) ListRotated(path string) ([]*File, error) {
-	live, _ := os.Stat(path) // A link may point to a rotated name.
+	live, _ := os.Stat(path) // the file that the log is written to; it is left out below, since path may be a link to a rotated name
 	// List only the files that are named like rotations.
 	files, err := d.ListSiblings(path, false)
 	if err != nil {

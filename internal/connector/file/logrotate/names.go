@@ -1,8 +1,8 @@
 // Package logrotate recognizes the results of log rotation: which files beside a log were made from it, and which of
 // them are newer than a file that was read. It does not rotate anything.
 //
-// Names decide which files to look at, and in which order. Only their text shows what was read. ../DESIGN.md has the
-// rules.
+// File names only decide which files to examine, and in which order. Whether a file has already been read is decided
+// by its content. ../DESIGN.md has the rules.
 package logrotate
 
 import (
@@ -35,8 +35,8 @@ func OriginalPath(path string) string {
 	return ""
 }
 
-// IsRotated reports whether path is named like a rotation of a log. If the number comes before the extension, that log
-// must exist.
+// IsRotated reports whether path is named like a rotation of a log. A name with the number before the extension, such
+// as app-1.log, counts only if the original log, app.log, exists.
 func IsRotated(path string) bool {
 	log := OriginalPath(path)
 	_, err := os.Stat(log)
@@ -79,8 +79,9 @@ type namingScheme struct {
 	dated   bool   // the numbers are a date rather than a counter
 }
 
-// parseRotatedName checks whether fileName is base with a number or date inserted. It returns the naming scheme and the
-// inserted text, which is empty if not. conventional means that no unrelated log is likely to have such a name.
+// parseRotatedName checks whether fileName is base, the name of a log, with a number or date inserted. If so, it
+// returns the naming scheme and the inserted text, and otherwise zero values. conventional reports that the name has a
+// form typical of rotation tools, which an unrelated log is unlikely to have.
 func parseRotatedName(base, fileName string) (_ namingScheme, inserted string, conventional bool) {
 	name := TrimCompressionExt(fileName)
 	n := 0

@@ -43,7 +43,7 @@ func SummarizeOlderFiles(files []*File) OlderFilesSummary {
 	}
 	oldest, newest := files[first], files[lastIndex(files, (*File).hasText)]
 	p := emptySummary | OlderFilesSummary(min(len(files), maxFileCount))<<(2*checksumBits) | checksum(oldest.Prefix())<<checksumBits | checksum(newest.Prefix())
-	if oldest.compare(newest) < 0 {
+	if oldest.compare(newest) < 0 { // compare orders files by the numbers in their names.
 		p |= numbersRiseBit
 	}
 	return p
@@ -59,6 +59,8 @@ func (d *DirCache) CurrentOlderFiles(path string) OlderFilesSummary {
 	return SummarizeOlderFiles(older)
 }
 
+// checksum returns a nonzero checksum of checksumBits bits. It is applied to File.Prefix, the first bytes of a file's
+// decompressed text.
 func checksum(text []byte) OlderFilesSummary {
 	return max(1, OlderFilesSummary(crc32.ChecksumIEEE(text)>>(32-checksumBits)))
 }
@@ -78,7 +80,7 @@ func (p OlderFilesSummary) matchesNewest(f *File) bool {
 }
 
 func (p OlderFilesSummary) matchesOldest(f *File) bool {
-	return p.HasChecksums() && p != emptySummary && checksum(f.Prefix()) == (p>>checksumBits).newestChecksum()
+	return p.HasChecksums() && p != emptySummary && checksum(f.Prefix()) == (p>>checksumBits).newestChecksum() // The shift moves the oldest file's checksum into the place of the newest's.
 }
 
 // Matches reports whether f starts like the oldest or the newest predecessor.
@@ -98,8 +100,8 @@ func (p OlderFilesSummary) matchesGrownNewest(f *File) bool {
 }
 
 // countOlder returns how many of files, which are ordered oldest first, are predecessors or older. A later file may
-// have the same text as a predecessor, as happens on quiet days. The stored count bounds the search, since the older
-// files can only become fewer.
+// have the same text as a predecessor, for example if a program logs the same few lines every day. The file count in p
+// bounds the search, since the older files can only become fewer.
 func (p OlderFilesSummary) countOlder(files []*File) int {
 	limit := int(p>>(2*checksumBits)) & maxFileCount
 	first := slices.IndexFunc(files, (*File).hasText)
@@ -112,10 +114,10 @@ func (p OlderFilesSummary) countOlder(files []*File) int {
 	case limit > 1 && !p.Matches(files[first]):
 		limit--
 	}
-	within := files[:min(len(files), limit)]
-	count := 1 + lastIndex(within, p.Matches)
-	if !slices.ContainsFunc(within, p.matchesNewest) {
-		count = max(count, 1+slices.IndexFunc(within, p.matchesGrownNewest))
+	candidates := files[:min(len(files), limit)]
+	count := 1 + lastIndex(candidates, p.Matches)
+	if !slices.ContainsFunc(candidates, p.matchesNewest) {
+		count = max(count, 1+slices.IndexFunc(candidates, p.matchesGrownNewest))
 	}
 	if count == 0 { // Older files may have been put back.
 		return 1 + lastIndex(files, p.Matches)
@@ -144,19 +146,20 @@ func lastWritten(files []*File) (last *File) {
 }
 
 // SplitOlderNewer divides the rotated files of a log into those up to and including own, and those after it. Both lists
-// are ordered oldest first. p must summarize the predecessors of own, the reader's file, which is nil if no rotated file
-// has its text. If p is a time, the optional wasRead may identify further older files. certain is false if the order is
-// a guess.
+// are ordered oldest first. own is the file that the reader was reading, or nil if no rotated file has that text. p
+// must summarize that file's predecessors. If p is a time, the optional wasRead may identify further older files.
+// certain is false if the order is a guess.
 func (p OlderFilesSummary) SplitOlderNewer(all []*File, own *File, wasRead func(*File) bool) (older, newer []*File, certain bool) {
+	// Consider only the files that are named in the same way as own or, failing that, as the most recently written one.
 	schemeExample := cmp.Or(own, lastWritten(all))
 	if schemeExample == nil {
 		return all, nil, true
 	}
 	files := slices.DeleteFunc(slices.Clone(all), func(f *File) bool { return f.namingScheme != schemeExample.namingScheme })
 	ownIndex := slices.Index(files, own)
-	rises := schemeExample.dated || p.countersRise(files, ownIndex)
-	certain = rises || ownIndex != 0 || len(files) == 1 || !p.HasChecksums() || p == emptySummary || slices.ContainsFunc(all, p.Matches)
-	if !rises {
+	numbersRise := schemeExample.dated || p.countersRise(files, ownIndex)
+	certain = numbersRise || ownIndex != 0 || len(files) == 1 || !p.HasChecksums() || p == emptySummary || slices.ContainsFunc(all, p.Matches)
+	if !numbersRise {
 		slices.Reverse(files)
 	}
 	olderCount := slices.Index(files, own) + 1
@@ -165,7 +168,7 @@ func (p OlderFilesSummary) SplitOlderNewer(all []*File, own *File, wasRead func(
 		olderCount = p.countOlder(files)
 	case own == nil:
 		olderCount = 1 + lastIndex(files, func(f *File) bool { return p.Matches(f) || wasRead != nil && wasRead(f) })
-	case lastIndex(files[:olderCount], p.matchesNewest) < 0: // The numbers may have wrapped around, as hours do.
+	case lastIndex(files[:olderCount], p.matchesNewest) < 0: // The numbers may have wrapped around, as they do if they are the hour of the day.
 		olderCount += 1 + lastIndex(files[olderCount:], p.matchesNewest)
 	}
 	return files[:olderCount], files[olderCount:], certain

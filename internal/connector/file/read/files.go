@@ -35,8 +35,8 @@ import (
 )
 
 // NewFileTap returns a tap that reads one file once, to its end. It decompresses gzip and zstd, and its offsets count
-// the decompressed text. A large uncompressed file of a shared tap is split into up to 64 ranges, which several nodes
-// read.
+// the decompressed text. A tap is shared (cfg.Shared) if all nodes of its role see the same files. A large uncompressed
+// file of such a tap is split into up to 64 byte ranges, which several nodes read.
 func NewFileTap(path string, cfg text.Config) (stream.Tap, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("tap file %s: %w", path, err)
@@ -64,7 +64,7 @@ type filesTap struct {
 	baseDirs  []string          // for each pattern, the directory in which its wildcards start
 	objects   *objectStoreState // nil for local files
 
-	listings     listingCache
+	listings     listingCache // the most recent listing of the files
 	lastPolls    pollCache
 	localHistory localHistoryStore
 	inputStats
@@ -156,8 +156,10 @@ func (t *filesTap) Open(_ context.Context, partition string, position stream.Pos
 	return t.openFrom(partition, from, from.name, len(position) == 0)
 }
 
-// Again reopens the partition at its start, and returns a reset if the first record no longer ends at the position
-// first. It uses the framing rule that is stored in that position. Again implements stream.Comparer.
+// Again reopens the partition at its start, so that weir can check whether the input has changed. first is the position
+// after the first record, as it was read earlier. If that record no longer ends there, Again returns stream.ErrReset.
+// The reader splits the text into records by the same settings as before, whose hash is in first. Again implements
+// stream.Comparer.
 func (t *filesTap) Again(ctx context.Context, partition string, first stream.Position) (stream.Reader, error) {
 	firstPos, err := t.parsePosition(first)
 	if err != nil {
@@ -176,8 +178,9 @@ func (t *filesTap) Again(ctx context.Context, partition string, first stream.Pos
 	return r, check.Close()
 }
 
-// openFrom opens a partition at pos, or at its beginning if atStart is set. orderName selects the order of the files,
-// as described at inReadOrder.
+// openFrom opens a partition at pos, or at its beginning if atStart is set. orderName is the file name in a position of
+// this generation, or "" for a new generation. It shows in which order the generation began to read its files. That
+// order is kept, since earlier releases ordered the files differently.
 func (t *filesTap) openFrom(partition string, pos filePosition, orderName string, atStart bool) (stream.Reader, error) {
 	// Make a fresh listing. The patterns must match only at the start: when resuming, all files may have been removed.
 	all, _, err := t.listPartition(partition, true, atStart)
@@ -205,6 +208,7 @@ func (t *filesTap) openFrom(partition string, pos filePosition, orderName string
 
 // newTextReader returns the reader that splits src into lines, blocks, events or CSV rows, starting at from.
 func (t *filesTap) newTextReader(src *multiFileSource, from filePosition) (stream.Reader, error) {
+	// The framing rule says where records end. All readers of a generation must use the same one.
 	rule, err := t.chooseRule(src, &from)
 	if err != nil {
 		return nil, err
@@ -223,8 +227,10 @@ func (t *filesTap) newTextReader(src *multiFileSource, from filePosition) (strea
 	if !t.cfg.CSV {
 		return text.NewReader(t.cfg, src, rule, from.partitionOffset), nil
 	}
+	// The last argument is true if the generation was started with the CSV parser of an earlier release.
 	rows := text.NewCSVReader(t.cfg, src, rule, from.partitionOffset, src.pos.ruleHash == rule.Hash(legacyCSVDialect))
-	// A watching tap (Endless) leaves this to Next, which can skip a bad file.
+	// Prepare to resume in the middle of a CSV file. A tap that watches for new files (Endless) leaves this to the reader's
+	// Next method, which can skip a bad file.
 	if src.pos.offset > 0 && src.readIndex < len(src.paths) && !src.Endless() {
 		if err := rows.Resume(src.paths[src.readIndex], src.pos.offset); err != nil {
 			src.Close()
@@ -243,8 +249,8 @@ type multiFileSource struct {
 	names          []string // the name of each path in positions
 	tap            *filesTap
 	splitAtFileEnd bool        // no record may span two files
-	pass           *pass       // has one task per path; nil if the tap is read without a read history
-	storeView      *objectView // nil for local files
+	pass           *pass       // the plan of the scan: one task per path, with its start offset; nil without a read history
+	storeView      *objectView // presents the objects of a store as files; nil for local files
 
 	readIndex     int        // index in paths of the file being read
 	file          *inputFile // paths[readIndex]; nil if it is not open yet, or no file is left
@@ -315,6 +321,7 @@ func (s *multiFileSource) openCurrent(pos filePosition, partlyRead bool) (err er
 		s.storeView.startPrefetches(s.pass.tasks[s.readIndex+1:])
 	}
 	cfg := s.tap.cfg
+	// A file that a release before 0.4.0 has started is continued without converting its JSON documents to one per line.
 	if s.pass != nil && s.pass.tasks[s.readIndex].jsonUnsplit {
 		cfg = withoutJSONSplitting(cfg)
 	}
@@ -326,10 +333,12 @@ func (s *multiFileSource) openCurrent(pos filePosition, partlyRead bool) (err er
 		}
 		return err
 	}
+	// Seek to pos. If pos does not fit the converted JSON, reopen the file without that conversion.
 	s.file, err = seekWithLegacyJSONFallback(cfg, s.storeView, s.paths[s.readIndex], s.file, pos)
 	if err != nil {
 		return err
 	}
+	// Update the file's ratio of text size to compressed size.
 	s.tap.compressionRatios.record(s.paths[s.readIndex], s.file, s.readOffset)
 	if s.pass != nil {
 		s.pass.startTask(s.readIndex)
@@ -337,9 +346,9 @@ func (s *multiFileSource) openCurrent(pos filePosition, partlyRead bool) (err er
 	return nil
 }
 
-// findResumeFile sets readIndex to the file that pos is in. The files that sort before it count as read, so the error
-// is a reset if one of them has changed since they were listed. At the first position of a generation, a change to any
-// other file is a reset too.
+// findResumeFile sets readIndex to the file that pos is in. The files that sort before it count as read, so it returns
+// stream.ErrReset if one of them has changed since they were listed. At the first position of a generation, it does so
+// for a change to any other file too.
 func (s *multiFileSource) findResumeFile(all []listedFile) error {
 	from := s.pos
 	for _, f := range all {
@@ -348,8 +357,8 @@ func (s *multiFileSource) findResumeFile(all []listedFile) error {
 		case f.ctime <= from.ageCutoff:
 		case f.name < from.name:
 			return text.ResetErrorf("%s came or was changed after the files behind it were begun", f.path)
-		// Only a generation's first position has a head checksum. Possibly nothing is acked yet, but sinks may already have
-		// later records.
+		// head, a checksum of the file's start, is set only in a generation's first position. Possibly nothing is acked yet,
+		// but sinks may already have later records.
 		case from.head.end > 0 && f.name != from.name:
 			return text.ResetErrorf("%s came or was changed since the files were listed", f.path)
 		}
@@ -463,7 +472,8 @@ func (s *multiFileSource) Consume(p []byte) stream.Position {
 	}
 	pos := s.pos
 	if s.pass != nil {
-		// A pass needs no inode, and uses that field for its own progress.
+		// Only a follower needs the inode. A pass reuses the field for the CRC so far, the number of files that are left, and
+		// the number of directories that it could not list.
 		pos.inode = passProgress{s.posCRC, len(s.paths) - 1 - s.posIndex, s.pass.listing.inaccessibleDirs}.pack()
 	}
 	if s.tap.patterns != nil && s.posAtFileEnd() {
@@ -471,11 +481,13 @@ func (s *multiFileSource) Consume(p []byte) stream.Position {
 		pos.offset = 0
 		pos.trailingSum = trailingChecksum{}
 	}
+	// In a Parquet file, record the row group at which decoding can resume.
 	pos.rowGroup = parquet.RowPosition{}
 	if s.posIndex == s.readIndex {
 		pos.rowGroup = s.file.rowGroupFor(pos.offset)
 	}
 	if s.storeView != nil {
+		// Record hashes that identify the objects before and after the position.
 		pos.digests = s.pass.digestsAt(pos.name)
 	}
 	s.encodedPos = pos.appendTo(s.encodedPos[:0])

@@ -7,12 +7,13 @@ import (
 	"weir/stream"
 )
 
-// departureTracker wraps the reader of a followTap, and records the files that have departed, that is, have been rotated
-// away from the followed path. If the user later widens the tap to a pattern that matches those files, they are then
-// not read again.
+// departureTracker wraps the reader of a tap that follows one log file. It records the files that have departed, that
+// is, have been rotated away from the followed path. If the user later widens the tap to a pattern that matches those
+// files, they are then not read again.
 //
-// The tap's read history is normally stored when a generation ends, but this generation lasts across rotations. The
-// tracker therefore attaches an updated history to a checkpoint whenever the last line of a file has been acked.
+// The record is part of the tap's read history, which is normally stored only when a generation ends. A follower stays
+// in one generation across rotations, however. The tracker therefore has the updated history stored with the next
+// checkpoint whenever the last line of a departed file has been acked.
 type departureTracker struct {
 	stream.Reader
 
@@ -25,24 +26,26 @@ type departureTracker struct {
 // pendingDeparture is a file that the follower has finished reading.
 type pendingDeparture struct {
 	departedFile
-	endOffset int64 // the filePosition.partitionOffset at which the file ends
+	endOffset int64 // where the file ends, in bytes counted across all files that the partition has read
 }
 
 // followerOf returns the follower from which a followTap's reader gets its text.
 func followerOf(r stream.Reader) *follower {
+	// An initialGapReader is a wrapper that reports one position without a record before the first record.
 	if gapReader, ok := r.(*initialGapReader); ok {
 		r = gapReader.Reader
 	}
 	return r.(*text.Reader).Source().(*follower)
 }
 
-// trackDepartures wraps the result of opening a followTap in a departureTracker.
+// trackDepartures wraps lines, the newly opened reader of t, in a departureTracker. err is the error from opening it.
 func (t incrementalFollowTap) trackDepartures(lines stream.Reader, err error) (stream.Reader, error) {
 	if err != nil {
 		return nil, err
 	}
 	r := &departureTracker{Reader: lines, offsets: t.offsets.clone()}
-	r.offsets.format = formatFileAcked // selects the encoding for a single file whose offset is acked
+	// Encode the history in the format for a tap that follows a single path, and whose stored offset has been acked.
+	r.offsets.format = formatFileAcked
 	followerOf(lines).onFileDone = func(offset fileOffset) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -51,7 +54,7 @@ func (t incrementalFollowTap) trackDepartures(lines stream.Reader, err error) (s
 	return r, nil
 }
 
-// Acked implements stream.AckedReader.
+// Acked implements stream.AckedReader. It moves the pending files that end at or before position into the read history.
 func (r *departureTracker) Acked(position stream.Position) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -64,8 +67,8 @@ func (r *departureTracker) Acked(position stream.Position) {
 	}
 }
 
-// Interim returns a read history to store with the next checkpoint, or nil if no file has departed since the last call.
-// See connector.ReaderCapabilities.
+// Interim returns the read history so far, for the runner to store with the next checkpoint while the generation is
+// still open. It returns nil if no file has departed since the last call.
 func (r *departureTracker) Interim() []byte {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -28,8 +28,9 @@ func (in *inputFile) lastLineEnd() fileOffset {
 // endOffset returns the offset after the last complete line of the file at path. It returns the zero value for a file
 // that cannot be opened now, which is then read from its start once it can.
 //
-// A tap with `from: end` stores these offsets in the cluster before it emits anything. A restart then resumes from
-// them, instead of skipping to the new ends and losing the lines in between.
+// A tap with `from: end` skips the text that exists at its first start. It stores these offsets in the cluster before
+// it emits anything. A restart then resumes from them, instead of skipping to the new ends and losing the lines in
+// between.
 func endOffset(path string) fileOffset {
 	in, err := openUncompressed(path)
 	if err != nil {
@@ -37,26 +38,28 @@ func endOffset(path string) fileOffset {
 	}
 	defer in.Close()
 	end := in.lastLineEnd()
-	// A follower normally notes which rotated files are older than its own once it has found that file again by its text.
-	// A file without a complete line has no text to be found by, so record the existing rotated files now.
+	// A follower normally recognizes its file by the checksums of its text, and only then works out which rotated files are
+	// older. A file without a complete line cannot be recognized that way, so record the existing rotated files now. In
+	// that case ageCutoff holds a summary of those files instead of a time.
 	if end.offset == 0 {
 		end.ageCutoff = int64(new(logrotate.DirCache).CurrentOlderFiles(path))
 	}
 	return end
 }
 
-// endOffsets returns an offset store in which all existing text counts as read.
+// endOffsets returns an offset store, the tap's stored map from paths to offsets, in which all existing text counts as
+// read. The tap follows either a single path or, if globLister is set, all files that match its patterns.
 func (t journaledFollowTap) endOffsets() (offsetStore, error) {
 	if t.globLister == nil {
 		end := endOffset(t.path)
-		// The tap follows a single path, whose offset counts as acked.
+		// formatFileAcked is the format for a single path whose text is acked up to the offset.
 		return offsetStore{format: formatFileAcked, entries: map[string]string{keySingleFile: string(end.appendTo(nil))}}, nil
 	}
 	// Store the time of this first start. Rotated files that were written before it are not read.
 	now := binary.AppendUvarint(nil, uint64(time.Now().UnixNano()))
 	offsets := offsetStore{format: formatGlob, entries: map[string]string{keyTrackedSince: string(now)}}
 	result, err := expandGlobs(t.globLister.patterns)
-	files, _ := t.followableFiles(result) // The reader reports the other matches.
+	files, _ := t.followableFiles(result) // The tap's reader reports the matches that cannot be followed.
 	seen := make(map[fileID]bool)
 	for _, f := range files[:min(len(files), maxFollowedFiles)] {
 		if end := endOffset(f.path); end.inode != 0 && !seen[end.id()] {
@@ -67,8 +70,8 @@ func (t journaledFollowTap) endOffsets() (offsetStore, error) {
 	return offsets, err
 }
 
-// skippedTextMarker takes the place of the file name in the first position of a followTap that has started by skipping
-// text.
+// skippedTextMarker is stored instead of the file name in the first position of a tap that follows one path and has
+// skipped the file's existing text.
 const skippedTextMarker = "end"
 
 // openWithGap opens the file at end, and returns a reader whose first result is a gap (a position without a record)

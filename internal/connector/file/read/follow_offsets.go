@@ -13,7 +13,14 @@ import (
 )
 
 // This file defines how taps with follow store their progress: the offset of each followed file, and the offset store
-// that holds all of them. It does no I/O.
+// that holds all of them. Such a tap follows either a single path, or all paths that match a glob. The file does no I/O.
+//
+// Two terms describe a file that is no longer being read:
+//
+//   - A file is retired when a glob has finished with it. Its complete offset is kept for a while, in case the file
+//     reappears under a rotated name.
+//   - A file has departed when it is no longer at its followed path, as after a rotation. A bounded list records what
+//     was read of such files.
 
 // fileID identifies a file regardless of its name. Inodes are reused, so it includes the birth time.
 type fileID struct {
@@ -23,18 +30,18 @@ type fileID struct {
 
 // fileOffset records how far one followed file has been read, and how to recognize that file later.
 type fileOffset struct {
-	filePosition
-	birthTime int64 // see fileID
-	// prefixChecksum covers the first bytes of the file. It identifies a copy that ends before the position.
+	filePosition       // the inode, the byte offset, and checksums of the text before that offset
+	birthTime    int64 // see fileID
+	// prefixChecksum covers the first bytes of the file. It recognizes a copy of the file that is shorter than the offset.
 	prefixChecksum headChecksum
-	// retiredAt is when a followed glob finished with the file, in Unix seconds, or 0 while the file is being read. The
-	// offset of such a retired file is kept for a while, in case the file reappears under a rotated name.
+	// retiredAt is when the file was retired, in Unix seconds, or 0 while the file is being read.
 	retiredAt int64
 }
 
 func (o *fileOffset) id() fileID { return fileID{o.inode, o.birthTime} }
 
-// appendTo appends the offset to b, encoded as a position with the additional fields in place of the file name.
+// appendTo appends the offset to b. An encoded filePosition normally ends with a file name. A fileOffset has no name,
+// and stores its other fields in that space, so that it can still be decoded as a filePosition.
 func (o *fileOffset) appendTo(b []byte) []byte {
 	b = o.filePosition.appendTo(b)
 	for _, n := range []int64{o.birthTime, o.prefixChecksum.end, int64(o.prefixChecksum.crc), o.retiredAt} {
@@ -43,7 +50,7 @@ func (o *fileOffset) appendTo(b []byte) []byte {
 	return b
 }
 
-// decodeFileOffset is the inverse of fileOffset.appendTo. It also accepts a plain position.
+// decodeFileOffset is the inverse of fileOffset.appendTo. It also accepts a filePosition without the additional fields.
 func decodeFileOffset(entry string) (fileOffset, error) {
 	offset, _, err := cutFileOffset(entry)
 	return offset, err
@@ -89,7 +96,8 @@ func (l keyValueList) all(yield func(key, value []byte) bool) {
 	}
 }
 
-// recordSerial identifies a record of a journaledFollowTap. Every position of that tap ends with one.
+// recordSerial is the serial number of a record that a following tap has sent and written to its journal. Every
+// position of such a tap ends with one.
 type recordSerial struct {
 	generationID uint64 // chosen at random; 0 if unknown
 	count        uint64 // number of the generation's records up to and including this one
@@ -114,17 +122,17 @@ const (
 	// formatFileUnacked is also followed by a position, but nothing is acked. The position only identifies the file in
 	// which reading started.
 	formatFileUnacked = 'w'
-	// formatGlob is followed by a serial and the deflated entries. The position of a glob has this format too, without
-	// entries.
+	// formatGlob is followed by a serial and the deflated entries of the store. A tap that follows a glob uses this format
+	// for its positions too, which consist of only this byte and a serial.
 	formatGlob = 'g'
 )
 
 // The key of an offsetStore entry is the followed path, or one of these.
 const (
 	keySingleFile   = ""      // the fileOffset of a tap that follows a single path
-	keyTrackedSince = "\x00h" // the time since which a glob knows every file that it has read, in Unix nanoseconds as a uvarint
+	keyTrackedSince = "\x00h" // since when a glob's entries cover every file that it has read, in Unix nanoseconds as a uvarint
 	keyRetired      = "\x00r" // prefix, followed by a fileID: the fileOffset of a retired file
-	keyDeparted     = "\x00g" // the files that have left their followed paths (a departedList); changes append to it
+	keyDeparted     = "\x00g" // the list of departed files; a change to this key is appended to the list
 )
 
 // maxOffsetStoreBytes limits the inflated size of the entries. It allows for maxFollowedFiles paths of 4 KiB, and as

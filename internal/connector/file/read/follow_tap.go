@@ -11,18 +11,9 @@ import (
 	"weir/stream"
 )
 
-// NewFollowTap returns a tap that reads the lines of a file as they are written, indefinitely and across log rotations,
-// like `tail -n +1 -F`. It waits for a file that is missing or unreadable. It reads a renamed file to its end before
-// the file that takes its place. If a file is copied and truncated, it continues in the copy. Renamed files and copies
-// may be compressed.
-//
-// From a position, the tap resumes where it stopped, even in a rotated file, and then reads the files that were rotated
-// in the meantime. If the position's file no longer exists, the error is stream.ErrReset. ../DESIGN.md describes how
-// the tap recognizes files.
-//
-// With cfg.Block, a record holds all lines that are available. Such a tap, like one that reads multi-line events,
-// starts a new generation at each start (see journaledFollowTap). Without a directory for its journal (cfg.LedgerDir),
-// lines that were unacked at a crash may then reach the sinks twice.
+// With cfg.Block, a record holds all lines that are available, so its boundaries depend on timing. Such a tap, like one
+// that reads multi-line events, starts a new generation at each start, and journals the records that it has sent.
+// Without a directory for that journal (cfg.LedgerDir), lines that were unacked at a crash may reach the sinks twice.
 func NewFollowTap(path string, cfg text.Config) (stream.Tap, error) {
 	return NewFollowFileTap(path, cfg, false)
 }
@@ -36,7 +27,8 @@ func NewFollowFileTap(path string, cfg text.Config, fromEnd bool) (stream.Tap, e
 	if text.CompressionByName(path) != "" {
 		return nil, fmt.Errorf("tap follow %s: a packed file does not grow", path)
 	}
-	// A file can be read again, so the scope is always replayable.
+	// The scope says whether all nodes of the role see the same file (cfg.Shared), and whether the input can be read
+	// again, which is always true of a file.
 	t := &followTap{PartitionScope: text.NewPartitionScope(cfg.Shared, true), cfg: cfg, path: path, fromEnd: fromEnd}
 	if cfg.Block || cfg.Events != nil {
 		return newJournaledFollowTap(t, nil), nil
@@ -57,7 +49,7 @@ type followTap struct {
 	// rejectedPos is the last position that Open rejected because it was made with other settings. With fromEnd, the
 	// next generation starts there, instead of skipping to the end again.
 	rejectedPos atomic.Pointer[filePosition]
-	idleReasons
+	idleReasons // lets the status explain why the tap is producing no records
 }
 
 func (t *followTap) Partitions(context.Context) ([]string, error) {
@@ -72,21 +64,25 @@ func (t *followTap) checkPartition(partition string) error {
 	return nil
 }
 
-func (t *followTap) lineRule() text.FramingRule { return text.NewFramingRule(t.cfg, text.FrameLines) }
+// lineFramingRule returns the rule by which the tap splits text into records. Each position stores a hash of the rule,
+// so that changed settings are detected.
+func (t *followTap) lineFramingRule() text.FramingRule {
+	return text.NewFramingRule(t.cfg, text.FrameLines)
+}
 
 // Open implements stream.Tap. Given a position, it first searches for the file that the position is in.
 func (t *followTap) Open(ctx context.Context, partition string, position stream.Position) (stream.Reader, error) {
 	if err := t.checkPartition(partition); err != nil {
 		return nil, err
 	}
-	rule := t.lineRule()
+	rule := t.lineFramingRule()
 	if t.fromEnd && len(position) == 0 {
 		end := endOffset(t.path).filePosition
 		if prev := t.rejectedPos.Load(); prev != nil {
 			end = *prev
 		}
 		end.ruleHash = rule.Hash("follow")
-		end.name = skippedTextMarker
+		end.name = skippedTextMarker // In place of a file name, this marks a first position that skips existing text.
 		// The reader first returns this position without a record (a gap), so that it is stored before any line is sent.
 		return t.openWithGap(ctx, partition, end.appendTo(nil))
 	}
@@ -102,6 +98,7 @@ func (t *followTap) Open(ctx context.Context, partition string, position stream.
 	if from.inode != 0 || from.partitionOffset > 0 {
 		src.needsSearch = true
 		src.resetIfMissing = !t.fromEnd // With fromEnd, a reset would skip to the end again.
+		// ErrRewind and ErrNextFile only tell a reader how to go on, and are not failures.
 		if err := src.searchAndResume(); err != nil && !errors.Is(err, text.ErrRewind) && !errors.Is(err, text.ErrNextFile) {
 			if errors.Is(err, stream.ErrReset) {
 				return nil, err
@@ -112,13 +109,13 @@ func (t *followTap) Open(ctx context.Context, partition string, position stream.
 	return text.NewReader(t.cfg, src, rule, from.partitionOffset), nil
 }
 
-// Again reopens the partition at its start, after checking that the position first still fits the input. It finds the
-// file as Open does, and then rewinds. Again implements stream.Comparer.
-func (t *followTap) Again(ctx context.Context, partition string, first stream.Position) (stream.Reader, error) {
-	if firstPos, _ := decodePosition(first); firstPos.name == skippedTextMarker {
-		return t.openWithGap(ctx, partition, first)
+// Again reopens the partition at its start. firstRecord is the position of the generation's first record, with which
+// Again finds the file as Open does, and checks that it still fits the input. Again implements stream.Comparer.
+func (t *followTap) Again(ctx context.Context, partition string, firstRecord stream.Position) (stream.Reader, error) {
+	if firstPos, _ := decodePosition(firstRecord); firstPos.name == skippedTextMarker {
+		return t.openWithGap(ctx, partition, firstRecord)
 	}
-	opened, err := t.Open(ctx, partition, first)
+	opened, err := t.Open(ctx, partition, firstRecord)
 	if err != nil {
 		return nil, err
 	}
@@ -130,11 +127,12 @@ func (t *followTap) Again(ctx context.Context, partition string, first stream.Po
 			return nil, err
 		}
 	}
-	return text.NewReader(t.cfg, src, t.lineRule(), 0), nil
+	return text.NewReader(t.cfg, src, t.lineFramingRule(), 0), nil
 }
 
-// Beyond returns a tap that skips what history covers. The read history is an encoded offsetStore, which holds the
-// offset that an earlier generation, or an earlier tap of the role, has reached. Beyond implements stream.RereadTap.
+// Beyond returns a tap that skips what the read history covers. The history is an encoded offsetStore: a small map that
+// holds the offset that an earlier generation, or an earlier tap of the role, has reached. It also lists the departed
+// files, which are those that were rotated away. Beyond implements stream.RereadTap.
 func (t *followTap) Beyond(history []byte) stream.Tap {
 	return incrementalFollowTap{t, decodeOffsetStore(history)}
 }
@@ -152,6 +150,7 @@ func (t *followTap) Ledger(_ context.Context, _ string, history []byte, position
 	if err != nil {
 		return history, nil // Nothing is acked.
 	}
+	// formatFileAcked says that the store has the offset of a single file, and that everything before it is acked.
 	offsets := offsetStore{format: formatFileAcked, entries: map[string]string{keySingleFile: string(offset.appendTo(nil))}}
 	// Keep the list of the files that were rotated away earlier.
 	offsets.addDeparted(decodeOffsetStore(history).departed()...)
@@ -165,12 +164,13 @@ type incrementalFollowTap struct {
 }
 
 func (t incrementalFollowTap) Open(ctx context.Context, partition string, position stream.Position) (stream.Reader, error) {
+	// trackDepartures wraps the reader so that it records the files that are rotated away.
 	return t.trackDepartures(t.openLines(ctx, partition, position))
 }
 
-// Again is followTap.Again, and also records the files that are rotated away.
-func (t incrementalFollowTap) Again(ctx context.Context, partition string, first stream.Position) (stream.Reader, error) {
-	return t.trackDepartures(t.followTap.Again(ctx, partition, first))
+// Again reopens the partition at its start, with a reader that records the files that are rotated away.
+func (t incrementalFollowTap) Again(ctx context.Context, partition string, firstRecord stream.Position) (stream.Reader, error) {
+	return t.trackDepartures(t.followTap.Again(ctx, partition, firstRecord))
 }
 
 // openLines resumes at position if there is one, and otherwise at the stored offset.
@@ -179,13 +179,13 @@ func (t incrementalFollowTap) openLines(ctx context.Context, partition string, p
 		return t.followTap.Open(ctx, partition, position)
 	}
 	from, _ := decodeFileOffset(t.offsets.entries[keySingleFile]) // Without an offset, everything is read.
-	from.ruleHash = t.lineRule().Hash("follow")
+	from.ruleHash = t.lineFramingRule().Hash("follow")
 	from.name = skippedTextMarker
 	r, err := t.openWithGap(ctx, partition, from.filePosition.appendTo(nil))
 	if errors.Is(err, stream.ErrReset) { // The file of that offset no longer exists.
 		r, err = t.followTap.Open(ctx, partition, nil)
 		if err == nil && !t.fromEnd {
-			// ageCutoff tells the older rotated files from the newer ones, so reading starts with those after the lost file.
+			// ageCutoff is a time: rotated files that are older count as read. Reading thus starts with those after the lost file.
 			followerOf(r).pos.ageCutoff = from.ageCutoff
 		}
 	}

@@ -13,10 +13,19 @@ import (
 	"weir/stream"
 )
 
-// Support for `until: end`, with which a following tap stops at the current end of its files. The tap lists the files
-// once, and has one tail (a fileTail) read each path up to the size that its file had when it was opened. An incomplete
-// multi-line event, or a line without its newline, does not become a record. The stored offset stays before it, so the
-// next run reads it again together with the rest.
+// This file supports `until: end`, with which a following tap stops at the current end of its files. The tap lists the
+// files once, and reads each path up to the size that its file had when it was opened. An incomplete multi-line event,
+// such as a stack trace, or a line without its newline, does not become a record. The stored offset stays before it, so
+// the next run reads it again together with the rest.
+//
+// Four types cooperate:
+//
+//   - A follower reads the bytes of one path, across log rotations.
+//   - A tail (fileTail) wraps a follower, and tracks which of its text has not become records yet.
+//   - A tailSet holds one tail for each path that a glob matches.
+//   - The tailReader is the partition's reader, and reads from the tails in turn.
+//
+// The end of the file handles an older kind of generation, which has one record per line and uses a follower directly.
 
 // StopAtEnd makes a tap from NewFollowFileTap or NewFollowGlobTap stop at the current end of its files.
 func StopAtEnd(tap stream.Tap) stream.Tap {
@@ -45,8 +54,8 @@ func (r *tailReader) recordUnreadable(path string, reason error) {
 	}
 }
 
-// OpenBytes returns how many bytes are left for the next run because their line or event is incomplete. See
-// connector.TapCapabilities.
+// OpenBytes returns how many bytes are left for the next run because their line or event is still open, that is,
+// incomplete. See connector.TapCapabilities.
 func (t journaledFollowTap) OpenBytes() int64 { return t.incompleteBytes.Load() }
 
 // reachedInitialSize reports whether the follower has read all that the log's newest file held when it was opened.
@@ -55,8 +64,8 @@ func (fl *follower) reachedInitialSize() bool {
 	return fl.stopAtInitialSize && fl.readOffset >= fl.file.size
 }
 
-// recordListingErrors stores the paths that the run's only listing had to skip. It returns noMatchErr if the pattern
-// has never matched a file, which is an error without follow too.
+// recordListingErrors records the paths that the tap could not read when it listed its files. It returns noMatchErr if
+// the pattern has never matched a file, as a tap that does not follow its files would.
 func (set *tailSet) recordListingErrors(unreadable map[string]error, noMatchErr error) error {
 	for path, reason := range unreadable {
 		if reason != errCompressed {
@@ -74,10 +83,11 @@ func (set *tailSet) recordListingErrors(unreadable map[string]error, noMatchErr 
 // and cannot read it.
 func (r *tailReader) finishTail(t *fileTail) error {
 	switch missing := errors.Is(t.readErr, fs.ErrNotExist); {
-	case t.readErr == nil, missing && len(t.pending) > 0: // A rotation need not create the new file immediately.
-	// Only a glob has a set of tails.
+	// There is no error, or the path is missing after text was read from it: a rotation need not create the new file at once.
+	case t.readErr == nil, missing && len(t.pending) > 0:
+	// The tap follows a single path instead of a glob.
 	case r.tailSet == nil:
-		r.ready = append(r.ready, t) // The next batch runs into the error again.
+		r.ready = append(r.ready, t) // Queue the tail again, so that the next read reports the same error.
 		return t.readErr
 	default:
 		r.recordUnreadable(t.path, t.readErr)
@@ -85,17 +95,19 @@ func (r *tailReader) finishTail(t *fileTail) error {
 	for _, pending := range t.pending {
 		r.tap.incompleteBytes.Add(int64(pending.length))
 	}
-	t.awake = false
+	t.awake = false // The reader no longer polls this tail.
 	// Keep the file's identity, since other tails may still ask whether this one has noticed a rotation.
 	t.infoAtSleep, _ = os.Stat(t.path)
-	_ = t.closeForSearch(nil)
+	_ = t.closeForSearch(nil) // Closes the file. The search for a new one would start at the next poll, which never comes.
 	return nil
 }
 
-// queueFinalChanges queues the last changes to a glob's offset store, once all tails have finished.
+// queueFinalChanges runs once all tails of a glob have finished. It queues the last updates to the stored file offsets
+// and to the stored list of files, which take effect when the next record is acked.
 func (set *tailSet) queueFinalChanges() {
 	if set.lastListingComplete {
-		// Forget the offsets of files that were finished long enough ago, unless a disk may have been missing from the scan.
+		// Forget the offsets of files that were finished long enough ago. After an incomplete listing they are kept, because the
+		// files may only be on a disk that was unavailable.
 		set.expireRetired(set.allDirsScan.startedAt)
 	}
 	set.publishFileList()
@@ -104,8 +116,9 @@ func (set *tailSet) queueFinalChanges() {
 // isFinished reports whether the tap has untilEnd, and all its tails have finished.
 func (r *tailReader) isFinished() bool { return r.tap.untilEnd && len(r.ready)+len(r.waiting) == 0 }
 
-// lineGenerationFinisher finishes a generation that an earlier run without `until: end` has started, with one record per line.
-// Its read history carries the position over to the next generation.
+// lineGenerationFinisher wraps the reader of a generation that has one record per line, and that an earlier run without
+// `until: end` has started. When that generation ends, the wrapper supplies a read history, from which the next
+// generation continues at the same position.
 type lineGenerationFinisher struct {
 	stream.Reader
 	tap journaledFollowTap
@@ -119,8 +132,8 @@ func (r lineGenerationFinisher) Ledger(ctx context.Context, position stream.Posi
 	return r.tap.Ledger(ctx, r.tap.path, r.tap.history, position)
 }
 
-// stopLinesAtEnd wraps the result of opening a generation of single lines. If the tap has untilEnd, it makes the reader
-// stop at the current end of the log.
+// stopLinesAtEnd takes the result of opening a generation with one record per line. If the tap has untilEnd, it makes the
+// reader stop at the current end of the log.
 func (t journaledFollowTap) stopLinesAtEnd(r stream.Reader, err error) (stream.Reader, error) {
 	if err != nil || !t.untilEnd {
 		return r, err
@@ -131,8 +144,8 @@ func (t journaledFollowTap) stopLinesAtEnd(r stream.Reader, err error) (stream.R
 	return lineGenerationFinisher{r, t}, nil
 }
 
-// signalEnd ends the text of a follower of single lines. The first call returns text.ErrRewind, which makes the reader
-// drop a line that lacks its newline. Later calls return io.EOF.
+// signalEnd returns the error with which the follower of such a generation ends its text. The first call returns
+// text.ErrRewind, which makes the reader drop a line that lacks its newline. Later calls return io.EOF.
 func (fl *follower) signalEnd() error {
 	if fl.stopped {
 		return io.EOF

@@ -31,8 +31,9 @@ const (
 	rotationGracePeriod = 2 * time.Second
 )
 
-// follower is the text.Source of a log that grows and is rotated, like `tail -F`. It polls one path, and reads the
-// files that have that path in the order in which they were written.
+// follower supplies the bytes of a log that grows and is rotated, like `tail -F`. It polls one path, and reads the files
+// that have that path in the order in which they were written. It is the text.Source of a text reader, which splits
+// the bytes into records.
 //
 // A follower is in one of three states:
 //
@@ -42,24 +43,26 @@ const (
 //     the text before pos, which may be a renamed file or a copy.
 //  3. Between files. It opens the oldest rotated file that it has not read, or else the file at path.
 //
-// Read steers the text reader with two errors that are not failures. text.ErrNextFile means that a file has ended.
-// text.ErrRewind means that reading restarts at pos, so buffered text must be dropped.
+// Read controls the text reader with two errors that are not failures. text.ErrNextFile means that a file has ended.
+// text.ErrRewind means that reading restarts at pos, so buffered text must be dropped. A third error, stream.ErrReset,
+// is called a reset. It tells weir that the text which was read before no longer exists.
 type follower struct {
 	path        string
 	cfg         text.Config
 	log         *slog.Logger
 	startPos    *atomic.Pointer[filePosition] // shared with the tap, which measures lag from there until the first ack
-	idleReasons *idleReasons                  // shared with the tap
+	idleReasons *idleReasons                  // why the tap produces no records, for display in its status; shared with the tap
 
-	// inGlob is set if the path is one of a glob's. A neighboring file with the same text may then be a different log.
+	// inGlob is set if the path is one of several that match a glob pattern. A neighboring file with the same text may then
+	// be a different log, rather than a rotated copy of this one.
 	inGlob bool
-	// dirCache is shared by the followers of a glob, and nil otherwise.
+	// dirCache caches directory listings. It is shared by the followers of a glob, and nil otherwise.
 	dirCache *logrotate.DirCache
 	// wasReadByGlob, if set, reports whether the glob has read a rotated file under another name.
 	wasReadByGlob func(*logrotate.File) bool
 
 	untilEnd          bool // stop at the current end of the log instead of waiting
-	stopAtInitialSize bool // untilEnd is set, and file is the newest file of the log
+	stopAtInitialSize bool // with untilEnd, file is the log's newest, so stop at the size that it had when it was opened
 	stopped           bool // Read has reached that end
 
 	file           *inputFile // nil while searching or between files
@@ -72,7 +75,7 @@ type follower struct {
 	graceOffset    int64      // readOffset at graceStartedAt
 	prevFile       *inputFile // the finished file, until the next one is opened; may be nil
 
-	// prefix holds up to logrotate.PrefixBytes from the start of the file.
+	// prefix holds up to logrotate.PrefixBytes from the start of the file, by which a copy of the file is recognized.
 	prefix []byte
 	// prefixChecksum stands in for prefix after a restart, until the file is found again.
 	prefixChecksum headChecksum
@@ -89,7 +92,7 @@ type follower struct {
 	hasPartialLine  bool  // the status shows that a line is waiting for its newline
 
 	onFileDone func(fileOffset) // if set, called with the end of each file when the next one starts
-	birthTime  int64            // of the most recently opened file; see fileID
+	birthTime  int64            // creation time of the most recently opened file, which tells it from a later one with the same inode
 
 	pos        filePosition // just after the last record
 	encodedPos []byte       // reused buffer for the encoded pos
@@ -118,7 +121,7 @@ func (fl *follower) Read(ctx context.Context, p []byte) (int, error) {
 		case err != nil:
 			fl.reportReadError(err)
 		}
-		// errRetrySoon means that a rotation is in progress.
+		// With untilEnd, stop now, unless a rotation is in progress. A successor or errRetrySoon indicates one.
 		if fl.untilEnd && fl.successor == nil && err != errRetrySoon {
 			break
 		}
@@ -181,7 +184,8 @@ func (fl *follower) poll(ctx context.Context, p []byte) (int, error) {
 		}
 	}
 	for !fl.reachedInitialSize() {
-		// A run without follow may have stopped within a line here, which needs care once the file has grown.
+		// atPassEnd means that pos is where an earlier run without follow reached the end of the file, possibly within a line.
+		// Wait until the file has grown. continueAfterPass then moves back to the start of that line if necessary.
 		if fl.pos.atPassEnd {
 			if fl.file.decoder == nil && len(fl.file.readTextAt(fl.readOffset, 1)) == 0 {
 				return 0, fl.handleEOF()
@@ -225,7 +229,7 @@ func (fl *follower) skipLeadingNULs(p []byte) int {
 			fl.readOffset, to = data, data
 		}
 	}
-	// Make the position's checksum cover the skipped NULs, as if they had been read.
+	// A position includes a checksum of the bytes just before it. Make it cover the skipped NULs, as if they had been read.
 	from := checksumStart(to, 0)
 	fl.pos.offset, fl.pos.trailingSum = to, trailingChecksum{}
 	fl.pos.trailingSum.update(make([]byte, to-from), from)
@@ -259,7 +263,8 @@ func (fl *follower) switchToFile(in *inputFile) {
 	fl.loadPrefix()
 	fl.hasPartialLine = false
 	fl.idleReasons.partialLineSince.Delete(fl.path)
-	// A generation's first position carries a checksum of the start of the file, which reveals a replacement later.
+	// partitionOffset counts the bytes read across all of the log's files, so 0 marks the first position. That position
+	// carries a checksum of the start of the file, which reveals later whether the file was replaced.
 	if fl.pos.partitionOffset == 0 {
 		fl.pos.head = in.peekHeadChecksum(0)
 	}
@@ -270,7 +275,7 @@ func (fl *follower) switchToFile(in *inputFile) {
 }
 
 // handleEOF decides what to do at the current end of the file. A nil result means to keep polling the same file.
-// Otherwise the result steers the reader, or is a failure.
+// Otherwise the result is text.ErrNextFile, text.ErrRewind or a failure.
 func (fl *follower) handleEOF() error {
 	// A compressed file does not grow.
 	if fl.file.decoder != nil {
@@ -292,11 +297,13 @@ func (fl *follower) handleEOF() error {
 			fl.successor = nil
 		}
 	case fl.successor != nil: // A rotation was seen earlier. Whatever is at the path by now is irrelevant.
+		// If the new file starts with the text read so far, as after rsync or an editor has replaced it, switch to it now.
 		err = fl.continueInReplacement()
 		if err == nil && time.Since(fl.graceStartedAt) >= rotationGracePeriod {
 			return fl.finishGracePeriod()
 		}
 		return err
+	// Nothing is at the path. Restart the grace period if the file still has some name, or has grown.
 	case errors.Is(err, fs.ErrNotExist) && (fl.file.isLinked() || fl.graceStartedAt.IsZero() || fl.readOffset > fl.graceOffset):
 		fl.graceStartedAt, fl.graceOffset = time.Now(), fl.readOffset
 	case errors.Is(err, fs.ErrNotExist): // The file is deleted, but a writer may still have it open.
@@ -387,8 +394,8 @@ func (fl *follower) searchAndResume() error {
 	case err != nil:
 		return err
 	case in != nil:
-		// For a follower, ageCutoff summarizes the rotated files that are older than its own. If it holds only a time and the
-		// file is still at the path, replace the time with checksums of those files.
+		// pos.ageCutoff identifies the rotated files that are older than the current one, and so must not be read. It holds
+		// either a time or checksums of those files. Replace a time with checksums if the file is still at the path.
 		if !logrotate.OlderFilesSummary(fl.pos.ageCutoff).HasChecksums() && pathNamesFile(fl.path, in.info) {
 			fl.pos.ageCutoff = int64(fl.dirCache.CurrentOlderFiles(fl.path))
 		}
@@ -399,7 +406,7 @@ func (fl *follower) searchAndResume() error {
 		return cmp.Or(err, text.ErrRewind)
 	case fl.resetIfMissing:
 		return text.ResetErrorf("no file beside %s is the one of which %d bytes were read before", fl.path, fl.pos.offset)
-	case fl.mayBeRewriting():
+	case fl.mayBeRewriting(): // cp or rsync --inplace may be writing the old text back.
 		return errRetrySoon
 	}
 	return fl.abandonFile()

@@ -15,6 +15,11 @@ import (
 // This file handles a followed file that is replaced, rewritten in place or shortened, without a rotation that
 // preserves the old text. The follower compares the new content with what it has read. It continues at its offset if
 // the text is the same, and otherwise reads the new file from its start.
+//
+// fl.file is the open file, and fl.successor is the file that has since taken its path. fl.prefix is a copy of the
+// first bytes of fl.file, by which its text is recognized elsewhere. fl.readOffset counts the bytes read from the file,
+// and fl.pos is the position from which the tap would resume. text.ErrRewind is not a failure: it tells the caller to
+// discard the text that it has buffered beyond fl.pos, which will be read again.
 
 // loadPrefix reads the start of the file into fl.prefix, if the follower has skipped that text rather than read it.
 func (fl *follower) loadPrefix() {
@@ -38,18 +43,19 @@ func (fl *follower) continueInReplacement() error {
 	}
 	_, err := next.Seek(fl.pos.offset, io.SeekStart)
 	if err != nil {
-		return fl.closeForSearch(err)
+		return fl.closeForSearch(err) // The next poll looks for the file again.
 	}
 	fl.successor = nil
 	fl.switchToFile(next.inputFile)
 	return text.ErrRewind
 }
 
-// finishGracePeriod stops reading a file whose path another file has taken, after late writers have had time to finish.
-// If the file was deleted, the follower first looks for a copy, which may have more of its text.
+// finishGracePeriod stops reading a file whose path another file has taken. It is called after a grace period, in which
+// programs that still have the old file open can finish writing. If the file was deleted, the follower first looks for
+// a copy, which may have more of its text.
 func (fl *follower) finishGracePeriod() error {
 	switch {
-	case fl.successor.isReplacement && fl.pos.offset > 0 && fl.nextRepeatsLines():
+	case fl.successor.isReplacement && fl.pos.offset > 0 && fl.successorRepeatsLines():
 		fl.handleLostText()
 	case !fl.file.isLinked() && fl.pos.offset > 0:
 		in, _ := fl.locateFile() // Without a copy, nothing is missed.
@@ -64,10 +70,10 @@ func (fl *follower) finishGracePeriod() error {
 // maxRepeatSearchBytes is how much of a file is searched for lines of the file that it has replaced.
 const maxRepeatSearchBytes = 4 << 20
 
-// nextRepeatsLines reports whether the next file appears to repeat text of the current one: it contains one of the last
-// two lines that were read, or is a shortened version. If the current file is deleted, a next file that is too large to
-// search counts too.
-func (fl *follower) nextRepeatsLines() bool {
+// successorRepeatsLines reports whether the successor appears to repeat text of the current file: it contains one of
+// the last two lines that were read, or is a shortened version. If the current file is deleted, a successor that is too
+// large to search counts too.
+func (fl *follower) successorRepeatsLines() bool {
 	content := fl.successor.readTextAt(0, maxRepeatSearchBytes)
 	from := max(0, fl.pos.offset-checksumPageBytes)
 	lines := slices.Collect(bytes.Lines(fl.file.readTextAt(from, fl.pos.offset-from)))
@@ -94,7 +100,9 @@ func (fl *follower) openShortenedFile() *inputFile {
 }
 
 // mayBeRewriting reports whether the file may be getting its old text back, as under cp or rsync --inplace. That can
-// take several polls, so the follower waits while the file keeps changing, for up to renamedGracePeriod.
+// take several polls, so the follower waits while the file keeps changing. Two timeouts for log rotation are reused: the
+// wait ends after rotationGracePeriod without a change, or after the longer renamedGracePeriod in total. A follower
+// that stops at the current end of the log (untilEnd) does not wait.
 func (fl *follower) mayBeRewriting() bool {
 	in := fl.openShortenedFile()
 	if in == nil {
@@ -102,16 +110,17 @@ func (fl *follower) mayBeRewriting() bool {
 	}
 	defer in.Close()
 	fl.shrunkAt = cmp.Or(fl.shrunkAt, time.Now())
-	// Each change of the file restarts the shorter wait, rotationGracePeriod.
+	// Each change of the file restarts the shorter timeout.
 	if fl.graceStartedAt.Before(fl.shrunkAt) || !in.info.ModTime().Equal(fl.lastModTime) {
 		fl.graceStartedAt, fl.lastModTime = time.Now(), in.info.ModTime()
 	}
 	return !fl.untilEnd && time.Since(fl.graceStartedAt) < rotationGracePeriod && time.Since(fl.shrunkAt) < renamedGracePeriod
 }
 
-// handleLostText is called when no file holds the text before pos. It decides where to start in the next file at the
-// path, and logs that. A file that was merely shortened continues at its end. That is safe only if all of it can be
-// compared with fl.prefix, or if it is a rotated file, since otherwise new lines may follow the point of truncation.
+// handleLostText is called when the text that was read up to fl.pos can no longer be found in any file. It sets the
+// offset at which to start in the next file at the path, and logs that. A file that was merely shortened continues at
+// its end. That is safe only if all of it can be compared with fl.prefix, or if it is a rotated file, since otherwise
+// new lines may follow the point of truncation.
 func (fl *follower) handleLostText() {
 	fl.shrunkAt = time.Time{}
 	fl.resumeOffset = 0

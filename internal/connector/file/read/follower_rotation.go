@@ -17,22 +17,28 @@ import (
 	"weir/stream"
 )
 
-// This file lets a follower, which reads a growing log, find its way among the log's rotated files. It answers two
-// questions:
+// This file lets a follower, which reads a growing log, choose among the log's rotated files. It answers two questions:
 //
 //   - Which file comes after the one that was just read? See openNext.
 //   - Which file holds the text before a stored position? See locateFile.
 //
-// Timestamps are unreliable for both, so the follower uses inodes and checksums. In particular, the ageCutoff field of
-// its position holds a logrotate.OlderFilesSummary, which identifies the rotated files that came before its own.
+// Timestamps are unreliable for both, so the follower uses inodes and checksums. It relies on these fields:
+//
+//   - pos is its position. Despite its name, pos.ageCutoff holds no time here, but a logrotate.OlderFilesSummary, which
+//     identifies the rotated files that came before the current file.
+//   - prefix holds the first bytes of the current file, by which a copy of that file can be recognized.
+//   - successor is the next file, opened in advance as soon as another file took the followed path, or nil.
+//   - inGlob means that the followed path is one of several that a glob matches. A neighboring file with the same text
+//     may then be a different log.
+//
 // ../DESIGN.md has the rules.
 
 func inodeOf(info os.FileInfo) uint64 { return info.Sys().(*syscall.Stat_t).Ino }
 
-// findOwnFile returns the follower's file among the rotated files, or nil. That is either the very file opened, which
-// may be nil, or a copy of the text that was read.
-func (fl *follower) findOwnFile(files []*logrotate.File, opened *inputFile) *logrotate.File {
-	i := slices.IndexFunc(files, func(f *logrotate.File) bool { return opened != nil && os.SameFile(f.Info, opened.info) })
+// findCurrentFile looks among the rotated files for the one that the follower has been reading, and returns nil if it
+// is not there. It accepts the same file as openFile, which may be nil, or else a copy of the text that was read.
+func (fl *follower) findCurrentFile(files []*logrotate.File, openFile *inputFile) *logrotate.File {
+	i := slices.IndexFunc(files, func(f *logrotate.File) bool { return openFile != nil && os.SameFile(f.Info, openFile.info) })
 	if i < 0 && fl.pos.offset > 0 {
 		olderFiles := logrotate.OlderFilesSummary(fl.pos.ageCutoff)
 		_, newer, _ := olderFiles.SplitOlderNewer(files, nil, nil)
@@ -67,12 +73,13 @@ func (fl *follower) openNext(opened *inputFile) (next nextFile, err error) {
 	if err != nil && (opened != nil || err == errRetrySoon) { // The first file can be opened without a listing.
 		return next, err
 	}
-	own := fl.findOwnFile(all, opened)
-	older, newer, certain := logrotate.OlderFilesSummary(fl.pos.ageCutoff).SplitOlderNewer(all, own, fl.wasReadByGlob)
+	current := fl.findCurrentFile(all, opened)
+	// wasReadByGlob, if set, tells whether the tap's glob has already read a rotated file under another name.
+	older, newer, certain := logrotate.OlderFilesSummary(fl.pos.ageCutoff).SplitOlderNewer(all, current, fl.wasReadByGlob)
 	if !certain && fl.successor == nil {
 		fl.log.Warn("the files that were rotated earlier are gone: those with higher numbers count as older, and are not read", "file", fl.path)
 	}
-	wasPreserved := own != nil && (opened == nil || os.SameFile(own.Info, opened.info) || text.CompressionByName(own.Path) != "")
+	wasPreserved := current != nil && (opened == nil || os.SameFile(current.Info, opened.info) || text.CompressionByName(current.Path) != "")
 	next = nextFile{olderFiles: logrotate.SummarizeOlderFiles(older), isRotated: len(newer) > 0, isReplacement: len(newer) == 0 && !wasPreserved}
 	if next.isRotated {
 		path, expected = newer[0].Path, newer[0].Info
@@ -109,11 +116,13 @@ func (fl *follower) startNextFile() error {
 	if fl.onFileDone != nil && fl.pos.offset > 0 {
 		fl.onFileDone(fileOffset{filePosition: fl.pos, birthTime: fl.birthTime})
 	}
-	// The new file may be the previous one, shortened or put back. See follower.resumeOffset.
+	// The new file may be the previous one, shortened or put back. Reading then continues at resumeOffset. trailingSum is
+	// the checksum of the text just before the position.
 	isPreviousFile := !next.isRotated && fl.resumeOffset > 0 && next.size >= fl.resumeOffset &&
 		(fl.resumeOffset < fl.pos.offset || next.isReplacement && next.checksumAt(fl.resumeOffset) == fl.pos.trailingSum)
 	fl.pos.offset, fl.pos.trailingSum = 0, trailingChecksum{}
-	// Clear the state that describes the previous file.
+	// Clear the state that describes the previous file: whether a run without follow stopped in it (atPassEnd), and the
+	// checksum of its start (head).
 	fl.pos.atPassEnd = false
 	fl.pos.head = headChecksum{}
 	fl.pos.ageCutoff = int64(next.olderFiles)
@@ -136,7 +145,7 @@ func (fl *follower) isStillInLog(in *inputFile) bool {
 // openLogFile opens the followed file or a rotated one. Only a rotated file may be compressed.
 func (fl *follower) openLogFile(path string, rotated bool) (*inputFile, error) {
 	info, err := statRegular(path) // Opening a named pipe would block.
-	// The tap has read nothing yet, so a path that is not a regular file is a mistake in the pipeline file.
+	// If the tap has read nothing yet, a path that is not a regular file is a mistake in the pipeline file.
 	if info != nil && err != nil && fl.pos.inode == 0 && fl.pos.partitionOffset == 0 {
 		return nil, &stream.ConfigError{Err: err}
 	}
@@ -203,7 +212,7 @@ func (fl *follower) locateFile() (*inputFile, error) {
 
 // candidateCopies returns the files that may hold the text before pos, the most likely first. The order keeps the
 // follower from reading app.log.bak in place of an app.log that was copied from another machine. An older rotated file
-// qualifies only if at least checksumPageBytes were read, since logs may start alike.
+// qualifies only if enough text was read to tell it apart (checksumPageBytes), since logs may start alike.
 func (fl *follower) candidateCopies(rotated, all []*logrotate.File) []*logrotate.File {
 	if fl.pos.offset == 0 {
 		return nil
@@ -260,7 +269,8 @@ func (fl *follower) openIfMatching(path string) (*inputFile, error) {
 		return in, nil
 	}
 	in.Close()
-	if errors.Is(err, stream.ErrReset) || in.decoder != nil { // A compressed file may still be incomplete.
+	// ErrReset means that the text does not match. A compressed file, which has a decoder, may still be incomplete.
+	if errors.Is(err, stream.ErrReset) || in.decoder != nil {
 		err = nil
 	}
 	return nil, err

@@ -9,22 +9,22 @@ import (
 // BlockMax returns the largest block size in bytes if blocks may exceed the record size limit, and 0 otherwise.
 func (t *filesTap) BlockMax() int { return text.OversizedBlockLimit(t.cfg) }
 
-// defaultRule returns the tap's framing rule before a generation has chosen its block size.
+// defaultRule returns the tap's framing rule, which decides where records end, with the block size still undecided.
 func (t *filesTap) defaultRule() text.FramingRule {
 	rule := text.NewFramingRule(t.cfg, text.FrameGrowingBlocks)
-	// Cut is the framing mode. Growing blocks are a fraction of the input before them. Planned blocks quickly reach a size
-	// (rule.Block) that is derived from the size of the whole input.
+	// Cut is the framing mode. With growing blocks, the size of each block is a fraction of the input before it. Planned
+	// blocks instead quickly reach a size, rule.Block, that chooseRule derives from the size of the whole input.
 	if rule.Cut == text.FrameGrowingBlocks {
 		rule.Cut = text.FramePlannedBlocks
 	}
 	return rule
 }
 
-// chooseRule returns the framing rule, which decides where records end, for reading src from a position on.
+// chooseRule returns the framing rule for reading src, starting at the position from.
 //
 // Records are identified by their sequence numbers, so every reader of a generation must split the text at the same
-// points. The first reader chooses a rule that suits the size of the input, and stores its hash in from. Later readers
-// recover the rule from that hash.
+// points. The first reader chooses a rule that suits the size of the input, and stores its hash in from.ruleHash.
+// Later readers recover the rule from that hash.
 func (t *filesTap) chooseRule(src *multiFileSource, from *filePosition) (text.FramingRule, error) {
 	settings := t.hashedSettings(from.ruleHash)
 	// Find the variant of the default rule that has this hash, which parsePosition has validated.
@@ -47,17 +47,18 @@ func (t *filesTap) chooseRule(src *multiFileSource, from *filePosition) (text.Fr
 	case (t.cfg.Numbered || text.NamesFiles(t.cfg)) && t.patterns != nil && !t.cfg.CSV:
 		rule.Cut = text.FramePlannedPerFile
 	case rule.Block <= text.MinBlockBytes:
-		rule.Cut, rule.Block = text.FrameGrowingBlocks, 0 // The same blocks, under a hash that every release understands.
+		// Blocks this small are the same in both modes, and every release understands the hash of growing blocks.
+		rule.Cut, rule.Block = text.FrameGrowingBlocks, 0
 	}
 	from.ruleHash = rule.Hash(settings...)
 	return rule, nil
 }
 
-// unreadBytes returns the stored size of the files, less the offsets at which their reading starts. It stops counting
-// once it reaches limit.
+// unreadBytes returns the total size of the files, before any decompression, less the offsets at which their reading
+// starts. It stops counting once it reaches limit.
 func (s *multiFileSource) unreadBytes(limit int64) (size int64) {
 	for i := 0; i < len(s.paths) && size < limit; i++ {
-		if s.storeView != nil {
+		if s.storeView != nil { // The files are in an object store, whose listing has given their sizes.
 			size += max(0, s.pass.tasks[i].size-s.startOffset(i).offset)
 		} else if info, err := os.Stat(s.paths[i]); err == nil { // Otherwise the reader reports the error.
 			size += max(0, info.Size()-s.startOffset(i).offset)

@@ -18,8 +18,10 @@ import (
 )
 
 // NewGlobTap returns a tap that reads each file that matches one of the patterns once. It takes the patterns in order,
-// and the files of one pattern sorted by path. The files form one partition, or up to 64 unordered ones if the tap is
-// shared. Patterns use shell syntax, plus `**` for any number of directories, and are expanded when the tap is opened.
+// and the files of one pattern sorted by path. The files form one partition. If all nodes see the same files
+// (cfg.Shared), they form up to 64 partitions instead, with no order among them, so that the nodes can divide the work.
+//
+// Patterns use shell syntax, plus `**` for any number of directories, and are expanded when the tap is opened.
 // A pattern that matches nothing is an error, unless the tap watches for new files.
 //
 // The tap skips the pipeline's own outputs, and any directory, named pipe, socket or device that only a wildcard
@@ -42,7 +44,8 @@ func NewGlobTap(patterns []string, cfg text.Config) (stream.Tap, error) {
 	if len(name) > maxPartitionNameBytes {
 		name = fmt.Sprintf("%s and %d more, %08x", patterns[0], len(patterns)-1, crc32.ChecksumIEEE([]byte(name)))
 	}
-	// Files can be read again, so the scope is always replayable. LedgerDir holds local copies of read histories.
+	// PartitionScope reports whether all nodes see the partitions, and whether their records can be read again, which is
+	// always true of files. LedgerDir holds local copies of read histories.
 	return &filesTap{
 		PartitionScope: text.NewPartitionScope(cfg.Shared, true), cfg: cfg, partition: glob.EscapeInvalidUTF8(name),
 		patterns: patterns, baseDirs: baseDirs, localHistory: localHistoryStore{dir: cfg.LedgerDir},
@@ -67,7 +70,8 @@ type globMatch struct {
 	rank uint64
 	// isLiteral is set if a pattern names the path without a wildcard.
 	isLiteral bool
-	// isCatchAll is set if the path was matched by a final * or **, which is not meant to include subdirectories.
+	// isCatchAll is set if the pattern ends in * or **. Such a pattern also matches directories, but the user means only
+	// the files.
 	isCatchAll bool
 }
 
@@ -88,8 +92,8 @@ func CheckPatternsMatch(patterns []string) error {
 	return cmp.Or(err, result.noMatchErr)
 }
 
-// expandGlobsVisiting is expandGlobs with a callback for each directory, as in glob.FindFunc. The callback returns false
-// to skip the directory.
+// expandGlobsVisiting returns the paths that the patterns match. If visit is not nil, it is called for each directory
+// of the search, and returns false to skip that directory.
 func expandGlobsVisiting(patterns []string, visit func(dir string) bool) (result globResult, _ error) {
 	index := make(map[string]int) // one more than the index of each path in result.all
 	for i, p := range patterns {
@@ -130,15 +134,14 @@ func isDir(path string) bool {
 	return err == nil && info.IsDir()
 }
 
-// rankPrefixBytes is the length of the optional prefix of a file's name in a position.
-//
-// Files are read in the order of these names. A name is normally just the path. If the patterns require a different
-// order, the path is prefixed with a zero byte and globMatch.rank.
+// The tap's position identifies the current file by a name, and files are read in the order of these names. A name is
+// normally just the path. If the patterns require a different order, the name starts with a rank prefix: a zero byte and
+// the eight bytes of globMatch.rank. rankPrefixBytes is the length of that prefix.
 const rankPrefixBytes = 1 + 8
 
 func hasRankPrefix(name string) bool { return len(name) > rankPrefixBytes && name[0] == 0 }
 
-// pathFromName returns the path within the file name of a position. It drops the rank prefix, and the trailing zero
+// pathFromName returns the path of the file that a position names. It drops the rank prefix, and the trailing zero
 // byte that marks a position just after the file.
 func pathFromName(name string) string {
 	if hasRankPrefix(name) {
@@ -148,8 +151,8 @@ func pathFromName(name string) string {
 }
 
 // inReadOrder returns files, which must be sorted by path, in the order in which they are read, and gives them rank
-// prefixes if necessary. posName is the file name in the generation's position, or "" for a new generation. A
-// generation keeps the order that it started with, because earlier releases read all files by path.
+// prefixes if necessary. posName is the file name in the position from which reading resumes, or "" if it starts anew.
+// A read that resumes keeps the order that it started with, because earlier releases read all files by path.
 func inReadOrder(files []listedFile, posName string) []listedFile {
 	byRank := func(a, b listedFile) int { return cmp.Compare(a.rank, b.rank) }
 	if !hasRankPrefix(posName) && (posName != "" || slices.IsSortedFunc(files, byRank)) {

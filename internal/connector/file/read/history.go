@@ -39,9 +39,10 @@ type historyEntry struct {
 	fileFingerprint         // taken before the file was read; statHash is 0 unless it was read to its end
 	size             int64  // bytes of text that were read, from the start
 	crc              uint32 // CRC-32C of that text
-	rotationIdentity        // recognizes the file after a log rotation
-	// eventOverlap counts the bytes after size that already belong to emitted events. It is zero unless a log interleaves
-	// multi-line events of stdout and stderr.
+	rotationIdentity        // hashes of the inode and of the log's path, which recognize the file after a log rotation
+	// eventOverlap matters only for a log that interleaves the lines of stdout and stderr, and whose lines are joined into
+	// multi-line events such as stack traces. An emitted event may then include lines that lie beyond the offset size.
+	// eventOverlap counts those bytes, so that they are not emitted again. It is zero for all other files.
 	eventOverlap text.ConsumedAhead
 }
 
@@ -52,8 +53,8 @@ func (f listedFile) newEntry(size int64, crc uint32) historyEntry {
 
 // fileFingerprint shows that a file is unchanged, without reading it.
 type fileFingerprint struct {
-	pathHash uint64 // see hashPath
-	ctime    int64  // in Unix nanoseconds; see statFile
+	pathHash uint64 // hash of the file's path
+	ctime    int64  // inode change time, in Unix nanoseconds
 	statHash uint32 // hash of inode, size and mtime, all of which survive a rename
 }
 
@@ -83,11 +84,13 @@ func (h readHistory) covers(fp fileFingerprint) bool {
 }
 
 const (
-	// formatPass is the first byte of an encoded readHistory. Following taps use other formats, such as formatGlob.
+	// formatPass is the first byte of an encoded readHistory, the format of taps that read files in one-time passes. Taps
+	// that follow growing log files use other formats, which have other first bytes.
 	formatPass = 1
 	// historyIDEnd is the offset after the format byte and the ID, which is a hash of all that follows.
 	historyIDEnd = 1 + 8
-	// historyHeaderBytes also includes the digest of all fingerprints.
+	// historyHeaderBytes is the size of the header: the format byte, the ID, and the sum of the hashes of all fingerprints.
+	// Subtracting the entries that survive a truncation from that sum gives lostEntrySummary.digest.
 	historyHeaderBytes = historyIDEnd + 8
 	// entryFixedBytes is the size of an entry's pathHash, statHash, crc and rotationIdentity.
 	entryFixedBytes = 8 + 4*4

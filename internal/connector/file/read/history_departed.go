@@ -7,17 +7,17 @@ import (
 	"time"
 )
 
-// A file that was moved or rotated out of a pattern has "departed", and may reappear when the user widens the pattern.
-// To avoid reading it twice, the read history also lists the last files that have departed. Only the position migrator
-// consults this list, after such an edit; see historyMigration. To an unedited tap without follow, a file that comes
-// back is new input.
+// A file that was moved or rotated out of a tap's glob pattern has "departed", and may reappear when the user widens
+// the pattern. To avoid reading it twice, the read history also lists the last files that have departed. Only the
+// position migrator consults this list, after such an edit. If the tap is unedited and does not follow its files, a
+// file that comes back is new input.
 
 const (
 	// maxDeparted is how many departed files a tap remembers. They add 36 KB to its history.
 	maxDeparted = 1000
-	// maxDepartedPerBucket is the limit for one partition of a shared glob. It is twice an even share, since hashing
-	// spreads the files unevenly.
-	maxDepartedPerBucket = 32
+	// maxDepartedPerPartition is the limit for one partition if the tap's files are divided among partitions by hash. It
+	// is twice an even share of maxDeparted, since hashing spreads the files unevenly.
+	maxDepartedPerPartition = 32
 	// departedFileBytes is the size of an encoded departedFile.
 	departedFileBytes = 2*8 + 5*4
 )
@@ -29,14 +29,15 @@ type departedFile struct {
 	crc         uint32           // CRC-32C of all that text; 0 if a follower read it
 	trailingSum trailingChecksum // checksum of the last few KiB of that text; what a follower has instead of crc
 	inodeHash   uint32           // hash of inode and birth time, which survive a rename
-	pathHash    uint32           // lower half of hashPath of the file's former path
+	pathHash    uint32           // low 32 bits of the hash of the file's former path
 }
 
+// asDeparted describes as departed the file of e, which is the read history's entry for one file.
 func (e historyEntry) asDeparted() departedFile {
 	return departedFile{size: e.size, noticedAt: time.Now().UnixNano(), crc: e.crc, inodeHash: e.inodeHash, pathHash: uint32(e.pathHash)}
 }
 
-// asDeparted describes the followed file as departed. pathHash is that of the followed path.
+// asDeparted describes as departed the file that a follower has read up to o. pathHash is the hash of the followed path.
 func (o *fileOffset) asDeparted(pathHash uint64) departedFile {
 	return departedFile{size: o.offset, noticedAt: time.Now().UnixNano(), trailingSum: o.trailingSum, inodeHash: o.id().hash(), pathHash: uint32(pathHash)}
 }
@@ -71,8 +72,8 @@ func (l departedList) withFiles(limit int, files ...departedFile) departedList {
 	return l[max(0, len(l)-limit):]
 }
 
-// appendTo appends the encoded list to b. The encoding starts with a zero byte, the top byte of a size, so it cannot be
-// mistaken for a position.
+// appendTo appends the encoded list to b. The encoding starts with a zero byte, the top byte of a size. An encoded tap
+// position never does, so the two cannot be confused.
 func (l departedList) appendTo(b []byte) []byte {
 	for _, f := range l {
 		b = binary.BigEndian.AppendUint64(b, uint64(f.size))
@@ -84,7 +85,7 @@ func (l departedList) appendTo(b []byte) []byte {
 	return b
 }
 
-// decodeDeparted is the inverse of departedList.appendTo. It also accepts a prefix.
+// decodeDeparted is the inverse of departedList.appendTo. If b is truncated, it returns the complete entries.
 func decodeDeparted(b []byte) (l departedList) {
 	for ; len(b) >= departedFileBytes && b[0] == 0; b = b[departedFileBytes:] {
 		uint32At := func(i int) uint32 { return binary.BigEndian.Uint32(b[2*8+4*i:]) }
@@ -99,12 +100,13 @@ func decodeDeparted(b []byte) (l departedList) {
 // departedLimit returns how many departed files one partition remembers.
 func (t *filesTap) departedLimit() int {
 	if t.isPartitioned() {
-		return maxDepartedPerBucket
+		return maxDepartedPerPartition
 	}
 	return maxDeparted
 }
 
-// addDeparted records the files of entries as departed. It does nothing for objects, which are never renamed.
+// addDeparted records the files of entries as departed. It does nothing if the pass reads from an object store
+// (storeView is set), because objects are never renamed.
 func (p *pass) addDeparted(entries ...historyEntry) {
 	if p.storeView != nil || len(entries) == 0 {
 		return

@@ -5,15 +5,20 @@ import (
 	"fmt"
 )
 
-// Renames across partitions. A shared glob assigns files to partitions by a hash of the path, so a renamed file usually
-// lands in another partition, whose read history does not show it as read. The entry is handed over in two steps:
+// This file handles files that are renamed from one partition into another. A partition's read history has one entry
+// for each file, which records how much of the file was read. The key of an entry is the hash of the file's path.
+//
+// When several nodes divide the files of a glob among them, each file belongs to a hash bucket of its path, and each
+// bucket is one partition. A renamed file therefore usually lands in another partition, whose read history does not
+// show it as read. The entry is handed over in two steps:
 //
 //  1. The old partition keeps the entry in its history (retainMovedEntries).
 //  2. The new partition copies the entry into its own history before it starts a generation (Inherit).
 //
-// The work of a generation is thus still determined by its own history alone.
+// What a generation reads thus still depends only on the history of its own partition.
 
-// fileIdentity returns a value that identifies the entry's file across renames, or 0 if nothing is known.
+// fileIdentity returns a value that identifies the entry's file across renames, or 0 if nothing is known. It is the hash
+// of the inode if the entry has one, and otherwise the hash of the file's metadata.
 func (e historyEntry) fileIdentity() uint64 {
 	return cmp.Or(uint64(e.inodeHash)<<32, uint64(e.statHash))
 }
@@ -27,30 +32,32 @@ func (e historyEntry) isNewerThan(other historyEntry) bool {
 	return cmp.Or(cmp.Compare(e.ctime, other.ctime), cmp.Compare(e.size, other.size)) > 0
 }
 
-// addWithoutPath stores e under a key that belongs to no path. The next pass matches it to its file, as after any
-// rename.
+// addWithoutPath stores e under a key that belongs to no path. To the next pass it then looks like the entry of a
+// renamed file, so that pass finds the file and assigns the entry to it.
 func (h readHistory) addWithoutPath(e historyEntry) {
 	e.pathHash = hash64(fmt.Append(nil, e.fileIdentity()))
 	h.files[e.pathHash] = e
 }
 
-// retainMovedEntries keeps those entries that match no file of this partition because their files are now in another.
+// retainMovedEntries keeps the history entries of files that have moved to another partition. m has already assigned
+// entries to the files of this partition: m.unmatched holds the entries that are left over, and m.candidates the files
+// that the history does not cover.
 func (p *pass) retainMovedEntries(m entryMatcher) {
-	pathHashes := make(map[uint64]uint64) // by file identity
+	movedKeys := make(map[uint64]uint64) // the history keys of the entries whose files may have moved, by file identity
 	for key, e := range m.unmatched {
 		if f, exists := m.candidates[key]; !exists || f.newEntry(0, 0).fileIdentity() != e.fileIdentity() {
-			pathHashes[e.fileIdentity()] = key
+			movedKeys[e.fileIdentity()] = key
 		}
 	}
 	ownBucket, _ := p.tap.bucketOfPartition(p.partition)
 	for bucket, files := range p.listing.buckets {
-		if len(pathHashes) == 0 || uint64(bucket) == ownBucket {
+		if len(movedKeys) == 0 || uint64(bucket) == ownBucket {
 			continue
 		}
 		for _, f := range files {
 			identity := fileIdentityOf(f)
-			if key, moved := pathHashes[identity]; moved {
-				delete(pathHashes, identity)
+			if key, moved := movedKeys[identity]; moved {
+				delete(movedKeys, identity)
 				p.history.addWithoutPath(m.detachEntry(key))
 			}
 		}
@@ -58,18 +65,20 @@ func (p *pass) retainMovedEntries(m entryMatcher) {
 }
 
 // Inherit returns the history of a partition, extended by the entries that other partitions have for its files. It
-// returns nil if there is nothing to add. See connector.TapCapabilities.
+// returns nil if there is nothing to add. It is called before a generation of the partition starts, with the encoded
+// histories of all partitions.
 func (t *filesTap) Inherit(partition string, histories map[string][]byte) []byte {
 	if !t.isPartitioned() || t.objects != nil || len(histories) == 0 {
 		return nil
 	}
-	// Find the files that the partition's own history does not cover. A recent listing will do, and there is no position.
+	// Find the candidates, the files that the partition's own history does not cover. The last two arguments allow a
+	// recent directory listing to be reused, and say that no earlier reader has stopped within a file.
 	p, candidates, err := t.newPass(partition, histories[partition], false, "")
 	if err != nil {
 		return nil // Opening the partition reports the error.
 	}
 	own, _ := decodeHistory(p.initialHistory) // newPass has validated it.
-	// The Raft log has truncated this history, so it cannot be rewritten.
+	// The Raft log stores only a prefix of a history when it is short of space. Such a history cannot be rewritten.
 	if own.lostEntries != nil {
 		return nil
 	}
@@ -88,7 +97,8 @@ func (t *filesTap) Inherit(partition string, histories map[string][]byte) []byte
 		own.addWithoutPath(e)
 	}
 	updated := own.encode()
-	_ = t.localHistory.save(partition, p.initialHistory, updated) // The next pass saves it again, or warns.
+	// Keep a complete copy on this node. An error is ignored, because the next pass saves it again, or warns.
+	_ = t.localHistory.save(partition, p.initialHistory, updated)
 	return updated
 }
 

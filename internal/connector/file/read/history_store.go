@@ -11,12 +11,14 @@ import (
 	"time"
 )
 
-// Recovery from truncated read histories. A read history lists the files that a partition has read, and the Raft log
-// truncates it if it is too long. There are two remedies:
+// This file recovers from truncated read histories. A read history has an entry for each file that a partition has
+// read. It is stored in the Raft log, which keeps only its first bytes if it is too long. Those bytes still identify
+// the history, and summarize the entries that were cut off: they hold a digest of those files, and an upper bound on
+// their ctimes. There are two remedies:
 //
 //  1. The node that wrote the history keeps a complete copy in its localHistoryStore.
-//  2. Any other node checks whether the old files without an entry are exactly those whose entries were lost. See
-//     findFilesWithLostEntries.
+//  2. Any other node lists the "old" files, which have no entry and a ctime within that bound. If they match the digest,
+//     they are exactly the files whose entries were lost. See findFilesWithLostEntries.
 
 const (
 	// minStoredHistoryBytes is the size of the smallest history that is written to disk, about 150 files. The Raft log
@@ -117,14 +119,17 @@ func (e *truncatedHistoryError) Error() string {
 }
 
 // findFilesWithLostEntries returns the files whose entries were lost to truncation, which therefore count as read. It
-// verifies them against the digest of the lost entries, which is the sum of their hashes. currentName is the file in
-// the current generation's position, so the files that sort before it were read. The error is a *truncatedHistoryError.
+// verifies them against the digest of the lost entries, which is the sum of their hashes. The error is a
+// *truncatedHistoryError.
+//
+// currentName is the file that the partition's checkpoint points into. Files are read in the order of their names, so
+// those that sort before it were read.
 func (h readHistory) findFilesWithLostEntries(partition string, files []listedFile, currentName string) (lost []listedFile, err error) {
 	old := slices.DeleteFunc(slices.Clone(files), func(f listedFile) bool {
 		_, known := h.files[f.pathHash]
 		return known || !f.isRegular || f.ctime > h.lostEntries.maxCtime
 	})
-	// The history may have been saved when this generation stopped at currentName, or before it read anything. Try both.
+	// The history may have been saved when reading stopped at currentName, or before the pass had read anything. Try both.
 	for _, readUpTo := range []string{currentName, ""} {
 		// Leave out the files that were still waiting to be read then.
 		lost = slices.DeleteFunc(slices.Clone(old), func(f listedFile) bool {

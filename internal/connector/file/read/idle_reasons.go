@@ -9,8 +9,9 @@ import (
 	"weir/internal/base/platform"
 )
 
-// idleReasons lets the status explain why a long-running tap is not producing records. Readers store the reasons, and
-// any goroutine may query them.
+// idleReasons lets "weir status" explain why a long-running file tap is not producing records. Such a tap either follows
+// growing log files, or watches for new files and reads each once it is complete. The tap's readers store the reasons,
+// and any goroutine may query them.
 type idleReasons struct {
 	// The embedded map holds a reason string for each partition or followed path.
 	sync.Map
@@ -28,7 +29,7 @@ func (r *idleReasons) Idle() (result string) {
 		return result
 	}
 	for path, since := range r.partialLineSince.Range {
-		// A writer may pause briefly within a line, so report only a longer wait.
+		// A writer may pause briefly within a line, so report only a longer wait. The threshold is borrowed from log rotation.
 		if time.Since(since.(time.Time)) >= rotationGracePeriod {
 			result = max(result, fmt.Sprintf("the last line of %s waits for its newline", glob.EscapeInvalidUTF8(path.(string))))
 		}
@@ -36,13 +37,13 @@ func (r *idleReasons) Idle() (result string) {
 	return result
 }
 
-// idleReason returns why a watched partition has nothing to read. It returns "" if everything has been read, or soon
-// will be.
+// idleReason returns why a partition of a tap that watches for new files has nothing to read. It returns "" if
+// everything has been read, or soon will be.
 func (p *pass) idleReason() string {
 	// The candidates are the files that the read history does not cover.
 	for _, f := range p.candidates {
 		switch {
-		case f.isEmpty || f.object != nil:
+		case f.isEmpty || f.object != nil: // Nothing to report for an empty file, or for an object in a store such as S3.
 		case platform.IsOpenForWriting(f.path):
 			return fmt.Sprintf("%s is open for writing, and is read when it is closed: for a log, use follow instead of watch", glob.EscapeInvalidUTF8(f.path))
 		case !f.isQuiet:

@@ -11,11 +11,11 @@ import (
 	"weir/node/pipes"
 )
 
-// openRaw opens the stored bytes of an object in v, or of a local file if v is nil. The other functions in this file
-// take v in the same way.
-func openRaw(v *objectView, path string) (text.InputFile, error) {
-	if v != nil {
-		return v.open(path)
+// openRaw opens a file or an object without decoding it. objects presents the contents of an object store, such as S3,
+// as files. If it is nil, here and in the functions below, path names a local file.
+func openRaw(objects *objectView, path string) (text.InputFile, error) {
+	if objects != nil {
+		return objects.open(path)
 	}
 	return os.Open(path)
 }
@@ -51,8 +51,8 @@ func openToFollow(cfg text.Config, path string) (*inputFile, error) {
 
 // openText opens the text that a tap with the settings cfg splits into records, and that its offsets count. It rejects
 // formats and encodings that those settings cannot handle.
-func openText(cfg text.Config, v *objectView, path string) (*inputFile, error) {
-	in, err := openUnchecked(v, path, cfg)
+func openText(cfg text.Config, objects *objectView, path string) (*inputFile, error) {
+	in, err := openUnchecked(objects, path, cfg)
 	if err == nil && (in.info.Size() > 0 || !in.isRegular) {
 		if err := text.CheckParquet(cfg, in.Name(), in.parquetReader() != nil); err != nil {
 			in.Close()
@@ -84,8 +84,8 @@ func rejectUTF16(in *inputFile, err error) (*inputFile, error) {
 }
 
 // openAnyEncoding opens a text file without checking its encoding.
-func openAnyEncoding(v *objectView, path string) (*inputFile, error) {
-	return rejectBinaryFormat(openUnchecked(v, path, text.Config{}))
+func openAnyEncoding(objects *objectView, path string) (*inputFile, error) {
+	return rejectBinaryFormat(openUnchecked(objects, path, text.Config{}))
 }
 
 // rejectBinaryFormat wraps the result of opening a file. It closes the file and fails if that has a known format which
@@ -131,9 +131,9 @@ func mayNeedDecoding(path string, cfg text.Config) bool {
 }
 
 // openUnchecked opens the file at path for reading from its start, without validating its format or encoding.
-func openUnchecked(v *objectView, path string, cfg text.Config) (*inputFile, error) {
-	f, err := openRaw(v, path)
-	if err != nil && v != nil {
+func openUnchecked(objects *objectView, path string, cfg text.Config) (*inputFile, error) {
+	f, err := openRaw(objects, path)
+	if err != nil && objects != nil {
 		return nil, err
 	} else if err != nil {
 		return nil, fmt.Errorf("read the input: %w%s", err, missingFileHint(path, err))
@@ -158,8 +158,9 @@ func openUnchecked(v *objectView, path string, cfg text.Config) (*inputFile, err
 	return in, nil
 }
 
-// peekHeadChecksum returns the checksum of the start of the text, without consuming it. textStart is the offset at
-// which that text starts, which is 0 except for a byte range of a file. The file must be positioned there.
+// peekHeadChecksum returns the checksum of the head, which is the first maxHeadBytes of the text, without consuming it.
+// textStart is the offset at which that text starts, which is 0 except for a byte range of a file. The file must be
+// positioned there.
 func (in *inputFile) peekHeadChecksum(textStart int64) headChecksum {
 	if !in.isRegular {
 		return headChecksum{}
@@ -181,11 +182,11 @@ func (in *inputFile) peek(n int64) []byte {
 	return text[:got]
 }
 
-// seekAndVerify moves to pos in a text that starts at textStart, and compares the text with the checksums in pos. The
-// error is a reset (stream.ErrReset) if the file is not the one that was read before.
+// seekAndVerify moves to pos in a text that starts at textStart, and compares the text with the checksums in pos. If the
+// file is not the one that was read before, the error is a stream.ErrReset, which makes the tap start a new generation.
 //
-// Every position has a checksum of the last few KiB before it. A generation's first position also has a head checksum,
-// which covers the start of the text and may extend past the position.
+// Every position has a checksum of the last few KiB before it (trailingSum). A generation's first position also has a
+// head checksum, which covers the start of the text and may extend past the position.
 func (in *inputFile) seekAndVerify(pos filePosition, textStart int64) error {
 	if pos.offset == 0 {
 		return nil
@@ -200,7 +201,7 @@ func (in *inputFile) seekAndVerify(pos filePosition, textStart int64) error {
 	var reached int64
 	var err error
 	if in.decoder != nil {
-		reached, err = in.discardUpTo(from, pos.rowGroup)
+		reached, err = in.discardUpTo(from, pos.rowGroup) // Decoded text cannot seek. rowGroup applies only to Parquet.
 	} else {
 		reached, err = in.Seek(from, io.SeekStart)
 	}
@@ -247,12 +248,12 @@ func (in *inputFile) seekAndVerifyInHead(pos filePosition, textStart int64) erro
 	return nil
 }
 
-// replacedError returns the reset for a file whose text differs from what was read before.
+// replacedError returns the stream.ErrReset for a file whose text differs from what was read before.
 func (in *inputFile) replacedError(pos filePosition) error {
 	return text.ResetErrorf("%s is another file than the one of which %d bytes were read before", in.Name(), pos.offset)
 }
 
-// truncatedError returns the reset for a file that is shorter than what was read of it before.
+// truncatedError returns the stream.ErrReset for a file that is shorter than what was read of it before.
 func (in *inputFile) truncatedError(size, offset int64) error {
 	if in.decoder == nil {
 		size = in.size

@@ -6,8 +6,11 @@ import (
 	"weir/stream"
 )
 
-// Replaced returns how many files of a partition were read again from the start because their content had changed.
-// Unlike the tap's Input method, it reports on every byte range of a split file. See connector.TapCapabilities.
+// Replaced returns how many files of a partition were read again from the start because their content had changed. A
+// large file may be split into byte ranges that are separate partitions. Replaced works for each of those, unlike the
+// tap's Input method, which reports a partition's file counts.
+//
+// Replaced is one of the optional methods of a tap, which connector.TapCapabilities lists.
 func (s *inputStats) Replaced(partition string) int {
 	return s.updateCounts(partition, func(*stream.Input) {}).Replaced
 }
@@ -21,14 +24,14 @@ type inputStats struct {
 }
 
 // updateCounts applies change to the counts of a partition, and returns the result.
-func (s *inputStats) updateCounts(partition string, change func(*stream.Input)) (in stream.Input) {
+func (s *inputStats) updateCounts(partition string, change func(*stream.Input)) (counts stream.Input) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.inputs == nil {
 		s.inputs = make(map[string]stream.Input)
 	}
-	in = s.inputs[partition]
-	change(&in)
-	s.inputs[partition] = in
-	return in
+	counts = s.inputs[partition]
+	change(&counts)
+	s.inputs[partition] = counts
+	return counts
 }

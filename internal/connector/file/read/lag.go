@@ -12,14 +12,15 @@ import (
 // Lag of the taps that read files once. Lag is measured in stored bytes, before decompression. It is computed from the
 // listing, the read history (what earlier generations have read) and the acked position, so no file has to be read.
 
-// Lag implements stream.LagTap.
+// Lag implements stream.LagTap for a tap that reads each of its files from start to end.
 func (t *filesTap) Lag(ctx context.Context, partition string, acked stream.Position) (stream.Lag, error) {
-	// Measure as if the read history were empty.
+	// An incrementalTap is a filesTap that skips what its read history covers. With an empty history, it skips nothing.
 	return incrementalTap{filesTap: t}.Lag(ctx, partition, acked)
 }
 
 // Lag implements stream.LagTap. A named pipe or a device has no size, so a partition with one reports no lag.
 func (t incrementalTap) Lag(_ context.Context, partition string, acked stream.Position) (stream.Lag, error) {
+	// The Raft log may hold only a prefix of a long history. restore returns this node's complete copy, if it has one.
 	history, err := decodeHistory(t.localHistory.restore(partition, t.history))
 	if err != nil {
 		return stream.Lag{}, err
@@ -46,8 +47,8 @@ func (t incrementalTap) Lag(_ context.Context, partition string, acked stream.Po
 		}
 		remaining := f.size
 		switch e, known := history.files[f.pathHash]; {
-		// The file was read: under this path, under another path, or earlier in this generation. statHash covers inode, size
-		// and mtime, and ageCutoff is the newest ctime that this generation listed.
+		// The file has been read: under this path, under another path, or earlier in this generation. statHash is a hash of
+		// inode, size and mtime. A file with a ctime after ageCutoff is left for the next generation, so it is still unread.
 		case e.statHash == f.statHash, !known && (history.mayHaveLostEntry(f) || f.inode != 0 && readStatHashes[f.statHash]),
 			f.name < from.name && f.ctime <= from.ageCutoff:
 			remaining = 0
@@ -67,15 +68,16 @@ func (t incrementalTap) Lag(_ context.Context, partition string, acked stream.Po
 // filesForLag returns the files of a partition. A glob without watch reads only the files that it has already listed,
 // so its last listing is reused.
 func (t *filesTap) filesForLag(partition string) (_ []listedFile, err error) {
-	bucket, ours := t.bucketOfPartition(partition)
-	if !ours {
+	// Each listing distributes the files over buckets, one for each partition.
+	bucket, isOwnPartition := t.bucketOfPartition(partition)
+	if !isOwnPartition {
 		return nil, fmt.Errorf("tap %s has no partition %s", t.partition, partition)
 	}
 	t.listings.mu.Lock()
 	l := t.listings.last
 	t.listings.mu.Unlock()
 	if l == nil || t.patterns == nil || t.cfg.Watch {
-		// A recent listing will do.
+		// The argument false accepts a recent cached listing.
 		if l, err = t.currentListing(false); err != nil {
 			return nil, err
 		}
@@ -86,8 +88,9 @@ func (t *filesTap) filesForLag(partition string) (_ []listedFile, err error) {
 	return l.buckets[bucket], nil
 }
 
-// mayHaveLostEntry reports whether f, which has no entry, is as old as the files whose entries were lost when the history
-// was truncated.
+// mayHaveLostEntry reports whether f, which has no entry in the history, may nevertheless have been read. The Raft log
+// truncates a long history, and only the newest ctime of the entries that were cut off is known. f may be one of those
+// if it is no newer than that, and is older than every file that is known to be unread.
 func (h readHistory) mayHaveLostEntry(f listedFile) bool {
 	return h.lostEntries != nil && f.ctime <= h.lostEntries.maxCtime && (h.oldestUnreadCtime == 0 || f.ctime < h.oldestUnreadCtime)
 }
@@ -115,6 +118,7 @@ func (c *compressionRatios) record(path string, in *inputFile, textBytes int64) 
 	if _, known := c.files[path]; c.files == nil || !known && len(c.files) == maxTrackedRatios {
 		c.files = make(map[string]compressionRatio)
 	}
+	// peeked is text that has been decompressed, but not yet returned to the caller.
 	r := compressionRatio{textBytes + int64(len(in.peeked)), in.decoder.CompressedOffset()}
 	if rows := in.parquetReader(); rows != nil {
 		r.storedBytes = rows.BytesConsumed()
@@ -134,15 +138,16 @@ func (c *compressionRatios) storedBytesAfter(f listedFile, offset int64) int64 {
 	return f.size - int64(float64(r.storedBytes)*(float64(min(offset, r.textBytes))/float64(max(r.textBytes, 1))))
 }
 
-// Lag implements stream.LagTap.
+// Lag implements stream.LagTap for a tap that splits one large file into byte ranges, each of which is a partition.
 func (t *rangesTap) Lag(ctx context.Context, partition string, acked stream.Position) (stream.Lag, error) {
 	return incrementalRangesTap{rangesTap: t}.Lag(ctx, partition, acked)
 }
 
-// Lag implements stream.LagTap. Only the last range counts the file in stream.Lag.Files.
+// Lag implements stream.LagTap for a rangesTap that skips what its read history covers. Only the last range counts the
+// file in stream.Lag.Files, so that it is counted once.
 func (t incrementalRangesTap) Lag(_ context.Context, partition string, acked stream.Position) (stream.Lag, error) {
-	r, ours := t.parsePartition(partition)
-	if !ours {
+	r, isOwnPartition := t.parsePartition(partition)
+	if !isOwnPartition {
 		return stream.Lag{}, fmt.Errorf("tap %s has no partition %s", t.path, partition)
 	}
 	history, err := decodeHistory(t.history)

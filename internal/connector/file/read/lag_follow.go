@@ -17,7 +17,7 @@ import (
 	"weir/stream"
 )
 
-// Lag implements stream.LagTap. The lag of a followed log is the number of stored bytes after the acked position, in
+// Lag implements stream.LagTap. The lag of a followed log is the number of bytes on disk after the acked position, in
 // the current file and in all files that were rotated since. Before the first ack, it is measured from where the reader
 // started.
 func (t *followTap) Lag(ctx context.Context, _ string, acked stream.Position) (stream.Lag, error) {
@@ -28,8 +28,9 @@ func (t *followTap) Lag(ctx context.Context, _ string, acked stream.Position) (s
 	return followerLag(ctx, &follower{path: t.path, pos: from}, false)
 }
 
-// Lag implements stream.LagTap. Until a generation has an acked record, the position comes from the stored read
-// history.
+// Lag implements stream.LagTap. This tap follows either a glob, in which case globLister is set, or a single path. For
+// a glob, the lag comes from the acked offset of each file. For a single path, it comes from acked or, until the
+// generation has an acked record, from the stored read history.
 func (t journaledFollowTap) Lag(ctx context.Context, partition string, acked stream.Position) (stream.Lag, error) {
 	switch reader := t.activeReader.Load(); {
 	case t.globLister != nil && reader != nil:
@@ -42,16 +43,19 @@ func (t journaledFollowTap) Lag(ctx context.Context, partition string, acked str
 	}
 	// The first byte of the history is its format. After a decoding error, everything is read again.
 	from, _ := decodePosition(t.history[1:])
-	// With formatFileUnacked, the position only identifies the file, and all of that file counts.
+	// The format formatFileUnacked means that no record was acked. The position then only identifies the file in which
+	// reading started, and all of that file counts as lag.
 	return followerLag(ctx, &follower{path: t.path, pos: from}, t.history[0] == formatFileUnacked)
 }
 
 // caughtUpPeriod is how long a reader counts as caught up after it last found nothing to read.
 const caughtUpPeriod = time.Second
 
-// laggingOffsets returns the acked offsets of the files that may have lag. If the reader is caught up, those are just
-// the files with unacked records, and coversAllLag is true, so quiet files cost nothing. Otherwise it returns all acked
-// offsets, and the caller must also look for files that have none.
+// laggingOffsets returns the acked offsets of the files that may have lag.
+//
+// If the reader is caught up, only files with unacked records can have lag. It returns just those, so that quiet files
+// cost nothing, and coversAllLag is true. Otherwise it returns all acked offsets, and the caller must also look for
+// files that have no offset yet.
 func (r *tailReader) laggingOffsets() (_ offsetStore, coversAllLag bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -59,6 +63,7 @@ func (r *tailReader) laggingOffsets() (_ offsetStore, coversAllLag bool) {
 		return r.ackedStore.clone(), false
 	}
 	entries, zeroOffset := make(map[string]string), string(new(fileOffset).appendTo(nil))
+	// Each record carries its changes to the offset store, as pairs of a file's path and its new offset.
 	for _, record := range r.unacked {
 		for key, value := range record.changes.all {
 			// Keys that start with a zero byte are metadata rather than paths, and an empty value deletes a key.
@@ -86,7 +91,7 @@ func (t journaledFollowTap) globLag(ctx context.Context, offsets offsetStore, co
 	}
 	for path, entry := range offsets.entries {
 		from, err := decodeFileOffset(entry)
-		// Skip the files that the tap has finished with, and the entry that lists the followed paths.
+		// Skip the files that the tap has finished with, which have retiredAt set, and the entry that lists the followed paths.
 		if err == nil && from.retiredAt == 0 && path != keyFileList {
 			knownInodes[from.inode] = true
 			add(path, from.filePosition)
@@ -148,7 +153,9 @@ func followerLag(ctx context.Context, fl *follower, fromFileStart bool) (lag str
 	return lag, err
 }
 
-// bytesAfter returns how many stored bytes come after offset in the file's text. The file must be positioned at offset.
+// bytesAfter returns how many bytes on disk come after offset. For a compressed file, which has a decoder, offset refers
+// to the decompressed text. The file must be positioned at offset.
+//
 // isLive means that the file is at the followed path. A last line without a newline then does not count, since it is
 // not a record yet.
 func (in *inputFile) bytesAfter(offset int64, isLive bool) int64 {

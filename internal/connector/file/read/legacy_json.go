@@ -23,10 +23,11 @@ func splitsJSONImplicitly(cfg text.Config, decoder *text.FileDecoder) bool {
 	return cfg.JSON && cfg.JSONPath == "" && decoder != nil && decoder.Converter() != nil
 }
 
-// seekWithLegacyJSONFallback is inputFile.seekAndVerify with a fallback: if pos does not match the converted text, it
-// reopens the file without the conversion and tries again. It returns the file to read. After an error, no file is left
-// open. v is nil for a local file.
-func seekWithLegacyJSONFallback(cfg text.Config, v *objectView, path string, in *inputFile, pos filePosition) (*inputFile, error) {
+// seekWithLegacyJSONFallback advances the open file in to the stored position pos, and verifies the position's checksum.
+// If that does not match the converted text, it reopens the file without the conversion and tries again. It returns the
+// file to read. After an error, no file is left open. objects gives access to an object store, and is nil for a local
+// file.
+func seekWithLegacyJSONFallback(cfg text.Config, objects *objectView, path string, in *inputFile, pos filePosition) (*inputFile, error) {
 	err := in.seekAndVerify(pos, 0)
 	if err == nil {
 		return in, nil
@@ -35,27 +36,28 @@ func seekWithLegacyJSONFallback(cfg text.Config, v *objectView, path string, in 
 	if !splitsJSONImplicitly(cfg, in.decoder) {
 		return nil, err
 	}
-	plain, openErr := openText(withoutJSONSplitting(cfg), v, path)
+	unconverted, openErr := openText(withoutJSONSplitting(cfg), objects, path)
 	if openErr != nil {
 		return nil, openErr
 	}
-	if plain.seekAndVerify(pos, 0) != nil {
-		plain.Close()
+	if unconverted.seekAndVerify(pos, 0) != nil {
+		unconverted.Close()
 		return nil, err
 	}
-	plain.jsonUnsplit = true
-	return plain, nil
+	unconverted.jsonUnsplit = true
+	return unconverted, nil
 }
 
-// scanRecordedPrefix scans as much of a file as e records as read. If the converted text does not match e and the
-// unconverted text does, it returns the scan of the latter.
-func scanRecordedPrefix(ctx context.Context, cfg text.Config, v *objectView, path string, e historyEntry) (prefixScan, error) {
-	prefix, err := scanPrefix(ctx, cfg, v, path, 0, e.size)
+// scanRecordedPrefix rereads the part of a file that was read before, so that the caller can tell whether it has changed.
+// e is the file's entry in the read history, which gives the size of that part. If the converted text does not match e
+// and the unconverted text does, the result is the scan of the unconverted text.
+func scanRecordedPrefix(ctx context.Context, cfg text.Config, objects *objectView, path string, e historyEntry) (prefixScan, error) {
+	prefix, err := scanPrefix(ctx, cfg, objects, path, 0, e.size)
 	if !prefix.splitsJSON || prefix.matches(e) {
 		return prefix, err
 	}
-	if plain, plainErr := scanPrefix(ctx, withoutJSONSplitting(cfg), v, path, 0, e.size); plain.matches(e) {
-		return plain, plainErr
+	if unconverted, unconvertedErr := scanPrefix(ctx, withoutJSONSplitting(cfg), objects, path, 0, e.size); unconverted.matches(e) {
+		return unconverted, unconvertedErr
 	}
 	return prefix, err
 }

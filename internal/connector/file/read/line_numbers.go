@@ -10,13 +10,13 @@ import (
 	"weir/internal/connector/text"
 )
 
-// lineNumberIfSameFile is lineNumberAt for a file that was opened earlier. It returns 0 if path no longer names that
-// file. v is nil for a local file.
-func lineNumberIfSameFile(ctx context.Context, v *objectView, path string, opened os.FileInfo, offset int64) int64 {
-	if current, err := statRegular(path); v == nil && (err != nil || opened != nil && !os.SameFile(opened, current)) {
+// lineNumberIfSameFile returns the number of the line at offset in a file that was opened earlier. It returns 0 if path
+// no longer names that file. objects presents the objects of an object store as files, and is nil for a local file.
+func lineNumberIfSameFile(ctx context.Context, objects *objectView, path string, opened os.FileInfo, offset int64) int64 {
+	if current, err := statRegular(path); objects == nil && (err != nil || opened != nil && !os.SameFile(opened, current)) {
 		return 0
 	}
-	return lineNumberAt(ctx, text.Config{}, v, path, offset)
+	return lineNumberAt(ctx, text.Config{}, objects, path, offset)
 }
 
 // lineNumberAt returns the 1-based number of the line that starts at offset in a regular file, or 0 if the file cannot
@@ -25,8 +25,8 @@ func lineNumberIfSameFile(ctx context.Context, v *objectView, path string, opene
 // Records can carry the file and line that they came from, but positions store only byte offsets. A reader that resumes
 // in the middle of a file therefore counts the lines before that point, through the text.NumberedSource methods in this
 // file.
-func lineNumberAt(ctx context.Context, cfg text.Config, v *objectView, path string, offset int64) int64 {
-	in, err := openText(cfg, v, path)
+func lineNumberAt(ctx context.Context, cfg text.Config, objects *objectView, path string, offset int64) int64 {
+	in, err := openText(cfg, objects, path)
 	if err != nil {
 		return 0
 	}
@@ -42,9 +42,13 @@ func lineNumberAt(ctx context.Context, cfg text.Config, v *objectView, path stri
 	return line
 }
 
-// FileOfNext returns the file that holds the next n bytes, and whether their lines can be numbered. They cannot if they
-// span two files, or are in any byte range of an object but the first, where the offset in the object differs from that
-// of the position. FileOfNext implements text.NumberedSource.
+// FileOfNext returns the file that holds the next n bytes, and whether their lines can be numbered. It implements
+// text.NumberedSource. The lines cannot be numbered in two cases:
+//
+//   - The bytes span two files. The source reads ahead, and finishedSizes has the sizes of the files that it has read to
+//     their end, starting with the current one.
+//   - A large object is read in several byte ranges, and this is not the first range. The offset in the object then
+//     differs from the offset that the position stores.
 func (s *multiFileSource) FileOfNext(n int) (string, bool) {
 	path, offset := s.Location()
 	return path, offset == s.pos.offset && (len(s.finishedSizes) == 0 || offset+int64(n) <= s.finishedSizes[0])
@@ -60,8 +64,8 @@ func (s *multiFileSource) LineAt(ctx context.Context, offset int64) int64 {
 	return lineNumberAt(ctx, s.tap.cfg, s.storeView, path, offset)
 }
 
-// FileOfNext implements text.NumberedSource. Only the first range of a file has line numbers, since each later range
-// would have to count all lines before it.
+// FileOfNext implements text.NumberedSource for a rangeSource, which reads one byte range of a file. Only the first
+// range has line numbers, since each later range would have to count all lines before it.
 func (s *rangeSource) FileOfNext(int) (string, bool) { return s.file.Name(), s.start == 0 }
 
 // LineAt implements text.NumberedSource.
@@ -72,7 +76,8 @@ func (s *rangeSource) LineAt(ctx context.Context, offset int64) int64 {
 	return lineNumberIfSameFile(ctx, nil, s.file.Name(), s.file.info, offset)
 }
 
-// FileOfNext implements text.NumberedSource. It returns the name under which the file was opened.
+// FileOfNext implements text.NumberedSource for a followed log. It returns the name under which the current file was
+// opened. After a rotation, that is the previous file until the next one has been opened.
 func (fl *follower) FileOfNext(int) (string, bool) {
 	if in := cmp.Or(fl.file, fl.prevFile); in != nil {
 		return in.Name(), true

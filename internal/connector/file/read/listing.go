@@ -21,8 +21,8 @@ import (
 )
 
 const (
-	// watchQuietPeriod is how long a watched file must stay unchanged to count as complete. It is longer than the
-	// pauses in a typical copy.
+	// watchQuietPeriod applies to a tap that watches for new files. A file must stay unchanged for this long to count as
+	// complete. It is longer than the pauses in a typical copy.
 	watchQuietPeriod = 2 * time.Second
 	// A listing is reused to check for new files for minListInterval, or for listIntervalFactor times as long as it
 	// took to make if that is longer. Watching a large directory thus costs at most a twentieth of a core.
@@ -32,31 +32,33 @@ const (
 
 // listedFile describes one input file or object as a listing saw it.
 type listedFile struct {
-	path string
-	name string // the sort key that positions store: the path, possibly prefixed with rank
-	rank uint64 // orders the files by the first pattern that matches them
-	fileFingerprint
-	rotationIdentity // recognizes the file after a log rotation; filled in by a pass, only for the files that it may read
+	path             string
+	name             string // the key by which files are sorted, and by which a position names one: the path, possibly prefixed with rank
+	rank             uint64 // orders the files by the first pattern that matches them
+	fileFingerprint         // the path's hash, the ctime, and a hash of inode, size and mtime
+	rotationIdentity        // recognizes the file after a log rotation; filled in by a pass, only for the files that it may read
 	inode            uint64
 	size             int64 // stored size in bytes, before any decompression
 	isRegular        bool
 	isEmpty          bool
 	unchangedSince   time.Time     // when a listing first saw this fingerprint
 	isQuiet          bool          // unchanged for at least watchQuietPeriod
-	object           *objectExtent // nil for a local file
+	object           *objectExtent // the details of an object in a store such as S3; nil for a local file
 }
 
 // fileListing is a snapshot of all files of a tap. The tap's partitions share it, so that a directory is not scanned
 // once for each of them.
 type fileListing struct {
-	// buckets holds the files of each partition, sorted by path. A tap with one partition uses only the first bucket.
+	// buckets holds the files of each partition, sorted by path. A hash of the path assigns each file to a bucket, and
+	// each partition reads one bucket. A tap with one partition uses only the first.
 	buckets [maxBuckets][]listedFile
 	// noMatchErr is set if a pattern matches no file.
 	noMatchErr error
 	// unreadable maps each file that cannot be opened, and each directory that cannot be listed, to the reason.
 	unreadable map[string]error
-	// inaccessibleDirs counts, up to 255, the paths in unreadable for which a directory is the cause. Fixing a
-	// directory does not change the ctime of its files, so they would not look new.
+	// inaccessibleDirs counts, up to 255, the paths in unreadable for which a directory is the cause. The tap recognizes
+	// new files by their ctime, which does not change when their directory becomes accessible. Positions therefore store
+	// this count, and if it has dropped, the tap no longer skips files for being old.
 	inaccessibleDirs uint8
 	// seq numbers the tap's listings in the order in which they were started.
 	seq uint64
@@ -82,7 +84,7 @@ func (t *filesTap) currentListing(fresh bool) (*fileListing, error) {
 	defer t.listings.mu.Unlock()
 	last, log := t.listings.last, slog.New(slog.DiscardHandler)
 	switch {
-	case t.objects != nil: // objectsTap.refreshListing makes these listings.
+	case t.objects != nil: // The tap reads an object store, whose listings objectsTap.refreshListing stores in the cache.
 		return cmp.Or(last, new(fileListing)), nil
 	case last == nil:
 		last, log = new(fileListing), text.Logger(t.cfg) // Only the first listing logs what it skips.
@@ -138,6 +140,7 @@ func (t *filesTap) statMatches(log *slog.Logger, l *fileListing, result globResu
 	for _, e := range result.unlistableDirs {
 		l.addUnreadable(e.Path, fmt.Errorf("the directory cannot be listed: %w", e.Err), true)
 	}
+	// missingLiterals are paths that a pattern such as {a,b}.log names without a wildcard, and that do not exist.
 	if len(result.missingLiterals) > 0 && !t.cfg.Watch && l.noMatchErr == nil {
 		log.Warn("files that braces name are not there", "first", result.missingLiterals[0], "files", len(result.missingLiterals))
 	}
@@ -147,7 +150,7 @@ func (t *filesTap) statMatches(log *slog.Logger, l *fileListing, result globResu
 			outputs = append(outputs, info)
 		}
 	}
-	// Series holds the name templates of the pipeline's rotating sinks.
+	// cfg.Series holds the file name templates of the pipeline's sinks that rotate their output. Those files are not input.
 	isRotatedOutput := fileseries.Matcher(t.cfg.Series...)
 	for _, m := range result.all {
 		if isRotatedOutput(m.path) { // There may be thousands, and more at each poll, so none is logged.
@@ -227,7 +230,7 @@ func statFile(path string) (listedFile, os.FileInfo, error) {
 	f.ctime, f.isRegular = max(f.ctime, platform.ChangeTime(info)), info.Mode().IsRegular()
 	f.isEmpty = f.isRegular && info.Size() == 0
 	f.inode, f.size = inodeOf(info), info.Size()
-	// Setting the lowest bit keeps the hash from being 0, which in a read history marks a partly read file.
+	// A read history stores a statHash of 0 for a partly read file, so set the lowest bit to avoid that value.
 	f.statHash = crc32.ChecksumIEEE(fmt.Append(nil, f.inode, info.Size(), info.ModTime().UnixNano())) | 1
 	return f, info, nil
 }

@@ -17,16 +17,22 @@ import (
 )
 
 // positionMigrator carries a role's progress over an edit of its tap. It implements connector.PositionMigrator for all
-// taps of this package.
+// taps of this package:
+//
+//   - filesTap reads files one after another. If its glob is shared, several nodes divide the files: a hash of each
+//     path selects a bucket, and each bucket is a partition.
+//   - rangesTap splits one file into byte ranges, each of which is a partition.
+//   - followTap follows one growing file, and emits a record per line.
+//   - journaledFollowTap follows files, and journals its records so that it can resend them after a restart.
 //
 // A partition is named after its path or pattern. Changing that, moving the directory, or adding follow therefore
 // leaves the tap with no usable record of what was read. The runner fixes this in three steps, from the
 // connector.PartitionProgress that the Raft log keeps for each earlier partition:
 //
 //  1. It classifies each partition as the tap's own, a previous one, or unrelated.
-//  2. It ends each unfinished previous generation, either by reading the rest (migrate_resume.go) or by folding its
-//     acked position into its read history, which PartitionProgress stores in the field Ledger.
-//  3. It merges those histories into one for each new partition (historyMigration).
+//  2. It ends each unfinished previous generation, either by reading the rest or by adding everything before its acked
+//     position to its read history, which PartitionProgress stores in the field Ledger.
+//  3. It merges those histories into one for each new partition.
 type positionMigrator struct {
 	tap *filesTap // lists the files of the edited tap
 	// format is the encoding of the read history that the tap uses: formatPass without follow, formatFileAcked for one
@@ -123,7 +129,7 @@ func (s partitionSpec) mayMatch(path string) bool {
 func historyFormat(r connector.PartitionProgress) byte {
 	pos, err := decodePosition(r.Position)
 	switch {
-	case len(r.Position) > serialBytes && r.Position[0] == formatGlob:
+	case len(r.Position) > serialBytes && r.Position[0] == formatGlob: // Every position of a followed glob ends with a generation ID and a record number.
 		return formatGlob
 	case err == nil && pos.isFollowerPosition():
 		return formatFileAcked
@@ -131,15 +137,18 @@ func historyFormat(r connector.PartitionProgress) byte {
 		return formatPass
 	case len(r.Ledger) == 0:
 		return 0
-	case r.Ledger[0] == formatFileUnacked:
+	case r.Ledger[0] == formatFileUnacked: // a single followed file of which nothing is acked yet
 		return formatFileAcked
 	}
 	return r.Ledger[0]
 }
 
-// isFollowerPosition reports whether a follower made p. Journaled followers store no framing rule, and other followers
-// store an inode and no file name. A pass over a single file stores no name either, but uses the inode field for a
-// passProgress with no files left.
+// isFollowerPosition reports whether a follower made p, rather than a pass. A position does not say so directly:
+//
+//   - A journaledFollowTap leaves ruleHash, which identifies the framing, at zero.
+//   - A followTap that has started by skipping text stores skippedTextMarker as the file name.
+//   - Otherwise a followTap stores an inode and no file name. A pass over a single file stores no name either, but
+//     reuses the inode field for a packed passProgress with no files left, which is how the two are told apart.
 func (p *filePosition) isFollowerPosition() bool {
 	return p.ruleHash == 0 || p.name == skippedTextMarker || p.name == "" && p.inode != 0 && uint32(p.inode) != uint32(passProgress{}.pack())
 }
@@ -160,8 +169,9 @@ func (pm positionMigrator) Classify(r connector.PartitionProgress) connector.Rel
 	return connector.RelationCurrent
 }
 
-// canOpenAt reports whether the tap can resume at a position that has its own history format. A file tap and a glob tap
-// with the same name have different positions, and that of a glob may date from before its directory was moved.
+// canOpenAt reports whether the tap can resume at a position, given that the history format matches. It may not: a file
+// tap and a glob tap with the same partition name encode positions differently, and the position of a glob may date
+// from before its directory was moved.
 func (pm positionMigrator) canOpenAt(position stream.Position) bool {
 	t := pm.tap
 	pos, err := decodePosition(position)
@@ -169,9 +179,9 @@ func (pm positionMigrator) canOpenAt(position stream.Position) bool {
 	case err != nil, t.objects != nil:
 		return true
 	case pm.format != formatPass:
-		return !pm.isLineFollower || pos.ruleHash != 0
+		return !pm.isLineFollower || pos.ruleHash != 0 // A zero ruleHash marks the position of a journaledFollowTap.
 	case t.patterns == nil:
-		return pos.name == "" || t.cfg.Files && pos.filePath() == t.path
+		return pos.name == "" || t.cfg.Files && pos.filePath() == t.path // cfg.Files means that each file is one record.
 	}
 	return pos.name != "" && slices.ContainsFunc(t.baseDirs, func(base string) bool { return !filepath.IsAbs(base) || isBelow(base, pos.filePath()) })
 }
@@ -203,10 +213,13 @@ func (pm positionMigrator) AckedHistory(ctx context.Context, r connector.Partiti
 	initial := store.restore(r.Partition, r.Ledger)
 	history, err := decodeHistory(initial)
 	if err != nil || history.lostEntries != nil {
-		return r.Ledger, nil // historyMigration.addProgress rejects such a history.
+		return r.Ledger, nil // The history was truncated, and the merge in step 3 rejects it.
 	}
 	spec := pm.parsePartitionName(r.Partition)
-	// Record the partly read file. filesLeft is negative unless the position has the full checksum that an entry needs.
+	// Add an entry for the partly read file. The entry needs a checksum of all text before the position, and a position
+	// without one has a negative filesLeft. The entry holds the file's fingerprint (path hash, ctime and no stat hash), the
+	// bytes read, their checksum, what identifies the file after a log rotation, and how many later bytes already belong to
+	// emitted multi-line events.
 	if key := hashPath(cmp.Or(pos.filePath(), spec.patterns[0])); pos.offset > 0 && pos.progress().filesLeft >= 0 {
 		history.files[key] = historyEntry{fileFingerprint{key, pos.ageCutoff, 0}, pos.offset, pos.progress().fullCRC,
 			history.files[key].rotationIdentity, pos.eventOverlap}
@@ -219,7 +232,7 @@ func (pm positionMigrator) AckedHistory(ctx context.Context, r connector.Partiti
 		}
 		fromListing, _ := decodeHistory(listed)
 		maps.Copy(history.files, fromListing.files)
-		history.departed = history.departed.withFiles(maxDeparted, fromListing.departed...)
+		history.departed = history.departed.withFiles(maxDeparted, fromListing.departed...) // the files that recently disappeared or were replaced
 	}
 	updated := history.encode()
 	_ = store.save(r.Partition, initial, updated) // The migration notices if the copy is needed and missing.

@@ -12,11 +12,14 @@ import (
 	"weir/internal/connector/text"
 )
 
-// Departed files during a migration. A file that was read, and then rotated or moved out of the tap's old pattern, has
-// "departed", and may match the edited pattern. Read histories keep a short list of such files. This file matches that
-// list against the tap's current files, by the same rules as for a file that has just been rotated or moved.
+// When an edit of a tap renames its partitions, a historyMigration carries over what the tap has read. This file handles
+// departed files: those that were read, and then rotated or moved away from their path. The edited pattern may match
+// such a file under its new path, and it must not be read twice. Read histories therefore keep a short list of departed
+// files, which this code matches against the tap's current files by inode, name and content.
 //
-// An observation (fileObservation) is what the stored progress of one partition says about one file.
+// Each old partition has stored how far it has read each of its files. A fileObservation is one such entry: either an
+// entry of a read history, or the offset of a follower. Several partitions can have one for the same path. A partition's
+// "own" observations are those of the partition that is being migrated.
 
 // asDeparted describes the observed file as departed.
 func (o fileObservation) asDeparted() departedFile {
@@ -26,26 +29,29 @@ func (o fileObservation) asDeparted() departedFile {
 	return o.historyEntry.asDeparted()
 }
 
-// recordUnchosenAsDeparted takes all observations of the path of f. Any that does not describe the current file may describe an
-// earlier file at that path, and is added to the departed files.
+// recordUnchosenAsDeparted adds to the departed files the observations that may describe an earlier file at the path of
+// f. observations are all those of that path, chosen is the one that the caller has selected for f, and chosenMatches
+// reports whether it fits the content of f.
 func (hm *historyMigration) recordUnchosenAsDeparted(f listedFile, observations []fileObservation, chosen fileObservation, chosenMatches bool) {
 	for _, obs := range observations {
 		departed := obs.asDeparted()
+		// Skip observations of f itself, which come from the same partition as chosen (seq) or have the inode of f. Also skip
+		// those of a byte range that does not begin the file.
 		if chosenMatches && (obs.seq == chosen.seq || departed.inodeHash == f.inodeHash) || obs.fileRange != nil && obs.fileRange.start > 0 {
 			continue
 		}
 		if obs.isOwn {
 			hm.ownDeparted = append(hm.ownDeparted, departed)
 		}
-		// The file may still exist, so a file with the same text may be a new copy. A zero time excludes it from the matching
-		// by exact text.
+		// noticedAt is when the departure was noticed. This file may still exist, so a file with the same text may be a new
+		// copy. A zero time excludes it from the matching by exact text.
 		departed.noticedAt = 0
 		hm.departed = append(hm.departed, departed)
 	}
 }
 
 // departedToKeep returns the departed files for the partition's new history. That history overwrites the only copy of
-// the partition's own observations, so those of unlisted files are kept as departed too.
+// the partition's own observations, so those whose path has no file at present are kept as departed too.
 func (hm *historyMigration) departedToKeep() departedList {
 	departed := hm.ownDeparted
 	for _, obs := range hm.ownObservations {
@@ -57,7 +63,8 @@ func (hm *historyMigration) departedToKeep() departedList {
 }
 
 // matchDeparted adds an entry to history for each file that starts with the text of a departed file, unless it already
-// has a longer entry. It matches by inode first, then by rotated name, and finally by exact text.
+// has a longer entry. It matches by inode first, then by rotated name, and finally by exact text. offsets holds the
+// offsets of followed files, which get no entry.
 func (hm *historyMigration) matchDeparted(ctx context.Context, files []listedFile, history readHistory, offsets map[string]fileOffset) {
 	if len(hm.departed) == 0 {
 		return
@@ -84,7 +91,7 @@ func (hm *historyMigration) matchDeparted(ctx context.Context, files []listedFil
 		return !f.isRegular || complete || hasOffset[f.inode] && len(hm.departedByInode[rotationIdentityOf(f).inodeHash]) == 0
 	})
 	for i := range files {
-		files[i].rotationIdentity = rotationIdentityOf(files[i])
+		files[i].rotationIdentity = rotationIdentityOf(files[i]) // what survives a rename, such as a hash of the inode
 	}
 	for _, rule := range []func(context.Context, listedFile) departedList{hm.candidatesByInode, hm.candidatesByName, hm.candidatesBySize} {
 		files = slices.DeleteFunc(files, func(f listedFile) bool {
@@ -103,7 +110,7 @@ func (hm *historyMigration) matchDeparted(ctx context.Context, files []listedFil
 	}
 }
 
-// candidatesByInode returns the departed files that are the very file f.
+// candidatesByInode returns the departed files that have the same inode as f.
 func (hm *historyMigration) candidatesByInode(_ context.Context, f listedFile) departedList {
 	if f.inodeHash == 0 {
 		return nil

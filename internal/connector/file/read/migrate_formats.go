@@ -12,12 +12,18 @@ import (
 	"weir/internal/connector/text"
 )
 
-// A historyMigration, which carries a role's progress over an edit of its tap, works with history entries that describe
-// entire files. This file converts between those entries and the other forms of progress: the offsets of followers, and
-// the entries of byte ranges.
+// When an edit changes how a file tap reads, a historyMigration carries the role's progress over. Progress is stored in
+// one of three forms, and this file converts between them:
+//
+//   - A tap that reads each file once has a readHistory, with one historyEntry for each file: the size and checksum of
+//     the text that was read.
+//   - A tap that follows files has an offsetStore, with one fileOffset for each file.
+//   - A shared tap, whose input several nodes divide, splits large files into byte ranges and has an entry for each.
+//
+// A fileObservation is what one stored partition says about one file, in any of these forms.
 
-// keyPassHistory is the key in a glob's offset store that holds an encoded readHistory. It keeps the entries of files
-// that cannot be followed, such as compressed ones, in case a later edit removes follow.
+// keyPassHistory is a key in the offsetStore of a followed glob. Its value is an encoded readHistory with the entries of
+// files that cannot be followed, such as compressed ones. They are needed again if a later edit removes follow.
 const keyPassHistory = "\x00p"
 
 // encodeForFollower returns the encoded offset store with which a following tap continues. Each file starts at its
@@ -28,6 +34,7 @@ func (hm *historyMigration) encodeForFollower(ctx context.Context, own connector
 	if hm.format == formatGlob {
 		store.entries = hm.globMetadata
 	}
+	// globMetadata holds the store's entries that belong to no file, such as the time since which the glob is followed.
 	trackedSince, _ := binary.Uvarint([]byte(hm.globMetadata[keyTrackedSince]))
 	unfollowable := readHistory{files: make(map[uint64]historyEntry)}
 	for _, f := range files {
@@ -47,7 +54,8 @@ func (hm *historyMigration) encodeForFollower(ctx context.Context, own connector
 			if stored, err = hm.entryToOffset(ctx, f, e); err != nil {
 				return nil, err
 			}
-		case hm.fromEnd && cmp.Or(platform.BirthTime(f.path), f.ctime) < int64(trackedSince): // The file existed when the tap first started.
+		// The tap starts at the end of its input (fromEnd), and the file existed when it first started, so skip its content.
+		case hm.fromEnd && cmp.Or(platform.BirthTime(f.path), f.ctime) < int64(trackedSince):
 			stored = endOffset(f.path)
 		}
 		if stored.inode != 0 && hm.format == formatGlob {
@@ -67,8 +75,9 @@ func (hm *historyMigration) encodeForFollower(ctx context.Context, own connector
 	return hm.followTapFor(own).saveOffsets(store)
 }
 
-// addRetiredOffset stores e in a glob's offset store under the file's identity instead of its path, like the offset of a
-// file that the glob has finished with. Whichever follower opens the file then continues at that offset.
+// addRetiredOffset converts e to an offset, and stores that as retired. A retired offset is keyed by the file's identity
+// instead of its path, as is done when a glob has finished with a file. Whichever follower opens the file then continues
+// at that offset.
 func (hm *historyMigration) addRetiredOffset(ctx context.Context, store offsetStore, f listedFile, e historyEntry) error {
 	stored, err := hm.entryToOffset(ctx, f, e)
 	if stored.inode != 0 {
@@ -88,12 +97,14 @@ func (hm *historyMigration) entryToOffset(ctx context.Context, f listedFile, e h
 	defer in.Close()
 	stored := in.lastLineEnd()
 	prefix, err := scanRecordedPrefix(ctx, hm.tap.cfg, nil, f.path, e)
-	switch converted := prefix.splitsJSON || hm.tap.cfg.JSONPath != ""; {
+	// A tap that reformats JSON into one document per line has offsets in its text that are not offsets in the file.
+	switch reformatsJSON := prefix.splitsJSON || hm.tap.cfg.JSONPath != ""; {
 	case err != nil || !prefix.matches(e):
 		return fileOffset{}, err
-	case !converted:
+	case !reformatsJSON:
 		stored.offset = prefix.end.offset
-		// Tell the follower if the text may end within a line or a multi-line event.
+		// The offset comes from a pass, which unlike a follower may stop within a line or a multi-line event. atPassEnd warns
+		// the follower that this may have happened.
 		stored.atPassEnd = prefix.lastLineEnd != prefix.end || hm.tap.cfg.Events != nil
 	// The file has more text after the part that was read.
 	case len(prefix.lookahead) > 0:
@@ -103,32 +114,33 @@ func (hm *historyMigration) entryToOffset(ctx context.Context, f listedFile, e h
 	}
 	stored.partitionOffset = stored.offset
 	stored.trailingSum = in.checksumAt(stored.offset)
+	// eventOverlap counts the bytes after the offset that were already emitted as part of a multi-line event.
 	stored.eventOverlap = e.eventOverlap
 	return stored, nil
 }
 
-// mergeRangeEntries combines the stored entries (observations) of a file's byte ranges into one entry, and reports
+// mergeRangeEntries combines the stored entries of a file's byte ranges into one entry for the entire file, and reports
 // whether the file still has their text. It fails if there are gaps between the parts that were read.
-func (hm *historyMigration) mergeRangeEntries(ctx context.Context, f listedFile, observations []fileObservation) (e historyEntry, matches bool, err error) {
-	key := observations[0].pathHash
-	observations = slices.DeleteFunc(slices.Clone(observations), func(obs fileObservation) bool { return obs.fileRange == nil || obs.pathHash != key })
-	slices.SortStableFunc(observations, func(a, b fileObservation) int { return cmp.Compare(a.fileRange.start, b.fileRange.start) })
+func (hm *historyMigration) mergeRangeEntries(ctx context.Context, f listedFile, entries []fileObservation) (e historyEntry, matches bool, err error) {
+	key := entries[0].pathHash
+	entries = slices.DeleteFunc(slices.Clone(entries), func(entry fileObservation) bool { return entry.fileRange == nil || entry.pathHash != key })
+	slices.SortStableFunc(entries, func(a, b fileObservation) int { return cmp.Compare(a.fileRange.start, b.fileRange.start) })
 	var size int64
 	isParquet, prevIncomplete := IsParquet(f.path), false
-	for i, obs := range observations {
+	for i, entry := range entries {
 		start := size
 		if isParquet { // The text of each Parquet range starts at offset 0.
 			start = 0
 		}
-		prefix, _ := scanPrefix(ctx, text.WithRowGroupRange(hm.tap.cfg, obs.fileRange.start, obs.fileRange.end), nil, f.path, start, obs.size)
-		contiguous := i == 0 && obs.fileRange.start == 0 || i > 0 && obs.fileRange.start == observations[i-1].fileRange.end
+		prefix, _ := scanPrefix(ctx, text.WithRowGroupRange(hm.tap.cfg, entry.fileRange.start, entry.fileRange.end), nil, f.path, start, entry.size)
+		contiguous := i == 0 && entry.fileRange.start == 0 || i > 0 && entry.fileRange.start == entries[i-1].fileRange.end
 		switch {
-		case i == 0 && contiguous && !prefix.matches(obs.historyEntry):
+		case i == 0 && contiguous && !prefix.matches(entry.historyEntry):
 			return e, false, nil
-		case !contiguous || !prefix.matches(obs.historyEntry) || prevIncomplete:
+		case !contiguous || !prefix.matches(entry.historyEntry) || prevIncomplete:
 			return e, false, unsafeEditError("the tap's input has changed, and several nodes have read parts of %s with gaps between them", f.path)
 		}
-		size += obs.size - start
+		size += entry.size - start
 		prevIncomplete = isParquet && len(prefix.lookahead) > 0
 	}
 	prefix, err := scanPrefix(ctx, hm.tap.cfg, nil, f.path, 0, size)
@@ -136,9 +148,11 @@ func (hm *historyMigration) mergeRangeEntries(ctx context.Context, f listedFile,
 		crc: prefix.end.fullCRC, rotationIdentity: f.rotationIdentity}, true, err
 }
 
-// historyForRange returns the encoded history of the range own, given the history of the entire file.
+// historyForRange derives the encoded read history of one byte range from fileHistory, that of the entire file. own is
+// the stored progress of the range's partition, and own.Ledger is its read history so far.
 func (t *rangesTap) historyForRange(ctx context.Context, own connector.PartitionProgress, fileHistory readHistory) ([]byte, error) {
 	e, known := fileHistory.files[hashPath(t.path)]
+	// Discard a stored history that is not an encoded readHistory, such as the offsets of a follower.
 	if historyFormat(own) != formatPass {
 		own.Ledger = readHistory{}.encode()
 	}
@@ -173,40 +187,46 @@ func (t *rangesTap) historyForRange(ctx context.Context, own connector.Partition
 	return updateRangeHistory(own.Ledger, e), err
 }
 
-// matchObjects is matchFiles for objects, which are never renamed. The difficulty is that a shared tap reads a large
-// object in ranges, and any other tap in one piece. Progress carries over from one to the other only for an object that
-// was read completely.
+// matchObjects builds the read history for the listed objects of an object store, by finding the stored entry of each.
+// Objects are never renamed, so an entry is found by its path.
+//
+// A shared tap lists each byte range of a large object separately, and any other tap lists the object once. Progress
+// carries over from one to the other only for an object that was read completely.
 func (hm *historyMigration) matchObjects(files []listedFile) (readHistory, error) {
 	history := readHistory{files: make(map[uint64]historyEntry)}
-	newestObservation := func(path string) (obs fileObservation) {
-		if observations := hm.byPathHash[hashPath(path)]; len(observations) > 0 {
-			obs = observations[len(observations)-1]
+	newestStored := func(path string) (entry fileObservation) {
+		if entries := hm.byPathHash[hashPath(path)]; len(entries) > 0 {
+			entry = entries[len(entries)-1]
 		}
-		return obs
+		return entry
 	}
 	rangeBytes := hm.tap.objects.rangeBytes
 	for _, f := range files {
-		obs, firstRange := newestObservation(f.path), newestObservation(f.object.Path)
-		complete := firstRange.statHash == f.statHash
+		// ownEntry belongs to f, which is an object or one range of it. objectEntry is stored under the object's plain path. It
+		// covers the entire object, or only the first range if a shared tap wrote it (fromSharedGlob).
+		ownEntry, objectEntry := newestStored(f.path), newestStored(f.object.Path)
+		// An equal statHash shows that the entry covers all of its range or object, and that the object has not changed.
+		complete := objectEntry.statHash == f.statHash
 		switch isSplittable := f.object.Size > rangeBytes && text.CanStartAtAnyLine(hm.tap.cfg) && text.CompressionByName(f.object.Path) == ""; {
 		// The object is divided as before, or has no earlier progress that conflicts, so its entry carries over as it is.
-		case !isSplittable || firstRange.fromSharedGlob == f.object.isRange() && firstRange.pathHash != 0 || firstRange.pathHash == 0 && f.object.isRange():
-			if obs.pathHash != 0 {
-				history.files[f.pathHash] = obs.historyEntry
+		case !isSplittable || objectEntry.fromSharedGlob == f.object.isRange() && objectEntry.pathHash != 0 || objectEntry.pathHash == 0 && f.object.isRange():
+			if ownEntry.pathHash != 0 {
+				history.files[f.pathHash] = ownEntry.historyEntry
 			}
 			continue
+		// The object was read in ranges, and is now read in one piece. Add up the progress of all its ranges in objectEntry.
 		case !f.object.isRange():
 			for start := rangeBytes; start < f.object.Size; start += rangeBytes {
-				other := newestObservation(rangePathOf(f.object.Path, start))
+				other := newestStored(rangePathOf(f.object.Path, start))
 				complete = complete && other.statHash == f.statHash
-				firstRange.size += other.size
+				objectEntry.size += other.size
 			}
 		}
 		switch {
 		case complete:
 			// The object was read completely. An entry with its fingerprint says so, and needs no size or checksum.
 			history.files[f.pathHash] = f.newEntry(0, 0)
-		case firstRange.size > 0 && firstRange.ctime >= f.ctime:
+		case objectEntry.size > 0 && objectEntry.ctime >= f.ctime:
 			return history, unsafeEditError("the tap divides its objects otherwise than before, and has read only a part of %s", f.object.Path)
 		}
 	}

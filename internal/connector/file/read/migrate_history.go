@@ -14,14 +14,18 @@ import (
 
 // This file builds the read history of a partition after its tap was edited. A read history records which files have
 // been read, and how far. ../DESIGN.md has the rules.
+//
+// Progress is stored in two forms. A tap without follow stores a historyEntry for each file, with the size and checksum
+// of the text that it has read. A following tap stores a fileOffset for each file, in a map called its offset store.
+// A large file may be split into byte ranges, each of which is a partition with an entry of its own.
 
-// fileObservation is what the stored progress of one current or previous partition of the role (a
-// connector.PartitionProgress) says about one file.
+// fileObservation says how far one current or previous partition of the role has read one file. It holds either a
+// history entry or a follower's offset, and records which partition that came from.
 type fileObservation struct {
 	historyEntry               // if followerOffset is set, only pathHash is filled in
 	followerOffset *fileOffset // set if the partition followed the file
 	fileRange      *byteRange  // set if the entry describes a range
-	fromSharedGlob bool        // the partition was one of a shared glob
+	fromSharedGlob bool        // the partition was one of several among which the nodes divided the files of a glob
 	seq            int         // higher for a partition that was read later
 	isOwn          bool        // comes from the partition being migrated
 }
@@ -30,8 +34,8 @@ type fileObservation struct {
 // other ways. It has three steps:
 //
 //  1. addProgress collects the observations of all partitions, oldest first.
-//  2. matchFiles gives each current file the newest observation that fits its text. It looks under the file's path,
-//     then under its path before a directory move, and then applies the rules for rotated, departed and copied files.
+//  2. matchFiles gives each current file the newest observation that fits its text. It looks under the file's path, and
+//     then under its path before a directory move. After that it looks for files that were rotated, moved or copied.
 //  3. The result is encoded in the history format that the edited tap reads.
 type historyMigration struct {
 	positionMigrator
@@ -75,6 +79,7 @@ func (pm positionMigrator) MergeHistories(ctx context.Context, dir string, own c
 			return nil, err
 		}
 	}
+	// The listing of the tap's current files is divided into buckets, one for each partition.
 	bucket, _ := pm.tap.bucketOfPartition(own.Partition)
 	l, err := pm.tap.currentListing(false)
 	if err != nil {
@@ -128,6 +133,7 @@ func (hm *historyMigration) addProgress(ctx context.Context, r connector.Partiti
 		encoded = []byte(store.entries[keyPassHistory])
 	}
 	history, err := decodeHistory((&localHistoryStore{dir: hm.tap.cfg.LedgerDir}).restore(r.Partition, encoded))
+	// lostEntries and truncated both mean that the stored progress lacks some of the files that were read.
 	if err != nil || history.lostEntries != nil || store.truncated {
 		return unsafeEditError("the tap's input has changed from %s, and this node lacks the full list of the files that were read there", r.Partition)
 	}
@@ -140,11 +146,13 @@ func (hm *historyMigration) addProgress(ctx context.Context, r connector.Partiti
 		hm.addObservation(fileObservation{historyEntry: e, fileRange: spec.fileRange, fromSharedGlob: spec.bucketSuffix != "", seq: seq, isOwn: isOwn})
 	}
 	for path, value := range store.entries {
-		// These keys hold the state of a followed glob as a whole, which carries over unchanged.
+		// These keys hold the state of a followed glob as a whole, which carries over unchanged: the files that it has finished
+		// with, since when it has tracked its files, and its list of files.
 		if strings.HasPrefix(path, keyRetired) || path == keyTrackedSince || path == keyFileList {
 			hm.globMetadata[path] = value
 		}
 		stored, err := decodeFileOffset(value)
+		// Skip what is not an acked offset. With formatFileUnacked, the offset only identifies the file where reading started.
 		if err != nil || store.format == formatFileUnacked || path == keyFileList || path == keyTrackedSince {
 			continue
 		}
@@ -178,6 +186,7 @@ func (hm *historyMigration) matchFiles(ctx context.Context, files []listedFile, 
 		}
 	}
 	if hm.tap.objects != nil {
+		// The tap reads from an object store, so the history is built from the observations of objects instead.
 		history, err := hm.matchObjects(files)
 		return history, nil, err
 	}
@@ -188,7 +197,7 @@ func (hm *historyMigration) matchFiles(ctx context.Context, files []listedFile, 
 		if f.isRegular {
 			f.rotationIdentity = rotationIdentityOf(f)
 		}
-		observations := hm.takeObservations(f.path)
+		observations := hm.takeProgress(f.path)
 		obs, matches, err := hm.chooseObservation(ctx, f, observations)
 		hm.recordUnchosenAsDeparted(f, observations, obs, matches)
 		switch {
@@ -197,6 +206,7 @@ func (hm *historyMigration) matchFiles(ctx context.Context, files []listedFile, 
 		case obs.followerOffset != nil && matches:
 			offsets[f.path] = *obs.followerOffset
 		case obs.followerOffset == nil && obs.pathHash != 0:
+			// The observation may come from the file's path before a directory move, and describe another file of the same name.
 			nameMatchOnly[f.pathHash] = !matches && obs.pathHash != f.pathHash
 			obs.pathHash = f.pathHash
 			byPath[f.pathHash] = obs.historyEntry
@@ -206,7 +216,7 @@ func (hm *historyMigration) matchFiles(ctx context.Context, files []listedFile, 
 		// After a rotation, the original path may be missing.
 		for _, original := range []string{logrotate.TrimCompressionExt(f.path), logrotate.OriginalPath(f.path)} {
 			if key := hashPath(original); original != "" && !hm.listedPaths[key] {
-				hm.byPathHash[key] = hm.takeObservations(original)
+				hm.byPathHash[key] = hm.takeProgress(original)
 			}
 		}
 	}
@@ -285,8 +295,8 @@ func (hm *historyMigration) offsetToEntry(ctx context.Context, f listedFile, sto
 	return e, err == nil && prefix.end.offset == stored.offset && prefix.end.trailingSum == stored.trailingSum
 }
 
-// matchOffsetsByInode handles the follower offsets that no path has claimed. It adds an entry to byPath for each file
-// that has the inode and the text of such an offset.
+// matchOffsetsByInode handles the follower offsets that were not matched by path. It adds an entry to byPath for each
+// file that has the inode and the text of such an offset.
 func (hm *historyMigration) matchOffsetsByInode(ctx context.Context, files []listedFile, byPath map[uint64]historyEntry, offsets map[string]fileOffset) {
 	for _, stored := range offsets {
 		delete(hm.byInode, stored.inode)
@@ -303,8 +313,9 @@ func (hm *historyMigration) matchOffsetsByInode(ctx context.Context, files []lis
 	}
 }
 
-// matchRotations returns the history of files after rotated ones have received the entries of their previous paths, as
-// in any pass. byPath holds the entries that the files have under their own paths.
+// matchRotations returns the history of files after rotated ones have received the entries of their previous paths. It
+// sets up a pass, the tap's normal scan, only to reuse its detection of rotations. byPath holds the entries that the
+// files have under their own paths.
 func (hm *historyMigration) matchRotations(ctx context.Context, files []listedFile, byPath map[uint64]historyEntry) (readHistory, error) {
 	p := &pass{tap: &filesTap{cfg: hm.tap.cfg}, listing: new(fileListing), oldEntries: make(map[uint64]historyEntry)}
 	p.history.files = make(map[uint64]historyEntry, len(byPath))
@@ -336,7 +347,9 @@ func (hm *historyMigration) matchRotations(ctx context.Context, files []listedFi
 			delete(p.oldEntries, other.pathHash)
 			delete(p.history.files, other.pathHash)
 		}
-		if hm.listedPaths[key] { // The path is in another partition, so only a rename can have brought its file here.
+		// The path belongs to another partition, so only a rename can have brought its file here. Give the entry a made-up path
+		// hash and no log path, so that it can match only by the file's identity.
+		if hm.listedPaths[key] {
 			obs.pathHash = hash64(fmt.Append(nil, key))
 			obs.logPathHash = 0
 		}

@@ -10,9 +10,13 @@ import (
 	"sync"
 )
 
-// Moved and copied directories during a migration (see historyMigration). After such a move, a file may have both a new
-// path and a new inode. A read history stores only hashes of paths, so the migration guesses each file's previous path,
-// and confirms the guess by finding its hash in a history. What one history says about one file is an observation.
+// When an edit renames the partitions of a file tap, a historyMigration works out which of the current files were
+// already read. This file handles the case that a directory was moved or copied, after which a file may have both a
+// new path and a new inode. A read history stores only hashes of paths, so the migration guesses each file's previous
+// path, and confirms the guess by finding its hash in a history.
+//
+// The migration has loaded the old histories into its map byPathHash. For the hash of each path, the map holds the
+// stored progress: one fileObservation for each history that says how much of that file was read.
 
 // dirMove records that a directory was moved from one path to another. Both paths end with a slash.
 type dirMove struct{ from, to string }
@@ -27,10 +31,13 @@ func isBelow(dir, path string) bool {
 	return err == nil && filepath.IsLocal(rest)
 }
 
-// mayHaveMoved reports whether the input at newPath may be what was read at oldPath. A copy of something that still
-// exists is new input, unless it has come into the directory of the pipeline file from outside, as when the entire
-// project is copied. A file that was already within that directory has not moved with it, so only its inode or its
-// exact text can show that it is elsewhere now.
+// mayHaveMoved reports whether the input at newPath may be the input that was read at oldPath. pipelineDir is the
+// directory of the pipeline file. There are three cases:
+//
+//   - oldPath is within pipelineDir. The project has then stayed where it was, and no move is assumed. Only the file's
+//     inode or its exact text can show that it is elsewhere now.
+//   - Only newPath is within pipelineDir. The entire project may have been moved or copied, so this may be a move.
+//   - Both are outside. This may be a move only if oldPath is gone, since a copy of an existing file is new input.
 func mayHaveMoved(pipelineDir, oldPath, newPath string) bool {
 	return !isBelow(pipelineDir, oldPath) && (isBelow(pipelineDir, newPath) || isMissing(oldPath))
 }
@@ -43,21 +50,21 @@ func dirAndAncestors(dir string) (all []string) {
 	return append(all, "/")
 }
 
-// previousPathHash returns the hash of the path that a file had before the move m, and whether there are observations
-// of that path. A path that the tap still lists has not moved.
+// previousPathHash returns the hash of the path that a file had before the move m, and whether progress is stored for
+// that path. A path that the tap still lists has not moved.
 func (hm *historyMigration) previousPathHash(m dirMove, path string) (key uint64, known bool) {
 	rest, below := strings.CutPrefix(path, m.to)
 	key = hashPath(m.from + rest)
 	return key, below && !hm.listedPaths[key] && hm.byPathHash[key] != nil && mayHaveMoved(hm.pipelineDir, m.from+rest, path)
 }
 
-// maxSearchedBaseDirs is how many of the most recent previous base directories are searched for moved files. Each costs
-// a few hundred hashes per file.
+// maxSearchedBaseDirs limits the search for moved files to this many of the most recent base directories. A base
+// directory is the part of a tap's pattern before its first wildcard. Each costs a few hundred hashes per file.
 const maxSearchedBaseDirs = 16
 
-// inferDirMoves finds, for each previous base directory (where a pattern's wildcards start), the move under which the
-// most files have a known previous path. It tries all pairs of an ancestor of the previous and of the current base
-// directory.
+// inferDirMoves guesses how directories have moved, and adds the guesses to hm.moves. For each previous base directory,
+// it tries every move from an ancestor of that directory to an ancestor of the current base directory. It picks the
+// move under which the most files have a known previous path.
 func (hm *historyMigration) inferDirMoves(files []listedFile) {
 	targets := dirAndAncestors(hm.parsePartitionName(hm.tap.partition).baseDir())
 	for _, base := range hm.baseDirs[max(0, len(hm.baseDirs)-maxSearchedBaseDirs):] {
@@ -83,37 +90,37 @@ func (hm *historyMigration) inferDirMoves(files []listedFile) {
 	}
 }
 
-// takeObservations removes and returns the observations of a path, including those from before any move, oldest first.
-func (hm *historyMigration) takeObservations(path string) []fileObservation {
-	observations := hm.byPathHash[hashPath(path)]
+// takeProgress removes and returns the stored progress of a path, including that from before any move, oldest first.
+func (hm *historyMigration) takeProgress(path string) []fileObservation {
+	progress := hm.byPathHash[hashPath(path)]
 	delete(hm.byPathHash, hashPath(path))
 	for _, m := range hm.moves {
 		if key, known := hm.previousPathHash(m, path); known {
-			observations = slices.Concat(observations, hm.byPathHash[key])
+			progress = slices.Concat(progress, hm.byPathHash[key])
 			delete(hm.byPathHash, key)
 		}
 	}
-	slices.SortStableFunc(observations, func(a, b fileObservation) int { return cmp.Compare(a.seq, b.seq) })
-	return observations
+	slices.SortStableFunc(progress, func(a, b fileObservation) int { return cmp.Compare(a.seq, b.seq) })
+	return progress
 }
 
-// matchExactCopies adds an entry to history for each file without one that has exactly the text of a file which was
-// read and no longer exists.
+// matchExactCopies recognizes moved files by their content. If a file has no entry in history yet, and has exactly the
+// text of a file that was read and no longer exists, it gets an entry that marks it as read.
 func (hm *historyMigration) matchExactCopies(ctx context.Context, files []listedFile, history readHistory, offsets map[string]fileOffset) {
-	assigned := make(map[logPrefix]bool)
+	alreadyMatched := make(map[logPrefix]bool) // the texts that history already has, by size and checksum
 	for _, e := range history.files {
-		assigned[logPrefix{size: e.size, crc: e.crc}] = true
+		alreadyMatched[logPrefix{size: e.size, crc: e.crc}] = true
 	}
 	bySize := make(map[int64]map[uint32]uint64) // path hashes, by size and checksum
-	for key, observations := range hm.byPathHash {
-		for _, obs := range observations {
-			if obs.followerOffset != nil || obs.size == 0 || hm.listedPaths[key] || assigned[logPrefix{size: obs.size, crc: obs.crc}] {
+	for key, progress := range hm.byPathHash {
+		for _, stored := range progress {
+			if stored.followerOffset != nil || stored.size == 0 || hm.listedPaths[key] || alreadyMatched[logPrefix{size: stored.size, crc: stored.crc}] {
 				continue
 			}
-			if bySize[obs.size] == nil {
-				bySize[obs.size] = make(map[uint32]uint64)
+			if bySize[stored.size] == nil {
+				bySize[stored.size] = make(map[uint32]uint64)
 			}
-			bySize[obs.size][obs.crc] = key
+			bySize[stored.size][stored.crc] = key
 		}
 	}
 	stillPresent := sync.OnceValue(hm.stillMatchedPaths)
@@ -122,10 +129,11 @@ func (hm *historyMigration) matchExactCopies(ctx context.Context, files []listed
 		if _, hasOffset := offsets[f.path]; hasEntry || hasOffset || !f.isRegular || bySize[f.size] == nil {
 			continue
 		}
+		// Without a limit, scanPrefix computes the size and the checksum of the entire text.
 		prefix, err := scanPrefix(ctx, hm.tap.cfg, nil, f.path, 0, noLimit)
 		if key, known := bySize[prefix.end.offset][prefix.end.fullCRC]; err == nil && known && !stillPresent()[key] {
 			delete(bySize[prefix.end.offset], prefix.end.fullCRC)
-			f.rotationIdentity = rotationIdentityOf(f)
+			f.rotationIdentity = rotationIdentityOf(f) // lets a later run recognize the file after a log rotation
 			history.files[f.pathHash] = f.newEntry(prefix.end.offset, prefix.end.fullCRC)
 		}
 	}

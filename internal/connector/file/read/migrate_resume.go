@@ -11,24 +11,28 @@ import (
 	"weir/stream"
 )
 
-// Finishing a killed generation after the tap was edited (see positionMigrator). After a kill, sinks may hold records
-// that the Raft log has no checkpoint for. Only the same generation resends those with the same IDs, which lets sinks
-// drop them as duplicates. That is possible in two cases: the generation has a journal, or its files are unchanged and
-// only their directory has moved.
+// This file lets an edited tap finish the generation that it was reading when its process was killed. After a kill,
+// sinks may hold records that the Raft log has no checkpoint for. Only the same generation resends those with the same
+// IDs, which lets sinks drop them as duplicates. That is possible in two cases: the generation has a journal, or its
+// files are unchanged and only their directory has moved.
+//
+// A reset, below, is a stream.ErrReset. It means that the generation cannot continue, and a new one must start.
 
-// ResumePrevious implements connector.PositionMigrator. It returns a tap that finishes the generation of r, or nil if there is
-// none.
-func (pm positionMigrator) ResumePrevious(ctx context.Context, dir string, r connector.PartitionProgress) stream.Tap {
+// ResumePrevious implements connector.PositionMigrator. previous is the stored progress of a partition from before the
+// edit. The result is a tap that finishes that partition's generation, or nil if that is not possible.
+func (pm positionMigrator) ResumePrevious(ctx context.Context, dir string, previous connector.PartitionProgress) stream.Tap {
 	t := pm.tap
-	pos, _ := decodePosition(r.Position)
-	format, spec := historyFormat(r), pm.parsePartitionName(r.Partition)
-	moved := format == pm.format && t.objects == nil && filepath.Base(r.Partition) == filepath.Base(t.partition) &&
-		(r.Partition == t.partition || mayHaveMoved(dir, spec.baseDir(), pm.parsePartitionName(t.partition).baseDir()))
+	pos, _ := decodePosition(previous.Position)
+	// The format of the read history shows what kind of tap wrote it, and the partition's name encodes its paths or patterns.
+	format, oldSpec := historyFormat(previous), pm.parsePartitionName(previous.Partition)
+	mayBeSameInput := format == pm.format && t.objects == nil && filepath.Base(previous.Partition) == filepath.Base(t.partition) &&
+		(previous.Partition == t.partition || mayHaveMoved(dir, oldSpec.baseDir(), pm.parsePartitionName(t.partition).baseDir()))
 	switch {
-	// A followed glob has a journal, as has a single followed file whose positions store no framing rule.
+	// A followed glob (formatGlob) has a journal. So has a single followed file (formatFileAcked), if its positions store no
+	// hash of the settings that split it into records.
 	case format == formatGlob, format == formatFileAcked && pos.ruleHash == 0:
-		return pm.followTapFor(r)
-	case !moved, len(spec.patterns) != max(len(t.patterns), 1):
+		return pm.followTapFor(previous)
+	case !mayBeSameInput, len(oldSpec.patterns) != max(len(t.patterns), 1):
 		return nil
 	// A single followed file without a journal: finish its generation at the current end of the moved file.
 	case format == formatFileAcked:
@@ -42,11 +46,11 @@ func (pm positionMigrator) ResumePrevious(ctx context.Context, dir string, r con
 	}
 	// Translate the previous read history (Ledger) to the current paths.
 	history, err := pm.MergeHistories(ctx, dir, connector.PartitionProgress{Partition: t.partition},
-		[]connector.PartitionProgress{{Partition: r.Partition, Ledger: r.Ledger}})
+		[]connector.PartitionProgress{{Partition: previous.Partition, Ledger: previous.Ledger}})
 	if err != nil {
 		return nil // The tap's own partition reports the error.
 	}
-	return movedPassTap{incrementalTap{t, history}, isMissing(spec.baseDir())}
+	return movedPassTap{incrementalTap{t, history}, isMissing(oldSpec.baseDir())}
 }
 
 // renamedPartitionTap opens the only partition of a following tap, whatever partition name the caller passes.
@@ -70,6 +74,7 @@ type movedPassTap struct {
 	oldDirMissing bool // that directory no longer exists
 }
 
+// Again reopens the pass at its start, and checks it against the position of its first record.
 func (t movedPassTap) Again(ctx context.Context, _ string, first stream.Position) (stream.Reader, error) {
 	pos, _, err := t.translatePosition(ctx, first)
 	if err != nil {
@@ -99,7 +104,7 @@ func (t movedPassTap) Open(ctx context.Context, _ string, position stream.Positi
 // that was read.
 func (t movedPassTap) translatePosition(ctx context.Context, position stream.Position) (pos filePosition, copied bool, err error) {
 	pos, _ = decodePosition(position) // The position was validated when this tap was created.
-	// Make a fresh listing, in which the patterns need not match.
+	// List the files anew (true), and accept patterns that match nothing (false).
 	files, _, err := t.listPartition(t.partition, true, false)
 	if pos.name == "" || err != nil {
 		return pos, false, err
@@ -109,6 +114,7 @@ func (t movedPassTap) translatePosition(ctx context.Context, position stream.Pos
 		return pos, false, text.ResetErrorf("%s is gone", oldPath)
 	}
 	f := slices.MaxFunc(files, func(a, b listedFile) int { return commonSuffixLen(a.path, oldPath) - commonSuffixLen(b.path, oldPath) })
+	// The entry describes the text that was read from the file, by its length and checksum.
 	entry := historyEntry{size: pos.offset, crc: pos.progress().fullCRC}
 	// A trailing zero byte marks a position just after the file, so all of it was read.
 	if strings.HasSuffix(pos.name, "\x00") {
@@ -117,8 +123,8 @@ func (t movedPassTap) translatePosition(ctx context.Context, position stream.Pos
 	prefix, err := scanRecordedPrefix(ctx, t.cfg, nil, f.path, entry)
 	padded := prefix.end // The pass has supplied any missing final newline.
 	padded.advance([]byte{'\n'})
-	same := t.cfg.Files || prefix.end.fullCRC == entry.crc || padded.fullCRC == entry.crc
-	if err != nil || filepath.Base(f.path) != filepath.Base(oldPath) || !same {
+	hasSameText := t.cfg.Files || prefix.end.fullCRC == entry.crc || padded.fullCRC == entry.crc
+	if err != nil || filepath.Base(f.path) != filepath.Base(oldPath) || !hasSameText {
 		return pos, false, text.ResetErrorf("no file is the one that was read as %s", oldPath)
 	}
 	pos.name = strings.Replace(pos.name, oldPath, f.path, 1)
@@ -141,7 +147,8 @@ func commonSuffixLen(a, b string) (n int) {
 }
 
 // verifyBytesBefore returns a reset unless the files that the pass considers finished hold as much text as was read
-// before pos. Copies all have new ctimes, so those cannot show which files are new.
+// before pos. A pass normally recognizes new files by their ctimes, which does not work for copies, since all of their
+// ctimes are new.
 func (p *pass) verifyBytesBefore(ctx context.Context, pos filePosition) error {
 	var total, maxAddedNewlines int64
 	for _, f := range p.alreadyRead {
@@ -153,7 +160,7 @@ func (p *pass) verifyBytesBefore(ctx context.Context, pos filePosition) error {
 		if e := p.history.files[f.pathHash]; e.size <= newBytes {
 			newBytes -= e.size
 		}
-		// Each file is one record, and such a position counts files, not bytes.
+		// With Files, each file is one record, and a position counts files instead of bytes.
 		if p.tap.cfg.Files {
 			newBytes = min(newBytes, 1)
 		}

@@ -32,7 +32,8 @@ type Store interface {
 	Stat(ctx context.Context, path string) (Object, error)
 	// Open returns a download of an object from offset on. It does not send a request yet.
 	Open(o Object, offset int64) Download
-	// Away returns the error for which a request is being retried because the store is unavailable, or nil.
+	// Away returns nil while the store is available. During an outage, it returns the error of a request that is being
+	// retried.
 	Away() error
 }
 
@@ -58,7 +59,8 @@ const (
 	// maxObjects is the most objects that a tap lists, the same limit as for the files of a glob. Such a listing takes
 	// about 300 MB.
 	maxObjects = 1 << 20
-	// minStoreListInterval replaces minListInterval for a store, which charges for each request.
+	// minStoreListInterval is the shortest pause between two listings. It is longer than for local files, because a store
+	// charges for each request.
 	minStoreListInterval = 2 * time.Second
 	// maxStoreListInterval bounds the pause after slow listings, which may have spent hours waiting for the store.
 	maxStoreListInterval = 5 * time.Minute
@@ -68,9 +70,14 @@ const (
 	deniedRetryDelay = time.Minute
 )
 
-// NewObjectsTap is NewGlobTap for the objects of a store. With cfg.Shared, the objects are divided among up to 64
-// partitions, and a large object that is neither compressed nor CSV is read in ranges. Otherwise they form one
-// partition of this node, in the order of a glob. A watched object is read as soon as it is listed, since objects only
+// NewObjectsTap returns a tap that reads the objects of a store that match the glob patterns.
+//
+// cfg.Shared means that the nodes of the role divide the input among themselves. The objects are then hashed into up to
+// 64 partitions, also called buckets, which have nothing to do with the store's buckets. A large object that is neither
+// compressed nor CSV is split into byte ranges, which go to different partitions. Without cfg.Shared, the objects form one
+// partition of this node, in the order of a glob.
+//
+// With cfg.Watch, the tap keeps listing the store, and reads a new object as soon as it is listed, since objects only
 // appear when they are complete.
 func NewObjectsTap(store Store, patterns []string, cfg text.Config) (stream.Tap, error) {
 	tap, err := NewGlobTap(patterns, cfg)
@@ -115,7 +122,7 @@ type objectStoreState struct {
 	listPermit chan struct{}          // semaphore of size one, held while objects are listed
 	denied     sync.Map               // maps a path to its deniedObject
 
-	// singlePartition is set if a shared tap has only one partition.
+	// singlePartition is set if the tap has only one partition even with cfg.Shared.
 	singlePartition atomic.Bool
 	// pinnedVersions holds the versions of the objects that are read in ranges; see pinVersions. It is nil until the run
 	// has a listing.
@@ -129,13 +136,14 @@ type deniedObject struct {
 	retryAt time.Time
 }
 
-// objectsTap reads objects with the code for local files. Listing a store needs a context and may block, so each method
-// first refreshes the cached listing, and then delegates to the embedded tap, which uses that listing.
+// objectsTap reads objects with the code for local files: the embedded incrementalTap, which reads the files that the
+// read history does not cover. Listing a store needs a context and may block, so each method first refreshes the cached
+// listing, and then delegates to the embedded tap, which uses that listing.
 type objectsTap struct{ incrementalTap }
 
 // Conform adopts the partitioning with which the role started to read, because the positions of a single partition mean
 // nothing to 64 partitions, and vice versa. hasOldNodes is set if the role has a node of a release before 0.4.0, which
-// always partitions a shared tap. See connector.TapCapabilities.
+// always uses 64 partitions with cfg.Shared. See connector.TapCapabilities.
 func (t objectsTap) Conform(knownPartitions []string, hasOldNodes bool) {
 	switch {
 	case slices.Contains(knownPartitions, t.partition):
@@ -178,8 +186,8 @@ func (t objectsTap) Open(ctx context.Context, partition string, position stream.
 	return t.incrementalTap.Open(ctx, partition, position)
 }
 
-// Again reopens the partition at its start, and checks it against the position of its first record. It implements
-// stream.Comparer.
+// Again reopens the partition at its start. first is the position that its first record had in an earlier read, by
+// which the tap detects that the input was replaced since. It implements stream.Comparer.
 func (t objectsTap) Again(ctx context.Context, partition string, first stream.Position) (stream.Reader, error) {
 	if err := t.refreshListing(ctx, true); err != nil {
 		return nil, err
@@ -221,6 +229,7 @@ func (t objectsTap) Waits() string {
 func (t objectsTap) Lag(ctx context.Context, partition string, acked stream.Position) (stream.Lag, error) {
 	// Away returns an error while the store is unavailable.
 	err := t.objects.store.Away()
+	// Listings are numbered from 1 in seq, so 0 means that there has been none yet.
 	if last, _ := t.currentListing(false); err == nil && (t.cfg.Watch || last.seq == 0) {
 		err = t.refreshListing(ctx, false)
 	}
@@ -266,9 +275,9 @@ func (t objectsTap) refreshListing(ctx context.Context, fresh bool) error {
 	return nil
 }
 
-// pinVersions replaces the objects in all that have several ranges with the versions from the run's first listing. Each
-// partition lists the store when it opens. Without pinning, a partition could read its range of a newer version than
-// the others, and no request would fail.
+// pinVersions makes all partitions read the same version of an object that is split into ranges. In the map all, it
+// replaces each such object with its version from the run's first listing. Each partition lists the store when it opens.
+// Without pinning, a partition could read its range of a newer version than the others, and no request would fail.
 func (t objectsTap) pinVersions(l *fileListing, all map[string]objectMatch) {
 	ranged := make(map[string]objectMatch)
 	for path, m := range all {

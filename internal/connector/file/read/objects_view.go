@@ -28,9 +28,12 @@ const (
 	minObjectHeadBytes = 512
 )
 
-// objectView presents the objects of one pass (one scan over a fixed set of inputs) as files, in the versions that were
-// listed. It lets the code for local files read an object store, and prefetches the next objects to hide the latency of
-// requests. Only the goroutine of the pass's reader may use it, except where noted.
+// objectView lets the code for local files read an object store. It presents the objects of one pass (one scan over a
+// fixed set of inputs) as files, in the versions that were listed. A large object may be split into byte ranges, each of
+// which appears as a file under a path of its own. An extent is either an entire object or one such range.
+//
+// The view prefetches the next objects to hide the latency of requests. Only the goroutine of the pass's reader may use
+// it, except where noted.
 type objectView struct {
 	*objectStoreState
 	files         []listedFile // sorted by path
@@ -73,7 +76,7 @@ func (v *objectView) findExtent(path string) *objectExtent {
 	return v.files[i].object
 }
 
-// startPrefetches starts to open the objects of the next tasks in the background.
+// startPrefetches starts to open, in the background, the objects that the pass reads next.
 func (v *objectView) startPrefetches(next []fileTask) {
 	for _, t := range next[:min(len(next), v.prefetchLimit)] {
 		if v.prefetches[t.path] != nil {
@@ -99,8 +102,8 @@ func (v *objectView) open(path string) (_ text.InputFile, err error) {
 		f.cancel()
 		delete(v.prefetches, path)
 		o, err = f.file, f.err
-	} else if p := v.findExtent(path); p != nil {
-		o, err = v.openExtent(v.ctx, p)
+	} else if extent := v.findExtent(path); extent != nil {
+		o, err = v.openExtent(v.ctx, extent)
 	} else {
 		err = &fs.PathError{Op: "open", Path: path, Err: fs.ErrNotExist}
 	}
@@ -116,40 +119,40 @@ func (v *objectView) open(path string) (_ text.InputFile, err error) {
 // openExtent opens an object or a range of one. Ranges are assigned from the listing, but only the content may reveal
 // that an object is compressed and cannot be split. In that case the first range gets the entire object, and the others
 // are empty. openExtent is safe for concurrent use.
-func (v *objectView) openExtent(ctx context.Context, p *objectExtent) (*objectFile, error) {
-	if !p.isRange() {
-		return v.openWithHead(ctx, p, objectHeadBytes)
+func (v *objectView) openExtent(ctx context.Context, extent *objectExtent) (*objectFile, error) {
+	if !extent.isRange() {
+		return v.openWithHead(ctx, extent, objectHeadBytes)
 	}
 	size := int64(minObjectHeadBytes)
 	if v.cfg.JSON {
 		size = jsonl.HeadBytes
 	}
-	// Read the head as a range, so that a replaced object fails in the same way as for any other range.
-	entire, err := v.openWithHead(ctx, &objectExtent{Object: p.Object, byteRange: byteRange{0, 1}}, size)
+	// Read the head as the range [0, 1), so that a replaced object fails in the same way as for any other range.
+	entire, err := v.openWithHead(ctx, &objectExtent{Object: extent.Object, byteRange: byteRange{0, 1}}, size)
 	if err != nil {
 		return nil, err
 	}
-	entire.end = p.Size
+	entire.end = extent.Size
 	_ = entire.Close() // The next read reopens the download.
 	switch {
 	// The Parquet reader fetches the row groups of this range itself.
 	case text.IsParquet(entire):
-		return &objectFile{view: v, objectExtent: p, lineStart: p.start, isParquetRange: true, endsWithHead: true}, nil
+		return &objectFile{view: v, objectExtent: extent, lineStart: extent.start, isParquetRange: true, endsWithHead: true}, nil
 	// The object is plain text, which can be split at any line.
-	case text.DetectCompression(entire, p.Path) == "" && text.WithJSONConversion(entire, nil, v.cfg) == nil && text.RejectUnsupportedFormat(entire) == nil:
-		return v.openWithHead(ctx, p, objectHeadBytes)
-	case p.start == 0:
+	case text.DetectCompression(entire, extent.Path) == "" && text.WithJSONConversion(entire, nil, v.cfg) == nil && text.RejectUnsupportedFormat(entire) == nil:
+		return v.openWithHead(ctx, extent, objectHeadBytes)
+	case extent.start == 0:
 		return entire, nil
 	}
 	// Return an empty file.
-	return &objectFile{view: v, objectExtent: p, lineStart: p.end, endsWithHead: true}, nil
+	return &objectFile{view: v, objectExtent: extent, lineStart: extent.end, endsWithHead: true}, nil
 }
 
 // openWithHead opens an object, skips to the first line of the range, and buffers up to size bytes from there.
-func (v *objectView) openWithHead(ctx context.Context, p *objectExtent, size int64) (*objectFile, error) {
-	o := &objectFile{view: v, objectExtent: p, lineStart: max(0, p.start-1)}
-	buf := make([]byte, max(minObjectHeadBytes, min(size, p.Size-o.lineStart+1))) // The extra byte reveals the end.
-	for seekingLine := p.start > 0; !o.reachedEnd && len(o.head) < len(buf) || seekingLine && !o.reachedEnd; {
+func (v *objectView) openWithHead(ctx context.Context, extent *objectExtent, size int64) (*objectFile, error) {
+	o := &objectFile{view: v, objectExtent: extent, lineStart: max(0, extent.start-1)}
+	buf := make([]byte, max(minObjectHeadBytes, min(size, extent.Size-o.lineStart+1))) // The extra byte reveals the end.
+	for seekingLine := extent.start > 0; !o.reachedEnd && len(o.head) < len(buf) || seekingLine && !o.reachedEnd; {
 		n, err := o.downloadAt(ctx, buf[len(o.head):], o.lineStart+int64(len(o.head)))
 		if err != nil && err != io.EOF {
 			_ = o.Close()
@@ -173,14 +176,14 @@ func (v *objectView) openWithHead(ctx context.Context, p *objectExtent, size int
 	return o, nil
 }
 
-// checkNotReplaced returns an error if p is a range of an object that has a different version by now.
-func (v *objectView) checkNotReplaced(ctx context.Context, p *objectExtent) error {
-	if !p.isRange() {
+// checkNotReplaced returns an error if extent is a range of an object that has a different version by now.
+func (v *objectView) checkNotReplaced(ctx context.Context, extent *objectExtent) error {
+	if !extent.isRange() {
 		return nil
 	}
-	o := &objectFile{view: v, objectExtent: p}
+	o := &objectFile{view: v, objectExtent: extent}
 	defer o.Close()
-	if _, err := o.downloadAt(ctx, make([]byte, 1), p.Size-1); errors.Is(err, ErrReplaced) {
+	if _, err := o.downloadAt(ctx, make([]byte, 1), extent.Size-1); errors.Is(err, ErrReplaced) {
 		return o.wrapError("read", err)
 	}
 	return context.Cause(ctx) // A deleted or denied object has no new version that another node could read.
@@ -241,9 +244,10 @@ func (o *objectFile) downloadAt(ctx context.Context, p []byte, offset int64) (in
 // also records denied access, so that listings omit the object for a while.
 func (o *objectFile) wrapError(op string, err error) error {
 	switch {
-	case errors.Is(err, ErrReplaced) && o.isRange() && !o.view.cfg.Watch: // Other partitions may have finished the old version.
+	// Other partitions may have finished the old version. Watch means that the tap keeps looking for new objects.
+	case errors.Is(err, ErrReplaced) && o.isRange() && !o.view.cfg.Watch:
 		err = errors.New("it was replaced while its ranges were read, so the output may mix both versions: run again to read the new one")
-	case errors.Is(err, ErrReplaced):
+	case errors.Is(err, ErrReplaced): // A reset error tells weir that the input which was read before no longer exists.
 		err = text.ResetErrorf("it was replaced since it was listed")
 	case errors.Is(err, fs.ErrNotExist) && op == "read" && o.view.cfg.Watch:
 		err = text.ResetErrorf("it was removed, and its rest is lost")
@@ -265,7 +269,7 @@ func (o *objectFile) Read(p []byte) (n int, err error) {
 		return 0, io.EOF
 	case o.offset < int64(len(o.head)):
 		n = copy(p, o.head[o.offset:])
-	case o.endsWithHead: // The entire object arrived in one piece, however long ago.
+	case o.endsWithHead: // The head already reached the end of the object, so there is nothing to download.
 		return 0, io.EOF
 	default:
 		if n, err = o.downloadAt(o.view.ctx, p, absOffset); err != nil && err != io.EOF {
@@ -347,7 +351,7 @@ func (r objectReader) Close() error {
 // that is still being read here, so finishing with the old version would mix the two.
 func (r objectReader) Ledger(ctx context.Context, position stream.Position, done bool) ([]byte, error) {
 	if done && !r.tap.cfg.Watch {
-		for _, f := range r.candidates {
+		for _, f := range r.candidates { // the objects that the read history did not cover when the pass started
 			if err := r.storeView.checkNotReplaced(ctx, f.object); err != nil {
 				return nil, err
 			}
@@ -356,12 +360,15 @@ func (r objectReader) Ledger(ctx context.Context, position stream.Position, done
 	return r.pass.Ledger(ctx, position, done)
 }
 
-// objectDigests are sums of fingerprint hashes, by which a position identifies sets of objects. For local files, the
-// newest listed ctime is enough to tell new files from listed ones. An object that appeared after the listing, however,
-// may have an older time than those that were listed.
+// objectDigests is stored in a position, so that a reader which resumes there can verify which objects were already
+// read. Each digest identifies a set of objects: it is the sum of the hashes of their fingerprints, and a fingerprint is
+// the listed metadata that shows an object to be unchanged.
+//
+// Local files need no digests, because a file that appears after the listing has a newer ctime than all listed ones.
+// An object that appears later, however, may have an older time.
 type objectDigests struct {
-	// finished covers the objects before the position that this generation has read, and that are missing from the read
-	// history with which the reader started.
+	// finished covers the objects before the position that this generation has read, except those that were already in the
+	// read history when the reader started.
 	finished uint32
 	// remaining covers the object that the position is in, and all later ones that the pass reads.
 	remaining uint32
@@ -377,14 +384,14 @@ func fingerprintDigest(files ...listedFile) (sum uint32) {
 // digestsAt returns the digests for a position with the given file name. It updates them incrementally, so name must
 // never decrease between calls.
 func (p *pass) digestsAt(name string) objectDigests {
-	// An object that was uploaded again with the text that was read counts as finished.
+	// An object that was uploaded again with the same content needs no reading, and counts as finished.
 	for ; len(p.reuploaded) > 0 && p.reuploaded[0].name < name; p.reuploaded = p.reuploaded[1:] {
 		p.digests.finished += fingerprintDigest(p.reuploaded[0])
 	}
 	for ; p.digestedTasks < len(p.tasks) && p.tasks[p.digestedTasks].name < name; p.digestedTasks++ {
 		t := p.tasks[p.digestedTasks]
 		p.digests.remaining -= fingerprintDigest(t.listedFile)
-		if t.result != nil {
+		if t.result != nil { // The object was read to its end.
 			p.digests.finished += fingerprintDigest(t.listedFile)
 		}
 	}
@@ -394,7 +401,7 @@ func (p *pass) digestsAt(name string) objectDigests {
 // matchesFinishedDigest reports whether the objects that look finished by their names and times are really those that
 // were read before pos.
 func (p *pass) matchesFinishedDigest(pos filePosition) bool {
-	// ageCutoff is the newest modification time that the earlier reader listed.
+	// ageCutoff is the newest modification time that the earlier reader listed. For an object, ctime holds that time too.
 	finished := slices.DeleteFunc(slices.Clone(p.candidates), func(f listedFile) bool { return f.name >= pos.name || f.ctime > pos.ageCutoff })
 	return len(finished) == 0 || fingerprintDigest(finished...) == pos.digests.finished
 }

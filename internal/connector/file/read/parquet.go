@@ -27,6 +27,7 @@ func IsParquet(path string) bool {
 
 // newParquetReader returns a reader of the rows of f, or nil if f is not Parquet.
 func newParquetReader(f text.InputFile, cfg text.Config) *parquet.Reader {
+	// An objectFile reads an object in an object store, or one byte range of it.
 	o, isObject := f.(*objectFile)
 	if !(isObject && o.isParquetRange) && !text.IsParquet(f) {
 		return nil
@@ -39,7 +40,7 @@ func newParquetReader(f text.InputFile, cfg text.Config) *parquet.Reader {
 		in.Size = o.Size
 		in.First = o.start
 		in.End = o.end
-	} else if info, err := f.Stat(); err == nil { // Otherwise openUnchecked fails.
+	} else if info, err := f.Stat(); err == nil { // The caller runs into a Stat error itself, and reports it.
 		in.Size = info.Size()
 		in.First, in.End = text.RowGroupRange(cfg)
 		in.Pruning = text.ReadColumns(cfg) // lets the reader skip columns that no downstream step reads
@@ -57,7 +58,7 @@ func (in *inputFile) parquetReader() *parquet.Reader {
 }
 
 // rowGroupFor returns the row group at which decoding must start in order to resume at offset. Resuming also verifies a
-// checksum of the last few KiB before offset, so the group includes those.
+// checksum of the last few KiB of text before offset, so decoding starts at the group in which that text begins.
 func (in *inputFile) rowGroupFor(offset int64) parquet.RowPosition {
 	if rows := in.parquetReader(); rows != nil {
 		return rows.RowGroupStart(checksumStart(offset, 0))

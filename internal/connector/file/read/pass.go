@@ -12,7 +12,9 @@ import (
 )
 
 // pass is one generation of a partition: a single scan over a fixed set of files. It reads whatever the read history,
-// the record of all earlier generations, does not cover.
+// the record of all earlier generations, does not cover. The history has an entry for each file, with the size and
+// checksum of the text that was read. The entry also has the file's fingerprint: metadata such as its ctime, which
+// shows that the file is unchanged without reading it.
 //
 // A pass has four steps:
 //
@@ -21,16 +23,18 @@ import (
 //  3. planTasks compares the candidates with their entries, and decides where to start reading each.
 //  4. After the reader has stopped, Ledger returns the updated history.
 //
-// Sinks deduplicate by sequence number, so a pass that resumes after a crash must produce the same records as before.
-// Files that have appeared since are left for the next generation, and any other change that could shift the numbers is
-// a reset (stream.ErrReset).
+// A generation can have several readers in turn: after a crash, a new one resumes at the position of the earlier
+// reader. Sinks deduplicate by sequence number, so it must produce the same records as before. Files that have
+// appeared since are left for the next generation. Any other change that could shift the numbers is a reset: the pass
+// fails with stream.ErrReset, which says that it cannot resume at that position.
 type pass struct {
-	tap                  *filesTap
-	storeView            *objectView // nil for local files
-	partition            string
-	listing              *fileListing
-	initialHistory       []byte                  // the encoded history that the pass started with
-	filesWithLostEntries []listedFile            // the Raft log truncated initialHistory, and these files were in the lost part
+	tap            *filesTap
+	storeView      *objectView // access to the objects of an object store; nil for local files
+	partition      string
+	listing        *fileListing
+	initialHistory []byte // the encoded history that the pass started with
+	// filesWithLostEntries are files that were read, but whose entries were cut from initialHistory to fit the Raft log.
+	filesWithLostEntries []listedFile
 	oldEntries           map[uint64]historyEntry // entries of initialHistory, by path hash
 	history              readHistory             // the history being built; it has entries only for files that still exist
 	candidates           []listedFile            // files that initialHistory does not cover
@@ -40,11 +44,12 @@ type pass struct {
 	// next generation has a later ctime. Positions store it.
 	ageCutoff int64
 
-	// These fields are used only for an object store. There, positions carry digests (sums of fingerprint hashes) of the
-	// finished and the remaining objects, since times alone do not show which objects are new. See digestsAt.
-	digests       objectDigests // of the last position
-	digestedTasks int           // number of tasks before that position
-	reuploaded    []listedFile  // objects after that position with a new fingerprint, but the text that was read
+	// The remaining fields are used only for an object store, where times alone do not show which objects are new. Each
+	// position therefore has two digests (sums of fingerprint hashes): of the finished objects, and of the remaining ones.
+	// digests holds those of the last position.
+	digests       objectDigests
+	digestedTasks int          // number of tasks before that position
+	reuploaded    []listedFile // objects after that position with a new fingerprint, but the text that was read
 }
 
 // fileTask is a file that a pass reads.
@@ -57,12 +62,12 @@ type fileTask struct {
 	result      *historyEntry     // nil until the file has been read to its end
 }
 
-// passProgress is extra state in the position of a pass. It is packed into filePosition.inode, which releases without
-// read histories ignore.
+// passProgress is extra state in the position of a pass. It is packed into the position's inode field, so that the
+// stored format stays compatible: releases without read histories ignore that field.
 type passProgress struct {
 	fullCRC          uint32 // CRC-32C of the current file up to the position
 	filesLeft        int    // number of files after the current one; -1 if the position does not come from a pass
-	inaccessibleDirs uint8  // number of paths that the listing could not see because of a directory
+	inaccessibleDirs uint8  // number of paths that could not be listed because a directory was inaccessible
 }
 
 // filesLeftBits is the width of passProgress.filesLeft when packed. It allows 16 million files.
@@ -90,6 +95,7 @@ func (p *pass) validateAgeCutoff(pos filePosition) filePosition {
 // reads no file. With fresh, it does not reuse a recent listing. currentName is the file name in the position of an
 // earlier reader of this generation, or "".
 func (t *filesTap) newPass(partition string, encoded []byte, fresh bool, currentName string) (*pass, []listedFile, error) {
+	// The node keeps its own copy of the history, from which entries that did not fit the Raft log can be restored.
 	encoded = t.localHistory.restore(partition, encoded)
 	old, err := decodeHistory(encoded)
 	if err != nil {
@@ -104,7 +110,7 @@ func (t *filesTap) newPass(partition string, encoded []byte, fresh bool, current
 	t.updateCounts(partition, func(in *stream.Input) { in.Files = len(files) })
 	p := &pass{tap: t, storeView: view, partition: partition, listing: l, initialHistory: encoded, oldEntries: old.files}
 	p.history.files = make(map[uint64]historyEntry, len(files))
-	p.history.departed = old.departed
+	p.history.departed = old.departed // the entries of files that are no longer at their paths
 	if old.lostEntries != nil {
 		p.filesWithLostEntries, err = old.findFilesWithLostEntries(partition, files, currentName)
 		if err != nil {
@@ -134,7 +140,7 @@ func (t *filesTap) newPass(partition string, encoded []byte, fresh bool, current
 func (p *pass) matchEntries(ctx context.Context) error {
 	if p.storeView != nil { // Objects are never renamed, and newPass has restored their truncated entries.
 		p.storeView.ctx = ctx
-		p.retainUnlistedEntries(p.oldEntries)
+		p.retainUnlistedEntries(p.oldEntries) // Keep the entries of objects that may exist although the listing could not see them.
 		return nil
 	}
 	for _, f := range p.filesWithLostEntries {
@@ -150,6 +156,8 @@ func (p *pass) matchEntries(ctx context.Context) error {
 // since.
 func (p *pass) recordPartialFile(pos filePosition) {
 	key := hashPath(pos.filePath())
+	// The entry has a fingerprint that matches no file, the size and checksum of the text read so far, and the hashes that
+	// identify the file after a rotation. eventOverlap counts later bytes that multi-line events have already consumed.
 	e := historyEntry{fileFingerprint{key, pos.ageCutoff, 0}, pos.offset, pos.progress().fullCRC,
 		rotationIdentity{p.oldEntries[key].inodeHash, hashLogPath(pos.filePath())}, pos.eventOverlap}
 	if slices.ContainsFunc(p.candidates, func(f listedFile) bool { return f.pathHash == key && f.isRegular }) {
@@ -166,6 +174,7 @@ func (p *pass) planTasks(ctx context.Context, candidates []listedFile, from *fil
 	for _, f := range candidates {
 		include := false
 		switch {
+		// On a fresh start, take each file that is ready. A watched file is not ready while it is still being written.
 		case from == nil:
 			include = p.tap.isReady(f)
 		case f.name < from.name && !fromStart:
@@ -213,13 +222,13 @@ func (p *pass) addTask(ctx context.Context, f listedFile) error {
 		p.tap.setUnreadable(p.partition, f.path, unwrapPathError(err))
 	case err != nil:
 		return err
-	// The file has the recorded text and nothing after it, so only its metadata has changed.
+	// The file has the recorded text and nothing after it (lookahead), so only its metadata has changed.
 	case prefix.matches(e) && len(prefix.lookahead) == 0 && !prefix.damaged:
 		p.history.files[f.pathHash], p.reuploaded = f.newEntry(e.size, e.crc), append(p.reuploaded, f)
 	// The file has grown. That counts as a replacement if each file is one record (cfg.Files).
 	case prefix.matches(e) && !p.tap.cfg.Files:
 		from := prefix.resumeOffset()
-		warnIfContinued(p.tap.cfg, p.storeView, f.path, e.size, from.offset)
+		warnIfContinued(p.tap.cfg, p.storeView, f.path, e.size, from.offset) // The file's last line may have grown since it was read.
 		from.eventOverlap = e.eventOverlap
 		p.tasks = append(p.tasks, fileTask{listedFile: f, from: from})
 	default:

@@ -19,11 +19,14 @@ import (
 // disk.
 const copyTruncateTimeout = time.Minute
 
-// newPassAfterRotation is newPass, but first waits for any copytruncate rotation in progress. A watching tap need not
-// wait, since it reads only files that have stopped changing.
+// newPassAfterRotation lists the files of a partition once no copytruncate rotation is in progress. It returns a new
+// pass, and the files that the read history does not cover. currentName is the file that an earlier reader of this
+// generation was in, or "".
+//
+// A tap that watches for new files (cfg.Watch) need not wait, since it reads only files that have stopped changing.
 func (t incrementalTap) newPassAfterRotation(ctx context.Context, partition, currentName string) (*pass, []listedFile, error) {
 	for startedAt := time.Now(); ; {
-		// Make a fresh listing each time.
+		// The argument true forces a fresh listing instead of a cached one.
 		p, candidates, err := t.newPass(partition, t.history, true, currentName)
 		if err != nil || t.patterns == nil || t.objects != nil || t.cfg.Watch || time.Since(startedAt) > copyTruncateTimeout {
 			return p, candidates, err
@@ -31,7 +34,8 @@ func (t incrementalTap) newPassAfterRotation(ctx context.Context, partition, cur
 		hasCopyInProgress := func(files []listedFile) bool {
 			return slices.ContainsFunc(files, func(f listedFile) bool { return t.isCopyInProgress(ctx, p.listing, f) })
 		}
-		// A shared glob has one bucket of files for each partition, and the copy may be in any of them.
+		// If several nodes divide a glob, its files are hashed by path into buckets, one for each partition. The copy may
+		// be in any bucket.
 		if !slices.ContainsFunc(p.listing.buckets[:], hasCopyInProgress) {
 			return p, candidates, nil
 		}
@@ -44,7 +48,7 @@ func (t incrementalTap) newPassAfterRotation(ctx context.Context, partition, cur
 // isCopyInProgress reports whether f looks like a fresh copy of a listed log: it was just written, its name is that of
 // the log plus a number or date, and it starts with the same text.
 func (t *filesTap) isCopyInProgress(ctx context.Context, l *fileListing, f listedFile) bool {
-	if !f.isRegular || time.Since(time.Unix(0, f.ctime)).Abs() >= watchQuietPeriod {
+	if !f.isRegular || time.Since(time.Unix(0, f.ctime)).Abs() >= watchQuietPeriod { // not changed in the last few seconds
 		return false
 	}
 	logPath := logrotate.OriginalPath(f.path)

@@ -14,14 +14,15 @@ import (
 	"weir/internal/connector/text"
 )
 
-// Log rotation between two passes. The read history records by path how much of each file was read, but a rotation
-// renames, copies or compresses files. To avoid reading their text twice, a pass first moves each history entry to the
-// file that now holds its text:
+// This file handles log rotation between two passes. The read history has an entry for each path, with the size and
+// checksum of the text that was read there. A rotation renames, copies or compresses files. To avoid reading their text
+// twice, a pass first moves each entry to the file that now holds its text. It searches the candidates, which are the
+// files that are new or have changed:
 //
 //  1. A renamed file is recognized by its inode (matchRenames).
-//  2. A copy is recognized by a rotated name together with matching text (matchCopies).
+//  2. A copy is recognized by a rotated name, such as app.log.1, together with matching text (matchCopies).
 //
-// ../DESIGN.md has the full rules.
+// In this file, a log is the original of rotated files, such as app.log. ../DESIGN.md has the full rules.
 
 // rotationIdentity holds the properties of a file that survive a log rotation.
 type rotationIdentity struct {
@@ -56,7 +57,7 @@ type entryMatcher struct {
 	cfg        text.Config
 	oldEntries map[uint64]historyEntry // the history before the pass
 	newEntries map[uint64]historyEntry // the history that the pass is building
-	candidates map[uint64]listedFile   // files that the history does not cover
+	candidates map[uint64]listedFile   // files that are new or have changed
 	unmatched  map[uint64]historyEntry // entries whose file has changed or disappeared, under their old path hashes
 }
 
@@ -82,12 +83,13 @@ func (p *pass) matchRotatedFiles(ctx context.Context) error {
 	}
 	candidates = m.matchRenames(candidates)
 	if p.tap.isPartitioned() {
-		p.retainMovedEntries(m)
+		p.retainMovedEntries(m) // Keep the entries whose files now belong to another partition.
 	}
 	// A tap that makes one record of each file treats a copy as new input.
 	if !m.cfg.Files {
 		m.matchCopies(ctx, candidates)
 	}
+	// Keep the entries of files that may still exist, although the directory listing could not see them.
 	p.retainUnlistedEntries(m.unmatched)
 	maps.DeleteFunc(m.unmatched, func(key uint64, e historyEntry) bool { return m.newEntries[key] == e })
 	p.addDeparted(slices.Collect(maps.Values(m.unmatched))...)
@@ -114,16 +116,17 @@ func (m *entryMatcher) assignEntry(key uint64, f listedFile) {
 	m.newEntries[f.pathHash] = e
 }
 
-// matchRenames assigns entries to the very files that they were made from, and returns the remaining candidates.
+// matchRenames recognizes renamed files by their inodes, and moves their entries to the new paths. It returns the
+// remaining candidates.
 func (m *entryMatcher) matchRenames(candidates []listedFile) (others []listedFile) {
 	type matchKey struct{ inodeHash, statHash uint32 }
-	same := func(e historyEntry, f listedFile) bool {
+	isSameFile := func(e historyEntry, f listedFile) bool {
 		return e.statHash == f.statHash || e.inodeHash != 0 && e.inodeHash == f.inodeHash
 	}
 	keys := make(map[matchKey]uint64)
 	for _, key := range slices.Sorted(maps.Keys(m.unmatched)) {
 		e := m.unmatched[key]
-		if f, exists := m.candidates[key]; exists && same(e, f) {
+		if f, exists := m.candidates[key]; exists && isSameFile(e, f) {
 			continue
 		}
 		if keys[matchKey{e.inodeHash, e.statHash}] = key; e.inodeHash != 0 {
@@ -135,8 +138,8 @@ func (m *entryMatcher) matchRenames(candidates []listedFile) (others []listedFil
 		if !known && f.inodeHash != 0 {
 			key, known = keys[matchKey{f.inodeHash, 0}]
 		}
-		own, has := m.oldEntries[f.pathHash]
-		if _, available := m.unmatched[key]; known && available && !(has && same(own, f)) {
+		ownEntry, hasOwn := m.oldEntries[f.pathHash]
+		if _, available := m.unmatched[key]; known && available && !(hasOwn && isSameFile(ownEntry, f)) {
 			m.assignEntry(key, f)
 		} else {
 			others = append(others, f)
@@ -158,6 +161,7 @@ func (m *entryMatcher) matchCopies(ctx context.Context, candidates []listedFile)
 	sizes, keys := make(map[uint32][]int64), make(map[logPrefix][]uint64)
 	for _, key := range slices.Sorted(maps.Keys(m.unmatched)) {
 		e := m.unmatched[key]
+		// The entry may belong to the log at its own path (key), or to the log that its path is a rotation of.
 		for _, logHash := range []uint32{uint32(key), e.logPathHash} {
 			if prefix := (logPrefix{logHash, e.size, e.crc}); logHash != 0 && e.size > 0 {
 				sizes[logHash], keys[prefix] = append(sizes[logHash], e.size), append(keys[prefix], key)
@@ -180,8 +184,8 @@ func (m *entryMatcher) matchCopies(ctx context.Context, candidates []listedFile)
 // possibleOriginals returns the hashes of the paths that f may be a copy of, and for which there are entries. A number
 // in a name indicates a rotation only if the name without it is or was a file: job-2 is not a copy of job-1.
 func (m *entryMatcher) possibleOriginals(f listedFile, sizes map[uint32][]int64) (logs []uint32) {
-	if plain := uint32(hashPath(logrotate.TrimCompressionExt(f.path))); text.CompressionByName(f.path) != "" && sizes[plain] != nil {
-		logs = append(logs, plain)
+	if uncompressed := uint32(hashPath(logrotate.TrimCompressionExt(f.path))); text.CompressionByName(f.path) != "" && sizes[uncompressed] != nil {
+		logs = append(logs, uncompressed)
 	}
 	if sizes[f.logPathHash] == nil {
 		return logs
@@ -198,7 +202,7 @@ func (m *entryMatcher) possibleOriginals(f listedFile, sizes map[uint32][]int64)
 // has that text. It reports whether f then has an entry.
 func (m *entryMatcher) assignLongestPrefix(ctx context.Context, f listedFile, prefixes []logPrefix, keys map[logPrefix][]uint64) bool {
 	for _, prefix := range slices.Backward(prefixes) {
-		if own, has := m.newEntries[f.pathHash]; has && own.size == prefix.size && own.crc == prefix.crc {
+		if ownEntry, hasOwn := m.newEntries[f.pathHash]; hasOwn && ownEntry.size == prefix.size && ownEntry.crc == prefix.crc {
 			delete(m.unmatched, f.pathHash)
 			return true
 		}

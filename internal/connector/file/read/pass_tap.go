@@ -13,17 +13,21 @@ import (
 	"weir/stream"
 )
 
+// This file lets a tap of files read only new input. Each generation of a partition is one pass over the files that the
+// read history does not cover, which are called candidates. A task is a candidate that the pass has decided to read.
+// A watched tap (cfg.Watch) keeps polling for more files, and starts a new pass when it finds some.
+//
 // Input returns the file statistics of a partition, and whether the partition may have several files and waits for
 // more. It implements stream.RereadTap.
 func (t *filesTap) Input(partition string) stream.Input {
-	if _, ours := t.bucketOfPartition(partition); !ours {
+	if _, ours := t.bucketOfPartition(partition); !ours { // only checks that the partition belongs to this tap
 		return stream.Input{}
 	}
 	return t.updateCounts(partition, func(in *stream.Input) { in.Several, in.Watched = t.patterns != nil, t.cfg.Watch })
 }
 
-// isReady reports whether a file may be read now. A watched local file must have been unchanged for a while, and no
-// process may have it open for writing.
+// isReady reports whether a file may be read now. A watched local file must have been unchanged for a while (isQuiet),
+// and no process may have it open for writing. An object in an object store is always ready.
 func (t *filesTap) isReady(f listedFile) bool {
 	return !t.cfg.Watch || f.object != nil || f.isQuiet && !platform.IsOpenForWriting(f.path)
 }
@@ -37,13 +41,13 @@ func (t *filesTap) Unread(_ context.Context, partition string, history []byte) (
 			return false, err
 		}
 	}
-	// A recent listing will do, and there is no position.
-	p, candidates, err := t.newPass(partition, history, false, "")
+	// Find the candidates. false accepts a recent listing of the files, and "" says that no file is partly read.
+	nextPass, candidates, err := t.newPass(partition, history, false, "")
 	// An empty file yields a record only if each file is one record (cfg.Files).
 	unread := slices.ContainsFunc(candidates, func(f listedFile) bool { return (t.cfg.Files || !f.isEmpty) && t.isReady(f) })
-	if _, unknown := errors.AsType[*truncatedHistoryError](err); unknown {
+	if _, isTruncated := errors.AsType[*truncatedHistoryError](err); isTruncated {
 		unread, err = true, nil // The node that reads the partition may have the complete history.
-	} else if err == nil && t.cfg.Watch && len(p.filesWithLostEntries) > 0 {
+	} else if err == nil && t.cfg.Watch && len(nextPass.filesWithLostEntries) > 0 {
 		// The Raft log has truncated the history. Run a pass to rebuild it while the old files still exist.
 		unread = true
 	}
@@ -51,7 +55,7 @@ func (t *filesTap) Unread(_ context.Context, partition string, history []byte) (
 		t.lastPolls.Delete(partition)
 		t.idleReasons.Delete(partition)
 	} else if err == nil && t.cfg.Watch {
-		t.idleReasons.Store(partition, p.idleReason())
+		t.idleReasons.Store(partition, nextPass.idleReason())
 	}
 	return unread, err
 }
@@ -74,8 +78,8 @@ func (c *pollCache) changedSinceLastPoll(partition string, l *fileListing, histo
 	return last != current
 }
 
-// Ledger returns the read history extended by everything before position, for a generation that cannot be continued. It
-// implements stream.RereadTap.
+// Ledger returns the read history, extended by everything before position. It is called for a generation that cannot be
+// continued, so that the next one skips what was read. It implements stream.RereadTap.
 func (t *filesTap) Ledger(ctx context.Context, partition string, history []byte, position stream.Position) ([]byte, error) {
 	from, err := decodePosition(position)
 	if err != nil {
@@ -86,13 +90,16 @@ func (t *filesTap) Ledger(ctx context.Context, partition string, history []byte,
 	if err != nil {
 		return nil, err
 	}
-	// ageCutoff is the newest ctime that the generation listed. Files up to that age and before the position count as read.
+	// ageCutoff is the newest ctime among the generation's files. A file counts as read if it is no newer than that, and
+	// its name sorts before the position's. validateAgeCutoff clears a cutoff that cannot be trusted.
 	from = p.validateAgeCutoff(from)
-	// filesLeft is negative unless a pass has made the position, and stored a checksum of all text before it.
+	// A position that a pass has written includes a checksum of all text before it, and the number of files left to read.
+	// In a position from another kind of reader, filesLeft is negative.
 	isPartlyRead := from.offset > 0 && from.progress().filesLeft >= 0
 	if isPartlyRead {
 		p.recordPartialFile(from)
 	}
+	// Match the files with their history entries, even those that were rotated or whose entries were lost to truncation.
 	if err := p.matchEntries(ctx); err != nil {
 		return nil, err
 	}
@@ -107,12 +114,13 @@ func (t *filesTap) Ledger(ctx context.Context, partition string, history []byte,
 			}
 		}
 	}
+	// Encode the history. true includes all that the pass has recorded, so no position is needed.
 	return p.Ledger(ctx, nil, true)
 }
 
-// entryUpTo returns the history entry of a file that was read from textStart up to pos. A position that does not come
-// from a pass checksums only the last few KiB. If those still match, the entry takes the checksum of the file's current
-// text.
+// entryUpTo returns the history entry of a file that was read from textStart up to pos. The entry needs a checksum of
+// all that text. A position that a pass has written includes one, but that of another reader checksums only the last
+// few KiB. If those still match, the entry takes the checksum of the file's current text.
 func entryUpTo(ctx context.Context, cfg text.Config, f listedFile, textStart int64, pos filePosition) (historyEntry, error) {
 	e := historyEntry{fileFingerprint{f.pathHash, f.ctime, 0}, pos.offset, pos.progress().fullCRC, f.rotationIdentity, pos.eventOverlap}
 	if pos.progress().filesLeft >= 0 {
@@ -150,8 +158,8 @@ func (t incrementalTap) Open(ctx context.Context, partition string, position str
 	return t.openPass(ctx, partition, position, false)
 }
 
-// Again reads the same files, from the start, as the reader whose first record ended at first. It implements
-// stream.Comparer.
+// Again reopens a partition from the start, with the same files as an earlier reader. first is the position after that
+// reader's first record. Again implements stream.Comparer.
 func (t incrementalTap) Again(ctx context.Context, partition string, first stream.Position) (stream.Reader, error) {
 	return t.openPass(ctx, partition, first, true)
 }
@@ -163,6 +171,7 @@ func (t incrementalTap) openPass(ctx context.Context, partition string, position
 	if err != nil {
 		return nil, err
 	}
+	// List the files, after waiting for any log rotation in progress, and match them with their history entries.
 	p, candidates, err := t.newPassAfterRotation(ctx, partition, from.name)
 	if err == nil {
 		err = p.matchEntries(ctx)
@@ -178,6 +187,7 @@ func (t incrementalTap) openPass(ctx context.Context, partition string, position
 		if err = errors.Join(err, p.planTasks(ctx, candidates, nil, false)); err != nil {
 			return nil, err
 		}
+		// Start at the beginning. ruleHash identifies the settings by which the text is split into records.
 		return t.newPassReader(p, filePosition{ruleHash: from.ruleHash})
 	}
 	resumeFrom := p.validateAgeCutoff(t.withFileName(from))
@@ -193,8 +203,8 @@ func (t incrementalTap) openPass(ctx context.Context, partition string, position
 	return t.newPassReader(p, from)
 }
 
-// restartPass returns a reader of the entire pass. The error is a reset unless the pass has the same files as the
-// reader whose first record ended at first.
+// restartPass returns a reader of the entire pass. first is the position after the first record of an earlier reader.
+// If the files are no longer those that it saw, the error is a stream.ErrReset, which starts a new generation.
 func (t incrementalTap) restartPass(ctx context.Context, p *pass, first filePosition) (stream.Reader, error) {
 	for i, f := range p.tasks {
 		// The first file may have grown, provided that the position has a checksum of its start (head) to verify it with.
@@ -208,36 +218,38 @@ func (t incrementalTap) restartPass(ctx context.Context, p *pass, first filePosi
 			}
 		}
 	}
-	got, err := t.probeFirstRecord(ctx, p, first, 0)
+	got, err := t.firstRecordEnd(ctx, p, first, 0)
 	// A limit on the number of lines may have made the original first block shorter. Retry line by line up to its end.
 	if err == nil && got.partitionOffset != first.partitionOffset && linelimit.MayBeShortened(ctx) {
-		got, err = t.probeFirstRecord(linelimit.WithSingleLineBlocks(ctx), p, first, first.partitionOffset)
+		got, err = t.firstRecordEnd(linelimit.WithSingleLineBlocks(ctx), p, first, first.partitionOffset)
 	}
 	if err != nil {
 		return nil, err
 	}
-	// In the position of a pass, the inode field holds the checksum of the text and the number of files left.
+	// Compare the two positions. A pass does not store an inode number in the inode field, but reuses it for the checksum
+	// of the text and the number of files left.
 	if got = t.withFileName(got); got.partitionOffset != first.partitionOffset ||
 		first.inode != 0 && got.inode != first.inode || got.filePath() != first.filePath() {
 		return nil, text.ResetErrorf("the files begin with another record than before")
 	}
+	// In an object store, the digests are hashes of the sets of finished and remaining objects.
 	if got.digests != first.digests {
 		return nil, text.ResetErrorf("objects came, went or were replaced since they were listed")
 	}
 	return t.newPassReader(p, filePosition{ruleHash: first.ruleHash})
 }
 
-// probeFirstRecord runs a copy of the pass, and returns the position after its first record. It reads further records
+// firstRecordEnd runs a copy of the pass, and returns the position after its first record. It reads further records
 // until the position is at least minBytes into the partition.
-func (t incrementalTap) probeFirstRecord(ctx context.Context, p *pass, first filePosition, minBytes int64) (filePosition, error) {
-	probe := *p // The copy gets its own tap, so that its files are not counted.
-	probe.tap, probe.tasks = &filesTap{cfg: t.cfg, patterns: t.patterns}, slices.Clone(p.tasks)
-	probe.tap.cfg.Log = nil
-	r, err := t.newPassReader(&probe, filePosition{ruleHash: first.ruleHash})
+func (t incrementalTap) firstRecordEnd(ctx context.Context, p *pass, first filePosition, minBytes int64) (filePosition, error) {
+	passCopy := *p // The copy gets its own tap, so that its files are not counted.
+	passCopy.tap, passCopy.tasks = &filesTap{cfg: t.cfg, patterns: t.patterns}, slices.Clone(p.tasks)
+	passCopy.tap.cfg.Log = nil
+	r, err := t.newPassReader(&passCopy, filePosition{ruleHash: first.ruleHash})
 	if err != nil {
 		return filePosition{}, err
 	}
-	defer r.Close() // The probe only reads.
+	defer r.Close() // Nothing is written, so the error does not matter.
 	for {
 		_, position, _ := r.Next(ctx)
 		pos, _ := decodePosition(position) // Without a record, the zero position fails the caller's comparison.
@@ -247,8 +259,9 @@ func (t incrementalTap) probeFirstRecord(ctx context.Context, p *pass, first fil
 	}
 }
 
-// verifyHead returns a reset unless the file starts as it did when its first record ended at first. It also records
-// whether the file was read without JSON splitting then.
+// verifyHead checks that the file still starts with the text before the position first, and returns a stream.ErrReset
+// if not. The earlier reader may have read a JSON file as plain text instead of converting it to lines. verifyHead
+// records that in jsonUnsplit, so that the file is read the same way again. v is nil for a local file.
 func (t *fileTask) verifyHead(cfg text.Config, v *objectView, first filePosition) error {
 	in, err := openText(cfg, v, t.path)
 	if err == nil {
@@ -269,7 +282,7 @@ func (t incrementalTap) newPassReader(p *pass, from filePosition) (r stream.Read
 		paths[i], names[i] = task.path, task.name
 	}
 	from.ageCutoff = p.ageCutoff
-	view := p.storeView
+	view := p.storeView // presents the objects of an object store as files; nil for local files
 	if t.cfg.Files {
 		r = &wholeFileReader{tap: t.filesTap, names: names, pos: from, pass: p, storeView: view}
 	} else {

@@ -33,22 +33,26 @@ type filePosition struct {
 	// head covers the start of the text. Only the first position of a generation has it.
 	head headChecksum
 	// ageCutoff separates old files from new ones. For several files, it is the newest ctime that the listing saw, in
-	// Unix nanoseconds. For a followed file, it is a logrotate.OlderFilesSummary of the rotated files that came before it.
+	// Unix nanoseconds. For a followed file, it instead holds a summary of the rotated files that came before that file,
+	// packed into an integer (logrotate.OlderFilesSummary).
 	ageCutoff int64
-	// inode is the inode of a followed file. A pass stores a packed passProgress here instead.
+	// inode is the inode of a followed file. A pass reuses the field for its progress, chiefly the checksum of the current
+	// file so far and the number of files left, packed into one integer.
 	inode uint64
 	// name identifies the current file if there are several. A trailing zero byte means "just after that file".
 	name string
 
-	// digests identify the objects before and after the position. Only a pass over an object store sets them.
+	// digests holds two hashes, of the objects already read and of those still to read. Only a pass over an object store
+	// sets them.
 	digests objectDigests
-	// eventOverlap counts the bytes after offset that already belong to emitted events. It is zero unless a log
-	// interleaves multi-line events of stdout and stderr.
+	// eventOverlap is for container logs that interleave multi-line events, such as stack traces, of stdout and stderr.
+	// For each of these two streams, it counts the bytes after offset in which the stream's lines have already been
+	// emitted as part of an event. It is zero unless events overlap.
 	eventOverlap text.ConsumedAhead
 	// rowGroup is the Parquet row group from which decoding can resume.
 	rowGroup parquet.RowPosition
-	// atPassEnd is set if a pass ended here, possibly within a line or an event, and no follower has read anything
-	// since.
+	// atPassEnd is set if a pass ended here, and no follower has read anything since. A pass stops at the end of the file,
+	// so such a position may lie within a line or a multi-line event.
 	atPassEnd bool
 }
 
@@ -168,8 +172,8 @@ func decodeEventOverlap(b []byte) text.ConsumedAhead {
 }
 
 // resumePosition decodes the position from which reading continues. An empty position is the start of the partition.
-// The error is a reset if the position is damaged, or was made with a framing rule or settings that the tap cannot
-// continue.
+// The error is a stream.ErrReset if the position is damaged, or was made with a framing rule or settings that the tap
+// cannot continue. settings are the tap's other options that affect its records. They are hashed with the rule.
 func resumePosition(rule text.FramingRule, position stream.Position, settings ...any) (filePosition, error) {
 	ruleHash := rule.Hash(settings...)
 	if len(position) == 0 {
@@ -232,7 +236,7 @@ func checksumStart(offset, textStart int64) int64 {
 func castagnoliTable() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) }
 
 // AppendCountPosition appends a position that holds only the number of bytes read from a partition. It serves taps
-// whose text cannot change, such as the generator.
+// whose text cannot change, such as one that generates synthetic lines.
 func AppendCountPosition(b []byte, ruleHash uint32, count int64) []byte {
 	return (&filePosition{ruleHash: ruleHash, partitionOffset: count}).appendTo(b)
 }

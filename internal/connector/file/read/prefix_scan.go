@@ -13,14 +13,15 @@ import (
 	"weir/stream"
 )
 
-// checksummedOffset is an offset in the text of a file, together with checksums of the text before it.
+// checksummedOffset is an offset in the text of a file, together with checksums of the text before it. The text is the
+// file's content after any decompression or conversion to lines.
 type checksummedOffset struct {
 	offset      int64
 	trailingSum trailingChecksum // checksum of the last few KiB before offset
 	fullCRC     uint32           // CRC-32C of all text before offset
 
-	// eventOverlap counts the bytes after offset that already belong to emitted events. It is zero unless a log
-	// interleaves multi-line events of stdout and stderr.
+	// eventOverlap counts the bytes after offset that were already emitted. It applies to logs in which several lines are
+	// joined into one event, such as a stack trace, and is zero unless the events of stdout and stderr are interleaved.
 	eventOverlap text.ConsumedAhead
 }
 
@@ -42,17 +43,19 @@ type prefixScan struct {
 	// lineEndBytes is the number of leading bytes of lookahead that form a line terminator.
 	lineEndBytes int
 
-	// damaged is set if a watched file cannot be decompressed any further.
+	// damaged is set if the file cannot be decompressed any further, and the tap watches for new files (cfg.Watch). For
+	// other taps, such damage is an error.
 	damaged bool
-	// splitsJSON is set if the scanned text was converted to one JSON document per line. See splitsJSONImplicitly.
+	// splitsJSON is set if the scanned text was converted to one JSON document per line, although the tap's configuration
+	// has no json key that requests this.
 	splitsJSON bool
 }
 
 // noLimit makes scanPrefix read to the end of the file.
 const noLimit = math.MaxInt64
 
-// scanPrefix checksums the text of a file from offset start to offset limit, or to the end of a shorter file. v is nil
-// for a local file.
+// scanPrefix checksums the text of a file from offset start to offset limit, or to the end of a shorter file. v presents
+// the objects of a store such as S3 as files, and is nil for a local file.
 func scanPrefix(ctx context.Context, cfg text.Config, v *objectView, path string, start, limit int64) (prefixScan, error) {
 	p := prefixScan{end: checksummedOffset{offset: start}, lastLineEnd: checksummedOffset{offset: start}}
 	f, err := openRaw(v, path)
@@ -62,7 +65,7 @@ func scanPrefix(ctx context.Context, cfg text.Config, v *objectView, path string
 	defer f.Close() // The file is only read.
 	var content io.Reader = io.NewSectionReader(f, start, noLimit-start)
 	if v != nil {
-		content = f // A range of an object is presented as a file of its own, so start is 0.
+		content = f // v presents a byte range of an object as a file of its own, so start is 0.
 	}
 	// If each file is one record (cfg.Files), its text is the stored bytes.
 	if decoder := newDecoder(f, cfg); decoder != nil && !cfg.Files {
@@ -115,7 +118,7 @@ func scanPrefix(ctx context.Context, cfg text.Config, v *objectView, path string
 	return p, err
 }
 
-// matches reports whether the scanned text is the text that e records as read.
+// matches reports whether the scanned text is the text that e, the file's entry in the read history, records as read.
 func (p prefixScan) matches(e historyEntry) bool {
 	return p.end.offset == e.size && p.end.fullCRC == e.crc
 }

@@ -28,11 +28,11 @@ const (
 // bounds follow from the file's size when the partitions are first requested, and are stored in the partition names.
 // The last range is open-ended, so the file should be complete: anything appended later is read by one node alone.
 type rangesTap struct {
-	text.PartitionScope
-	cfg        text.Config
-	path       string
-	rangeBytes int64 // minimum size of a range
-	inputStats
+	text.PartitionScope // declares which nodes see the partitions, and whether they can be read again
+	cfg                 text.Config
+	path                string
+	rangeBytes          int64 // minimum size of a range
+	inputStats                // what the tap has done with the file, for the status
 
 	ratios compressionRatios // decoded bytes per stored byte, by partition; used only to estimate the lag of Parquet
 }
@@ -107,6 +107,7 @@ func (t *rangesTap) Keep(known []string) []string {
 }
 
 func (t *rangesTap) Open(_ context.Context, partition string, position stream.Position) (stream.Reader, error) {
+	// The framing rule decides where records end. Here they are blocks, which grow with the input that precedes them.
 	rule := text.NewFramingRule(t.cfg, text.FrameGrowingBlocks)
 	from, err := resumePosition(rule, position)
 	if err != nil {
@@ -117,6 +118,7 @@ func (t *rangesTap) Open(_ context.Context, partition string, position stream.Po
 		return nil, err
 	}
 	src.pos = from
+	// Without a stored position, a new generation starts.
 	if err := src.seekToStart(len(position) == 0); err != nil {
 		_ = src.Close()
 		return nil, err
@@ -134,15 +136,15 @@ type rangeSource struct {
 	readOffset     int64 // offset in the file up to which Read has come
 	done           bool  // the last line of the range has been read
 
-	pos        filePosition // just after the last record
+	pos        filePosition // the position just after the last record
 	encodedPos []byte       // reused buffer for the encoded pos
 
 	hasHistory bool   // the tap keeps a read history, which needs posCRC
 	posCRC     uint32 // CRC-32C of the text from lineStart to pos, if hasHistory
 }
 
-// seekToStart moves to the first line of the range in a new generation. Otherwise it moves to pos, and verifies the text
-// there.
+// seekToStart moves to where reading starts. In a new generation, that is the first line of the range. Otherwise it is
+// pos, and seekToStart verifies by a checksum that the file still has the same text before pos.
 func (s *rangeSource) seekToStart(isNewGeneration bool) (err error) {
 	if s.file.decoder != nil && s.file.parquetReader() == nil {
 		return fmt.Errorf("%s has become a file that cannot be split, such as a compressed one, since its tap started: start the node again", s.file.Name())
@@ -211,10 +213,12 @@ func (s *rangeSource) Read(_ context.Context, p []byte) (int, error) {
 // Consume implements text.Source. It advances pos past the bytes of one record, and returns the encoded position.
 func (s *rangeSource) Consume(p []byte) stream.Position {
 	s.pos.advance(p)
+	// For a Parquet file, also store the row group at which decoding would have to resume.
 	s.pos.rowGroup = s.file.rowGroupFor(s.pos.offset)
 	if s.hasHistory {
 		s.posCRC = crc32.Update(s.posCRC, castagnoliTable(), p)
-		// A range needs no inode, and uses that field for the checksum of all its text so far.
+		// Only the follower of a log file stores an inode in its position. A range reuses the field for the checksum of all
+		// its text so far. passProgress is the format of such reused values.
 		s.pos.inode = passProgress{fullCRC: s.posCRC}.pack()
 	}
 	s.encodedPos = s.pos.appendTo(s.encodedPos[:0])

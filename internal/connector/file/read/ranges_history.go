@@ -10,12 +10,17 @@ import (
 	"weir/stream"
 )
 
-// Repeated runs over a file that is split into ranges (see rangesTap). Each range has its own read history, which lets
-// a later generation skip what has been read. That history has a single entry, whose checksum covers the text from the
-// first line of the range on.
+// This file lets a second run skip what has been read of a large file that is split into byte ranges, each of which is
+// a partition (see rangesTap).
+//
+// Each range has its own read history. That history has a single entry, which holds the offset that was reached and a
+// checksum of the text from the first line of the range up to there.
+//
+// A position also holds such a checksum, in its progress value, if its reader had a read history. A negative filesLeft
+// in that value only serves as a marker that the reader had none, and that the checksum is therefore missing.
 
-// Input returns the file statistics of a partition. Only the first range reports the file, so that it is counted once.
-// Input implements stream.RereadTap.
+// Input returns the statistics of a partition: how many files it has, and how many of them are new, resumed or replaced.
+// Only the first range reports the file, so that it is counted once. Input implements stream.RereadTap.
 func (t *rangesTap) Input(partition string) stream.Input {
 	if r, ours := t.parsePartition(partition); !ours || r.start > 0 {
 		return stream.Input{}
@@ -44,16 +49,17 @@ func (t *rangesTap) Ledger(ctx context.Context, partition string, encoded []byte
 	}
 	defer src.Close()
 	e, err := entryUpTo(ctx, src.cfg, f, src.lineStart, from)
-	// A position with a negative filesLeft was made without a read history. Setting statHash marks the entry as read to
-	// its end.
+	// If a reader without a read history has reached the end of a bounded range, mark the entry as completely read. An
+	// entry counts as such when it has the file's statHash, a hash of its inode, size and mtime.
 	if src.end >= 0 && e.size >= src.end && e.crc != 0 && from.progress().filesLeft < 0 {
 		e.statHash = f.statHash // The range is complete, since any further text belongs to the next one.
 	}
 	return updateRangeHistory(encoded, e), err
 }
 
-// updateRangeHistory returns the encoded history with e as its only entry. It adds the previous entry to the list of
-// departed files, since that file may have been rotated and may reappear under another name.
+// updateRangeHistory returns the encoded history with e as its only entry. If the previous entry has another checksum,
+// it moves to the history's departed list, which records what was read of files that are no longer at their paths. Such
+// a file may have been rotated, and may reappear under another name.
 func updateRangeHistory(encoded []byte, e historyEntry) []byte {
 	history, _ := decodeHistory(encoded) // Opening the range reports any error.
 	if prev, known := history.files[e.pathHash]; known && prev.crc != e.crc {
@@ -68,9 +74,10 @@ func (t *rangesTap) openSource(partition string) (src *rangeSource, f listedFile
 	if !ok {
 		return nil, f, fmt.Errorf("open tap %s: it has no partition %s", t.path, partition)
 	}
-	f, _, _ = statFile(t.path) // openText reports any error.
-	f.rotationIdentity = rotationIdentityOf(f)
+	f, _, _ = statFile(t.path)                 // openText reports any error.
+	f.rotationIdentity = rotationIdentityOf(f) // recognizes the file after a rotation has renamed it
 	src = &rangeSource{byteRange: r, cfg: text.WithRowGroupRange(t.cfg, r.start, r.end)}
+	// ratios tracks how many bytes of text each stored byte yields, to estimate the lag of a Parquet file.
 	src.reportProgress = func(textBytes int64) { t.ratios.record(partition, src.file, textBytes) }
 	src.file, err = openText(src.cfg, nil, t.path)
 	if err != nil {
@@ -106,8 +113,9 @@ func (t incrementalRangesTap) Open(ctx context.Context, partition string, positi
 	return r, nil
 }
 
-// Again reopens the range at its start, and checks that the position first still fits the file. The second reader, which
-// only makes that check, does not count the file. Again implements stream.Comparer.
+// Again reopens the range at its start, so that its records can be read again. first is the position after the first
+// record, as it was read earlier. To check that the file has not been replaced since, Again briefly opens a second
+// reader at that position, which does not count the file in the statistics. Again implements stream.Comparer.
 func (t incrementalRangesTap) Again(ctx context.Context, partition string, first stream.Position) (stream.Reader, error) {
 	r, err := t.Open(ctx, partition, nil) // Open before checking, to catch a replacement between the two.
 	if err != nil {
@@ -145,7 +153,7 @@ func (t incrementalRangesTap) openReader(ctx context.Context, partition string, 
 		_ = src.Close()
 		return nil, err
 	}
-	// Store the file's ctime in the positions, so that a later reader can tell whether it has changed.
+	// Positions carry the file's ctime in their field ageCutoff, so that a later reader can tell whether it has changed.
 	src.pos.ageCutoff = f.ctime
 	return &rangeReader{text.NewReader(t.cfg, src, rule, from.partitionOffset), src, f, t.history, addToCounts}, nil
 }
@@ -158,6 +166,7 @@ func (t incrementalRangesTap) skipOrVerify(ctx context.Context, src *rangeSource
 	resumed := func(in *stream.Input) { in.Resumed++ }
 	if progress := src.pos.progress(); !isNewGeneration {
 		src.posCRC = progress.fullCRC
+		// The position has a checksum, and the file has not changed since, so there is nothing to verify.
 		if progress.filesLeft >= 0 && f.ctime <= src.pos.ageCutoff {
 			return resumed, nil
 		}
@@ -177,7 +186,7 @@ func (t incrementalRangesTap) skipOrVerify(ctx context.Context, src *rangeSource
 		text.Logger(t.cfg).Warn("a file has another content than the one that was read: it is read from its start", "file", t.path, "from", src.start)
 		return func(in *stream.Input) { in.Replaced++ }, err
 	}
-	warnIfContinued(src.cfg, nil, t.path, e.size, prefix.resumeOffset().offset)
+	warnIfContinued(src.cfg, nil, t.path, e.size, prefix.resumeOffset().offset) // warns if appended text continues the last line that was read
 	if resume := prefix.resumeOffset(); resume.offset > src.lineStart {
 		src.pos.offset = resume.offset
 		src.pos.trailingSum = resume.trailingSum

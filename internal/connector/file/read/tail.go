@@ -20,21 +20,27 @@ import (
 const (
 	// prefixChecksumBytes is the most that fileOffset.prefixChecksum covers: a line or two, with their timestamps.
 	prefixChecksumBytes = 256
-	// renamedGracePeriod is how long a glob keeps reading a quiet file that was renamed, while no other file has taken
-	// its path.
+	// renamedGracePeriod is how long a tap that follows a glob keeps reading a file that was renamed and gets no new text,
+	// while no other file has taken its path.
 	renamedGracePeriod = 10 * time.Second
 )
 
 // errRetrySoon ends a tail's time slice although more text is expected soon, for example during a rotation. Unlike
-// text.ErrWouldBlock, it does not allow an incomplete multi-line event to be ended.
+// text.ErrWouldBlock, it does not let the splitter emit an incomplete multi-line event, such as half a stack trace.
 var errRetrySoon = logrotate.ErrInProgress
 
-// fileTail is the non-blocking text.Source of one followed path. A tailReader polls many tails from one goroutine, and
-// gives each a time slice that is limited by a quota of bytes.
+// fileTail, a "tail", is the non-blocking text.Source of one followed path. A tailReader polls many tails from one
+// goroutine, and gives each a time slice that is limited by a quota of bytes. The tails' offsets are saved in the offset
+// store, a table by path that is updated as records are acked.
 //
-// The embedded follower tracks the path through rotations. The tail joins the successive files into one text, so that a
-// rotation does not split a multi-line event. The follower's pos is therefore just after all text that was read, while
-// the entries of pending track how much of each file has become records.
+// The embedded follower tracks the path through rotations. It is reading a file, or between two files, or searching
+// (needsSearch) for the file that it was reading, which may have been renamed or copied. The tail joins the successive
+// files into one text, so that a rotation does not split a multi-line event. The follower's pos is therefore just after
+// all text that was read, while the entries of pending track how much of each file has become records.
+//
+// If the tap follows a glob (inGlob), a tailSet manages the tails of all matching paths. It lets only one tail own a
+// file at a time. A tail that has finished with a file "retires" its offset: the set keeps it, so that a tail which
+// meets the same file under a rotated name continues from there.
 type fileTail struct {
 	follower
 	reader   *tailReader
@@ -57,7 +63,7 @@ type fileTail struct {
 	// The remaining fields are used only within a glob.
 	done           bool        // the tail's text has ended
 	missingSince   time.Time   // since when the path has been missing with no new text; zero otherwise
-	delayedSince   time.Time   // since when tailSet.acquireFile has been delaying the next file
+	delayedSince   time.Time   // since when the tail set has made this tail wait for its next file
 	infoAtSleep    os.FileInfo // the file's metadata when the tail last went to sleep
 	watch          int         // watch descriptor from platform.FileWatcher; 0 if the file is polled
 	closesWhenIdle bool        // close the file while it has no new text, to save descriptors
@@ -80,13 +86,14 @@ func newFileTail(r *tailReader, path string, from fileOffset) *fileTail {
 		t.inGlob = true
 		t.dirCache = &r.dirCache
 		t.wasReadByGlob = func(f *logrotate.File) bool { return r.tailSet.wasRead(path, f) }
-		// Blocks grow with the partition offset. Start with a large offset, since tiny first blocks for each file would only
-		// cost time.
+		// A tap's blocks start small and get larger with the number of bytes read (partitionOffset). Start with a large
+		// number, since tiny first blocks for each file would only cost time.
 		t.pos.partitionOffset = max(t.pos.partitionOffset, text.MinReadBytes)
 		cfg.Spread = nil // Do not shrink blocks to spread them over the cluster's workers.
 	}
 	t.prefixChecksum = from.prefixChecksum
-	// Nothing was read of this file, but it may have been filled, copied and truncated since, so look for a copy first.
+	// If nothing was read of the file at path, it may still have been filled, copied and truncated since. Do not resume in
+	// it, but start between files, so that the follower looks for a rotated copy first.
 	t.storedOffsetStale = from.offset == 0 && hasInode(path, from.inode)
 	if from.inode != 0 && !t.storedOffsetStale {
 		t.needsSearch = true
@@ -127,6 +134,7 @@ func (t *fileTail) Read(ctx context.Context, p []byte) (int, error) {
 			continue
 		case isPermanent(err), errors.Is(err, errRetrySoon):
 			return 0, err
+		// successor is the file that has taken the path, so a rotation is in progress.
 		case t.successor != nil && err == nil:
 			return 0, errRetrySoon
 		case t.inGlob && (err == nil || errors.Is(err, fs.ErrNotExist)):
@@ -143,8 +151,8 @@ func (t *fileTail) Read(ctx context.Context, p []byte) (int, error) {
 	}
 }
 
-// readOrSwitchFile reads from the current file. If it moves to another file instead, it returns text.ErrNextFile or
-// text.ErrRewind.
+// readOrSwitchFile reads from the current file. It may change files instead. It then returns text.ErrNextFile if the
+// current file has ended, or text.ErrRewind if it has opened a file in which reading continues at pos.
 func (t *fileTail) readOrSwitchFile(ctx context.Context, p []byte) (int, error) {
 	if t.mayBeTruncatedBeforeFirstRead() {
 		_ = t.Close() // Look for a rotated copy first.
@@ -152,7 +160,8 @@ func (t *fileTail) readOrSwitchFile(ctx context.Context, p []byte) (int, error) 
 	if t.file == nil && !t.needsSearch {
 		return 0, t.openNextFile()
 	}
-	t.sawEOF = t.file != nil && t.file.decoder == nil // Time slices may be far apart, so check for truncation at every read.
+	// Time slices may be far apart, so pretend that the last read hit EOF, which makes poll check for truncation.
+	t.sawEOF = t.file != nil && t.file.decoder == nil
 	willRewind := t.rewindWhenFound
 	n, err := t.poll(ctx, p)
 	switch _, damaged := errors.AsType[*text.DamagedError](err); {
@@ -184,8 +193,8 @@ func (t *fileTail) readOrSwitchFile(ctx context.Context, p []byte) (int, error) 
 // text.ErrRewind.
 func (t *fileTail) openNextFile() error {
 	set := t.reader.tailSet
-	// ageCutoff tells the rotated files to skip from those to read. A new tail skips all that were written before the
-	// period for which the set knows what it has read.
+	// Rotated files that were written before ageCutoff are skipped. A new tail skips those from before trackedSince,
+	// because the set does not know whether it has read them.
 	if set != nil && t.pos.ageCutoff == 0 {
 		t.pos.ageCutoff = set.trackedSince
 	}
@@ -213,7 +222,8 @@ func (t *fileTail) openNextFile() error {
 
 // acceptFoundFile is called when the follower's search has found a file with the text before its position, which may be
 // a copy. It updates the file's identity, or abandons the file if the match is likely to be a coincidence.
-func (t *fileTail) acceptFoundFile(rewound bool) error {
+// readFromStart is set if the follower restarts at the beginning of that file.
+func (t *fileTail) acceptFoundFile(readFromStart bool) error {
 	pending, id := t.newestPending(), fileIDOf(t.file)
 	set := t.reader.tailSet
 	// The match may be a coincidence if no text was compared or, for an uncompressed file in a glob, possibly too little.
@@ -235,7 +245,7 @@ func (t *fileTail) acceptFoundFile(rewound bool) error {
 		set.owners[id] = t
 		t.storedOffsetStale = true
 	}
-	if rewound {
+	if readFromStart {
 		pending.filePosition = t.pos
 	}
 	pending.inode = id.inode
@@ -332,8 +342,9 @@ func (t *fileTail) storeOffset(madeRecord bool) {
 		return
 	}
 	offset, key := t.pending[0].fileOffset, keySingleFile
-	offset.ruleHash = 0 // These records are never split again, so no framing rule applies.
+	offset.ruleHash = 0 // Omit the hash of the framing settings: these records are never split again.
 	offset.head = headChecksum{}
+	// If multi-line events are interleaved, some lines after the offset already belong to earlier records. Store which.
 	offset.eventOverlap = t.splitter.ConsumedAhead()
 	if t.inGlob {
 		key = t.path

@@ -8,24 +8,26 @@ import (
 	"math"
 )
 
-// The methods in this file implement text.FileSource, which the CSV reader needs in order to follow a log. A fileTail
-// reads one followed path without blocking. Each CSV file has its own header, so the tail does not join successive files
-// into one text as it does for plain lines.
+// The methods in this file implement text.FileSource, which the CSV reader needs in order to follow a log. A follower
+// tracks one path through log rotations. A fileTail embeds a follower, and reads it without blocking. For plain lines, a
+// fileTail joins the successive files into one text. It does not for CSV, because each file has its own header.
 
-// Exhausted returns false, since Read reports the end of the input.
+// Exhausted reports whether no files remain. It always returns false, because a fileTail reports the end of its input
+// through its Read method instead.
 func (t *fileTail) Exhausted() bool { return false }
 
 // MayBlock returns false, since a tail's reads never block.
 func (t *fileTail) MayBlock() bool { return false }
 
-// Reopen returns the text of the most recently read file from its start, even if that file has been renamed.
+// Reopen returns the text of the most recently read file from its start, so that the CSV reader can read the header. It
+// works even if that file has been renamed.
 func (fl *follower) Reopen(path string) (io.ReadCloser, error) {
-	switch in := cmp.Or(fl.file, fl.prevFile); {
-	case in == nil:
+	switch file := cmp.Or(fl.file, fl.prevFile); {
+	case file == nil:
 		return nil, fmt.Errorf("read the header of %s: %w", path, fs.ErrClosed)
-	case in.decoder != nil:
-		return openToFollow(fl.cfg, in.Name())
+	case file.decoder != nil: // The bytes of the file must be decoded, so open it again with a new decoder.
+		return openToFollow(fl.cfg, file.Name())
 	default:
-		return io.NopCloser(io.NewSectionReader(in, 0, math.MaxInt64)), nil
+		return io.NopCloser(io.NewSectionReader(file, 0, math.MaxInt64)), nil
 	}
 }

@@ -16,21 +16,21 @@ import (
 )
 
 const (
-	// journalSegmentBytes is the size of the records in a segment at which the next one starts. This much may stay on
-	// disk after it is acked.
+	// journalSegmentBytes is how many bytes of records a segment holds before the next one starts. Segments are deleted
+	// whole, so this many bytes may stay on disk after they are acked.
 	journalSegmentBytes = 8 << 20
 	// frameHeaderBytes is the size of a frame's header: the CRC-32C of the rest of the frame (uint32), the length of
 	// the payload (uint32), and a record count (uint64).
 	frameHeaderBytes = 4 + 4 + 8
 )
 
-// recordJournal is a write-ahead log that keeps the records of a journaledFollowTap's generation on disk until they are
-// acked. Which lines form a record depends on timing, and the files may be deleted, so nothing else could resend the
-// records with the same IDs after a crash. A missing or damaged journal causes duplicates, but no loss.
+// recordJournal is a write-ahead log for a tap that follows growing files. It keeps the records of one generation on disk
+// until they are acked. Which lines form a record depends on timing, and the files may be deleted, so nothing else could
+// resend the records with the same IDs after a crash. A missing or damaged journal causes duplicates, but no loss.
 //
-// The journal is a series of segment files, each a list of frames. The first frame holds the offset store (the offsets
-// of all followed files) that was acked when the segment started. Every other frame holds a batch of records, and the
-// number of the generation's records before them.
+// The journal is a series of segment files, each a list of frames. The first frame holds an offsetStore: the offsets in
+// all followed files up to which records were acked when the segment started, and the count of those records. Every
+// other frame holds a batch of records, and the number of the generation's records before them.
 type recordJournal struct {
 	dir          string
 	generationID uint64
@@ -109,8 +109,9 @@ func (j *recordJournal) close() {
 	}
 }
 
-// recover reads the journal after a restart. It returns the later of offsets and the journal's own offset store, and
-// the records that follow that store, up to the first missing one.
+// recover reads the journal after a restart. offsets is the offset store from the tap's checkpoint. recover returns the
+// later of that and the journal's own offset store, and the records that follow it, up to the first missing one. If the
+// Raft log has kept only a part of offsets (truncated), the journal's store is used in any case.
 func (j *recordJournal) recover(offsets offsetStore) (_ offsetStore, records []journalRecord) {
 	var batches []journalFrame
 	for _, path := range glob.FindIn(j.dir, fmt.Sprintf("%016x-*.unacked", j.generationID)) {
@@ -154,17 +155,18 @@ func decodeFrames(b []byte) (frames []journalFrame) {
 
 // journalRecord is a record, together with the changes that it makes to the offset store.
 type journalRecord struct {
-	outcome         error // one of recordOutcomes
+	readErr         error // what the reader's Next returned with the record; one of journaledReadErrors
 	body            []byte
 	header, changes keyValueList
 }
 
-// recordOutcomes are the errors that Next may return along with a position: none for a normal record, ErrGone for one
-// that is skipped but keeps its sequence number, and ErrGap for a number without a record. The journal stores the index.
-var recordOutcomes = []error{nil, stream.ErrGone, stream.ErrGap}
+// journaledReadErrors are the errors that a reader's Next may return along with a position: nil for a normal record,
+// ErrGone for one that is skipped but keeps its sequence number, and ErrGap for a number without a record. The journal
+// stores an error as its index in this list.
+var journaledReadErrors = []error{nil, stream.ErrGone, stream.ErrGap}
 
 func (r journalRecord) appendTo(b []byte) []byte {
-	b = append(b, byte(slices.Index(recordOutcomes, r.outcome)))
+	b = append(b, byte(slices.Index(journaledReadErrors, r.readErr)))
 	for _, field := range [][]byte{r.body, r.header, r.changes} {
 		b = varint.AppendBytes(b, field)
 	}
@@ -174,13 +176,13 @@ func (r journalRecord) appendTo(b []byte) []byte {
 // decodeJournalRecords appends the records in a frame's payload to records. They alias payload.
 func decodeJournalRecords(records []journalRecord, payload []byte) []journalRecord {
 	for dec := (varint.Reader{Rest: payload}); len(dec.Rest) > 0; {
-		outcome := dec.Uvarint()
+		errIndex := dec.Uvarint()
 		r := journalRecord{body: dec.Bytes(), header: dec.Bytes(), changes: dec.Bytes()}
 		// Short means that the input ended too early.
-		if dec.Short || outcome >= uint64(len(recordOutcomes)) {
+		if dec.Short || errIndex >= uint64(len(journaledReadErrors)) {
 			break
 		}
-		r.outcome = recordOutcomes[outcome]
+		r.readErr = journaledReadErrors[errIndex]
 		records = append(records, r)
 	}
 	return records

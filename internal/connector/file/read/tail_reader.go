@@ -22,21 +22,22 @@ import (
 const (
 	// tailTickInterval is how often the files that have changed are read.
 	tailTickInterval = 100 * time.Millisecond
-	// A tail's time slice ends after this many bytes of lines or of blocks, so that a busy file does not starve the
-	// others.
+	// The followed files are read in turns, called time slices. A time slice ends after this quota of bytes, for lines or
+	// for blocks, so that a busy file does not starve the others.
 	lineQuotaBytes  = 32 << 10
 	blockQuotaBytes = text.DefaultMaxBlockBytes
 	// quotasPerBatch is how many full time slices share one sync of the journal.
 	quotasPerBatch = 4
-	// A glob sends its offsets to the cluster once per second, but at no more than maxHistoryBytesPerSecond, since
-	// every node receives them. If only this node can continue the partition, and it has a journal, the interval is
-	// localHistoryIntervalFactor times longer.
+	// A tap that follows a glob stores its file offsets in the Raft log, as its read history. It does so once per second,
+	// but at no more than maxHistoryBytesPerSecond, since every node receives them. If only this node can continue the
+	// partition, and it has a journal, the interval is localHistoryIntervalFactor times longer.
 	maxHistoryBytesPerSecond   = 16 << 10
 	localHistoryIntervalFactor = 30
 )
 
-// tailReader is the reader of a journaledFollowTap. It multiplexes the tails (one fileTail per followed path) into one
-// partition, without a goroutine of its own.
+// tailReader is the reader of a tap that follows log files, as tail -F does. Each followed path has a tail (fileTail),
+// which reads the file at that path. The tailReader multiplexes the tails into one partition, without a goroutine of its
+// own. It tracks progress in an offset store, a key-value map with the acked offset of each file.
 //
 // Records go through four steps:
 //
@@ -52,7 +53,7 @@ type tailReader struct {
 	recordBuilder
 	tap      journaledFollowTap
 	log      *slog.Logger
-	tailSet  *tailSet       // nil if the tap follows a single path
+	tailSet  *tailSet       // manages the tails of a glob; nil if the tap follows a single path
 	journal  *recordJournal // nil if the node has no data directory
 	warnOnce sync.Once      // limits the warning about journal errors
 
@@ -87,6 +88,7 @@ type inflightRecord struct {
 // newTailReader starts a new generation at the offsets in the tap's read history.
 func newTailReader(t journaledFollowTap) *tailReader {
 	offsets := t.loadOffsets(t.history)
+	// A recordSerial identifies a record by a random ID of its generation and by its number, count, in that generation.
 	// Setting the lowest bit keeps the ID from being 0, which means unknown.
 	offsets.recordSerial = recordSerial{generationID: rand.Uint64() | 1}
 	r := &tailReader{tap: t, log: text.Logger(t.cfg), journal: t.journalFor(offsets.generationID), departed: offsets.departed()}
@@ -100,7 +102,8 @@ func newTailReader(t journaledFollowTap) *tailReader {
 		offsets.format = cmp.Or(offsets.format, formatFileAcked)
 		from, _ := decodeFileOffset(offsets.entries[keySingleFile]) // Without an offset, everything is read.
 		tail := newFileTail(r, t.path, from)
-		// If nothing of the stored file is acked, the offset only serves to find that file, which is then read from its start.
+		// A tail with a stored offset must first search for its file, which may have been rotated. If nothing of that file is
+		// acked, the offset only serves to find it, and the file is then read from its start.
 		tail.rewindWhenFound = tail.needsSearch && offsets.format == formatFileUnacked
 		r.wake(tail)
 	}
@@ -147,7 +150,9 @@ func (r *tailReader) fillBatch(ctx context.Context) (err error) {
 		r.ready = r.ready[1:]
 		err = r.runTimeSlice(ctx, t)
 	}
-	if err != nil && len(r.batch) == 0 && r.tap.untilEnd { // The files are listed only once, so the error would not recur.
+	// With untilEnd, the tap stops at the current end of its files. It lists them only once, so an error must be returned
+	// now: it would not recur.
+	if err != nil && len(r.batch) == 0 && r.tap.untilEnd {
 		return err
 	}
 	if r.isFinished() && r.tailSet != nil {
@@ -230,7 +235,8 @@ func (r *tailReader) collectRecords(ctx context.Context, t *fileTail) error {
 	defer t.splitter.ReleaseBuffers(&r.buffers)
 	for {
 		out, err := t.splitter.Next(ctx)
-		madeRecord := slices.Contains(recordOutcomes, err)
+		// Besides nil, journaledReadErrors has the errors that still use up a sequence number: a skipped record, or a gap.
+		madeRecord := slices.Contains(journaledReadErrors, err)
 		t.storeOffset(madeRecord)
 		if !madeRecord {
 			return err
@@ -247,6 +253,8 @@ func (r *tailReader) addRecord(out stream.Out, outcome error) {
 	}
 	// Tell downstream time windows which version of the list of followed files this record belongs to.
 	if r.tailSet != nil && r.tailSet.fileList.header != nil {
+		// A windowed aggregate downstream tracks event time for each followed file, and gets their list from the Raft log.
+		// The header tells it which version of that list this record belongs to.
 		r.scratch.add(brokermsg.HeaderFiles, r.tailSet.fileList.header)
 	}
 	r.batch = journalRecord{outcome, out.Body, r.scratch, r.changes}.appendTo(r.batch)
@@ -262,8 +270,8 @@ func (r *tailReader) Done(position stream.Position, _ error) {
 	for len(r.unacked) > 0 && r.unacked[0].acked {
 		r.ackedStore.apply(r.unacked[0].changes)
 		switch changes := r.unacked[0].changes; {
-		// Save these without delay. Time windows downstream wait for the file list, and the position of a single file
-		// does not include departed files.
+		// Save two kinds of changes without delay. Windowed aggregates downstream wait for the list of followed files. The list
+		// of departed files cannot be recovered from the checkpoint's position if the tap follows a single path.
 		case changes.has(keyFileList), r.tailSet == nil && changes.has(keyDeparted):
 			r.unsaved = true
 			r.nextSaveAt = time.Time{}
@@ -292,8 +300,9 @@ func (r *tailReader) isSaveDueLocked() bool {
 	return r.unsaved && !time.Now().Before(r.nextSaveAt)
 }
 
-// Interim returns the encoded offset store if it is due to be saved with the next checkpoint, and nil otherwise. A
-// position is too small to hold all offsets. See connector.ReaderCapabilities.
+// Interim returns an interim read history for the next checkpoint: the encoded offset store if it is due to be saved,
+// and nil otherwise. The checkpoint's position is too small to hold all offsets. The node calls Interim at each
+// checkpoint.
 func (r *tailReader) Interim() []byte {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -302,6 +311,7 @@ func (r *tailReader) Interim() []byte {
 	}
 	history := r.ackedStore.encode()
 	interval := time.Second * time.Duration(1+len(history)/maxHistoryBytesPerSecond)
+	// A tap is shared if other nodes see the same files, and so could continue the partition.
 	if r.journal != nil && !r.tap.Shared() {
 		interval *= localHistoryIntervalFactor
 	}

@@ -32,8 +32,9 @@ const (
 	maxFallbackInterval = time.Minute
 )
 
-// tailSet manages the tails of a followed glob. A tail (fileTail) reads one matching path. The set creates a tail for
-// each new path, lets tails without new text sleep, and wakes them when their files change.
+// tailSet manages the files of a glob that a tap follows, like tail -F. Each matching path has a tail (fileTail), which
+// reads it. The set creates a tail for each new path, and a tailReader polls the tails that are awake. A tail without
+// new text sleeps, which means that it is not polled, until the set sees its file change and wakes it.
 //
 // Changes are reported by kernel watches where those are available. Periodic scans cover the files without a watch, and
 // the changes that the kernel misses. Only the goroutine of the tailReader uses the set.
@@ -42,8 +43,8 @@ type tailSet struct {
 	byPath       map[string]*fileTail
 	byWatch      map[int]*fileTail // by watch descriptor
 	watcher      *platform.FileWatcher
-	maxOpenFiles int // tails beyond this number close their files while they sleep
-	fileList     fileListState
+	maxOpenFiles int           // tails beyond this number close their files while they sleep
+	fileList     fileListState // tracks the list of followed paths that was last stored with the offsets
 
 	dirWatches  map[string]int // watch descriptor of each listed directory, by clean path
 	changedDirs map[int]bool   // the directory watches that have fired since the last scan
@@ -60,7 +61,8 @@ type tailSet struct {
 
 	// owners maps each file that is being read to the only tail that may read it.
 	owners map[fileID]*fileTail
-	// retired holds the offsets of recently finished files, in case they reappear under a rotated name.
+	// retired holds the offsets of files that a tail has recently finished reading, in case they reappear under a rotated
+	// name.
 	retired map[fileID]fileOffset
 	// trackedSince is a time in Unix nanoseconds. Any file that was written after it and has been read is in owners or
 	// retired. The set cannot tell whether an older rotated file was read, so new tails skip those.
@@ -91,7 +93,8 @@ func (s *periodicScan) recordRun(startedAt time.Time) {
 	*s = periodicScan{startedAt, time.Since(startedAt)}
 }
 
-// newTailSet creates a tail for each path in offsets, and restores the retired files.
+// newTailSet resumes from offsets, the tap's stored progress. It creates a tail for each path there, and restores the
+// retired files. The entries under keyFileList and keyTrackedSince are not paths, but hold the fields of those names.
 func newTailSet(r *tailReader, offsets offsetStore) *tailSet {
 	limit := syscall.Rlimit{Cur: 1024}
 	_ = syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) // On failure, the usual limit applies.
@@ -112,7 +115,7 @@ func newTailSet(r *tailReader, offsets offsetStore) *tailSet {
 		case from.retiredAt != 0:
 			set.retired[from.id()] = from
 		default:
-			// needsSearch means that the tail resumes in a file that was read before.
+			// needsSearch is set if the tail resumes in a file that was read before, and which it has yet to find again.
 			if t := set.addTail(key, from); t.needsSearch {
 				set.owners[from.id()] = t
 			}
@@ -136,8 +139,8 @@ func (set *tailSet) addTail(path string, from fileOffset) *fileTail {
 	return t
 }
 
-// tick wakes the tails that may have new text, and looks for new files. With `until: end`, it lists the files only
-// once.
+// tick wakes the tails that may have new text, and looks for new files. With the setting `until: end`, which makes the
+// tap stop at the end of the existing files, it lists the files only once.
 func (set *tailSet) tick() error {
 	if set.reader.tap.untilEnd && !set.allDirsScan.startedAt.IsZero() {
 		return nil
@@ -186,7 +189,8 @@ func (set *tailSet) wakeChangedTails(scan *periodicScan, watched bool) {
 // scanAllDirs expands the patterns, creates tails for new paths, and reports the paths that cannot be followed.
 func (set *tailSet) scanAllDirs() error {
 	startedAt := time.Now()
-	// A tail that has not opened its first file yet may still need one of the retired offsets.
+	// A tail that has not opened its first file yet may still need one of the retired offsets. Such a tail has no entry in
+	// pending, which has one for the current file and one for each earlier file with text that is not in a record yet.
 	hasUnstartedTail := slices.ContainsFunc(set.reader.ready, func(t *fileTail) bool { return len(t.pending) == 0 })
 	if set.lastListingComplete && !hasUnstartedTail || len(set.retired) > maxFollowedFiles {
 		set.expireRetired(set.allDirsScan.startedAt)
@@ -269,7 +273,7 @@ var errCompressed = errors.New("it is compressed, so it does not grow: read it w
 
 // followableFiles returns the matches that are readable input, and the reasons why other matches cannot be read.
 func (t journaledFollowTap) followableFiles(result globResult) ([]listedFile, map[string]error) {
-	// LedgerDir holds the tap's own journal. Following that would feed the tap forever.
+	// LedgerDir is the directory of the tap's own journal. Following the files in it would feed the tap forever.
 	if t.cfg.LedgerDir != "" {
 		journalDir, _ := filepath.Abs(t.cfg.LedgerDir)
 		result.all = slices.DeleteFunc(result.all, func(m globMatch) bool { return strings.HasPrefix(m.path, journalDir+"/") })
@@ -294,20 +298,21 @@ func (set *tailSet) reportUnreadable(unreadable map[string]error, noMatchErr err
 		}
 	}
 	set.loggedPaths = logged
-	// The empty key stands for the glob as a whole.
+	// idleReasons is what the status shows, by path. keySingleFile is the empty key, which here stands for the entire glob.
 	set.reader.tap.idleReasons.Store(keySingleFile, reason)
 }
 
 // trySleep reports whether t has caught up and may sleep until its file changes. It sets up the watch that will wake t.
 func (set *tailSet) trySleep(t *fileTail) bool {
-	info, ok := t.isOnLiveFile()
+	info, ok := t.isOnLiveFile() // ok is false if the path now names a different file than the one that t reads.
 	if !ok || info.Size() != t.readOffset {
 		return false
 	}
 	if t.closesWhenIdle {
-		_ = t.closeForSearch(nil)
+		_ = t.closeForSearch(nil) // Close the file. The next poll finds and reopens it.
 	}
-	if len(t.pending) > 1 || t.newestPending().length > t.partialLineBytes { // An incomplete event is waiting for its end.
+	// Stay awake while complete lines are not in a record yet, because they wait for the end of a multi-line event.
+	if len(t.pending) > 1 || t.newestPending().length > t.partialLineBytes {
 		return false
 	}
 	sameFile := t.infoAtSleep != nil && os.SameFile(info, t.infoAtSleep)
@@ -341,8 +346,8 @@ func (set *tailSet) removeTail(t *fileTail) {
 	for len(t.pending) > 0 {
 		t.dropOldestPending()
 	}
-	if t.storedOffsetStale {
-		set.reader.changes.add(t.path, nil)
+	if t.storedOffsetStale { // The stored offset of this path is still that of an earlier file.
+		set.reader.changes.add(t.path, nil) // nil deletes the offset, once the record that carries this change is acked.
 	}
 	_ = t.Close() // The file was only read.
 	t.clearReadError()

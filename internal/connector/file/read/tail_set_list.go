@@ -12,10 +12,13 @@ import (
 	"weir/internal/connector/text"
 )
 
-// A time window downstream waits for each file of a followed glob, even for one that has produced no record yet. It
-// therefore needs the list of followed files. The tap keeps that list in its offset store, which reaches all nodes
-// through the Raft log as the tap's read history. Each record carries the list's version in the header
-// brokermsg.HeaderFiles, so a node can tell when its copy is out of date.
+// A followed glob is a tap that tails all files that match a pattern. A windowed aggregate downstream closes a time
+// window only when every one of those files has passed the window's end, even a file that has produced no record yet.
+// It therefore needs the list of followed files.
+//
+// The tap keeps that list in its offset store, a key-value map that otherwise holds the read offset of each file. The
+// store reaches all nodes through the Raft log, as the tap's read history. Each record carries the list's version in
+// the header brokermsg.HeaderFiles, so a node can tell when its copy is out of date.
 
 // keyFileList is the key of the list in the offset store. The value is the version as a uvarint, followed by the
 // length-prefixed names.
@@ -32,14 +35,15 @@ func FollowedFiles(history []byte) (version uint64, names []string) {
 	return version, names
 }
 
-// fileListState tracks the list that a tailSet, which manages the files of a followed glob, has last published.
+// fileListState describes the list that a tailSet has last published. A tailSet manages the files of a followed glob.
 type fileListState struct {
 	version  uint64
 	header   []byte // the version in decimal; nil if no list is kept
 	upToDate bool   // no path has been added or removed since
 }
 
-// publishFileList attaches the list to the next record if it has changed. Versions are based on the clock, so that they
+// publishFileList publishes the list if it has changed. The list becomes a pending change to the offset store, which
+// is attached to the next record and applied when that record is acked. Versions are based on the clock, so that they
 // keep rising even if a crash has lost some.
 func (set *tailSet) publishFileList() {
 	cfg := set.reader.tap.cfg

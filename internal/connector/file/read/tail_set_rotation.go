@@ -18,23 +18,27 @@ import (
 	"weir/stream"
 )
 
-// Rotation within a followed glob. Each path that the glob matches has its own reader, a fileTail. A pattern such as
-// *.log* also matches rotated names, so after app.log is renamed to app.log.1, two tails can reach the same file. These
-// rules keep its lines from being read twice:
+// This file handles log rotation for a tap that follows all files of a glob. Each path that the glob matches has its
+// own reader, a fileTail, and the tailSet holds all these tails. A pattern such as *.log* also matches rotated names,
+// so after app.log is renamed to app.log.1, two tails can reach the same file. These rules keep its lines from being
+// read twice:
 //
 //  1. A file is owned by one tail at a time (tailSet.owners).
 //  2. When the owner moves on, the file is retired: the set keeps its offset for a while (tailSet.retired).
 //  3. A tail that opens a retired file continues at that offset.
-//  4. A tail whose path looks like a rotation of another followed log waits for that log's tail to reach the file
-//     first.
+//  4. A tail whose path looks like a rotated name (app.log.1) lets the tail of the original log (app.log) reach the
+//     file first.
+//
+// Retired files are identified by inode. The tap also remembers departed files, which it has read at a path and which
+// are no longer there. It recognizes those by their text.
 
 const (
 	// retiredOffsetTTL is the minimum time for which the offset of a retired file is kept.
 	retiredOffsetTTL = time.Minute
-	// originalTailTimeout bounds how long a possible rotation of a log waits for that log's tail, on top of the time
-	// that copying the file may take.
+	// originalTailTimeout bounds how long the tail of a rotated name waits for the tail of the original log, on top of
+	// the time that copying the file may take.
 	originalTailTimeout = 10 * time.Second
-	// slowCopyBytesPerSecond is the speed that is assumed for a copy in progress.
+	// slowCopyBytesPerSecond is the speed that is assumed for a rotation that copies the log and then truncates it.
 	slowCopyBytesPerSecond = 5 << 20
 )
 
@@ -47,7 +51,7 @@ func fileIDAt(path string, info os.FileInfo) fileID {
 	return fileID{inodeOf(info), cmp.Or(platform.BirthTime(path), -int64(info.Sys().(*syscall.Stat_t).Dev))}
 }
 
-// retiredKey returns the key under which the offset store keeps the file once it is retired.
+// retiredKey returns the key under which the file's offset is stored in the tap's read history once it is retired.
 func (id fileID) retiredKey() string {
 	return fmt.Sprintf("%s%x.%x", keyRetired, id.inode, id.birthTime)
 }
@@ -60,16 +64,18 @@ func (t *fileTail) isOnLiveFile() (os.FileInfo, bool) {
 	case err != nil || atPath.Size() < t.readOffset:
 		return nil, false
 	case t.file == nil:
-		return atPath, t.needsSearch && !t.awake && os.SameFile(atPath, t.infoAtSleep) // An idle tail may have closed its file.
+		// An idle tail may have closed its file, and must then find it again (needsSearch). Compare with the file that it
+		// had when it became idle.
+		return atPath, t.needsSearch && !t.awake && os.SameFile(atPath, t.infoAtSleep)
 	}
 	return atPath, os.SameFile(atPath, t.file.info)
 }
 
-// acquireFile makes t the owner of the file that it has just opened. It advances both the file and from past any text
-// that other tails have read. If another tail owns the file, it ends t. It returns errRetrySoon while another tail may
-// still turn out to be the owner.
-func (set *tailSet) acquireFile(t *fileTail, from *fileOffset) error {
-	id := from.id()
+// acquireFile makes t the owner of the file that it has just opened. start is the offset at which t is about to read.
+// acquireFile advances both start and the open file past any text that other tails have read. If another tail owns the
+// file, it ends t. It returns errRetrySoon while another tail may still turn out to be the owner.
+func (set *tailSet) acquireFile(t *fileTail, start *fileOffset) error {
+	id := start.id()
 	if owner := set.owners[id]; owner != nil && owner != t {
 		t.done = true
 		return text.ErrNextFile
@@ -77,7 +83,7 @@ func (set *tailSet) acquireFile(t *fileTail, from *fileOffset) error {
 	if prev, retired := set.retired[id]; retired {
 		switch err := t.file.seekAndVerify(prev.filePosition, 0); {
 		case err == nil:
-			from.advanceTo(prev)
+			start.advanceTo(prev)
 			set.unretire(id)
 			set.owners[id] = t
 			return nil
@@ -85,21 +91,22 @@ func (set *tailSet) acquireFile(t *fileTail, from *fileOffset) error {
 			return err
 		}
 	}
-	if t.file.decoder == nil {
+	if t.file.decoder == nil { // The file is plain text, and needs no decompression or conversion.
 		originals := set.tailsOfOriginalLogs(t.path)
 		if t.mustWaitFor(originals) {
 			return errRetrySoon
 		}
-		// A copy that ends before the offset already read of its original has nothing new, so skip to its end.
+		// If this is a copy of a log, and the log has already been read beyond the end of the copy, skip to that end.
 		if len(originals) > 0 && set.isShortCopy(t.file) {
-			from.advanceTo(t.file.lastLineEnd())
+			start.advanceTo(t.file.lastLineEnd())
 		}
-		// The file that was last read at this path may have been put back. If so, skip the text that was read of it.
-		if departed := set.departedFrom(t.path); len(t.pending) == 0 && len(departed) > 0 && from.offset == 0 {
+		// The file that was last read at this path may have been put back. If so, skip the text that was read of it. This
+		// applies only if t has no pending text, which is text that it has read but not yet put into a record.
+		if departed := set.departedFrom(t.path); len(t.pending) == 0 && len(departed) > 0 && start.offset == 0 {
 			_, end := longestDepartedPrefix(context.Background(), text.Config{}, t.path, departed[len(departed)-1:])
-			from.offset, from.trailingSum = end.offset, end.trailingSum
+			start.offset, start.trailingSum = end.offset, end.trailingSum
 		}
-		if _, err := t.file.Seek(from.offset, io.SeekStart); err != nil {
+		if _, err := t.file.Seek(start.offset, io.SeekStart); err != nil {
 			return err
 		}
 	}
@@ -111,9 +118,9 @@ func (set *tailSet) acquireFile(t *fileTail, from *fileOffset) error {
 // advanceTo takes over the offset and the checksums of other, but keeps the identity of o's own file.
 func (o *fileOffset) advanceTo(other fileOffset) {
 	o.offset = other.offset
-	o.trailingSum = other.trailingSum
+	o.trailingSum = other.trailingSum // covers the last few KiB before offset
 	o.prefixChecksum = other.prefixChecksum
-	o.atPassEnd = other.atPassEnd
+	o.atPassEnd = other.atPassEnd // the offset was reached by a run without follow, and may be within a line
 }
 
 // tailsOfOriginalLogs returns the tails of the logs of which path may be a rotation.
@@ -126,9 +133,9 @@ func (set *tailSet) tailsOfOriginalLogs(path string) (tails []*fileTail) {
 	return tails
 }
 
-// mustWaitFor reports whether one of the originals, the tails of the logs that t's path may be a rotation of, may still
-// reach the file that t has opened. Only waiting distinguishes a copy whose original is about to be truncated from an
-// unrelated file with the same text.
+// mustWaitFor reports whether t must wait, because one of originals may still reach the file that t has opened. If t's
+// path is app.log.1, originals holds the tail of app.log. Only waiting distinguishes a copy whose original is about to
+// be truncated from an unrelated file with the same text.
 func (t *fileTail) mustWaitFor(originals []*fileTail) bool {
 	if t.delayedSince.IsZero() {
 		t.delayedSince = time.Now()
@@ -160,8 +167,8 @@ func hasChecksumAt(path string, offset int64, checksum trailingChecksum) bool {
 	return in.size >= offset && in.checksumAt(offset) == checksum
 }
 
-// isShortCopy reports whether in is a copy of a retired file that ends before the offset read of that file, and so has
-// nothing new.
+// isShortCopy reports whether in is a copy of a retired file that has already been read beyond the end of the copy.
+// Such a copy has nothing new.
 func (set *tailSet) isShortCopy(in *inputFile) bool {
 	prefix := in.readTextAt(0, prefixChecksumBytes)
 	for _, prev := range set.retired {
@@ -173,8 +180,8 @@ func (set *tailSet) isShortCopy(in *inputFile) bool {
 	return false
 }
 
-// wasRead reports whether f, a rotated file of a log that has no stored offset, can be skipped. That is the case if a
-// tail owns it or has read its text, or will read that text in the log itself.
+// wasRead reports whether f can be skipped. f is a rotated file of the log at logPath, for which no offset is stored.
+// It can be skipped if a tail owns it or has read its text, or will read that text in the log itself.
 func (set *tailSet) wasRead(logPath string, f *logrotate.File) bool {
 	id := fileIDAt(f.Path, f.Info)
 	if prev, retired := set.retired[id]; set.owners[id] != nil || retired && prev.offset >= f.Info.Size() {
@@ -227,7 +234,7 @@ func (set *tailSet) expireRetired(listedAt time.Time) {
 
 // advanceTrackedSince moves set.trackedSince forward to the given time, in Unix nanoseconds, and stores it with the next
 // record. The set may have forgotten the files that were written before that time, so new tails skip such rotated files.
-func (set *tailSet) advanceTrackedSince(to int64) {
-	set.trackedSince = max(set.trackedSince, to)
+func (set *tailSet) advanceTrackedSince(unixNanos int64) {
+	set.trackedSince = max(set.trackedSince, unixNanos)
 	set.reader.changes.add(keyTrackedSince, binary.AppendUvarint(nil, uint64(set.trackedSince)))
 }

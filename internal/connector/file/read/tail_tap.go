@@ -17,9 +17,9 @@ import (
 	"weir/stream"
 )
 
-// NewFollowGlobTap returns a tap that follows every file that matches one of the patterns, as NewFollowFileTap does for
-// one. It picks up new files, and drops those that are removed. All files form one partition, in which they are read
-// round-robin.
+// NewFollowGlobTap returns a tap that follows every file that matches one of the patterns, like tail -F. It picks up new
+// files, and drops those that are removed. All files form one partition, in which they are read round-robin. With
+// fromEnd, its first run skips the text that the files already hold.
 func NewFollowGlobTap(patterns []string, cfg text.Config, fromEnd bool) (stream.Tap, error) {
 	listCfg := cfg
 	listCfg.Watch = true
@@ -41,6 +41,12 @@ func NewFollowGlobTap(patterns []string, cfg text.Config, fromEnd bool) (stream.
 //     generation.
 //  2. The read history carries the file offsets over to a new generation.
 //  3. A tailReader continues in the files from those offsets.
+//
+// The read history is an encoded offsetStore: the offset of each file as of one record, together with that record's
+// serial, which is its generation ID and its number (count). Every position also ends with a serial.
+//
+// The tap asks for a new generation by returning a reset error (connector.RoutineReset). The node then calls the method
+// Ledger for the read history, stores it, and opens the tap again.
 type journaledFollowTap struct {
 	*followTap
 	globLister      *filesTap                        // finds the files of a glob; nil if the tap follows a single path
@@ -48,7 +54,7 @@ type journaledFollowTap struct {
 	unreadable      *sync.Map                        // with untilEnd, the error of each path that is left for the next run
 	incompleteBytes *atomic.Int64                    // with untilEnd, bytes that wait for the end of their line or event
 	history         []byte                           // encoded offsetStore
-	firstPosition   *atomic.Pointer[stream.Position] // the argument of the last call to Again
+	firstPosition   *atomic.Pointer[stream.Position] // where the generation's first record ended; set by Again
 	activeReader    *atomic.Pointer[tailReader]      // nil while no reader of the files is open
 }
 
@@ -91,7 +97,7 @@ func (t journaledFollowTap) Again(ctx context.Context, partition string, first s
 // line. Single lines are valid blocks too, so such a generation simply continues.
 func (t journaledFollowTap) isLineGeneration(position stream.Position) bool {
 	pos, err := decodePosition(position)
-	return err == nil && t.globLister == nil && t.cfg.Events == nil && pos.ruleHash == t.lineRule().Hash("follow")
+	return err == nil && t.globLister == nil && t.cfg.Events == nil && pos.ruleHash == t.lineFramingRule().Hash("follow")
 }
 
 // openReplayer returns a reader of the journal, or a reset if there is nothing to replay. See recoverJournal for
@@ -107,42 +113,43 @@ func (t journaledFollowTap) openReplayer(position stream.Position, positionAcked
 // recoverJournal returns a replayer of the journal of position's generation. If positionAcked is set, it replays the
 // records after position. Otherwise position is that of the first record, and it replays from the start.
 func (t journaledFollowTap) recoverJournal(history []byte, position stream.Position, positionAcked bool) *journalReplayer {
-	offsets, atPosition := t.loadOffsets(history), decodeOffsetStore(position)
+	offsets, positionOffsets := t.loadOffsets(history), decodeOffsetStore(position)
+	// The position of a single followed file becomes a valid offsetStore when a format byte precedes it.
 	if t.globLister == nil {
-		atPosition = decodeOffsetStore(append([]byte{formatFileAcked}, position...))
+		positionOffsets = decodeOffsetStore(append([]byte{formatFileAcked}, position...))
 	}
 	if !positionAcked {
-		atPosition.count = 0
-		atPosition.format = formatFileUnacked
+		positionOffsets.count = 0
+		positionOffsets.format = formatFileUnacked
 	}
 	switch {
 	case t.globLister != nil:
 		offsets.format = formatGlob
 	case positionAcked || offsets.format == 0:
-		atPosition.addDeparted(offsets.departed()...)
-		offsets = atPosition
+		positionOffsets.addDeparted(offsets.departed()...) // Keep the list of files that recently disappeared or were replaced.
+		offsets = positionOffsets
 	}
-	if offsets.generationID != atPosition.generationID {
-		offsets.recordSerial = recordSerial{generationID: atPosition.generationID}
+	if offsets.generationID != positionOffsets.generationID {
+		offsets.recordSerial = recordSerial{generationID: positionOffsets.generationID}
 	}
 	r := &journalReplayer{tap: t, offsets: offsets}
-	if j := t.journalFor(atPosition.generationID); j != nil {
+	if j := t.journalFor(positionOffsets.generationID); j != nil {
 		r.offsets, r.records = j.recover(offsets)
 	}
-	for r.offsets.count < atPosition.count && len(r.records) > 0 {
+	for r.offsets.count < positionOffsets.count && len(r.records) > 0 {
 		r.offsets.apply(r.records[0].changes)
 		r.records = r.records[1:]
 	}
 	if i := slices.IndexFunc(r.records, func(r journalRecord) bool { return len(r.body) > text.MaxRecordBytes(t.cfg) }); i >= 0 {
 		r.records = r.records[:i] // The user has lowered record-max.
 	}
-	r.recordBuilder = newRecordBuilder(r.offsets, atPosition.recordSerial)
+	r.recordBuilder = newRecordBuilder(r.offsets, positionOffsets.recordSerial)
 	return r
 }
 
 // journalFor returns the journal of a generation, or nil on a node without a data directory.
 func (t journaledFollowTap) journalFor(generationID uint64) *recordJournal {
-	if t.cfg.LedgerDir == "" {
+	if t.cfg.LedgerDir == "" { // the node's directory for read histories and journals
 		return nil
 	}
 	return &recordJournal{dir: filepath.Join(t.cfg.LedgerDir, fmt.Sprintf("%016x.follow", hashPath(t.path))), generationID: generationID}
@@ -201,11 +208,12 @@ func (t journaledFollowTap) Ledger(_ context.Context, _ string, history []byte, 
 // stream.RereadTap.
 func (t journaledFollowTap) Unread(context.Context, string, []byte) (bool, error) { return true, nil }
 
-// Input describes the partition to the node, and implements stream.RereadTap. The tap sets two flags for their effects:
+// Input describes the partition to the node, and implements stream.RereadTap. The tap sets two flags because of what
+// the node does in response:
 //
-//   - Watched (the partition is unbounded) makes the node wait until the cluster stores read histories.
-//   - Several (it may have several files) keeps the node from reading without a leader. The node's copy of the cluster
-//     state may be stale then, and not show that the generation has already started.
+//   - Watched means that the partition is unbounded. The node waits until the cluster is able to store read histories.
+//   - Several means that the partition may have several files. The node does not read while there is no leader, because
+//     its copy of the cluster state may be stale then, and not show that the generation has already started.
 func (t journaledFollowTap) Input(partition string) stream.Input {
 	ours := t.checkPartition(partition) == nil
 	return stream.Input{Several: ours, Watched: ours && !t.untilEnd}
@@ -233,6 +241,7 @@ func (b *recordBuilder) buildRecord(r journalRecord) (stream.Out, stream.Positio
 		b.header[string(name)] = string(value)
 		out.Header = b.header
 	}
+	// Each journal record lists the offsets that it changes. keySingleFile is the key of a tap with only one file.
 	for key, value := range r.changes.all {
 		if string(key) == keySingleFile {
 			b.positionPrefix = append(b.positionPrefix[:0], value...)
@@ -240,7 +249,7 @@ func (b *recordBuilder) buildRecord(r journalRecord) (stream.Out, stream.Positio
 	}
 	b.lastSerial.count++
 	b.positionPrefix = slices.Grow(b.positionPrefix, serialBytes)
-	return out, b.lastSerial.appendTo(b.positionPrefix), r.outcome
+	return out, b.lastSerial.appendTo(b.positionPrefix), r.readErr // outcome is nil, or tells the caller to skip this record number.
 }
 
 // journalReplayer resends the records in a journal. It then ends its generation, because records with later numbers may
@@ -255,7 +264,7 @@ type journalReplayer struct {
 func (r *journalReplayer) Next(context.Context) (stream.Out, stream.Position, error) {
 	// This record was acked after the last checkpoint, so a gap (a position without a record) takes its number.
 	if r.lastSerial.count < r.offsets.count {
-		return r.buildRecord(journalRecord{outcome: stream.ErrGap})
+		return r.buildRecord(journalRecord{readErr: stream.ErrGap})
 	}
 	if len(r.records) == 0 {
 		return stream.Out{}, nil, io.EOF

@@ -22,7 +22,8 @@ import (
 // reports it in the status and gives it no entry in the read history (the record of what has been read), so a later run
 // tries it again.
 
-// checkReadable returns why a file cannot be opened, or nil if it can. Its arguments are the results of statFile.
+// checkReadable returns why a file cannot be opened, or nil if it can. Its arguments are the results of statFile, which
+// examines a path for the listing.
 func checkReadable(f listedFile, info os.FileInfo, err error) error {
 	switch {
 	// statFile returns a ctime along with this error only for a dangling link.
@@ -80,7 +81,8 @@ func (s *inputStats) setUnreadable(partition, path string, reason error) {
 }
 
 // recordUnreadable stores the unreadable paths that a listing has found in a partition, which holds the paths that hash
-// to bucket. A watched partition never ends, so there the paths replace those that were stored before.
+// to bucket. A tap that watches for new files lists them repeatedly, so it also forgets the paths that are no longer
+// unreadable.
 func (t *filesTap) recordUnreadable(partition string, bucket uint64, l *fileListing) {
 	if t.cfg.Watch {
 		t.inputStats.mu.Lock()
@@ -94,8 +96,8 @@ func (t *filesTap) recordUnreadable(partition string, bucket uint64, l *fileList
 	}
 }
 
-// skipOnOpenError reports whether the pass continues without task i, whose file was listed but failed to open with err.
-// If so, it logs and records the error.
+// skipOnOpenError reports whether the pass continues without its i-th file, which was listed but failed to open with
+// err. If so, it logs and records the error. p.tasks has one entry for each file to read.
 func (p *pass) skipOnOpenError(i int, err error) bool {
 	if p.isWatchedFileRemoved(i, err) {
 		return true
@@ -124,7 +126,8 @@ func (s *multiFileSource) SkipFile() stream.Position {
 	s.Location() // Called for its side effect: it moves pos out of finished files.
 	_ = s.Close()
 	s.pass.finishTask(s.posIndex, s.pos.offset, s.posCRC)
-	// Pretend that the file ends here, so that consuming no bytes yields the position just after it.
+	// Pretend that the file ends here. Consume advances the position past the given bytes, so with no bytes it then returns
+	// the position just after the file.
 	s.finishedSizes = []int64{s.pos.offset}
 	position := s.Consume(nil)
 	s.readIndex = s.posIndex + 1
@@ -138,8 +141,8 @@ func (s *multiFileSource) SkipFile() stream.Position {
 }
 
 // retainUnlistedEntries keeps the history entries of files that may still exist although the listing could not see
-// them. Without their entries, those files would be read again once they become accessible. unmatched holds the entries
-// that no listed file has claimed.
+// them. Without their entries, those files would be read again once they become accessible. unmatched holds, by path
+// hash, the entries that belong to no listed file.
 func (p *pass) retainUnlistedEntries(unmatched map[uint64]historyEntry) {
 	unreadable := make(map[uint64]bool)
 	for path := range p.listing.unreadable {

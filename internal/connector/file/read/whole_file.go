@@ -42,17 +42,19 @@ func (e *FileSizeError) ExitCode() int { return 65 }
 // The position after a record holds the file's name followed by a zero byte. That sorts directly after the name, so a
 // reader resumes with the next file in order.
 type wholeFileReader struct {
-	tap        *filesTap
-	names      []string     // the remaining files as positions name them: their paths, possibly prefixed with a sort key
-	pass       *pass        // the last len(names) files of this pass are the remaining ones; nil without a read history
+	tap   *filesTap
+	names []string // the remaining files as positions name them: their paths, possibly prefixed with a sort key
+	// pass tracks this scan for the read history, and is nil if the tap keeps none. It has one task for each file, and the
+	// last len(names) tasks are the remaining ones.
+	pass       *pass
 	pos        filePosition // just after the last record
 	encodedPos []byte       // reused buffer for the encoded pos
 	body       []byte
-	storeView  *objectView // nil for local files
+	storeView  *objectView // access to the object store; nil for local files
 }
 
-// Next returns the next file as a record. The body and the position are valid until the next call. A watching tap skips
-// a file that is too large, and returns a gap (a position without a record) in its place.
+// Next returns the next file as a record. The body and the position are valid until the next call. A tap that watches
+// for new files skips one that is too large, and returns stream.ErrGap with a position but no record in its place.
 func (r *wholeFileReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
 	if ctx.Err() != nil {
 		return stream.Out{}, nil, context.Cause(ctx)
@@ -81,7 +83,7 @@ func (r *wholeFileReader) Next(ctx context.Context) (stream.Out, stream.Position
 		if err == nil {
 			r.pass.startTask(i)
 			r.pass.finishTask(i, int64(len(r.body)), crc32.Checksum(r.body, castagnoliTable()))
-			// A pass needs no inode, and uses that field for its own progress.
+			// The position's inode field is otherwise unused here, so it stores how far the pass has got.
 			r.pos.inode = passProgress{filesLeft: len(r.names) - 1, inaccessibleDirs: r.pass.listing.inaccessibleDirs}.pack()
 		}
 	}
@@ -101,13 +103,14 @@ func (r *wholeFileReader) Next(ctx context.Context) (stream.Out, stream.Position
 	r.names = r.names[1:]
 	r.pos.head = headChecksum{}
 	if r.pos.partitionOffset == 0 {
-		// A head checksum marks a generation's first position, which is rejected on resuming if any file has changed. Set a
-		// dummy one.
+		// Only the first position of a generation has a head, which is normally a checksum of the start of the input. A tap
+		// does not resume from such a position if any file has changed. Set a dummy head to mark this one as the first.
 		r.pos.head.end = 1
 	}
 	r.pos.partitionOffset++ // Count files rather than bytes, since files may be empty.
 	r.pos.name = name + "\x00"
 	if r.storeView != nil {
+		// For an object store, the position also holds hashes that summarize the listed objects.
 		r.pos.digests = r.pass.digestsAt(r.pos.name)
 	}
 	r.encodedPos = r.pos.appendTo(r.encodedPos[:0])

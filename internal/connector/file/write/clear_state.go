@@ -39,13 +39,13 @@ const (
 	reasonNoLongerAppends = "the sink no longer appends"
 )
 
-// ClaimPreviousOutput takes the former name of a renamed pipeline, so that ClearState also removes the files that were
-// written under that name.
+// ClaimPreviousOutput tells the sink the former name of a renamed pipeline, so that ClearState also removes the files
+// that were written under that name. It is unrelated to claims on partitions.
 func (s *rotatingSink) ClaimPreviousOutput(pipeline string) {
 	s.writtenFiles.previousPipeline = pipeline
 }
 
-// ClaimPreviousOutput is like rotatingSink.ClaimPreviousOutput.
+// ClaimPreviousOutput does the same for a partitionedFileSink, which spreads records over several files.
 func (s *partitionedFileSink) ClaimPreviousOutput(pipeline string) {
 	s.writtenFiles.previousPipeline = pipeline
 }
@@ -61,8 +61,8 @@ func (s *fileSink) ClearState(_ context.Context, report func(string)) (err error
 		return s.classifyError(err)
 	}
 	ownedFrom, err := s.ownedFrom(length)
-	// Without append, the next run empties any file of this name, unless a tap continues from a position stored outside
-	// weir, such as a Kafka group's offsets.
+	// willReplace is true if the next run empties any file of this name. It does so without append, unless a tap continues
+	// from a position stored outside weir, such as a Kafka group's offsets.
 	willReplace := !s.cfg.Append && !s.cfg.upstream.Continues
 	hasMetadata := len(s.journal.metadata) > 0
 	switch {
@@ -133,11 +133,13 @@ func (s *rotatingSink) ClearState(ctx context.Context, report func(string)) (err
 	if err := s.writtenFiles.createIfMissing(s.inferWrittenFiles); err != nil {
 		return ClassifyDiskError(s.template, err)
 	}
-	return s.writtenFiles.clearOutputs(s.series, s.hiddenPrefix+".seen", false, report) // Rotating files are never replaced.
+	// The file with the suffix .seen is the journal. willReplace is false, because a later run never replaces rotating files.
+	return s.writtenFiles.clearOutputs(s.series, s.hiddenPrefix+".seen", false, report)
 }
 
-// inferWrittenFiles reconstructs which files the sink has written, and from which offsets, if it has no
-// writtenFileList. If the names have no {n}, the sink may have appended to somebody else's files.
+// inferWrittenFiles reconstructs which files the sink has written, and from which offsets. The sink normally records
+// that in a list on disk, s.writtenFiles, and this is the fallback if the list is missing. If the name template has no
+// running number {n}, the sink may have appended to somebody else's files.
 func (s *rotatingSink) inferWrittenFiles() map[string]int64 {
 	files, numberOf := make(map[string]int64), s.series.Numbers() // numberOf extracts {n}, the running number, from a name.
 	for _, name := range matchingFiles(s.dir, s.series) {
@@ -169,14 +171,14 @@ func (s *partitionedFileSink) ClearState(ctx context.Context, report func(string
 	if err = cmp.Or(err, removeDurably(glob.FindIn(s.dir, filepath.Base(s.manifest.path)+".*")...)); err != nil {
 		return ClassifyDiskError(s.cfg.Template, err)
 	}
-	// As for a single file, the next run replaces files unless it appends, or a tap (Feed) continues from an outside
-	// position. Rotating files are never replaced.
+	// The next run replaces existing files, unless it appends, the files rotate, or an upstream tap (described by Feed)
+	// continues from a position stored outside weir.
 	willReplace := !s.cfg.Append && !s.cfg.Feed.Continues && !s.cfg.Series("").Rotates()
 	return s.writtenFiles.clearOutputs(s.series, s.manifest.path, willReplace, report)
 }
 
-// inferWrittenFiles reconstructs from the manifest which files the sink has written, and from which offsets, if it has
-// no writtenFileList.
+// inferWrittenFiles reconstructs from the manifest which files the sink has written, and from which offsets, if the list
+// s.writtenFiles is missing.
 func (s *partitionedFileSink) inferWrittenFiles() map[string]int64 {
 	m, files := &s.manifest, make(map[string]int64)
 	if m.Commit == 0 { // Nothing was ever committed.
@@ -267,8 +269,8 @@ func (l *writtenFileList) clearOutputs(series fileseries.Series, statePath strin
 }
 
 // reasonToPreserve returns why a file whose text belongs to the sink from ownedFrom on must be renamed to a backup, or
-// "" if that text may be destroyed.
-func (o listOwner) reasonToPreserve(ownedFrom int64, willReplace bool) string {
+// "" if that text may be destroyed. o holds the settings of the sink that wrote the file.
+func (o listingSinkInfo) reasonToPreserve(ownedFrom int64, willReplace bool) string {
 	switch {
 	case o.notReplayable:
 		return reasonNotReplayable

@@ -206,11 +206,11 @@ func (r *csvRowBuffer) Add(line []byte) error {
 	return r.textRowBuffer.Add(row)
 }
 
-// EncodePending implements connector.ChunkedRowBuffer. It does nothing, because Add has already encoded each row.
-// MoveFrom appends the rows of chunk, a buffer that another goroutine has filled, to r, and empties chunk.
+// EncodePending implements connector.ChunkedRowBuffer, which lets several goroutines encode rows into separate buffers.
+// It does nothing, because Add has already encoded each row.
 func (r *csvRowBuffer) EncodePending() {}
 
-// MoveFrom appends the rows of chunk to r, and empties chunk.
+// MoveFrom appends the rows of chunk, a buffer that another goroutine has filled, to r, and empties chunk.
 func (r *csvRowBuffer) MoveFrom(chunk connector.ChunkedRowBuffer) {
 	other := chunk.(*csvRowBuffer)
 	r.reserve(len(other.text))

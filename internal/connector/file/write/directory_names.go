@@ -98,6 +98,7 @@ func ExpandFileName(template string, r *stream.Record) (string, error) {
 		return "", fmt.Errorf("its file would have no name: %s is %q", template, name)
 	case !filepath.IsLocal(name):
 		return "", fmt.Errorf("its file would be outside of the directory: %s is %q", template, name)
+	// The sink reserves tempFilePrefix for its own temporary files.
 	case strings.HasPrefix(filepath.Base(name), tempFilePrefix) || strings.ContainsRune(name, 0):
 		return "", fmt.Errorf("no file may be called so: %s is %q", template, name)
 	default:

@@ -66,7 +66,8 @@ type directorySink struct {
 	cleanupByMountedDir sync.Map
 }
 
-// Write creates a file for each record, and returns once all of them are durable.
+// Write creates a file for each record, and returns once all of them are durable. It ignores the update to the dedup
+// set (stream.Seen).
 func (s *directorySink) Write(ctx context.Context, records []stream.Record, _ stream.Seen) error {
 	files := make(map[string][]byte, len(records)) // by path; of several records with the same name, the last one wins
 	for i := range records {

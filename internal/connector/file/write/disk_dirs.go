@@ -11,8 +11,9 @@ import (
 	"weir/internal/connector/fileseries"
 )
 
-// diskWithDirs extends Disk with the directory operations that a sink needs when it writes a series of files, that is,
-// files whose names come from one template such as out/{date}/part-{n}.jsonl.
+// diskWithDirs extends Disk, the file sink's interface to the file system, with directory operations. A sink needs them
+// when it writes a series of files, that is, files whose names come from one template such as
+// out/{date}/part-{n}.jsonl. osDisk implements the interface on the real file system.
 type diskWithDirs interface {
 	Disk
 	// Exists reports whether path exists, as a file of any type.

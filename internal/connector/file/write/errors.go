@@ -39,7 +39,8 @@ func ClassifyDiskError(path string, err error) error {
 	if pe, ok := errors.AsType[*fs.PathError](err); ok {
 		diskErr.Path = pe.Path // The error may concern the journal rather than the output.
 	}
-	// The fault may be specific to this machine, so the run may continue if another node can take over the role.
+	// MarkLocal labels the fault as possibly specific to this machine, so that the run may continue if another node can
+	// take over the role.
 	diskErr.Err = health.MarkLocal(diskErr.Err)
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 		diskErr.Err = fmt.Errorf("%w: make room there, and the sink goes on", diskErr.Err)

@@ -13,13 +13,16 @@ import (
 )
 
 // applyStartPolicy decides what happens to the file's existing content when the sink starts, and returns how many bytes
-// of it to keep. freshRun is false if the run resumes after a restart. applyStartPolicy also records from which offset
-// on the file belongs to this pipeline, so that --from-start can later remove that text and nothing else.
+// of it to keep. freshRun is false if the run resumes after a restart.
+//
+// applyStartPolicy also records ownedFrom, the offset at which this pipeline's own text begins. The flag --from-start,
+// which discards a pipeline's progress, later removes that text and nothing else.
 func (s *fileSink) applyStartPolicy(ctx context.Context, freshRun bool) (int64, error) {
 	length, err := s.f.Size()
 	if err != nil {
 		return 0, err
 	}
+	// sizeWithoutText is the size that the file has before any text is written to it.
 	policy, ownedFrom := chooseStartPolicy(s.cfg, freshRun, length > s.sizeWithoutText), int64(0)
 	if policy == startAppend || policy == startKeepAcked {
 		if ownedFrom, err = s.ownedFrom(length); err != nil {
@@ -45,9 +48,9 @@ func (s *fileSink) applyStartPolicy(ctx context.Context, freshRun bool) (int64, 
 		return s.findAppendOffset(ctx, true) // true: keep and terminate a partial last line
 	case startAppend:
 		return s.findAppendOffset(ctx, true)
-	case startRename:
+	case startRename: // Move the output of another run aside, to PATH.N.
 		return 0, s.preservePreviousOutput()
-	case startReject:
+	case startReject: // Emptying the file would lose lines, and keeping it would duplicate others.
 		return 0, startRejectedError(s.cfg.Path)
 	}
 	return 0, nil
@@ -70,6 +73,7 @@ func (s *fileSink) recoverOffset(ctx context.Context) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
+	// validSize is the file size that the entries before lastEntry confirm.
 	journalBootID, lastEntry, validSize, err := s.journal.replay()
 	if err = cmp.Or(err, s.checkJournalDamage()); err != nil {
 		return 0, err
@@ -108,7 +112,7 @@ func (s *fileSink) recoverOffset(ctx context.Context) (int64, error) {
 // matchesEntry reports whether the file, whose size is length, contains the bytes that a journal entry describes.
 func (s *fileSink) matchesEntry(e *journalEntry, length int64) (bool, error) {
 	if e.dataLen == 0 {
-		return true, nil // An entry without text comes from a rewrite of the journal, before which the file was checked.
+		return true, nil // Such an entry is written when the journal itself is rewritten, and the file was checked before that.
 	}
 	if length < e.endOffset {
 		return false, nil
@@ -119,8 +123,10 @@ func (s *fileSink) matchesEntry(e *journalEntry, length int64) (bool, error) {
 }
 
 // Intact verifies the file against its journal. It returns an error unless both are exactly as a sink left them, no
-// matter when it crashed. Begin, which prepares the sink for a run, tolerates changes by other processes. That suits an
-// output, but a caller that reads the file back as an input must call Intact before Begin.
+// matter when it crashed.
+//
+// When the sink is prepared for a run by its method Begin, it tolerates changes that other processes have made to the
+// file. That suits a final output. A caller that reads the file back as an input must call Intact before Begin.
 func (s *fileSink) Intact() error {
 	length, err := s.f.Size()
 	if err != nil {

@@ -36,7 +36,8 @@ type FileConfig struct {
 	// unsynced writes are all present and in order. OpenFile sets it if Disk is nil. An empty ID means unknown.
 	bootID string
 
-	// FileConfigFor sets the fields below. upstream describes where the taps that feed the sink start reading.
+	// The fields below are set only for a sink that is built from a pipeline file. upstream says whether the taps that
+	// feed the sink start over or continue in a fresh run, which determines whether the file may be emptied.
 	upstream connector.UpstreamTaps
 	pipeline string
 }
@@ -50,8 +51,8 @@ type FileConfig struct {
 // failed Write is rolled back. Its error is a stream.Retry if the disk is full, and otherwise a *stream.ConfigError,
 // because retrying does not repair a disk.
 //
-// A path that is not a regular file (a pipe, a terminal, /dev/null) is written as by Writer: it is not emptied, locked,
-// compressed or synced, and the sink has no Begin method. Opening a named pipe blocks until it has a reader.
+// A path that is not a regular file (a pipe, a terminal, /dev/null) is treated as a plain io.Writer: it is not emptied,
+// locked, compressed or synced, and the sink has no Begin method. Opening a named pipe blocks until it has a reader.
 func OpenFile(cfg FileConfig) (stream.Sink, error) {
 	if cfg.Disk == nil {
 		cfg.Disk = osDisk{cfg.Hasty}
@@ -90,7 +91,7 @@ func OpenFile(cfg FileConfig) (stream.Sink, error) {
 // After a crash, the last journal entry counts only if the file holds the bytes that it describes. Otherwise those
 // bytes are truncated, and their records are redelivered. The file and the dedup set therefore always agree.
 type fileSink struct {
-	Format
+	Format              // the header line and the compression
 	cfg                 FileConfig
 	journal             *journal
 	ownedByRotatingSink bool // the file belongs to a rotatingSink, which uses the journal's metadata for its own state
@@ -133,9 +134,10 @@ func (s *fileSink) openAndLock() error {
 // Path returns the file's path. The node uses it to record for which files a run has already called Begin.
 func (s *fileSink) Path() string { return s.cfg.Path }
 
-// Begin prepares the file for a run of its pipeline. For a fresh run, chooseStartPolicy decides whether the existing
-// content is replaced. A run that resumes after its node has restarted continues after the last acked record, and
-// recovers its dedup set from the journal. It truncates any unacked text, because those records are redelivered.
+// Begin prepares the file for a run of its pipeline. A fresh run replaces, renames or appends to the existing content,
+// depending on the configuration. A run that resumes after its node has restarted continues after the last acked
+// record, and recovers its dedup set from the journal. It truncates any unacked text, because those records are
+// redelivered.
 //
 // Begin reopens the file if it was closed, or if the path now refers to another file. If Begin is never called, the
 // first Write starts a fresh run.
@@ -151,6 +153,7 @@ func (s *fileSink) Begin(ctx context.Context, fresh bool) error {
 	if err := s.openAndLock(); err != nil {
 		return err
 	}
+	// size is how many bytes of the existing content are kept.
 	size, err := s.applyStartPolicy(ctx, fresh)
 	if err != nil {
 		return s.classifyError(err)
@@ -240,8 +243,10 @@ func (s *fileSink) prepareForWrite(ctx context.Context) error {
 	return nil
 }
 
-// handleExternalChange logs a warning that another process has changed the file, and records that the sink no longer
-// knows which part of it is its own, unless it is empty. --from-start uses that record to remove only the sink's text.
+// handleExternalChange logs a warning that another process has changed the file.
+//
+// The journal stores the offset from which all text is the sink's own, so that the flag --from-start can remove that
+// text and nothing else. After an external change there is no such offset (mixedOwnership), unless the file is empty.
 func (s *fileSink) handleExternalChange(actualSize, expectedSize int64) {
 	msg := "others have written to the output: it is kept"
 	if actualSize < expectedSize {
@@ -380,7 +385,8 @@ func (s *fileSink) Write(ctx context.Context, records []stream.Record, seen stre
 	}
 	s.size = e.endOffset
 	s.journal.acceptEntry(&e)
-	_ = s.journal.writeSyncMarker() // The entry is durable even if the marker is not written.
+	// The marker declares that all earlier entries are synced. They are durable even if it cannot be written.
+	_ = s.journal.writeSyncMarker()
 	if s.journal.needsCompaction() {
 		s.compactJournal()
 	}

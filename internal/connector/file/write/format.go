@@ -70,7 +70,7 @@ func (s *fileSink) joinLines(prefix []byte, records []stream.Record) []byte {
 // and compressed if the format requires it.
 func (s *fileSink) encodeRecords(records []stream.Record) []byte {
 	var header []byte
-	if s.size <= s.sizeWithoutText {
+	if s.size <= s.sizeWithoutText { // The file has no lines yet.
 		header = s.header
 	}
 	text := s.joinLines(header, records)

@@ -46,7 +46,7 @@ type journal struct {
 	// minCompactBytes is minJournalCompactBytes, except in tests.
 	minCompactBytes int64
 	// metadata is opaque to the journal, and is persisted by rewrite. A rotating sink stores the name and number of its
-	// current file here, and a single-file sink the offset from which the file's text is its own.
+	// current file here. A single-file sink stores the offset at which its own output starts, after any existing text.
 	metadata []byte
 
 	f                       File                  // nil if no journal file is open
@@ -59,8 +59,8 @@ type journal struct {
 	buf                     []byte                // scratch buffer for encoding
 }
 
-// liveRange locates the entries of one source that no later snapshot has superseded: the journal offsets of the first
-// and the last of them, and their total size.
+// liveRange locates the live entries of one source, which are its latest entrySnapshot and the entries after it. It
+// holds the journal offsets of the first and the last of them, and their total size.
 type liveRange struct{ firstOffset, lastOffset, bytes int64 }
 
 // journalEntry states that the first endOffset bytes of the output are valid. The last dataLen of those bytes were

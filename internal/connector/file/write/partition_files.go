@@ -25,39 +25,47 @@ import (
 )
 
 const (
-	// maxManifestFiles is how many file names without {n} the manifest tracks, which takes 2 MB. A run that writes more
-	// files than that appends to the files of earlier runs instead of replacing them.
+	// maxManifestFiles is how many file names the sink's manifest tracks, which takes 2 MB. Names are tracked only if the
+	// name template lacks the running number {n}, because a later run then produces the same names again. A run that
+	// writes more files than that appends to the files of earlier runs instead of replacing them.
 	maxManifestFiles = 1 << 16
 	// slowCopyWarnBytes is the file size above which copying a file takes longer than encoding the rows of a Flush.
 	slowCopyWarnBytes = 64 << 20
 )
 
-// partitionedFileSink is a partitionedSink that stores its partitions in local files. A partition is the set of lines
-// for which the name template, such as out/{json:app}/{n}.csv, gives the same name.
+// partitionedFileSink is a sink that distributes lines over local files. Here, a partition is the set of lines for which
+// the name template, such as out/{json:app}/{n}.csv, gives the same name. {n} is a running number. The embedded
+// partitionedSink buffers and encodes the lines, and its Flush calls stage and then publish to store them.
 //
-// A Flush appends to existing files, and stages new ones under hidden names. It commits both by replacing the manifest,
-// a hidden file that says what has been stored, and then renames the staged files. Parquet files cannot simply be
-// appended to. If the template has no running number {n}, new rows are merged into the existing file instead.
+// A Flush appends to existing files, and stages new ones under temporary names. It commits both by replacing the
+// manifest, a file that says what has been stored, and then renames the staged files.
+//
+// Parquet files cannot simply be appended to, which the field immutableOutputs indicates. If the template has no {n},
+// new rows are merged into the existing file instead. In a bounded run, that file stays hidden: it is committed under a
+// hidden name, and gets its final name only at Close.
 type partitionedFileSink struct {
 	*partitionedSink
-	dir               string            // the directory that contains all files
-	singleName        string            // the name of the only file if the template has no placeholders, otherwise ""
-	series            fileseries.Series // the template, relative to dir
-	writtenFiles      writtenFileList   // tells --from-start which files to remove
-	hasRunningNumber  bool              // the template has {n}
-	lock              File              // the lock file; nil when closed
-	warnedSlowCopy    bool              // the warning about slowCopyWarnBytes has been logged
-	workerCompressors []*compressor     // one for each goroutine of appendInParallel
+	dir        string            // the directory that contains all files
+	singleName string            // the name of the only file if the template has no placeholders, otherwise ""
+	series     fileseries.Series // the template, relative to dir
+	// writtenFiles is a list on disk of the files that the sink has written, each with the offset at which the sink's
+	// output starts. It tells --from-start what to remove.
+	writtenFiles      writtenFileList
+	hasRunningNumber  bool          // the template has {n}
+	lock              File          // the lock file; nil when closed
+	warnedSlowCopy    bool          // the warning about slowCopyWarnBytes has been logged
+	workerCompressors []*compressor // one for each goroutine of appendInParallel
 }
 
 // OpenPartitioned returns a partitioned sink for local files, and locks the template's files until Close. Its Flush
-// gives the same guarantees as a Write of OpenFile.
+// gives the same durability guarantees as a Write of the single-file sink, which OpenFile returns.
 func OpenPartitioned(cfg PartitionedConfig) (stream.Sink, error) {
 	fullSeries := fileseries.Series{Name: cfg.Template}
 	dir, relName := splitTemplate(fullSeries)
 	s := &partitionedFileSink{hasRunningNumber: fullSeries.Numbered(), dir: dir, series: fileseries.Series{Name: relName}}
 	if fullSeries.Prefix() == fullSeries.Name { // The literal prefix is the entire template, so there are no placeholders.
 		if info, err := os.Stat(fullSeries.Name); err == nil && !info.Mode().IsRegular() {
+			// The path is a pipe or a device, so write a plain stream of CSV to it.
 			return openCSVStream(cfg)
 		}
 		s.singleName = relName
@@ -65,7 +73,7 @@ func OpenPartitioned(cfg PartitionedConfig) (stream.Sink, error) {
 	s.partitionedSink = newPartitionedSink(cfg, relName)
 	s.target = s
 	s.manifest.path = filepath.Join(dir, manifestName(relName))
-	s.writtenFiles = newWrittenFileList(s.manifest.disk, dir, relName, newListOwner(cfg.SinkEnv))
+	s.writtenFiles = newWrittenFileList(s.manifest.disk, dir, relName, newListingSinkInfo(cfg.SinkEnv))
 	if err := s.acquireLock(); err != nil {
 		return nil, err
 	}
@@ -136,13 +144,17 @@ func (s *partitionedFileSink) beginFreshRun() error {
 	for hash := range m.Files {
 		m.Files[hash] = false // written by this sink, but not in this run
 	}
+	// The settings may ask for a new file by size or time. Such a sink always appends.
 	rotates := s.cfg.Series("").Rotates()
-	// Choose the policy as for a fresh run of a single file that has text. Keep asks to preserve the output of another run,
-	// and Feed says where the taps start. The manifest stores "" for both policies that append.
+	// Choose the policy as the single-file sink would. The last two arguments say that the run is fresh and that the file
+	// is not empty. Keep asks to preserve the output of another run. Feed says whether the taps continue where earlier runs
+	// stopped.
 	m.Start = chooseStartPolicy(FileConfig{Append: s.cfg.Append || rotates, Keep: s.cfg.Keep, upstream: s.cfg.Feed}, true, true)
+	// Both of these policies append, which the manifest stores as "".
 	if m.Start == startAppend || m.Start == startKeepAcked {
 		m.Start = ""
 	}
+	// The stored columns need not be kept unless this run may append to a file of an earlier run.
 	if m.Start != "" || s.hasRunningNumber || s.singleName != "" && !m.disk.Exists(s.pathOf(s.singleName)) {
 		m.Schema = nil
 	}
@@ -205,14 +217,15 @@ func (s *partitionedFileSink) markWritten(name string) {
 	m.Files[xxh3.HashString(name)] = true
 }
 
-// stage implements partitionTarget. It saves the sizes of the files that will grow in the manifest, so that a crash can
-// be rolled back, and then appends to those files and stages the new ones.
+// stage is the first step of a Flush. It saves the sizes of the files that will grow in the manifest, so that a crash
+// can be rolled back, and then appends to those files and stages the new ones.
 func (s *partitionedFileSink) stage(ctx context.Context, partitions []*partition) error {
 	m, now := &s.manifest, time.Now()
 	if err := m.disk.MkdirAll(s.dir); err != nil {
 		return err
 	}
-	// Compaction drops the listed files that do not exist, so it must wait while some are still under hidden names.
+	// Compacting the list of written files drops those that do not exist, so it must wait while some are still under
+	// hidden names.
 	if len(m.Hidden) == 0 {
 		if err := s.writtenFiles.compactIfDue(); err != nil {
 			return err
@@ -259,7 +272,9 @@ func (s *partitionedFileSink) selectAppendFile(ctx context.Context, p *partition
 		p.appendFile = p.name
 		p.rotateAt = time.Time{}
 		if s.immutableOutputs {
-			return s.writtenFiles.add(p.name, mixedOwnership) // Merging rewrites the file, so no offset separates the sink's rows from others.
+			// Merging rewrites the file, so no offset separates the sink's rows from those of other writers. mixedOwnership
+			// takes the place of that offset.
+			return s.writtenFiles.add(p.name, mixedOwnership)
 		}
 	}
 	if p.appendFile == "" || s.immutableOutputs && p.appendFile != s.hiddenName(p.name) {
@@ -278,7 +293,8 @@ func (s *partitionedFileSink) selectAppendFile(ctx context.Context, p *partition
 }
 
 // prepareForAppend checks that lines can be appended to an existing file, and returns the offset at which they go. For
-// a file that this run has not written, it first completes an unterminated last line or removes a truncated last frame.
+// a file that this run has not written, it first completes an unterminated last line or, if the file is compressed,
+// removes a truncated last frame.
 func (s *partitionedFileSink) prepareForAppend(ctx context.Context, f File, name string) (int64, error) {
 	path := s.pathOf(name)
 	if s.cfg.CSV && !s.format.startsWithHeader(io.NewSectionReader(f, 0, math.MaxInt64)) {
@@ -288,7 +304,7 @@ func (s *partitionedFileSink) prepareForAppend(ctx context.Context, f File, name
 	if s.manifest.Files[xxh3.HashString(name)] {
 		return f.Size()
 	}
-	// Reuse the logic of the single-file sink. With true, it keeps a partial last line and adds a newline.
+	// Reuse the logic of the single-file sink. The argument true makes it keep a partial last line and add a newline.
 	size, err := (&fileSink{Format: s.format, cfg: FileConfig{Path: path}, f: f}).findAppendOffset(ctx, true)
 	if err != nil {
 		return 0, err
@@ -346,6 +362,7 @@ func (s *partitionedFileSink) stageNewFiles(p *partition, bodies [][]byte, now t
 		m.unsyncedPaths = append(m.unsyncedPaths, s.pathOf(p.appendFile))
 	}
 	for _, body := range bodies {
+		// storageName gives the hidden name if the file stays hidden until Close, and otherwise p.name.
 		name := s.storageName(p.name)
 		for taken := s.hasRunningNumber; taken; taken = m.disk.Exists(s.pathOf(name)) {
 			m.Number++ // the value of {n}
@@ -384,10 +401,11 @@ func (s *partitionedFileSink) mergeIntoFile(p *partition) error {
 	})
 }
 
-// extendOrCopy extends the file in place if it is hidden, since nobody reads it then, and if the encoding considers
-// that worthwhile. Otherwise it stages a merged copy, which replaces the file.
+// extendOrCopy adds the rows of newFiles to the Parquet file f. It extends f in place if f is hidden, since nobody reads
+// it then, and if the encoding considers that worthwhile. Otherwise it stages a merged copy, which replaces f.
 func (s *partitionedFileSink) extendOrCopy(p *partition, f File, size int64, newFiles []*io.SectionReader) error {
 	m, encoding, old := &s.manifest, s.encoding.(connector.FileEncoding), io.NewSectionReader(f, 0, size)
+	// Only a hidden Parquet file has its size recorded for rollback.
 	if _, undoable := m.Undo[p.appendFile]; undoable {
 		tail, err := encoding.AppendableSuffix(old, newFiles)
 		if err != nil {
@@ -411,6 +429,7 @@ func (s *partitionedFileSink) extendOrCopy(p *partition, f File, size int64, new
 	return m.stage(stagedOutput{Name: s.storageName(p.name), Replace: true}, func(w io.Writer) error { return encoding.Join(w, newFiles) })
 }
 
+// publish is the last step of a Flush. It gives the staged files of the latest commit their final names.
 func (s *partitionedFileSink) publish(context.Context) error {
 	m := &s.manifest
 	return s.renameIntoPlace(m.Pending, func(i int) string { return m.stagedPath(m.Commit, i) })

@@ -19,11 +19,11 @@ import (
 	"weir/internal/connector/fileseries"
 )
 
-// hidesUntilClose reports whether the files stay hidden until Close. They do not if Close may never come. That is so if
-// the input is unbounded (Endless), or if the node outlives its pipelines, in which case it also preserves the files of
-// earlier runs (Keep).
+// hidesUntilClose reports whether the files stay hidden until Close. That applies only to Parquet files, which cannot be
+// appended to (immutableOutputs). Files are not hidden if Close may never come: if the input is unbounded (Endless), or
+// if the node is long-running. Keep indicates the latter, because only such a node preserves the files of earlier runs.
 func (s *partitionedFileSink) hidesUntilClose() bool {
-	return s.immutableOutputs && !s.hasRunningNumber && !s.cfg.Endless && !s.cfg.Keep // Outputs that cannot be appended to are Parquet files.
+	return s.immutableOutputs && !s.hasRunningNumber && !s.cfg.Endless && !s.cfg.Keep
 }
 
 // hiddenName returns the name under which a file is stored while it is hidden.

@@ -18,12 +18,14 @@ import (
 // sink expands for each line.
 func hiveLayoutOf(cfg PartitionedConfig, relName string) hivepath.Layout {
 	prefix := strings.TrimSuffix(cfg.Template, relName)
-	// Directories above cfg.Dir, that of the pipeline file, do not count. Shown replaces each placeholder with a *.
+	// Directories above cfg.Dir, which holds the pipeline file, do not count. Series.Shown returns the template with each
+	// placeholder replaced by a *.
 	return hivepath.NewLayout(hivepath.TrimBaseDir(cfg.Dir, prefix), fileseries.Series{Name: relName}.Shown())
 }
 
-// routeLine returns the name of the partition that a line belongs to, and the row to write there. With the hive option,
-// the row lacks the fields that the directory names hold. An error means that the line is rejected.
+// routeLine returns the name of the output partition that a line belongs to, and the row to write there. The name is the
+// sink's path template, expanded for the line. With the hive option, the row lacks the fields that the directory names
+// hold. An error means that the line is rejected.
 func (s *partitionedSink) routeLine(namer *fileseries.Namer, line []byte, now time.Time) (name, row []byte, _ error) {
 	name, err := namer.Name(line, now)
 	if err != nil || !s.cfg.Hive {

@@ -27,16 +27,16 @@ const (
 // rowSample holds the lines that wait for the columns to be inferred, and the partition name of each.
 type rowSample struct{ partitionNames, lines [][]byte }
 
-// newEncoding returns a new encoding for the sink, or nil for plain text. partitionedSink.start has already validated
-// the header option, which lists the CSV columns.
+// newEncoding returns a new encoding for the sink, or nil for plain text. The encoding holds the columns, which the
+// code also calls the schema.
 func (s *partitionedSink) newEncoding() connector.Encoding {
 	switch {
 	case s.cfg.Encoding != nil: // Parquet
 		return s.cfg.Encoding()
 	case s.cfg.CSV:
-		names, _ := s.cfg.HeaderNames()
+		names, _ := s.cfg.HeaderNames() // the CSV columns from the header option, which partitionedSink.start has already validated
 		e := newCSVEncoding(names)
-		e.keepFormulas = s.cfg.KeepFormulas
+		e.keepFormulas = s.cfg.KeepFormulas // Unless this is set, values that a spreadsheet would run as formulas are escaped.
 		e.onFormulaEscaped = s.warnFormulaEscaped
 		return e
 	}
@@ -103,7 +103,8 @@ func (s *partitionedSink) inferAndDrainSample() {
 		s.encoding.InferSchema(sample.lines)
 		s.refreshSchema()
 	}
-	// CSV files can be appended to, so once the columns are known, their rows are flushed after a much shorter delay.
+	// Unlike Parquet files and objects, which are immutable, CSV files can be appended to. So once the columns are known,
+	// their rows are flushed after a much shorter delay.
 	if !s.immutableOutputs {
 		s.flushAt = s.flushDeadline(now)
 	}
@@ -115,9 +116,9 @@ func (s *partitionedSink) inferAndDrainSample() {
 	}
 }
 
-// needsSampleToChooseSchema reports whether the sink must wait for its sample before it copies the columns of an
-// existing output, which it prefers to inferring them. That is so if the run replaces each old file for which it has
-// rows, because only the sampled rows show which existing files will remain.
+// needsSampleToChooseSchema reports whether the choice of columns has to wait for the sample. The sink prefers copying
+// (adopting) the columns of an existing file to inferring them, but only from a file that will remain. If the run
+// replaces each old file for which it has rows, only the sampled rows show which files those are.
 func (s *partitionedSink) needsSampleToChooseSchema() bool {
 	files, isLocal := s.target.(*partitionedFileSink)
 	return isLocal && files.replacesExistingFiles()

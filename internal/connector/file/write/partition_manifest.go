@@ -18,8 +18,9 @@ import (
 	"weir/stream"
 )
 
-// manifest is the commit record of a partitioned sink, which writes to many files or objects in one flush. It is a
-// hidden file that is replaced atomically, and that replacement is what commits a flush:
+// manifest is the commit record of a partitioned sink. Such a sink divides its output among many files or objects, its
+// "partitions", and may write to many of them in one flush. The manifest is a hidden file that is replaced atomically,
+// and that replacement is what commits a flush:
 //
 //  1. Before appending to existing files, the sink saves their sizes in Undo.
 //  2. It appends to those files, and stages each new output, that is, writes it under a hidden name.
@@ -42,14 +43,16 @@ type manifest struct {
 
 // manifestState is the stored content of a manifest. File names are relative to the manifest's directory.
 type manifestState struct {
-	Commit  int64                     `json:"commit"`            // the number of commits so far
-	Number  int64                     `json:"number"`            // the last value of {n}, the running number in output names
-	Seen    map[uint64]sourceDedupSet `json:"seen,omitempty"`    // the dedup sets (the IDs of the records already written), by source
+	Commit int64 `json:"commit"` // the number of commits so far
+	Number int64 `json:"number"` // the last value of {n}, the running number in output names
+	// Seen holds the dedup sets, by source ID. A dedup set has the IDs of the records that are already written.
+	Seen    map[uint64]sourceDedupSet `json:"seen,omitempty"`
 	Schema  []byte                    `json:"schema,omitempty"`  // the columns, for CSV and Parquet
 	Pending []stagedOutput            `json:"pending,omitempty"` // the outputs of the last commit, which may still need their final names
 	Undo    map[string]int64          `json:"undo,omitempty"`    // the previous sizes of the files that the next commit appends to
 
-	// The fields below apply only to name templates without {n}, where a later run produces the same names again.
+	// The fields below apply only if the template for output names has no {n}. A later run then produces the same names
+	// again.
 	Start  startPolicy     `json:"start,omitempty"`  // the start policy: what this run does with a file of an earlier run; "" means append
 	Files  map[uint64]bool `json:"files,omitempty"`  // hashes of the names that the sink has written; true if in this run
 	Hidden map[string]bool `json:"hidden,omitempty"` // the final names of Parquet files that keep a hidden name until the sink closes
@@ -144,7 +147,7 @@ func (m *manifest) stage(output stagedOutput, writeContent func(io.Writer) error
 }
 
 // commit syncs all staged and appended data, and then saves the manifest with the given updates to the dedup sets.
-func (m *manifest) commit(seen []stream.Seen) error {
+func (m *manifest) commit(dedupUpdates []stream.Seen) error {
 	m.Commit++
 	m.Pending = m.staged
 	m.staged = nil
@@ -160,7 +163,7 @@ func (m *manifest) commit(seen []stream.Seen) error {
 		return err
 	}
 	m.unsyncedPaths = nil
-	m.mergeDedupUpdates(seen)
+	m.mergeDedupUpdates(dedupUpdates)
 	return m.save()
 }
 

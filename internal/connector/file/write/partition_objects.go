@@ -25,11 +25,13 @@ type ObjectStore interface {
 	Close()
 }
 
-// partitionedObjectSink is a partitionedSink that stores its partitions in an object store. A partition is the set of
-// lines for which the name template gives the same name. Each Flush creates new objects.
+// partitionedObjectSink is a sink that writes to an object store, and names each object after the contents of its
+// lines. In this file a partition is not a part of a tap's input, but the set of lines for which the name template
+// gives the same name. The embedded partitionedSink groups and encodes the lines. On each Flush, it calls stage and
+// then publish, which create new objects.
 //
-// If the node has a data directory, a Flush first writes the objects there (stage) and commits them in the manifest, a
-// local file that lists them. It then uploads them (publish). After a crash, the sink can thus upload the missing ones.
+// If the node has a data directory, stage writes the objects there. They are then committed in the manifest, a local
+// file that lists them as pending, and publish uploads them. After a crash, the sink can thus upload the missing ones.
 // Without a data directory, the objects and the manifest exist only in memory.
 type partitionedObjectSink struct {
 	*partitionedSink
@@ -41,7 +43,7 @@ type partitionedObjectSink struct {
 // {n}. address distinguishes the sink's manifest from those of other sinks.
 func NewPartitionedObjectSink(cfg PartitionedConfig, address string, objects ObjectStore) stream.Sink {
 	s := &partitionedObjectSink{partitionedSink: newPartitionedSink(cfg, cfg.Template), objects: objects}
-	s.target = s
+	s.target = s // The embedded sink calls this type's stage, publish and close.
 	s.immutableOutputs = true
 	if cfg.DataDir != "" {
 		s.manifest.path = filepath.Join(cfg.DataDir, "uploads", fmt.Sprintf("%016x.seen", xxh3.HashString(cfg.QualifiedRole()+" "+address)))
@@ -49,6 +51,8 @@ func NewPartitionedObjectSink(cfg PartitionedConfig, address string, objects Obj
 	return s
 }
 
+// stage splits the encoded lines of each partition into objects, numbers them, and adds them to the manifest's next
+// commit.
 func (s *partitionedObjectSink) stage(ctx context.Context, partitions []*partition) error {
 	m := &s.manifest
 	last, err := s.objects.LastNumber(ctx)
@@ -72,6 +76,7 @@ func (s *partitionedObjectSink) stage(ctx context.Context, partitions []*partiti
 	return nil
 }
 
+// publish uploads the objects of the manifest's last commit, several at a time.
 func (s *partitionedObjectSink) publish(ctx context.Context) error {
 	g, groupCtx := errgroup.WithContext(ctx)
 	g.SetLimit(maxConcurrentFiles)
@@ -89,7 +94,7 @@ func (s *partitionedObjectSink) publish(ctx context.Context) error {
 // upload stores the manifest's pending object i, unless it has already been uploaded.
 func (s *partitionedObjectSink) upload(ctx context.Context, i int) error {
 	m := &s.manifest
-	object, path := m.Pending[i], m.stagedPath(m.Commit, i)
+	object, path := m.Pending[i], m.stagedPath(m.Commit, i) // m.Commit is the number of the last commit.
 	switch {
 	case m.path == "" && s.bodies[i] != nil:
 		if err := s.objects.Create(ctx, object.Name, object.Number, object.Token, s.bodies[i]); err != nil {

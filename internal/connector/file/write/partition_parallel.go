@@ -1,13 +1,13 @@
 package write
 
-// This file lets a partitioned sink buffer a large batch on several cores. A partition is the buffer for all lines that
-// go to the same output name. The result is the same as that of addSequentially, including the order within each
-// partition:
+// This file lets a sink that distributes lines among output files buffer a large batch on several cores. Here a
+// partition is not part of a tap's input, but the buffer for all lines that go to the same output name. The result is
+// the same as if the lines were added one by one, including the order within each partition:
 //
 //  1. Split the records into lines.
 //  2. Compute each line's partition in parallel, and then link the lines of each partition into a list.
-//  3. Divide the partitions among the workers, which encode their lines. If there is only one partition, divide its
-//     lines into chunks instead, and concatenate the encoded chunks.
+//  3. Divide the partitions among worker goroutines, which encode their lines. If there is only one partition, divide
+//     its lines into chunks instead, and concatenate the encoded chunks.
 
 import (
 	"bytes"
@@ -34,14 +34,15 @@ const (
 // routedLine is a line on its way to its partition.
 type routedLine struct {
 	body                   []byte     // the original line
-	row                    []byte     // the line as it is written, without the fields that the hive option omits
+	row                    []byte     // the line as it is written; with Hive partitioning, it lacks the fields that are in the path
 	recordIndex, lineIndex int32      // the record's index in the batch, and the line's index in the record
 	next                   int32      // 1-based index of the next line of the same partition; 0 for none
 	partition              *partition // nil if the partition did not exist yet or the line has no valid name
 	err                    error      // why the line is rejected
 }
 
-// shouldParallelize reports whether a batch is large enough, and its lines costly enough, for addInParallel.
+// shouldParallelize reports whether a batch is large enough, and its lines costly enough, for addInParallel. Lines are
+// costly if they are encoded, as for Parquet, or if they must be parsed to route them.
 func (s *partitionedSink) shouldParallelize(records []stream.Record) bool {
 	return (s.encoding != nil || s.readsFields()) && maxTextSize(records) >= minParallelBytes
 }

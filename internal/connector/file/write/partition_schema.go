@@ -3,6 +3,10 @@ package write
 // This file keeps the schema consistent across all files or objects of a CSV or Parquet sink, so that query engines can
 // read them as one table. A sink without declared columns adopts those of the newest existing output instead of
 // inferring its own. A sink whose columns differ from that output's logs a warning.
+//
+// A partitionedSink names its outputs by a template such as out/{json:app}/{n}.csv. Here a partition is the set of rows
+// that get the same name, and a series is all the files that one template produces. The sink's target is its storage:
+// local files, an object store or a pipe.
 
 import (
 	"bytes"
@@ -77,8 +81,8 @@ func (s *partitionedSink) adviceForNewSchema() string {
 // withSchemaAdvice extends the error for a line that does not fit the inferred columns. If the sink writes several
 // files, declaring the columns is not enough, because the existing files keep the old ones.
 func (s *partitionedSink) withSchemaAdvice(err error) error {
-	// Leave the error alone if the sink stores nothing, or has only one file (the template's literal prefix is all of it),
-	// or if the error is not about inferred columns. Such errors are recognized by a fixed phrase.
+	// Leave the error alone if the sink stores nothing, or if its template has no placeholders and so names only one file.
+	// Also leave it alone if it is not about inferred columns, which a fixed phrase in its text shows.
 	if s.target == nil || (fileseries.Series{Name: s.cfg.Template}).Prefix() == s.cfg.Template ||
 		!strings.Contains(err.Error(), connector.InferredSchemaPhrase) {
 		return err
@@ -95,7 +99,8 @@ func (s *partitionedSink) checkSchema(ctx context.Context) error {
 	if s.schemaChecked || s.encoding == nil || s.inferringColumns || len(s.dirty) == 0 { // dirty holds the partitions that have buffered rows.
 		return nil
 	}
-	// With key=value directories, as in out/app=web/, the hive option omits such columns from the files.
+	// Directories can hold a column's value in their names, as in out/app=web/. With the hive option, such a column must
+	// not be in the files as well.
 	column := s.findDuplicatedColumn()
 	if column != "" && s.cfg.Hive {
 		return &stream.ConfigError{Err: fmt.Errorf("the output has the column %s, which hive leaves out: %s", column, s.adviceForNewSchema())}
@@ -127,7 +132,9 @@ func (s *partitionedSink) checkSchema(ctx context.Context) error {
 // and ignores the files that this run is about to replace.
 func (s *partitionedFileSink) inspectNewest(_ context.Context, inspect InspectFunc) error {
 	m := &s.manifest
-	if s.singleName != "" && (!s.inferringColumns || !m.disk.Exists(s.pathOf(s.singleName))) { // Appending to the single file compares the columns anyway.
+	// singleName is set if the sink has only one file. Appending to that file compares the columns anyway, so it is inspected
+	// only if it exists and the columns are yet to be inferred.
+	if s.singleName != "" && (!s.inferringColumns || !m.disk.Exists(s.pathOf(s.singleName))) {
 		return nil
 	}
 	// OnAllNodes is the template with {node} left in. Turning that into a field placeholder makes it match any node's name.
@@ -143,7 +150,7 @@ func (s *partitionedFileSink) inspectNewest(_ context.Context, inspect InspectFu
 	path, highest := "", int64(-1)
 	for _, name := range found {
 		candidate, n := filepath.Join(dir, name), numberOf(name)
-		_, written := m.Files[xxh3.HashString(name)]
+		_, written := m.Files[xxh3.HashString(name)]    // the manifest lists the files that this sink has written
 		isOwn := n > 0 || written || s.singleName != "" // A template such as {json:app}.csv also matches unrelated files.
 		if isOwn && !replaced[candidate] && (n > highest || n == highest && candidate > path) {
 			path = candidate
@@ -167,7 +174,8 @@ func (s *partitionedFileSink) inspectNewest(_ context.Context, inspect InspectFu
 
 // replacesExistingFiles reports whether this run replaces each file of an earlier run for which it has lines.
 func (s *partitionedFileSink) replacesExistingFiles() bool {
-	return !s.hasRunningNumber && s.manifest.Start != "" && !s.cfg.Append // A start policy of "" means append.
+	// The manifest's Start says what this run does with a file of an earlier run. It is "" if the run appends.
+	return !s.hasRunningNumber && s.manifest.Start != "" && !s.cfg.Append
 }
 
 // pathsToReplace returns the paths of the files that the buffered rows will replace.
@@ -176,6 +184,7 @@ func (s *partitionedFileSink) pathsToReplace() map[string]bool {
 	if !s.replacesExistingFiles() {
 		return paths
 	}
+	// The sample is the first rows, which are buffered to infer the columns.
 	for _, name := range s.sample.partitionNames {
 		paths[s.pathOf(s.hiveLayout.EscapeForReaders(string(name)))] = true // as newPartition escapes it
 	}

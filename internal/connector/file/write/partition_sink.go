@@ -48,7 +48,7 @@ type PartitionedConfig struct {
 	connector.SinkEnv
 	Template   string                        // the name template of the outputs, with {node} already filled in
 	Encoding   func() connector.FileEncoding // creates the Parquet encoding; nil for text and CSV
-	OnAllNodes string                        // the template for all nodes, that is, with {node} left in; "" if it equals Template
+	OnAllNodes string                        // Template before {node} is filled in; "" if it has no {node}
 
 	disk diskWithDirs // nil means the operating system's file system
 }
@@ -65,8 +65,9 @@ type partitionTarget interface {
 }
 
 // partitionedSink is the core of the sinks that process each line individually. It expands a name template such as
-// out/{json:app}/{date}.csv for each line, and buffers the line in the partition of that name. It implements
-// stream.BufferedSink, so records are acked only after a Flush.
+// out/{json:app}/{date}.csv for each line, and buffers the line in the partition of that name. A partition here is a
+// group of output lines, as in Hive, and not a part of a tap's input. An output is a file or an object. The sink
+// implements stream.BufferedSink, so records are acked only after a Flush.
 //
 //	Write ──> row buffers of each partition ──Flush──> stage ──> commit the manifest ──> publish
 //
@@ -81,8 +82,8 @@ type partitionedSink struct {
 	zone             fileseries.Zone
 	namer            *fileseries.Namer
 	workerNamers     [maxWorkers]*fileseries.Namer          // one for each goroutine of addInParallel
-	routedLines      []routedLine                           // scratch buffer of addInParallel
-	workerChunks     [maxWorkers]connector.ChunkedRowBuffer // scratch buffers of addInChunks
+	routedLines      []routedLine                           // scratch buffer: the lines of a parallel Write, each with its partition
+	workerChunks     [maxWorkers]connector.ChunkedRowBuffer // scratch buffers for goroutines that encode lines of the same partition
 	maxOutputBytes   int64
 	immutableOutputs bool // outputs cannot simply be appended to, as with Parquet files and objects
 
@@ -118,12 +119,14 @@ type partition struct {
 	buffers    []connector.RowBuffer // more than one only for Parquet, where each buffer becomes a file
 	encoded    [][]byte              // the results of finishing the buffers
 
-	isDirty             bool  // the partition is in partitionedSink.dirty
-	firstLine, lastLine int32 // ends of its list in routedLines; firstLine is 1-based, with 0 for none
+	isDirty bool // the partition is in partitionedSink.dirty
+	// During a parallel Write, the partition's lines form a linked list in partitionedSink.routedLines. firstLine and
+	// lastLine are its ends. firstLine counts from 1, and is 0 if the list is empty.
+	firstLine, lastLine int32
 
 	appendFile      string    // the file to which lines are appended; "" if none is known
 	rotateAt        time.Time // when the period of appendFile ends; zero means never
-	lastFlushCopied bool      // the last rows were added by copying appendFile
+	lastFlushCopied bool      // the last Flush added its rows to a copy of appendFile, and not in place
 }
 
 func newPartitionedSink(cfg PartitionedConfig, template string) *partitionedSink {
@@ -173,6 +176,7 @@ func (s *partitionedSink) start(ctx context.Context) error {
 		}
 	}
 	s.refreshSchema()
+	// If the run replaces old files, only the first rows show which files will remain to take the columns from.
 	if s.inferringColumns && !s.needsSampleToChooseSchema() {
 		err := s.adoptExistingSchema(ctx)
 		if err != nil {
@@ -385,9 +389,9 @@ func (s *partitionedSink) newPartition(name string, now time.Time) *partition {
 // Buffered implements stream.BufferedSink.
 func (s *partitionedSink) Buffered() (bytes int, due time.Time) { return s.bufferedBytes, s.flushAt }
 
-// Flush implements stream.BufferedSink, and returns how many Writes are not stored yet. Unless all is set, the caller
-// asks only for the Writes that are ready. That stores nothing: one Write has lines for many partitions, so no Write is
-// ready before the others.
+// Flush implements stream.BufferedSink. It stores all buffered Writes if all is set, and returns how many are not stored
+// yet. Without all, the caller wants only those Writes stored that are complete on their own. This sink then stores
+// nothing, because each Write shares its partitions' buffers with the others.
 func (s *partitionedSink) Flush(ctx context.Context, all bool) (unstored int, err error) {
 	clear(s.rejected)
 	if !all || len(s.dedupUpdates) == 0 || s.fatalErr != nil {
@@ -483,7 +487,8 @@ func (s *partitionedSink) resetBuffers() {
 	s.attemptedCommit = 0
 }
 
-// classifyError passes a system call error through ClassifyDiskError, unless it has already been classified.
+// classifyError turns a system call error into a stream.Retry if the disk is full, and otherwise into a *DiskError that
+// stops the run. It leaves other errors, and those that are already classified, unchanged.
 func (s *partitionedSink) classifyError(err error) error {
 	if _, isDiskErr := errors.AsType[syscall.Errno](err); !isDiskErr || errors.As(err, new(*stream.ConfigError)) {
 		return err

@@ -10,7 +10,8 @@ import (
 )
 
 // csvStreamSink writes CSV to a pipe or a terminal. It reuses partitionedSink, the core of the sinks that distribute
-// lines over many files, for buffering, column inference and encoding. All lines go to a single buffer (partition).
+// lines over many files, for buffering, column inference and encoding. In this file, a partition is the buffer for one
+// output file, not a part of a tap's input. A stream has just one.
 //
 // A partitionedSink flushes in two phases: stage writes the data so that it can be rolled back, and publish makes it
 // visible. A stream cannot be rolled back, so stage writes the rows directly, and publish has nothing left to do.
@@ -20,10 +21,10 @@ type csvStreamSink struct {
 	headerWritten bool
 }
 
-// CSVWriter returns a sink that encodes JSON lines as CSV and passes the text to out, a sink returned by Writer.
+// CSVWriter returns a sink that encodes JSON lines as CSV and passes the text to out, a sink that writes to a stream.
 func CSVWriter(env connector.SinkEnv, out stream.Sink) stream.Sink {
 	s := &csvStreamSink{partitionedSink: newPartitionedSink(PartitionedConfig{SinkEnv: env}, ""), out: out} // There is no name template.
-	s.target = s
+	s.target = s                                                                                            // The partitionedSink calls stage, publish and close on its target.
 	return s
 }
 

@@ -23,25 +23,29 @@ import (
 // After a crash, recoverFiles rolls back a Write that was not committed, and publishes one that was.
 
 // writeAcrossFiles writes text that may not fit into the current file, using the three steps above.
-func (s *rotatingSink) writeAcrossFiles(ctx context.Context, text []byte, seen stream.Seen, now time.Time) error {
+//
+// weir abandons a Write if it ejects this node as unhealthy, and reroutes the Write's records to other nodes. An
+// abandoned Write is not committed.
+func (s *rotatingSink) writeAcrossFiles(ctx context.Context, text []byte, dedupUpdate stream.Seen, now time.Time) error {
 	current, j := s.current, s.current.journal
+	// writtenFiles lists the files that the sink has created, so that a run with --from-start can remove them.
 	if err := s.writtenFiles.compactIfDue(); err != nil {
 		return err
 	}
-	var tail []byte
+	var appended []byte
 	if current.f != nil {
 		if err := current.prepareForWrite(ctx); err != nil {
 			return err
 		}
-		tail, text = current.FitLines(text, s.maxFileBytes-current.size, false) // false: not a new file, so no header
+		appended, text = current.FitLines(text, s.maxFileBytes-current.size, false) // false: not a new file, so no header
 	}
-	// The entry deliberately claims one byte more than is written. If the process crashes before the commit, the entry
-	// can therefore never match the file, and recovery truncates the tail.
-	e := newWriteEntry(seen, current.size, int64(len(tail))+1)
-	state, size := s.state, current.size+int64(len(tail))
+	// The journal entry deliberately states one byte more than is written. If the process crashes before the commit, the
+	// entry can therefore never match the file, and recovery truncates the appended lines.
+	e := newWriteEntry(dedupUpdate, current.size, int64(len(appended))+1)
+	state, size := s.state, current.size+int64(len(appended))
 	err := j.writeEntry(&e)
-	if err == nil && len(tail) > 0 {
-		_, err = current.f.WriteAt(tail, current.size)
+	if err == nil && len(appended) > 0 {
+		_, err = current.f.WriteAt(appended, current.size)
 		err = errors.Join(err, current.f.Sync())
 	}
 	for err == nil && len(text) > 0 {
@@ -61,8 +65,7 @@ func (s *rotatingSink) writeAcrossFiles(ctx context.Context, text []byte, seen s
 		current.size = size
 		return nil
 	}
-	// If publish fails, the next Write retries it, and must then know whether this Write was abandoned, that is, whether
-	// its records were rerouted to other nodes.
+	// If publish fails, the next Write retries it, and must then know whether this Write was abandoned.
 	s.pendingWasAbandoned = func() bool { return checkAbandoned(ctx) != nil }
 	s.closeCurrent()
 	current.size = size
@@ -83,7 +86,7 @@ func (s *rotatingSink) stageFile(state *rotationState, data []byte, now time.Tim
 	if err := s.disk.MkdirAll(s.dir); err != nil {
 		return err
 	}
-	if err := s.writtenFiles.add(state.Open, 0); err != nil { // For --from-start, list the file as the sink's own from offset 0.
+	if err := s.writtenFiles.add(state.Open, 0); err != nil { // The 0 says that the sink has written the file from its first byte.
 		return err
 	}
 	f, err := s.disk.Open(s.stagedPath(state.Staged))
@@ -105,7 +108,8 @@ func (s *rotatingSink) commitJournal(e *journalEntry, state rotationState, size 
 		}
 	}
 	j := s.current.journal
-	// Save the location of the source's dedup entries, and let acceptEntry modify a copy.
+	// acceptEntry counts e as committed. It updates the journal's size, and liveBySource, which says where in the journal
+	// the dedup set of each source is. Save both, and let acceptEntry modify a copy.
 	oldSize, oldRange := j.size, j.liveBySource[e.source]
 	if oldRange != nil {
 		j.liveBySource[e.source] = new(*oldRange)

@@ -17,7 +17,8 @@ import (
 	"weir/stream"
 )
 
-// finalizeRetryDelay is the delay before the next attempt to finalize a file whose period has ended.
+// finalizeRetryDelay is the delay before the next attempt to finalize a file whose period has ended. To finalize a file is
+// to close it for good, and to record that in the journal.
 const finalizeRetryDelay = time.Second
 
 // SeriesConfig configures a sink that writes a series of rotating files, one after the other. Path is required.
@@ -30,12 +31,13 @@ type SeriesConfig struct {
 
 	disk   diskWithDirs    // nil means the operating system's file system
 	bootID string          // identifies the machine's current boot; a change means that unsynced writes may be lost
-	owner  listOwner       // the pipeline that the written files belong to; set by SeriesConfigFor
-	zone   fileseries.Zone // set by SeriesConfigFor
+	owner  listingSinkInfo // the pipeline that the written files belong to; set by SeriesConfigFor
+	zone   fileseries.Zone // the time zone of {date} and of the rotation periods; set by SeriesConfigFor
 }
 
 // OpenSeries returns a sink that writes rotating files, and locks the series until Close. The sink creates directories
-// as needed, and removes files only in ClearState. Its Write gives the same guarantees as that of OpenFile.
+// as needed, and removes files only in ClearState. As with a single file, a record is durable when Write returns, and is
+// stored once even if it is delivered again.
 //
 // All files share one journal, so other processes may move or remove a file as soon as the sink has closed it.
 func OpenSeries(cfg SeriesConfig) (stream.Sink, error) {
@@ -69,7 +71,7 @@ type rotatingSink struct {
 	template     string            // the path with its placeholders
 	dir          string            // the directory that contains all files
 	series       fileseries.Series // the template, relative to dir
-	hiddenPrefix string            // the common prefix of the paths of the journal, the lock file and the staged files
+	hiddenPrefix string            // the common prefix of the paths of the journal (.seen), the lock file, and new files before they are renamed
 	maxFileBytes int64
 	disk         diskWithDirs
 
@@ -79,7 +81,7 @@ type rotatingSink struct {
 	lock         File      // the lock file; nil when closed
 	current      *fileSink // holds the journal, and the current file if current.f is not nil
 	state        rotationState
-	writtenFiles writtenFileList // tells --from-start which files to remove
+	writtenFiles writtenFileList // tells --from-start, which discards a pipeline's state and output, which files to remove
 	rotateAt     time.Time       // when the period of the current file ends; zero means never
 	rotateTimer  *time.Timer
 
@@ -152,7 +154,7 @@ func (s *rotatingSink) beginLocked(ctx context.Context, fresh bool) error {
 		return s.handleError(err)
 	}
 	if fresh {
-		s.current.journal.liveBySource = nil
+		s.current.journal.liveBySource = nil // the journal's index of the dedup sets
 	}
 	// Continue after the highest {n} that is on disk.
 	s.state.Number = max(s.state.Number, s.series.Last(s.disk.ListSeries(s.dir, s.series)))
@@ -185,8 +187,8 @@ func (s *rotatingSink) Write(ctx context.Context, records []stream.Record, seen 
 		if err := s.beginLocked(ctx, true); err != nil { // as a fresh run
 			return err
 		}
-	// The previous attempt committed its files, but failed to rename them. They hold these very records, unless that
-	// attempt was abandoned.
+	// The previous attempt committed its staged files, but failed to rename them to their final names, which publish does
+	// now. They hold these very records, so nothing remains to be written, unless that attempt was abandoned.
 	case len(s.state.Pending) > 0:
 		if err := s.publish(); err != nil || !s.pendingWasAbandoned() {
 			return s.handleError(err)
@@ -196,6 +198,7 @@ func (s *rotatingSink) Write(ctx context.Context, records []stream.Record, seen 
 	if err := s.selectCurrentFile(ctx, now); err != nil {
 		return s.handleError(err)
 	}
+	// Use the current file if the records are sure to fit into it, even if they do not compress.
 	if s.current.f != nil && int64(maxTextSize(records)) <= s.current.TextCapacity(s.maxFileBytes-s.current.size) {
 		return s.current.Write(ctx, records, seen)
 	}
@@ -298,8 +301,8 @@ func (s *rotatingSink) closeCurrent() {
 	s.scheduleRotation(time.Time{})
 }
 
-// saveState makes state durable by rewriting the journal, along with all accepted entries. size is the size of the file
-// state.Open.
+// saveState makes state durable by rewriting the journal, with state as its metadata and with the entries that are still
+// needed. size is the size of the file state.Open.
 func (s *rotatingSink) saveState(state rotationState, size int64) error {
 	j := s.current.journal
 	oldMetadata := j.metadata

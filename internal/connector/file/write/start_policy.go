@@ -47,6 +47,7 @@ func FileConfigFor(path string, env connector.SinkEnv) FileConfig {
 // SeriesConfigFor returns the configuration of a pipeline's sink that writes rotating files.
 func SeriesConfigFor(path string, env connector.SinkEnv) SeriesConfig {
 	return SeriesConfig{
-		Path: path, Size: env.Rotate.Size, Every: env.Rotate.Every, Header: env.Header, Log: env.Log, owner: newListOwner(env), zone: env.NameZone(),
+		// owner describes this sink for a later run with --from-start. zone is the time zone of the dates in the files' names.
+		Path: path, Size: env.Rotate.Size, Every: env.Rotate.Every, Header: env.Header, Log: env.Log, owner: newListingSinkInfo(env), zone: env.NameZone(),
 	}
 }

@@ -19,10 +19,11 @@ import (
 )
 
 const (
-	// mixedOwnership takes the place of an offset for a file that may have other writers' lines anywhere.
+	// mixedOwnership is a special value of fileOwnership.ownedFrom, the offset at which a sink's text starts in a file. It
+	// means that other writers' lines may be anywhere in the file.
 	mixedOwnership = -1
-	// minListCompactBytes is the size at which a list first drops the files that no longer exist. It does so again
-	// whenever it has doubled in size.
+	// minListCompactBytes is the size at which a writtenFileList first drops the files that no longer exist. It does so
+	// again whenever it has doubled in size.
 	minListCompactBytes = 1 << 20
 )
 
@@ -36,24 +37,25 @@ const (
 //
 // The list is not synced. If a power failure loses a line, that file counts as somebody else's and is left alone.
 type writtenFileList struct {
-	listOwner
+	listingSinkInfo
 	dir            string // the directory to which the file names are relative
 	path           string // of the list itself; "" on a simulated disk, where no list is kept
 	compactAtBytes int64  // the size at which the list needs compaction
 	compactionDue  bool   // the list has reached that size
 }
 
-// listOwner holds what --from-start needs to know about the sink that keeps a list.
-type listOwner struct {
+// listingSinkInfo describes the sink that keeps a writtenFileList. --from-start, which discards a pipeline's progress
+// and output, uses it to decide what may be removed.
+type listingSinkInfo struct {
 	pipeline         string
 	previousPipeline string // the pipeline's name before it was renamed, if it was
 	appendMode       bool   // the sink has append: true, so other processes may have appended to its files too
 	notReplayable    bool   // a tap cannot replay its input, so the output may be the only copy
 }
 
-func newListOwner(env connector.SinkEnv) listOwner {
+func newListingSinkInfo(env connector.SinkEnv) listingSinkInfo {
 	// Feed describes the sink's upstream taps. Fleeting means that one of them cannot deliver its records again.
-	return listOwner{pipeline: env.Pipeline, appendMode: env.Append, notReplayable: env.Feed.Fleeting}
+	return listingSinkInfo{pipeline: env.Pipeline, appendMode: env.Append, notReplayable: env.Feed.Fleeting}
 }
 
 // fileOwnership records from which offset on a file holds the text of a pipeline.
@@ -63,11 +65,11 @@ type fileOwnership struct {
 }
 
 // newWrittenFileList returns the list for the files below dir whose names come from template. It does no I/O.
-func newWrittenFileList(disk diskWithDirs, dir, template string, owner listOwner) writtenFileList {
+func newWrittenFileList(disk diskWithDirs, dir, template string, sinkInfo listingSinkInfo) writtenFileList {
 	if _, isOSDisk := disk.(osDisk); !isOSDisk {
 		return writtenFileList{}
 	}
-	return writtenFileList{listOwner: owner, dir: dir, path: filepath.Join(dir, fmt.Sprintf(".weir.%016x.made", xxh3.HashString(template))),
+	return writtenFileList{listingSinkInfo: sinkInfo, dir: dir, path: filepath.Join(dir, fmt.Sprintf(".weir.%016x.made", xxh3.HashString(template))),
 		compactAtBytes: minListCompactBytes}
 }
 

@@ -20,8 +20,9 @@ type Store struct {
 	// Lines returns all lines in the store, sorted.
 	Lines func(t *testing.T) []string
 	Bad   string // a record body that the store rejects; "" if there is none
-	// Alone means that the store accepts or rejects each record on its own, and as a unit. It keeps the good records of a
-	// batch that has a bad one, and keeps no line of a block that has a bad line.
+	// Alone means that the store accepts or rejects each record separately, and as a unit. It keeps the good records of a
+	// batch that has a bad one, and keeps no line of a block that has a bad line. If Alone is false, a bad record fails its
+	// entire batch, but the good lines of a single block are kept.
 	Alone bool
 	// Kill and Start stop and restart the store's server, and Freeze and Thaw suspend and resume it. They are nil if there
 	// is no server.
@@ -34,7 +35,8 @@ func NumberedRecords(lo, hi int) []stream.Record {
 	for seq := lo; seq < hi; seq++ {
 		body := fmt.Sprintf("record %06d", seq)
 		records = append(records, stream.Record{
-			// The values are arbitrary, but set the high bits, and give each record its own checksum (Sum).
+			// The values are arbitrary, but set the high bits. Gen is the generation, Path tells apart the outputs of one source
+			// record, and Sum is a checksum, which differs for each record.
 			ID:  stream.ID{Source: 7, Gen: 1 << 63, Seq: uint64(seq), Path: 1, Sum: 1<<64 - 1 - uint64(seq)},
 			Out: stream.Out{Body: []byte(body)},
 		})
@@ -51,8 +53,8 @@ func NumberedBodies(lo, hi int) []string {
 	return bodies
 }
 
-// DedupSink is a minimal substitute for stream.SinkHandler. It drops the records that the sink had stored when it was
-// opened. Its dedup set is simply the concatenation of their IDs.
+// DedupSink is a minimal version of the deduplication that weir puts in front of every sink. It drops the records that
+// the sink had stored when it was opened. Its dedup set is simply the concatenation of their IDs.
 type DedupSink struct {
 	stream.Sink
 	seenIDs map[string]bool
