@@ -53,6 +53,10 @@ var (
 // Any other partition, such as a local file, is local to one node. role.caps holds the tap's capabilities: Shared, and
 // optional interfaces that are nil if the tap lacks them. Methods whose names end in Locked need role.mu.
 //
+// A tap that cannot reread its input makes no claims, and starts afresh whenever its node starts. A local partition is
+// claimed once, and then needs no leader. A shared partition pauses when the node has had no contact with a leader for
+// leaseTimeout, since another node may then have it.
+//
 // A node that restarts while there is no leader resumes under its old claim, unless another node may have the
 // partition. A tap that reads a glob of files waits for a leader instead: the node may have saved an old position, and
 // files read since then may have been deleted.

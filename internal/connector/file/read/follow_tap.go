@@ -11,6 +11,15 @@ import (
 	"weir/stream"
 )
 
+// NewFollowTap returns a tap that reads the lines of a file as they are written, indefinitely and across log rotations,
+// like `tail -n +1 -F`. It waits for a file that is missing or unreadable. It reads a renamed file to its end before
+// the file that takes its place. If a file is copied and truncated, it continues in the copy. Renamed files and copies
+// may be compressed.
+//
+// From a position, the tap resumes where it stopped, even in a rotated file, and then reads the files that were rotated
+// in the meantime. If the position's file no longer exists, the error is stream.ErrReset. ../DESIGN.md describes how
+// the tap recognizes files.
+//
 // With cfg.Block, a record holds all lines that are available, so its boundaries depend on timing. Such a tap, like one
 // that reads multi-line events, starts a new generation at each start, and journals the records that it has sent.
 // Without a directory for that journal (cfg.LedgerDir), lines that were unacked at a crash may reach the sinks twice.
