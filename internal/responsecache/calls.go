@@ -105,8 +105,10 @@ func (a *Attempt) AddRepeated(calls uint64) {
 
 // Reuse records that this node still has the result of a call that an earlier attempt counted as discarded. The call is
 // pending again. It is also counted as reused, which readers subtract from the repeated calls.
+//
+// Reuse does nothing for a redelivered record, whose earlier attempt may have ended without counting its calls.
 func (a *Attempt) Reuse() {
-	if a != nil {
+	if a != nil && !a.redelivered {
 		a.repeats.reused.Add(1)
 		a.pending.Add(1)
 	}

@@ -92,7 +92,7 @@ var (
 	quicRTT         = newDesc("quic_rtt_seconds", "The smoothed round trip to a node with which there are links.", "node", "peer")
 	roleRejected    = newDesc("role_refused", "1 while the node refuses a role that it was given; else absent.", "node", "pipeline", "role")
 	recordsTotal    = newDesc("records_total", "Records of a role, by what became of them.", "node", "pipeline", "role", "what")
-	callsTotal      = newDesc("calls_total", "Calls of a program or an endpoint: made, repeated or remembered.", "node", "pipeline", "role", "what")
+	callsTotal      = newDesc("calls_total", "Calls of a program or an endpoint: made, repeated or remembered. Subtract reused from repeated.", "node", "pipeline", "role", "what")
 	bytesTotal      = newDesc("bytes_total", "Bytes of the records that a role has read or got.", "node", "pipeline", "role")
 	roleSeconds     = newDesc("role_seconds_total", "Time of the handlers of a role.", "node", "pipeline", "role", "state")
 	inflightRecords = newDesc("edge_inflight_records", "Records that were sent and are not acked.", "node", "pipeline", "from", "to")
@@ -248,6 +248,9 @@ func (out sampleWriter) writeRole(node string, r report.Role) {
 		out.counter(callsTotal, float64(r.Calls.Made), node, r.Pipeline, r.Role, "made")
 		out.counter(callsTotal, float64(r.Calls.Repeated), node, r.Pipeline, r.Role, "repeated")
 		out.counter(callsTotal, float64(r.Calls.Remembered), node, r.Pipeline, r.Role, "remembered")
+		if r.Calls.Reused > 0 { // One node may discard a result that another reuses, so only the sums can be subtracted.
+			out.counter(callsTotal, float64(r.Calls.Reused), node, r.Pipeline, r.Role, "reused")
+		}
 	}
 	out.counter(bytesTotal, float64(r.Bytes), node, r.Pipeline, r.Role)
 	out.counter(roleSeconds, r.Times.Busy.Seconds(), node, r.Pipeline, r.Role, "busy")

@@ -34,8 +34,8 @@ func (v Survey) roleCalls(p topology.Pipeline) (all []api.RoleCalls) {
 		slow := sum.Made > 0 && busy[name] >= max(minBusyTime, time.Duration(sum.Made)*slowCallThreshold)
 		if slow || sum.Remembered > 0 || role.Settings["remember"] != "" || role.Settings["rate"] != "" { // Remembered counts cache hits
 			// Repeated counts the calls whose results were discarded, or whose records were redelivered. Reused counts those among
-			// them whose result a retry could use after all.
-			repeated := min(sum.Repeated-sum.Reused, sum.Made)
+			// them whose result a retry could use after all. Reused can be the greater if the node that discarded them has restarted.
+			repeated := min(sum.Repeated-min(sum.Reused, sum.Repeated), sum.Made)
 			all = append(all, api.RoleCalls{Role: name, Made: sum.Made, Repeated: repeated, Remembered: sum.Remembered})
 		}
 	}

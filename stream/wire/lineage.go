@@ -25,7 +25,7 @@ type Lineage struct {
 	// may have been processed before, so they get the flag, but the record itself does not.
 	//
 	// Both serve only to count repeated handler calls, and are sent only from protocol version VersionRepeats on. Sinks
-	// ignore them.
+	// ignore them. A record of unknown lineage, such as a dead letter, may have them too.
 	Redelivered, OutputsRedelivered bool
 }
 
@@ -48,6 +48,12 @@ const (
 // appendWithHeaderCount appends the number of a record's headers, followed by the lineage.
 func (l *Lineage) appendWithHeaderCount(b []byte, numHeaders int) []byte {
 	count := uint64(numHeaders)
+	if l.Redelivered {
+		count |= isRedelivered
+	}
+	if l.OutputsRedelivered {
+		count |= outputsRedelivered
+	}
 	if l.Origin == 0 {
 		return binary.AppendUvarint(b, count)
 	}
@@ -56,12 +62,6 @@ func (l *Lineage) appendWithHeaderCount(b []byte, numHeaders int) []byte {
 	}
 	if l.Share != 0 {
 		count |= hasWeight
-	}
-	if l.Redelivered {
-		count |= isRedelivered
-	}
-	if l.OutputsRedelivered {
-		count |= outputsRedelivered
 	}
 	b = binary.BigEndian.AppendUint32(binary.AppendUvarint(b, count|hasRootHash), l.Origin)
 	if l.Way != 0 {
@@ -76,8 +76,9 @@ func (l *Lineage) appendWithHeaderCount(b []byte, numHeaders int) []byte {
 // readLineage decodes the output of appendWithHeaderCount into l, and returns the number of headers.
 func (d *decoder) readLineage(l *Lineage) (numHeaders uint64) {
 	count := d.readUvarint()
+	l.Redelivered, l.OutputsRedelivered = count&isRedelivered != 0, count&outputsRedelivered != 0
 	if count&hasRootHash == 0 {
-		return count
+		return count &^ (isRedelivered | outputsRedelivered)
 	}
 	l.Origin = d.readUint32()
 	if l.Origin == 0 {
@@ -89,7 +90,6 @@ func (d *decoder) readLineage(l *Lineage) (numHeaders uint64) {
 	if count&hasWeight != 0 {
 		l.Share = d.readUint64()
 	}
-	l.Redelivered, l.OutputsRedelivered = count&isRedelivered != 0, count&outputsRedelivered != 0
 	return count &^ lineageFlags
 }
 

@@ -100,6 +100,22 @@ func TestWithoutLineage(t *testing.T) {
 	})
 }
 
+// Dead letters and lines of stderr have no lineage, but their redelivery must still be counted.
+func TestRedeliveryFlagsWithoutLineage(t *testing.T) {
+	for _, want := range []Lineage{{Redelivered: true}, {OutputsRedelivered: true}} {
+		frame := new(Coder).Append(make([]byte, BatchPrefix), &Record{Attempt: 1, Lineage: want, Body: []byte("x")})
+		FinishBatch(frame, 7, 1, false)
+		var got Record
+		batch, err := ParseBatch(frame[HeaderBytes:])
+		if err == nil {
+			err = batch.Next(&got)
+		}
+		if err != nil || got.Lineage != want {
+			t.Errorf("got %+v, %v; want %+v", got.Lineage, err, want)
+		}
+	}
+}
+
 func TestControlRoundTrip(t *testing.T) {
 	hello := Hello{1, 3, "p", "a", "err", "b", 2, 9, 17, 1 << 20}
 	ok := HelloOK{1, 100, 50, 3, 1 << 62, []LowWater{{1, 2, 3, 4, []byte("pos")}, {5, 6, 7, 8, []byte("x")}}}
