@@ -64,7 +64,7 @@ func lossImpactOf(s *consensus.State, id topology.NodeID) lossImpact {
 	}
 	impact := impactNone
 	for _, p := range s.Pipelines {
-		if p.Failed != nil || p.Removed {
+		if p.Failed != nil || p.Removed || hasFinished(p) {
 			continue
 		}
 		for _, r := range p.Roles {
@@ -85,6 +85,14 @@ func lossImpactOf(s *consensus.State, id topology.NodeID) lossImpact {
 		}
 	}
 	return impact
+}
+
+// hasFinished reports whether a pipeline has read all its input and has no schedule, so that no records depend on its
+// nodes. A tap that cannot reread its input has no claims, and never counts as finished.
+func hasFinished(p consensus.Pipeline) bool {
+	lacksClaims := func(r topology.Role) bool { return r.Kind.Reads() && len(p.Partitions(r.Name)) == 0 }
+	isOpen := func(c consensus.Claim) bool { return !c.Done }
+	return len(p.Claims) > 0 && !p.Schedule.Reads() && !slices.ContainsFunc(p.Claims, isOpen) && !slices.ContainsFunc(p.Roles, lacksClaims)
 }
 
 // betterLeaders returns the voters that would be better leaders than self, best first. If every voter is the only node

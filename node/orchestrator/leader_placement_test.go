@@ -144,6 +144,19 @@ func TestLeaderPlacement(t *testing.T) {
 	}
 }
 
+func TestLeaderPlacementIgnoresFinishedPipelines(t *testing.T) {
+	for done, want := range map[bool]string{false: "", true: "transfer b"} {
+		c := newVoterCluster("a=tap b=batch c=sink", "a b c")
+		c.state.Pipelines = append(c.state.Pipelines, consensus.Pipeline{
+			Pipeline: topology.Pipeline{Name: "r", Roles: []topology.Role{{Name: "batch", Kind: topology.KindTap}}},
+			Claims:   []consensus.Claim{{Role: "batch", Partition: "b", Done: done}},
+		})
+		if got := c.runUntilStable(); got != want {
+			t.Errorf("done = %v: got %q, want %q", done, got, want)
+		}
+	}
+}
+
 func TestVotesOfStoppedNodes(t *testing.T) {
 	for _, tt := range []struct{ name, nodes, want string }{
 		{"one of three is leaving", "a b c:leaving", "a b c"},
