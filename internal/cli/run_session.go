@@ -222,9 +222,12 @@ func (r *pipelineRunner) runSubmittedJob(ctx context.Context) error {
 	}
 	err = awaitOtherJobs(ctx, client, job)
 	if failure != nil && err != nil {
-		return fmt.Errorf("%w\n%w", failure, err)
+		failure = fmt.Errorf("%w\n%w", failure, err)
 	}
-	return cmp.Or(failure, err)
+	if err = cmp.Or(failure, err); err != nil && ctx.Err() != nil {
+		r.Notify(err.Error()) // The run was interrupted or timed out, and reports only that.
+	}
+	return err
 }
 
 func (r *pipelineRunner) printJobResult(job api.Job) error {

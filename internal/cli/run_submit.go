@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"weir/internal/base/wait"
@@ -18,40 +19,73 @@ const maxListedJobs = 20
 // submitted further jobs, which would be abandoned if the run exited.
 //
 // awaitOtherJobs polls until no job of the pipeline is running or ready to run. It returns an error that lists the
-// other jobs that failed or timed out, and those that are scheduled for later.
+// other jobs that failed or timed out, and those that are scheduled for later. If ctx is canceled first, the error also
+// counts those that had not finished.
 func awaitOtherJobs(ctx context.Context, client *jobClient, ownJob api.Job) error {
+	others := otherJobs{client: client, own: ownJob, ids: make(map[string][]string)}
 	for {
-		var list api.Jobs
-		if err := client.callWithRetry(ctx, api.Path("GET /v1/jobs?pipeline=%s&limit=1", ownJob.Pipeline), nil, &list); err != nil {
+		done, err := others.poll(ctx)
+		if err == nil && !done {
+			err = wait.Sleep(ctx, run.MaxPollInterval)
+		}
+		switch {
+		case done || ctx.Err() != nil:
+			return others.summary()
+		case err != nil:
 			return err
 		}
-		// A job in the state "accepted" is ready to run. Counts covers all jobs, regardless of the limit in the request.
-		if list.Counts["accepted"]+list.Counts[api.JobRunning] > 0 {
-			if err := wait.Sleep(ctx, run.MaxPollInterval); err != nil {
-				return err
-			}
+	}
+}
+
+// otherJobs tracks the jobs of a run that have not succeeded, except for the job of --submit.
+type otherJobs struct {
+	client *jobClient
+	own    api.Job
+
+	ids        map[string][]string // by state, sorted
+	unfinished int                 // the number of jobs that were running or ready to run at the last poll
+}
+
+// poll updates the lists, and reports whether no job is left to wait for. Failures accumulate over all polls, because
+// later jobs push them out of the pipeline's history.
+func (o *otherJobs) poll(ctx context.Context) (done bool, err error) {
+	var list api.Jobs
+	if err := o.client.callWithRetry(ctx, api.Path("GET /v1/jobs?pipeline=%s&limit=1", o.own.Pipeline), nil, &list); err != nil {
+		return false, err
+	}
+	// A job in the state "accepted" is ready to run. Counts covers all jobs, regardless of the limit in the request.
+	o.unfinished = list.Counts["accepted"] + list.Counts[api.JobRunning]
+	for _, state := range []string{"failed", "timed out"} {
+		if list.Counts[state] == 0 {
 			continue
 		}
-		var lines []string
-		for _, state := range []string{"failed", "timed out", "scheduled"} {
-			if list.Counts[state] == 0 {
-				continue
-			}
-			ids, err := otherJobIDs(ctx, client, ownJob, state)
-			if err != nil {
-				return err
-			}
-			if state == "scheduled" && len(ids) == 0 { // the scheduled jobs have just become due
-				return awaitOtherJobs(ctx, client, ownJob)
-			}
-			lines = appendJobIDs(lines, state, ids)
+		ids, err := otherJobIDs(ctx, o.client, o.own, state)
+		if err != nil {
+			return false, err
 		}
-		if len(lines) == 0 {
-			return nil
-		}
-		return exitcode.Errorf(exitcode.Failed, "some jobs that this run accepted are not done; only --data-dir keeps them for a run without --submit\n%s",
-			strings.Join(lines, "\n"))
+		o.ids[state] = slices.Compact(slices.Sorted(slices.Values(append(ids, o.ids[state]...))))
 	}
+	if o.unfinished > 0 || list.Counts["scheduled"] == 0 {
+		return o.unfinished == 0, nil
+	}
+	o.ids["scheduled"], err = otherJobIDs(ctx, o.client, o.own, "scheduled")
+	return len(o.ids["scheduled"]) > 0, err // An empty list means that the scheduled jobs have just become due.
+}
+
+// summary returns an error that describes the jobs that have not succeeded, or nil if there are none.
+func (o *otherJobs) summary() error {
+	var lines []string
+	for _, state := range []string{"failed", "timed out", "scheduled"} {
+		lines = appendJobIDs(lines, state, o.ids[state])
+	}
+	if o.unfinished > 0 {
+		lines = append(lines, formatPlural(uint64(o.unfinished), "job")+" had not finished")
+	}
+	if len(lines) == 0 {
+		return nil
+	}
+	return exitcode.Errorf(exitcode.Failed, "some jobs that this run accepted are not done; only --data-dir keeps them for a run without --submit\n%s",
+		strings.Join(lines, "\n"))
 }
 
 // otherJobIDs returns the IDs of the jobs in the given state, except for ownJob and for jobs that ended in an earlier
