@@ -25,8 +25,8 @@ import (
 //     owner. The sender relays the input to a helper node, and relays the outputs back.
 //  3. It stops sending to a lagging node, one that is much slower than its peers, for a cool-down period.
 //
-// The sender acts only on messages from its receivers, so it needs no timer, and older nodes simply do not participate.
-// All state is protected by Outlet.mu.
+// The sender acts only on messages from its receivers, so it needs no timer of its own, and older nodes simply do not
+// participate. All state is protected by Outlet.mu.
 
 const (
 	// recallAfterRecordsPerHandler is how many records each handler of the role must finish, while one node takes none,

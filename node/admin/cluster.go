@@ -19,7 +19,8 @@ import (
 const initTimeout = 5 * time.Second
 
 // Init bootstraps a new cluster with this node as its first member. It returns an *api.Error if the node is ephemeral
-// (and so never votes), or if the node or one of the peers that it has found by gossip already belongs to a cluster.
+// (and so never votes), or if the node, one of its seeds or a peer that it has found by gossip already belongs to a
+// cluster.
 func (a *Admin) Init(ctx context.Context) (api.Cluster, error) {
 	if slices.Contains(a.cfg.Self.Tags, topology.TagEphemeral) {
 		return api.Cluster{}, api.Conflict.Errorf("node %s is ephemeral, so it never votes: make the cluster on another node", a.cfg.Self.ID)

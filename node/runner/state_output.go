@@ -202,8 +202,8 @@ func (t *tapRunner) reopenClaim(run *partitionRun) {
 
 // hasNewWork reports whether a partition has new input. For a periodic role, which emits a result for each period of
 // time, unread results count too. For other roles they do not, because such a role also has unread results while it
-// merely skips over old ones after a restart. Marking it as unfinished then would do harm: while a role is unfinished,
-// a tap upstream of it refuses to read a replaced input again.
+// merely skips over old ones after a restart. Marking it as unfinished then would do harm: an upstream tap that starts
+// while the role is unfinished refuses to read a replaced input again.
 func (rr *roleRunner) hasNewWork(partition string) bool {
 	tap := rr.state.Tap(partition)
 	hasInput, hasResults := tap.Holds()

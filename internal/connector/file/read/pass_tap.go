@@ -16,7 +16,7 @@ import (
 // This file lets a tap of files read only new input. Each generation of a partition is one pass over the files that the
 // read history does not cover, which are called candidates. A task is a candidate that the pass has decided to read.
 // A watched tap (cfg.Watch) keeps polling for more files, and starts a new pass when it finds some.
-//
+
 // Input returns the file statistics of a partition, and whether the partition may have several files and waits for
 // more. It implements stream.RereadTap.
 func (t *filesTap) Input(partition string) stream.Input {
