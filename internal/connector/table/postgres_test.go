@@ -178,7 +178,7 @@ func (db postgresFixture) testStatementTimeouts(t *testing.T) {
 	f := new(deliveryOutcome)
 	f.deliver(t, s, blockOf(numberedJSONLines(200)...))
 	f.deliver(t, s, blockOf("a", "x"))
-	rows := reflect.ValueOf(s).Elem().FieldByName("statementRows").Int()
+	rows := reflect.ValueOf(s).Elem().FieldByName("maxStatementRows").Int()
 	if got := queryString(t, db.DB, "SELECT count(*) FROM t"); got != "201" || !slices.Equal(f.dead, []string{"x"}) || rows > 150 {
 		t.Errorf("%s rows, %+v, and statements of %d rows", got, f, rows)
 	}
