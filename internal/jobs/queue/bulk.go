@@ -107,7 +107,7 @@ func (m *Manager) runBulk(ctx context.Context, op bulkOp, pipeline, jobState str
 // selectJobs returns the jobs that a listing would show for the given state, in the order in which op changes them.
 func (m *Manager) selectJobs(ctx context.Context, op bulkOp, pipeline, jobState string) (selected []jobRef, err error) {
 	s := m.log.State()
-	p, err := jobPipeline(s, pipeline)
+	p, err := m.jobPipeline(s, pipeline)
 	switch {
 	case !slices.Contains(op.states, jobState):
 		return nil, api.Invalid.Errorf("cannot %s jobs in the state %.40q: choose %s", op.name, jobState, strings.Join(op.states, ", "))

@@ -30,7 +30,7 @@ const (
 // node's copy of the replicated State. The State does not record which jobs are running, so List asks the other nodes.
 // The result's field Silent names the nodes that did not respond.
 func (m *Manager) List(ctx context.Context, query api.PickJobs) (api.Jobs, error) {
-	pipelines, err := pipelinesWithJobs(m.log.State(), query.Pipeline)
+	pipelines, err := m.pipelinesWithJobs(m.log.State(), query.Pipeline)
 	if err != nil {
 		return api.Jobs{}, err
 	}
@@ -47,9 +47,9 @@ func (m *Manager) List(ctx context.Context, query api.PickJobs) (api.Jobs, error
 }
 
 // pipelinesWithJobs returns the pipelines that have job state, restricted to the named one unless name is "".
-func pipelinesWithJobs(s *consensus.State, name string) (found []consensus.Pipeline, err error) {
+func (m *Manager) pipelinesWithJobs(s *consensus.State, name string) (found []consensus.Pipeline, err error) {
 	if name != "" {
-		if _, err := jobPipeline(s, name); err != nil {
+		if _, err := m.jobPipeline(s, name); err != nil {
 			return nil, err
 		}
 	}

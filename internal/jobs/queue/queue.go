@@ -18,6 +18,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -257,12 +258,26 @@ func findJob(s *consensus.State, name string) (pipeline string, job *consensus.J
 }
 
 // jobPipeline returns the named pipeline, or an error if it does not exist or does not accept jobs.
-func jobPipeline(s *consensus.State, name string) (p consensus.Pipeline, err error) {
+func (m *Manager) jobPipeline(s *consensus.State, name string) (p consensus.Pipeline, err error) {
 	if err := names.Check(s, name); err != nil { // fails if the cluster has nothing of that name
+		if predatesStart(s, m.self, m.members.Members()) {
+			return p, api.Unavailable.Errorf("this node knows no pipeline %s, but has not caught up with the cluster yet: try again", name)
+		}
 		return p, err
 	}
 	if p, _ = s.Pipeline(name); !jobs.HasJobTap(p.Pipeline) {
 		err = api.Misplaced.Errorf("pipeline %s takes no jobs: no role of it has tap: jobs", name)
 	}
 	return p, err
+}
+
+// predatesStart reports whether s is older than the present start of node self. A restarted node begins with the state
+// that it last saved, which may lack pipelines that the cluster has had all along.
+func predatesStart(s *consensus.State, self topology.NodeID, members []gossip.Member) bool {
+	i := slices.IndexFunc(members, func(m gossip.Member) bool { return m.ID == self })
+	if s.LogID == 0 || i < 0 {
+		return false
+	}
+	admitted, _ := s.Node(self)
+	return admitted.Boot != members[i].Boot && !s.HasLeft(self, members[i].Boot)
 }

@@ -109,7 +109,7 @@ func (m *Manager) handleBatch(ctx context.Context, in *batchRequest) (*api.Answe
 	if n := len(in.Body.Jobs); n == 0 || n > api.BatchJobsMax {
 		return nil, api.Invalid.Errorf("the batch has %d jobs: send from 1 to %d at once", n, api.BatchJobsMax)
 	}
-	if _, err := jobPipeline(m.log.State(), in.Pipeline); err != nil {
+	if _, err := m.jobPipeline(m.log.State(), in.Pipeline); err != nil {
 		return nil, err
 	}
 	all := make([]api.Submit, len(in.Body.Jobs))

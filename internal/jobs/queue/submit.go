@@ -150,7 +150,7 @@ func (m *Manager) newSubmission(id string, j api.Submit) (*submission, error) {
 	if !utf8.Valid(j.Doc) {
 		return nil, api.BadData.Errorf("the document is no JSON, since it is not UTF-8%s", jsonl.ErrorHint(j.Doc))
 	}
-	p, err := jobPipeline(m.log.State(), j.Pipeline)
+	p, err := m.jobPipeline(m.log.State(), j.Pipeline)
 	if err != nil {
 		return nil, err
 	}
