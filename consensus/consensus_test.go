@@ -419,7 +419,7 @@ func TestEntryFromNewerReleaseStopsNode(t *testing.T) {
 				t.Errorf("the other voter: %v", err)
 			}
 			net.mu.Lock()
-			delete(net.members, ms[0].node.ID) // They have stopped, as expected.
+			delete(net.members, ms[0].node.ID) // These nodes have stopped, as expected.
 			delete(net.members, ms[1].node.ID)
 			net.mu.Unlock()
 			if s := ms[2].State(); s.Index != before {

@@ -74,7 +74,7 @@ func TestRecoverAfterQuorumLoss(t *testing.T) {
 					}
 				}
 				net.addVoter(here, ms[1])
-				net.crash(here) // Its disk must have the new log too.
+				net.crash(here) // The node's disk must have the new log too.
 				here = net.restart(test.at)
 				awaitLeader(t, 5*time.Second, here, ms[1])
 				awaitState(t, here, 5*time.Second, "with the new log", follows)

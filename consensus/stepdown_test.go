@@ -57,7 +57,7 @@ func TestUnhealthyLeaderStepsDown(t *testing.T) {
 				}
 				ms[0].stuck.Store(c.stuck)
 				for start := time.Now(); time.Since(start) < 25*time.Second; time.Sleep(time.Second) {
-					_ = client.Propose(client.ctx, Admit(client.node)) // It may time out on slow disks.
+					_ = client.Propose(client.ctx, Admit(client.node)) // The proposal may time out on slow disks.
 				}
 				for _, m := range ms {
 					recent := m.State().Recent

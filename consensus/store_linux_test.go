@@ -45,7 +45,7 @@ func TestStoreStaysFailedAfterWriteError(t *testing.T) {
 	}
 	full, err := os.OpenFile("/dev/full", os.O_RDWR, 0)
 	if err != nil {
-		t.Fatal(err) // It exists on every Linux system.
+		t.Fatal(err) // The file exists on every Linux system.
 	}
 	defer full.Close()
 	if err := syscall.Dup3(int(full.Fd()), fd, 0); err != nil {

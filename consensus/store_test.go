@@ -245,7 +245,7 @@ func TestStoreFailsWhenDiskHangs(t *testing.T) {
 // If the process is suspended during a write, the store keeps working.
 func TestStoreFrozen(t *testing.T) {
 	tier.In(t, tier.E2E)
-	if path := os.Getenv("WEIR_TEST_FROZEN"); path != "" { // This is the child process.
+	if path := os.Getenv("WEIR_TEST_FROZEN"); path != "" { // The child process takes this branch.
 		if err := openTestStore(t, path).update("test", func(*bbolt.Tx) error {
 			fmt.Println("in")
 			_, err := os.Stdin.Read(make([]byte, 1))

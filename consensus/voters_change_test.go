@@ -122,7 +122,7 @@ func TestVoterDoesNotAckOwnRemoval(t *testing.T) {
 		if out := sendRemovalEntry(t, ms[0], gone); out.Err == "" || gone.currentVoter().inRaftConfig() {
 			t.Errorf("it says %+v, and has a vote: %v", out.Append, gone.currentVoter().inRaftConfig())
 		}
-		if out := sendRemovalEntry(t, ms[0], gone); out.Err != "" || !out.Append.Success { // It is no longer a voter, so it acks.
+		if out := sendRemovalEntry(t, ms[0], gone); out.Err != "" || !out.Append.Success { // The removed node is no longer a voter, so it acks.
 			t.Errorf("asked again: %s, %+v", out.Err, out.Append)
 		}
 	})

@@ -46,7 +46,7 @@ roles:
 		away = tc.node(fmt.Sprint("w", 1+round%4))
 		away.stopGracefully()
 		tc.awaitOutput()
-		victim := tc.node(fmt.Sprint("w", 1+(round+2)%4)) // It leaves gracefully two rounds later.
+		victim := tc.node(fmt.Sprint("w", 1+(round+2)%4)) // The victim leaves gracefully two rounds later.
 		tc.kill(victim)
 		time.Sleep(time.Until(next)) // By then, the other workers have taken over its keys.
 		victim.start()

@@ -46,7 +46,7 @@ func classifyTr(c *Command) {
 		c.markCrossLine("replaces newlines")
 	case parsed.has("-s --squeeze-repeats") && bytes.IndexByte(lastSet, '\n') >= 0:
 		c.markCrossLine("squeezes newlines")
-		c.squeezesNewlines = true // This is harmless if the next command of the shell pipeline drops empty lines.
+		c.squeezesNewlines = true // Squeezing is harmless if the next command of the shell pipeline drops empty lines.
 	default:
 		c.markPerLine()
 	}
