@@ -30,7 +30,7 @@ func (w *Workload) Append() {
 	for _, p := range w.partitions {
 		// A tap's partition has grown if its next unread record, at readEnd, now belongs to the input. TapOf gives the role
 		// that reads a partition, which may also be a whole-input role that reads its own results.
-		if w.roles[check.TapOf(p.name)].Kind == topology.KindTap && w.inCurrentRunLocked(w.dueAt(p, p.readEnd, w.recordInterval)) {
+		if w.roles[check.TapOf(p.name)].Kind == topology.KindTap && w.inCurrentRunLocked(w.dueAtLocked(p, p.readEnd, w.recordInterval)) {
 			p.ended, grown = false, true
 			w.history.Add(check.Event{Kind: check.EventAppended, Record: p.recordNumber(p.readEnd), Text: p.name})
 		}
@@ -55,7 +55,7 @@ func (w *Workload) Undelivered(before time.Time) string {
 		if p.replaced || w.roles[check.TapOf(p.name)].Kind != topology.KindTap {
 			continue
 		}
-		if due := w.dueAt(p, p.acked.firstMissing(), w.recordInterval); due.Before(before) && w.inCurrentRunLocked(due) {
+		if due := w.dueAtLocked(p, p.acked.firstMissing(), w.recordInterval); due.Before(before) && w.inCurrentRunLocked(due) {
 			return p.name
 		}
 	}
@@ -102,7 +102,7 @@ func (t incrementalTap) Unread(_ context.Context, name string, readHistory []byt
 	_, next := decodePosition(pos)
 	t.w.mu.Lock()
 	defer t.w.mu.Unlock()
-	due := t.w.dueAt(p, next, t.interval)
+	due := t.w.dueAtLocked(p, next, t.interval)
 	if t.w.isScheduled() && due.After(time.Now()) {
 		return false, nil
 	}

@@ -16,7 +16,8 @@ import (
 // belongs to the Workload, so like a real file or topic it outlives the nodes that read it.
 //
 // A partition may be opened many times, for example after restarts. An "opening" is one call of the tap's Open together
-// with the reader that it returns. Openings are numbered from 1. Workload.mu protects the fields.
+// with the reader that it returns. Openings are numbered from 1. Workload.mu protects the fields, except name
+// and index, which never change.
 type partition struct {
 	name      string
 	index     uint64    // unique among all partitions of the run, including replaced ones
@@ -105,11 +106,11 @@ func (t *generatorTap) Partitions(context.Context) (names []string, err error) {
 }
 
 func (t *generatorTap) Open(_ context.Context, name string, pos stream.Position) (stream.Reader, error) {
-	p, startOffset, err := t.w.openPartition(name, t.role.Live, pos)
+	p, opening, startOffset, err := t.w.openPartition(name, t.role.Live, pos)
 	if err != nil {
 		return nil, err
 	}
-	r := &partitionReader{generatorTap: t, p: p, opening: p.openCount, next: startOffset, openedAt: time.Now()}
+	r := &partitionReader{generatorTap: t, p: p, opening: opening, next: startOffset, openedAt: time.Now()}
 	// In a tap's events, Text is the partition and N the number of the opening.
 	t.w.history.Add(check.Event{Kind: check.EventOpened, Node: t.id, Text: name, Record: p.recordNumber(r.next), N: r.opening})
 	return r, nil
@@ -122,9 +123,10 @@ func (t *generatorTap) Again(ctx context.Context, name string, pos stream.Positi
 	return t.Open(ctx, name, (&partition{index: index}).position(0))
 }
 
-// openPartition starts a new opening of a partition, which it creates if necessary, and returns the offset to read
-// from. A live tap is one that cannot read a record twice, so it always continues after the last record read.
-func (w *Workload) openPartition(name string, live bool, pos stream.Position) (p *partition, startOffset uint64, err error) {
+// openPartition starts a new opening of a partition, which it creates if necessary, and returns the number of that
+// opening and the offset to read from. A live tap is one that cannot read a record twice, so it always continues after
+// the last record read.
+func (w *Workload) openPartition(name string, live bool, pos stream.Position) (p *partition, opening, startOffset uint64, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	p = w.partitions[name]
@@ -136,7 +138,7 @@ func (w *Workload) openPartition(name string, live bool, pos stream.Position) (p
 	if pos != nil {
 		var index uint64
 		if index, startOffset = decodePosition(pos); p.replaced || index != p.index {
-			return nil, 0, fmt.Errorf("%w: another input has the name %s", stream.ErrReset, name)
+			return nil, 0, 0, fmt.Errorf("%w: another input has the name %s", stream.ErrReset, name)
 		}
 	}
 	if live {
@@ -147,7 +149,7 @@ func (w *Workload) openPartition(name string, live bool, pos stream.Position) (p
 	p.startOffset = startOffset
 	p.readEnd = startOffset
 	p.ackedSinceOpen = recordSet{}
-	return p, startOffset, nil
+	return p, p.openCount, startOffset, nil
 }
 
 // Replace replaces the inputs of a tap on the named node, as if its files had been swapped for others. This takes
@@ -170,7 +172,7 @@ func (w *Workload) Replace(role, name string) {
 // waitNext waits until the next record is due. It returns false if the input ends before that record.
 func (r *partitionReader) waitNext(ctx context.Context) (bool, error) {
 	// Under a cron schedule, a run reads only the records that were due when it opened the partition.
-	if r.w.isScheduled() && r.w.dueAt(r.p, r.next, r.interval).After(r.openedAt) {
+	if r.w.isScheduled() && r.nextDueAt().After(r.openedAt) {
 		return false, nil
 	}
 	dueAt, err := r.sleepUntilDue(ctx, r.w.stopped)
@@ -182,8 +184,16 @@ func (r *partitionReader) waitNext(ctx context.Context) (bool, error) {
 	return r.w.inCurrentRunLocked(dueAt), nil
 }
 
-// dueAt returns when the record at offset n is due. The time is rounded down, so that records come in bursts.
-func (w *Workload) dueAt(p *partition, n uint64, interval time.Duration) time.Time {
+// nextDueAt returns when the reader's next record is due.
+func (r *partitionReader) nextDueAt() time.Time {
+	r.w.mu.Lock()
+	defer r.w.mu.Unlock()
+	return r.w.dueAtLocked(r.p, r.next, r.interval)
+}
+
+// dueAtLocked returns when the record at offset n is due. The time is rounded down, so that records come in bursts. The
+// caller must hold w.mu.
+func (w *Workload) dueAtLocked(p *partition, n uint64, interval time.Duration) time.Time {
 	return p.startedAt.Add((time.Duration(n) * interval).Truncate(w.burstInterval))
 }
 
@@ -196,7 +206,7 @@ func (w *Workload) inCurrentRunLocked(dueAt time.Time) bool {
 
 // sleepUntilDue sleeps until the next record is due, stopped is closed or ctx is done. It returns the due time.
 func (r *partitionReader) sleepUntilDue(ctx context.Context, stopped <-chan struct{}) (dueAt time.Time, err error) {
-	dueAt = r.w.dueAt(r.p, r.next, r.interval)
+	dueAt = r.nextDueAt()
 	if wait := time.Until(dueAt); wait > 0 {
 		select {
 		case <-time.After(wait):

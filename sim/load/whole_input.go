@@ -149,7 +149,9 @@ func (r *programOutputReader) Next(ctx context.Context) (stream.Out, stream.Posi
 		return out, spoolPos, err
 	}
 	if r.next == 0 { // the reader has been waiting for the program, so the lines' due times count from here
+		r.w.mu.Lock()
 		r.p.startedAt = time.Now()
+		r.w.mu.Unlock()
 	}
 	if _, err := r.sleepUntilDue(ctx, nil); err != nil { // nil: stopping the workload does not cut the wait short
 		return stream.Out{}, nil, err
