@@ -43,7 +43,7 @@ const (
 // haltCoordinator drives the halt of one pipeline. It is not safe for concurrent use.
 type haltCoordinator struct {
 	*Node
-	request                        quiesce.Halt         // updated after each round, and sent in the next
+	request                        quiesce.HaltRequest  // updated after each round, and sent in the next
 	clusterDetector, localDetector quiesce.HaltDetector // fed with the statuses of all nodes, and of this node alone
 }
 
@@ -51,7 +51,7 @@ func (n *Node) newHaltCoordinator(pipeline string, runEnds bool) *haltCoordinato
 	// Still is how long a detector must see no activity before it reports completion. extraWait lengthens such periods
 	// while the machine is overloaded.
 	return &haltCoordinator{
-		Node: n, request: quiesce.Halt{Pipeline: pipeline, Ends: runEnds},
+		Node: n, request: quiesce.HaltRequest{Pipeline: pipeline, Ends: runEnds},
 		clusterDetector: quiesce.HaltDetector{Still: clusterIdlePeriod + n.slack.extraWait()}, localDetector: quiesce.HaltDetector{Still: localIdlePeriod},
 	}
 }
@@ -69,7 +69,7 @@ func (h *haltCoordinator) runRound(ctx context.Context) (hasCalls, done bool) {
 	}
 	ownStatus, _ := h.runner.Halt(ctx, h.request) // never fails
 	// Evaluate this node alone first. The argument true says that no status is missing.
-	local := h.localDetector.Observe(map[topology.NodeID]quiesce.Halted{h.self.ID: ownStatus}, true, time.Now())
+	local := h.localDetector.Observe(map[topology.NodeID]quiesce.HaltResponse{h.self.ID: ownStatus}, true, time.Now())
 	// The result has three parts. Begun says whether any role has halted. Stores says whether sinks should flush their
 	// buffers. Longest is the duration of the longest call.
 	result := quiesce.HaltResult{Begun: local.Begun, Stores: local.Stores, Longest: local.Longest}
@@ -80,7 +80,7 @@ func (h *haltCoordinator) runRound(ctx context.Context) (hasCalls, done bool) {
 		if !remote.Ends {
 			remote.Roles = nil // only query the other nodes, without halting their roles
 		}
-		statuses, unresponsive := peers.AskAll[quiesce.Halted](ctx, h.peers, h.livePeersServing(s, definition),
+		statuses, unresponsive := peers.AskAll[quiesce.HaltResponse](ctx, h.peers, h.livePeersServing(s, definition),
 			haltCall, remote, haltResponseTimeout+h.slack.extraWait())
 		statuses[h.self.ID] = ownStatus
 		result = h.clusterDetector.Observe(statuses, len(unresponsive) == 0, time.Now())

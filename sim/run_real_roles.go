@@ -55,8 +55,8 @@ func (r *Result) Verdict() string {
 // realRoles is the additional state of a run with real roles. In the reference run, cfg.Reference is nil.
 type realRoles struct {
 	cfg      simmodel.Config
-	modelRun *simmodel.Run   // the simulated input, and the lines that each sink has received
-	endState simmodel.Ending // how the run ended, which determines the differences that are allowed
+	modelRun *simmodel.Run       // the simulated input, and the lines that each sink has received
+	endState simmodel.FinalState // how the run ended, which determines the differences that are allowed
 }
 
 // runWithRealRoles implements Run for a scenario with real roles. It performs the reference run first, unless one with
@@ -117,7 +117,8 @@ func (r *simRun) pollUntilEnded(ctx context.Context, d *scenarioDriver) error {
 	c, now := d.cluster, d.net.Now()
 	p, hasLeader := c.pipelineStatus(ctx)
 	// Anew: the only node has restarted without a data directory, and has thus created a new cluster.
-	r.real.endState = simmodel.Ending{Leaderless: !hasLeader, Shards: c.shards(), Anew: c.dataRoot == "" && len(c.members) == 1 && c.bootstrap.startCount > 1}
+	r.real.endState = simmodel.FinalState{Leaderless: !hasLeader, Shards: c.shards(),
+		Anew: c.dataRoot == "" && len(c.members) == 1 && c.bootstrap.startCount > 1}
 	// Rewound: a recovery from quorum loss has rolled the Raft log back to before a change of a shard.
 	r.real.endState.Rewound = d.lostShardChange
 	// Split: the pipeline has failed after a split brain, in which old voters returned after a recovery.

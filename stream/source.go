@@ -55,7 +55,7 @@ type SourceConfig struct {
 	ReceiptsDir string
 	// Quota limits the lines that the tap may read in this run. nil means no limit. The caller must end the reading
 	// when the quota is used up.
-	Quota *linelimit.Tap
+	Quota *linelimit.TapQuota
 
 	// OnHighWater is called with the high-water mark, the first sequence number that the source has not sent, within a
 	// few milliseconds of each change. If it is nil, the mark is not sent downstream either, and the roles there do not
@@ -73,9 +73,9 @@ type SourceConfig struct {
 // checkpoint from which the tap resumes.
 type Source struct {
 	cfg      SourceConfig
-	gate     pauseGate         // blocks the reading while the source is paused
-	receipts *receiptFile      // nil if the source keeps no ack receipts
-	quota    *linelimit.Source // nil if there is no quota; used only by the reading goroutine
+	gate     pauseGate              // blocks the reading while the source is paused
+	receipts *receiptFile           // nil if the source keeps no ack receipts
+	quota    *linelimit.SourceQuota // nil if there is no quota; used only by the reading goroutine
 
 	mu              sync.Mutex
 	window          sourceWindow

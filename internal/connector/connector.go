@@ -78,7 +78,7 @@ type TapEnv struct {
 	TapOptions
 	Text    text.Config // how text is split into records
 	Stdin   io.Reader
-	Counted Counted // the downstream roles whose results would be wrong if the tap reread or skipped input
+	Counted DownstreamAccumulators // the downstream roles whose results would be wrong if the tap reread or skipped input
 
 	Alone        bool     // No other node serves the role.
 	Divided      bool     // The user has configured the nodes of the role to divide the input.
@@ -116,9 +116,9 @@ type UpstreamTaps struct {
 	Fleeting  bool // Some tap's input is transient and cannot be read again, so the sink's output may be the only copy.
 }
 
-// Counted describes the roles downstream of a tap that accumulate state from its lines, as a count or a sum does. A tap
-// needs this to know whether rereading or skipping input would corrupt a result.
-type Counted struct {
+// DownstreamAccumulators describes the roles downstream of a tap that accumulate state from its lines, as a count or a
+// sum does. A tap needs this to know whether rereading or skipping input would corrupt a result.
+type DownstreamAccumulators struct {
 	// By names a role by which the tap's lines are counted: a downstream whole-input role (mode: whole) that would count
 	// reread lines twice. It is "" if there is none. Roles that emit a result for each time period are not considered.
 	By string
@@ -136,7 +136,7 @@ type Counted struct {
 
 // Twice returns the error with which a tap stops when it would have to reread input, so that the role named by c.By
 // would count lines twice. reason says why the tap would have to reread.
-func (c Counted) Twice(reason string) error {
+func (c DownstreamAccumulators) Twice(reason string) error {
 	return &stream.ConfigError{Err: fmt.Errorf("%s, and role %s would count lines twice: "+
 		"start over with --from-start", reason, c.By)}
 }

@@ -29,9 +29,7 @@ func (o SinkOptions) ReadsJSON(name string) bool {
 // ProcessesEachLine reports whether a file or object sink with this name template chooses a file for each line or
 // encodes each line, instead of copying blocks unchanged.
 func (o SinkOptions) ProcessesEachLine(name string) bool {
-	// NeedsNamer holds if the template has a placeholder that is filled in for each line: a field, or a time other than
-	// {date}.
-	return o.ReadsJSON(name) || fileseries.NeedsNamer(name)
+	return o.ReadsJSON(name) || fileseries.HasPerLinePlaceholder(name)
 }
 
 // HeaderNames returns the column names in the configured CSV header, or nil if there is no header.

@@ -19,11 +19,11 @@ type Work struct {
 	Since    time.Time `json:"since"` // when processing started, by the node's clock
 }
 
-// Hands is a node's work tracker: it records which jobs the node's roles are processing. The Raft log does not record
+// WorkTracker records which jobs a node's roles are processing. The Raft log does not record
 // that a job is running, because that would cost a commit for each role. Job listings query each node's tracker instead.
 //
 // The zero value is ready to use, and safe for concurrent use.
-type Hands struct {
+type WorkTracker struct {
 	mu sync.Mutex
 
 	batches map[*stream.Batch][]Work // the batches that handlers are processing; guarded by mu
@@ -33,7 +33,7 @@ type Hands struct {
 const maxWorkItems = 1000
 
 // All returns the work in progress, oldest first.
-func (h *Hands) All() (all []Work) {
+func (h *WorkTracker) All() (all []Work) {
 	h.mu.Lock()
 	for _, work := range h.batches {
 		all = append(all, work...)
@@ -44,7 +44,7 @@ func (h *Hands) All() (all []Work) {
 }
 
 // setWork records the work of a batch that a handler is processing. A nil work removes the batch.
-func (h *Hands) setWork(b *stream.Batch, work []Work) {
+func (h *WorkTracker) setWork(b *stream.Batch, work []Work) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if work == nil {
@@ -61,13 +61,13 @@ func (h *Hands) setWork(b *stream.Batch, work []Work) {
 //
 // The wrapper also implements cancellation and timeouts. It drops a batch whose jobs have all ended, and cancels the
 // context of next if they all end while next is running.
-func (h *Hands) Handler(log Log, pipeline, role string, next stream.Handler) stream.Handler {
+func (h *WorkTracker) Handler(log Log, pipeline, role string, next stream.Handler) stream.Handler {
 	return &trackedHandler{h, log, pipeline, role, next}
 }
 
-// trackedHandler is the stream.Handler that Hands.Handler returns.
+// trackedHandler is the stream.Handler that WorkTracker.Handler returns.
 type trackedHandler struct {
-	tracker  *Hands
+	tracker  *WorkTracker
 	log      Log
 	pipeline string
 	role     string

@@ -2,13 +2,13 @@ package linelimit
 
 import "sync/atomic"
 
-// Calls is a quota of lines for a role that calls a program or an endpoint. It enforces --limit, the flag that restricts
-// a run to a number of lines, by counting the lines that the role starts to process. Its methods may be called
-// concurrently.
+// CallQuota is a quota of lines for a role that calls a program or an endpoint. It enforces --limit, the flag that
+// restricts a run to a number of lines, by counting the lines that the role starts to process. Its methods may be
+// called concurrently.
 //
 // Normally the taps enforce --limit, by shortening their last block. They cannot if an earlier run has left blocks in
-// flight: a block that is read again has the same ID, and so must have the same lines. Calls is used in that case.
-type Calls struct {
+// flight: a block that is read again has the same ID, and so must have the same lines. CallQuota is used in that case.
+type CallQuota struct {
 	Limit int64 // in lines
 
 	exhausted atomic.Bool
@@ -16,7 +16,7 @@ type Calls struct {
 
 // Left returns how many more lines the role may start, given the number that it has started. Once the limit is
 // reached, it marks the quota as exhausted.
-func (c *Calls) Left(started int64) int64 {
+func (c *CallQuota) Left(started int64) int64 {
 	if started >= c.Limit {
 		c.exhausted.Store(true)
 	}
@@ -24,4 +24,4 @@ func (c *Calls) Left(started int64) int64 {
 }
 
 // Spent reports whether the quota is exhausted: the role has started all the lines that it may.
-func (c *Calls) Spent() bool { return c.exhausted.Load() }
+func (c *CallQuota) Spent() bool { return c.exhausted.Load() }

@@ -16,9 +16,10 @@ import (
 	"sync"
 )
 
-// Tap is the line quota that all partitions of one tap share. Each partition reserves lines with Source.Take before it
-// sends a record, and commits the reservation with Source.Sent. The methods of Tap may be called concurrently.
-type Tap struct {
+// TapQuota is the line quota that all partitions of one tap share. Each partition reserves lines with SourceQuota.Take
+// before it sends a record, and commits the reservation with SourceQuota.Sent. The methods of TapQuota may be called
+// concurrently.
+type TapQuota struct {
 	run         *Run // shared by all taps of this run; holds the limit and the log of line caps
 	countsLines bool // Records are blocks, and each of their lines counts. Otherwise each record counts as one.
 	unbounded   bool // The input never ends, so the tap stops as soon as it reaches the limit.
@@ -35,28 +36,30 @@ type Tap struct {
 
 // AfterSpent calls f in its own goroutine when the quota is exhausted and the tap must stop, like context.AfterFunc.
 // That never happens if the tap's input ends within the limit.
-func (t *Tap) AfterSpent(f func()) (stop func() bool) { return context.AfterFunc(t.exhaustedCtx, f) }
+func (t *TapQuota) AfterSpent(f func()) (stop func() bool) {
+	return context.AfterFunc(t.exhaustedCtx, f)
+}
 
 // Spent reports whether the quota is exhausted, so that the tap has stopped at its limit. By then, its sources have
 // committed all reserved lines.
-func (t *Tap) Spent() bool { return t.exhaustedCtx.Err() != nil }
+func (t *TapQuota) Spent() bool { return t.exhaustedCtx.Err() != nil }
 
 // Short reports the quota's usage and any shortfall. It returns how many lines the tap has reserved. If the tap stopped
 // below its limit because a record was too large, oversizeLines is the number of lines in that record, and otherwise 0.
-func (t *Tap) Short() (reservedLines, oversizeLines int64) {
+func (t *TapQuota) Short() (reservedLines, oversizeLines int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.reservedLines, t.oversizeLines
 }
 
 // remaining returns how many more lines the tap may reserve.
-func (t *Tap) remaining() int64 {
+func (t *TapQuota) remaining() int64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.remainingLocked()
 }
 
-func (t *Tap) remainingLocked() int64 {
+func (t *TapQuota) remainingLocked() int64 {
 	if t.quotaExceeded {
 		return 0
 	}
@@ -65,18 +68,18 @@ func (t *Tap) remainingLocked() int64 {
 
 // maybeExhaustLocked stops the tap if it has reached its limit and no source is still sending. A bounded tap is stopped
 // only once it has read a record beyond the limit. If its input ends exactly at the limit, the run finishes normally.
-func (t *Tap) maybeExhaustLocked() {
+func (t *TapQuota) maybeExhaustLocked() {
 	if t.sendingSources == 0 && (t.quotaExceeded || t.unbounded && t.reservedLines == t.run.limit) {
 		t.markExhausted()
 	}
 }
 
-// Verdict is the result of Source.Take. It tells a source what to do with a record that it has read.
-type Verdict int
+// Decision is the result of SourceQuota.Take. It tells a source what to do with a record that it has read.
+type Decision int
 
 const (
 	// Send means that the record fits in the quota.
-	Send Verdict = iota
+	Send Decision = iota
 	// Stop means that the tap has reached its limit. The source waits until its reading is canceled.
 	Stop
 	// Reread means that another partition has used part of the quota in the meantime. The source exits. The partition is
@@ -84,10 +87,10 @@ const (
 	Reread
 )
 
-// Source is the view of a Tap quota for one source, that is, one generation of a partition. It is not safe for
+// SourceQuota is the view of a TapQuota for one source, that is, one generation of a partition. It is not safe for
 // concurrent use.
-type Source struct {
-	tap         *Tap
+type SourceQuota struct {
+	tap         *TapQuota
 	id          sourceID
 	seq         uint64 // sequence number of the record that is being read
 	lineCap     int64  // the most lines that this record may have; 0 for no cap
@@ -97,14 +100,14 @@ type Source struct {
 
 // Source returns the quota for the source with the given ID and generation, whose first record has the sequence number
 // nextSeq.
-func (t *Tap) Source(id, gen, nextSeq uint64) (*Source, error) {
-	s := &Source{tap: t, id: sourceID{id, gen}}
+func (t *TapQuota) Source(id, gen, nextSeq uint64) (*SourceQuota, error) {
+	s := &SourceQuota{tap: t, id: sourceID{id, gen}}
 	return s, t.run.caps.openSource(s.id, nextSeq)
 }
 
 // Reading prepares to read the record with sequence number seq, and returns the context to pass to the reader. The
 // context carries the record's line cap, which the reader gets from LineCap.
-func (s *Source) Reading(ctx context.Context, seq uint64) context.Context {
+func (s *SourceQuota) Reading(ctx context.Context, seq uint64) context.Context {
 	run := s.tap.run
 	if !s.tap.countsLines {
 		return ctx
@@ -121,11 +124,11 @@ func (s *Source) Reading(ctx context.Context, seq uint64) context.Context {
 
 // Full reports whether no quota is left, because the tap has reserved all its lines. Any further record is read only to
 // find out whether the input has ended.
-func (s *Source) Full() bool { return s.tap.run.limit > 0 && s.tap.remaining() == 0 }
+func (s *SourceQuota) Full() bool { return s.tap.run.limit > 0 && s.tap.remaining() == 0 }
 
 // Take reserves quota for a record with the given number of lines, and logs the line cap of a new block. If it
 // returns Send and no error, the caller must assign the record its sequence number and then call Sent.
-func (s *Source) Take(lines int64) (Verdict, error) {
+func (s *SourceQuota) Take(lines int64) (Decision, error) {
 	if s.tap.run.limit == 0 {
 		return Send, nil
 	}
@@ -136,7 +139,7 @@ func (s *Source) Take(lines int64) (Verdict, error) {
 	return Send, s.tap.run.caps.add(capEntry{s.id, s.seq, s.lineCap})
 }
 
-func (s *Source) reserve(lines int64) Verdict {
+func (s *SourceQuota) reserve(lines int64) Decision {
 	t := s.tap
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -161,13 +164,13 @@ func (s *Source) reserve(lines int64) Verdict {
 }
 
 // Sent commits the reservation of the last Take, once the record has been assigned its sequence number.
-func (s *Source) Sent() { s.finishReservation(0) }
+func (s *SourceQuota) Sent() { s.finishReservation(0) }
 
 // Close releases any lines that were reserved but not committed.
-func (s *Source) Close() { s.finishReservation(s.unsentLines) }
+func (s *SourceQuota) Close() { s.finishReservation(s.unsentLines) }
 
 // finishReservation ends the current reservation, if any, and returns unsent lines to the quota.
-func (s *Source) finishReservation(unsent int64) {
+func (s *SourceQuota) finishReservation(unsent int64) {
 	if s.unsentLines == 0 {
 		return
 	}
@@ -190,7 +193,7 @@ type (
 
 // Opening returns the context to use when a partition is reopened at its start. MayBeShortened reports true for that
 // context, unless t is nil.
-func (t *Tap) Opening(ctx context.Context) context.Context {
+func (t *TapQuota) Opening(ctx context.Context) context.Context {
 	if t == nil {
 		return ctx
 	}
@@ -213,7 +216,7 @@ func LineCap(ctx context.Context) int {
 	if ctx.Value(singleLineKey{}) != nil {
 		return 1
 	}
-	s, ok := ctx.Value(sourceKey{}).(*Source)
+	s, ok := ctx.Value(sourceKey{}).(*SourceQuota)
 	if !ok {
 		return 0
 	}
@@ -223,7 +226,7 @@ func LineCap(ctx context.Context) int {
 // LineCapAt is like LineCap, but for the record with sequence number seq. It serves readers that cannot seek, and reach
 // their position by splitting the input into the earlier blocks again.
 func LineCapAt(ctx context.Context, seq uint64) int {
-	s, ok := ctx.Value(sourceKey{}).(*Source)
+	s, ok := ctx.Value(sourceKey{}).(*SourceQuota)
 	switch {
 	case !ok:
 		return 0
@@ -236,7 +239,7 @@ func LineCapAt(ctx context.Context, seq uint64) int {
 // ReadAheadContext returns the context for a reader that splits many records in advance and stores them in a journal.
 // If the run has a limit, each of those records is capped at one line.
 func ReadAheadContext(ctx context.Context) context.Context {
-	s, ok := ctx.Value(sourceKey{}).(*Source)
+	s, ok := ctx.Value(sourceKey{}).(*SourceQuota)
 	if !ok || s.tap.run.limit == 0 {
 		return ctx
 	}

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func newTestSource(t *testing.T, tap *Tap, id uint64) *Source {
+func newTestSource(t *testing.T, tap *TapQuota, id uint64) *SourceQuota {
 	t.Helper()
 	s, err := tap.Source(id, 1, 0)
 	if err != nil {
@@ -15,17 +15,17 @@ func newTestSource(t *testing.T, tap *Tap, id uint64) *Source {
 	return s
 }
 
-func openTestTap(t *testing.T, path string, limit int64, inFlight bool) *Tap {
+func openTestTap(t *testing.T, path string, limit int64, inFlight bool) *TapQuota {
 	t.Helper()
 	r, err := Open(path, limit, inFlight)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(r.Close)
-	return r.NewTap(true, false)
+	return r.NewTapQuota(true, false)
 }
 
-func reserveAndCommit(t *testing.T, s *Source, lines int64, want Verdict) {
+func reserveAndCommit(t *testing.T, s *SourceQuota, lines int64, want Decision) {
 	t.Helper()
 	got, err := s.Take(lines)
 	if got != want || err != nil {

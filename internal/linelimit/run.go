@@ -56,10 +56,10 @@ func Open(path string, limit int64, inFlight bool) (*Run, error) {
 // HasUnloggedBlocksInFlight reports whether an earlier run without a limit has left records in flight.
 func (r *Run) HasUnloggedBlocksInFlight() bool { return r.unloggedBlocksInFlight }
 
-// NewTap returns a Tap, which tracks how much of the limit one tap has used. countsLines means that the tap's records
-// are blocks of lines, and unbounded that its input never ends.
-func (r *Run) NewTap(countsLines, unbounded bool) *Tap {
-	t := &Tap{run: r, countsLines: countsLines, unbounded: unbounded && r.limit > 0}
+// NewTapQuota returns a TapQuota, which tracks how much of the limit one tap has used. countsLines means that the tap's
+// records are blocks of lines, and unbounded that its input never ends.
+func (r *Run) NewTapQuota(countsLines, unbounded bool) *TapQuota {
+	t := &TapQuota{run: r, countsLines: countsLines, unbounded: unbounded && r.limit > 0}
 	t.exhaustedCtx, t.markExhausted = context.WithCancel(context.Background()) // canceled when the tap has used up its quota
 	return t
 }

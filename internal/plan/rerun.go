@@ -195,7 +195,7 @@ func isResultEdge(e topology.Edge) bool {
 
 // downstreamTotals describes what the roles with state downstream of a tap retain of its lines. The tap uses this to
 // reject a change of position that would make a total wrong.
-func (p *Plan) downstreamTotals(tap string) (c connector.Counted) {
+func (p *Plan) downstreamTotals(tap string) (c connector.DownstreamAccumulators) {
 	for _, name := range slices.Sorted(maps.Keys(p.Downstream(tap))) {
 		if p.IsTotaling(name) && !c.ForEver {
 			c.By = name                                                  // a role that would count reread lines twice

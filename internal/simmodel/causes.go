@@ -184,7 +184,7 @@ func (r *Run) isNodeUp(name string) bool {
 
 // stallCauses returns the legitimate reasons for which the pipeline has not finished, such as a role without a node. end
 // is the cluster's final state.
-func (r *Run) stallCauses(end Ending) (all []*differenceCause) {
+func (r *Run) stallCauses(end FinalState) (all []*differenceCause) {
 	for _, name := range r.pipeline.declaredRoles() {
 		role := r.pipeline.File.Roles[name]
 		served := slices.ContainsFunc(r.incarnations, func(inc *incarnation) bool { return !inc.stopped && slices.Contains(inc.roles, name) })

@@ -82,8 +82,8 @@ type Outcome struct {
 	Calls    []api.RoleCalls // by expensive role: the calls that it has made and repeated
 }
 
-// An Ending describes the state of the cluster at the end of a run.
-type Ending struct {
+// A FinalState describes the state of the cluster at the end of a run.
+type FinalState struct {
 	Stuck      string // see Outcome.Stuck
 	Leaderless bool
 	Anew       bool // a new cluster has replaced the old one, because the only node restarted without a data directory
@@ -92,8 +92,8 @@ type Ending struct {
 	Split      bool // split brain: voters have returned after a recovery, and extended their old log
 }
 
-// A Judgment is the complete result of the evaluation by Run.Judge.
-type Judgment struct {
+// An Evaluation is the complete result of Run.Judge.
+type Evaluation struct {
 	Outcome
 	Tally      check.Tally // the numbers of lines that were read, acked, lost, duplicated and dead-lettered
 	Violations []check.Violation
@@ -123,11 +123,11 @@ type difference struct {
 //  2. It attributes each difference to the first cause that allows it. A cause is a setting or an event under which weir
 //     does not promise the same output, such as a lossy edge. Such causes are reported as findings.
 //  3. It reports a violation for each difference without a cause, and for a pipeline that is stuck without one.
-func (r *Run) Judge(end Ending) Judgment {
+func (r *Run) Judge(end FinalState) Evaluation {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.endState = end
-	j := Judgment{Outcome: Outcome{Stuck: end.Stuck, Calls: r.callCountsLocked()}}
+	j := Evaluation{Outcome: Outcome{Stuck: end.Stuck, Calls: r.callCountsLocked()}}
 	now := time.Since(r.startedAt)
 	differences := r.findDifferences(&j)
 	causes := r.possibleCauses(differences)
@@ -188,7 +188,7 @@ func (r *Run) isAcked(src sourceRecord) bool {
 
 // findDifferences compares all destinations with the reference run, and adds the compared lines and the dead letters to
 // the counts in j. Differences that belong to a source record come first. The others follow in the order of the graph.
-func (r *Run) findDifferences(j *Judgment) (all []difference) {
+func (r *Run) findDifferences(j *Evaluation) (all []difference) {
 	p := r.pipeline.plan
 	depth := make(map[string]int)
 	for _, name := range p.Roles() {

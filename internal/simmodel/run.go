@@ -73,7 +73,7 @@ type Run struct {
 	ackedLines         uint64
 	lastProgressAt     time.Time
 	stuckTimeout       time.Duration
-	endState           Ending // the state of the cluster at the end of the run
+	endState           FinalState // the state of the cluster at the end of the run
 }
 
 // A sourceGen is a source, which is one partition of a tap, and one of its generations. A new generation begins when the

@@ -8,13 +8,13 @@ import "time"
 type Flow struct {
 	// Asked is when the nodes were polled for this snapshot, so the data is at least that recent. It is zero until a poll
 	// has had a response.
-	Asked   time.Time `json:"-"`
-	Heads   []Head    // the read and ack progress of each source that has unacked records
-	Cursors []Cursor  // the receive progress of stateful roles, for each source
+	Asked   time.Time        `json:"-"`
+	Heads   []SourceProgress // the read and ack progress of each source that has unacked records
+	Cursors []RoleProgress   // the receive progress of stateful roles, for each source
 }
 
-// Head is the progress of a source (one partition of a tap): how far it has been read and acked.
-type Head struct {
+// SourceProgress is the progress of a source (one partition of a tap): how far it has been read and acked.
+type SourceProgress struct {
 	Role        string
 	Source, Gen uint64 // the source's ID, and the generation within which its records are numbered
 	Acked       uint64 // the low-water mark: all records with a lower sequence number are acked
@@ -22,9 +22,9 @@ type Head struct {
 	Blocked     bool   // the source is under backpressure, so it may have more to read
 }
 
-// Cursor is the progress of a stateful role: it has received every record of a source with a sequence number below
+// RoleProgress is the progress of a stateful role: it has received every record of a source with a sequence number below
 // Next, except those that were dropped on the way.
-type Cursor struct {
+type RoleProgress struct {
 	Role              string
 	Source, Gen, Next uint64 // the source's ID, its generation, and the first sequence number that may still be missing
 }

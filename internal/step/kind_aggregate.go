@@ -35,16 +35,16 @@ var aggregateKind = Kind{
 	sourceUsage: func(s *Settings) jq.SourceUsage {
 		if mayUseSource(fmt.Sprint(s.Aggregate, s.Aggregate.Window)) {
 			if a, err := aggregate.Compile(*s.Aggregate); err == nil {
-				return a.Uses()
+				return a.SourceUsage()
 			}
 		}
 		return jq.SourceUsage{}
 	},
-	fieldsRead: func(s *Settings) jq.Reads {
+	fieldsRead: func(s *Settings) jq.FieldUsage {
 		if a, err := aggregate.Compile(*s.Aggregate); err == nil {
 			return a.Reads()
 		}
-		return jq.Reads{}
+		return jq.FieldUsage{}
 	},
 	// stateSettings returns the settings that the stored state depends on. It clears the window's late and idle settings,
 	// which may change between runs.
@@ -62,9 +62,9 @@ var aggregateKind = Kind{
 		if err != nil {
 			return nil, err
 		}
-		a.WarnTo(cfg.Log.With("role", cfg.Role)) // for warnings about strings that look like numbers
-		cfg.fieldCounter = a                     // a counts the lines in which each field is null or missing
-		gctune.LimitHeapGrowth()                 // This node also reduces the partial results, whose hash table may be most of the heap.
+		a.SetWarningLogger(cfg.Log.With("role", cfg.Role)) // for warnings about strings that look like numbers
+		cfg.fieldCounter = a                               // a counts the lines in which each field is null or missing
+		gctune.LimitHeapGrowth()                           // This node also reduces the partial results, whose hash table may be most of the heap.
 		return func() lineProcessor { return &combineProcessor{Combiner: a.NewCombiner()} }, nil
 	},
 }

@@ -40,7 +40,7 @@ func newWindowOperator(cfg *Config) (operator.Operator, error) {
 	if err != nil {
 		return nil, err
 	}
-	a.WarnTo(cfg.Log.With("role", cfg.Role)) // for warnings about strings that look like numbers
+	a.SetWarningLogger(cfg.Log.With("role", cfg.Role)) // for warnings about strings that look like numbers
 	windows := window.New(window.Config{Aggregate: a, Window: *cfg.Aggregate.Window, Inputs: cfg.Inputs, Hooks: cfg.Hooks})
 	op := &windowOperator{Windows: windows, MissingCounter: a, cfg: cfg}
 	op.worker = newWorker(cfg, op)

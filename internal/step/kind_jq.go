@@ -25,11 +25,11 @@ var jqKind = Kind{
 	// sourceUsage reports whether the filter uses $meta or input_filename, which tell where a line came from. fieldsRead
 	// reports which fields of a line it reads.
 	sourceUsage: func(s *Settings) jq.SourceUsage { return sourceUsageOf(s.JQ) },
-	fieldsRead: func(s *Settings) jq.Reads {
+	fieldsRead: func(s *Settings) jq.FieldUsage {
 		if p, err := jq.Compile(s.JQ); err == nil {
 			return p.Reads()
 		}
-		return jq.Reads{}
+		return jq.FieldUsage{}
 	},
 	compile: func(cfg *Config) (func() lineProcessor, error) {
 		p, err := cfg.compileFilters(cfg.JQ)

@@ -74,7 +74,7 @@ type Kind struct {
 	// if they cannot.
 	sourceUsage func(*Settings) jq.SourceUsage
 	// fieldsRead reports which fields of a line the step reads. It is nil if the step needs the entire line.
-	fieldsRead func(*Settings) jq.Reads
+	fieldsRead func(*Settings) jq.FieldUsage
 	// stateSettings returns only the settings that stored state depends on; the rest may change without invalidating
 	// the state. It is set whenever newOperator is.
 	stateSettings func(Settings) Settings
@@ -174,11 +174,11 @@ func SourceUsage(s *Settings) jq.SourceUsage {
 }
 
 // FieldsRead reports which fields of its input lines a step reads.
-func FieldsRead(s *Settings) jq.Reads {
+func FieldsRead(s *Settings) jq.FieldUsage {
 	if k := kindOf(s); k.fieldsRead != nil {
 		return k.fieldsRead(s)
 	}
-	return jq.Reads{}
+	return jq.FieldUsage{}
 }
 
 // StateFormat returns a string that identifies the settings on which the stored state of a stateful step depends. The

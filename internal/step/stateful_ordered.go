@@ -23,7 +23,7 @@ import (
 //
 //  1. firstPass calls Step.Read for every line, on all cores. Read extracts what the step needs from the line, such as
 //     its key. The type parameter Found is the type of that result.
-//  2. secondPass calls Step.Take, which applies a line to the state, for every line that was read successfully. It does
+//  2. secondPass calls Step.ApplyLine, which applies a line to the state, for every line that was read successfully. It does
 //     so in order, on one goroutine.
 //
 // Only the second pass changes state or emits output. Both passes use the type worker, which splits a record into
@@ -166,7 +166,7 @@ func (p *secondPass[Found]) processLine(ctx context.Context, w *worker, line []b
 		return nil // The step has failed, or this line failed in the first pass.
 	}
 	p.line.Text, p.failure = line, nil
-	p.err = p.step.Take(p.tx, &p.line, p.pending[0].found)
+	p.err = p.step.ApplyLine(p.tx, &p.line, p.pending[0].found)
 	p.pending = p.pending[1:]
 	if p.err == nil && p.failure != nil {
 		p.err = w.deadLetterLine(ctx, line, p.failure)

@@ -22,14 +22,14 @@ import (
 type commandStep struct{ linesTaken int }
 
 func (*commandStep) Read(ctx context.Context, doc *kind.Document) (string, error) {
-	v, err := doc.One(ctx, 0)
+	v, err := doc.RunFilter(ctx, 0)
 	if err != nil {
 		return "", err
 	}
 	return string(v.AppendText(nil)), nil
 }
 
-func (o *commandStep) Take(_ *operator.Tx, line *kind.Line, command string) error {
+func (o *commandStep) ApplyLine(_ *operator.Tx, line *kind.Line, command string) error {
 	o.linesTaken++
 	switch command {
 	case "pass":

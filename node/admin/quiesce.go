@@ -73,7 +73,7 @@ func (a *Admin) awaitIdle(ctx context.Context, target string) (inFlight string, 
 		}
 		// A node that does not respond has no reply, and so does not count as idle. Slack returns extra time to allow for each
 		// request.
-		replies, _ := peers.AskAll[quiesce.Answer](rpcCtx, a.cfg.Peers, others, "quiesce", q, quiesceRPCTimeout+a.cfg.Slack())
+		replies, _ := peers.AskAll[quiesce.InFlightResponse](rpcCtx, a.cfg.Peers, others, "quiesce", q, quiesceRPCTimeout+a.cfg.Slack())
 		replies[a.cfg.Self.ID] = a.cfg.Runner.Quiesce(q)
 		if inFlight = detector.Observe(append(others, a.cfg.Self.ID), replies); inFlight == "" {
 			_, err = newQuiesceQuery(a.cfg.Consensus.State(), target) // check again, because a failed pipeline is empty too
@@ -104,13 +104,13 @@ func (a *Admin) activePeers() ([]topology.NodeID, error) {
 }
 
 // handleQuiesce handles a peer's "quiesce" request.
-func (a *Admin) handleQuiesce(_ context.Context, q quiesce.Question) (quiesce.Answer, error) {
+func (a *Admin) handleQuiesce(_ context.Context, q quiesce.InFlightRequest) (quiesce.InFlightResponse, error) {
 	return a.cfg.Runner.Quiesce(q), nil
 }
 
 // newQuiesceQuery returns the request to send to the nodes. It returns an error if waiting is pointless, because the
 // target does not exist, has failed, or is not paused.
-func newQuiesceQuery(s *consensus.State, target string) (quiesce.Question, error) {
+func newQuiesceQuery(s *consensus.State, target string) (quiesce.InFlightRequest, error) {
 	name, role, _ := strings.Cut(target, "/")
 	p, _ := s.Pipeline(name)
 	r, _ := p.Role(role)
@@ -122,12 +122,12 @@ func newQuiesceQuery(s *consensus.State, target string) (quiesce.Question, error
 	case role == "" && !p.Paused, role != "" && !p.Pauses(r): // Pauses reports whether the role is paused
 		err = api.Conflict.Errorf("%s is not paused, or was resumed meanwhile: weir pause it", target)
 	}
-	return quiesce.Question{Pipeline: name, Role: role, PausedAt: p.PausedAt}, err // PausedAt identifies the pause by its Raft index
+	return quiesce.InFlightRequest{Pipeline: name, Role: role, PausedAt: p.PausedAt}, err // PausedAt identifies the pause by its Raft index
 }
 
 // pausedRoleHint returns a suffix for the timeout message that names another paused step or sink, where records could
 // wait forever. It returns "" if there is none.
-func pausedRoleHint(s *consensus.State, q quiesce.Question) string {
+func pausedRoleHint(s *consensus.State, q quiesce.InFlightRequest) string {
 	p, _ := s.Pipeline(q.Pipeline)
 	for _, r := range p.Roles {
 		if r.Name != q.Role && r.Kind != topology.KindTap && p.Pauses(r) {

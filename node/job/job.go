@@ -23,7 +23,7 @@ type (
 	Log = jobs.Log
 	// Hands is a tracker of the jobs that are in progress on a node. Its method Handler wraps a role's handler to track
 	// that role's jobs, and All lists them as Work values.
-	Hands = jobs.Hands
+	Hands = jobs.WorkTracker
 	// Work describes a job in progress. Its fields are the job's ID (Job), the Pipeline and Role that are working on it, and
 	// the time at which they began (Since), by the node's clock.
 	Work = jobs.Work

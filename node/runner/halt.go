@@ -65,7 +65,7 @@ func (rn *Runner) Haltable(p consensus.Pipeline) []string {
 
 // Halt halts the slow roles among those that req names, and reports the pipeline's progress on this node. The
 // requesting node repeats the call until it exits.
-func (rn *Runner) Halt(ctx context.Context, req quiesce.Halt) (resp quiesce.Halted, _ error) {
+func (rn *Runner) Halt(ctx context.Context, req quiesce.HaltRequest) (resp quiesce.HaltResponse, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, journalSyncTimeout)
 	defer cancel()
 	roles := slices.DeleteFunc(rn.allRoles(), func(rr *roleRunner) bool { return rr.key.Pipeline != req.Pipeline || rr.ctx.Err() != nil })

@@ -36,7 +36,7 @@ func (rn *Runner) watchDisk(ctx context.Context) {
 
 // diskProblem describes why this node cannot store state or cached responses. It returns the zero value if it can.
 func (rn *Runner) diskProblem() api.SickDisk {
-	var problem store.Trouble
+	var problem store.DiskStatus
 	if rn.Stores != nil {
 		problem = rn.Stores.Trouble() // the disk's status; "" if it is healthy
 	}

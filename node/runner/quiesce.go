@@ -4,10 +4,10 @@ import "weir/node/internal/quiesce"
 
 // Quiesce helps a pause wait until its records have come to rest. It reports how many records of a paused pipeline or
 // role are still in flight on this node, and makes sinks that buffer records flush them. The admin API polls it until
-// all nodes report none. Question and Answer are the request and the response of that poll.
-func (rn *Runner) Quiesce(req quiesce.Question) quiesce.Answer {
+// all nodes report none.
+func (rn *Runner) Quiesce(req quiesce.InFlightRequest) quiesce.InFlightResponse {
 	// Behind means that this node's roles have not seen the pause yet. PausedAt is the log index of the pause.
-	resp := quiesce.Answer{Behind: rn.reconciledIndex.Load() < req.PausedAt, Records: make(map[string]int)}
+	resp := quiesce.InFlightResponse{Behind: rn.reconciledIndex.Load() < req.PausedAt, Records: make(map[string]int)}
 	for _, rr := range rn.allRoles() {
 		if req.Covers(rr.key.Pipeline, rr.key.Role) && !isClosed(rr.exited) {
 			resp.Records[rr.key.Role] = rr.quiesce(req.Role == "") // Without a role, the entire pipeline is paused.

@@ -17,7 +17,7 @@ func (rn *Runner) AnswerFlow(_ context.Context, pipeline string) (flow state.Flo
 		// is waiting for credit or memory.
 		next, acked, blocked := source.Head()
 		if acked < next.Seq {
-			flow.Heads = append(flow.Heads, state.Head{Role: role, Source: next.Source, Gen: next.Gen, Acked: acked, Next: next.Seq, Blocked: blocked})
+			flow.Heads = append(flow.Heads, state.SourceProgress{Role: role, Source: next.Source, Gen: next.Gen, Acked: acked, Next: next.Seq, Blocked: blocked})
 		}
 	}
 	for source, tapName := range rn.injections.putSources(pipeline) {
@@ -35,7 +35,7 @@ func (rn *Runner) AnswerFlow(_ context.Context, pipeline string) (flow state.Flo
 		}
 		// An ordered role holds records back until these source records arrive.
 		for _, id := range rr.inlet.Awaited() {
-			flow.Cursors = append(flow.Cursors, state.Cursor{Role: rr.key.Role, Source: id.Source, Gen: id.Gen, Next: id.Seq})
+			flow.Cursors = append(flow.Cursors, state.RoleProgress{Role: rr.key.Role, Source: id.Source, Gen: id.Gen, Next: id.Seq})
 		}
 	}
 	return flow, nil

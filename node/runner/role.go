@@ -59,15 +59,15 @@ type Role struct {
 	Generation uint64
 	// Counted describes the stateful roles downstream of a Tap, which would count its lines twice if it reread them. It is
 	// set by the assembler.
-	Counted connector.Counted
+	Counted connector.DownstreamAccumulators
 	// Pruning decides whether the JSON fields that no later step reads may be removed from the blocks of a Tap. If it is
 	// nil, blocks stay complete. It is set by the assembler.
 	Pruning *fieldprune.Gate
 	// Quota limits the lines that a Tap may read in a run with --limit. nil means no limit.
-	Quota *linelimit.Tap
+	Quota *linelimit.TapQuota
 	// CallQuota limits the lines for which a Handler may make calls in a run with --limit. nil means no limit. The
 	// caller ends the run when the quota is used up.
-	CallQuota *linelimit.Calls
+	CallQuota *linelimit.CallQuota
 	// With lists companion roles, which every node of this role also serves, such as the one that adds up an aggregate's
 	// partial sums.
 	With []Role

@@ -104,7 +104,7 @@ const BugEpochGen stream.Bug = "epoch for generation"
 // temporary source of records: one weir put, or one replay of dead letters.
 type nodeEnv struct {
 	Config
-	Jobs            jobs.Hands // tracks the jobs that this node's roles are working on
+	Jobs            jobs.WorkTracker // tracks the jobs that this node's roles are working on
 	checkpoints     *checkpointProposer
 	positionFile    *positionFile                     // nil if only the Raft log stores positions
 	group           sync.WaitGroup                    // goroutines of roles and their proposals

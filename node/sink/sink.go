@@ -76,7 +76,7 @@ type (
 	// DamagedError reports that the compressed output at Path is intact only up to byte Offset. Err is the cause.
 	DamagedError = write.DamagedError
 	// ReaderGone is the error for a broken pipe: the reader of the pipe called Name has exited.
-	ReaderGone = write.ReaderGone
+	ReaderGone = write.BrokenPipeError
 )
 
 // HeaderUnended is the header that marks a record whose body is not a complete line. File sinks and Writer do not

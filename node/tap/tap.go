@@ -52,7 +52,7 @@ type (
 	Origin = text.Origin
 	// Spread is a limit on the block size, which keeps blocks small enough that all workers of a cluster get some. Create
 	// one with NewSpread.
-	Spread = text.Spread
+	Spread = text.BlockSizeLimiter
 	// Store is the object store that Objects reads from. Its methods are List, Stat, Open, and Away. Away reports an
 	// outage: while the store is unavailable, it returns the error that is being retried.
 	Store = read.Store
@@ -92,7 +92,7 @@ type (
 
 // Cutter is a block splitter: it splits a file or a pipe into blocks of lines. Unlike a tap, it neither adds nor drops
 // any byte. If its field Binary is set, it accepts NUL bytes.
-type Cutter = text.Cutter
+type Cutter = text.BlockSplitter
 
 // BlockBytesMax is the upper limit for Config.BlockMax, in bytes.
 const BlockBytesMax = text.MaxPlannedBlockBytes
@@ -139,10 +139,10 @@ func HTTP(in HTTPListen, cfg Config) (stream.Tap, error) { return http.NewTap(in
 func Redis(in RedisStream, cfg Config) (stream.Tap, error) { return redis.NewTap(in, cfg) }
 
 // NewCutter returns a Cutter that reads f, and never closes it.
-func NewCutter(f *os.File, cfg Config) *Cutter { return text.NewCutter(f, cfg) }
+func NewCutter(f *os.File, cfg Config) *Cutter { return text.NewBlockSplitter(f, cfg) }
 
 // NewSpread returns a Spread for an input of size bytes. Pass 0 if the size is unknown.
-func NewSpread(size int64) *Spread { return text.NewSpread(size) }
+func NewSpread(size int64) *Spread { return text.NewBlockSizeLimiter(size) }
 
 // Text returns a reader of the contents of f, decompressed if its name ends in .gz or .zst.
 func Text(f *os.File) io.Reader { return text.Decompress(f) }

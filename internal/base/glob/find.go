@@ -17,8 +17,8 @@ import (
 // matches more, such as /**, is a mistake.
 const maxPaths = 1 << 20
 
-// Word holds the matches of one word, that is, one of the patterns that brace expansion produces.
-type Word struct {
+// WordMatches holds the matches of one word, that is, one of the patterns that brace expansion produces.
+type WordMatches struct {
 	Text     string
 	Paths    []string        // sorted; includes directories and dangling symbolic links
 	Unlisted []*fs.PathError // directories that could not be listed, and may hold further matches
@@ -29,16 +29,16 @@ type Word struct {
 //
 // A shell leaves a pattern that matches nothing unchanged. Find imitates that by retrying such a pattern literally, so
 // a[1] matches a file or directory that is really named "a[1]".
-func Find(pattern string) ([]Word, error) { return FindFunc(pattern, nil) }
+func Find(pattern string) ([]WordMatches, error) { return FindFunc(pattern, nil) }
 
 // FindFunc is like Find, but calls filterDir, if it is not nil, before it reads a directory. The directory need not
 // exist. If filterDir returns false, the directory is skipped.
-func FindFunc(pattern string, filterDir func(dir string) bool) ([]Word, error) {
+func FindFunc(pattern string, filterDir func(dir string) bool) ([]WordMatches, error) {
 	texts, err := ExpandBraces(pattern)
 	if err != nil {
 		return nil, err
 	}
-	var words []Word
+	var words []WordMatches
 	for _, text := range texts {
 		w, err := findWord(text, false, filterDir)
 		if err == nil && w.isEmpty() && strings.ContainsAny(text, `[\`) {
@@ -50,9 +50,9 @@ func FindFunc(pattern string, filterDir func(dir string) bool) ([]Word, error) {
 		words = append(words, w)
 	}
 	// If no expanded word matched, the braces may be part of a file name.
-	if texts[0] != pattern && !slices.ContainsFunc(words, func(w Word) bool { return !w.isEmpty() }) {
+	if texts[0] != pattern && !slices.ContainsFunc(words, func(w WordMatches) bool { return !w.isEmpty() }) {
 		if w, err := findWord(pattern, true, filterDir); err == nil && !w.isEmpty() {
-			return []Word{w}, nil
+			return []WordMatches{w}, nil
 		}
 	}
 	return words, nil
@@ -65,28 +65,28 @@ func FindIn(dir, pattern string) []string {
 	return slices.DeleteFunc(w.Paths, func(path string) bool { _, err := os.Lstat(path); return err != nil })
 }
 
-func (w Word) isEmpty() bool { return len(w.Paths)+len(w.Unlisted) == 0 }
+func (w WordMatches) isEmpty() bool { return len(w.Paths)+len(w.Unlisted) == 0 }
 
 // walker walks the directory tree and collects the matches of one word.
 type walker struct {
-	Word
+	WordMatches
 	// preferLiteral makes a path segment match only the file of exactly that name, if there is one.
 	preferLiteral bool
 	filterDir     func(dir string) bool // see FindFunc; may be nil
 }
 
 // findWord returns the matches of one word. See walker for preferLiteral.
-func findWord(word string, preferLiteral bool, filterDir func(dir string) bool) (Word, error) {
-	w, dir := walker{Word{Text: word}, preferLiteral, filterDir}, ""
+func findWord(word string, preferLiteral bool, filterDir func(dir string) bool) (WordMatches, error) {
+	w, dir := walker{WordMatches{Text: word}, preferLiteral, filterDir}, ""
 	if strings.HasPrefix(word, "/") {
 		dir = "/"
 	}
 	if err := w.walk(dir, strings.Split(word, "/")); err != nil {
-		return Word{}, err
+		return WordMatches{}, err
 	}
 	slices.Sort(w.Paths)
 	w.Paths = slices.Compact(w.Paths)
-	return w.Word, nil
+	return w.WordMatches, nil
 }
 
 // walk adds the paths under dir that match the remaining path segments. An empty dir is the working directory.

@@ -94,9 +94,8 @@ func checkFileName(d *configkey.Decoder, n configkey.Node, _ string) error {
 
 // checkDirectoryName rejects URLs, and placeholders other than {node}, in the path of a directory sink.
 func checkDirectoryName(d *configkey.Decoder, n configkey.Node, _ string) error {
-	// NeedsNamer reports whether a name has placeholders that depend on a line's fields or time. Variables are masked first,
-	// since they have braces too.
-	if fileseries.NeedsNamer(variableRE.ReplaceAllString(n.Value, "x")) {
+	// Variables are masked first, since they have braces too.
+	if fileseries.HasPerLinePlaceholder(variableRE.ReplaceAllString(n.Value, "x")) {
 		return d.Errorf(n, "directory can have only {node}: to sort lines into files, write {file: 'out/{json:app}/{date}.jsonl'}")
 	}
 	return rejectURL(d, n, "directory")

@@ -16,7 +16,7 @@ import (
 )
 
 // The placeholders that every series supports. A template may also have placeholders whose values depend on each line:
-// parts of a time, such as {day} and {hour}, and the line's fields. The type Namer fills those in.
+// parts of a time, such as {day} and {hour}, and the line's fields. The type NameExpander fills those in.
 const (
 	datePlaceholder   = "{date}"
 	numberPlaceholder = "{n}"

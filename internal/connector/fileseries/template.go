@@ -50,9 +50,9 @@ func HasField(name string) bool { return slices.ContainsFunc(tokenize(name), isF
 // HasTime reports whether a name has a time placeholder, such as {date} or {hour}.
 func HasTime(name string) bool { return slices.ContainsFunc(tokenize(name), isTimePlaceholder) }
 
-// NeedsNamer reports whether a name must be expanded separately for each line, which the type Namer does. That is so if
-// the name has a {json:PATH} field, or a time placeholder other than {date}.
-func NeedsNamer(name string) bool {
+// HasPerLinePlaceholder reports whether a name must be expanded separately for each line, which the type NameExpander
+// does. That is so if the name has a {json:PATH} field, or a time placeholder other than {date}.
+func HasPerLinePlaceholder(name string) bool {
 	return slices.ContainsFunc(tokenize(name), func(t string) bool { return isFieldPlaceholder(t) || isTimePlaceholder(t) && t != datePlaceholder })
 }
 

@@ -7,13 +7,13 @@ import (
 	"time"
 )
 
-func TestNamerUsesZone(t *testing.T) {
+func TestNameExpanderUsesZone(t *testing.T) {
 	for zone, pairs := range map[string][]string{ // pairs of a line's time and its expected name
 		"Asia/Kolkata":     {`"2026-02-28T18:29:59Z"`, "2026-02-28 23", `"2026-02-28T18:30:00Z"`, "2026-03-01 00", `1772303399`, "2026-02-28 23"},
 		"America/New_York": {`"2026-03-01"`, "2026-03-01 00", `"2026-03-01 23:30"`, "2026-03-01 23", `"2026-03-08T07:00:00Z"`, "2026-03-08 03"},
 		"Pacific/Chatham":  {`"2026-09-26T13:59:00Z"`, "2026-09-27 02", `"2026-09-26T14:00:00Z"`, "2026-09-27 03", `"2026-09-26T13:58:00Z"`, "2026-09-27 02"},
 	} {
-		n := NewNamer("{date} {hour}", "t", PathAlphabet).WithZone(NewZone(zone, "", nil))
+		n := NewNameExpander("{date} {hour}", "t", PathAlphabet).WithZone(NewZone(zone, "", nil))
 		for ; len(pairs) > 0; pairs = pairs[2:] {
 			got, err := n.Name([]byte(`{"t":`+pairs[0]+"}"), time.Now())
 			if string(got) != pairs[1] {
@@ -43,7 +43,7 @@ func TestDefaultZoneWarnsWhenDateDiffers(t *testing.T) {
 		{"{date}", "", "00:00:00Z", 0},
 	} {
 		var log strings.Builder
-		n := NewNamer(c.name, "t", PathAlphabet).WithZone(NewZone(c.zone, "out", slog.New(slog.NewTextHandler(&log, nil))))
+		n := NewNameExpander(c.name, "t", PathAlphabet).WithZone(NewZone(c.zone, "out", slog.New(slog.NewTextHandler(&log, nil))))
 		for _, date := range []string{"2026-03-02", "2026-03-03"} {
 			if _, err := n.Name([]byte(`{"t":"`+date+"T"+c.clock+`"}`), time.Now()); err != nil {
 				t.Fatal(err)

@@ -26,7 +26,7 @@ const (
 // topicRouter picks the topic of each message for a sink whose topic name has placeholders, which are filled from the
 // line's fields or its time. weir never creates topics, so the router also checks that each topic exists.
 type topicRouter struct {
-	namer            *fileseries.Namer
+	nameExpander     *fileseries.NameExpander
 	exists           map[string]bool
 	missing          map[string]error // the rejection for each topic that is missing, invalid or not authorized
 	missingClearedAt time.Time
@@ -60,16 +60,16 @@ func openSink(s *SinkSettings, env connector.SinkEnv) (stream.Sink, error) {
 	if err != nil {
 		return nil, err
 	}
-	if namer := newTopicNamer(s, env); namer != nil {
-		sink.producer.router = &topicRouter{namer: namer, exists: make(map[string]bool)}
+	if nameExpander := newTopicExpander(s, env); nameExpander != nil {
+		sink.producer.router = &topicRouter{nameExpander: nameExpander, exists: make(map[string]bool)}
 	}
 	return sink, nil
 }
 
-// newTopicNamer returns the namer that expands the topic's placeholders, or nil if the sink has a single topic.
-func newTopicNamer(s *SinkSettings, env connector.SinkEnv) *fileseries.Namer {
+// newTopicExpander returns the NameExpander for the topic's placeholders, or nil if the sink has a single topic.
+func newTopicExpander(s *SinkSettings, env connector.SinkEnv) *fileseries.NameExpander {
 	if topic := env.ExpandNode(s.Topic); fileseries.HasField(topic) || fileseries.HasTime(topic) {
-		return fileseries.NewNamer(topic, env.Time, fileseries.TopicAlphabet).WithZone(env.NameZone()) // Dates in the name use the sink's time zone.
+		return fileseries.NewNameExpander(topic, env.Time, fileseries.TopicAlphabet).WithZone(env.NameZone()) // Dates in the name use the sink's time zone.
 	}
 	return nil
 }
@@ -78,14 +78,14 @@ func newTopicNamer(s *SinkSettings, env connector.SinkEnv) *fileseries.Namer {
 // those from which no topic name can be built. It returns nil for a sink with a single topic. A line that lacks the
 // field for the message key is not rejected, but written without a key.
 func NewRejectFunc(s *SinkSettings, env connector.SinkEnv) connector.RejectFunc {
-	namer := newTopicNamer(s, env)
-	if namer == nil {
+	nameExpander := newTopicExpander(s, env)
+	if nameExpander == nil {
 		return nil
 	}
 	var e messageEncoder
 	return func(r *stream.Record) (failed stream.FailedLines) {
 		for _, m := range e.encode([]stream.Record{*r}) {
-			if _, err := namer.Name(m.value, time.Now()); err != nil && isSingleMessage(r) { // The entire record is one Kafka message.
+			if _, err := nameExpander.Name(m.value, time.Now()); err != nil && isSingleMessage(r) { // The entire record is one Kafka message.
 				return stream.FailedLines{{Body: r.Body, Err: err}}
 			} else if err != nil {
 				failed = append(failed, stream.FailedLine{Index: m.lineIndex, Body: slices.Clone(m.value), Err: err})
@@ -106,7 +106,7 @@ func (r *topicRouter) assignTopics(ctx context.Context, factory *clientFactory, 
 	for i := 0; i < len(pending) && err == nil; i++ {
 		m := pending[i]
 		var name []byte
-		if name, m.rejection = r.namer.Name(m.value, now); m.rejection != nil {
+		if name, m.rejection = r.nameExpander.Name(m.value, now); m.rejection != nil {
 			continue
 		}
 		m.topic = string(name)

@@ -36,7 +36,7 @@ type TapConfig struct {
 
 	// Counted names the downstream roles that have state, such as aggregates. Their results would be wrong if the tap
 	// skipped any input.
-	Counted   connector.Counted
+	Counted   connector.DownstreamAccumulators
 	RecordMax int          // the size limit of a value in bytes; 0 means stream.RecordBytesMax
 	Log       *slog.Logger // nil discards the log
 }

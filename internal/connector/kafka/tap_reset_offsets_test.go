@@ -12,7 +12,7 @@ func TestGroupOffsetsWithoutDownstreamState(t *testing.T) {
 	f := newFakeCluster(t, 1, nil)
 	f.produceWords(0, "a b")
 	settings := TapSettings{Group: "g", UntilEnd: true}
-	total := TapConfig{TapSettings: settings, Counted: connector.Counted{Keeper: "count", Replaces: "count"}}
+	total := TapConfig{TapSettings: settings, Counted: connector.DownstreamAccumulators{Keeper: "count", Replaces: "count"}}
 	first := readToEnd(t, f.newTap(total), "t/0", nil)
 	f.produceWords(0, "c")
 	equal(t, "a run with the position", readToEnd(t, f.newTap(total).Beyond(first.lastPosition()), "t/0", nil).String(), "_ c")
@@ -22,7 +22,7 @@ func TestGroupOffsetsWithoutDownstreamState(t *testing.T) {
 	assertFailsWith(t, err, exitcode.Config, "start over with --from-start")
 	check(t, r.Close())
 
-	dedupe := TapConfig{TapSettings: settings, Counted: connector.Counted{Keeper: "once"}}
+	dedupe := TapConfig{TapSettings: settings, Counted: connector.DownstreamAccumulators{Keeper: "once"}}
 	equal(t, "a dedupe without the position", readToEnd(t, f.newTap(dedupe), "t/0", nil).String(), "_")
 	f.log.assertContains(t, "role=once")
 

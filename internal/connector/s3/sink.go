@@ -53,7 +53,7 @@ func NewSink(cfg SinkConfig) (stream.Sink, error) {
 	return &recordObjectSink{
 		// PathAlphabet selects the escaping for values that go into a path. FormatOf picks the compression from the key's
 		// extension, and "" means no header line.
-		bucket: bucket, namer: fileseries.NewNamer(key, cfg.timeField, fileseries.PathAlphabet).WithZone(cfg.zone),
+		bucket: bucket, nameExpander: fileseries.NewNameExpander(key, cfg.timeField, fileseries.PathAlphabet).WithZone(cfg.zone),
 		format: write.FormatOf(key, ""), keyCollisions: write.NewCollisionDetector(cfg.Log),
 	}, nil
 }
@@ -73,7 +73,7 @@ func openBucket(address string, exclusive bool) (Bucket, string, error) {
 type recordObjectSink struct {
 	store.NoDedup // the sink stores no dedup set
 	bucket        Bucket
-	namer         *fileseries.Namer // fills in the placeholders for times and JSON fields
+	nameExpander  *fileseries.NameExpander // fills in the placeholders for times and JSON fields
 	format        write.Format
 	keyCollisions write.CollisionDetector // warns if two different records get the same key
 }
@@ -83,7 +83,7 @@ func (s *recordObjectSink) Write(ctx context.Context, records []stream.Record, _
 	now := time.Now()
 	bodies := make(map[string][]byte, len(records)) // If several records have the same key, only the last is written.
 	for i := range records {
-		prefix, name, err := recordObjectKey(s.namer, &records[i], now)
+		prefix, name, err := recordObjectKey(s.nameExpander, &records[i], now)
 		if err != nil {
 			return stream.Poison(err)
 		}
@@ -109,8 +109,8 @@ func (s *recordObjectSink) Write(ctx context.Context, records []stream.Record, _
 
 // recordObjectKey returns the key of the object for a record, in two parts: the leading directories that do not depend
 // on the record, and the rest.
-func recordObjectKey(namer *fileseries.Namer, r *stream.Record, now time.Time) (prefix, name string, _ error) {
-	key, err := namer.Name(r.Body, now)
+func recordObjectKey(nameExpander *fileseries.NameExpander, r *stream.Record, now time.Time) (prefix, name string, _ error) {
+	key, err := nameExpander.Name(r.Body, now)
 	if err != nil {
 		return "", "", err
 	}
@@ -131,9 +131,9 @@ func NewRecordKeyValidator(address string, env connector.SinkEnv) connector.Reje
 	if err != nil || strings.Contains(addr.Key, "${") { // The address contains an unresolved variable.
 		return nil
 	}
-	namer := fileseries.NewNamer(addr.Key, env.Time, fileseries.PathAlphabet)
+	nameExpander := fileseries.NewNameExpander(addr.Key, env.Time, fileseries.PathAlphabet)
 	return connector.RejectWholeRecord(func(r *stream.Record) error {
-		_, _, err := recordObjectKey(namer, r, time.Now())
+		_, _, err := recordObjectKey(nameExpander, r, time.Now())
 		return err
 	})
 }

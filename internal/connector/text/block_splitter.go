@@ -8,14 +8,14 @@ import (
 	"os"
 )
 
-// ErrNoLines means that the remaining input of a Cutter cannot be split into lines.
+// ErrNoLines means that the remaining input of a BlockSplitter cannot be split into lines.
 var ErrNoLines = errors.New("the input is binary, or has a line above record-max")
 
-// A Cutter splits a pipe or a file into blocks of complete lines, with the same sizes that a stdin tap would choose.
-// Unlike a tap, it neither adds nor drops anything: the blocks, followed by what Rest writes, reproduce the input byte
-// for byte. A Cutter is not safe for concurrent use.
-type Cutter struct {
-	// Binary makes the Cutter continue when the input contains NUL bytes.
+// A BlockSplitter splits a pipe or a file into blocks of complete lines, with the same sizes that a stdin tap would
+// choose. Unlike a tap, it neither adds nor drops anything: the blocks, followed by what Rest writes, reproduce the
+// input byte for byte. A BlockSplitter is not safe for concurrent use.
+type BlockSplitter struct {
+	// Binary makes the BlockSplitter continue when the input contains NUL bytes.
 	Binary bool
 
 	reader Reader
@@ -23,20 +23,20 @@ type Cutter struct {
 	sawNUL bool // The input contains a NUL byte.
 }
 
-// NewCutter returns a Cutter that reads f and never closes it. Only the fields of cfg that determine block sizes apply:
-// the size limits RecordMax and BlockMax, the number of Workers that process the blocks, and Spread, which shrinks
-// blocks to keep all workers of a cluster busy.
-func NewCutter(f *os.File, cfg Config) *Cutter {
+// NewBlockSplitter returns a BlockSplitter that reads f and never closes it. Only the fields of cfg that determine
+// block sizes apply: the size limits RecordMax and BlockMax, the number of Workers that process the blocks, and Spread,
+// which shrinks blocks to keep all workers of a cluster busy.
+func NewBlockSplitter(f *os.File, cfg Config) *BlockSplitter {
 	cfg.Block = true
 	src := newStdinSource(f, cfg)
 	// FrameAvailableLines ends a block at the last newline that has arrived, instead of waiting for a fixed size.
-	return &Cutter{reader: Reader{src: src, rule: NewFramingRule(cfg, FrameAvailableLines), blockLimiter: cfg.Spread}, src: src}
+	return &BlockSplitter{reader: Reader{src: src, rule: NewFramingRule(cfg, FrameAvailableLines), blockLimiter: cfg.Spread}, src: src}
 }
 
 // Next returns the next block, which is valid until the next call. Only the last block may lack its final newline. Next
 // returns io.EOF at the end of the input, and ErrNoLines once it has read a NUL byte or reaches a line longer than
 // RecordMax.
-func (c *Cutter) Next(ctx context.Context) ([]byte, error) {
+func (c *BlockSplitter) Next(ctx context.Context) ([]byte, error) {
 	for r := &c.reader; ; {
 		pending := r.buf[r.head:] // read from f, but not yet returned
 		switch n, ok := r.nextRecordLen(pending, r.atEOF); {
@@ -58,7 +58,7 @@ func (c *Cutter) Next(ctx context.Context) ([]byte, error) {
 
 // Read reads input that Next has not returned in a block. It returns at least one byte or an error, and stops waiting
 // when ctx is done.
-func (c *Cutter) Read(ctx context.Context, p []byte) (int, error) {
+func (c *BlockSplitter) Read(ctx context.Context, p []byte) (int, error) {
 	if n := copy(p, c.reader.buf[c.reader.head:]); n > 0 {
 		c.reader.head += n
 		return n, nil
@@ -67,7 +67,7 @@ func (c *Cutter) Read(ctx context.Context, p []byte) (int, error) {
 }
 
 // Rest copies all remaining input to w, starting after the last block that Next returned.
-func (c *Cutter) Rest(ctx context.Context, w io.Writer) error {
+func (c *BlockSplitter) Rest(ctx context.Context, w io.Writer) error {
 	for buf := make([]byte, MinReadBytes); ; {
 		n, err := c.Read(ctx, buf)
 		if err == nil {
@@ -81,30 +81,31 @@ func (c *Cutter) Rest(ctx context.Context, w io.Writer) error {
 	}
 }
 
-// An AdaptiveSplitter is a Cutter whose caller can request larger blocks, and owns the blocks that it receives.
+// An AdaptiveSplitter is a BlockSplitter whose caller can request larger blocks, and owns the blocks that it receives.
 type AdaptiveSplitter struct {
-	cutter         *Cutter
+	splitter       *BlockSplitter
 	requestedBytes int // the block size that the caller last passed to Next
 }
 
-// NewAdaptiveSplitter wraps a Cutter that was created with Config.Workers set. Such a Cutter derives a target block size
-// from the size of the input and the number of workers, and the splitter raises that target on request.
-func NewAdaptiveSplitter(c *Cutter) *AdaptiveSplitter {
-	s := &AdaptiveSplitter{cutter: c}
+// NewAdaptiveSplitter wraps a BlockSplitter that was created with Config.Workers set. Such a BlockSplitter derives a
+// target block size from the size of the input and the number of workers, and the splitter raises that target on
+// request.
+func NewAdaptiveSplitter(c *BlockSplitter) *AdaptiveSplitter {
+	s := &AdaptiveSplitter{splitter: c}
 	defaultBlockBytes := c.src.plannedBlockBytes
 	c.src.plannedBlockBytes = func() int { return max(defaultBlockBytes(), s.requestedBytes) }
 	return s
 }
 
-// Next is like Cutter.Next, but blocks grow to size bytes if the input arrives fast enough. The caller gets a copy of a
-// small block. For a block larger than DefaultMaxBlockBytes, it gets the read buffer itself, and the Cutter continues
-// with a buffer from newBuffer.
+// Next is like BlockSplitter.Next, but blocks grow to size bytes if the input arrives fast enough. The caller gets a
+// copy of a small block. For a block larger than DefaultMaxBlockBytes, it gets the read buffer itself, and the
+// BlockSplitter continues with a buffer from newBuffer.
 func (s *AdaptiveSplitter) Next(ctx context.Context, size int, newBuffer func() []byte) ([]byte, error) {
 	s.requestedBytes = size
-	r := &s.cutter.reader
+	r := &s.splitter.reader
 	// rule.Block is the target block size. Set it directly too, so that it applies to input that is already buffered.
 	r.rule.Block = max(r.rule.Block, size)
-	block, err := s.cutter.Next(ctx)
+	block, err := s.splitter.Next(ctx)
 	if len(block) <= DefaultMaxBlockBytes || r.head != len(block) {
 		return bytes.Clone(block), err
 	}

@@ -14,15 +14,15 @@ const (
 	spreadTaperFactor = 3
 )
 
-// A Spread is a block size limiter that spreads an input over all workers of a cluster, so that they stay busy from its
+// A BlockSizeLimiter spreads an input over all workers of a cluster, so that they stay busy from its
 // start to its end, however long each line takes. The first blocks have a single line, and the last are small too.
 //
-// The number of workers may change during a run. A Spread remembers which number applied at each offset, so input that
-// is read again is split into the same blocks. That history exists only in memory, so a Spread suits only a run that no
-// other process resumes.
+// The number of workers may change during a run. A BlockSizeLimiter remembers which number applied at each offset, so
+// input that is read again is split into the same blocks. That history exists only in memory, so a BlockSizeLimiter
+// suits only a run that no other process resumes.
 //
 // Its methods are safe for concurrent use.
-type Spread struct {
+type BlockSizeLimiter struct {
 	inputBytes int64 // 0 if unknown
 
 	mu           sync.Mutex
@@ -36,13 +36,14 @@ type workerCountChange struct {
 	workers     int
 }
 
-// NewSpread returns a Spread for an input of size bytes, or of unknown size if that is 0. It starts with one worker.
-func NewSpread(size int64) *Spread {
-	return &Spread{inputBytes: size, workerCounts: []workerCountChange{{0, 1}}}
+// NewBlockSizeLimiter returns a BlockSizeLimiter for an input of size bytes, or of unknown size if that is 0. It starts
+// with one worker.
+func NewBlockSizeLimiter(size int64) *BlockSizeLimiter {
+	return &BlockSizeLimiter{inputBytes: size, workerCounts: []workerCountChange{{0, 1}}}
 }
 
 // SetWorkers sets how many processes work on the blocks. It affects only input that has not been split yet.
-func (s *Spread) SetWorkers(n int) {
+func (s *BlockSizeLimiter) SetWorkers(n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch last := &s.workerCounts[len(s.workerCounts)-1]; {
@@ -56,7 +57,7 @@ func (s *Spread) SetWorkers(n int) {
 
 // targetBytes returns the size after which the block at offset bytesBefore ends at the next newline. At least
 // bytesAhead more bytes of input are known to exist.
-func (s *Spread) targetBytes(bytesBefore, bytesAhead int64) int {
+func (s *BlockSizeLimiter) targetBytes(bytesBefore, bytesAhead int64) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.framedUpTo = max(s.framedUpTo, bytesBefore+1)
@@ -73,7 +74,7 @@ func (s *Spread) targetBytes(bytesBefore, bytesAhead int64) int {
 }
 
 // nextRecordLen returns the length of the next record in pending. It applies the reader's framing rule, but ends a
-// block earlier if blockLimiter, the reader's Spread, requires it.
+// block earlier if blockLimiter, the reader's BlockSizeLimiter, requires it.
 func (r *Reader) nextRecordLen(pending []byte, atEOF bool) (n int, ok bool) {
 	if r.blockLimiter != nil {
 		bytesAhead := 0

@@ -9,7 +9,7 @@ import (
 // input, and that adding workers does not move earlier boundaries.
 func TestSpreadSizesBlocksForWorkers(t *testing.T) {
 	const size, workers = 300_000, 30
-	s := NewSpread(size)
+	s := NewBlockSizeLimiter(size)
 	split := func(upTo int64) (blocks []int) {
 		for before := int64(0); before < upTo; before += int64(blocks[len(blocks)-1]) {
 			blocks = append(blocks, s.targetBytes(before, 0))

@@ -51,7 +51,7 @@ type Reader struct {
 	decoder *charsetDecoder
 	rule    FramingRule
 	// blockLimiter makes blocks smaller, so that they spread over a cluster's workers. It is nil if only rule applies.
-	blockLimiter *Spread
+	blockLimiter *BlockSizeLimiter
 	origin       *Origin           // adds headers that tell where a record came from; may be nil
 	numberer     *lineNumberer     // nil if records get no line numbers
 	pruneMarker  *pruneMarker      // marks the blocks that later roles may prune; may be nil

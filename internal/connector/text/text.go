@@ -102,7 +102,7 @@ type Config struct {
 	BlockMax int
 	// Spread is a block size limiter. Together with Block, it shrinks blocks as needed to keep the workers of a cluster
 	// busy. It may be nil.
-	Spread *Spread
+	Spread *BlockSizeLimiter
 
 	rowGroupRange [2]int64           // restricts a Parquet file to the row groups that start in this byte range
 	pruning       pruneConfig        // lets roles drop the fields that no later step reads; see WithPruning

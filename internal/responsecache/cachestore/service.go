@@ -98,7 +98,7 @@ func (s *Service) Run(ctx context.Context) error {
 
 // Trouble returns the disk problem on this node that is blocking a run's response cache, or "". It is always "" for a
 // store that holds only journals, because nothing waits for those.
-func (s *Service) Trouble() store.Trouble {
+func (s *Service) Trouble() store.DiskStatus {
 	problem := s.dirStore.diskProblem.Load()
 	if problem == nil || !s.cfg.OfRun {
 		return ""

@@ -39,8 +39,8 @@ var errNotOwner = errors.New("this node does not have the store of answers")
 // dies, the next node that needs the store takes over. The store is opened on first use, and created on the first
 // write.
 type directoryStore struct {
-	service     *Service                      // this node's service for the response cache and the output journal, which uses the store
-	diskProblem atomic.Pointer[store.Trouble] // such as a full disk; "" or nil if there is none
+	service     *Service                         // this node's service for the response cache and the output journal, which uses the store
+	diskProblem atomic.Pointer[store.DiskStatus] // such as a full disk; "" or nil if there is none
 
 	mu      sync.Mutex // protects the fields below; held while the store opens, which all callers must wait for
 	lock    *os.File   // nil unless this node is the owner
@@ -91,7 +91,7 @@ func (d *directoryStore) ownerLocked(create bool) topology.NodeID {
 	return cfg.Self
 }
 
-func (d *directoryStore) setDiskProblem(problem store.Trouble) { d.diskProblem.Store(&problem) }
+func (d *directoryStore) setDiskProblem(problem store.DiskStatus) { d.diskProblem.Store(&problem) }
 
 // lockDir creates and locks the lock file without blocking, and writes self to it. Closing the file releases the lock.
 func lockDir(dir string, self topology.NodeID) (*os.File, error) {

@@ -26,12 +26,12 @@ import (
 
 // limitState holds a session's state for --limit, including the blocks that earlier runs with a limit have truncated.
 type limitState struct {
-	quotas   *linelimit.Run            // creates the taps' line quotas; nil if there is no limit and no truncated block
-	taps     map[string]*linelimit.Tap // the line quota of each tap, by role
-	inFlight bool                      // an earlier run left records in flight
+	quotas   *linelimit.Run                 // creates the taps' line quotas; nil if there is no limit and no truncated block
+	taps     map[string]*linelimit.TapQuota // the line quota of each tap, by role
+	inFlight bool                           // an earlier run left records in flight
 
 	callLimitedRole string // the role whose calls are counted; "" if the lines of the taps are counted
-	callQuota       linelimit.Calls
+	callQuota       linelimit.CallQuota
 
 	wasIdle        bool   // at the previous poll, the taps had stopped and no record was in flight
 	lastDeliveries uint64 // total deliveries on all edges at the previous poll
@@ -94,10 +94,10 @@ func (s *Session) openLimit() (err error) {
 	if l.quotas == nil {
 		return err
 	}
-	l.taps = make(map[string]*linelimit.Tap)
+	l.taps = make(map[string]*linelimit.TapQuota)
 	for name, r := range roles {
 		if r.Tap != nil {
-			l.taps[name] = l.quotas.NewTap(r.Records == plan.Blocks, kinds.TapTraits(r.Tap).Endless)
+			l.taps[name] = l.quotas.NewTapQuota(r.Records == plan.Blocks, kinds.TapTraits(r.Tap).Endless)
 		}
 	}
 	return cmp.Or(err, s.checkQueuedOutput())

@@ -10,9 +10,9 @@ import (
 	"weir/internal/state/store"
 )
 
-// ErrDeposed means that an Owner is no longer valid. Its user must discard all state that it has derived from the
+// ErrOwnershipLost means that an Owner is no longer valid. Its user must discard all state that it has derived from the
 // store, and call AwaitOwnership again.
-var ErrDeposed = errors.New("this node no longer owns the state")
+var ErrOwnershipLost = errors.New("this node no longer owns the state")
 
 // Owner is the store.Store of a shard on its primary node. It is valid for as long as no other node can have
 // changed the shard, and remains valid across changes of the followers (the backup, and a candidate to become the
@@ -69,7 +69,7 @@ func (o *Owner) Commit(ctx context.Context, b *store.Batch) error {
 	select {
 	case o.commitSem <- struct{}{}:
 	case <-o.done:
-		return ErrDeposed
+		return ErrOwnershipLost
 	case <-ctx.Done():
 		o.stepDown()
 		return context.Cause(ctx)
@@ -84,7 +84,7 @@ func (o *Owner) Commit(ctx context.Context, b *store.Batch) error {
 	case err := <-result:
 		return err
 	case <-o.done:
-		return ErrDeposed
+		return ErrOwnershipLost
 	case <-ctx.Done():
 		o.stepDown()
 		return context.Cause(ctx)
@@ -238,13 +238,13 @@ func (o *Owner) stepDown() {
 func (o *Owner) deposedErr() error {
 	select {
 	case <-o.done:
-		return ErrDeposed
+		return ErrOwnershipLost
 	default:
 		return nil
 	}
 }
 
-// withWriteLock calls fn with r.writeMu held. If the owner is deposed, it returns ErrDeposed instead.
+// withWriteLock calls fn with r.writeMu held. If the owner is deposed, it returns ErrOwnershipLost instead.
 func (o *Owner) withWriteLock(fn func() error) error {
 	o.r.writeMu.Lock()
 	defer o.r.writeMu.Unlock()
@@ -254,7 +254,7 @@ func (o *Owner) withWriteLock(fn func() error) error {
 	return fn()
 }
 
-// waitUntil is like Replica.waitUntil, but also returns, with ErrDeposed, when the owner is deposed.
+// waitUntil is like Replica.waitUntil, but also returns, with ErrOwnershipLost, when the owner is deposed.
 func (o *Owner) waitUntil(ctx context.Context, cond func() bool) error {
 	err := o.r.waitUntil(ctx, func() bool { return o.deposedErr() != nil || cond() })
 	return cmp.Or(o.deposedErr(), err)

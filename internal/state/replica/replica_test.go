@@ -67,7 +67,7 @@ func TestSwapNeedsNoCopy(t *testing.T) {
 		})
 		time.AfterFunc(time.Second, func() { c.changeGroup(swapOwnerAndBackup) })
 		commit := old.Commit(c.ctx, batchOf("k", "v"))
-		if _, _, get := old.Get([]byte("k")); !errors.Is(commit, ErrDeposed) || !errors.Is(get, ErrDeposed) {
+		if _, _, get := old.Get([]byte("k")); !errors.Is(commit, ErrOwnershipLost) || !errors.Is(get, ErrOwnershipLost) {
 			t.Errorf("the old owner: %v, %v", commit, get)
 		}
 		c.withLock(func() { clear(c.partitioned) })

@@ -63,7 +63,7 @@ type Host struct {
 	mu         sync.Mutex
 	replicas   map[string]*hostedReplica // by store name
 	diskErr    error                     // the error with which the disk has failed, or nil
-	diskStatus store.Trouble             // whether the disk is full or hung; "" if it is healthy
+	diskStatus store.DiskStatus          // whether the disk is full or hung; "" if it is healthy
 	changed    chan struct{}             // closed and replaced when a field above changes or a replication stream ends
 }
 
@@ -101,7 +101,7 @@ func (h *Host) Broken() error {
 }
 
 // Trouble returns the disk status: why this node's disk accepts no writes, or "" if it is healthy.
-func (h *Host) Trouble() store.Trouble {
+func (h *Host) Trouble() store.DiskStatus {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.diskErr != nil {
@@ -135,7 +135,7 @@ func (h *Host) openDB(ctx context.Context) (err error) {
 	return err
 }
 
-func (h *Host) setDiskStatus(status store.Trouble) {
+func (h *Host) setDiskStatus(status store.DiskStatus) {
 	h.updateAndNotify(func() { h.diskStatus = status })
 }
 

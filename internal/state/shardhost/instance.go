@@ -140,7 +140,7 @@ func (g *ownedStore) stopRoleIfDeposed(err error) error {
 	case <-g.owner.Done():
 		g.onMoved()
 	default:
-		if errors.Is(err, replica.ErrDeposed) {
+		if errors.Is(err, replica.ErrOwnershipLost) {
 			g.onMoved()
 		}
 	}

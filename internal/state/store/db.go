@@ -28,7 +28,7 @@ type Config struct {
 	Until <-chan struct{}
 	// Troubled is the callback for changes of the disk's status: it is called when the disk becomes full or hung, and when
 	// it recovers. It must not block, and may be nil.
-	Troubled func(Trouble)
+	Troubled func(DiskStatus)
 	// Fault injects errors in tests, and requires Until. It is called before each write, and again for as long as it
 	// returns ENOSPC or EAGAIN.
 	Fault func() error

@@ -6,14 +6,14 @@ import (
 	"time"
 )
 
-// Trouble is the status of a disk: why it accepts no writes. The zero value means that the disk is healthy.
-type Trouble string
+// DiskStatus is the status of a disk: why it accepts no writes. The zero value means that the disk is healthy.
+type DiskStatus string
 
 // The unhealthy states of a disk. DiskFull and DiskHung clear when the disk recovers.
 const (
-	DiskFull   Trouble = "full"
-	DiskHung   Trouble = "hung"
-	DiskFailed Trouble = "failed" // permanent; a DB reports it only through the errors of its methods
+	DiskFull   DiskStatus = "full"
+	DiskHung   DiskStatus = "hung"
+	DiskFailed DiskStatus = "failed" // permanent; a DB reports it only through the errors of its methods
 )
 
 // diskHangTimeout is how long a file system call may take before the disk counts as hung. A sink's write has the
@@ -25,7 +25,7 @@ var errDiskHung = errors.New("the disk does not answer")
 // diskMonitor derives the disk's status from the file system calls that are currently blocked. The node uses the
 // status to hand its shards to other nodes while its disk is full or hung.
 type diskMonitor struct {
-	onChange func(Trouble) // called with mu held, so that changes are reported in order
+	onChange func(DiskStatus) // called with mu held, so that changes are reported in order
 
 	mu                 sync.Mutex
 	callsAwaitingSpace int   // calls that are waiting for free space
@@ -78,7 +78,7 @@ func (m *diskMonitor) updateAndNotify(update func()) {
 }
 
 // statusLocked returns the current status. A full disk takes precedence over a hung one.
-func (m *diskMonitor) statusLocked() Trouble {
+func (m *diskMonitor) statusLocked() DiskStatus {
 	switch {
 	case m.callsAwaitingSpace > 0:
 		return DiskFull

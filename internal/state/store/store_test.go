@@ -197,7 +197,7 @@ func TestCommitWaitsWhileDiskIsFull(t *testing.T) {
 // With Config.Until, a write keeps waiting for the disk after its context is canceled, and so do Store and Remove.
 // The DB reports the disk's status, which clears when the disk recovers.
 func TestDiskStatusIsReportedAndClears(t *testing.T) {
-	for _, status := range []Trouble{DiskFull, DiskHung} {
+	for _, status := range []DiskStatus{DiskFull, DiskHung} {
 		synctest.Test(t, func(t *testing.T) {
 			var unhealthy atomic.Bool
 			fs := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
@@ -209,8 +209,8 @@ func TestDiskStatusIsReportedAndClears(t *testing.T) {
 				}
 				return nil
 			}))
-			reported := make(chan Trouble, 100) // large enough never to block
-			db := must(OpenDB(Config{Dir: "d", FS: fs, Until: t.Context().Done(), Troubled: func(now Trouble) { reported <- now }}))
+			reported := make(chan DiskStatus, 100) // large enough never to block
+			db := must(OpenDB(Config{Dir: "d", FS: fs, Until: t.Context().Done(), Troubled: func(now DiskStatus) { reported <- now }}))
 			defer func() { check(db.Close()) }()
 			l := must(db.Store("a"))
 			canceled, cancel := context.WithCancel(t.Context())

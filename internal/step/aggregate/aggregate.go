@@ -205,23 +205,23 @@ func (l *filterList) compile() (*jq.Program, error) {
 // the aggregate has no window.
 func (a *Aggregate) Grid() *Grid { return a.paneGrid }
 
-// Uses reports whether the filters use $meta or input_filename.
-func (a *Aggregate) Uses() jq.SourceUsage { return a.program.SourceUsage() }
+// SourceUsage reports whether the filters use $meta or input_filename.
+func (a *Aggregate) SourceUsage() jq.SourceUsage { return a.program.SourceUsage() }
 
 // Interpreted returns the parts of the filters that run in the jq interpreter because they could not be compiled.
 func (a *Aggregate) Interpreted() []string { return a.program.Interpreted() }
 
 // Reads returns the set of fields that the filters read from a line. If a filter outputs the line itself (Passes), it
 // returns the zero value, which means that all of the line is needed.
-func (a *Aggregate) Reads() jq.Reads {
+func (a *Aggregate) Reads() jq.FieldUsage {
 	if reads := a.program.Reads(); !reads.Passes {
 		return reads
 	}
-	return jq.Reads{}
+	return jq.FieldUsage{}
 }
 
-// WarnTo sets the logger for warnings about strings that look like numbers. Call it before creating a Combiner.
-func (a *Aggregate) WarnTo(log *slog.Logger) { a.program.SetWarningLogger(log) }
+// SetWarningLogger sets the logger for warnings about strings that look like numbers. Call it before creating a Combiner.
+func (a *Aggregate) SetWarningLogger(log *slog.Logger) { a.program.SetWarningLogger(log) }
 
 // SetMaxRowBytes makes rows longer than limit fail with a *LimitError. Call it before any row is built.
 func (a *Aggregate) SetMaxRowBytes(limit int) { a.maxRowBytes = limit }

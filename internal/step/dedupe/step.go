@@ -84,14 +84,15 @@ func readSettings(d *configkey.Decoder, n configkey.Node, key string) (*Settings
 }
 
 // dedupeStep implements kind.Step. It forwards the lines whose keys are not yet in set, the stored set of all keys seen.
-// weir calls Read for many lines in parallel, then Take for each line in input order, and Flush at the end of a batch.
+// weir calls Read for many lines in parallel, then ApplyLine for each line in input order, and Flush at the end of a
+// batch.
 type dedupeStep struct {
 	set             *Set
 	hasTimeLimit    bool
 	keyIsEntireLine bool // the key filter is ".", so an empty key does not indicate a missing field
 }
 
-// lineKey is what Read extracts from a line for Take.
+// lineKey is what Read extracts from a line for ApplyLine.
 type lineKey struct {
 	key            Key
 	time           int64 // event time in microseconds; 0 without a time limit
@@ -99,7 +100,7 @@ type lineKey struct {
 }
 
 func (s *dedupeStep) Read(ctx context.Context, doc *kind.Document) (lk lineKey, err error) {
-	key, err := doc.One(ctx, 0) // runs filter 0, the key, which must have exactly one output
+	key, err := doc.RunFilter(ctx, 0) // runs filter 0, the key, which must have exactly one output
 	if err != nil {
 		return lk, fmt.Errorf("key: %w", err)
 	}
@@ -113,7 +114,7 @@ func (s *dedupeStep) Read(ctx context.Context, doc *kind.Document) (lk lineKey, 
 		lk.knownDuplicate = s.set.IsKnownDuplicate(lk.key)
 		return lk, nil
 	}
-	t, err := doc.One(ctx, 1) // filter 1 is the time
+	t, err := doc.RunFilter(ctx, 1) // filter 1 is the time
 	if err != nil {
 		return lk, fmt.Errorf("time: %w", err)
 	}
@@ -132,9 +133,9 @@ func missingKeyError(text []byte) error {
 	return fmt.Errorf("its key is %s: correct the filter of key, or add a constant, as in [.id, 0], if such lines repeat each other", what)
 }
 
-// Take records the line's key. It forwards the line to the default port ("") if the key is new, and to portDuplicate
+// ApplyLine records the line's key. It forwards the line to the default port ("") if the key is new, and to portDuplicate
 // otherwise.
-func (s *dedupeStep) Take(tx *operator.Tx, line *kind.Line, lk lineKey) error {
+func (s *dedupeStep) ApplyLine(tx *operator.Tx, line *kind.Line, lk lineKey) error {
 	if lk.knownDuplicate {
 		line.Pass(portDuplicate)
 		return nil

@@ -12,10 +12,10 @@ import (
 	"github.com/itchyny/gojq"
 )
 
-// Reads is the set of fields that filters need from a line that is a JSON object.
-type Reads struct {
+// FieldUsage is the set of fields that filters need from a line that is a JSON object.
+type FieldUsage struct {
 	// Known is set if the analysis succeeded: the outputs and errors depend only on Fields. If it is false, ignore the
-	// other fields of Reads.
+	// other fields of FieldUsage.
 	Known  bool
 	Fields []string
 	// Passes is set if a filter passes the line through: its output is the line itself, at most once, as with select.
@@ -36,12 +36,12 @@ const analyzableBuiltins = `select empty error not length utf8bytelength type to
 	fromdate todate fromdateiso8601 todateiso8601 strftime strptime mktime gmtime now _each_ _each_or_none_`
 
 // Reads returns which fields the filters of p need from a line.
-func (p *Program) Reads() Reads {
-	r := readAnalyzer{Reads{Known: true}}
+func (p *Program) Reads() FieldUsage {
+	r := readAnalyzer{FieldUsage{Known: true}}
 	for _, f := range p.filters {
 		q, err := gojq.Parse(f.text) // Parse again, because Compile has rewritten its own tree.
 		if err != nil {
-			return Reads{}
+			return FieldUsage{}
 		}
 		r.checkConstructs(q)
 		if r.visitQuery(q) {
@@ -50,12 +50,12 @@ func (p *Program) Reads() Reads {
 			r.markUnknownUnless(f.compiled != nil && f.compiled.evalOne != nil)
 		}
 	}
-	return r.Reads
+	return r.FieldUsage
 }
 
 // A readAnalyzer tracks where the input line flows within a filter. Each visit method takes an expression whose
 // input is the line. Those with a result report whether the output is also the line.
-type readAnalyzer struct{ Reads }
+type readAnalyzer struct{ FieldUsage }
 
 // markUnknownUnless marks the result as unknown unless cond is true.
 func (r *readAnalyzer) markUnknownUnless(cond bool) { r.Known = r.Known && cond }

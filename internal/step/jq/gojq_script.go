@@ -50,7 +50,7 @@ func newGojqScript(q *gojq.Query, h *orderHints) (*gojqScript, error) {
 
 // fieldsRead returns the members of an input object on which q depends, or nil if it may depend on all of them.
 func fieldsRead(q *gojq.Query) []string {
-	r := readAnalyzer{Reads{Known: true, Fields: []string{}}}
+	r := readAnalyzer{FieldUsage{Known: true, Fields: []string{}}}
 	r.checkConstructs(q)
 	// Known means that q depends only on r.Fields. Merges means that q may merge objects, and the order of the resulting
 	// members depends on the entire input.

@@ -2,7 +2,7 @@
 // Step. Package step has the table of all kinds and does the rest: it splits records into lines, runs the filters on
 // all cores, and creates output records and dead letters.
 //
-//	lines ──> Read, on all cores ──> Take, in input order ──> Flush ──> one commit: IDs, state and output
+//	lines ──> Read, on all cores ──> ApplyLine, in input order ──> Flush ──> one commit: IDs, state and output
 //
 // Code outside the steps depends only on a step's Traits, never on its kind. docs/design.md explains how to add a step.
 package kind
@@ -21,7 +21,7 @@ import (
 )
 
 // A Kind declares a kind of step that processes JSON lines in order and keeps state. The type parameter Settings is its
-// configuration. Found is the data that Step.Read extracts from each line and passes to Step.Take, such as a key.
+// configuration. Found is the data that Step.Read extracts from each line and passes to Step.ApplyLine, such as a key.
 type Kind[Settings, Found any] struct {
 	Name string // the YAML key that selects this kind in a role
 	Doc  string // describes that key to users
@@ -60,13 +60,13 @@ type RejectedKeys struct {
 // takes effect exactly once, even if a node fails. An error from any method but Read stops the step for good, so it is
 // safe for in-memory state to be ahead of the store.
 type Step[Found any] interface {
-	// Read extracts the data that Take needs from a line. An error makes the line a dead letter. Read runs concurrently
+	// Read extracts the data that ApplyLine needs from a line. An error makes the line a dead letter. Read runs concurrently
 	// on all cores and may see a line twice, so it must not modify anything or retain doc. No other method runs at the
 	// same time.
 	Read(ctx context.Context, doc *Document) (Found, error)
-	// Take applies a line to the state, and emits its outputs. It is called in input order, for each line that Read
+	// ApplyLine applies a line to the state, and emits its outputs. It is called in input order, for each line that Read
 	// accepted. Reads from tx see only what earlier batches have written.
-	Take(tx *operator.Tx, line *Line, found Found) error
+	ApplyLine(tx *operator.Tx, line *Line, found Found) error
 	// Flush ends a batch. It writes the changes that the step has buffered in memory to tx.
 	Flush(tx *operator.Tx) error
 	// Advance does work between batches, such as deleting expired keys. See [operator.Operator].
@@ -79,8 +79,8 @@ type Document struct {
 	key     []byte
 }
 
-// One runs the filter with the given index, and returns its output. It fails unless there is exactly one output.
-func (d *Document) One(ctx context.Context, filter int) (jq.Value, error) {
+// RunFilter runs the filter with the given index, and returns its output. It fails unless there is exactly one output.
+func (d *Document) RunFilter(ctx context.Context, filter int) (jq.Value, error) {
 	values, err := d.Machine.Run(ctx, filter)
 	if err != nil {
 		return jq.Value{}, err
@@ -98,7 +98,7 @@ func (d *Document) Key(v jq.Value) []byte {
 	return d.key
 }
 
-// A Line is the input to Step.Take, together with its Output. It is valid only during that call.
+// A Line is the input to Step.ApplyLine, together with its Output. It is valid only during that call.
 type Line struct {
 	Text   []byte // without the trailing newline
 	Origin uint64 // identifies the partition that the line comes from

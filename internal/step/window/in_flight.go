@@ -55,9 +55,9 @@ func (t *inFlightTracker) update(flow *Flow, inputs *Inputs) {
 	}
 	// arrived maps a role, a source and its generation to the sequence number below which the role has received all
 	// records. A Cursor holds that number in Next, so the map's keys are Cursors without it.
-	arrived := make(map[contract.Cursor]uint64)
+	arrived := make(map[contract.RoleProgress]uint64)
 	for _, c := range flow.Cursors {
-		arrived[contract.Cursor{Role: c.Role, Source: c.Source, Gen: c.Gen}] = c.Next
+		arrived[contract.RoleProgress{Role: c.Role, Source: c.Source, Gen: c.Gen}] = c.Next
 	}
 	next := inFlightTracker{polledAt: flow.Asked, markers: make(map[Leg]readMarker), delays: make(map[Leg]transitDelay)}
 	// A roleLeg stands for all sources between its two roles, and gets the worst of their delays.
@@ -68,7 +68,7 @@ func (t *inFlightTracker) update(flow *Flow, inputs *Inputs) {
 				continue
 			}
 			leg := Leg{roleLeg.From, roleLeg.To, h.Source}
-			arrivedBelow := max(h.Acked, arrived[contract.Cursor{Role: leg.To, Source: h.Source, Gen: h.Gen}])
+			arrivedBelow := max(h.Acked, arrived[contract.RoleProgress{Role: leg.To, Source: h.Source, Gen: h.Gen}])
 			d := next.updateLeg(t, leg, h, arrivedBelow)
 			next.delays[leg] = d
 			others := next.delays[roleLeg]
@@ -80,7 +80,7 @@ func (t *inFlightTracker) update(flow *Flow, inputs *Inputs) {
 
 // updateLeg sets the marker of a leg and returns its delay. All records with a sequence number below arrived have
 // reached the end of the leg.
-func (t *inFlightTracker) updateLeg(previous *inFlightTracker, leg Leg, h contract.Head, arrived uint64) transitDelay {
+func (t *inFlightTracker) updateLeg(previous *inFlightTracker, leg Leg, h contract.SourceProgress, arrived uint64) transitDelay {
 	d := transitDelay{blocked: h.Blocked}
 	old, pending := previous.markers[leg]
 	if arrived >= h.Next {

@@ -23,8 +23,8 @@ func (r *testHarness) waitWithFlow(d time.Duration, read, arrived uint64, blocke
 	for range d / maxIdleIncrement {
 		r.event.Flow = &Flow{
 			Asked:   r.event.Now,
-			Heads:   []contract.Head{{Role: "in", Source: 1, Next: read, Blocked: blocked}},
-			Cursors: []contract.Cursor{{Role: "w", Source: 1, Next: arrived}, {Role: "other", Source: 1, Next: read}},
+			Heads:   []contract.SourceProgress{{Role: "in", Source: 1, Next: read, Blocked: blocked}},
+			Cursors: []contract.RoleProgress{{Role: "w", Source: 1, Next: arrived}, {Role: "other", Source: 1, Next: read}},
 		}
 		r.wait(maxIdleIncrement)
 	}

@@ -7,10 +7,10 @@ import (
 	"weir/topology"
 )
 
-// Halt is the request that tells a node to halt those of the listed roles that are slow, and to report back. A halted
+// HaltRequest tells a node to halt those of the listed roles that are slow, and to report back. A halted
 // role finishes its calls in flight but starts no new ones, so that a shutdown need not wait for its entire queue. The
 // sender repeats the request until it exits.
-type Halt struct {
+type HaltRequest struct {
 	Pipeline string   `json:"pipeline"`
 	Roles    []string `json:"roles"` // If empty, the request only queries the status.
 	// Ends means that the entire run is ending, so no other node could take over the records.
@@ -21,9 +21,9 @@ type Halt struct {
 	Stores bool `json:"stores"`
 }
 
-// Halted is the response to a Halt. It reports the progress of a pipeline's halt on one node. Calls, Works and Buffers
-// are conditions, and not counts.
-type Halted struct {
+// HaltResponse is the response to a HaltRequest. It reports the progress of a pipeline's halt on one node. Calls, Works
+// and Buffers are conditions, and not counts.
+type HaltResponse struct {
 	Holding   []string `json:"holding"`   // Halted roles that keep their queued records.
 	Returning []string `json:"returning"` // Halted roles that give their queued records back to the senders, for other nodes.
 	Open      []string `json:"open"`      // Roles that have not halted, and still accept records.
@@ -36,7 +36,7 @@ type Halted struct {
 	Longest time.Duration `json:"longest"` // The longest call of a halted role so far.
 }
 
-// HaltResult is the conclusion from one round of Halted responses.
+// HaltResult is the conclusion from one round of HaltResponses.
 type HaltResult struct {
 	Begun, Calls bool // Some role has halted; a halted role has calls in flight.
 	Stores       bool // Sinks should flush their buffers, which is the only remaining work.
@@ -47,8 +47,8 @@ type HaltResult struct {
 	Longest time.Duration // The longest call of a halted role, on any node.
 }
 
-// HaltDetector decides when a halted pipeline has become idle. Its caller polls in rounds: in each round it sends a Halt
-// to every node, and passes their responses to Observe.
+// HaltDetector decides when a halted pipeline has become idle. Its caller polls in rounds: in each round it sends a
+// HaltRequest to every node, and passes their responses to Observe.
 type HaltDetector struct {
 	// Still is the quiet period: how long there must be no activity on any node. One idle round is not enough, because
 	// records and acks in transit between nodes appear in no response.
@@ -60,8 +60,8 @@ type HaltDetector struct {
 
 // Observe evaluates one round of responses. complete means that every node responded. An incomplete round counts as
 // activity.
-func (d *HaltDetector) Observe(statuses map[topology.NodeID]Halted, complete bool, now time.Time) HaltResult {
-	var all Halted
+func (d *HaltDetector) Observe(statuses map[topology.NodeID]HaltResponse, complete bool, now time.Time) HaltResult {
+	var all HaltResponse
 	for _, st := range statuses {
 		all.Holding = append(all.Holding, st.Holding...)
 		all.Returning = append(all.Returning, st.Returning...)

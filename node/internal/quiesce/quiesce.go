@@ -12,21 +12,21 @@ import (
 	"weir/topology"
 )
 
-// Question is the request that is sent to every node to find out which records it has in flight for a paused pipeline
+// InFlightRequest is sent to every node to find out which records it has in flight for a paused pipeline
 // or role.
-type Question struct {
+type InFlightRequest struct {
 	Pipeline string `json:"pipeline"`
 	Role     string `json:"role"`      // "" means all roles
 	PausedAt uint64 `json:"paused_at"` // Raft log index of the pause
 }
 
 // Covers reports whether q applies to the given role.
-func (q Question) Covers(pipeline, role string) bool {
+func (q InFlightRequest) Covers(pipeline, role string) bool {
 	return q.Pipeline == pipeline && (q.Role == "" || q.Role == role)
 }
 
-// Answer is the response to a Question. It reports what one node has in flight.
-type Answer struct {
+// InFlightResponse is the response to an InFlightRequest. It reports what one node has in flight.
+type InFlightResponse struct {
 	Behind   bool           `json:"behind"`   // The node lags: its roles have not seen the pause yet.
 	Records  map[string]int `json:"records"`  // Counts by role. The key "" stands for a replay of dead letters.
 	Progress uint64         `json:"progress"` // A counter that changes whenever a record is handled or acked.
@@ -36,12 +36,12 @@ type Answer struct {
 // moments, so a single round can miss a record that is moving between them. The Detector therefore requires two
 // consecutive rounds without records, and with no progress between them. The zero value is ready to use.
 type Detector struct {
-	lastEmpty map[topology.NodeID]Answer // the previous round, if it had no records in flight
+	lastEmpty map[topology.NodeID]InFlightResponse // the previous round, if it had no records in flight
 }
 
 // Observe evaluates one round of responses from nodes. It returns a description of what may still be in flight, or ""
 // if the pipeline is quiescent.
-func (d *Detector) Observe(nodes []topology.NodeID, responses map[topology.NodeID]Answer) string {
+func (d *Detector) Observe(nodes []topology.NodeID, responses map[topology.NodeID]InFlightResponse) string {
 	previous := d.lastEmpty
 	d.lastEmpty = nil
 	records := make(map[string]int)
@@ -67,7 +67,7 @@ func (d *Detector) Observe(nodes []topology.NodeID, responses map[topology.NodeI
 		return "records are in flight: " + strings.Join(busy, ", ")
 	}
 	d.lastEmpty = responses
-	if !maps.EqualFunc(previous, responses, func(a, b Answer) bool { return a.Progress == b.Progress }) {
+	if !maps.EqualFunc(previous, responses, func(a, b InFlightResponse) bool { return a.Progress == b.Progress }) {
 		return "the last records may be on their way"
 	}
 	return ""

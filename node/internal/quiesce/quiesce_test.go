@@ -7,7 +7,7 @@ import (
 )
 
 func TestDetectorObserve(t *testing.T) {
-	type answers = map[topology.NodeID]Answer
+	type answers = map[topology.NodeID]InFlightResponse
 	const unsure = "the last records may be on their way"
 	var detector Detector
 	for i, round := range []struct {

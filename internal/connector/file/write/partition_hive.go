@@ -26,8 +26,8 @@ func hiveLayoutOf(cfg PartitionedConfig, relName string) hivepath.Layout {
 // routeLine returns the name of the output partition that a line belongs to, and the row to write there. The name is the
 // sink's path template, expanded for the line. With the hive option, the row lacks the fields that the directory names
 // hold. An error means that the line is rejected.
-func (s *partitionedSink) routeLine(namer *fileseries.Namer, line []byte, now time.Time) (name, row []byte, _ error) {
-	name, err := namer.Name(line, now)
+func (s *partitionedSink) routeLine(nameExpander *fileseries.NameExpander, line []byte, now time.Time) (name, row []byte, _ error) {
+	name, err := nameExpander.Name(line, now)
 	if err != nil || !s.cfg.Hive {
 		return name, line, err
 	}
@@ -36,7 +36,7 @@ func (s *partitionedSink) routeLine(namer *fileseries.Namer, line []byte, now ti
 }
 
 // readsFields reports whether the result of routeLine depends on the fields of the line.
-func (s *partitionedSink) readsFields() bool { return s.cfg.Hive || s.namer.ReadsJSON() }
+func (s *partitionedSink) readsFields() bool { return s.cfg.Hive || s.nameExpander.ReadsJSON() }
 
 // findDuplicatedColumn returns a column that is both in the files and in the directory names, or "" if there is none.
 func (s *partitionedSink) findDuplicatedColumn() string {

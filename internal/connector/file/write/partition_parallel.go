@@ -177,7 +177,7 @@ func (s *partitionedSink) groupByPartition(lines []routedLine, now time.Time) (p
 				subset[i].partition = subset[0].partition
 				continue
 			}
-			name, row, err := s.routeLine(s.workerNamers[worker], subset[i].body, now)
+			name, row, err := s.routeLine(s.workerExpanders[worker], subset[i].body, now)
 			if err == nil {
 				subset[i].row = row
 				subset[i].partition = s.partitions[string(name)]
@@ -191,7 +191,7 @@ func (s *partitionedSink) groupByPartition(lines []routedLine, now time.Time) (p
 		// for an earlier line of this loop may have evicted it.
 		if p == nil || p.firstLine == 0 && now.Sub(p.lastUsedAt) > partitionIdleTimeout {
 			var name []byte
-			name, l.row, l.err = s.routeLine(s.namer, l.body, now)
+			name, l.row, l.err = s.routeLine(s.nameExpander, l.body, now)
 			if l.err != nil {
 				continue
 			}
@@ -211,12 +211,12 @@ func (s *partitionedSink) groupByPartition(lines []routedLine, now time.Time) (p
 	return partitions
 }
 
-func newWorkerNamers(template, timeField string, zone fileseries.Zone) (namers [maxWorkers]*fileseries.Namer) {
-	for i := range namers {
+func newWorkerExpanders(template, timeField string, zone fileseries.Zone) (nameExpanders [maxWorkers]*fileseries.NameExpander) {
+	for i := range nameExpanders {
 		// PathAlphabet escapes characters that are unsafe in paths.
-		namers[i] = fileseries.NewNamer(template, timeField, fileseries.PathAlphabet).WithZone(zone)
+		nameExpanders[i] = fileseries.NewNameExpander(template, timeField, fileseries.PathAlphabet).WithZone(zone)
 	}
-	return namers
+	return nameExpanders
 }
 
 func workerCount(items int) int { return min(platform.WorkerCount(), maxWorkers, items) }

@@ -80,8 +80,8 @@ type partitionedSink struct {
 	manifest         manifest
 	hiveLayout       hivepath.Layout // the key=value directories in the template
 	zone             fileseries.Zone
-	namer            *fileseries.Namer
-	workerNamers     [maxWorkers]*fileseries.Namer          // one for each goroutine of addInParallel
+	nameExpander     *fileseries.NameExpander
+	workerExpanders  [maxWorkers]*fileseries.NameExpander   // one for each goroutine of addInParallel
 	routedLines      []routedLine                           // scratch buffer: the lines of a parallel Write, each with its partition
 	workerChunks     [maxWorkers]connector.ChunkedRowBuffer // scratch buffers for goroutines that encode lines of the same partition
 	maxOutputBytes   int64
@@ -134,8 +134,9 @@ func newPartitionedSink(cfg PartitionedConfig, template string) *partitionedSink
 	zone := cfg.NameZone()
 	return &partitionedSink{
 		cfg: cfg, zone: zone, format: FormatOf(template, cfg.Header), manifest: manifest{disk: cmp.Or[diskWithDirs](cfg.disk, osDisk{})},
-		namer: fileseries.NewNamer(template, cfg.Time, fileseries.PathAlphabet).WithZone(zone), workerNamers: newWorkerNamers(template, cfg.Time, zone),
-		maxOutputBytes: cmp.Or(cfg.Rotate.Size, math.MaxInt64), immutableOutputs: cfg.Encoding != nil, linger: minLinger,
+		nameExpander:    fileseries.NewNameExpander(template, cfg.Time, fileseries.PathAlphabet).WithZone(zone),
+		workerExpanders: newWorkerExpanders(template, cfg.Time, zone),
+		maxOutputBytes:  cmp.Or(cfg.Rotate.Size, math.MaxInt64), immutableOutputs: cfg.Encoding != nil, linger: minLinger,
 		hiveLayout: hiveLayoutOf(cfg, template),
 	}
 }
@@ -276,7 +277,7 @@ func (s *partitionedSink) forEachRow(r *stream.Record, now time.Time, add func(n
 		if readsJSON && jsonl.IsBlank(line) {
 			continue
 		}
-		name, row, err := s.routeLine(s.namer, line, now)
+		name, row, err := s.routeLine(s.nameExpander, line, now)
 		if err == nil {
 			err = add(name, row)
 		}

@@ -305,7 +305,7 @@ func TestWriterReportsBrokenPipe(t *testing.T) {
 		s := Writer(w, "stdout")
 		for range 2 {
 			err := s.Write(t.Context(), makeRecords("a"), stream.Seen{})
-			var pipeErr *ReaderGone
+			var pipeErr *BrokenPipeError
 			if !errors.As(err, &pipeErr) || pipeErr.ExitCode() != 141 || err.Error() != "nobody reads stdout any more" {
 				t.Errorf("%T: error %v", w, err)
 			}

@@ -11,21 +11,21 @@ import (
 	"weir/stream"
 )
 
-// ReaderGone reports a broken pipe: the process reading the output has exited, as `head` does. It ends the run with
+// BrokenPipeError reports that the process reading the output has exited, as `head` does. It ends the run with
 // exit code 141 and does not count as a failure.
 //
 // By default, Go kills a process with SIGPIPE when it writes to a closed standard output. The process sees this error
 // only if it handles the signal. Use signal.Notify for that, not signal.Ignore, which child processes would inherit.
-type ReaderGone struct{ Name string }
+type BrokenPipeError struct{ Name string }
 
-func (e *ReaderGone) Error() string { return "nobody reads " + e.Name + " any more" }
+func (e *BrokenPipeError) Error() string { return "nobody reads " + e.Name + " any more" }
 
 // Unwrap returns a *stream.ConfigError, which stops the run: no retry brings the reader back, and the record is not at
 // fault.
-func (e *ReaderGone) Unwrap() error { return &stream.ConfigError{Err: syscall.EPIPE} }
+func (e *BrokenPipeError) Unwrap() error { return &stream.ConfigError{Err: syscall.EPIPE} }
 
 // ExitCode returns what a shell reports for a program that was killed by SIGPIPE: 128 plus the signal number 13.
-func (e *ReaderGone) ExitCode() int { return 141 }
+func (e *BrokenPipeError) ExitCode() int { return 141 }
 
 // Writer returns a sink that writes records as lines to w. Error messages refer to w by name.
 //
@@ -65,7 +65,7 @@ func (s *writerSink) Write(ctx context.Context, records []stream.Record, _ strea
 	}
 	switch {
 	case errors.Is(err, syscall.EPIPE), errors.Is(err, io.ErrClosedPipe):
-		s.fatalErr = &ReaderGone{Name: s.name}
+		s.fatalErr = &BrokenPipeError{Name: s.name}
 	case err != nil:
 		diskErr := newDiskError(s.name, err)
 		// A ConfigError stops the run without retries. It goes inside the DiskError, so that the DiskError's exit code applies.

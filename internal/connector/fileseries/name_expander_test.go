@@ -10,8 +10,8 @@ import (
 	"unicode/utf8"
 )
 
-func TestNamerEscapesFieldValues(t *testing.T) {
-	n := NewNamer("{json:a.b}/k={json:a.b}/{year}{month}{day}{hour}-{n}", "", PathAlphabet)
+func TestNameExpanderEscapesFieldValues(t *testing.T) {
+	n := NewNameExpander("{json:a.b}/k={json:a.b}/{year}{month}{day}{hour}-{n}", "", PathAlphabet)
 	now := time.Date(2026, 3, 1, 0, 30, 0, 0, time.FixedZone("", 3600))
 	for value, want := range map[string]string{
 		`"web"`:  "web/k=web",
@@ -28,8 +28,8 @@ func TestNamerEscapesFieldValues(t *testing.T) {
 	}
 }
 
-func TestNamerParsesTimeFormats(t *testing.T) {
-	n := NewNamer("{date} {hour}", "t", PathAlphabet)
+func TestNameExpanderParsesTimeFormats(t *testing.T) {
+	n := NewNameExpander("{date} {hour}", "t", PathAlphabet)
 	for want, values := range map[string][]string{
 		"2026-02-28 23": {
 			`"2026-03-01T00:30:00.5+01:00"`, `"2026-02-28 23:59:59,999"`, `"2026-02-28T23:00:00"`, `"2026-03-01T00:30:00+0100"`,
@@ -57,7 +57,7 @@ func TestCheckName(t *testing.T) {
 }
 
 // Any field value yields a single safe path segment, which differs from that of other values.
-func FuzzNamer(f *testing.F) {
+func FuzzNameExpander(f *testing.F) {
 	for _, value := range []string{"", ".", "..", "/", "a\x00\n", "{n}", "2026-03-01T00:00:00", strings.Repeat("é/", 5000)} {
 		f.Add(value)
 	}
@@ -65,7 +65,7 @@ func FuzzNamer(f *testing.F) {
 	f.Fuzz(func(t *testing.T, value string) {
 		name := func(value string, a Alphabet) string {
 			line, _ := json.Marshal(map[string]string{"a": value})
-			got, _ := NewNamer("{json:a}{json:a}{json:a}", "", a).Name(line, time.Time{})
+			got, _ := NewNameExpander("{json:a}{json:a}{json:a}", "", a).Name(line, time.Time{})
 			return string(got)
 		}
 		got := name(value, PathAlphabet)
@@ -75,7 +75,7 @@ func FuzzNamer(f *testing.F) {
 		}
 		parseTime(value, time.UTC)
 		if CheckName(value) == nil {
-			_, _ = NewNamer(value, "", PathAlphabet).Name([]byte("{}"), time.Time{})
+			_, _ = NewNameExpander(value, "", PathAlphabet).Name([]byte("{}"), time.Time{})
 		}
 	})
 }

@@ -60,7 +60,7 @@ func (a Alphabet) appendEscaped(dst []byte, c byte) []byte {
 
 // appendValue appends the escaped form of a non-empty field value. It handles short ASCII values itself, for speed, and
 // leaves all others to Alphabet.appendValue.
-func (n *Namer) appendValue(dst, value []byte) []byte {
+func (n *NameExpander) appendValue(dst, value []byte) []byte {
 	out, orOfBytes := dst, byte(0)
 	for _, c := range value[:min(len(value), n.maxEscapedBytes+1)] {
 		orOfBytes |= c
@@ -108,12 +108,12 @@ func (a Alphabet) appendValue(dst, value []byte, limit int) []byte {
 	return dst
 }
 
-// A Namer computes the name of the file, object or Kafka topic that a line goes to. It expands a template such as
+// A NameExpander computes the name of the file, object or Kafka topic that a line goes to. It expands a template such as
 // out/{json:app}/{date}.jsonl with the line's JSON fields and its time, and leaves other placeholders, such as {n},
 // unchanged. Field values are escaped and limited in length, so no record can produce an unsafe name.
 //
-// A Namer is not safe for concurrent use.
-type Namer struct {
+// A NameExpander is not safe for concurrent use.
+type NameExpander struct {
 	parts           []templatePart
 	alphabet        Alphabet
 	allowed         [256]bool       // alphabet.allowedASCII()
@@ -133,10 +133,10 @@ type templatePart struct {
 	field  *fieldpath.Path // set for a field placeholder
 }
 
-// NewNamer returns a Namer for a template. timeField is the path of the field that holds a line's time. If it is "",
-// the wall clock is used.
-func NewNamer(template, timeField string, a Alphabet) *Namer {
-	n := &Namer{alphabet: a, allowed: a.allowedASCII(), readsJSON: timeField != "" || HasField(template), maxEscapedBytes: maxValueBytes}
+// NewNameExpander returns a NameExpander for a template. timeField is the path of the field that holds a line's time.
+// If it is "", the wall clock is used.
+func NewNameExpander(template, timeField string, a Alphabet) *NameExpander {
+	n := &NameExpander{alphabet: a, allowed: a.allowedASCII(), readsJSON: timeField != "" || HasField(template), maxEscapedBytes: maxValueBytes}
 	if timeField != "" {
 		n.timeField = new(fieldpath.Parse(timeField))
 	}
@@ -161,17 +161,17 @@ func NewNamer(template, timeField string, a Alphabet) *Namer {
 
 // WithZone sets the time zone for names, and for input times that have no offset, and returns n. It must be called
 // before Name.
-func (n *Namer) WithZone(zone Zone) *Namer {
+func (n *NameExpander) WithZone(zone Zone) *NameExpander {
 	n.zone = zone
 	return n
 }
 
 // ReadsJSON reports whether names depend on the content of the line.
-func (n *Namer) ReadsJSON() bool { return n.readsJSON }
+func (n *NameExpander) ReadsJSON() bool { return n.readsJSON }
 
 // Name returns the name for a line. The result is valid until the next call. An error means that the line is to become
 // a dead letter, and gives the reason.
-func (n *Namer) Name(line []byte, now time.Time) (_ []byte, err error) {
+func (n *NameExpander) Name(line []byte, now time.Time) (_ []byte, err error) {
 	if n.readsJSON && !looksLikeJSON(line) && !looksLikeJSON(jsonl.Trim(line)) {
 		return nil, errors.New("it is no JSON object, and the sink takes its name from a field: parse it first")
 	}
@@ -212,7 +212,7 @@ func looksLikeJSON(line []byte) bool {
 // setHour formats the time placeholders for the hour that contains t. It also warns if a line is filed under a
 // different date from the one written in it. That can happen if the user chose no zone, so that names use UTC, and the
 // line's time has another UTC offset.
-func (n *Namer) setHour(t time.Time) {
+func (n *NameExpander) setHour(t time.Time) {
 	n.hourStart, n.hourEnd = n.zone.hourBounds(t)
 	for i := range n.parts {
 		p := &n.parts[i]
@@ -227,7 +227,7 @@ func (n *Namer) setHour(t time.Time) {
 	}
 }
 
-func (n *Namer) timeOf(line []byte) (time.Time, error) {
+func (n *NameExpander) timeOf(line []byte) (time.Time, error) {
 	found := n.timeField.Find(line)
 	if found == nil {
 		return time.Time{}, fmt.Errorf("it has no field %s, from which the sink takes its time", n.timeField)
