@@ -33,7 +33,7 @@ type TapCapabilities struct {
 	// Comparer is set if the tap can check, while it opens a partition, whether the input was replaced since an earlier
 	// read. For other taps, the caller opens the partition one extra time to make that check itself.
 	Comparer stream.Comparer
-	// Rereads is set if a finished partition may receive more input.
+	// Rereads is the tap's access to read histories. It is set if a finished partition may receive more input.
 	Rereads stream.RereadTap
 	// Lags is set if the tap can report its lag.
 	Lags stream.LagTap

@@ -25,7 +25,8 @@ const (
 
 var errBroken = errors.New("the scenario has broken this node")
 
-// A deliveryKey identifies a record at a role. Unlike the record's ID, it is the same on redelivery and in all runs.
+// A deliveryKey identifies a record at a role. It is the same on redelivery and in all runs. The record's ID is not,
+// because it includes the generation, a random number that changes whenever a tap's numbering starts over.
 type deliveryKey struct {
 	role string
 	sourceRecord
@@ -101,7 +102,7 @@ func (h *instrumentedHandler) handleAndRecord(ctx context.Context, b *stream.Bat
 		if flushErr := recorders[i].flush(ctx); flushErr != nil {
 			b.Nack(i, flushErr)
 		} else if err == nil && ctx.Err() == nil && !nacked[i] {
-			h.checkDeterminism(&b.Records[i], recorders[i].text)
+			h.recordHandled(&b.Records[i], recorders[i].text)
 		}
 		if recorders[i].outputs > 1 {
 			h.run.mu.Lock()
@@ -112,9 +113,11 @@ func (h *instrumentedHandler) handleAndRecord(ctx context.Context, b *stream.Bat
 	return err
 }
 
-// checkDeterminism stores the role's output for a record. If the role has produced a different output for the same
-// record before, in this run or in the reference run without faults, the role is marked as nondeterministic.
-func (h *instrumentedHandler) checkDeterminism(record *stream.Record, output []byte) {
+// recordHandled does the bookkeeping for a record that the role has handled successfully. It adds the event to the
+// history, fills the simulated response cache, and stores the output. The first output for a record counts as progress
+// of the run, unless the reference run without faults has it. If the role has produced a different output before, in
+// this run or in the reference run, the role is marked as nondeterministic.
+func (h *instrumentedHandler) recordHandled(record *stream.Record, output []byte) {
 	r := h.run
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -133,10 +133,10 @@ func (v Survey) Roles(s *consensus.State) []api.Role {
 			for _, node := range s.Roster {
 				for _, r := range v.Last[node.ID].Roles {
 					// Past marks a report that only has the counters of the role's earlier incarnations.
-					if r.Past || r.Pipeline != p.Name || r.Role != name { // Past marks a report that only has the counters of the role's earlier incarnations.
+					if r.Past || r.Pipeline != p.Name || r.Role != name {
 						continue
 					}
-					// Ahead means that a sink may have stored results beyond the checkpoint.
+					// Ahead is set for a sink that may have stored the results of records beyond their tap's checkpoint.
 					out := api.Role{
 						Pipeline: p.Name, Role: name, Kind: string(role.Kind), Node: string(node.ID),
 						Handlers: r.Times.Handlers, BusySeconds: r.Times.Busy.Seconds(),
@@ -194,9 +194,9 @@ func (v Survey) edgeStatus(s *consensus.State) []api.Edge {
 // Deserted returns the unreachable roles of p: those that some node in the roster serves, but none that responded.
 func Deserted(s *consensus.State, p topology.Pipeline, responded map[topology.NodeID]bool) (roles []string) {
 	for _, r := range p.Roles {
-		serves := func(n topology.Node) bool { return p.ServedBy(n, r.Name) }
-		if slices.ContainsFunc(s.Roster, serves) &&
-			!slices.ContainsFunc(s.Roster, func(n topology.Node) bool { return responded[n.ID] && serves(n) }) {
+		runsRole := func(n topology.Node) bool { return p.ServedBy(n, r.Name) }
+		if slices.ContainsFunc(s.Roster, runsRole) &&
+			!slices.ContainsFunc(s.Roster, func(n topology.Node) bool { return responded[n.ID] && runsRole(n) }) {
 			roles = append(roles, r.Name)
 		}
 	}

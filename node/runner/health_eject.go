@@ -13,14 +13,15 @@ import (
 
 // Ejection takes an unhealthy node out of a role, so that its slots (hash buckets of record keys) move to other nodes.
 // It is an entry in the Raft log. A sender proposes it for a node that it finds unhealthy, and a node proposes it for
-// itself if it cannot run the role. Only the ejected node asks to be reinstated, so its return depends on no sender.
+// itself if it cannot run the role, because the role has failed to start or its sink fails. Such a self-ejection is
+// called a withdrawal. Only the ejected node asks to be reinstated, so its return depends on no sender.
 
 const (
 	// minEjectionDelay and maxEjectionDelay bound how long a node stays ejected. The delay doubles each time.
 	minEjectionDelay = 2 * time.Second
 	maxEjectionDelay = time.Minute
-	// backoffResetDelay is how long a node must work before the delay returns to its minimum. Detecting a hung write
-	// can take half a minute.
+	// backoffResetDelay is how long a node must work before the delay returns to its minimum. It must exceed the half
+	// minute that detecting a hung write can take, or a node that is still broken would count as working.
 	backoffResetDelay = 2 * time.Minute
 	// ejectionReviewInterval is how often a node reviews ejections while it waits for something that does not change
 	// the cluster state.
@@ -103,7 +104,7 @@ func (rn *Runner) reviewEjections(ctx context.Context, s *consensus.State) (poll
 			case ejected, keyed && !upgraded: // Gossip may not have reported a new node's release yet.
 				pollAgain = true
 			case keyed && rn.startFailed[key] && s.MayEject(p.Name, r.Name, rn.Self.ID):
-				due = append(due, consensus.Withdraw(p.Name, r.Name, rn.Self)) // ejects this node itself
+				due = append(due, consensus.Withdraw(p.Name, r.Name, rn.Self)) // a withdrawal after a failed start
 			}
 		}
 	}
@@ -175,7 +176,7 @@ func (rn *Runner) canRejoin(key Key, ejectionIndex uint64) bool {
 	case rr == nil || rr.inlet == nil:
 		return true
 	// The role was stopped here, because it is an ordered role that another node now runs. This node can be its standby once
-	// the role has exited, unless it has left the role after a failure of its sink (a withdrawal).
+	// the role has exited, unless it has withdrawn after a failure of its sink and may not restart the role yet.
 	case rr.ctx.Err() != nil:
 		return isClosed(rr.exited) && rr.activeWithdrawal() == nil
 	}

@@ -9,8 +9,8 @@ import (
 	"weir/node/sink"
 )
 
-// hungSyncThreshold is the sync delay from which StateDisk makes writes hang. It is how long a write to a shard may
-// take before its node counts as unhealthy.
+// hungSyncThreshold is the simulated sync delay from which a write to a shard store counts as hung. It is how long such a
+// write may take before its node counts as unhealthy.
 const hungSyncThreshold = 10 * time.Second
 
 // System returns a sink.Disk on the operating system's real files, for code that cannot use the simulated, in-memory

@@ -20,7 +20,7 @@ func NewPartitionedConfig(name string, env connector.SinkEnv) write.PartitionedC
 	if env.Hive {
 		env.RemoveColumns(write.HiveKeys(env.Dir, name))
 	}
-	// Template has {node} filled in, and OnAllNodes is the template before that, which covers the files of every node.
+	// OnAllNodes is the template with {node} left unexpanded, so it matches the files of every node.
 	cfg := write.PartitionedConfig{SinkEnv: env, Template: env.ExpandNode(name), OnAllNodes: name}
 	if connector.IsParquet(name) {
 		cfg.Encoding = func() connector.FileEncoding { return parquet.NewEncoding(env.Columns) }

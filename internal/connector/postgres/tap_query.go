@@ -185,7 +185,7 @@ func (r *queryReader) fetchResult(ctx context.Context, s *session) (resultFinger
 	if _, err := result.Close(); err != nil {
 		return resultFingerprint{}, err
 	}
-	return resultFingerprint{r.rowCount, r.lineBytes, sum}, r.finishWriting()
+	return resultFingerprint{r.rowCount, r.lineBytes, sum}, r.prepareToRead()
 }
 
 // Done implements stream.Reader. It does nothing, because the position holds all progress.

@@ -31,8 +31,8 @@ const (
 	// initialPageRows is the row limit of the first page. The limit grows up to fourfold with each page, until pages
 	// reach their target size in bytes.
 	initialPageRows = 256
-	// targetPageBytes lets a page fit into the memory of the reader's row buffer. Without an index on the complete sort
-	// key, the server has to sort for every page, so the larger targetSortedPageBytes applies.
+	// targetPageBytes is small enough that the reader's row buffer holds a page without spilling to disk. Without an
+	// index on the complete sort key, the server has to sort for every page, so the larger targetSortedPageBytes applies.
 	targetPageBytes       = 2 << 20
 	targetSortedPageBytes = 64 << 20
 	// minOpenTxPollDelay and maxOpenTxPollDelay bound the backoff between two checks of the open transactions.
@@ -182,7 +182,7 @@ func (r *tableReader) fetchPage(ctx context.Context) error {
 	r.pageRowLimit = max(1, min(4*limit, target/(r.rowBuffer.lineBytes/(r.rowBuffer.rowCount+1)+1)))
 	// A short page ends the round. The framer, which groups the rows into records, starts from the position's key.
 	r.isLastPage, r.recordFramer.lastKey = r.rowBuffer.rowCount < limit, append(r.recordFramer.lastKey[:0], r.pos.lastKey...)
-	return r.finishWriting()
+	return r.rowBuffer.prepareToRead()
 }
 
 // pageSQL returns the select list of a page's statement, its ORDER BY and limit clauses, and the index of each sort

@@ -27,7 +27,7 @@ const (
 // pipeline. Each row is a line of JSON with its sort key. Of consecutive rows with equal keys, only the last stores the
 // key, and the others have an empty one.
 //
-// A buffer is filled, completed with finishWriting, and then read once. It has one segment of rows in memory, and
+// A buffer is filled, completed with prepareToRead, and then read once. It has one segment of rows in memory, and
 // further segments spill to an unlinked temporary file.
 type rowBuffer struct {
 	rowCount      int64  // rows added since the last reset
@@ -37,7 +37,7 @@ type rowBuffer struct {
 	segment      []byte // for each row: the key length and line length (4 bytes each), the key, the line
 	readOffset   int    // start of the next row in segment
 	file         spillbuffer.File
-	fileReader   io.Reader // reads file after finishWriting
+	fileReader   io.Reader // reads file after prepareToRead
 	spilledSizes []int     // sizes of the segments in file that have not been read yet
 }
 
@@ -64,8 +64,8 @@ func (s *rowBuffer) spill() error {
 	return nil
 }
 
-// finishWriting prepares the buffer for reading.
-func (s *rowBuffer) finishWriting() error {
+// prepareToRead ends the filling of the buffer, so that its rows can be read.
+func (s *rowBuffer) prepareToRead() error {
 	if s.file.Size() == 0 {
 		return nil
 	}
@@ -74,7 +74,7 @@ func (s *rowBuffer) finishWriting() error {
 	return err
 }
 
-// contents returns all rows in the format that load accepts. Call it after finishWriting, and before reading any row.
+// contents returns all rows in the format that load accepts. Call it after prepareToRead, and before reading any row.
 func (s *rowBuffer) contents() io.Reader {
 	if s.file.Size() > 0 {
 		return s.file.Reader()
@@ -102,7 +102,7 @@ func (s *rowBuffer) load(r io.Reader, rowCount int64) error {
 			return err
 		}
 	}
-	return s.finishWriting()
+	return s.prepareToRead()
 }
 
 func (s *rowBuffer) isEmpty() bool { return s.readOffset == len(s.segment) && len(s.spilledSizes) == 0 }

@@ -18,7 +18,7 @@ func TestSpoolSpillsToFile(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if err := framer.finishWriting(); err != nil {
+		if err := framer.prepareToRead(); err != nil {
 			t.Fatal(err)
 		}
 		saved, err := io.ReadAll(framer.contents())

@@ -17,8 +17,11 @@ var (
 )
 
 // MayComeFromAfterTrigger implements table.Database. It reports whether cause, the error of a failed insert, may come
-// from an AFTER INSERT trigger. The caller needs to know, because such a trigger runs after the unique keys are checked,
-// so a row with a duplicate key never reaches it.
+// from an AFTER INSERT trigger.
+//
+// To tell a bad row from a failing database, the caller also inserts a control row, which may be a copy of a stored
+// row. If a unique key rejects that copy, the database normally counts as working. But an AFTER trigger runs after the
+// unique keys are checked, so the copy never reaches it, and proves nothing about an error from such a trigger.
 //
 // SQLite's errors do not name the trigger. So the result is true if the table has an AFTER INSERT trigger, and the
 // error's message does not occur in the SQL of any other trigger that could have fired.

@@ -129,7 +129,9 @@ func (m *Manager) handleBatch(ctx context.Context, in *batchRequest) (*api.Answe
 	outcomes := make([]api.JobOutcome, len(all))
 	for i := range all {
 		if ctx.Err() != nil && errors.Is(errs[i], context.Cause(ctx)) {
-			errs[i] = api.ErrLeft // ErrLeft says that this node is shutting down. The only other cause is a client that has disconnected.
+			// The context ends when this node shuts down, which ErrLeft reports. It also ends when the client disconnects, but
+			// then nobody reads the response.
+			errs[i] = api.ErrLeft
 		}
 		outcomes[i] = api.OutcomeOf(jobs[i], errs[i])
 	}

@@ -152,7 +152,9 @@ func pathFromName(name string) string {
 
 // inReadOrder returns files, which must be sorted by path, in the order in which they are read, and gives them rank
 // prefixes if necessary. posName is the file name in the position from which reading resumes, or "" if it starts anew.
-// A read that resumes keeps the order that it started with, because earlier releases read all files by path.
+//
+// A posName without a rank prefix comes from a read in path order, perhaps by an earlier release that knew no other.
+// Such a read continues in path order, even if the patterns call for another.
 func inReadOrder(files []listedFile, posName string) []listedFile {
 	byRank := func(a, b listedFile) int { return cmp.Compare(a.rank, b.rank) }
 	if !hasRankPrefix(posName) && (posName != "" || slices.IsSortedFunc(files, byRank)) {

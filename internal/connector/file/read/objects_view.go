@@ -385,8 +385,8 @@ func fingerprintDigest(files ...listedFile) (sum uint32) {
 // never decrease between calls.
 func (p *pass) digestsAt(name string) objectDigests {
 	// An object that was uploaded again with the same content needs no reading, and counts as finished.
-	for ; len(p.reuploaded) > 0 && p.reuploaded[0].name < name; p.reuploaded = p.reuploaded[1:] {
-		p.digests.finished += fingerprintDigest(p.reuploaded[0])
+	for ; len(p.metadataChanged) > 0 && p.metadataChanged[0].name < name; p.metadataChanged = p.metadataChanged[1:] {
+		p.digests.finished += fingerprintDigest(p.metadataChanged[0])
 	}
 	for ; p.digestedTasks < len(p.tasks) && p.tasks[p.digestedTasks].name < name; p.digestedTasks++ {
 		t := p.tasks[p.digestedTasks]

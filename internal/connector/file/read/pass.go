@@ -44,12 +44,14 @@ type pass struct {
 	// next generation has a later ctime. Positions store it.
 	ageCutoff int64
 
-	// The remaining fields are used only for an object store, where times alone do not show which objects are new. Each
+	// The remaining fields matter only for an object store, where times alone do not show which objects are new. Each
 	// position therefore has two digests (sums of fingerprint hashes): of the finished objects, and of the remaining ones.
 	// digests holds those of the last position.
 	digests       objectDigests
-	digestedTasks int          // number of tasks before that position
-	reuploaded    []listedFile // objects after that position with a new fingerprint, but the text that was read
+	digestedTasks int // number of tasks before that position
+	// metadataChanged lists the files that have a new fingerprint but the same text as before, such as an object that was
+	// uploaded again. They get no task. An object moves from here to digests.finished once the position has passed it.
+	metadataChanged []listedFile
 }
 
 // fileTask is a file that a pass reads.
@@ -117,7 +119,7 @@ func (t *filesTap) newPass(partition string, encoded []byte, fresh bool, current
 			return nil, nil, err
 		}
 		for _, f := range p.filesWithLostEntries {
-			old.files[f.pathHash] = f.newEntry(0, 0) // A placeholder until matchEntries has read the file.
+			old.files[f.pathHash] = f.newEntry(0, 0) // A placeholder, which matchEntries replaces for a local file.
 		}
 	}
 	for _, f := range files {
@@ -136,9 +138,11 @@ func (t *filesTap) newPass(partition string, encoded []byte, fresh bool, current
 }
 
 // matchEntries gives each file that was read before its history entry, even if the file has been rotated or the entry
-// was lost to truncation. Unlike newPass, it reads files.
+// was cut from the history to fit the Raft log. Unlike newPass, it reads files.
 func (p *pass) matchEntries(ctx context.Context) error {
-	if p.storeView != nil { // Objects are never renamed, and newPass has restored their truncated entries.
+	// Objects are never renamed. For one whose entry was cut, the placeholder from newPass is final, because a checksum
+	// would need a download.
+	if p.storeView != nil {
 		p.storeView.ctx = ctx
 		p.retainUnlistedEntries(p.oldEntries) // Keep the entries of objects that may exist although the listing could not see them.
 		return nil
@@ -157,7 +161,10 @@ func (p *pass) matchEntries(ctx context.Context) error {
 func (p *pass) recordPartialFile(pos filePosition) {
 	key := hashPath(pos.filePath())
 	// The entry has a fingerprint that matches no file, the size and checksum of the text read so far, and the hashes that
-	// identify the file after a rotation. eventOverlap counts later bytes that multi-line events have already consumed.
+	// identify the file after a rotation.
+	//
+	// eventOverlap is for logs that interleave multi-line events, such as stack traces, of stdout and stderr. An emitted
+	// event can then include lines beyond the offset, which must not be emitted again.
 	e := historyEntry{fileFingerprint{key, pos.ageCutoff, 0}, pos.offset, pos.progress().fullCRC,
 		rotationIdentity{p.oldEntries[key].inodeHash, hashLogPath(pos.filePath())}, pos.eventOverlap}
 	if slices.ContainsFunc(p.candidates, func(f listedFile) bool { return f.pathHash == key && f.isRegular }) {
@@ -224,7 +231,7 @@ func (p *pass) addTask(ctx context.Context, f listedFile) error {
 		return err
 	// The file has the recorded text and nothing after it (lookahead), so only its metadata has changed.
 	case prefix.matches(e) && len(prefix.lookahead) == 0 && !prefix.damaged:
-		p.history.files[f.pathHash], p.reuploaded = f.newEntry(e.size, e.crc), append(p.reuploaded, f)
+		p.history.files[f.pathHash], p.metadataChanged = f.newEntry(e.size, e.crc), append(p.metadataChanged, f)
 	// The file has grown. That counts as a replacement if each file is one record (cfg.Files).
 	case prefix.matches(e) && !p.tap.cfg.Files:
 		from := prefix.resumeOffset()
@@ -284,7 +291,9 @@ func (p *pass) resumeAt(ctx context.Context, from filePosition) error {
 // startTask counts task i in the tap's stats when its file is first opened.
 func (p *pass) startTask(i int) {
 	t := p.tasks[i]
-	if t.started { // The file was already read ahead before an earlier file was skipped.
+	// A file can be opened twice. The reader may already have opened it when SkipFile abandons an earlier file with bad
+	// input, and goes back to the file after that one.
+	if t.started {
 		return
 	}
 	p.tap.setUnreadable(p.partition, t.path, nil)
@@ -391,7 +400,9 @@ func (p *pass) recordFileAsRead(ctx context.Context, f listedFile) error {
 	if current, _, statErr := statFile(f.path); statErr != nil || current.fileFingerprint != f.fileFingerprint {
 		return nil
 	}
-	if e, known := p.history.files[f.pathHash]; known && err == nil { // The earlier reader may have found the file replaced.
+	// The entry may describe content that has since been replaced. An earlier reader that found this out (see addTask) has
+	// recorded it only in memory, so remember the old content again, in case it reappears under another path.
+	if e, known := p.history.files[f.pathHash]; known && err == nil {
 		p.addDeparted(e)
 	}
 	if err == nil {

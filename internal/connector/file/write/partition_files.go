@@ -40,7 +40,7 @@ const (
 // A Flush appends to existing files, and stages new ones under temporary names. It commits both by replacing the
 // manifest, a file that says what has been stored, and then renames the staged files.
 //
-// Parquet files cannot simply be appended to, which the field immutableOutputs indicates. If the template has no {n},
+// Parquet files cannot simply be appended to, which the field immutableFiles indicates. If the template has no {n},
 // new rows are merged into the existing file instead. In a bounded run, that file stays hidden: it is committed under a
 // hidden name, and gets its final name only at Close.
 type partitionedFileSink struct {
@@ -165,7 +165,7 @@ func (s *partitionedFileSink) beginFreshRun() error {
 	switch keepContent, err := s.applyStartPolicyTo(s.singleName); {
 	case err != nil || keepContent:
 		return err
-	case !s.immutableOutputs && s.format.compressor == nil: // Plain text can be appended to, so start with an empty file.
+	case !s.immutableFiles && s.format.compressor == nil: // Plain text can be appended to, so start with an empty file.
 		s.markWritten(s.singleName)
 		// The sink owns the file from offset 0.
 		return cmp.Or(s.writtenFiles.add(s.singleName, 0), m.createFile(path, writeBytes(nil)), m.syncPaths([]string{path}, nil))
@@ -271,13 +271,13 @@ func (s *partitionedFileSink) selectAppendFile(ctx context.Context, p *partition
 		}
 		p.appendFile = p.name
 		p.rotateAt = time.Time{}
-		if s.immutableOutputs {
+		if s.immutableFiles {
 			// Merging rewrites the file, so no offset separates the sink's rows from those of other writers. mixedOwnership
 			// takes the place of that offset.
 			return s.writtenFiles.add(p.name, mixedOwnership)
 		}
 	}
-	if p.appendFile == "" || s.immutableOutputs && p.appendFile != s.hiddenName(p.name) {
+	if p.appendFile == "" || s.immutableFiles && p.appendFile != s.hiddenName(p.name) {
 		return nil
 	}
 	return m.withFile(s.pathOf(p.appendFile), func(f File, size int64) (err error) {
@@ -336,12 +336,12 @@ func (s *partitionedFileSink) appendInParallel(partitions []*partition) ([][][]b
 
 // appendToExistingFile appends as many lines as fit to p.appendFile, and returns the rest as the contents of new files.
 func (s *partitionedFileSink) appendToExistingFile(p *partition, format Format) (bodies [][]byte, _ error) {
-	if p.appendFile == "" || s.immutableOutputs {
-		return s.splitIntoOutputs(format, p.encoded), nil
+	if p.appendFile == "" || s.immutableFiles {
+		return s.splitIntoFiles(format, p.encoded), nil
 	}
 	err := s.manifest.withFile(s.pathOf(p.appendFile), func(f File, size int64) error {
 		tail, rest := format.FitLines(p.encoded[0], s.maxOutputBytes-size, size == 0)
-		bodies = s.splitIntoOutputs(format, [][]byte{rest})
+		bodies = s.splitIntoFiles(format, [][]byte{rest})
 		_, err := f.WriteAt(tail, size)
 		return err
 	})
@@ -355,7 +355,7 @@ func (s *partitionedFileSink) stageNewFiles(p *partition, bodies [][]byte, now t
 	if !s.hasRunningNumber {
 		s.markWritten(p.name)
 	}
-	if p.appendFile != "" && s.immutableOutputs {
+	if p.appendFile != "" && s.immutableFiles {
 		return s.mergeIntoFile(p)
 	}
 	if p.appendFile != "" {
@@ -375,10 +375,10 @@ func (s *partitionedFileSink) stageNewFiles(p *partition, bodies [][]byte, now t
 		if err := s.writtenFiles.add(finalName, 0); err != nil {
 			return err
 		}
-		if err := m.stage(stagedOutput{Name: name, Replace: !s.hasRunningNumber && m.disk.Exists(s.pathOf(name))}, writeBytes(body)); err != nil {
+		if err := m.stage(stagedFile{Name: name, Replace: !s.hasRunningNumber && m.disk.Exists(s.pathOf(name))}, writeBytes(body)); err != nil {
 			return err
 		}
-		if !s.immutableOutputs {
+		if !s.immutableFiles {
 			p.appendFile = name
 			p.rotateAt = s.periodEnd(now)
 		}
@@ -426,7 +426,7 @@ func (s *partitionedFileSink) extendOrCopy(p *partition, f File, size int64, new
 	if size > 0 {
 		newFiles = slices.Insert(newFiles, 0, old)
 	}
-	return m.stage(stagedOutput{Name: s.storageName(p.name), Replace: true}, func(w io.Writer) error { return encoding.Join(w, newFiles) })
+	return m.stage(stagedFile{Name: s.storageName(p.name), Replace: true}, func(w io.Writer) error { return encoding.Join(w, newFiles) })
 }
 
 // publish is the last step of a Flush. It gives the staged files of the latest commit their final names.
@@ -437,7 +437,7 @@ func (s *partitionedFileSink) publish(context.Context) error {
 
 // renameIntoPlace durably renames each file from sourcePath(i) to its final name. It skips files that were already
 // renamed.
-func (s *partitionedFileSink) renameIntoPlace(files []stagedOutput, sourcePath func(i int) string) error {
+func (s *partitionedFileSink) renameIntoPlace(files []stagedFile, sourcePath func(i int) string) error {
 	m := &s.manifest
 	noSyncDisk := m.disk
 	if _, isReal := m.disk.(osDisk); isReal {

@@ -20,10 +20,10 @@ import (
 )
 
 // hidesUntilClose reports whether the files stay hidden until Close. That applies only to Parquet files, which cannot be
-// appended to (immutableOutputs). Files are not hidden if Close may never come: if the input is unbounded (Endless), or
+// appended to (immutableFiles). Files are not hidden if Close may never come: if the input is unbounded (Endless), or
 // if the node is long-running. Keep indicates the latter, because only such a node preserves the files of earlier runs.
 func (s *partitionedFileSink) hidesUntilClose() bool {
-	return s.immutableOutputs && !s.hasRunningNumber && !s.cfg.Endless && !s.cfg.Keep
+	return s.immutableFiles && !s.hasRunningNumber && !s.cfg.Endless && !s.cfg.Keep
 }
 
 // hiddenName returns the name under which a file is stored while it is hidden.
@@ -63,9 +63,9 @@ func (s *partitionedFileSink) publishHidden() error {
 	if len(m.Hidden) == 0 {
 		return nil
 	}
-	var files []stagedOutput
+	var files []stagedFile
 	for _, name := range slices.Sorted(maps.Keys(m.Hidden)) {
-		files = append(files, stagedOutput{Name: name, Replace: true})
+		files = append(files, stagedFile{Name: name, Replace: true})
 	}
 	if err := s.renameIntoPlace(files, func(i int) string { return s.pathOf(s.hiddenName(files[i].Name)) }); err != nil {
 		return err
@@ -76,7 +76,7 @@ func (s *partitionedFileSink) publishHidden() error {
 
 // Close publishes the hidden files. It does so even after a failure, because their rows have been acked.
 func (s *partitionedFileSink) Close() (err error) {
-	if m := &s.manifest; s.lock != nil && s.immutableOutputs && !s.hasRunningNumber && m.disk.Exists(m.path) {
+	if m := &s.manifest; s.lock != nil && s.immutableFiles && !s.hasRunningNumber && m.disk.Exists(m.path) {
 		err = s.finalizeOutputs(context.Background())
 	}
 	if err != nil {
@@ -110,7 +110,7 @@ func (s *partitionedFileSink) finalizeOutputs(ctx context.Context) error {
 	}
 	// List the file as the sink's own from offset 0, and write it under a temporary name. It is then committed without any
 	// dedup updates, and renamed into place.
-	if err := cmp.Or(s.writtenFiles.add(s.singleName, 0), m.stage(stagedOutput{Name: s.singleName}, writeBytes(empty))); err != nil {
+	if err := cmp.Or(s.writtenFiles.add(s.singleName, 0), m.stage(stagedFile{Name: s.singleName}, writeBytes(empty))); err != nil {
 		return err
 	}
 	if err := m.commit(nil); err != nil {

@@ -105,7 +105,7 @@ func (s *partitionedSink) inferAndDrainSample() {
 	}
 	// Unlike Parquet files and objects, which are immutable, CSV files can be appended to. So once the columns are known,
 	// their rows are flushed after a much shorter delay.
-	if !s.immutableOutputs {
+	if !s.immutableFiles {
 		s.flushAt = s.flushDeadline(now)
 	}
 	for i, line := range sample.lines {

@@ -37,7 +37,7 @@ type manifest struct {
 	path string // "" if the manifest exists only in memory
 
 	// staged and unsyncedPaths accumulate the outputs and the written files of the next commit.
-	staged        []stagedOutput
+	staged        []stagedFile
 	unsyncedPaths []string
 }
 
@@ -48,7 +48,7 @@ type manifestState struct {
 	// Seen holds the dedup sets, by source ID. A dedup set has the IDs of the records that are already written.
 	Seen    map[uint64]sourceDedupSet `json:"seen,omitempty"`
 	Schema  []byte                    `json:"schema,omitempty"`  // the columns, for CSV and Parquet
-	Pending []stagedOutput            `json:"pending,omitempty"` // the outputs of the last commit, which may still need their final names
+	Pending []stagedFile              `json:"pending,omitempty"` // the outputs of the last commit, which may still need their final names
 	Undo    map[string]int64          `json:"undo,omitempty"`    // the previous sizes of the files that the next commit appends to
 
 	// The fields below apply only if the template for output names has no {n}. A later run then produces the same names
@@ -64,8 +64,8 @@ type sourceDedupSet struct {
 	Bytes  []byte `json:"bytes"`
 }
 
-// stagedOutput describes a file or object that has been written under a hidden name, and awaits its final name.
-type stagedOutput struct {
+// stagedFile describes a file or object that has been written under a hidden name, and awaits its final name.
+type stagedFile struct {
 	Name    string `json:"name"`
 	Replace bool   `json:"replace,omitempty"` // an existing file of that name may be overwritten
 	Number  int64  `json:"number,omitempty"`  // for objects: the first {n} to try
@@ -139,7 +139,7 @@ func (m *manifest) rollBackUncommitted() error {
 }
 
 // stage writes an output under a hidden name, and adds it to the next commit.
-func (m *manifest) stage(output stagedOutput, writeContent func(io.Writer) error) error {
+func (m *manifest) stage(output stagedFile, writeContent func(io.Writer) error) error {
 	m.staged = append(m.staged, output)
 	path := m.stagedPath(m.Commit+1, len(m.staged)-1)
 	m.unsyncedPaths = append(m.unsyncedPaths, path)

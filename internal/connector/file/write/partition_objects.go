@@ -44,7 +44,7 @@ type partitionedObjectSink struct {
 func NewPartitionedObjectSink(cfg PartitionedConfig, address string, objects ObjectStore) stream.Sink {
 	s := &partitionedObjectSink{partitionedSink: newPartitionedSink(cfg, cfg.Template), objects: objects}
 	s.target = s // The embedded sink calls this type's stage, publish and close.
-	s.immutableOutputs = true
+	s.immutableFiles = true
 	if cfg.DataDir != "" {
 		s.manifest.path = filepath.Join(cfg.DataDir, "uploads", fmt.Sprintf("%016x.seen", xxh3.HashString(cfg.QualifiedRole()+" "+address)))
 	}
@@ -62,9 +62,9 @@ func (s *partitionedObjectSink) stage(ctx context.Context, partitions []*partiti
 	m.Number = max(m.Number, last)
 	s.bodies = nil
 	for _, p := range partitions {
-		for _, body := range s.splitIntoOutputs(s.format, p.encoded) {
+		for _, body := range s.splitIntoFiles(s.format, p.encoded) {
 			m.Number++
-			object := stagedOutput{Name: p.name, Number: m.Number, Token: rand.Text()}
+			object := stagedFile{Name: p.name, Number: m.Number, Token: rand.Text()}
 			if m.path == "" { // There is no data directory.
 				m.staged = append(m.staged, object)
 				s.bodies = append(s.bodies, body)

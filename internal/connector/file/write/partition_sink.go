@@ -42,11 +42,11 @@ const (
 	defaultFlushInterval = time.Minute
 )
 
-// PartitionedConfig configures a sink that routes each line to an output based on its fields or time, or encodes lines
-// as CSV or Parquet, or both.
+// PartitionedConfig configures a sink that routes each line to a file or object based on its fields or time, or encodes
+// lines as CSV or Parquet, or both.
 type PartitionedConfig struct {
 	connector.SinkEnv
-	Template   string                        // the name template of the outputs, with {node} already filled in
+	Template   string                        // the name template of the files or objects, with {node} already filled in
 	Encoding   func() connector.FileEncoding // creates the Parquet encoding; nil for text and CSV
 	OnAllNodes string                        // Template before {node} is filled in; "" if it has no {node}
 
@@ -75,17 +75,17 @@ type partitionTarget interface {
 // then replaces the manifest, a hidden file that records the new outputs along with the dedup sets by which redelivered
 // records are recognized. Only then do the outputs get their final names.
 type partitionedSink struct {
-	cfg              PartitionedConfig
-	target           partitionTarget
-	manifest         manifest
-	hiveLayout       hivepath.Layout // the key=value directories in the template
-	zone             fileseries.Zone
-	nameExpander     *fileseries.NameExpander
-	workerExpanders  [maxWorkers]*fileseries.NameExpander   // one for each goroutine of addInParallel
-	routedLines      []routedLine                           // scratch buffer: the lines of a parallel Write, each with its partition
-	workerChunks     [maxWorkers]connector.ChunkedRowBuffer // scratch buffers for goroutines that encode lines of the same partition
-	maxOutputBytes   int64
-	immutableOutputs bool // outputs cannot simply be appended to, as with Parquet files and objects
+	cfg             PartitionedConfig
+	target          partitionTarget
+	manifest        manifest
+	hiveLayout      hivepath.Layout // the key=value directories in the template
+	zone            fileseries.Zone
+	nameExpander    *fileseries.NameExpander
+	workerExpanders [maxWorkers]*fileseries.NameExpander   // one for each goroutine of addInParallel
+	routedLines     []routedLine                           // scratch buffer: the lines of a parallel Write, each with its partition
+	workerChunks    [maxWorkers]connector.ChunkedRowBuffer // scratch buffers for goroutines that encode lines of the same partition
+	maxOutputBytes  int64
+	immutableFiles  bool // the files cannot simply be appended to: they are Parquet files, or objects
 
 	started          bool
 	fatalErr         error              // once set, every Write and Flush returns it
@@ -136,7 +136,7 @@ func newPartitionedSink(cfg PartitionedConfig, template string) *partitionedSink
 		cfg: cfg, zone: zone, format: FormatOf(template, cfg.Header), manifest: manifest{disk: cmp.Or[diskWithDirs](cfg.disk, osDisk{})},
 		nameExpander:    fileseries.NewNameExpander(template, cfg.Time, fileseries.PathAlphabet).WithZone(zone),
 		workerExpanders: newWorkerExpanders(template, cfg.Time, zone),
-		maxOutputBytes:  cmp.Or(cfg.Rotate.Size, math.MaxInt64), immutableOutputs: cfg.Encoding != nil, linger: minLinger,
+		maxOutputBytes:  cmp.Or(cfg.Rotate.Size, math.MaxInt64), immutableFiles: cfg.Encoding != nil, linger: minLinger,
 		hiveLayout: hiveLayoutOf(cfg, template),
 	}
 }
@@ -248,11 +248,11 @@ func (s *partitionedSink) addSequentially(records []stream.Record, now time.Time
 // flushDeadline returns when lines that arrive now must be flushed.
 func (s *partitionedSink) flushDeadline(now time.Time) time.Time {
 	switch {
-	case !s.immutableOutputs && !s.inferringColumns:
+	case !s.immutableFiles && !s.inferringColumns:
 		return now.Add(s.linger)
-	case !s.immutableOutputs && s.cfg.Endless: // The input is unbounded, so do not wait long for a full sample.
+	case !s.immutableFiles && s.cfg.Endless: // The input is unbounded, so do not wait long for a full sample.
 		return now.Add(unboundedSampleTimeout)
-	case !s.immutableOutputs || s.cfg.Rotate.Every == 0:
+	case !s.immutableFiles || s.cfg.Rotate.Every == 0:
 		return now.Add(defaultFlushInterval)
 	}
 	return s.periodEnd(now)
@@ -454,9 +454,9 @@ func (s *partitionedSink) encodeBuffers() error {
 	return g.Wait()
 }
 
-// splitIntoOutputs turns the encoded data of a partition into the contents of new files or objects, each within the
+// splitIntoFiles turns the encoded data of a partition into the contents of new files or objects, each within the
 // size limit.
-func (s *partitionedSink) splitIntoOutputs(format Format, data [][]byte) (bodies [][]byte) {
+func (s *partitionedSink) splitIntoFiles(format Format, data [][]byte) (bodies [][]byte) {
 	if s.cfg.Encoding != nil { // Each Parquet buffer is already a complete file.
 		return data
 	}
@@ -472,7 +472,7 @@ func (s *partitionedSink) splitIntoOutputs(format Format, data [][]byte) (bodies
 func (s *partitionedSink) resetBuffers() {
 	s.spareBuffers = make(map[*partition][]byte)
 	for _, p := range s.dirty {
-		if !s.immutableOutputs && len(p.encoded) > 0 && cap(p.encoded[0]) <= maxSpareBufferRatio*len(p.encoded[0]) {
+		if !s.immutableFiles && len(p.encoded) > 0 && cap(p.encoded[0]) <= maxSpareBufferRatio*len(p.encoded[0]) {
 			s.spareBuffers[p] = p.encoded[0]
 		}
 		p.buffers = nil
