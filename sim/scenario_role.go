@@ -74,7 +74,7 @@ func setRoleOption(r *load.Role, option, value string) (err error) {
 		if r.Gather = topology.GatherOrder; value != string(r.Gather) {
 			err = unknownWordError("value of keeps", value, string(r.Gather))
 		}
-	// These three give the number of a tap's partitions. With "partitions", each node has that many of its own. With
+	// Three keywords give the number of a tap's partitions. With "partitions", each node has that many of its own. With
 	// "shared", all nodes divide them among themselves. "live" is like "partitions", but the input cannot be read again.
 	case "partitions", "shared", "live":
 		r.Partitions, err = parseInt(value, 1, 64)

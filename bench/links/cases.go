@@ -27,7 +27,7 @@ const (
 func (t tool) isWeir() bool { return strings.HasPrefix(string(t), "weir ") }
 func (t tool) isNATS() bool { return t == natsPlain || t == natsTLS || t == jetStream }
 
-// These are the kinds of record data, named as in `weir bench --data`.
+// The kinds of record data have the same names as in `weir bench --data`.
 const (
 	dataText   = "text"
 	dataRandom = "random"

@@ -77,7 +77,7 @@ func (r packetRelay) forward(srcFD, dstFD int) error {
 	for {
 		now := time.Now()
 		for ; len(queue) > 0 && !queue[0].deliverAt.After(now); queue = queue[1:] {
-			_, _ = unix.Write(dstFD, ring[queue[0].offset:][:queue[0].size]) // This fails only while the other device is down.
+			_, _ = unix.Write(dstFD, ring[queue[0].offset:][:queue[0].size]) // The write fails only while the other device is down.
 		}
 		now = time.Now()
 		// Read while the ring has free space. When it is full, packets wait in the device's queue.

@@ -106,7 +106,7 @@ func (c *localCluster) bootstrap(ctx context.Context, workers []workerBehavior) 
 	}
 	for startedAt := time.Now(); time.Since(startedAt) < bootstrapTimeout && ctx.Err() == nil; time.Sleep(time.Second / 2) {
 		var status struct{ Nodes []struct{} }
-		output, _ := c.weirCommand(ctx, "status", "--json").Output() // This fails until the first node is up.
+		output, _ := c.weirCommand(ctx, "status", "--json").Output() // The command fails until the first node is up.
 		if json.Unmarshal(output, &status) == nil && len(status.Nodes) == len(c.nodes) {
 			time.Sleep(linkSetupDelay)
 			return nil

@@ -71,7 +71,7 @@ func Run(ctx context.Context, in, out *os.File, steps ...Step) error {
 			if _, notRunnable := errors.AsType[*stream.ConfigError](err); notRunnable || !finished[i+1].Load() {
 				errs[i] = err
 			}
-			finished[i].Store(true) // This must come first, because the neighboring steps notice as soon as the pipes are closed.
+			finished[i].Store(true) // The flag must be set first, because the neighboring steps notice as soon as the pipes are closed.
 			if cancelPrevious(); i > 0 {
 				_ = ins[i].Close() // A read end has nothing to flush.
 			}

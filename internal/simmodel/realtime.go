@@ -41,7 +41,7 @@ func (t *RealTime) execute(f func()) {
 
 // callWithContext calls f in real time, with a context that is canceled when ctx is.
 func (t *RealTime) callWithContext(ctx context.Context, f func(context.Context) error) (err error) {
-	realCtx, cancel := context.WithCancel(context.WithoutCancel(ctx)) // Its Done channel is created on first use, outside the bubble.
+	realCtx, cancel := context.WithCancel(context.WithoutCancel(ctx)) // realCtx's Done channel is created on first use, outside the bubble.
 	defer t.execute(cancel)
 	defer context.AfterFunc(ctx, func() { t.execute(cancel) })()
 	t.execute(func() { err = f(realCtx) })

@@ -140,7 +140,7 @@ func (r *Run) Pipeline() topology.Pipeline {
 	p.Roles = slices.Clone(p.Roles)
 	for i := range p.Roles {
 		role := &p.Roles[i]
-		// These are the settings of taps that "weir put" or the job queue feeds.
+		// Clear the settings of taps that "weir put" or the job queue feeds.
 		role.Put = false
 		role.Origin = false
 		role.CSV = false

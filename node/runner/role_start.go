@@ -143,7 +143,7 @@ func (rn *Runner) launchRole(ctx context.Context, cfg Role, sh *shipment, s *con
 	rn.group.Go(func() { // runs until ctx is done, the pipeline fails, or a new version removes the role
 		for _, other := range all {
 			if other.key == key || cfg.Handler == nil && other.cfg.Name == cfg.Name {
-				<-other.exited // It uses the same tap or sink.
+				<-other.exited // The other role uses the same tap or sink.
 			}
 		}
 		rr.run()

@@ -223,7 +223,7 @@ func (g *lagGauge) isLagInFlight(st stream.SourceStats) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	cur, records, read := g.last, st.Read-min(st.Acked, st.Read), max(st.Lines, st.Read)
-	if g.acked.Gen == cur.acked.Gen && g.acked.Next > cur.acked.Next { // These were acked after the measurement.
+	if g.acked.Gen == cur.acked.Gen && g.acked.Next > cur.acked.Next { // Some records were acked after the measurement.
 		records += g.acked.Next - cur.acked.Next
 	}
 	if cur.Unit == stream.LagBytes {

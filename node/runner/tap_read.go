@@ -127,7 +127,7 @@ func (t *tapRunner) readPartition(run *partitionRun) error {
 		return err
 	}
 	if cfg.Next == 0 {
-		cfg.Position = nil // This was the end of the first record, which only reopenAndVerify needs.
+		cfg.Position = nil // The position was the end of the first record, which only reopenAndVerify needs.
 	} else {
 		// Sometimes reports branch coverage to the simulator.
 		rr.Hooks.Sometimes("a partition is read on")

@@ -90,7 +90,7 @@ func upstreamGenSum(p consensus.Pipeline, role string) (sum uint64) {
 // checkForNewInput starts another generation of a finished partition, if the partition has unread input.
 func (t *tapRunner) checkForNewInput(run *partitionRun) (err error) {
 	c, history := run.claim, run.claim.Ledger
-	if len(history) == 0 && c.Next > 0 { // It was read by a release without read histories.
+	if len(history) == 0 && c.Next > 0 { // The partition was read by a release without read histories.
 		if history, err = t.role.caps.Rereads.Ledger(run.ctx, run.part.localName, nil, c.Position); err != nil {
 			return err
 		}

@@ -94,7 +94,7 @@ func KafkaClient(t T, brokers []string, options ...kgo.Opt) *kgo.Client {
 	t.Helper()
 	versions := kversion.Stable()
 	versions.SetMaxKeyVersion(kmsg.ApiVersions.Int16(), 2) // The mock cluster of librdkafka 2.0 garbles its rejection of later versions.
-	versions.SetMaxKeyVersion(kmsg.ListOffsets.Int16(), 3) // It also garbles later versions of this response for several partitions.
+	versions.SetMaxKeyVersion(kmsg.ListOffsets.Int16(), 3) // The mock cluster also garbles later versions of this response for several partitions.
 	c, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(brokers...), kgo.MaxVersions(versions)}, options...)...)
 	must(t, err)
 	t.Cleanup(c.Close)

@@ -11,7 +11,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 )
 
-// These are the credentials and the region of the server that MinIO starts.
+// The server that MinIO starts has these credentials and this region.
 const (
 	MinIOKey    = "weir-access-key"
 	MinIOSecret = "s3cret-of-minio"

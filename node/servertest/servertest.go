@@ -243,7 +243,7 @@ func (s *Server) Start() {
 			}
 			time.Sleep(20 * time.Millisecond)
 		}
-		s.Kill() // Its port or shared memory was still in use, so try again.
+		s.Kill() // The server's port or shared memory was still in use, so try again.
 		time.Sleep(50 * time.Millisecond)
 	}
 	text, _ := os.ReadFile(log)

@@ -96,7 +96,7 @@ func (fb fileBackend) releaseInput(n int) {
 }
 
 func (fb fileBackend) removeResult(n int) {
-	_, _ = os.Remove(fb.resultPath(n)), os.Remove(checksumPath(fb.resultPath(n))) // They may have been removed before a restart.
+	_, _ = os.Remove(fb.resultPath(n)), os.Remove(checksumPath(fb.resultPath(n))) // The files may have been removed before a restart.
 }
 
 // IsDurable reports whether the node uses the same directory after a restart.
@@ -110,7 +110,7 @@ type inputFileReader struct {
 
 func (r *inputFileReader) Read(p []byte) (int, error) {
 	n, err := r.file.Read(p)
-	_, _ = r.sum.Write(p[:n]) // This never fails.
+	_, _ = r.sum.Write(p[:n]) // Writing to a checksum never fails.
 	return n, err
 }
 

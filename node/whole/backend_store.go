@@ -292,7 +292,7 @@ func (s *storeBackend) commitResult(ctx context.Context, n int, res *resultWrite
 			return damagedError(file.Name(), err)
 		}
 		putChunked(&b, numberedKey(keyResultData, n), copiedSum.Bytes, text)
-		_, _ = copiedSum.Write(text) // This never fails.
+		_, _ = copiedSum.Write(text) // Writing to a checksum never fails.
 		last := copiedSum.Bytes == res.sum.Bytes
 		if last {
 			if err := res.sum.compare(file.Name(), copiedSum); err != nil {

@@ -127,7 +127,7 @@ func (r nonblockingPipeReader) Read(p []byte) (n int, err error) {
 func (w *resultWriter) write(ctx context.Context, p []byte) error {
 	for len(p) > 0 {
 		n, err := w.file.Write(p)
-		_, _ = w.sum.Write(p[:n]) // This never fails.
+		_, _ = w.sum.Write(p[:n]) // Writing to a checksum never fails.
 		if p = p[n:]; err == nil {
 			continue
 		}

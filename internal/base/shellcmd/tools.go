@@ -55,7 +55,7 @@ func classifierFor(name string) func(*Command) {
 		return flagSpec{boolFlags: "-a --all --first-only", valueFlags: "-t --tabs"}.classifyFilter
 	case "fold":
 		return flagSpec{boolFlags: "-b -s --bytes --spaces", valueFlags: "-w --width"}.classifyFilter
-	case "rev", "factor": // These fail on an invalid character or number.
+	case "rev", "factor": // Both tools fail on an invalid character or number.
 		return func(c *Command) { flagSpec{}.classifyFilter(c); c.failsOnBadInput = true }
 	case "numfmt":
 		return classifyNumfmt

@@ -22,7 +22,7 @@ import (
 	"weir/internal/exitcode"
 )
 
-// These are the defaults and limits of a Config.
+// Defaults and limits of a Config.
 const (
 	DefaultRecordSize bytesize.Bytes = 128 // the size used for the measurements in the manual and the design notes
 	maxRecordSize     bytesize.Bytes = 16 << 20
@@ -31,7 +31,7 @@ const (
 	MaxRounds                        = 100
 )
 
-// These are the durations of a round's phases, and of the warm-up before the first round. A round is short, so that
+// Durations of a round's phases, and of the warm-up before the first round. A round is short, so that
 // other activity on the machine affects all phases equally. Each phase is still long compared with its startup time.
 const (
 	quicPhaseDuration      = 400 * time.Millisecond

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// These are the kinds of data that the benchmark's records can contain.
+// Kinds of data that the benchmark's records can contain.
 const (
 	DataRandom = "random"
 	DataText   = "text"
@@ -17,7 +17,7 @@ const (
 	// minCorpusBytes is many times the size of the largest batch, so that no record repeats within a batch. Repeats would
 	// inflate the compression ratio.
 	minCorpusBytes = 8 << 20
-	// These are the numbers of distinct words, hosts and users in the generated text.
+	// The generated text has this many distinct words, hosts and users.
 	wordCount, hostCount, userCount = 20_000, 40, 5_000
 )
 

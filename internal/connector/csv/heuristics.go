@@ -185,7 +185,7 @@ func (s *rowSyntax) guessSeparator(text []byte, offset int, atEOF bool, seps str
 		score := []int{0}
 		if len(rows) > 0 && len(rows[i].fields) > 1 && !rows[i].hasBadQuotes {
 			score = []int{1, consistencyScore(rows[i:], len(rows[i].fields)), -i, len(rows[i].fields)}
-			if sep == ';' || sep == '\t' { // These occur in ordinary text less often than commas do.
+			if sep == ';' || sep == '\t' { // Semicolons and tabs occur in ordinary text less often than commas do.
 				score = append(score, 1)
 			}
 		}

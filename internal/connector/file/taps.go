@@ -154,7 +154,7 @@ func decodePattern(d *configkey.Decoder, n configkey.Node) (string, error) {
 		return value
 	})
 	if err == nil && pattern == "" {
-		_, err = d.ExpandedText(n, "glob") // This reports that the value is empty.
+		_, err = d.ExpandedText(n, "glob") // ExpandedText reports that the value is empty.
 	}
 	if err != nil || filepath.IsAbs(pattern) {
 		return pattern, err

@@ -36,7 +36,7 @@ func (l Lines) Validate() error {
 	return nil
 }
 
-// These are the limits, in lines per second, within which the time arithmetic is exact: one line in 11 days, and one
+// The time arithmetic is exact between these rates, in lines per second: one line in 11 days, and one
 // per nanosecond.
 const (
 	minRate = 1e-6

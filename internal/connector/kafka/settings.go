@@ -117,9 +117,9 @@ var TapKind = connector.Tap[*TapSettings]{
 			// VolatileAcks means that a downstream role acks records that it has not stored durably, so no offsets may be
 			// committed. Counted names the downstream roles that have state.
 			TapSettings: *s, NoCommit: env.VolatileAcks, Counted: env.Counted, Log: env.Log,
-			// These come from the pipeline's plan. AnyRecords means that the tap may emit one value per record instead of blocks.
-			// Documents means that JSON documents must be put on one line, Tombstones that a sink stores tombstones, and Meta that
-			// a filter reads message metadata.
+			// The remaining fields come from the pipeline's plan. AnyRecords means that the tap may emit one value per record
+			// instead of blocks. Documents means that JSON documents must be put on one line, Tombstones that a sink stores
+			// tombstones, and Meta that a filter reads message metadata.
 			AnyRecords: env.AnyRecords, Documents: env.Documents, Tombstones: env.Tombstones, Meta: env.Meta,
 			Blocks: framing.Block, Files: framing.Files, Origin: framing.Origin != nil,
 			SkipBlank: framing.SkipBlank && !framing.Files, RecordMax: framing.RecordMax,

@@ -11,7 +11,7 @@ import (
 	"weir/stream"
 )
 
-// These are the kinds of taps and sinks that run an external program. The exec kinds take an argument vector, and the
+// Four kinds of taps and sinks run an external program. The exec kinds take an argument vector, and the
 // sh kinds take a shell script.
 var (
 	ExecTapKind  = newTapKind("exec", "A program and its arguments.", ArgvType, programFromArgv)

@@ -200,7 +200,7 @@ func (s *eventScanner) appendEvent(dst []byte, next logEntry) (_ []byte, result 
 	for capacity := limit - len(dst); ; {
 		l := s.joinPartialEntries(next, capacity)
 		prevLen := len(dst)
-		if result.Reach > 0 { // This is not the event's first line.
+		if result.Reach > 0 { // The line is not the event's first.
 			if s.pattern.Match(l.text) != s.matchesContinuation {
 				if l.incomplete { // The complete line may match differently.
 					result.Wait = s.timeout

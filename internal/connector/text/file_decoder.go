@@ -196,7 +196,7 @@ func (m *gzipMemberReader) Read(p []byte) (int, error) {
 		if padded {
 			return 0, gzip.ErrHeader
 		}
-		_ = m.input.UnreadByte() // This cannot fail right after ReadByte.
+		_ = m.input.UnreadByte() // UnreadByte cannot fail right after ReadByte.
 		if err := m.Reset(m.input); err != nil {
 			return 0, err
 		}

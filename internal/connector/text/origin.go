@@ -53,7 +53,7 @@ func OriginHeader(o *Origin, path string, offset int64) map[string]string {
 	return o.newHeader(path, offset)
 }
 
-// These are the names of the headers that tell where a record came from.
+// The origin headers tell where a record came from.
 const (
 	HeaderHost = "host" // the machine with the text, the client of a request, or the server of a stream
 	HeaderPath = "path" // the path of the file or request, or the name of the stream

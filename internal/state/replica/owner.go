@@ -100,7 +100,7 @@ func (o *Owner) commitWithPinnedView(ctx context.Context, b *store.Batch) error 
 	defer o.r.cfg.Local.UnpinView()
 	err = o.replicateAndWait(ctx, b)
 	if err != nil {
-		o.stepDown() // This must precede UnpinView, so that nobody reads the batch.
+		o.stepDown() // stepDown must precede UnpinView, so that nobody reads the batch.
 	}
 	return err
 }

@@ -166,7 +166,7 @@ func (l *Local) currentHeader() storeHeader {
 
 // catalogUpdate returns the change that stores h as this store's header.
 func (l *Local) catalogUpdate(h storeHeader) keyspaceBatch {
-	value, _ := binary.Append(nil, binary.BigEndian, h) // This cannot fail for a fixed-size struct.
+	value, _ := binary.Append(nil, binary.BigEndian, h) // Encoding cannot fail for a fixed-size struct.
 	var b Batch
 	b.Set([]byte(l.name), value)
 	return keyspaceBatch{catalogKeyspace, &b}

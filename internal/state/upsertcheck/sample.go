@@ -149,7 +149,7 @@ func (r samplingReader) Next(ctx context.Context) (stream.Out, stream.Position, 
 		}
 	}
 	if errors.Is(err, io.EOF) {
-		text, _ := json.Marshal(r.comparison.finish())                                                                                  // This cannot fail for numbers and booleans.
+		text, _ := json.Marshal(r.comparison.finish())                                                                                  // Marshal cannot fail for numbers and booleans.
 		if writeErr := errors.Join(os.MkdirAll(filepath.Dir(r.path), 0o700), atomicfile.Replace(r.path, text, true)); writeErr != nil { // true: sync
 			return out, nil, wrapDiskError(writeErr)
 		}

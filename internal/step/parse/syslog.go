@@ -14,7 +14,7 @@ import (
 	"weir/internal/base/timeparse"
 )
 
-// These are the severities and facilities of RFC 5424, section 6.2.1, by number, spelled as in syslog.conf.
+// The severities and facilities of RFC 5424, section 6.2.1, are indexed by number, and spelled as in syslog.conf.
 var (
 	severities = strings.Fields("emerg alert crit err warning notice info debug")
 	facilities = strings.Fields("kern user mail daemon auth syslog lpr news uucp cron authpriv ftp ntp audit alert clock " +
@@ -116,7 +116,7 @@ func (f *syslogFormat) appendTime(dst, s []byte, isRFC5424 bool) (out, rest []by
 	return append(t.AppendFormat(append(dst, '"'), time.RFC3339Nano), '"'), rest, nil
 }
 
-// These are the strptime formats of timestamps that have several words. Some devices write the year after the time
+// Timestamps of several words are parsed with these strptime formats. Some devices write the year after the time
 // of day, or after the zone.
 var (
 	defaultTimeFormats  = []string{"%b %d %T", "%b %d %Y %T", "%F %T"}

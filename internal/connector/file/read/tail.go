@@ -274,7 +274,7 @@ func (t *fileTail) recordRead(p []byte) {
 	} else {
 		t.partialLineBytes += len(p)
 	}
-	if isUTF16 && t.partialLineBytes == 1 && p[len(p)-1] == 0 { // This is the second byte of a UTF-16 newline.
+	if isUTF16 && t.partialLineBytes == 1 && p[len(p)-1] == 0 { // The zero is the second byte of a UTF-16 newline.
 		t.partialLineBytes = 0
 	}
 }

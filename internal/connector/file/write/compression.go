@@ -146,7 +146,7 @@ func (c *compressor) validPrefixSize(ctx context.Context, f io.ReaderAt, length 
 	br := bufio.NewReaderSize(section, readBufferBytes)
 	for offset := int64(0); ctx.Err() == nil; {
 		err := c.skipFrame(br)
-		read, _ := section.Seek(0, io.SeekCurrent) // This only queries the offset, and cannot fail.
+		read, _ := section.Seek(0, io.SeekCurrent) // Seek only queries the offset, and cannot fail.
 		end := read - int64(br.Buffered())
 		switch {
 		case err == nil:

@@ -276,7 +276,7 @@ func (s *fileSink) truncateAndRewriteJournal(size int64) (int64, error) {
 	if err := s.f.Sync(); err != nil {
 		return 0, err
 	}
-	return size, s.journal.rewrite(s.cfg.bootID, size) // This also syncs the directory, which makes the file's name durable.
+	return size, s.journal.rewrite(s.cfg.bootID, size) // rewrite also syncs the directory, which makes the file's name durable.
 }
 
 // findAppendOffset returns the offset after the last complete line, or after the last complete frame of a compressed

@@ -95,7 +95,7 @@ func (s *partitionedSink) inferAndDrainSample() {
 		return
 	}
 	if s.needsSampleToChooseSchema() {
-		s.fatalErr = cmp.Or(s.fatalErr, s.adoptExistingSchema(context.Background())) // This only reads a local file.
+		s.fatalErr = cmp.Or(s.fatalErr, s.adoptExistingSchema(context.Background())) // The call only reads a local file.
 	}
 	s.sample = rowSample{}
 	s.bufferedBytes = 0
