@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
-# Runs the example in a directory of its own, and compares the table with one that Python fills from the same file.
+# Runs the example in a temporary directory, and compares the table with one that Python fills from the same file.
 #
-# Needs Go, bash and python3; takes some 10 seconds.
-# With WEIR=/path/to/weir it uses that program and builds none.
+# Needs Go, bash and python3; takes about 10 seconds.
+# Set WEIR=/path/to/weir to use that binary instead of building one.
 set -eu
 cd "$(dirname "$0")"
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
-export XDG_RUNTIME_DIR=$dir/run # a socket of our own
+export XDG_RUNTIME_DIR=$dir/run # keeps the API socket apart from those of your other nodes
 mkdir -m 700 "$dir/run"
 cp orders.csv schema.sql weir.yaml "$dir"
 if [ -n "${WEIR:-}" ]; then cp "$WEIR" "$dir/weir"; else go build -o "$dir/weir" ../../cmd/weir; fi

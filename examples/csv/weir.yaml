@@ -1,4 +1,4 @@
-# Reads rows of CSV into a table with types. Make the table first: sqlite3 orders.db <schema.sql
+# Loads CSV rows into a table with typed columns. Create the table first: sqlite3 orders.db <schema.sql
 pipeline: orders
 graph: rows -> table
 roles:

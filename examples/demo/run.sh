@@ -1,16 +1,16 @@
 #!/usr/bin/env bash
-# Runs the demo: numbers flow through workers that take their time, and the logger stops for a second
-# of every three. What it could not take waits upstream, at the tap at last: nothing is lost.
+# Runs the demo: numbers flow through slow workers, and the logger is paused for one second
+# in every three. Backpressure then holds records upstream, as far back as the tap, so none is lost.
 #
-# Needs Go, bash and coreutils; takes some 20 seconds. Exits 0 if every number that was to arrive did.
-# With WEIR=/path/to/weir it uses that program and builds none.
+# Needs Go, bash and coreutils; takes about 20 seconds. Exits 0 if every expected number arrived.
+# Set WEIR=/path/to/weir to use that binary instead of building one.
 set -eu
 cd "$(dirname "$0")"
 count=${1:-150}
 dir=$(mktemp -d)
 running=
 trap '[ -z "$running" ] || kill "$running" 2>/dev/null || true; rm -rf "$dir"' EXIT
-export XDG_RUNTIME_DIR=$dir/run # a socket of our own: another weir of yours is not asked
+export XDG_RUNTIME_DIR=$dir/run # keeps the API socket apart from those of your other nodes
 mkdir -m 700 "$dir/run"
 
 if [ -n "${WEIR:-}" ]; then cp "$WEIR" "$dir/weir"; else go build -o "$dir/weir" ../../cmd/weir; fi
@@ -24,7 +24,7 @@ done
 while kill -0 "$running" 2>/dev/null; do
   echo "the logger pauses with $(wc -l <"$dir/out") numbers"
   sleep 1
-  "$dir/weir" resume demo/logger || break # it has finished meanwhile
+  "$dir/weir" resume demo/logger || break # the pipeline has finished meanwhile
   sleep 2
   "$dir/weir" pause demo/logger || break
 done 2>/dev/null

@@ -1,4 +1,4 @@
-# A cast of workers that take their time: run.sh pauses and resumes the last of them.
+# A chain of slow workers. run.sh pauses and resumes the sink, to show backpressure.
 pipeline: demo
 graph: numbers -> map -> filter1 -> filter2 -> logger
 roles:

@@ -1,11 +1,11 @@
 #!/usr/bin/env python3
-"""A program of mode: frame. Lines in upper case; long ones go out on port big too."""
+"""A worker for mode: frame that converts lines to upper case. Long lines also go to the port "big"."""
 import json
 import sys
 
 
 def handle(record):
-    """What is made of a record: outputs, each a dict with a body, and what else an answer may have."""
+    """Yields the outputs for a record. Each is a dict with a body, and optional fields such as a port."""
     body = record["body"].upper()
     if not body:
         raise ValueError("an empty line")
@@ -14,7 +14,7 @@ def handle(record):
         yield {"body": body, "port": "big"}
 
 
-def answer(id, **fields):
+def respond(id, **fields):
     print(json.dumps({"id": id, **fields}), flush=True)
 
 
@@ -22,8 +22,8 @@ for line in sys.stdin:
     record = json.loads(line)
     try:
         for output in handle(record):
-            answer(record["id"], **output)
-        answer(record["id"], done=True)
+            respond(record["id"], **output)
+        respond(record["id"], done=True)
     except Exception as e:
-        # "retry": True asks for later, and blames nobody; without either it is an attempt.
-        answer(record["id"], error=repr(e), poison=isinstance(e, ValueError))
+        # An error uses up an attempt. retry=True retries without using one, and poison=True makes a dead letter.
+        respond(record["id"], error=repr(e), poison=isinstance(e, ValueError))

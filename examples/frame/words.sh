@@ -1,6 +1,6 @@
 #!/bin/sh
-# A program of mode: frame, of jq alone: each word of a record is an output; a record without words is
-# bad data, a dead letter.
+# A worker for mode: frame, written in jq. Each word of a record becomes an output. A record without words is
+# a poison record, and becomes a dead letter.
 exec jq --unbuffered --compact-output '
   .id as $id
   | [.body | scan("[[:alpha:]]+")]

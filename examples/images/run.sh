@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
-# Runs the example in a directory of its own, and compares what it makes of 500 images with what a loop of the shell makes.
+# Runs the example in a temporary directory, and compares its output for 500 images with that of a shell loop.
 #
-# Needs Go, bash and perl; takes some 10 seconds.
-# With WEIR=/path/to/weir it uses that program and builds none.
+# Needs Go, bash and perl; takes about 10 seconds.
+# Set WEIR=/path/to/weir to use that binary instead of building one.
 set -eu
 cd "$(dirname "$0")"
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
-export XDG_RUNTIME_DIR=$dir/run # a socket of our own
+export XDG_RUNTIME_DIR=$dir/run # keeps the API socket apart from those of your other nodes
 mkdir -m 700 "$dir/run"
 cp weir.yaml negative "$dir"
 if [ -n "${WEIR:-}" ]; then cp "$WEIR" "$dir/weir"; else go build -o "$dir/weir" ../../cmd/weir; fi

@@ -1,4 +1,4 @@
-# 500 images through a program on 4 nodes. Any program fits that reads an image from stdin and prints another, such as
+# Converts 500 images on 4 nodes. Any program that reads an image from stdin and prints another will do, such as
 # sh: 'convert - -resize 50% jpg:-' with the name '{stem}.jpg'.
 pipeline: images
 graph: images -> negative -> out

@@ -5,7 +5,7 @@ metadata:
   name: weir
   labels: {app.kubernetes.io/name: weir}
 spec:
-  # The name weir has the address of each server, ready or not.
+  # The DNS name weir resolves to the address of each server, ready or not.
   clusterIP: None
   publishNotReadyAddresses: true
   selector: {app.kubernetes.io/name: weir, app.kubernetes.io/component: server}

@@ -1,4 +1,4 @@
-# The prime factors of numbers, on as many machines as you like: run.sh plays it on five.
+# Computes the prime factors of numbers, on any number of machines. run.sh simulates five.
 pipeline: factors
 graph: numbers -> factor -> out
 roles:

@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# Five machines, made of network namespaces on one: a node on each, started as a person would, a
-# result that is compared, and then what goes wrong when nodes cannot find each other.
+# Simulates five machines with network namespaces. Starts a node on each as a user would, and checks the
+# result. Then shows the warnings of nodes that cannot reach the cluster.
 #
 #	sudo examples/machines/run.sh [WEIR]
 #
-# WEIR, also as a variable, is the program to try; without it, it is built.
-# Needs root, ip (iproute2) and, for a firewall,
-# nft (nftables): says what it skips without them. Leaves nothing behind. Takes some 20 s.
+# WEIR, as an argument or an environment variable, is the binary to use. By default, one is built.
+# Needs root, ip (iproute2) and, for the firewall case, nft (nftables). Reports what it skips without them.
+# Cleans up after itself. Takes about 20 s.
 set -euo pipefail
 cd "$(dirname "$0")"
 
@@ -22,7 +22,7 @@ pids=()
 finish() {
   local code=$?
   [ $code = 0 ] || tail -n 30 "$work"/*/log >&2 || true
-  exec 2>/dev/null # the shell would tell of each process that is killed
+  exec 2>/dev/null # otherwise the shell reports each killed process
   for pid in "${pids[@]}"; do kill -KILL "$pid" 2>/dev/null || true; done
   wait
   for ns in "$net" "$net"-{1..5}; do ip netns del "$ns" 2>/dev/null || true; done
@@ -35,7 +35,7 @@ weir=${1:-${WEIR:-}}
 [ -n "$weir" ] || { (cd ../.. && go build -o "$work/weir" ./cmd/weir) && weir=$work/weir; }
 weir=$(realpath "$weir")
 
-# The wire: a switch, and five machines at 10.77.0.1 to 10.77.0.5.
+# The network: a switch, and five machines at 10.77.0.1 to 10.77.0.5.
 ip -n "$net" link add switch type bridge 2>/dev/null || skip "this kernel or container has no bridges"
 ip -n "$net" link set switch up
 for i in 1 2 3 4 5; do
@@ -50,21 +50,21 @@ for i in 1 2 3 4 5; do
   cp factors.yaml "$work/$i"
 done
 
-# become I COMMAND...: this shell becomes a command on machine I; on I COMMAND... runs one there.
-become() {
+# exec_on I COMMAND...: replaces this shell with a command on machine I. "on" does the same in a subshell.
+exec_on() {
   local i=$1
   shift
   cd "$work/$i"
   XDG_RUNTIME_DIR=$work/$i/run exec ip netns exec "$net-$i" "$@"
 }
-on() { (become "$@"); }
-# node I [NAME=VALUE] ARG...: starts a node there, and goes on.
+on() { (exec_on "$@"); }
+# node I [NAME=VALUE] ARG...: starts a node on machine I, in the background.
 node() {
   local i=$1 secret=()
   shift
   [[ $1 != WEIR_SECRET=* ]] || { secret=("$1"); shift; }
   echo "10.77.0.$i\$ ${secret:+WEIR_SECRET=... }weir start $*"
-  become "$i" env "${secret[@]}" "$weir" start "$@" >>"$work/$i/log" 2>&1 &
+  exec_on "$i" env "${secret[@]}" "$weir" start "$@" >>"$work/$i/log" 2>&1 &
   pids+=($!)
 }
 # until_ok WHAT COMMAND...: waits for a command to succeed.
@@ -96,8 +96,8 @@ LC_ALL=C sort "$work/4/factors.txt" | cmp - "$work/want"
 echo "== the result is what factor <numbers.txt gives"
 
 echo "== what a node says that finds nobody"
-# says PORT WORDS: the node on that port of machine 5 says why it waits, once, and goes on.
-says() {
+# expect_warning PORT TEXT: checks that the node on that port of machine 5 has logged one warning, which contains TEXT.
+expect_warning() {
   local log=$work/5/log-$1 found
   until_ok "a line of the node on port $1" grep -q 'waiting for a cluster' "$log" || { cat "$log"; return 1; }
   found=$(grep 'level=WARN' "$log")
@@ -105,12 +105,12 @@ says() {
   [ "$(wc -l <<<"$found")" = 1 ] || { echo "that is more than one line"; return 1; }
   grep -qF -- "$2" <<<"$found" || { echo "it does not say: $2"; return 1; }
 }
-# lost PORT NAME=VALUE ARG...: a node on that port of machine 5 that will not join.
-lost() {
+# start_unjoinable PORT NAME=VALUE ARG...: starts a node that will fail to join, on that port of machine 5.
+start_unjoinable() {
   local port=$1
   shift
   echo "10.77.0.5\$ ${1%%=*}=... weir start --listen :$port ${*:2}"
-  become 5 env "$1" "$weir" start --listen ":$port" "${@:2}" >"$work/5/log-$port" 2>&1 &
+  exec_on 5 env "$1" "$weir" start --listen ":$port" "${@:2}" >"$work/5/log-$port" 2>&1 &
   pids+=($!)
 }
 firewall=
@@ -119,16 +119,16 @@ if command -v nft >/dev/null; then
   ip netns exec "$net-1" nft "$firewall" 2>/dev/null || firewall=
 fi
 [ -n "$firewall" ] || echo "not run: a firewall, since nft (nftables) is not there or does not work"
-[ -z "$firewall" ] || lost 8001 "$secret" --join 10.77.0.1:7411
-lost 8002 "WEIR_SECRET=$("$weir" cluster secret)" --join 10.77.0.1:7411
-lost 8003 "$secret" --join 10.77.0.99:7411
-lost 8004 "$secret" --join 10.77.0.2:9999
-lost 8005 "$secret" --join no-such-machine.invalid:7411
-[ -z "$firewall" ] || says 8001 "10.77.0.1:7411: no answer: is a node running there, is the address right, and its UDP port open in every firewall between?"
-says 8002 "10.77.0.1:7411: the peer belongs to another cluster (other secret): give both the same secret"
-says 8003 "10.77.0.99:7411: there is no way to that address: is it right, and the network up?"
-says 8004 "10.77.0.2:9999: nobody listens on that UDP port: is the node started, and the port right?"
-says 8005 "no-such-machine.invalid:7411: the name does not resolve, is it spelled right?"
+[ -z "$firewall" ] || start_unjoinable 8001 "$secret" --join 10.77.0.1:7411
+start_unjoinable 8002 "WEIR_SECRET=$("$weir" cluster secret)" --join 10.77.0.1:7411
+start_unjoinable 8003 "$secret" --join 10.77.0.99:7411
+start_unjoinable 8004 "$secret" --join 10.77.0.2:9999
+start_unjoinable 8005 "$secret" --join no-such-machine.invalid:7411
+[ -z "$firewall" ] || expect_warning 8001 "10.77.0.1:7411: no answer: is a node running there, is the address right, and its UDP port open in every firewall between?"
+expect_warning 8002 "10.77.0.1:7411: the peer belongs to another cluster (other secret): give both the same secret"
+expect_warning 8003 "10.77.0.99:7411: there is no way to that address: is it right, and the network up?"
+expect_warning 8004 "10.77.0.2:9999: nobody listens on that UDP port: is the node started, and the port right?"
+expect_warning 8005 "no-such-machine.invalid:7411: the name does not resolve, is it spelled right?"
 echo "and the node that the wrong secret came to:"
 grep 'connection refused' "$work/1/log" | sed 's/.*addr=/  /'
 [ "$(grep -c 'connection refused' "$work/1/log")" = 1 ]

@@ -11,7 +11,7 @@ tests:
       - {series: 'weir_pipeline_failed{pipeline="p"}', values: '0x70'}
       - {series: 'weir_edge_inflight_records{pipeline="p"}', values: '9x70'}
       - {series: 'weir_records_total{pipeline="p",role="in",what="acked"}', values: '0+5x70'}
-      - {series: 'weir_tap_behind{pipeline="p",role="in"}', values: '1x70'} # it catches up
+      - {series: 'weir_tap_behind{pipeline="p",role="in"}', values: '1x70'} # the tap catches up
       - {series: 'weir_tap_lag{pipeline="p",role="in"}', values: '9000-100x70'}
       - {series: 'weir_schedule_next_run_timestamp_seconds{pipeline="p"}', values: '60+60x70'}
       - {series: 'weir_state_copies{pipeline="p",role="sum",shard="0"}', values: '1x70'} # copies: 1

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Answers a document that has a url with the page there."""
+"""Downloads the page at the url of a document, and responds with it."""
 import json
 import sys
 import urllib.request

@@ -1,14 +1,14 @@
 #!/usr/bin/env bash
-# Runs the example in a directory of its own, and submits a job for each page of site/. Then it submits one for a page that is not there.
+# Runs the example in a temporary directory, and submits a job for each page of site/. Then it submits one for a missing page.
 #
-# Needs Go, bash and python3; takes some 10 seconds.
-# With WEIR=/path/to/weir it uses that program and builds none.
+# Needs Go, bash and python3; takes about 10 seconds.
+# Set WEIR=/path/to/weir to use that binary instead of building one.
 set -eu
 cd "$(dirname "$0")"
 dir=$(mktemp -d)
 running=
 trap '[ -z "$running" ] || kill "$running"; wait; rm -rf "$dir"' EXIT
-export XDG_RUNTIME_DIR=$dir/run # a socket of our own
+export XDG_RUNTIME_DIR=$dir/run # keeps the API socket apart from those of your other nodes
 mkdir -m 700 "$dir/run"
 cp -r weir.yaml download.py count.py site "$dir"
 if [ -n "${WEIR:-}" ]; then cp "$WEIR" "$dir/weir"; else go build -o "$dir/weir" ../../cmd/weir; fi
@@ -20,7 +20,7 @@ until ./weir status 2>/dev/null | grep -q '^pages  *running'; do
   sleep 0.1
 done
 
-# page NAME LENGTH WORDS LINKS: has a page counted, and compares the result.
+# page NAME LENGTH WORDS LINKS: submits a job for a page, and checks its result.
 page() {
   local want result
   want="{\"url\":\"file://$dir/site/$1\",\"length\":$2,\"words\":$3,\"links\":$4}"

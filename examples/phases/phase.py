@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Three phases of a job. Each gets the document of the job, and its answer goes into the document."""
+"""Three phases of a job. Each receives the job's document, and its response is merged into that document."""
 import hashlib
 import json
 import os

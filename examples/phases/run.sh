@@ -1,14 +1,14 @@
 #!/usr/bin/env bash
-# Runs the example in a directory of its own. A job has a file made, hashed and deleted. Another one has no file, so it fails.
+# Runs the example in a temporary directory. One job creates, hashes and deletes a file. Another has no file, so it fails.
 #
-# Needs Go, bash, coreutils and python3; takes some 10 seconds.
-# With WEIR=/path/to/weir it uses that program and builds none.
+# Needs Go, bash, coreutils and python3; takes about 10 seconds.
+# Set WEIR=/path/to/weir to use that binary instead of building one.
 set -eu
 cd "$(dirname "$0")"
 dir=$(mktemp -d)
 running=
 trap '[ -z "$running" ] || kill "$running"; wait; rm -rf "$dir"' EXIT
-export XDG_RUNTIME_DIR=$dir/run # a socket of our own
+export XDG_RUNTIME_DIR=$dir/run # keeps the API socket apart from those of your other nodes
 mkdir -m 700 "$dir/run"
 cp weir.yaml phase.py "$dir"
 if [ -n "${WEIR:-}" ]; then cp "$WEIR" "$dir/weir"; else go build -o "$dir/weir" ../../cmd/weir; fi
@@ -35,7 +35,7 @@ fi
 cat why
 grep -q 'failed in role delete, attempt 3: .*Traceback' why
 grep -q 'file already deleted: None' why
-for _ in $(seq 300); do # the letter is stored a moment after the job has failed
+for _ in $(seq 300); do # the dead letter is stored a moment after the job has failed
   ./weir dead list | grep phases/delete && break
   sleep 0.1
 done >letters

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A processor: an HTTP server that registers itself at a node of weir, and works on what the cluster posts.
+"""A processor: an HTTP server that registers itself with a weir node, and processes the items that the cluster posts.
 
 Usage: WEIR_TOKEN=... processor.py double|inc http://127.0.0.1:8080
 """
@@ -18,16 +18,16 @@ me = {"name": name, "id": str(os.getpid())}
 
 class Handler(BaseHTTPRequestHandler):
     def do_GET(self):  # /meta
-        self.answer({**me, "usage": {"cpu_seconds": time.process_time()}})
+        self.respond({**me, "usage": {"cpu_seconds": time.process_time()}})
 
     def do_POST(self):  # /process
         item = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         if isinstance(item["data"], (int, float)):
-            self.answer({"data": work(item["data"])})
+            self.respond({"data": work(item["data"])})
         else:
-            self.answer("the data is no number", 422)
+            self.respond("the data is no number", 422)
 
-    def answer(self, value, status=200):
+    def respond(self, value, status=200):
         self.send_response(status)
         self.end_headers()
         self.wfile.write(json.dumps(value).encode())
@@ -36,10 +36,10 @@ class Handler(BaseHTTPRequestHandler):
         pass
 
 
-ThreadingHTTPServer.request_queue_size = 128  # a node posts up to 50 items at once
+ThreadingHTTPServer.request_queue_size = 128  # a node posts up to 50 items concurrently
 server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
 serving = threading.Thread(target=server.serve_forever, daemon=True)
-serving.start()  # the node asks for /meta before it answers /register
+serving.start()  # the node requests /meta before it responds to /register
 registration = json.dumps({**me, "url": f"http://127.0.0.1:{server.server_port}"}).encode()
 urllib.request.urlopen(urllib.request.Request(f"{node}/register", registration, {"Authorization": f"Bearer {os.environ['WEIR_TOKEN']}"}))
 serving.join()

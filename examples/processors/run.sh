@@ -1,13 +1,14 @@
 #!/usr/bin/env bash
-# Starts a node without a pipeline file, and three processors that register there. An action passes two of them, also after one was killed.
+# Starts a node without a pipeline file, and three processors that register with it.
+# An action passes through two of them, even after one has been killed.
 #
-# Needs Go, bash, curl and python3; takes some 5 seconds.
-# With WEIR=/path/to/weir it uses that program and builds none.
+# Needs Go, bash, curl and python3; takes about 5 seconds.
+# Set WEIR=/path/to/weir to use that binary instead of building one.
 set -eu
 cd "$(dirname "$0")"
 dir=$(mktemp -d)
 trap 'kill $(jobs -p) 2>/dev/null || true; wait; rm -rf "$dir"' EXIT
-export XDG_RUNTIME_DIR=$dir/run # a socket of our own
+export XDG_RUNTIME_DIR=$dir/run # keeps the API socket apart from those of your other nodes
 if [ -n "${WEIR:-}" ]; then cp "$WEIR" "$dir/weir"; else go build -o "$dir/weir" ../../cmd/weir; fi
 addr=127.0.0.1:${PORT:-7480}
 

@@ -1,9 +1,9 @@
-# Made-up orders become rows of a table, as JSON, and those that are large are posted elsewhere too:
+# Stores generated orders in a table, as JSON, and also sends the large ones to a second sink:
 #
 #	weir up examples/stores/weir.yaml
 #	sqlite3 examples/stores/orders.db 'SELECT sum(body ->> "amount") FROM orders'
 #
-# Other stores take the place of the sink's line as it is, with ${DB_PASSWORD} in the environment:
+# To use another store, replace the sink's line with one of these, and set ${DB_PASSWORD} in the environment:
 #
 #	orders: {sink: {postgres: {url: 'postgres://weir:${DB_PASSWORD}@db.example/shop', table: orders}}}
 #	orders: {sink: {redis: {url: 'redis://:${DB_PASSWORD}@redis.example', stream: orders, maxlen: 1000000}}}

@@ -1,4 +1,4 @@
-# As series.yaml, but both services get each user at once, and the merger makes one object of their answers:
+# Like series.yaml, but both services get each user concurrently, and a merge combines their responses into one object:
 #
 #	        .-> facebook -.
 #	parser -+             +-> merger -> db

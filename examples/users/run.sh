@@ -1,16 +1,16 @@
 #!/usr/bin/env bash
-# Runs both pipelines in a directory of its own, and kills a node of each meanwhile. Then each user is in the table once, with both
-# fields.
+# Runs both pipelines in a temporary directory, and kills a node of each while it runs. Then checks that each user is in
+# the table once, with both fields.
 #
-# Needs Go, bash and python3; takes some 20 seconds for 2000 users, or for as many as the first argument says.
-# With WEIR=/path/to/weir it uses that program and builds none.
+# Needs Go, bash and python3; takes about 20 seconds for 2000 users. The first argument sets another number.
+# Set WEIR=/path/to/weir to use that binary instead of building one.
 set -eu
 cd "$(dirname "$0")"
 count=${1:-2000}
 dir=$(mktemp -d)
 services=
 trap '[ -z "$services" ] || kill "$services"; rm -rf "$dir"' EXIT
-export XDG_RUNTIME_DIR=$dir/run # a socket of our own
+export XDG_RUNTIME_DIR=$dir/run # keeps the API socket apart from those of your other nodes
 mkdir -m 700 "$dir/run"
 cp series.yaml parallel.yaml "$dir"
 go build -o "$dir/services" services.go

@@ -1,4 +1,4 @@
-# Two slow services add a field each to every user, one after the other. parallel.yaml asks both at once.
+# Two slow services add a field each to every user, one after the other. parallel.yaml calls both concurrently.
 #
 #	seq -f '{"id":%.0f}' 0 1999 >examples/users/users.jsonl
 #	go run ./examples/users &

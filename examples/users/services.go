@@ -26,7 +26,7 @@ func main() {
 // serve registers a service that accepts at most 500 requests per second, and rejects further ones with status 429.
 func serve(pattern string, addField func(*user)) {
 	var requestsThisSecond atomic.Int64
-	go func() { // This goroutine runs until the program exits.
+	go func() { // Reset the count every second, until the program exits.
 		for range time.Tick(time.Second) {
 			requestsThisSecond.Store(0)
 		}

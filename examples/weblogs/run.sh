@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Plays three web servers on this machine, each with a log and a node, and compares the counts with those of the shell.
+# Simulates three web servers on this machine, each with a log and a node, and compares the counts with those of the shell.
 #
-# Needs Go, bash and awk; takes some 10 seconds.
-# With WEIR=/path/to/weir it uses that program and builds none.
+# Needs Go, bash and awk; takes about 10 seconds.
+# Set WEIR=/path/to/weir to use that binary instead of building one.
 set -eu
 cd "$(dirname "$0")"
 dir=$(mktemp -d)

@@ -1,4 +1,4 @@
-# How often was each URL asked for? Each web server runs a node, which reads the server's own log.
+# Counts the requests for each URL. Each web server runs a node, which reads the server's own log.
 pipeline: weblogs
 graph: log -> count -> report
 edges: {log -> count: {by: key, key: field:7}}

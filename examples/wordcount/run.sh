@@ -1,21 +1,21 @@
 #!/usr/bin/env bash
 # Counts the words of the documentation in three ways, and compares the counts with those of the shell: with a pipeline file, with
-# mapreduce in one process, and with mapreduce on two nodes that run commands of others.
+# mapreduce in one process, and with mapreduce on two nodes that accept shipped commands.
 #
-# Needs Go and bash; takes some 10 seconds.
-# With WEIR=/path/to/weir it uses that program and builds none.
+# Needs Go and bash; takes about 10 seconds.
+# Set WEIR=/path/to/weir to use that binary instead of building one.
 set -eu
 cd "$(dirname "$0")"
 dir=$(mktemp -d)
 nodes=()
 trap 'kill "${nodes[@]}" 2>/dev/null || true; wait; rm -rf "$dir"' EXIT
-export XDG_RUNTIME_DIR=$dir/run # a socket of our own
+export XDG_RUNTIME_DIR=$dir/run # keeps the API socket apart from those of your other nodes
 mkdir -m 700 "$dir/run"
 cp weir.yaml ../../docs/*.md "$dir"
 if [ -n "${WEIR:-}" ]; then cp "$WEIR" "$dir/weir"; else go build -o "$dir/weir" ../../cmd/weir; fi
 cd "$dir"
 
-# equal FILE: whether the counts are those of the shell.
+# equal FILE: checks that the counts in FILE equal those of the shell.
 equal() { sort "$1" | cmp - want; }
 words="tr -s '[:space:]' '\n' | grep ."
 cat ./*.md | sh -c "$words" | sort | uniq -c | sort >want

@@ -1,8 +1,8 @@
-# How often each word is in some texts: run.sh counts those of the documentation, and
+# Counts how often each word occurs in some texts. run.sh applies it to the documentation. The command
 #
 #	weir mapreduce --map "tr -s '[:space:]' '\n' | grep ." --key line --reduce 'sort | uniq -c' *.md
 #
-# does the same without a file.
+# does the same without a pipeline file.
 pipeline: wordcount
 graph: texts -> words -> count -> out
 edges:
