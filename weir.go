@@ -30,7 +30,7 @@ import (
 	"weir/topology"
 )
 
-// runMemoryBytes limits the records that Run holds in memory. It equals the default of weir run.
+// runMemoryBytes limits the records that Run holds in memory. It equals the default of "weir run".
 const runMemoryBytes = 64 << 20
 
 type (
@@ -42,8 +42,8 @@ type (
 	Config = node.Config
 )
 
-// Main runs the weir command, with funcs available to roles that have the key `go`. It does not return. Call it first
-// in main, because weir up executes the program again for each node.
+// Main runs the weir command. A role in a pipeline file selects one of funcs with the key "go". Main does not return.
+// Call it first in main, because "weir up" executes the program again for each node.
 func Main(funcs Funcs) { cli.MainWith(funcs) }
 
 // Retry marks an error returned by a [Lines] as transient, so that the line is tried again. Retry(nil) returns nil.
@@ -57,9 +57,11 @@ func Retry(err error) error {
 // Pipeline is the definition of a pipeline, together with the Go code of its roles. Exactly one of File, Text and
 // Graph must be set.
 type Pipeline struct {
-	File  string // the path of a pipeline file
-	Text  string // the contents of a pipeline file; its paths are relative to the current directory
-	Graph string // such as "stdin -> clean -> stdout"; every other role runs the entry of Funcs with its name
+	File string // the path of a pipeline file
+	Text string // the contents of a pipeline file; its paths are relative to the current directory
+	// Graph is a graph such as "stdin -> clean -> stdout". Each role other than stdin and stdout runs the entry of Funcs that
+	// has the role's name.
+	Graph string
 
 	Funcs  Funcs
 	Set    map[string]string // values of the file's variables, as with --set
@@ -77,7 +79,7 @@ func (p Pipeline) Run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// Plan a run on one node (Place is where the plan runs). Prune lets roles omit the fields that no later step reads.
+	// Plan a run with all roles on one node. Prune lets roles omit the JSON fields that no later step reads.
 	localPlan := plan.New((*pipefile.File)(f), plan.RunMode{Place: plan.SingleNode, Machine: assemble.ThisMachine(), Memory: runMemoryBytes, Prune: true})
 	if err := localPlan.CheckResponseCache(localPlan.Roles()...); err != nil {
 		return &stream.ConfigError{Err: err}
@@ -102,14 +104,15 @@ func (p Pipeline) Join(ctx context.Context, cfg Config, roles ...string) error {
 }
 
 // Node creates a node that serves the named roles, or all Go roles if none is named. The node joins the cluster at
-// cfg.Join, or bootstraps a new one if that is empty. As with weir start, the secret defaults to the environment
+// cfg.Join, or bootstraps a new one if that is empty. As with "weir start", the secret defaults to the environment
 // variable WEIR_SECRET, and a line that fails is stored as a dead letter in the data directory of some node.
 func (p Pipeline) Node(cfg Config, roles ...string) (*node.Node, error) {
 	f, err := p.loadFile()
 	if err != nil {
 		return nil, err
 	}
-	// With Keep, a sink keeps the output file of an earlier run under another name, instead of replacing it.
+	// Plan a run on long-running nodes, which is the default run mode. With Keep, a sink renames the output file of an
+	// earlier run instead of overwriting it.
 	clusterPlan := plan.New((*pipefile.File)(f), plan.RunMode{Machine: assemble.ThisMachine(), DataDir: cfg.DataDir != "", Keep: true})
 	if len(roles) == 0 {
 		roles = clusterPlan.GoRoles()
@@ -126,11 +129,12 @@ func (p Pipeline) Node(cfg Config, roles ...string) (*node.Node, error) {
 	}
 	cfg.ID, cfg.DeadLetters = cmp.Or(cfg.ID, storedID, node.NewID(f.Pipeline.Name)), true
 	definition := f.Pipeline
-	// Basis is a digest of the settings that stored positions, state and output depend on. It is stored with the pipeline, so
-	// that a later edit can be checked against it.
+	// The plan's fingerprint is a digest of the settings that stored positions, state and output depend on. The cluster
+	// stores it in the field Basis, so that it can check whether a later edit is compatible with that data.
 	definition.Basis = clusterPlan.Fingerprint().Encode()
 	cfg.Pipelines = append(slices.Clone(cfg.Pipelines), definition)
-	// An adopting role uses the cluster's definition of the pipeline, even where it differs from the file.
+	// If the cluster already has a different definition of the pipeline, BuildAdoptingRole makes the roles adopt that one
+	// instead of the file's.
 	return p.buildNode(clusterPlan, cfg, roles, assemble.BuildAdoptingRole)
 }
 

@@ -12,7 +12,7 @@ const defaultMaxRatio = 2
 // one tap (source) and one processing step, and of the SQL that produces the same output lines.
 type queryJob struct {
 	name     string
-	setup    string // shell commands that prepare the input, whose line count is $N; not measured
+	setup    string // shell commands that prepare the input; not measured. $N is the number of input lines.
 	tap      string // YAML of the tap that reads the input
 	parse    string // YAML of a step that parses each line before the processing step; empty for none
 	step     string // YAML of the processing step
@@ -30,15 +30,18 @@ func (q queryJob) toJob() benchJob {
 	}
 	files := pipelineFiles(graph, roles)
 	files["query.sql"] = "copy (" + q.sql + ") to 'out' (format json);"
-	// A tool is one competitor: its label in the table, the program that it needs, its command, and the target ratio.
+	// A tool is one competitor. Its fields are its label in the results, the program that it needs, its command, and target,
+	// the highest acceptable ratio of weir's wall time to the tool's.
 	duckDB := tool{"DuckDB", "duckdb", "duckdb -f query.sql", q.maxRatio}
 	if q.maxRatio == 0 {
 		duckDB.target = defaultMaxRatio
 	}
+	// With isJSON, the outputs of the tools are compared as JSON values, not as text.
 	return benchJob{name: q.name, isJSON: true, requiredProgram: "duckdb", setup: q.setup, files: files, tools: []tool{weirRunTool, duckDB}}
 }
 
-// allJobs returns every job of the benchmark, in the order in which the result table lists them.
+// allJobs returns every job of the benchmark, in the order in which the results list them. queryJobs come first. The
+// others are defined in other files, and include comparisons with shell tools, database clients and stream processors.
 func allJobs() []benchJob {
 	var all []benchJob
 	for _, q := range queryJobs {
@@ -48,13 +51,14 @@ func allJobs() []benchJob {
 }
 
 const (
-	requestsTap = "{file: in.jsonl}"
-	ordersTap   = "{file: orders.jsonl}"
+	// These taps read generated input: flat log entries of web requests, and orders with nested arrays.
+	webRequestsTap = "{file: in.jsonl}"
+	ordersTap      = "{file: orders.jsonl}"
 
 	sumPerURLStep = "{aggregate: {by: {url: .url}, into: {hits: count, bytes: sum(.bytes)}}}"
 	sumPerURLSQL  = "select url, count(*) as hits, sum(bytes)::bigint as bytes from "
 
-	createParquetInput = `[ -e in.parquet ] || duckdb -c "copy (from 'in.jsonl') to 'in.parquet' (compression zstd)"`
+	parquetSetupCommand = `[ -e in.parquet ] || duckdb -c "copy (from 'in.jsonl') to 'in.parquet' (compression zstd)"`
 )
 
 var queryJobs = []queryJob{{
@@ -63,20 +67,20 @@ var queryJobs = []queryJob{{
 	sql: `select id, strftime(ts::timestamp, '%Y-%m-%d %H') as hour, regexp_replace(email, '^.*@', '') as host, list_sort(tags) as tags
 		from 'orders.jsonl'`,
 }, {
-	name: "strptime and mktime", tap: requestsTap,
+	name: "strptime and mktime", tap: webRequestsTap,
 	step: `{jq: '{id, due: (.ts | strptime("%Y-%m-%dT%H:%M:%SZ") | mktime + 3600 | todate)}'}`,
 	sql:  `select id, strftime(ts::timestamp + interval 1 hour, '%Y-%m-%dT%H:%M:%SZ') as due from 'in.jsonl'`,
 }, {
-	name: "select by test", tap: requestsTap,
+	name: "select by test", tap: webRequestsTap,
 	step: `{jq: 'select(.url | test("ITEMS/[0-9]*7$"; "i")) | {id, url}'}`,
 	sql:  `select id, url from 'in.jsonl' where regexp_matches(url, 'ITEMS/[0-9]*7$', 'i')`,
 }, {
-	name: "capture and gsub", tap: requestsTap,
+	name: "capture and gsub", tap: webRequestsTap,
 	step: `{jq: '{id, api: (.url | capture("^/api/(?<version>v[0-9]+)/(?<kind>[a-z]+)")), route: (.url | gsub("[0-9]+"; "N"))}'}`,
 	sql: `select id, regexp_extract(url, '^/api/(v[0-9]+)/([a-z]+)', ['version', 'kind']) as api,
 		regexp_replace(url, '[0-9]+', 'N', 'g') as route from 'in.jsonl'`,
 }, {
-	name: "split and interpolate", tap: requestsTap,
+	name: "split and interpolate", tap: webRequestsTap,
 	step: `{jq: '{item: (.url | split("/") | last | tonumber), who: "\(.user.name)/\(.user.country | ascii_downcase)"}'}`,
 	sql:  `select split(url, '/')[-1]::int as item, r.user.name || '/' || lower(r.user.country) as who from 'in.jsonl' r`,
 }, {
@@ -89,7 +93,7 @@ var queryJobs = []queryJob{{
 	step: `{jq: '{id, total: (reduce .items[] as $i (0; . + $i.qty * $i.price))}'}`,
 	sql:  `select id, list_sum([i.qty * i.price for i in items])::bigint as total from 'orders.jsonl'`,
 }, {
-	name: "def", tap: requestsTap,
+	name: "def", tap: webRequestsTap,
 	step: `{jq: 'def above(f; $n): if f > $n then "high" else "low" end; {id, size: above(.bytes; 50000), time: above(.ms; 300)}'}`,
 	sql:  `select id, if(bytes > 50000, 'high', 'low') as size, if(ms > 300, 'high', 'low') as time from 'in.jsonl'`,
 }, {
@@ -101,7 +105,7 @@ var queryJobs = []queryJob{{
 	step: `{jq: 'select((.tags | index("gift")) and any(.items[]; .qty > 5)) | {id, email}'}`,
 	sql:  `select id, email from 'orders.jsonl' where list_contains(tags, 'gift') and list_max([i.qty for i in items]) > 5`,
 }, {
-	name: "del and update", tap: requestsTap,
+	name: "del and update", tap: webRequestsTap,
 	step: `{jq: 'del(.ts, .user) | .bytes += 40 | .method |= ascii_downcase'}`,
 	sql:  `select id, lower(method) as method, url, status, bytes + 40 as bytes, ms from 'in.jsonl'`,
 }, {
@@ -126,7 +130,7 @@ var queryJobs = []queryJob{{
 	sql:  "select c1, count(*) as hits, sum(c40)::bigint as total from 'wide.csv' group by c1",
 }, {
 	name: "Parquet: count and sum", tap: "{file: in.parquet}", step: sumPerURLStep,
-	setup: createParquetInput,
+	setup: parquetSetupCommand,
 	sql:   sumPerURLSQL + "'in.parquet' group by url",
 }, {
 	name: "regex, then count and sum", tap: "{file: in.log}", maxRatio: 1,
@@ -136,11 +140,11 @@ var queryJobs = []queryJob{{
 		select regexp_extract(line, '^(\S+) \S+ \S+ \[[^\]]+\] "\S+ (\S+) [^"]*" (\d+) (\d+)', ['ip', 'url', 'status', 'bytes']) as m
 		from read_csv('in.log', columns = {line: 'text'}, delim = '\t', quote = '', auto_detect = false)) group by all`,
 }, {
-	name: "many groups", tap: requestsTap, maxRatio: 1, // 450,000 groups in 600,000 lines
+	name: "many groups", tap: webRequestsTap, maxRatio: 1, // 450,000 groups in 600,000 lines
 	step: "{aggregate: {by: {who: .user.name, country: .user.country}, into: {hits: count, bytes: sum(.bytes)}}}",
 	sql:  "select r.user.name as who, r.user.country, count(*) as hits, sum(bytes)::bigint as bytes from 'in.jsonl' r group by all",
 }, {
-	name: "count distinct", tap: requestsTap,
+	name: "count distinct", tap: webRequestsTap,
 	step: "{aggregate: {by: {url: .url}, into: {users: distinct(.user.id)}}}",
 	sql:  "select url, count(distinct r.user.id) as users from 'in.jsonl' r group by url",
 }}

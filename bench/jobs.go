@@ -16,8 +16,8 @@ type benchJob struct {
 	isJSON          bool              // the result is JSON lines, and is compared by value
 	tools           []tool            // the first one is weir
 
-	// excludeFromMean leaves the job out of the final summary, which is the geometric mean of weir's wall time relative
-	// to DuckDB's on everyday jobs.
+	// excludeFromMean leaves the job out of the final summary. That is the geometric mean of weir's wall time relative to
+	// DuckDB's, over the jobs that compare the two.
 	excludeFromMean bool
 
 	// startServer starts a server that the job needs. It is nil for most jobs.
@@ -27,8 +27,9 @@ type benchJob struct {
 // tool is one command that performs a job.
 type tool struct {
 	name, program, command string // name labels the table row, and program must be on PATH
-	// target is a limit on weir's wall time, or 0 for none. On the job's first tool, which is weir, it is in seconds. On
-	// any other tool it is a ratio: 0.5 means that weir may take at most half as long as that tool.
+	// target is the limit that weir's wall time should stay within, or 0 for none. The jobs below give it as the last value
+	// of each tool. On a job's first tool, which is weir, it is in seconds. On any other tool it is a ratio: 0.5 means that
+	// weir may take at most half as long as that tool.
 	target float64
 }
 
@@ -40,8 +41,8 @@ func pipelineFiles(graph, roles string) map[string]string {
 	return map[string]string{"weir.yaml": "pipeline: bench\ngraph: " + graph + "\nroles:" + roles + "\n"}
 }
 
-// partitionedOutputJob returns a job that compares writing one output partition for each of the thousand URLs with
-// writing a single file of the same format.
+// partitionedOutputJob returns a job that compares writing a separate file for each URL in the input with writing a
+// single file. The input has a thousand distinct URLs. ext is the file extension, which selects the format.
 func partitionedOutputJob(ext string) benchJob {
 	j := benchJob{
 		name: "1,000 partitions of ." + ext,
@@ -75,8 +76,9 @@ pipeline:
 	// followCommand runs a pipeline that never ends by itself, and stops it after $N lines of output.
 	followCommand = `mkfifo out.fifo; weir run weir.yaml >out.fifo & head -n $N out.fifo >out; kill $!; wait`
 
-	// createSinkTable creates the table that the CSV is loaded into. Its primary key is the one by which weir drops
-	// duplicates. With \copy, the column defaults fill in that key.
+	// createSinkTable creates the table that the CSV is loaded into. weir's Postgres sink fills in the primary key (id, line)
+	// and uses it to drop duplicates. psql's \copy supplies neither column, so both have defaults, and the two tools can
+	// load the same table.
 	createSinkTable = `psql -q "$BENCH_POSTGRES" -c 'drop table if exists weir_bench' -c "create table weir_bench (
 		id text default '0123456789abcdef0123456789abcdef', line bigserial, n bigint, url text, status int, ms numeric, primary key (id, line))" -c checkpoint`
 
@@ -85,7 +87,7 @@ pipeline:
 		-c 'create table weir_bench_rows (n bigint primary key, url text, status int, ms numeric)' \
 		-c '\copy weir_bench_rows from in.csv csv header' -c 'vacuum analyze weir_bench_rows' -c checkpoint`
 
-	// convertRowsToJSON converts the output of a plain \copy, so that it can be compared with weir's result.
+	// convertRowsToJSON converts the tab-separated output of psqlCopyOut, so that it can be compared with weir's result.
 	convertRowsToJSON = `[ ! -e out.tsv ] || awk '{ printf "{\"n\":%s,\"url\":\"%s\",\"status\":%s,\"ms\":%s}\n", $1, $2, $3, $4 }' out.tsv >out`
 )
 
@@ -181,7 +183,7 @@ var generalJobs = []benchJob{{
 	files: pipelineFiles("in -> out", `
   in:  {tap: {file: in.parquet}}
   out: {sink: {file: out}}`),
-	setup: createParquetInput,
+	setup: parquetSetupCommand,
 	tools: []tool{weirRunTool, {"DuckDB", "duckdb", `duckdb -c "copy (from 'in.parquet') to 'out' (format json)"`, 1.5}},
 }, partitionedOutputJob("jsonl"), partitionedOutputJob("gz"), partitionedOutputJob("parquet"), {
 	name: "three fields into SQLite",

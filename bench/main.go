@@ -2,7 +2,8 @@
 // checks that all tools produce the same result, and prints a table of wall time, CPU time and peak memory.
 // docs/figures.md describes the method and lists the results.
 //
-// The benchmarks are a separate module, so that weir does not depend on Benthos.
+// One of those tools is Benthos, a stream processor that is built from a Go module. The benchmarks are a separate module,
+// so that weir does not depend on it.
 package main
 
 import (
@@ -29,7 +30,7 @@ type benchRunner struct {
 
 	workDir       string // holds the input files; all commands run here
 	table         driver.Table
-	duckDBSummary ratioSummary // summarizes the ratios of weir's wall time to DuckDB's, over all jobs
+	duckDBSummary ratioSummary // the mean ratio of weir's wall time to DuckDB's, which is printed after the table
 }
 
 func main() {
@@ -42,8 +43,8 @@ func main() {
 	driver.Main("bench", b.runAll)
 }
 
-// runAll generates the inputs and runs the selected jobs. A missed performance target is only printed, but a wrong
-// result is an error.
+// runAll generates the inputs and runs the selected jobs. A job may set targets for how fast weir should be. A missed
+// target only shows in the table, but a wrong result is an error.
 func (b *benchRunner) runAll(ctx context.Context, scratch string) error {
 	b.workDir = filepath.Join(cmp.Or(b.inputCacheDir, scratch), strconv.Itoa(b.lines))
 	// The jobs' shell commands read the number of input lines from $N.
@@ -64,7 +65,7 @@ func (b *benchRunner) runAll(ctx context.Context, scratch string) error {
 		}
 		b.printRows(j, usages)
 	}
-	if b.duckDBSummary.jobCount > 0 {
+	if b.duckDBSummary.taskCount > 0 {
 		fmt.Printf("\n%s\n", &b.duckDBSummary)
 	}
 	return errors.Join(errs...)
@@ -144,7 +145,8 @@ func (j benchJob) run(ctx context.Context, dir string, runs int) ([][]resourceUs
 	})
 }
 
-// runOnce measures one run of a tool, and returns the digest of its result, which every job leaves in the file "out".
+// runOnce measures one run of a tool. Every job leaves its result in the file "out". runOnce returns a digest of that
+// file, a hash and a line count, by which the results of the tools are compared.
 func (j benchJob) runOnce(dir string, t tool) (usage resourceUsage, d resultDigest, err error) {
 	if _, err := runShell(dir, "rm -f out out.* .out.*; sync\n"+j.beforeRun); err != nil {
 		return usage, d, err
@@ -155,6 +157,6 @@ func (j benchJob) runOnce(dir string, t tool) (usage resourceUsage, d resultDige
 	if _, err := runShell(dir, j.afterRun); err != nil {
 		return usage, d, err
 	}
-	d, err = digestFile(filepath.Join(dir, "out"), j.isJSON)
+	d, err = digestFile(filepath.Join(dir, "out"), j.isJSON) // For JSON, the digest ignores whitespace and the order of fields.
 	return usage, d, err
 }

@@ -52,8 +52,8 @@ func medianUsage(usages []resourceUsage) resourceUsage {
 }
 
 // resultDigest is an order-independent hash of a file's lines, by which the results of different tools are compared.
-// Unlike a sorted copy, it needs no memory. That matters because a child process starts with its parent's peak RSS, so
-// memory used here would be charged to the next command.
+// Unlike sorting the lines, hashing them needs no memory. That matters because a forked child inherits its parent's peak
+// RSS, so memory used here would inflate the peakRSS of the next command.
 type resultDigest struct {
 	lines int
 	sum   uint64
@@ -87,25 +87,25 @@ func digestFile(path string, asJSON bool) (d resultDigest, err error) {
 // targetMeanRatio is the highest acceptable geometric mean of the ratios in a ratioSummary.
 const targetMeanRatio = 0.8
 
-// ratioSummary accumulates the ratio of weir's wall time to DuckDB's over several benchmark tasks, here called jobs.
+// ratioSummary accumulates the ratio of weir's wall time to DuckDB's over several benchmark tasks.
 type ratioSummary struct {
-	jobCount   int
+	taskCount  int
 	logSum     float64 // sum of the ratios' logarithms, for the geometric mean
 	worstRatio float64
-	worstJob   string
+	worstTask  string
 }
 
-func (s *ratioSummary) add(job string, ratio float64) {
-	s.jobCount++
+func (s *ratioSummary) add(task string, ratio float64) {
+	s.taskCount++
 	s.logSum += math.Log(ratio)
 	if ratio > s.worstRatio {
-		s.worstRatio, s.worstJob = ratio, job
+		s.worstRatio, s.worstTask = ratio, task
 	}
 }
 
 func (s *ratioSummary) String() string {
-	mean := math.Exp(s.logSum / float64(s.jobCount))
+	mean := math.Exp(s.logSum / float64(s.taskCount))
 	return fmt.Sprintf("Beside DuckDB on %d jobs: geometric mean %.2f (target %s), worst %.2f on %q (target %s).",
-		s.jobCount, mean, driver.FormatMaxTarget(mean, targetMeanRatio, ""),
-		s.worstRatio, s.worstJob, driver.FormatMaxTarget(s.worstRatio, defaultMaxRatio, ""))
+		s.taskCount, mean, driver.FormatMaxTarget(mean, targetMeanRatio, ""),
+		s.worstRatio, s.worstTask, driver.FormatMaxTarget(s.worstRatio, defaultMaxRatio, ""))
 }

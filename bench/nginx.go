@@ -12,7 +12,8 @@ import (
 	"time"
 )
 
-// nginxConfig serves a fixed response at each of two paths, from a single process and with keep-alive connections.
+// nginxConfig makes nginx stand in for two HTTP services that the benchmark pipelines call, /score and /place. It serves
+// a fixed response for each, from a single process and with keep-alive connections.
 const nginxConfig = `daemon off; master_process off; pid nginx.pid; error_log stderr;
 events { worker_connections 1000; }
 http {
@@ -30,14 +31,15 @@ http {
 // sets $ENDPOINTS to the server's base URL, and returns once nginx accepts connections. The server runs until stop is
 // called.
 func startNginx(ctx context.Context, dir string) (stop func(), err error) {
-	portProbe, err := net.Listen("tcp", "127.0.0.1:0")
+	// Let the kernel pick a free port. The listener is closed again before nginx starts.
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return nil, err
 	}
-	address := portProbe.Addr().String()
+	address := listener.Addr().String()
 	dir, err = filepath.Abs(dir)
 	config := filepath.Join(dir, "nginx.conf")
-	err = errors.Join(err, portProbe.Close(), os.WriteFile(config, fmt.Appendf(nil, nginxConfig, address), 0o644), os.Setenv("ENDPOINTS", "http://"+address))
+	err = errors.Join(err, listener.Close(), os.WriteFile(config, fmt.Appendf(nil, nginxConfig, address), 0o644), os.Setenv("ENDPOINTS", "http://"+address))
 	if err != nil {
 		return nil, err
 	}
@@ -54,7 +56,7 @@ func startNginx(ctx context.Context, dir string) (stop func(), err error) {
 	defer cancel()
 	for ; ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
 		if conn, err := net.Dial("tcp", address); err == nil {
-			_ = conn.Close() // The connection was only a probe.
+			_ = conn.Close() // The connection only served to check that nginx is listening.
 			return stop, nil
 		}
 	}

@@ -2,17 +2,19 @@ package main
 
 import "maps"
 
-// This file defines the benchmark jobs in which weir calls a user's program or HTTP endpoint. A job here is one task
-// that several tools perform, so that their wall times can be compared. One tool is a baseline that does the same work
-// in a plain loop, which shows weir's overhead. The jobs for the dedupe step are here too.
+// This file defines the benchmarks in which weir calls a user's program or HTTP endpoint, and those of the dedupe step.
+// Each is a benchJob, or "job" for short, which is unrelated to the jobs that users submit to weir. It is one task that
+// several competing tools perform, so that their wall times can be compared. Where user code is called, one of the tools
+// is a baseline that does the same work in a plain loop, which shows weir's overhead.
 
 const (
-	// createDocuments is a shell command that copies a fifth of the input for the program jobs, and a tenth for the
+	// createDocumentsCmd is a shell command that copies a fifth of the input for the program jobs, and a tenth for the
 	// endpoint jobs. The shell variable N is the number of lines in the input.
-	createDocuments = `head -n $(((N + 4) / 5)) in.jsonl >docs.jsonl; head -n $(((N + 9) / 10)) in.jsonl >calls.jsonl`
+	createDocumentsCmd = `head -n $(((N + 4) / 5)) in.jsonl >docs.jsonl; head -n $(((N + 9) / 10)) in.jsonl >calls.jsonl`
 
-	// These Python programs do the same work in each of weir's three protocols: one line per document, a count followed
-	// by that many lines, and a "frame", which is a JSON envelope around each document.
+	// These Python programs do the same work in each of weir's three protocols. lineWorker reads one line per document.
+	// batchWorker reads a count followed by that many lines. frameWorker reads "frames", which are JSON envelopes around
+	// the documents.
 	lineWorker = `import json, sys
 for line in sys.stdin:
     doc = json.loads(line)
@@ -31,17 +33,18 @@ for line in sys.stdin:
     print(json.dumps({"id": frame["id"], "body": answer, "done": True}), flush=True)
 `
 
-	// createFramedInput and createBatchedInput prepare the baseline's input in the format in which weir would send it.
-	createFramedInput  = `awk '{ gsub(/"/, "\\\""); printf "{\"id\":%d,\"attempt\":1,\"body\":\"%s\"}\n", NR, $0 }' docs.jsonl >docs.frames`
-	createBatchedInput = `awk '{ l[++n] = $0 } n == 256 { f() } END { if (n) f() }
+	// These two commands prepare the baseline's input in the format in which weir would send it.
+	createFramedInputCmd  = `awk '{ gsub(/"/, "\\\""); printf "{\"id\":%d,\"attempt\":1,\"body\":\"%s\"}\n", NR, $0 }' docs.jsonl >docs.frames`
+	createBatchedInputCmd = `awk '{ l[++n] = $0 } n == 256 { f() } END { if (n) f() }
 		function f(i) { print n; for (i = 1; i <= n; i++) print l[i]; n = 0 }' docs.jsonl >docs.batches`
 
-	// A job's result is expected in the file "out", but the baseline, which is the program alone, writes out.alone. The
-	// next three commands convert out.alone into what weir writes, so that the two can be compared. They do nothing after
-	// a run of another tool.
-	renameBaselineOutput = `[ ! -e out.alone ] || mv out.alone out`
-	extractFrameBodies   = `[ ! -e out.alone ] || jq -r .body out.alone >out`
-	mergeBaselineOutput  = `[ ! -e out.alone ] || paste docs.jsonl out.alone | sed 's/}\t{/,/' >out`
+	// The benchmark compares the results of the tools, which it expects in the file "out". The baseline runs the Python
+	// program without weir, and writes its raw output to "out.alone". Each command below converts that file into the "out"
+	// that weir would write: by renaming it, by unwrapping the frames, or by merging each output into its input document.
+	// After a run of another tool there is no "out.alone", and the commands do nothing.
+	renameBaselineCmd = `[ ! -e out.alone ] || mv out.alone out`
+	extractBodiesCmd  = `[ ! -e out.alone ] || jq -r .body out.alone >out`
+	mergeBaselineCmd  = `[ ! -e out.alone ] || paste docs.jsonl out.alone | sed 's/}\t{/,/' >out`
 
 	// Benthos is a stream processor that weir is compared with. These are fragments of its configuration.
 	benthosConfigFooter = `
@@ -62,7 +65,7 @@ type programJob struct {
 	edges            string  // YAML edges section of the pipeline file, if any
 	sinkOptions      string  // further YAML options of the sink, with a leading comma
 	baselineInput    string  // the file that the baseline reads; empty means docs.jsonl
-	setup            string  // shell commands that prepare the input, after createDocuments; not measured
+	setup            string  // shell commands that prepare the input, after createDocumentsCmd; not measured
 	afterRun         string  // shell command that follows each run of a tool; not measured
 	benthosProcessor string  // the equivalent Benthos processor; empty if there is none
 	weirTool         tool    // how weir is started; the zero value means weirRunTool, which is "weir run"
@@ -90,9 +93,10 @@ func (p programJob) toJob() benchJob {
 		maps.Copy(files, benthosConfigFiles("docs.jsonl", "-1", p.benthosProcessor))
 	}
 	return benchJob{name: p.name, isJSON: true, requiredProgram: "python3", files: files,
-		setup: createDocuments + "\n" + p.setup, afterRun: p.afterRun, tools: tools}
+		setup: createDocumentsCmd + "\n" + p.setup, afterRun: p.afterRun, tools: tools}
 }
 
+// benthosTool runs Benthos. Its ratio of 1 means that weir must be at least as fast.
 var benthosTool = tool{"Benthos", "benthos", "benthos run benthos.yaml", 1}
 
 // benthosConfigFiles returns a Benthos configuration that passes input through processor. threads "-1" means one per CPU.
@@ -102,53 +106,54 @@ func benthosConfigFiles(input, threads, processor string) map[string]string {
 }
 
 var programJobs = []programJob{{
-	name: "program: mode line", workerSource: lineWorker, roleOptions: "mode: line", afterRun: renameBaselineOutput,
+	name: "program: mode line", workerSource: lineWorker, roleOptions: "mode: line", afterRun: renameBaselineCmd,
 	benthosProcessor: benthosSubprocess, maxRatio: 0.8,
 }, {
-	name: "program: output merge", workerSource: lineWorker, roleOptions: "mode: line, output: merge", afterRun: mergeBaselineOutput,
+	name: "program: output merge", workerSource: lineWorker, roleOptions: "mode: line, output: merge", afterRun: mergeBaselineCmd,
 	benthosProcessor: benthosMergingSubprocess, maxRatio: 1,
 }, {
 	name: "program: output merge on two nodes", workerSource: lineWorker, roleOptions: "mode: line, output: merge, nodes: 2",
-	afterRun: mergeBaselineOutput,
+	afterRun: mergeBaselineCmd,
 	weirTool: tool{"weir up", "weir", "weir up weir.yaml", 0}, benthosProcessor: benthosMergingSubprocess, maxRatio: 2,
 }, {
-	name: "program: requires", workerSource: lineWorker, roleOptions: "mode: line, requires: [id, ms]", afterRun: renameBaselineOutput,
+	name: "program: requires", workerSource: lineWorker, roleOptions: "mode: line, requires: [id, ms]", afterRun: renameBaselineCmd,
 	benthosProcessor: benthosSubprocess, maxRatio: 2,
 }, {
-	name: "program: a key", workerSource: lineWorker, roleOptions: "mode: line, output: merge", afterRun: mergeBaselineOutput,
+	name: "program: a key", workerSource: lineWorker, roleOptions: "mode: line, output: merge", afterRun: mergeBaselineCmd,
 	benthosProcessor: benthosMergingSubprocess, maxRatio: 2,
 	edges: "\nedges: {in -> work: {by: key, key: 'json:user.id'}}",
 }, {
-	name: "program: an order", workerSource: lineWorker, roleOptions: "mode: line, output: merge", afterRun: mergeBaselineOutput,
+	name: "program: an order", workerSource: lineWorker, roleOptions: "mode: line, output: merge", afterRun: mergeBaselineCmd,
 	benthosProcessor: benthosMergingSubprocess, maxRatio: 2,
 	sinkOptions: ", order: source",
 }, {
 	name: "program: mode frame", workerSource: frameWorker, roleOptions: "mode: frame", baselineInput: "docs.frames",
-	setup: createFramedInput, afterRun: extractFrameBodies, maxRatio: 2,
+	setup: createFramedInputCmd, afterRun: extractBodiesCmd, maxRatio: 2,
 }, {
 	name: "program: mode frame, output merge", workerSource: frameWorker, roleOptions: "mode: frame, output: merge",
-	baselineInput: "docs.frames", setup: createFramedInput,
-	afterRun: `[ ! -e out.alone ] || { jq -r .body out.alone >out.bodies; mv out.bodies out.alone; }; ` + mergeBaselineOutput, maxRatio: 2,
+	baselineInput: "docs.frames", setup: createFramedInputCmd,
+	afterRun: `[ ! -e out.alone ] || { jq -r .body out.alone >out.bodies; mv out.bodies out.alone; }; ` + mergeBaselineCmd, maxRatio: 2,
 }, {
 	name: "program: batch", workerSource: batchWorker, roleOptions: "mode: line, output: merge, batch: {lines: 256}",
-	baselineInput: "docs.batches", setup: createBatchedInput,
-	afterRun: mergeBaselineOutput, maxRatio: 2,
+	baselineInput: "docs.batches", setup: createBatchedInputCmd,
+	afterRun: mergeBaselineCmd, maxRatio: 2,
 }}
 
-// endpointJob returns a job that posts each document to the given HTTP paths, and merges the responses into it. The
-// paths are on a local nginx, whose base URL is $ENDPOINTS. The baseline is the Go program in bench/loop. Benthos gets
-// as many threads as that program has goroutines.
+// endpointJob returns a job that posts each document to the given HTTP paths, and merges the responses into it. graph
+// and roles are the YAML for weir's pipeline file, in which the roles "in" and "out" are predefined. The paths are on a
+// local nginx, whose base URL is $ENDPOINTS. The baseline is the Go program in bench/loop. Benthos gets as many threads
+// as that program has goroutines.
 func endpointJob(name, graph, roles string, maxRatio float64, paths ...string) benchJob {
 	files := pipelineFiles(graph, "\n  in: {tap: {file: calls.jsonl}}\n  out: {sink: {file: out}}"+roles)
-	loop, branches := "loop", ""
+	loopCmd, benthosBranches := "loop", ""
 	for _, path := range paths {
-		loop += ` "$ENDPOINTS/` + path + `"`
-		branches += `{branch: {processors: [{http: {url: '${ENDPOINTS}/` + path + `', verb: POST}}], result_map: 'root = root.assign(this)'}}, `
+		loopCmd += ` "$ENDPOINTS/` + path + `"`
+		benthosBranches += `{branch: {processors: [{http: {url: '${ENDPOINTS}/` + path + `', verb: POST}}], result_map: 'root = root.assign(this)'}}, `
 	}
-	maps.Copy(files, benthosConfigFiles("calls.jsonl", "50", branches))
+	maps.Copy(files, benthosConfigFiles("calls.jsonl", "50", benthosBranches))
 	return benchJob{
-		name: name, isJSON: true, requiredProgram: "nginx", startServer: startNginx, files: files, setup: createDocuments,
-		tools: []tool{weirRunTool, {"a loop in Go", "loop", loop + " <calls.jsonl >out", maxRatio}, benthosTool},
+		name: name, isJSON: true, requiredProgram: "nginx", startServer: startNginx, files: files, setup: createDocumentsCmd,
+		tools: []tool{weirRunTool, {"a loop in Go", "loop", loopCmd + " <calls.jsonl >out", maxRatio}, benthosTool},
 	}
 }
 
@@ -156,7 +161,8 @@ func endpointJob(name, graph, roles string, maxRatio float64, paths ...string) b
 // shell arithmetic expression for the number of distinct keys.
 func dedupeJob(name, keyCount string) benchJob {
 	return benchJob{
-		// excludeFromMean keeps the job out of the benchmark's summary, the mean of weir's time relative to DuckDB's.
+		// The benchmark ends with a summary, the mean of weir's time relative to DuckDB's on everyday jobs. excludeFromMean
+		// keeps this job out of it.
 		name: name, isJSON: true, requiredProgram: "duckdb", excludeFromMean: true,
 		files: pipelineFiles("in -> first -> out", `
   in:    {tap: {file: events.jsonl}}

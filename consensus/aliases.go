@@ -12,19 +12,19 @@ type (
 	Claim           = state.Claim
 	Command         = state.Command
 	Departure       = state.Departure // a node that has left the roster
-	Election        = state.Election
-	Failure         = state.Failure // why a pipeline has failed
-	Host            = state.Host    // a node that offers to store a role's shards
+	Election        = state.Election  // a change of leader
+	Failure         = state.Failure   // why a pipeline has failed
+	Host            = state.Host      // a node that offers to store a role's shards
 	Job             = state.Job
 	JobFailure      = state.JobFailure
-	JobFence        = state.JobFence // the most recent rejection of a job
+	JobFence        = state.JobFence // records that a job was rejected, so that a delayed earlier submission of it is rejected too
 	JobResult       = state.JobResult
 	JobState        = state.JobState
-	JobStep         = state.JobStep // states that a role has processed a record of a job
+	JobStep         = state.JobStep // records on which node and for how long a role processed a record of a job
 	Jobs            = state.Jobs
 	Leaving         = state.Leaving // the roles and edges of a pipeline that are draining before their removal
 	News            = state.News    // a job update
-	Opening         = state.Opening // states that a sink has opened and truncated a file
+	Opening         = state.Opening // records that a sink has opened and truncated a file
 	Pipeline        = state.Pipeline
 	Processor       = state.Processor // a registered HTTP worker
 	Refusal         = state.Refusal   // the state machine's rejection of a command
@@ -41,7 +41,7 @@ type (
 const (
 	AnswersName    = state.AnswersName    // name under which the response cache is stored as if it were a pipeline
 	CheckpointsMax = state.CheckpointsMax // maximum number of checkpoints in one command
-	ErrBusy        = state.ErrBusy        // the State has no space for a job or its result
+	ErrBusy        = state.ErrBusy        // rejects a command because the State has no space for a job or its result
 	JobAccepted    = state.JobAccepted
 	JobBytesMax    = state.JobBytesMax
 	JobCancelled   = state.JobCancelled
@@ -52,7 +52,7 @@ const (
 	LedgerBytesMax = state.LedgerBytesMax // maximum size of a read history
 	NewsMax        = state.NewsMax        // maximum number of job updates in one command
 	NoRoom         = state.NoRoom         // failure reason of a job whose outcome did not fit into the State
-	RulesNow       = state.RulesNow       // feature version that a cluster adopts as soon as all nodes support it
+	RulesNow       = state.RulesNow       // baseline feature version, which a cluster adopts as soon as all nodes support it
 	RulesQueue     = state.RulesQueue     // feature version that adds shards, ejections, job backlogs and schedules
 	ShardBind      = state.ShardBind      // record the ID of the key-value store that a shard's first owner has created
 	ShardCopied    = state.ShardCopied    // the candidate has caught up, and replaces the backup
@@ -61,14 +61,14 @@ const (
 	ShardLost      = state.ShardLost      // remove a replica; the backup succeeds a removed owner
 	ShardPlace     = state.ShardPlace     // choose the first owner of a shard that has no key-value store yet
 	ShardSwap      = state.ShardSwap      // swap the owner and the backup
-	Vacant         = state.Vacant         // as a claim's successor: after a restore from a backup, no node has taken over yet
+	Vacant         = state.Vacant         // successor of a claim that was restored from a saved State, until a node takes it over
 )
 
 // Command constructors and helper functions of package state.
 var (
 	Admit       = state.Admit // adds nodes to the roster
 	Apply       = state.Apply // creates or updates a pipeline
-	Begin       = state.Begin // stores the position at which the first record of a generation ends
+	Begin       = state.Begin // starts a generation by storing the position after its first record, which identifies the input
 	Checkpoints = state.Checkpoints
 	Claims      = state.Claims      // assigns partitions to nodes
 	Continue    = state.Continue    // restarts a partition as Reset does, and also sets its read history
@@ -82,7 +82,7 @@ var (
 	Offer       = state.Offer       // offers a node as a host for a role's shards
 	Open        = state.Open        // records that a sink has opened a file
 	Pause       = state.Pause       // pauses or resumes a role
-	Probe       = state.Probe       // tests whether jobs exist
+	Probe       = state.Probe       // tests whether jobs exist; unrelated to the probes of suspect nodes
 	Raise       = state.Raise       // raises the feature version
 	Register    = state.Register    // adds or updates an HTTP worker
 	Regroup     = state.Regroup     // changes the replica sets of a role's shards
@@ -99,8 +99,8 @@ var (
 	Withdraw    = state.Withdraw    // ejects a node that cannot run a role at all
 )
 
-// Unfit returns a command that records whether a node is unable to start a shipped role: one whose definition the node
-// gets from the log.
+// Unfit returns a command that records whether a node is unable to start a shipped role. A role is shipped if the node
+// gets its definition from the Raft log instead of from a local pipeline file.
 func Unfit(pipeline, role string, id topology.NodeID, unfit bool) Command {
 	return state.Unfit(pipeline, role, id, unfit)
 }

@@ -15,11 +15,12 @@ import (
 )
 
 const (
-	// StagedSuffix is appended to the path of a Store, the file of a node's Raft log, to name a staged backup: a file that
-	// the node restores when it starts.
+	// StagedSuffix marks a staged backup, which is a backup file that a node restores when it starts. The file's name is
+	// that of the node's Raft log file (the Store) plus this suffix.
 	StagedSuffix = ".restore"
-	// restoreTermGap is the number of raft terms that a restored log skips. The gap keeps the voters of the empty log
-	// that is being replaced from deposing the new leader.
+	// restoreTermGap is the number of raft terms that a restored log skips. A restore can replace the log of a running
+	// cluster that has no pipelines yet. That cluster's voters may still hold elections, and the gap keeps their terms below
+	// that of the new leader, so that they cannot depose it.
 	restoreTermGap = 1000
 )
 
@@ -28,7 +29,7 @@ var (
 	// ErrNotEmpty is returned if a restore would overwrite a State that has pipelines, access tokens or processors
 	// (registered HTTP workers).
 	ErrNotEmpty = errors.New("it has pipelines, tokens or processors already")
-	// ErrCannotApply is returned if the State was produced by a newer release.
+	// ErrCannotApply is returned if the backup was produced by a newer release, whose State this one does not understand.
 	ErrCannotApply = state.ErrCannotApply
 )
 
@@ -40,8 +41,8 @@ func (c *Consensus) Backup(ctx context.Context) (backup []byte, stale bool, err 
 	return b.Bytes(), stale, err
 }
 
-// StreamBackup returns a function that writes a backup of the cluster. A backup is the durable part of the replicated
-// State: the part that does not depend on the current nodes, such as pipelines, their checkpoints and tokens.
+// StreamBackup returns a function that writes a backup of the cluster. A backup is the part of the replicated State that
+// does not depend on the current nodes, such as pipelines, their checkpoints, and access tokens.
 //
 // The State is fetched from the leader. If no leader responds, this node's own State is used and stale is true.
 func (c *Consensus) StreamBackup(ctx context.Context) (write func(io.Writer) error, stale bool) {
@@ -53,7 +54,7 @@ func (c *Consensus) StreamBackup(ctx context.Context) (write func(io.Writer) err
 		}
 	}
 	return func(w io.Writer) error {
-		encoded, err := state.Encode(s.Lasting()) // Only the part that outlives the current nodes is backed up.
+		encoded, err := state.Encode(s.Lasting()) // Lasting returns the part that does not depend on the current nodes.
 		if err != nil {
 			return err
 		}
@@ -72,20 +73,22 @@ func DecodeBackup(backup io.Reader) (s *State, warnings []string, err error) {
 	if s, err = state.Decode(backup, nil); err != nil {
 		return nil, nil, err
 	}
-	// Move each partition to a new, random generation, so that sinks do not drop its next records as duplicates.
+	// Sinks may have written records after the backup was taken, and would drop new records with the same IDs as duplicates.
+	// The generation is part of those IDs, so add a random number to the generation of each partition.
 	s, warnings = state.Restored(s, 1+rand.Uint64N(math.MaxUint64))
 	return s, warnings, nil
 }
 
 // Restore starts a new log from a State returned by ReadBackup, and returns once that log has a leader.
 //
-// A node that has no log yet creates a cluster as Init does, and may fail with ErrInitialised. It first checks that no
-// node at its configured seed addresses or at extraAddrs (host:port) has a cluster. A node that already has a log
-// replaces it with one in which it is the only voter, but only if the cluster is empty. Otherwise Restore returns
-// ErrNotEmpty.
+// A node that has no log yet creates a new cluster. It first queries its seeds, the configured addresses of peers, and
+// extraAddrs (host:port). If one of those nodes already belongs to a cluster, Restore returns ErrInitialised.
+//
+// A node that already has a log replaces it with one in which it is the only voter. The cluster must be empty for that:
+// it must have no pipelines, access tokens or registered HTTP workers. Otherwise Restore returns ErrNotEmpty.
 func (c *Consensus) Restore(ctx context.Context, backup *State, extraAddrs ...string) error {
 	if c.restoring.Swap(true) {
-		return ErrNotEmpty
+		return ErrNotEmpty // A concurrent restore is about to fill the cluster.
 	}
 	defer c.restoring.Store(false)
 	next, cur := *backup, c.State()
@@ -110,6 +113,7 @@ func (c *Consensus) Restore(ctx context.Context, backup *State, extraAddrs ...st
 	if !cur.Empty() {
 		return ErrNotEmpty
 	}
+	// The new log must supersede both the backup's and the current one, so its counters continue from the higher values.
 	next.Index, next.Epoch, next.Term = max(next.Index, cur.Index), max(next.Epoch, cur.Epoch)+1, max(next.Term, cur.Term)+restoreTermGap
 	// Keep the progress of any rotation of the cluster's secret. It concerns the current nodes, not those of the backup.
 	next.Rotation = cur.Rotation

@@ -17,26 +17,29 @@ import (
 	"weir/topology"
 )
 
+// This file bootstraps a cluster from several nodes that were all started with --expect. They use Paxos to agree on the
+// initial voters of the Raft log. Consensus.Form describes the steps.
 const (
 	// silentPeerTimeout is how long Form waits for an unresponsive address once enough other nodes have responded. The
 	// address may belong to a slow node of an existing cluster.
 	silentPeerTimeout = 3 * time.Second
 	// firstElectionGrace is how long the initial voters may take to elect a leader before Form reports the delay.
 	firstElectionGrace = 10 * time.Second
-	// paxosInitNonce keeps Init, which creates a single-node cluster, from racing with Form, which creates one from several
-	// nodes. A node that is creating a cluster tells its peers a nonzero number, its nonce, in the field Making of its
-	// responses. Init yields to any higher nonce, so a node that must not be overtaken reports the highest possible one.
-	paxosInitNonce = math.MaxUint64
+	// highestInitNonce keeps other nodes from creating a second cluster. A cluster can also be created by Init, on a single
+	// node. If several nodes run Init concurrently, each draws a random number, its nonce, and reports it in the field
+	// Making of its responses. All yield to the highest nonce. A node that cannot yield, for example because Paxos may
+	// already have chosen voters, reports this highest possible value.
+	highestInitNonce = math.MaxUint64
 )
 
-// keyPromise is the key in bucketNode under which the node's paxosPromise, its state as a Paxos acceptor, is stored.
-// Stored data and messages between nodes call the promise a pledge.
+// keyPromise is the database key of the node's paxosPromise, which is its state as a Paxos acceptor. Stored data and
+// messages between nodes call the promise a pledge.
 var keyPromise = []byte("pledge")
 
 // formationState is this node's state in the Paxos instance that Form runs.
 type formationState struct {
 	votersChosen chan struct{} // capacity 1; signaled once the initial voters are known
-	expect       atomic.Int64  // the argument of Form; 0 if this node does not participate
+	expect       atomic.Int64  // the value of --expect, the number of nodes to wait for; 0 if this node does not participate
 	promise      atomic.Pointer[paxosPromise]
 	writeLock    chanMutex // held while the promise is updated
 
@@ -80,14 +83,15 @@ func (f *formationState) hasAccepted() bool { return len(f.promise.Load().Accept
 //  2. The nodes agree on at most maxVoters initial voters by single-decree Paxos, with a quorum of expect.
 //  3. Each chosen voter starts raft with that configuration.
 //
-// The caller retries after a random pause until State has a log, and must not call Form concurrently. waitReason tells
-// the operator what the node is waiting for, or is "".
+// The caller retries after a random pause until this node has a Raft log, and must not call Form concurrently.
+// waitReason tells the user what the node is waiting for, or is "".
 //
-// Any two sets of expect nodes must have a node in common that keeps its store. Otherwise each set may create a
-// cluster.
+// As with any Paxos quorum, any two sets of expect nodes must have a node in common, and that node must not lose its
+// stored promise. Otherwise each set may create a cluster.
 func (c *Consensus) Form(ctx context.Context, expect, maxVoters int, addrs []string) (waitReason string) {
 	f := c.formation
 	f.expect.Store(int64(expect))
+	// An empty ballot only asks each node for its promise.
 	var statusQuery paxosBallot
 	if own := f.promise.Load(); own.Accepted.Chosen {
 		statusQuery = own.Accepted // Repeat the decision, in case an initial voter has missed it.
@@ -144,18 +148,20 @@ type ballotTally struct {
 	otherExpect   int            // a conflicting --expect of another node; 0 if all agree
 }
 
-// succeeded reports whether a Paxos phase has succeeded. A single rejection fails it, so that nodes that can reach each
-// other agree even if expect is too low.
+// succeeded reports whether a Paxos phase has succeeded. Unlike in standard Paxos, a single rejection fails the phase,
+// even if a quorum has granted it. If expect is too low, two quorums may have no node in common. The stricter rule then
+// still keeps nodes that can reach each other from choosing different voters.
 func (t ballotTally) succeeded(expect int) bool {
 	return len(t.promises) >= expect && !t.rejected && !t.clusterExists
 }
 
 // broadcastBallot sends a ballot to this node and, concurrently, to all addresses, and tallies the responses.
 func (c *Consensus) broadcastBallot(ctx context.Context, b paxosBallot, addrs []string) (t ballotTally) {
-	// A ballot is sent as a single request of the watch protocol, by which observers normally follow the log. Each node
-	// responds with one watchFrame.
+	// Observers follow the log by sending a watch request, to which a node responds with watchFrame messages. A ballot is
+	// carried by such a request, and each node responds with one frame.
 	req := newWatchRequest(c.State())
-	// Brief requests the peer's status only. An older release ignores the ballot, and then reports whether it has a log.
+	// Brief asks for the peer's status without any log entries. An older release ignores the ballot, and still reports
+	// whether it has a log.
 	req.Brief = true
 	// Paxos messages of all phases have the same type. An empty ballot only queries the peer's promise.
 	req.Ballot = &b
@@ -164,6 +170,7 @@ func (c *Consensus) broadcastBallot(ctx context.Context, b paxosBallot, addrs []
 	var group sync.WaitGroup
 	for i, addr := range addrs {
 		group.Go(func() {
+			// Each of addrs is a seed, that is, a configured address of a peer.
 			frames[i], errs[i] = c.queryPeer(ctx, watchTarget{addr: addr}, req, seedQueryTimeout+c.slack())
 		}) // bounded by the timeout
 	}
@@ -187,8 +194,8 @@ func (t *ballotTally) add(f watchFrame, expect int) {
 	case f.Pledge == nil: // The peer sent no promise, so it is not running Form.
 	case f.Expect != expect:
 		t.otherExpect = f.Expect
+	// The same node was reached at two addresses. Count it once, and ignore its rejection of the duplicate request.
 	case slices.ContainsFunc(t.promises, func(p paxosPromise) bool { return p.Server.Node() == f.Pledge.Server.Node() }):
-		// The node was reached at two addresses, and has granted at most one of the two requests.
 	default:
 		t.promises = append(t.promises, *f.Pledge)
 		t.rejected = t.rejected || !f.Granted
@@ -205,9 +212,10 @@ func (c *Consensus) handleBallot(b paxosBallot) watchFrame {
 	switch logID := c.State().LogID; {
 	case logID != 0:
 		return watchFrame{LogID: logID}
-	// This node is creating or joining a cluster by other means, so the proposer must back off.
+	// This node is creating a cluster on its own, is restoring one from a backup, or already has a Raft server. The proposer
+	// must then back off.
 	case !own.Accepted.Chosen && (c.bootstrap || c.initNonce.Load() != 0 || c.restoring.Load() || c.Server() != ""):
-		return watchFrame{Making: paxosInitNonce}
+		return watchFrame{Making: highestInitNonce}
 	case expect == 0:
 		return watchFrame{}
 	}

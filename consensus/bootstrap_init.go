@@ -57,8 +57,9 @@ func (c *Consensus) Init(ctx context.Context, extraAddrs ...string) (logID uint6
 }
 
 // winInitRace returns nil once no other reachable node is creating a cluster. Each contender advertises a random nonce
-// before it queries the others, so of two contenders at least one sees the other. The one with the lower nonce
-// withdraws it, and the one with the higher nonce waits for that. The caller must clear initNonce afterwards.
+// before it queries the others, so of two contenders at least one sees the other. A contender that sees a higher nonce
+// stops advertising its own. The one with the highest nonce keeps querying until no other nonce is advertised, and then
+// has won. The caller must clear initNonce afterwards.
 func (c *Consensus) winInitRace(ctx context.Context, addrs []string) error {
 	nonce := 1 + rand.Uint64N(math.MaxUint64)
 	for advertise := true; ; {
@@ -115,14 +116,16 @@ func (c *Consensus) handleInitRequest(ctx context.Context) error {
 	return c.startVoter(ctx, true) // true: create a single-node cluster
 }
 
-// checkNoCluster returns ErrInitialised if this node has a log, or has accepted a set of initial voters. Nodes that are
-// started with --expect agree on that set by Paxos (see Form), and may then start a log at any time.
+// checkNoCluster returns ErrInitialised if this node already has a log, or is helping to create a cluster without Init.
+// The latter happens when nodes are started with --expect N, which makes them agree on the initial voters by Paxos. Once
+// this node has accepted a Paxos proposal, those nodes may start a log at any time.
 func (c *Consensus) checkNoCluster() error {
 	if s := c.State(); s.LogID != 0 {
 		return fmt.Errorf("%w: this node belongs to log %016x", ErrInitialised, s.LogID)
 	}
-	// A Paxos ballot that arrived before Init advertised its nonce may still be on its way to disk. c.formation is this
-	// node's Paxos state, and taking its lock waits for that write. acquire returns the function that unlocks.
+	// While Init advertises its nonce, this node rejects new Paxos proposals. One that it accepted just before may still be
+	// on its way to disk, so wait for that write by locking c.formation, the node's Paxos state. acquire returns the
+	// function that unlocks.
 	defer c.formation.writeLock.acquire()()
 	if c.formation.hasAccepted() {
 		return fmt.Errorf("%w: the nodes with --expect make it at this moment", ErrInitialised)

@@ -5,11 +5,11 @@ import (
 	"slices"
 )
 
-// This file is the pure part of single-decree Paxos (Lamport, "Paxos Made Simple", 2001). Nodes that have no log yet
-// use it to agree on the initial raft voters. Consensus.Form sends the messages.
+// Nodes that have no log yet agree on the initial Raft voters by single-decree Paxos (Lamport, "Paxos Made Simple",
+// 2001). This file has the rules of that protocol, without any I/O. The method Consensus.Form sends the messages.
 
-// paxosBallot is a proposer's message. Without Voters it is a prepare request, with Voters an accept request, and with
-// Chosen the announcement of the decision. The zero value only queries the acceptor's state.
+// paxosBallot is any message from a proposer. Without Voters it is a prepare request, with Voters an accept request, and
+// with Chosen the announcement of the decision. The zero value only queries the acceptor's state.
 type paxosBallot struct {
 	// Number is the ballot number, which is higher than any that the proposer has seen.
 	Number uint64 `json:"number,omitempty"`
@@ -32,8 +32,9 @@ type paxosPromise struct {
 	Accepted paxosBallot `json:"accepted,omitzero"`
 }
 
-// applyBallot returns the acceptor's state after a ballot, and whether the ballot is granted. No number is promised
-// twice, so it is safe for two proposers to try the same number.
+// applyBallot returns the acceptor's state after a message, and whether the acceptor grants it. Two proposers may safely
+// pick the same ballot number: an acceptor grants only one prepare request for each number, so at most one of them gets a
+// quorum.
 func (p paxosPromise) applyBallot(b paxosBallot) (paxosPromise, bool) {
 	switch {
 	case p.Accepted.Chosen:
@@ -60,9 +61,9 @@ func nextBallotNumber(promises []paxosPromise) uint64 {
 
 // votersToPropose returns the value for the accept phase, given the promises of the prepare phase. If any acceptor has
 // accepted voters, those of the highest ballot may already be chosen, and must be proposed again. Otherwise the
-// function picks an odd number of nodes, and prefers those with a disk. The number exceeds neither maxVoters, which is
-// the configured limit, nor VotersMax, which is the limit for any cluster.
-func votersToPropose(promises []paxosPromise, maxVoters int) []Server {
+// function picks an odd number of nodes, and prefers those with a disk. It picks at most configuredVoters, and never more
+// than VotersMax, which is the limit for any cluster.
+func votersToPropose(promises []paxosPromise, configuredVoters int) []Server {
 	latest := slices.MaxFunc(promises, func(a, b paxosPromise) int { return cmp.Compare(a.Accepted.Number, b.Accepted.Number) })
 	if len(latest.Accepted.Voters) > 0 {
 		return latest.Accepted.Voters
@@ -70,7 +71,7 @@ func votersToPropose(promises []paxosPromise, maxVoters int) []Server {
 	ranked := slices.SortedFunc(slices.Values(promises), func(a, b paxosPromise) int {
 		return cmp.Or(boolToInt(b.Disk)-boolToInt(a.Disk), cmp.Compare(a.Server, b.Server))
 	})
-	size := min(len(ranked), maxVoters, VotersMax)
+	size := min(len(ranked), configuredVoters, VotersMax)
 	size -= 1 - size%2
 	var initial []Server
 	for _, p := range ranked[:size] {

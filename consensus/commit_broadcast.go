@@ -20,7 +20,7 @@ func needsCommitBroadcast(encoded []byte) bool {
 }
 
 // commitBroadcastLoop makes the leader notify the other voters of a commit immediately, until ctx is done. Raft itself
-// sends the commit index only with the next entry, or after up to twice commitInterval, which would delay the clients
+// sends the commit index only with the next entry, or after up to twice its CommitTimeout, which would delay the clients
 // of those voters. At most one notification is in flight to each voter, so a slow or dead voter delays no other.
 func (c *Consensus) commitBroadcastLoop(ctx context.Context) {
 	var calls sync.WaitGroup
@@ -32,7 +32,7 @@ func (c *Consensus) commitBroadcastLoop(ctx context.Context) {
 		select {
 		case <-c.commandCommitted:
 			for _, server := range c.State().Servers {
-				pending[server] = server.Node() != c.id
+				pending[server] = server.Node() != c.id // every voter but this node needs a notification
 			}
 		case server := <-callDone:
 			delete(inFlight, server)
@@ -64,10 +64,13 @@ func (c *Consensus) sendCommitIndex(to raft.ServerID) {
 		return
 	}
 	index := v.raft.CommitIndex()
-	if !v.isRaftLeader() || v.raft.CurrentTerm() != s.Term { // The index may belong to an entry of a later leader.
+	// The request below states that the entry at index has the term s.Term. If this node has lost the leadership in the
+	// meantime, that entry may come from a later leader, and the statement would be false.
+	if !v.isRaftLeader() || v.raft.CurrentTerm() != s.Term {
 		return
 	}
-	// Only the header of the TimeoutNow request is used. It identifies this server.
+	// Every raft RPC has the same header, which identifies the sender. The transport fills one in for its TimeoutNow
+	// request, so take it from there. That request is not sent.
 	req := raft.AppendEntriesRequest{
 		RPCHeader: v.transport.timeoutNowRequest().RPCHeader, Term: s.Term, PrevLogTerm: s.Term, PrevLogEntry: index, LeaderCommitIndex: index,
 	}

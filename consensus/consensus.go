@@ -12,16 +12,18 @@
 //	               └────────── State, Wait ────────────┘
 //
 // The package does not use gossip, and does not change the voters on its own: the orchestrator calls AddVoters and
-// RemoveVoter. Only a request from a voter can start raft on another node.
+// RemoveVoter. To promote an observer to a voter, the leader first asks it to start a raft server. An observer accepts
+// that request only from a voter.
 //
 // Run starts six goroutines:
 //
-//   - raftLoop owns the local raft server. It starts and stops raft, and proposes a new leader's first entry.
+//   - raftLoop starts and stops the local raft server. When this node wins an election, raftLoop proposes the first entry
+//     of the term, which records the new leader in the State.
 //   - watchLoop watches a peer while raft is not replicating to this node.
 //   - commitBroadcastLoop notifies the other voters of commits.
 //   - stateCheckLoop compares the local State with the leader's.
 //   - stepDownLoop transfers leadership away if this node is an unhealthy leader.
-//   - restoreStagedBackup restores a backup found in the data directory, and then exits.
+//   - restoreStagedBackup restores a backup that was placed in the data directory before the start, and then exits.
 //
 // Raft's own goroutines are joined by its Shutdown. Stream handlers run on their caller's goroutine, and return when
 // their ctx is done.
@@ -91,7 +93,7 @@ type Config struct {
 	Store     *Store // persists the node's state across restarts; nil keeps everything in memory
 	Log       *slog.Logger
 	Hooks     *Hooks // set by the simulator; may be nil
-	// Slack returns the extra time to add to timeouts while the machine is overloaded, so that this process is scheduled
+	// Slack returns the extra time to add to timeouts while the machine is so overloaded that this process gets the CPU
 	// late. Nil means zero.
 	Slack func() time.Duration
 	// Others returns the live peers that have a Raft log. The node may open watch streams to them even if they are missing
@@ -119,7 +121,7 @@ type Consensus struct {
 	seeds         []string
 	net           Net
 	store         *Store // may be nil
-	stagedBackup  *State // found next to the store, and consumed by Run; may be nil
+	stagedBackup  *State // the backup file found next to the store, which Run restores; may be nil
 	log           *slog.Logger
 	hooks         *Hooks
 	untilTick     func(time.Duration) time.Duration
@@ -129,7 +131,7 @@ type Consensus struct {
 	clusterEnding func() bool              // Config.ClusterEnds, may be nil
 	isLeaving     func() bool              // Config.Leaving, may be nil
 
-	legacyNodes func(context.Context, *State) []topology.NodeID // Config.FirstRelease, may be nil
+	firstReleaseNodes func(context.Context, *State) []topology.NodeID // Config.FirstRelease, may be nil
 	// applyLock is held while entries are applied or the State is replaced. It is acquired before mu.
 	applyLock chanMutex
 
@@ -138,29 +140,33 @@ type Consensus struct {
 	recoverRequests  chan recoverRequest      // asks raftLoop to start a new log
 	fatalErr         chan error               // capacity 1; the reason why the node must stop
 	commandCommitted chan struct{}            // capacity 1; wakes commitBroadcastLoop
-	initNonce        atomic.Uint64            // random number that decides which node creates the cluster if several run Init; 0 outside Init
-	restoring        atomic.Bool              // true while Restore runs
-	incomingStates   atomic.Int32             // number of States that are being received
+	// initNonce is nonzero while the method Init tries to create a cluster. If several nodes try that concurrently, these
+	// random numbers decide which of them succeeds.
+	initNonce      atomic.Uint64
+	restoring      atomic.Bool  // true while Restore runs
+	incomingStates atomic.Int32 // number of States that are being received
 
-	lastSave  saveTracker
-	formation *formationState // this node's part in agreeing on the initial voters; see Form
+	lastSave  saveTracker     // describes the State that was last written to the store
+	formation *formationState // this node's part in the protocol by which new nodes agree on a cluster's first voters
 
 	mu              sync.Mutex
 	state           *State
 	stateReplacedAt time.Time // when state was last replaced
-	// Changes to the State are signaled at two levels, so that frequent ones wake fewer goroutines. "Moved" covers every
-	// change except to checkpoints. "Changed" also leaves out changes to jobs. movedIndex and changedIndex are State.Index
-	// at the last change of each level.
-	movedIndex        uint64
-	changedIndex      uint64
-	repairUnsaved     bool          // the local State had diverged, and the leader's copy that replaced it is not yet on disk
-	history           entryHistory  // recent entries, for sending to observers
-	awaitedJobs       state.Awaited // the jobs whose results local clients are waiting for
-	changed           chan struct{} // closed and replaced whenever changedIndex advances
-	moved             chan struct{} // closed and replaced whenever movedIndex advances
-	voter             *voter        // nil unless raft is running
-	lastStepDown      stepDownNotice
-	lastLeaderContact time.Time // zero if there was none; a running raft server tracks its own contacts, which Age adds
+	// Changes to the State are signaled on two channels, so that frequent ones wake fewer goroutines. The channel moved
+	// signals every change except to checkpoints. The channel changed signals fewer: it also leaves out changes to jobs.
+	// movedIndex and changedIndex are the State.Index at which each channel last signaled.
+	movedIndex    uint64
+	changedIndex  uint64
+	repairUnsaved bool           // the local State had diverged, and the leader's copy that replaced it is not yet on disk
+	history       entryHistory   // recent entries, for sending to observers
+	awaitedJobs   state.Awaited  // the jobs whose results local clients are waiting for
+	changed       chan struct{}  // closed and replaced whenever changedIndex advances
+	moved         chan struct{}  // closed and replaced whenever movedIndex advances
+	voter         *voter         // the local raft server; nil unless raft is running
+	lastStepDown  stepDownNotice // the last leader that told this node that it steps down, and why
+	// lastLeaderContact is zero if there has been no contact. A running raft server tracks its own contacts, so the method
+	// Age uses the later of the two times.
+	lastLeaderContact time.Time
 }
 
 // New validates the config and loads the saved State. Nothing else happens until Run is called.
@@ -195,7 +201,7 @@ func New(c Config) (*Consensus, error) {
 	}
 	return &Consensus{
 		id: c.ID, bootstrap: c.Bootstrap, seeds: c.Seeds, net: c.Net, store: c.Store, stagedBackup: staged,
-		log: c.Log, hooks: c.Hooks, slack: c.Slack, livePeers: c.Others, legacyNodes: c.FirstRelease, progressCount: c.Progress,
+		log: c.Log, hooks: c.Hooks, slack: c.Slack, livePeers: c.Others, firstReleaseNodes: c.FirstRelease, progressCount: c.Progress,
 		clusterEnding:    c.ClusterEnds,
 		isLeaving:        c.Leaving,
 		formation:        formation,
@@ -211,7 +217,7 @@ func New(c Config) (*Consensus, error) {
 		history:          entryHistory{baseIndex: state.Index},
 		movedIndex:       state.Index,
 		changedIndex:     state.Index,
-		lastSave:         saveTracker{index: state.Index, logID: state.LogID, isLarge: hasLargeBacklog(state)},
+		lastSave:         saveTracker{index: state.Index, logID: state.LogID, hadLargeBacklog: hasLargeBacklog(state)},
 		changed:          make(chan struct{}),
 		moved:            make(chan struct{}),
 	}, nil
@@ -239,8 +245,8 @@ func (c *Consensus) raftLoop(ctx context.Context, willRestore bool) (err error) 
 	defer c.lastSave.writer.Wait()
 	defer func() { err = errors.Join(err, c.stopRaft()) }()
 	id, err := c.store.serverID()
-	// Test the State's log ID instead of raft's log. The node that created the cluster has an empty raft log again if it
-	// lost its vote and was promoted anew, and must not create a second cluster then.
+	// Bootstrap only if the State has no log ID, which means that no cluster exists. An empty raft log would not prove
+	// that: the node that created the cluster has one again if it was removed from the voters and later promoted anew.
 	bootstrap := c.bootstrap && c.State().LogID == 0
 	if err == nil && (id != "" || bootstrap && !willRestore) {
 		err = c.startVoter(ctx, bootstrap)
@@ -251,6 +257,7 @@ func (c *Consensus) raftLoop(ctx context.Context, willRestore bool) (err error) 
 	for {
 		v := c.currentVoter()
 		var leaderCh <-chan bool
+		// While the log does not change, raft runs in an idle mode with fewer messages. idleEnded signals the end of that mode.
 		var idleEnded <-chan struct{}
 		if v != nil {
 			leaderCh, idleEnded = v.raft.LeaderCh(), v.transport.idleEnded
@@ -275,10 +282,10 @@ func (c *Consensus) raftLoop(ctx context.Context, willRestore bool) (err error) 
 		case isLeader := <-leaderCh:
 			// An overloaded leader is often deposed only because its own process stalled, so it runs for election again.
 			if !isLeader && c.slack() > 0 {
-				v.campaignAgain()
+				v.campaignForReelection()
 			}
 		case <-c.Changed():
-		case <-idleEnded: // Raft was sending fewer messages while the log was idle, and needs its normal timeouts again.
+		case <-idleEnded: // maintainVoter, below, restores raft's normal timeouts.
 		case <-time.After(c.tickInterval(voterCheckInterval, c.isRaftIdle())):
 		}
 		now := time.Now()
@@ -314,17 +321,19 @@ func (c *Consensus) startVoterWith(ctx context.Context, storage raftStorage, boo
 
 // handleStartRequest starts raft for a leader that wants to promote this node, and reports how far it has caught up.
 func (c *Consensus) handleStartRequest(ctx context.Context) raftResponse {
-	// maintainVoter first discards a raft server whose log a recovery has replaced. false: do not create a cluster.
+	// If the cluster has gone through a recovery, a raft server for the old log may still run here. maintainVoter discards
+	// it, so that startVoter starts a new one.
 	if err := errors.Join(c.maintainVoter(time.Now()), c.startVoter(ctx, false)); err != nil {
 		return raftResponse{Err: err.Error()}
 	}
-	// Before a node shuts down, it sets Config.Leaving and calls HasVote, to see whether another node must replace it as a
-	// voter. This check comes after raft has started, so either HasVote reports true, or the leader's request is rejected.
+	// A node that is not a voter yet must not become one while it shuts down. A shutdown first makes isLeaving true, and
+	// then calls HasVote to see whether another node must replace this one as a voter. This function works in the opposite
+	// order: it has started raft before it calls isLeaving. If the two race, either HasVote is true or the request fails.
 	if c.isLeaving != nil && c.isLeaving() && !c.State().Votes(c.id) {
 		return raftResponse{Err: "it is leaving"}
 	}
 	v := c.currentVoter()
-	// Behind is set while the server is catching up from a large snapshot.
+	// Behind tells the leader that this server is still catching up from a large snapshot.
 	return raftResponse{Server: v.id, Applied: v.raft.AppliedIndex(), Behind: v.catchUp.inProgress()}
 }
 
@@ -381,22 +390,23 @@ func (c *Consensus) maintainVoter(now time.Time) error {
 		return c.discardVoter("the log began anew")
 	case slices.Contains(s.Servers, Server(v.id)):
 		v.wasVoter = true
-	// The server was removed from the voters. Raft's configuration must confirm that, unless the State is newer than
-	// raft's log: an older State may predate the server's promotion.
+	// The State listed this server as a voter and no longer does. But a State that lags behind raft's log may predate the
+	// server's promotion. So believe the State only if it is ahead of that log, or if raft's own configuration agrees.
 	case v.wasVoter && (!v.inRaftConfig() || s.Index > v.raft.LastIndex()):
 		return c.discardVoter("the others took it")
-	// There is no leader, so keep the server. A candidate's log may have promoted it, in an entry that this node lacks,
-	// and the candidate may then need its vote.
+	// Keep the server while there is no leader. A candidate's log may hold an entry that promotes this server, and that has
+	// not arrived here. The candidate may then need this server's vote to win.
 	case !c.Quorum():
+	// The server was started for a promotion that has not happened.
 	case v.sinceLeaderContact(now) > unusedVoterTimeout && (!v.inRaftConfig() || s.Index > v.raft.LastIndex()):
 		return c.discardVoter("nobody asked for it again")
 	}
-	if term := v.raft.CurrentTerm(); v.isRaftLeader() && s.Term < term && (term > v.proposedTerm || now.Sub(v.proposedAt) > leaderEntryRetryDelay) {
+	if term := v.raft.CurrentTerm(); v.isRaftLeader() && s.Term < term && (term > v.leaderEntryTerm || now.Sub(v.leaderEntryAt) > leaderEntryRetryDelay) {
 		c.hooks.reportElected(v, term)
-		if term == v.proposedTerm {
+		if term == v.leaderEntryTerm {
 			c.hooks.reportRareBranch("a leader proposes its first entry again")
 		}
-		v.proposedAt, v.proposedTerm = now, term
+		v.leaderEntryAt, v.leaderEntryTerm = now, term
 		return c.proposeLeaderEntry(v)
 	}
 	return nil

@@ -10,12 +10,13 @@ import (
 
 const (
 	// maxFrameBytes is the maximum size of a message between nodes. It is enough for a full Raft AppendEntries request,
-	// with entries of the maximum size in base64, or for a snapshot of the replicated state without its job backlogs.
+	// with entries of the maximum size in base64, or for a snapshot of the replicated state. The job backlogs of a snapshot
+	// can be much larger, and are streamed outside of any frame.
 	maxFrameBytes = 16 << 20
 )
 
-// writeFrame sends v as one frame, in a single Write. Raft RPCs, proposals and watches all use this framing: a 4-byte
-// big-endian length, followed by that many bytes of JSON.
+// writeFrame sends v as one frame, in a single Write. A frame is a 4-byte big-endian length, followed by that many bytes
+// of JSON. Frames carry Raft RPCs, proposals, and the streams over which observers follow the log.
 func writeFrame(w io.Writer, v any) error {
 	b := bytes.NewBuffer(make([]byte, 4))
 	if err := json.NewEncoder(b).Encode(v); err != nil {

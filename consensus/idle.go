@@ -12,22 +12,24 @@ import (
 // Idle mode reduces the CPU cost of a cluster whose log is not changing. Every message wakes threads at both ends, so
 // idle nodes send fewer messages and align their timers:
 //
-//   - Observers, the non-voting nodes that follow the log, get a heartbeat every second instead of every 200 ms.
-//   - The leader sends almost no raft heartbeats. Raft's periodic commit index updates take their place.
+//   - Observers, the non-voting nodes that follow the log, get weir's own heartbeat every second instead of every 200 ms.
+//   - The leader sends almost none of the raft library's heartbeats to the other voters. The library also sends them its
+//     commit index at regular intervals, and those updates are enough to show that the leader is alive.
 //
 // The followers' election timeout does not change, so failover is no slower.
 
 const (
 	// idleDelay is how long the log must be unchanged before idle mode starts. An active tap appends a checkpoint every
-	// second.
+	// second, so a cluster with such a tap never becomes idle.
 	idleDelay = 2 * time.Second
 	// idleTickInterval is the interval of the heartbeats to observers, and of a voter's periodic checks, in idle mode.
 	idleTickInterval = time.Second
-	// idleLogCheckInterval is how often an idle voter checks whether a recovery has replaced its log. It is longer than
-	// the usual newerLogCheckInterval, because an idle log has no new entries that could be lost.
+	// idleLogCheckInterval is how often an idle voter asks another node whether a recovery has started a newer log. Until the
+	// voter finds out, entries that are appended to its old log are lost. An idle log gets no entries, so the check can be
+	// less frequent than the usual once a second.
 	idleLogCheckInterval = 5 * time.Second
-	// idleHeartbeatTimeout is raft's HeartbeatTimeout on an idle leader. Raft sends a heartbeat after a tenth to a
-	// fifth of it.
+	// idleHeartbeatTimeout is the raft library's HeartbeatTimeout on an idle leader. A leader waits between a tenth and a
+	// fifth of this setting from one heartbeat to the next, which here is 2 to 4 seconds.
 	idleHeartbeatTimeout = 20 * time.Second
 	// commitInterval is raft's CommitTimeout. A leader without new entries sends each voter its commit index after one
 	// to two times this interval.
@@ -41,6 +43,7 @@ const (
 // isLogIdle reports whether the log has been unchanged for idleDelay and, on a voter, the leader is in contact.
 func (c *Consensus) isLogIdle() bool {
 	c.mu.Lock()
+	// The state is replaced whenever log entries are applied, so stateReplacedAt is when the log last changed.
 	isVoter, idle := c.voter != nil, time.Since(c.stateReplacedAt) > idleDelay
 	c.mu.Unlock()
 	if !idle || !isVoter {
@@ -59,8 +62,8 @@ func (c *Consensus) isRaftIdle() bool {
 }
 
 // isWaitingForDisk reports whether a write is in progress on this voter or a follower, or this voter's disk is slow.
-// Unlike heartbeats, commit index updates queue behind writes. An idle leader would then hear from no majority in time,
-// and raft would depose it.
+// Idle mode is unsafe in these cases. An idle leader relies on the responses to its commit index updates, which, unlike
+// heartbeats, queue behind disk writes. If a majority of voters did not respond in time, raft would depose the leader.
 func (v *voter) isWaitingForDisk() bool {
 	// lowEstimate is a lower bound on how long writes to the local disk currently take.
 	if ownWrites := v.writeLatency.stats(); ownWrites.inProgress > 0 || ownWrites.lowEstimate >= health.SlowWriteThreshold {

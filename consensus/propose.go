@@ -21,12 +21,13 @@ const (
 	proposeTimeout = 3 * time.Second
 	// proposeRetryDelay is the pause before Propose tries all voters again.
 	proposeRetryDelay = 50 * time.Millisecond
-	// proposeDialTimeout limits the opening of a stream, so a dead leader is skipped after this time. It is enough for
-	// a handshake and a hello message at a round-trip time of 100 ms.
+	// proposeDialTimeout limits the opening of a stream, so a dead leader is skipped after this time. It is enough to set up
+	// a new connection at a round-trip time of 100 ms.
 	proposeDialTimeout = 500 * time.Millisecond
 	// proposeCallTimeout is how long a node may take to handle a forwarded proposal.
 	proposeCallTimeout = time.Second
-	// deposedLeaderGrace is how long a forwarded proposal may run before the election of another node cancels it.
+	// deposedLeaderGrace is how long a leader that has been replaced still gets to respond to a forwarded proposal, counted
+	// from the start of the call.
 	deposedLeaderGrace = 100 * time.Millisecond
 	// minProposeBackoff and maxProposeBackoff bound the pause between two attempts of ProposeUntil.
 	minProposeBackoff = 100 * time.Millisecond
@@ -53,6 +54,7 @@ type proposeResponse struct {
 //
 // Every command is safe to propose twice. Propose may return up to one election timeout after ctx is done.
 func (c *Consensus) Propose(ctx context.Context, cmd Command) error {
+	// Tests and the simulator can intercept proposals.
 	if c.hooks != nil && c.hooks.Propose != nil {
 		return c.hooks.Propose(ctx, cmd, c.proposeWithRetry)
 	}
@@ -96,7 +98,7 @@ func (c *Consensus) proposeWithRetry(ctx context.Context, cmd Command) error {
 // or until ctx is done.
 func (c *Consensus) ProposeUntil(ctx context.Context, cmd Command, done func(*State) bool) error {
 	for backoff := (wait.Backoff{Min: minProposeBackoff, Max: maxProposeBackoff}); ; {
-		// Moved is like Changed, but ignores changes to the State that only advance checkpoints.
+		// Moved returns a channel that is closed at the next change of the State, unless that change only advances checkpoints.
 		changed := c.Moved()
 		if done(c.State()) {
 			return nil
@@ -155,7 +157,7 @@ func (c *Consensus) forwardProposal(ctx context.Context, s Server, encoded []byt
 	defer cancel()
 	defer c.cancelOnNewLeader(ctx, s.Node(), cancel)()
 	openCtx, cancelOpen := context.WithTimeout(ctx, proposeDialTimeout)
-	conn, err := c.net.Open(openCtx, s.Node(), "", StreamPropose)
+	conn, err := c.net.Open(openCtx, s.Node(), "", StreamPropose) // With an empty address, the node is found by its ID.
 	cancelOpen()
 	if err != nil {
 		return proposeResponse{}, err
@@ -175,9 +177,9 @@ func (c *Consensus) forwardProposal(ctx context.Context, s Server, encoded []byt
 	return resp, err
 }
 
-// cancelOnNewLeader cancels a slow call to target as soon as a different node is elected. A dead leader would otherwise
-// block the call for all of proposeCallTimeout. A leader that transfers leadership responds within deposedLeaderGrace,
-// so its calls are not cancelled. The caller must call stop.
+// cancelOnNewLeader cancels a call to target once a different node is elected. A dead leader would otherwise block the
+// call for all of proposeCallTimeout. The call is safe during its first deposedLeaderGrace, so that a live leader which is
+// just handing over its leadership has time to respond. The caller must call stop.
 func (c *Consensus) cancelOnNewLeader(ctx context.Context, target topology.NodeID, cancel func()) (stop func()) {
 	term, done := c.State().Term, make(chan struct{})
 	timer := time.AfterFunc(deposedLeaderGrace, func() { // returns when ctx is done
@@ -209,7 +211,8 @@ func (c *Consensus) proposeLocally(encoded []byte) error {
 		if rejection, _ := f.Response().(error); rejection != nil {
 			return Refusal(rejection.Error())
 		}
-		// Have the commit broadcast promptly, because a client may be waiting to see it on another node.
+		// Raft would tell the followers of the commit only with the next entry, or after a delay. A client may be waiting to see
+		// the command on another node, so wake the loop that tells them immediately.
 		if needsCommitBroadcast(encoded) {
 			wait.Notify(c.commandCommitted)
 		}
@@ -279,9 +282,9 @@ func (c *Consensus) proposeForPeer(ctx context.Context, encoded []byte) error {
 // fields. It returns the command to propose instead of cmd, or a Refusal if those nodes would apply it differently.
 func (c *Consensus) adaptForLegacyNodes(ctx context.Context, cmd Command) (Command, error) {
 	s := c.State()
-	if s.Rules > 0 || c.legacyNodes == nil { // A raised feature version proves that no node runs 0.1.0.
+	if s.Rules > 0 || c.firstReleaseNodes == nil { // A raised feature version proves that no node runs 0.1.0.
 		return cmd, nil
 	}
-	// Screen rewrites or rejects the command as described above.
-	return state.Screen(s, cmd, func() []topology.NodeID { return c.legacyNodes(ctx, s) })
+	// Screen does the work. It calls the function only if it needs to know which nodes run release 0.1.0.
+	return state.Screen(s, cmd, func() []topology.NodeID { return c.firstReleaseNodes(ctx, s) })
 }

@@ -8,19 +8,21 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// This file decides when a voter takes a snapshot, and which log entries it deletes afterwards. hashicorp/raft only
-// counts entries, but the cost of a snapshot is dominated by the State's backlogs, its queues of waiting jobs, which
-// can reach gigabytes. Raft's settings are therefore adjusted continually to the size of the backlogs.
+// This file decides when a voter takes a snapshot of the State, the replicated state machine, and which log entries it
+// deletes afterwards. hashicorp/raft decides both by counting entries. But the time that a snapshot takes depends mostly
+// on the State's backlogs, its queues of waiting jobs, which can reach gigabytes. Raft's settings are therefore adjusted
+// continually to the size of the backlogs.
 
 const (
-	// entryOverheadBytes is added to the size of an entry to give its cost, since even a small entry takes time to send
-	// and to apply.
+	// entryOverheadBytes accounts for the time that even a small entry takes to send and to apply. The cost of an entry is
+	// its size plus this overhead.
 	entryOverheadBytes = 2 << 10
-	// maxLogBytes is the total cost of new entries that justifies a snapshot however few they are. It also caps the
-	// cost of the trailing entries, which raft retains after a snapshot for voters that lag slightly.
+	// maxLogBytes limits the log when its entries are few but large. Once the new entries cost more than this, a snapshot is
+	// due regardless of their number, unless large backlogs delay it. maxLogBytes also caps the cost of the trailing
+	// entries, which raft retains after a snapshot for voters that lag slightly.
 	maxLogBytes = 16 << 20
 	// A snapshot is delayed until the log has grown by 1/snapshotGrowthDivisor of the size of the backlogs. After a
-	// snapshot, entries worth 1/trailingDivisor of that size are retained.
+	// snapshot, entries that cost at least 1/trailingDivisor of that size are retained, even if that exceeds maxLogBytes.
 	snapshotGrowthDivisor = 4
 	trailingDivisor       = 16
 	// maxDeleteBatch is the maximum number of entries deleted in one write. Appends have to wait for that write.
@@ -60,13 +62,16 @@ func (c compactionPolicy) scaledFor(entries, cost, backlogBytes int64) compactio
 // tuneCompaction adapts raft's snapshot settings to the size of the backlogs in s.
 func (v *voter) tuneCompaction(s *State) error {
 	conf := v.raft.ReloadableConfig()
-	next := v.compaction.scaledFor(v.fsm.growth.entries.Load(), v.fsm.growth.cost.Load(), s.BacklogBytes())
+	next := v.compaction.scaledFor(v.fsm.sinceSnapshot.entries.Load(), v.fsm.sinceSnapshot.cost.Load(), s.BacklogBytes())
 	if latest := v.snaps.latest.Load(); latest != nil && latest.state.BacklogBytes() > 2*s.BacklogBytes()+largeBacklogBytes {
-		next.threshold = 1 // Snapshot now: the last snapshot keeps many deleted jobs alive, in memory and on disk.
+		// The backlogs have shrunk to less than half since the last snapshot, which still holds the deleted jobs in memory and
+		// on disk. Replace that snapshot now.
+		next.threshold = 1
 	}
 	if next.threshold == math.MaxUint64 {
-		// Keep the current value. A snapshot in progress has already reset the growth counters, so a value computed from them
-		// would be wrong for the compaction that follows it.
+		// The log seems to have hardly grown, but that may be because a snapshot in progress has just reset the growth
+		// counters. Leave the number of trailing entries unchanged: a value computed from those counters would be wrong for
+		// the compaction that follows that snapshot.
 		next.trailing = conf.TrailingLogs
 	}
 	if next == (compactionPolicy{conf.SnapshotThreshold, conf.TrailingLogs}) {
@@ -83,15 +88,15 @@ func (v *voter) tuneCompaction(s *State) error {
 // retains the entries that the receiver of a large snapshot will need next.
 type compactingLogStore struct {
 	raft.LogStore
-	snaps *snapshotStore
+	snapshots *snapshotStore
 }
 
 func (l compactingLogStore) DeleteRange(from, to uint64) error {
-	if to > l.snaps.latestIndex() { // Not a compaction: raft is truncating the entries of a deposed leader.
+	if to > l.snapshots.latestIndex() { // Not a compaction: raft is truncating the entries of a deposed leader.
 		return l.LogStore.DeleteRange(from, to)
 	}
-	// Keep the entries after any snapshot that a follower is still receiving.
-	to = min(to, l.snaps.oldestPinnedIndex()-1)
+	// A follower that is receiving a large snapshot pins its index. Keep the entries from that index on.
+	to = min(to, l.snapshots.oldestPinnedIndex()-1)
 	for {
 		first, err := l.FirstIndex()
 		if err != nil || first == 0 || first > to {

@@ -15,13 +15,14 @@ type raftFSM struct {
 	// applyLock guards state and lastIndex. Its acquire method locks it, and returns the function that unlocks it.
 	applyLock chanMutex
 	state     *State
-	// lastIndex is the index of the last entry that raft delivered. state can be ahead of it: a node whose State has
-	// diverged replaces it with a copy of the leader's, which may include later entries.
-	lastIndex uint64
-	growth    logGrowth // entries applied since the last snapshot
+	// lastIndex is the index of the last entry that raft delivered. state can be ahead of it. A node that finds its State to
+	// differ from the leader's, as can happen when releases are mixed, replaces it with a copy of the leader's State, which may
+	// include later entries.
+	lastIndex     uint64
+	sinceSnapshot logGrowth // the number and size of the entries applied since the last snapshot
 
 	// publish makes a State the node's current one. Its second argument is the entry that produced the State, or nil for
-	// a snapshot. The third is a list of past elections received from another node, and is always nil in this file.
+	// a snapshot. Other callers use the third to pass on another node's record of past leader elections. raftFSM passes nil.
 	publish func(*State, *state.Entry, []Election)
 	onFatal func(error) // stops the node if an entry cannot be applied
 }
@@ -51,7 +52,7 @@ func configurationEntry(index uint64, c raft.Configuration) *state.Entry {
 
 func (f *raftFSM) apply(e *state.Entry) any {
 	defer f.applyLock.acquire()()
-	f.growth.add(len(e.Command))
+	f.sinceSnapshot.add(len(e.Command))
 	if f.lastIndex = e.Index; e.Index <= f.state.Index {
 		return nil // The State copied from the leader already includes this entry.
 	}
@@ -77,7 +78,7 @@ func (f *raftFSM) stateForSnapshot() (*State, error) {
 	if f.lastIndex < f.state.Index {
 		return nil, errors.New("the state is ahead of the log")
 	}
-	f.growth.reset()
+	f.sinceSnapshot.reset()
 	return f.state, nil
 }
 
@@ -89,16 +90,17 @@ func (f *raftFSM) Restore(r io.ReadCloser) error {
 	}
 	defer f.applyLock.acquire()()
 	s := snap.state
-	f.growth.reset()
+	f.sinceSnapshot.reset()
 	f.state, f.lastIndex = s, s.Index
 	f.publish(s, nil, nil)
 	return nil
 }
 
-// fsmSnapshot implements raft.FSMSnapshot. States are immutable, so Persist passes a pointer instead of writing bytes.
+// fsmSnapshot implements raft.FSMSnapshot. A State is immutable, so a snapshot can simply point to it.
 type fsmSnapshot struct{ state *State }
 
-// Persist hands the State to the sink, which always comes from this package's own snapshot store.
+// Persist hands the pointer to raft's SnapshotSink instead of writing bytes to it. That sink always comes from this
+// package's own snapshot store, which takes care of saving the State.
 func (s fsmSnapshot) Persist(sink raft.SnapshotSink) error {
 	sink.(*snapshotSink).state = s.state
 	return nil // raft closes the sink

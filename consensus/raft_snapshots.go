@@ -14,11 +14,12 @@ import (
 	"weir/consensus/state"
 )
 
-// snapshotStore implements raft.SnapshotStore. It retains only the latest snapshot, in memory and in the node's Store.
+// snapshotStore implements raft.SnapshotStore. It retains only the latest snapshot, in memory and on the node's disk.
 //
-// A State can be gigabytes in size, but it is immutable and shares most of its memory with later States. A snapshot is
-// therefore just a pointer to a State. Raft never copies any bytes: snapshotSink and snapshotReader carry the pointer,
-// and their Write and Read methods fail.
+// A State, the result of applying the log, can be gigabytes in size. But it is immutable, and shares most of its memory
+// with later States. A snapshot is therefore just a pointer to a State. The raft library never sees its bytes:
+// snapshotSink and snapshotReader carry the pointer, and their Write and Read methods fail. A State is encoded only
+// when weir's own code saves it to disk or sends it to another node.
 type snapshotStore struct {
 	store *Store // the node's on-disk Raft storage; nil if the node has no data directory
 	logs  raft.LogStore
@@ -28,8 +29,9 @@ type snapshotStore struct {
 	incoming atomic.Pointer[State] // the State of the leader's snapshot that raft is installing
 
 	mu sync.Mutex
-	// pinnedUntil maps the index of each large snapshot that was sent to a follower to the time until which the entries
-	// after it must stay in the log. Protected by mu.
+	// A snapshot with many waiting jobs is slow to transfer. Its receiver then needs the entries that follow it, so these
+	// are pinned: the log may not be compacted past the snapshot. pinnedUntil maps the index of each such snapshot to the
+	// time at which its pin expires. Protected by mu.
 	pinnedUntil map[uint64]time.Time
 }
 
@@ -48,7 +50,7 @@ type savedSnapshot struct {
 func (s *snapshotStore) Create(
 	v raft.SnapshotVersion, index, term uint64, c raft.Configuration, configIndex uint64, _ raft.Transport,
 ) (raft.SnapshotSink, error) {
-	return &snapshotSink{owner: s, meta: raft.SnapshotMeta{
+	return &snapshotSink{snapshots: s, meta: raft.SnapshotMeta{
 		Version: v, ID: fmt.Sprintf("%d-%d", term, index), Index: index, Term: term,
 		Configuration: c, ConfigurationIndex: configIndex,
 	}}, nil
@@ -67,11 +69,11 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	if latest == nil || latest.meta.ID != id {
 		return nil, nil, fmt.Errorf("open snapshot %s: it is not the latest", id)
 	}
-	return new(latest.meta), &snapshotReader{savedSnapshot: latest, owner: s}, nil
+	return new(latest.meta), &snapshotReader{savedSnapshot: latest, snapshots: s}, nil
 }
 
-// oldestPinnedIndex returns the index of the oldest large snapshot whose receiver may still need the entries after it, or
-// math.MaxUint64 if there is none.
+// oldestPinnedIndex returns the lowest snapshot index whose pin has not expired, or math.MaxUint64 if there is none. It
+// also deletes the expired pins.
 func (s *snapshotStore) oldestPinnedIndex() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -111,9 +113,9 @@ func (s *snapshotStore) setLatest(snap *savedSnapshot) error {
 	return s.deleteSupersededEntries()
 }
 
-// deleteSupersededEntries deletes all entries up to the latest snapshot, unless the log contains the snapshot's last
-// entry. Such entries may never have been committed. Raft would retain some of them and, once it leads, send them to
-// lagging voters.
+// deleteSupersededEntries checks that the log contains the last entry of the latest snapshot. If it does not, the log
+// may have diverged from the leader's, and hold entries that were never committed. All entries up to the snapshot are
+// then deleted. Otherwise raft would retain some of them and, once this node leads, send them to lagging voters.
 func (s *snapshotStore) deleteSupersededEntries() error {
 	latest := s.latest.Load()
 	if latest == nil {
@@ -131,7 +133,7 @@ var errNotByteStream = errors.New("a snapshot passes through raft as a State, no
 // snapshotReader is the io.ReadCloser that raft passes to raftFSM.Restore and raftTransport.InstallSnapshot.
 type snapshotReader struct {
 	*savedSnapshot
-	owner *snapshotStore
+	snapshots *snapshotStore
 }
 
 // unwrapSnapshot returns the snapshotReader inside a reader that was received from raft.
@@ -165,19 +167,20 @@ type pinningWriter struct {
 }
 
 func (w pinningWriter) Write(p []byte) (int, error) {
-	owner := w.snap.owner
-	owner.mu.Lock()
-	// StoreTime estimates how long the receiver's disk takes to write the State.
-	owner.pinnedUntil[w.snap.meta.Index] = time.Now().Add(snapshotAckTimeout + StoreTime(w.snap.state))
-	owner.mu.Unlock()
+	snapshots := w.snap.snapshots
+	snapshots.mu.Lock()
+	// After the last byte, the receiver has snapshotAckTimeout to respond, plus the estimated time to write the State to its
+	// disk.
+	snapshots.pinnedUntil[w.snap.meta.Index] = time.Now().Add(snapshotAckTimeout + StoreTime(w.snap.state))
+	snapshots.mu.Unlock()
 	return w.dst.Write(p)
 }
 
 // snapshotSink implements raft.SnapshotSink.
 type snapshotSink struct {
-	owner *snapshotStore
-	meta  raft.SnapshotMeta
-	state *State // set by fsmSnapshot.Persist; nil for a snapshot from the leader
+	snapshots *snapshotStore
+	meta      raft.SnapshotMeta
+	state     *State // set by fsmSnapshot.Persist; nil for a snapshot from the leader
 }
 
 func (s *snapshotSink) Write([]byte) (int, error) { return 0, errNotByteStream }
@@ -185,12 +188,13 @@ func (s *snapshotSink) Write([]byte) (int, error) { return 0, errNotByteStream }
 // Close makes the snapshot the latest one.
 func (s *snapshotSink) Close() error {
 	if s.state == nil {
-		s.state = s.owner.incoming.Swap(nil)
+		s.state = s.snapshots.incoming.Swap(nil)
 	}
 	if s.state == nil {
-		return errClosed // The RPC that delivered the snapshot has already returned.
+		// incoming is set only during the RPC that delivers the leader's snapshot, and that RPC has already returned.
+		return errClosed
 	}
-	return s.owner.setLatest(&savedSnapshot{s.meta, s.state})
+	return s.snapshots.setLatest(&savedSnapshot{s.meta, s.state})
 }
 
 func (s *snapshotSink) ID() string    { return s.meta.ID }

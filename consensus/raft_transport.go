@@ -20,7 +20,7 @@ import (
 const (
 	// rpcTimeout is the timeout of an RPC without entries. After three election timeouts its response is useless.
 	rpcTimeout = 3 * electionTimeout
-	// appendTimeout is the timeout of an RPC with entries. A full frame takes 1.6 s at 10 MiB/s.
+	// appendTimeout is the timeout of an RPC with entries. The largest message, of 16 MiB, takes 1.6 s at 10 MiB/s.
 	appendTimeout = 5 * time.Second
 	// snapshotAckTimeout is how long a voter may take to respond after the last byte of a snapshot. StoreTime, the
 	// estimated time to write the snapshot to disk, is added.
@@ -30,7 +30,8 @@ const (
 	maxPooledStreams = 3
 )
 
-// In these messages, a node's "vote" is its Raft server: its identity as a voter, together with its log on disk.
+// The errors with which a node rejects an RPC. Their texts are for users, and say "vote" for the node's Raft server,
+// which consists of its identity as a voter and its log on disk.
 var (
 	errClosed        = errors.New("this node has stopped")
 	errUnknownServer = errors.New("this node does not have that vote")
@@ -48,14 +49,16 @@ type raftRequest struct {
 	Timeout  *raft.TimeoutNowRequest      `json:"timeout,omitempty"`
 	Snapshot *raft.InstallSnapshotRequest `json:"snapshot,omitempty"` // the encoded State follows the frame
 	Start    bool                         `json:"stand,omitempty"`    // asks a node that is to become a voter to start its Raft server
-	// Began accompanies Start, and must equal the receiver's value. It identifies the caller's log by its first index
-	// after the last recovery from quorum loss, and is 0 if there was no recovery.
+	// Began accompanies Start. A recovery from quorum loss replaces the Raft log with a new one, and Began is the first
+	// index of the caller's log, or 0 if there was no recovery. The receiver rejects the request if its own value differs,
+	// because one of the two nodes is then still on a log that has been replaced.
 	Began uint64 `json:"began,omitempty"`
 
-	// TestDisk asks the node to respond after a test write to its disk. A leader that suspects its own health sends
-	// TestDisk, and announces with Resigns that it steps down. Releases before 0.4.0 respond to both with an error.
-	TestDisk bool   `json:"test_disk,omitempty"`
-	Resigns  string `json:"resigns,omitempty"` // the reason why the leader is about to step down
+	// TestDisk asks the node to respond after a test write to its disk. A leader whose own disk hangs sends it, to find a
+	// healthy successor. Releases before 0.4.0 respond to TestDisk and to Resigns with an error.
+	TestDisk bool `json:"test_disk,omitempty"`
+	// Resigns announces that the leader is about to step down, and holds the reason.
+	Resigns string `json:"resigns,omitempty"`
 
 	state *State // with Snapshot, on the receiver: the decoded State
 }
@@ -79,14 +82,16 @@ type raftResponse struct {
 // The addresses that raft sees are simply server IDs, and Net resolves them to nodes. The raft configuration therefore
 // stays valid when network addresses change.
 //
-// The transport also helps to decide on idle mode, in which a leader whose log is unchanged sends almost no
-// heartbeats. Its method markBusy rules out idle mode for a given duration.
+// To save CPU, a leader whose log has been unchanged for idleDelay enters idle mode, in which it sends almost no
+// heartbeats. When the transport sees that heartbeats are needed, it calls markBusy, which ends idle mode and prevents
+// it for a given duration.
 type raftTransport struct {
-	net   Net
-	id    raft.ServerID
-	slack func() time.Duration // returns the extra time to add to timeouts while this machine is overloaded
+	net          Net
+	id           raft.ServerID
+	extraTimeout func() time.Duration // returns the extra time to add to timeouts while this machine is overloaded
 
-	// probation tracks a newly promoted voter, which the leader removes again if it fails before the promotion commits.
+	// probation tracks a newly promoted voter. If that voter fails before its promotion has committed, the leader removes
+	// it again.
 	probation voterProbation
 	raft      atomic.Pointer[raft.Raft] // the raft instance that uses this transport; nil until it has started
 
@@ -124,10 +129,10 @@ var (
 	_ raft.WithClose   = (*raftTransport)(nil)
 )
 
-func newRaftTransport(ctx context.Context, n Net, id raft.ServerID, slack func() time.Duration) *raftTransport {
+func newRaftTransport(ctx context.Context, n Net, id raft.ServerID, extraTimeout func() time.Duration) *raftTransport {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx)) // A leader that is shutting down still has to transfer leadership.
 	return &raftTransport{
-		net: n, id: id, slack: slack, idleEnded: make(chan struct{}, 1),
+		net: n, id: id, extraTimeout: extraTimeout, idleEnded: make(chan struct{}, 1),
 		incoming: make(chan raft.RPC), done: ctx.Done(), cancel: cancel,
 		withTimeout: func(timeout time.Duration) (context.Context, context.CancelFunc) {
 			return context.WithTimeout(ctx, timeout)
@@ -172,8 +177,8 @@ func (t *raftTransport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress)
 }
 
 // AppendEntries sends entries or a heartbeat. If entries cannot be delivered, it returns the error only once the voter
-// responds again or is no longer replicated to. Raft's backoff therefore stays short, and a restarted voter catches up
-// quickly.
+// responds again or is no longer replicated to. Raft doubles its retry delay after each error, so returning fewer
+// errors keeps that delay short, and a restarted voter catches up quickly.
 func (t *raftTransport) AppendEntries(
 	id raft.ServerID, _ raft.ServerAddress, in *raft.AppendEntriesRequest, out *raft.AppendEntriesResponse,
 ) error {
@@ -188,17 +193,18 @@ func (t *raftTransport) AppendEntries(
 // a failure without delay. If the follower is on probation and the RPC fails, sendAppend reports success on its behalf,
 // so that the leader keeps its quorum and can remove that voter again (see voterProbation).
 func (t *raftTransport) sendAppend(id raft.ServerID, in *raft.AppendEntriesRequest, out *raft.AppendEntriesResponse) error {
-	timeout := rpcTimeout + t.slack()
+	timeout := rpcTimeout + t.extraTimeout()
 	if len(in.Entries) > 0 {
 		timeout = appendTimeout
-		t.markBusy(idleDelay) // This RPC waits for the follower's disk, so real heartbeats are needed meanwhile.
+		// No other entries or commit index updates reach the follower while this RPC waits for its disk, so it needs heartbeats.
+		t.markBusy(idleDelay)
 		meter := t.followerMeter(id)
 		meter.startWrite()
 		defer meter.finishWrite()
 	}
 	r, err := raftResponse{}, errUnknownServer
 	// A timeout of 0 means that the server has failed its probation, and is not called.
-	if timeout = t.probation.appendTimeoutFor(id, in, timeout, t.slack()); timeout > 0 {
+	if timeout = t.probation.appendTimeoutFor(id, in, timeout, t.extraTimeout()); timeout > 0 {
 		r, err = t.call(id, timeout, raftRequest{Append: in}, nil)
 	}
 	if err != nil {
@@ -211,14 +217,14 @@ func (t *raftTransport) sendAppend(id raft.ServerID, in *raft.AppendEntriesReque
 }
 
 func (t *raftTransport) RequestVote(id raft.ServerID, _ raft.ServerAddress, in *raft.RequestVoteRequest, out *raft.RequestVoteResponse) error {
-	r, err := t.call(id, rpcTimeout+t.slack(), raftRequest{Vote: in}, nil)
+	r, err := t.call(id, rpcTimeout+t.extraTimeout(), raftRequest{Vote: in}, nil)
 	return copyResponse(out, r.Vote, err)
 }
 
 func (t *raftTransport) RequestPreVote(
 	id raft.ServerID, _ raft.ServerAddress, in *raft.RequestPreVoteRequest, out *raft.RequestPreVoteResponse,
 ) error {
-	r, err := t.call(id, rpcTimeout+t.slack(), raftRequest{PreVote: in}, nil)
+	r, err := t.call(id, rpcTimeout+t.extraTimeout(), raftRequest{PreVote: in}, nil)
 	return copyResponse(out, r.PreVote, err)
 }
 
@@ -335,7 +341,8 @@ func (t *raftTransport) acquireStream(id raft.ServerID, timeout time.Duration) (
 // full.
 func (t *raftTransport) releaseStream(id raft.ServerID, c net.Conn, info responseInfo) {
 	t.mu.Lock()
-	// A long gap between responses means that the network or the peer is too slow for idle mode.
+	// A long gap between responses means that the network or the peer is too slow for idle mode. Prevent that mode for a
+	// while.
 	if last, ok := t.lastResponses[id]; ok && info.receivedAt.Sub(last.receivedAt) > maxIdleResponseGap {
 		t.markBusyLocked(idleHoldoff)
 	}
@@ -391,7 +398,7 @@ func (t *raftTransport) serve(req raftRequest) raftResponse {
 	case req.Timeout != nil:
 		rpc.Command = req.Timeout
 	case req.Snapshot != nil:
-		// The decoded State reaches the snapshot store directly, so raft is given no bytes to read.
+		// The caller has already decoded the snapshot and handed it to the snapshot store, so raft is given no bytes to read.
 		req.Snapshot.Size = 0
 		rpc.Command, rpc.Reader = req.Snapshot, bytes.NewReader(nil)
 	default:

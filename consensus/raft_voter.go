@@ -26,7 +26,8 @@ const (
 	timeoutGranularity = 100 * time.Millisecond
 	// logCacheEntries is the number of entries cached in memory, since raft reads each new entry several times.
 	logCacheEntries = 2 * maxAppendEntries
-	// maxAppendEntries is the number of entries in one AppendEntries RPC. A frame holds that many of the maximum size.
+	// maxAppendEntries is the maximum number of entries in one AppendEntries RPC. That many entries of the maximum size
+	// still fit in one message between nodes.
 	maxAppendEntries = 8
 	// defaultSnapshotThreshold is the number of new entries that triggers a snapshot. defaultTrailingEntries is the
 	// number retained after a snapshot, for voters that lag slightly.
@@ -35,7 +36,8 @@ const (
 )
 
 // voter is the raft server of this node: a hashicorp/raft instance with its stores and transport. It exists only while
-// the node is a voter, or a learner that is about to become one. raftLoop creates and closes it.
+// the node is a voter, or is receiving the log as a non-voting learner in order to become one. The main loop of
+// Consensus creates and closes it.
 //
 // Incoming RPCs pass through voter.serve, which works around several cases in which the library could get stuck or
 // mishandle a snapshot. DESIGN.md has the safety arguments.
@@ -49,24 +51,26 @@ type voter struct {
 	appendLock chanMutex // held while an incoming RPC modifies the log
 	startedAt  time.Time
 
-	compaction compactionPolicy // when to snapshot and truncate the log, before that is scaled to the size of the job backlogs
-	catchUp    catchUpTracker   // whether this server is catching up from a large snapshot
+	// compaction holds the initial settings for when raft takes a snapshot and how much of the log it then retains. The
+	// settings in effect are derived from these, because a snapshot costs more when many jobs are waiting.
+	compaction compactionPolicy
+	catchUp    catchUpTracker // whether this server is catching up from a large snapshot
 
 	writeLatency *latencyMeter // of the local log
 	stopped      chan struct{} // closed when raft has shut down
 	stopOnce     sync.Once
 
-	timeout      time.Duration // raft's current heartbeat and election timeout
-	wasVoter     bool          // raft's configuration has listed this server as a voter, not only as a learner, at some point
-	proposedAt   time.Time     // when proposeLeaderEntry was last called
-	proposedTerm uint64        // the term of that entry
+	timeout         time.Duration // raft's current heartbeat and election timeout
+	wasVoter        bool          // raft's configuration has listed this server as a voter, not only as a learner, at some point
+	leaderEntryAt   time.Time     // when proposeLeaderEntry was last called
+	leaderEntryTerm uint64        // the term of that entry
 }
 
 // newVoter starts raft. The first of these cases that applies determines its log:
 //
 //  1. The storage has a log, which raft resumes.
-//  2. The nodes that were started with --expect, to form a cluster together, have chosen this one as an initial voter.
-//     A log is bootstrapped with all the initial voters.
+//  2. Several nodes are forming a new cluster together (--expect), and have chosen this node as one of the initial
+//     voters. A log is bootstrapped with all the initial voters.
 //  3. bootstrap is set. A log is bootstrapped with this node alone.
 //  4. Otherwise raft starts empty, and waits for a leader's entries.
 func (c *Consensus) newVoter(ctx context.Context, st raftStorage, bootstrap bool) (*voter, error) {
@@ -120,7 +124,8 @@ func (c *Consensus) newVoter(ctx context.Context, st raftStorage, bootstrap bool
 
 // proposeLeaderEntry proposes the first entry of a new leader, which records the leader in the State. It includes a
 // random log ID, which takes effect only if the log has none yet. The ID distinguishes this log from any that a recovery
-// starts later. If the entry is lost, proposeLeaderEntry is called again.
+// starts later. proposeLeaderEntry does not wait for the commit. The caller tries again if the entry does not appear in
+// the State in time.
 func (c *Consensus) proposeLeaderEntry(v *voter) error {
 	var logID [8]byte
 	rand.Read(logID[:])
@@ -142,9 +147,11 @@ func (v *voter) campaign() {
 	}
 }
 
-// setTimeouts extends a follower's timeouts by overloadDelay, the extra time needed while this machine is overloaded.
-// On a leader the timeouts only determine the heartbeat rate. There they are extended only in idle mode, in which a
-// leader whose log is unchanged saves CPU by sending almost no heartbeats.
+// setTimeouts adjusts raft's heartbeat and election timeouts.
+//
+// A follower extends them by overloadDelay, the extra time needed while this machine is overloaded. A leader uses them
+// only to derive its heartbeat rate, so it ignores overloadDelay. It extends them if idle is set, which means that the
+// log is not changing, in order to save CPU by sending almost no heartbeats.
 func (v *voter) setTimeouts(overloadDelay time.Duration, idle bool) error {
 	timeout := electionTimeout
 	if !v.isRaftLeader() {
@@ -167,11 +174,12 @@ func (v *voter) setTimeouts(overloadDelay time.Duration, idle bool) error {
 	return nil
 }
 
-// campaignAgain starts an election immediately after raft has deposed this leader because its process was stalled. Raft
-// deposes a leader that has had no contact with a majority for electionTimeout, and that lease cannot be extended at
-// run time. If another node has been elected in the meantime, the term has changed and campaignAgain does nothing.
-func (v *voter) campaignAgain() {
-	if v.raft.CurrentTerm() == v.proposedTerm && !v.isRaftLeader() && v.inRaftConfig() {
+// campaignForReelection starts an election immediately after this leader has stepped down because its process was
+// stalled. Raft makes a leader step down after electionTimeout without contact with a majority. Unlike a follower's
+// timeouts, that limit cannot be extended at run time on an overloaded machine. If another node has been elected in the
+// meantime, the term has changed and campaignForReelection does nothing.
+func (v *voter) campaignForReelection() {
+	if v.raft.CurrentTerm() == v.leaderEntryTerm && !v.isRaftLeader() && v.inRaftConfig() {
 		v.campaign()
 	}
 }
@@ -184,7 +192,7 @@ type raftStorage struct {
 	snaps  *snapshotStore
 }
 
-// newMemoryStorage returns the storage for a node that has no Store, which is the storage on disk. snap may be nil.
+// newMemoryStorage returns in-memory storage, for a node that does not store its Raft log on disk. snap may be nil.
 func newMemoryStorage(id raft.ServerID, snap *savedSnapshot) raftStorage {
 	memory := memoryLogStore{raft.NewInmemStore()}
 	return raftStorage{id, memory, memory, newSnapshotStore(nil, memory, snap)}
@@ -203,8 +211,8 @@ func (m memoryLogStore) DeleteRange(from, to uint64) error {
 	return m.InmemStore.DeleteRange(from, to)
 }
 
-// openRaftStorage returns the storage of the raft server in the Store. If there is none, it creates a new server, in
-// the Store if the node has one and otherwise in memory.
+// openRaftStorage returns the storage of this node's raft server, and assigns the server a new ID if none is stored. The
+// storage is on disk, in c.store, or in memory if c.store is nil.
 func (c *Consensus) openRaftStorage() (raftStorage, error) {
 	id, err := c.store.serverID()
 	if err != nil {
@@ -258,7 +266,8 @@ func (v *voter) close() error {
 	return nil
 }
 
-// isRaftLeader reports whether raft is in the leader state. Unlike Consensus.IsLeader, it does not require a commit.
+// isRaftLeader reports whether raft is in the leader state. Unlike Consensus.IsLeader, it does not also require that the
+// leader has committed an entry in its term.
 func (v *voter) isRaftLeader() bool { return v.raft.State() == raft.Leader }
 
 // serve handles an RPC from another voter. RPCs that modify the log are serialized, because they are adjusted to the
@@ -290,18 +299,22 @@ func (v *voter) serveSnapshot(req raftRequest) raftResponse {
 	if check.Append != nil && check.Append.Success {
 		return raftResponse{Snapshot: &raft.InstallSnapshotResponse{Term: s.Term, Success: true}}
 	}
-	// req.state is the snapshot's content. Leave it with the snapshot store for as long as raft is installing it.
+	// req.state is the snapshot's content. The snapshot store needs it while raft is installing the snapshot.
 	v.snaps.incoming.Store(req.state)
 	defer v.snaps.incoming.Store(nil)
 	return v.transport.serve(req)
 }
 
-// serveAppend stores a leader's entries, but does not ack the entry that removes this node from the voters. The leader
-// writes that entry before it switches to the new configuration (appendConfigurationEntry in hashicorp/raft). It could
-// therefore count this ack, and commit the entry with one voter too few, which would make relaxLogCheck unsafe.
+// serveAppend passes an AppendEntries RPC to raft. If the entries remove this node from the voters, they are stored, but
+// the leader gets an error instead of an ack.
+//
+// The reason is that the leader writes the removal before it switches to the new configuration (appendConfigurationEntry
+// in hashicorp/raft). It could therefore count this node's ack, and commit the removal although less than a majority of
+// the remaining voters have it. relaxLogCheck is safe only if that cannot happen.
 func (v *voter) serveAppend(req raftRequest) raftResponse {
 	a := req.Append
-	// Raft would also commit local entries beyond those that this RPC covers, which may come from a deposed leader.
+	// Limit the commit index to the last entry of this RPC. Otherwise raft would also commit any later entries in the local
+	// log, which may come from a deposed leader.
 	a.LeaderCommitIndex = min(a.LeaderCommitIndex, a.PrevLogEntry+uint64(len(a.Entries)))
 	skipCompacted(a, v.snaps.latestIndex())
 	wasVoter := len(a.Entries) > 0 && v.inRaftConfig()
@@ -361,9 +374,12 @@ func (v *voter) relaxLogCheck(req raftRequest) raftRequest {
 	return req
 }
 
-// relaxedIndex returns the last index to report for a candidate whose log ends at term and index. That is this node's
-// own last index if the entry after index removed this node from the voters, no later entry added it back, and all of
-// them belong to term. Otherwise it is index.
+// relaxedIndex returns the last index that raft is to see for a candidate whose log ends at term and index. It returns
+// this node's own last index if all of these conditions hold, and otherwise index:
+//
+//   - The entry after index removed this node from the voters.
+//   - No later entry made it a voter again.
+//   - All of this node's entries from index on belong to term.
 func (v *voter) relaxedIndex(term, index uint64) uint64 {
 	last, err := v.logs.LastIndex()
 	if err != nil {
@@ -413,7 +429,7 @@ func raftConfig(id raft.ServerID, log *slog.Logger) *raft.Config {
 	c.MaxAppendEntries = maxAppendEntries
 	c.SnapshotThreshold, c.TrailingLogs = defaultSnapshotThreshold, defaultTrailingEntries
 	c.SnapshotInterval = 2 * time.Second // how often raft checks the threshold; jobs add hundreds of entries per second
-	c.ShutdownOnRemove = false           // raftLoop stops raft
+	c.ShutdownOnRemove = false           // the main loop of Consensus stops raft
 	c.NoLegacyTelemetry = true
 	c.LogOutput, c.LogLevel = raftLogWriter{log}, "DEBUG"
 	return c

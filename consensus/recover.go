@@ -18,13 +18,13 @@ import (
 
 // Recovery revives a cluster that has permanently lost a majority of its voters:
 //
-//  1. The caller collects the newest State of each surviving node (Newest, NewestOf).
+//  1. The caller collects the newest State, the result of applying the log, from each surviving node (Newest, NewestOf).
 //  2. Recover starts a new raft log from the newest of them, with this node as the only voter. The new log starts at a
-//     far higher index, which State.Began records.
+//     far higher index, so that it never reuses the index of a lost entry. State.Began records that index.
 //  3. Other nodes adopt the new log when they see it. Voters of the old log keep checking their peers for a newer log,
 //     and discard their raft state when they find one.
 //
-// DESIGN.md explains why the voters of the old log cannot undo a recovery.
+// The voters of the old log cannot undo a recovery, because every node prefers the log that began at the higher index.
 
 const (
 	// newerLogCheckInterval is how often a voter that has a leader checks another node for a newer log. The cluster may
@@ -37,14 +37,15 @@ const (
 // ErrQuorum is returned by Recover if the cluster has a quorum, so there is nothing to recover.
 var ErrQuorum = errors.New("a leader was heard of a moment ago")
 
-// recoverRequest asks raftLoop to start a new log from state.
+// recoverRequest asks raftLoop, the goroutine that owns the local raft server, to start a new log from state.
 type recoverRequest struct {
 	state  *State
 	result chan<- error
 }
 
-// Newest returns the newest State that this node can contribute to a recovery. A voter applies all entries in its log,
-// even those that it does not know to be committed, because the dead leader may have acknowledged them to a client.
+// Newest returns the newest State that this node can contribute to a recovery. On a voter, the result includes all
+// entries in its log, even those that it does not know to be committed, because the dead leader may have acknowledged
+// them to a client. The node's own State is not changed.
 func (c *Consensus) Newest() (*State, error) {
 	v, s := c.currentVoter(), c.State()
 	if v == nil {
@@ -59,7 +60,7 @@ func (c *Consensus) Newest() (*State, error) {
 			break
 		}
 		if l.Term < s.Term {
-			return s, nil // A later leader has overwritten the rest of this log.
+			return s, nil // The State already includes entries of a later leader, which have replaced the rest of this log.
 		}
 		e := &state.Entry{Index: l.Index, Term: l.Term, Command: l.Data}
 		switch l.Type {
@@ -81,11 +82,12 @@ func (c *Consensus) Newest() (*State, error) {
 // later.
 func (c *Consensus) NewestOf(ctx context.Context, id topology.NodeID) (*State, error) {
 	s := c.State()
-	// A watch request normally subscribes to a node's stream of log entries. Its field Ask selects a query with a single
-	// response instead.
+	// A watch request normally subscribes to a node's stream of log entries. Setting its field Ask turns it into a query
+	// with a single response.
 	r := newWatchRequest(s)
 	r.Ask = queryNewest
-	// The timeout includes StoreTime, an estimate of the time that the job backlogs take to write.
+	// The State includes the queues of waiting jobs, which can be huge. StoreTime extends the timeout by the time that a
+	// slow disk takes to write them.
 	resp, err := c.queryPeer(ctx, watchTarget{id: id}, r, snapshotAckTimeout+StoreTime(s))
 	if err == nil && resp.State == nil {
 		err = errors.New(cmp.Or(resp.Err, "it has none"))
@@ -177,7 +179,7 @@ func (c *Consensus) checkForNewerLog(ctx context.Context, peer watchTarget) {
 		resp, err = c.queryPeer(ctx, peer, newWatchRequest(s), stateQueryTimeout)
 	}
 	if err == nil && resp.State != nil && resp.State.Began > c.State().Began {
-		err = c.applyFrame(&resp, time.Now())
+		err = c.applyFrame(&resp, time.Now()) // replaces this node's State with the one in the response
 	}
 	if err != nil {
 		c.log.Debug("check for a newer log failed", "peer", peer.id, "addr", peer.addr, "err", err)

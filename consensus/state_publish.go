@@ -9,8 +9,8 @@ import (
 // publish makes next the node's current State if next is newer, and wakes the goroutines that wait for changes.
 // States come from the raft FSM, or from a watch: a stream of committed entries from another node.
 //
-// e is the entry that produced next, or nil if next is a complete State from a snapshot or another node. elections
-// lists the recent leader elections as the sending node knows them, if there is such a node.
+// e is the entry that produced next, or nil if next is a complete State from a snapshot or another node. If next came
+// from another node, elections is that node's list of recent leader elections.
 func (c *Consensus) publish(next *State, e *state.Entry, elections []Election) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -21,20 +21,23 @@ func (c *Consensus) publish(next *State, e *state.Entry, elections []Election) {
 
 // publishLocked is like publish, but replaces the State unconditionally. The caller holds c.mu.
 //
-// Waiters choose between two channels, so that frequent changes wake fewer goroutines. Each channel is closed and
-// replaced to signal a change, and has a field with the log index of its last signal:
+// Jobs change far more often than the rest of the State, and most waiters do not care about them. There are therefore
+// two channels to wait on. Each is closed and replaced to signal a change:
 //
-//   - c.moved signals every change, including job updates, except for new checkpoints of taps.
-//   - c.changed signals only the rare changes: those to something other than checkpoints and jobs.
+//   - c.changed signals the rare changes, such as those to pipelines or the roster.
+//   - c.moved signals those too, and also every change to jobs.
+//
+// Neither signals a new checkpoint of a tap. c.changedIndex and c.movedIndex hold the log index of each one's last signal.
 func (c *Consensus) publishLocked(next *State, e *state.Entry, elections []Election) {
 	s := *next
 	// Extend the list of recent elections, which each node keeps outside the log. If the previous leader stepped down
 	// voluntarily, its reason is recorded with the election that followed.
 	s.Recent = recentElections(&s, c.state, elections, c.lastStepDown.electionReason(&s), time.Now().UnixMilli())
 	c.state, c.stateReplacedAt = &s, time.Now()
-	// c.history holds the recent log entries, for sending to observers.
+	// c.history holds the recent log entries, for sending to observers. The larger the backlog of jobs is, the more
+	// entries it retains.
 	c.history.backlogBytes = s.BacklogBytes()
-	// Keep the garbage collector from doubling the memory that the backlog of jobs occupies.
+	// Go's garbage collector lets the heap grow to twice the live data, which is too much if the backlog is huge.
 	limitHeapForBacklog(c.history.backlogBytes)
 	switch {
 	case e == nil:
@@ -42,7 +45,8 @@ func (c *Consensus) publishLocked(next *State, e *state.Entry, elections []Elect
 	case e.CheckpointsOnly:
 		return
 	default:
-		c.awaitedJobs.Take(e) // Retain the results of ended jobs that local clients are waiting for.
+		// Clients of this node may be waiting for jobs that e has ended. Take moves those results out of e, and keeps them.
+		c.awaitedJobs.Take(e)
 		c.history.add(e)
 	}
 	c.movedIndex = s.Index

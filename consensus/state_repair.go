@@ -29,12 +29,13 @@ const (
 	stateQueryTimeout = watchWriteTimeout
 )
 
-// The kinds of query. A watchRequest normally subscribes an observer to the committed entries, which arrive in
-// watchFrames. If its field Ask is one of these kinds, it is a query instead, and the response is a single frame.
+// The kinds of query that one node can send to another. A query reuses the messages with which an observer subscribes
+// to the committed entries: it is a watchRequest whose field Ask names the kind, and the response is a single
+// watchFrame.
 const (
-	queryHashes = "hashes"
-	queryState  = "state"
-	queryNewest = "newest" // the newest State that the peer has; any node responds to this, and only the leader to the other two
+	queryHashes = "hashes" // the hashes of the leader's State
+	queryState  = "state"  // the leader's State itself
+	queryNewest = "newest" // the newest State that the peer has, for a recovery; the peer need not be the leader
 )
 
 var errNotComparable = errors.New("it does not lead, has another index, or runs an older program")
@@ -45,15 +46,17 @@ var errNotComparable = errors.New("it does not lead, has another index, or runs 
 func (c *Consensus) handleLeaderQuery(r watchRequest) watchFrame {
 	isLeader := c.IsLeader()
 	c.mu.Lock()
-	// Both are log indexes, and both disregard checkpoints. lastNonJobChange also disregards changes to jobs.
+	// lastChange is the log index of the last change to the State, not counting the checkpoints of taps. lastNonJobChange
+	// does not count changes to jobs either.
 	s, lastNonJobChange, lastChange := c.state, c.changedIndex, c.movedIndex
 	c.mu.Unlock()
 	f := watchFrame{LogID: s.LogID, Index: s.Index}
 	switch {
-	// Send nothing to compare with. r.Rules is the newest feature version that the requester supports.
+	// Respond without a hash or State if this node does not lead, has a different log, or is behind the requester. Do the
+	// same if the requester does not support the cluster's feature version. Rules is that version.
 	case !isLeader || r.LogID != s.LogID || r.Rules < s.Rules || r.Index > s.Index:
 	case r.Ask == queryState:
-		f.State, f.Recent = s, s.Recent // Recent, the election history, is not encoded with the State.
+		f.State, f.Recent = s, s.Recent // Recent lists the latest elections. Encoding the State omits it, so it is sent separately.
 	case r.Index >= lastChange:
 		f.Hash, f.JobsHash = s.Hash(), state.JobsHash(s)
 	case r.Index >= lastNonJobChange:
@@ -114,7 +117,9 @@ func (c *Consensus) checkState(ctx context.Context, last *stateCheck) error {
 	case resp.Hash != hash || resp.JobsHash != "" && resp.JobsHash != state.JobsHash(s):
 		return c.repairState(ctx, last)
 	case resp.JobsHash == "":
-		s, lastChange = nil, 0 // Only the jobs were not compared. Forget these two values, so that a later call compares them.
+		// The hashes match, but the leader has sent none for the jobs. Do not record this State and index as checked, so that a
+		// later call compares the jobs.
+		s, lastChange = nil, 0
 	}
 	last.state = weak.Make(s)
 	last.hash = hash
@@ -126,13 +131,14 @@ func (c *Consensus) checkState(ctx context.Context, last *stateCheck) error {
 // repairState replaces this node's State with the leader's. No entries are applied in the meantime, so the leader's
 // State cannot be older than the local one when it arrives.
 func (c *Consensus) repairState(ctx context.Context, last *stateCheck) error {
-	defer c.applyLock.acquire()()
+	defer c.applyLock.acquire()() // acquire takes the lock immediately, and returns the function that releases it.
 	own := c.State()
 	resp, err := c.queryLeader(ctx, own, queryState)
 	switch {
 	case err != nil:
 		return err
-	// Began, the first index after the last recovery, differs if the two nodes are on different logs.
+	// Began is the log index at which the last recovery started a new log. If it differs, the two nodes are on different
+	// logs.
 	case resp.State == nil || resp.State.Began != own.Began:
 		return errNotComparable
 	}
@@ -144,7 +150,7 @@ func (c *Consensus) repairState(ctx context.Context, last *stateCheck) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.repairUnsaved = true
+	c.repairUnsaved = true // The repaired State has yet to be written to disk.
 	c.publishLocked(resp.State, nil, resp.Recent)
 	return nil
 }

@@ -6,36 +6,41 @@ import (
 	"time"
 )
 
-// minSaveInterval is the minimum time between two writes of the State to disk. It is extended by StoreTime(s), which
-// estimates how long it takes to write the job backlogs of the State s.
+// minSaveInterval is the minimum time between two writes of the State to disk. If many jobs are waiting, maybeSave adds
+// the time that a slow disk needs to write them, which the function StoreTime estimates.
 const minSaveInterval = time.Second
 
 // saveTracker describes the last State that was saved. It is owned by raftLoop.
 type saveTracker struct {
-	index      uint64
-	logID      uint64
-	savedAt    time.Time
-	isLarge    bool   // its job backlogs are stored in a separate file
-	shardEpoch uint64 // highest epoch of any shard
+	index           uint64
+	logID           uint64
+	savedAt         time.Time
+	hadLargeBacklog bool   // the waiting jobs exceeded 1 MiB, so they were stored in a separate file
+	shardEpoch      uint64 // highest epoch of any shard
 
-	writer     sync.WaitGroup // tracks the background write of a large State
+	writer     sync.WaitGroup // tracks the background write of a State with a large backlog
 	inProgress atomic.Bool
 }
 
 // maybeSave writes the current State to the store on disk if a save is due. The saved State lets a restarted node know
 // its cluster and its peers immediately, before there is a leader.
 //
-// Changes that affect only checkpoints are not saved, and on a voter neither are those that affect only jobs. Saves are
-// rate-limited, with three exceptions: the log ID has changed, as it does after a recovery; a shard has changed; or this
-// node's State differed from the leader's and was repaired by copying that. A large State is written in the background.
+// A change that affects only checkpoints does not cause a save. On a voter, neither does one that affects only jobs.
+// Saves are rate-limited, except in three cases:
+//
+//   - The ID of the Raft log has changed, as it does after a recovery.
+//   - The highest shard epoch has changed, which shows that a shard's replicas have changed.
+//   - This node has repaired its State: it differed from the leader's, and was replaced with a copy of the leader's.
+//
+// A State with a large backlog of jobs is written in the background.
 func (c *Consensus) maybeSave(now time.Time) error {
 	last := &c.lastSave
 	if c.store == nil || last.inProgress.Load() {
 		return nil
 	}
 	c.mu.Lock()
-	// index is the log index of the last change worth saving. c.movedIndex is that of the last change other than a
-	// checkpoint, and c.changedIndex that of the last change other than a checkpoint or a job.
+	// index is the log index of the last entry worth saving. The two indexes to choose from both ignore entries that only
+	// store checkpoints. They differ in that c.movedIndex counts changes to jobs, and c.changedIndex does not.
 	s, index, repaired := c.state, c.movedIndex, c.repairUnsaved
 	if c.voter != nil {
 		index = c.changedIndex // A voter's raft log has the jobs, which change often and can amount to megabytes.
@@ -43,9 +48,9 @@ func (c *Consensus) maybeSave(now time.Time) error {
 	c.repairUnsaved = false
 	c.mu.Unlock()
 	// Also save once a large backlog has shrunk, so that its file can be deleted.
-	changed := index != last.index || last.isLarge && !hasLargeBacklog(s)
-	// A shard change is saved without delay. A recovery may start from the saved State, and must not take an outdated
-	// replica for the current one.
+	changed := index != last.index || last.hadLargeBacklog && !hasLargeBacklog(s)
+	// A change to a shard is saved without delay, because a recovery may start from the saved State. If that State still
+	// named a former owner, the cluster would continue from that node's outdated replica.
 	shardEpoch := newestShardEpoch(s)
 	tooSoon := s.LogID == last.logID && shardEpoch == last.shardEpoch && now.Sub(last.savedAt) < minSaveInterval+StoreTime(s)
 	if !repaired && (!changed || tooSoon) {
@@ -55,8 +60,8 @@ func (c *Consensus) maybeSave(now time.Time) error {
 	last.logID = s.LogID
 	last.shardEpoch = shardEpoch
 	last.savedAt = now
-	last.isLarge = hasLargeBacklog(s)
-	if !last.isLarge {
+	last.hadLargeBacklog = hasLargeBacklog(s)
+	if !last.hadLargeBacklog {
 		return c.store.saveState(s)
 	}
 	last.inProgress.Store(true)

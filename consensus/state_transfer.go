@@ -10,14 +10,14 @@ import (
 	"weir/internal/base/gctune"
 )
 
-// This file sends and receives complete States. A State's backlogs, its queues of waiting jobs, can reach gigabytes, so
-// a transfer has no overall timeout. It fails only if it stalls.
+// This file sends and receives complete copies of the State, the result of applying the Raft log. A State's backlogs, its
+// queues of waiting jobs, can reach gigabytes, so a transfer has no overall timeout. It fails only if it stalls.
 
 const (
 	// transferStallTimeout is how long a transfer may make no progress.
 	transferStallTimeout = 10 * time.Second
-	// largeBacklogBytes is the size above which backlogs are stored in a separate file, and above which it is worth
-	// some effort not to send them twice.
+	// largeBacklogBytes is the size above which backlogs are stored in a separate file. Above it, the transfer of a State also
+	// counts as slow, and is protected from having to be repeated. For example, the log is not compacted past it meanwhile.
 	largeBacklogBytes = 1 << 20
 	// hugeBacklogBytes is the size above which backlogs make up most of the heap.
 	hugeBacklogBytes = 64 << 20
@@ -27,13 +27,14 @@ const (
 
 func hasLargeBacklog(s *State) bool { return s.BacklogBytes() > largeBacklogBytes }
 
-// StoreTime estimates how long a slow disk takes to write the backlogs of s. Callers of Recover and Restore add it to
-// their timeouts.
+// StoreTime estimates how long a slow disk takes to write the backlogs of s. A caller that waits for s to be stored, as in
+// a recovery or a restore from a backup, adds this to its timeout.
 func StoreTime(s *State) time.Duration {
 	return time.Duration(s.BacklogBytes()/slowDiskBytesPerSec) * time.Second
 }
 
-// limitHeapForBacklog keeps the garbage collector from doubling the memory that backlogs of the given size occupy.
+// limitHeapForBacklog makes the garbage collector run more often if the backlogs, whose size is given, are huge. By
+// default, Go lets the heap grow to twice its live data, which would double the memory that the backlogs cost.
 func limitHeapForBacklog(bytes int64) {
 	if bytes > hugeBacklogBytes {
 		gctune.LimitHeapGrowth()
@@ -70,15 +71,18 @@ func (c *Consensus) receiveState(from transferConn, size int64) (*State, error) 
 	c.incomingStates.Add(1)
 	defer c.incomingStates.Add(-1)
 	limitHeapForBacklog(size)
+	// To save memory, the result shares its unchanged waiting jobs with the current State.
 	return state.Decode(io.LimitReader(from, min(size, state.EncodedBytesLimit())), c.State())
 }
 
-// Receiving reports whether this node is receiving a snapshot, or a State with job backlogs.
+// Receiving reports whether this node is in the middle of receiving a State, either as a Raft snapshot or streamed after
+// a frame as sendWatchFrame describes.
 func (c *Consensus) Receiving() bool { return c.incomingStates.Load() > 0 }
 
 // sendWatchFrame writes a frame to a watch stream, by which an observer follows the log. If the frame's State could
-// exceed the frame size limit, the State is streamed after the frame instead. That applies if the State has backlogs,
-// or if its feature version, the field Rules, is newer than the version that introduced backlogs, RulesQueue.
+// exceed the frame size limit, the State is streamed after the frame instead. That applies if the State has backlogs.
+// It also applies if its feature version, the field Rules, is newer than RulesQueue, the version that introduced backlogs,
+// because newer versions store large amounts of job data outside the backlogs too.
 func sendWatchFrame(conn net.Conn, f watchFrame) error {
 	if err := conn.SetWriteDeadline(time.Now().Add(watchWriteTimeout)); err != nil {
 		return err
@@ -102,7 +106,7 @@ func sendWatchFrame(conn net.Conn, f watchFrame) error {
 type catchUpTracker struct {
 	mu        sync.Mutex
 	snapshots int       // number of snapshots that are being received or stored
-	deadline  time.Time // the catch-up counts as stalled unless more entries arrive before this time
+	deadline  time.Time // after a snapshot, the catch-up counts as in progress until this time, which each append extends
 }
 
 func (c *catchUpTracker) beginSnapshot() {

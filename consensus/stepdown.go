@@ -51,22 +51,25 @@ func (c *Consensus) stepDownLoop(ctx context.Context) {
 	leadsOthers := func() bool { return c.IsLeader() && len(c.State().Voters) > 1 }
 	for wait.Until(ctx, c.Changed, leadsOthers) == nil && ctx.Err() == nil {
 		var lastProgress uint64
-		// stalled sums the pauses without progress, not wall time, so that a suspended process does not count as stalled.
+		// stalled is how long the orchestrator has made no progress. It adds up the intended sleep times of the loop below instead
+		// of reading the clock, so that a process that was suspended does not count as stalled.
 		var stalled time.Duration
+		// v is this node's running Raft instance.
 		for v := c.currentVoter(); v != nil && leadsOthers(); v = c.currentVoter() {
 			if next, reason := c.collectLeaderStats(v, stalled).ChooseSuccessor(); next != "" {
 				c.stepDown(v, raft.ServerID(next), reason)
 				_ = wait.Sleep(ctx, backoff.Next()) // The outer loop checks ctx.
 				break
 			}
-			pause := c.tickInterval(leaderCheckInterval, c.isRaftIdle())
-			if wait.Sleep(ctx, pause) != nil {
+			interval := c.tickInterval(leaderCheckInterval, c.isRaftIdle()) // longer while the cluster is idle
+			if wait.Sleep(ctx, interval) != nil {
 				return
 			}
+			// progressCount returns a counter that grows as long as the orchestrator is working. It is optional.
 			if c.progressCount == nil {
 				continue
 			}
-			stalled += pause
+			stalled += interval
 			if current := c.progressCount(); current != lastProgress {
 				lastProgress, stalled = current, 0
 			}
@@ -75,8 +78,10 @@ func (c *Consensus) stepDownLoop(ctx context.Context) {
 }
 
 // collectLeaderStats collects the measurements for the decision to step down. stalled is the time since the
-// orchestrator last made progress. A write that hangs never reaches the followers, so in that case they are asked to
-// test their disks.
+// orchestrator last made progress.
+//
+// A follower's latency is normally measured on the entries that it is sent. While the leader's own write hangs, it sends
+// none, so it asks the followers to time a test write instead.
 func (c *Consensus) collectLeaderStats(v *voter, stalled time.Duration) health.LeaderStats {
 	c.mu.Lock()
 	s, last := c.state, c.lastStepDown
@@ -86,10 +91,13 @@ func (c *Consensus) collectLeaderStats(v *voter, stalled time.Duration) health.L
 	var diskTests map[raft.ServerID]time.Duration
 	if isHung {
 		diskTests = v.callOtherVoters(s, rpcTimeout, raftRequest{TestDisk: true})
-		own.inProgress = min(own.inProgress, v.writeLatency.stats().inProgress) // A shared disk may just have recovered for all voters.
+		// If all voters share a disk, the tests may have succeeded because it has just recovered. Check whether this node's write
+		// still hangs.
+		own.inProgress = min(own.inProgress, v.writeLatency.stats().inProgress)
 	}
-	// The leader is rated by a low estimate of its latency, and followers by a high one, so that noise causes no
-	// step-down. Slack is the extra time that this node needs because its machine is overloaded.
+	// The leader is rated by a low estimate of its write latency, and followers by a high one, so that noise causes no
+	// step-down. Pending is the age of the write in progress, and Slack the extra time that this node needs because its
+	// machine is overloaded. s.Servers has the Raft server ID of each voter.
 	stats := health.LeaderStats{Write: own.lowEstimate, Pending: own.inProgress, Stalled: stalled, Slack: c.slack(), Voters: len(s.Servers)}
 	for _, server := range s.Servers {
 		id := raft.ServerID(server)
@@ -101,7 +109,7 @@ func (c *Consensus) collectLeaderStats(v *voter, stalled time.Duration) health.L
 		}
 		stats.Followers = append(stats.Followers, health.FollowerStats{
 			Node: string(id), Write: max(latency, v.transport.followerMeter(id).stats().highEstimate),
-			// A follower that has just stepped down in favor of this leader does not get the leadership back.
+			// Resigned marks a follower that has just stepped down in favor of this leader. It does not get the leadership back.
 			Resigned: last.leader == server.Node() && last.electionCount+1 == s.Elections,
 		})
 	}
@@ -129,9 +137,9 @@ func (v *voter) callOtherVoters(s *State, timeout time.Duration, req raftRequest
 	return latencies
 }
 
-// stepDown sends the reason to all voters, and tells next to start an election. Unlike TransferLeadership, it does not
-// wait until next has applied all entries, because raft commits nothing while this node is blocked in a write. If next
-// lacks an entry, another voter wins.
+// stepDown sends the reason to all voters, and tells next to start an election. An orderly transfer of leadership would
+// first wait until next has applied all entries. That wait might never end here, because raft commits nothing while this
+// node is blocked in a write. If next lacks an entry, another voter wins the election.
 func (c *Consensus) stepDown(v *voter, next raft.ServerID, reason string) {
 	c.recordStepDown(c.id, reason)
 	v.callOtherVoters(c.State(), leaderTransferTimeout, raftRequest{Resigns: reason}) // Resigns carries the reason.
@@ -155,7 +163,7 @@ func (c *Consensus) serveStepDownRequest(from topology.NodeID, req raftRequest) 
 		c.recordStepDown(from, req.Resigns)
 		return raftResponse{}
 	}
-	c.hooks.delayDisk()
+	c.hooks.delayDisk() // lets tests simulate a slow disk
 	if err := c.store.testDisk(); err != nil {
 		return raftResponse{Err: err.Error()}
 	}

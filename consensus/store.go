@@ -17,8 +17,9 @@ const (
 	// storeWriteTimeout is how long a write may take. Even a busy disk needs far less. A leader whose disk hangs
 	// commits nothing but keeps its leadership, so its process must exit.
 	storeWriteTimeout = 5 * time.Second
-	// storeTimeoutTick is the unit in which storeWriteTimeout is counted. If the process is suspended during a write,
-	// by SIGSTOP or a paused VM, that counts as one tick however long it lasts.
+	// storeTimeoutTick is the length of the consecutive timers that add up to storeWriteTimeout. If the process is
+	// suspended during a write, by SIGSTOP or a paused VM, only one of them expires. A long suspension is therefore not
+	// mistaken for a disk that hangs.
 	storeTimeoutTick = time.Second
 	// storeVersion is the version of the file format.
 	storeVersion = 1
@@ -29,7 +30,7 @@ var (
 	bucketSum    = []byte("sum")    // a digest of all values in the other buckets
 	bucketLog    = []byte("log")    // raft.Log entries, keyed by big-endian index
 	bucketStable = []byte("stable") // raft's StableStore
-	bucketNode   = []byte("node")
+	bucketNode   = []byte("node")   // the node's own values, such as its server ID, the saved State and the snapshot
 
 	keyVersion      = []byte("version")
 	keyServer       = []byte("server") // the node's raft server ID, if it has one
@@ -61,18 +62,19 @@ func (e *StoreError) ExitCode() int {
 	return 74
 }
 
-// Store is a node's durable consensus state, in one bbolt file. Every node saves its latest State there. A voter also
-// stores its raft log, term, vote and snapshot, and the server ID that these belong to. All methods are safe for
-// concurrent use.
+// Store is a node's durable consensus state, in one bbolt file. Every node saves its latest State there, which is the
+// result of applying the raft log. A voter also stores its raft log, term, vote and snapshot, and the server ID that
+// these belong to. All methods are safe for concurrent use.
 //
 // The store is fail-stop. After the first write that fails or takes more than 5 s, every call returns that error, and
-// StoreConfig.Broken is called once. Retrying is unsafe, because an fsync after a failed one can appear to succeed
-// although data was lost.
+// onFailure is called once. Retrying is unsafe, because an fsync after a failed one can appear to succeed although data
+// was lost.
 type Store struct {
-	db         *bbolt.DB
-	path       string
-	onFailure  func(error)                                // StoreConfig.Broken; called once, with the first error
-	wrapCommit func(path string, next func() error) error // optional; runs each write transaction by calling next
+	db        *bbolt.DB
+	path      string
+	onFailure func(error) // called once, with the first error; may be nil
+	// wrapCommit, if not nil, runs each write transaction by calling next. The simulator uses it to inject torn writes.
+	wrapCommit func(path string, next func() error) error
 
 	failed chan struct{} // closed on the first error
 
@@ -84,9 +86,11 @@ type Store struct {
 	// A large backlog of waiting jobs is stored outside bbolt, in a backlog file to which the stored State refers by hash.
 	// fileLock is held while such files are written or removed. It guards the next two fields, and is acquired before
 	// writeMu.
-	fileLock     chanMutex
-	mayHaveFiles bool   // false only if no backlog file exists
-	preparedHash string // hash of a backlog file that no stored value refers to yet
+	fileLock            chanMutex
+	mayHaveBacklogFiles bool // false only if no backlog file exists
+	// preparedBacklogHash identifies a backlog file that was written ahead of its State, to make storing that State fast.
+	// Nothing in bbolt refers to the file yet, but it must not be removed as unused.
+	preparedBacklogHash string
 
 	mu  sync.Mutex
 	err error // the first error
@@ -311,8 +315,8 @@ func (s *Store) setServerID(id raft.ServerID) error {
 	return s.update("write the server id", func(tx *bbolt.Tx) error { return putValue(tx, bucketNode, keyServer, []byte(id)) })
 }
 
-// undoPartialBootstrap repairs a store whose process died between the two writes of raft.BootstrapCluster. That is the
-// only case in which the term is 1 while the log is empty.
+// undoPartialBootstrap repairs a store whose process died inside raft.BootstrapCluster, after it had written the term
+// and before it wrote the first log entry. That is the only case in which the term is 1 while the log is empty.
 func (s *Store) undoPartialBootstrap() error {
 	if s == nil {
 		return nil
@@ -349,7 +353,7 @@ func (s *Store) deleteRaftState() error {
 		if err := errors.Join(clearBucket(tx, bucketLog), clearBucket(tx, bucketStable)); err != nil {
 			return err
 		}
-		// Storing the zero storedState deletes the snapshot.
+		// A storedState is a State in its stored form. Putting the zero value under a key deletes the State there.
 		return errors.Join(deleteValue(tx, bucketNode, keyServer), deleteValue(tx, bucketNode, keySnapshotMeta), storedState{}.put(tx, keySnapshot))
 	})
 }

@@ -10,9 +10,11 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// bbolt checksums only its two meta pages, so the Store adds its own integrity checks. Every value is prefixed with a
-// 4-byte checksum of its key and its contents, which detects corruption. In addition, bucketSum holds a digest of all
-// values, which detects missing ones. All writes must go through the functions in this file to keep the digest correct.
+// A Store keeps a node's Raft data in a bbolt database. bbolt checksums only its two meta pages, so the Store adds its own
+// integrity checks. Every value is prefixed with a 4-byte checksum of its key and its contents, which detects corruption.
+// In addition, a digest detects missing values. It consists of the number of values and the sum of their checksums, and
+// is stored in a bucket of its own, bucketSum. All writes must go through the functions in this file to keep the digest
+// correct.
 
 // ErrDamaged means that the store's file is corrupt.
 var ErrDamaged = errors.New("the file is damaged")
@@ -31,7 +33,7 @@ func putValue(tx *bbolt.Tx, bucket, key, value []byte) error {
 // deleteValue deletes a value if it exists, and updates the digest.
 func deleteValue(tx *bbolt.Tx, bucket, key []byte) error {
 	stored := tx.Bucket(bucket).Get(key)
-	if len(stored) < 4 {
+	if len(stored) < 4 { // There is no value, since each one starts with a 4-byte checksum.
 		return nil
 	}
 	if err := updateDigest(tx, -1, -binary.BigEndian.Uint32(stored)); err != nil {
@@ -73,8 +75,8 @@ func verifyChecksum(key, stored []byte) ([]byte, error) {
 	return stored[4:], nil
 }
 
-// checksum returns the CRC-32C of key and value. For values of this size it detects every error of 1 to 3 bits
-// (Koopman, "32-Bit Cyclic Redundancy Codes for Internet Applications", 2002).
+// checksum returns the CRC-32C of key and value. For values of the sizes that the Store holds, it detects every error of
+// 1 to 3 bits (Koopman, "32-Bit Cyclic Redundancy Codes for Internet Applications", 2002).
 func checksum(key, value []byte) uint32 {
 	table := crc32.MakeTable(crc32.Castagnoli)
 	return crc32.Update(crc32.Checksum(key, table), table, value)

@@ -18,20 +18,21 @@ import (
 )
 
 // Opening a Store verifies the checksum of every value, and copies the values into a new bbolt file that replaces the
-// old one. The node thus never runs on bbolt's internal structures from the old file, most of which have no checksum.
-// The copy also compacts the file.
+// old one. Most of bbolt's own structures, such as its tree pages, have no checksum and could be corrupt without notice.
+// The copy rebuilds them, and also compacts the file.
 
-// fileLockTimeout is how long bbolt waits for its lock on the file. The lock should always be free, because the node
+// flockTimeout is how long bbolt waits for its flock(2) on the file. The lock should always be free, because the node
 // has locked the data directory. With a timeout of 0, bbolt would wait forever.
-const fileLockTimeout = time.Second
+const flockTimeout = time.Second
 
 // StoreConfig configures a Store, the file that holds a node's raft log and its copy of the cluster's State.
 type StoreConfig struct {
 	Path   string
 	NoSync bool // skip fsync, so a machine crash may lose data; for the simulator
-	// Broken is the failure callback. It is called once, from any goroutine, when a write has failed. It should exit the
-	// process, because a goroutine in a hung system call cannot be waited for, and raft panics if it cannot persist its
-	// term. If Broken is nil, Consensus.Run returns the error if it can.
+	// Broken is the failure callback. It is called once, from any goroutine, when a write has failed or timed out. It should
+	// exit the process, because an orderly shutdown may be impossible: a goroutine in a hung system call never returns, and
+	// raft panics if it cannot persist its term. If Broken is nil, Consensus.Run returns the error, unless one of these
+	// happens.
 	Broken func(error)
 	// Commit, if not nil, wraps each write to the file, which it performs by calling next. Calls are serialized. The
 	// simulator uses it to inject torn writes.
@@ -45,7 +46,7 @@ func OpenStore(c StoreConfig) (*Store, error) {
 		return nil, &StoreError{Path: c.Path, Err: describeDiskError(c.Path, err), Newer: errors.Is(err, errNewerFormat)}
 	}
 	return &Store{db: db, path: c.Path, onFailure: c.Broken, wrapCommit: c.Commit,
-		failed: make(chan struct{}), fileLock: make(chanMutex, 1), mayHaveFiles: true}, nil
+		failed: make(chan struct{}), fileLock: make(chanMutex, 1), mayHaveBacklogFiles: true}, nil
 }
 
 // verifyAndRewrite replaces the store's file with a new one that holds the same values, and returns the new database.
@@ -55,7 +56,7 @@ func verifyAndRewrite(c StoreConfig) (*bbolt.DB, error) {
 		return nil, err
 	}
 	db, err := bbolt.Open(tmpPath, 0o600, &bbolt.Options{
-		Timeout: fileLockTimeout, NoSync: c.NoSync, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType, NoStatistics: true,
+		Timeout: flockTimeout, NoSync: c.NoSync, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType, NoStatistics: true,
 	})
 	if err != nil {
 		return nil, err
@@ -104,7 +105,7 @@ func copyVerified(path string, db *bbolt.DB) (err error) {
 			err = fmt.Errorf("%w: %v", ErrDamaged, r)
 		}
 	}()
-	old, err := bbolt.Open(path, 0o600, &bbolt.Options{Timeout: fileLockTimeout, ReadOnly: true, NoStatistics: true})
+	old, err := bbolt.Open(path, 0o600, &bbolt.Options{Timeout: flockTimeout, ReadOnly: true, NoStatistics: true})
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
 	}

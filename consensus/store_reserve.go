@@ -9,16 +9,17 @@ import (
 )
 
 const (
-	// minReserveBytes is the minimum disk space that a store keeps allocated beyond its last page. It is enough for a few
-	// hundred checkpoints. The reserve matters because a write that runs out of space terminates the process. Any results
-	// of expensive calls that the node's roles still hold in memory are then lost.
+	// minReserveBytes is the minimum disk space that stays allocated beyond the last page of a Store, the bbolt file in which
+	// a node keeps its Raft data. It is enough for a few hundred checkpoints. The reserve matters because a write that runs
+	// out of space terminates the process. The node's roles would then lose the outputs that they hold only in memory, and
+	// would have to repeat the calls, perhaps to a paid API, that produced them.
 	minReserveBytes = 256 << 10
-	// voterFileBytes is the minimum total allocation for a voter's store. Pipelines keep running while the voter's
-	// disk is full, so the file must hold all checkpoints between two snapshots. After a snapshot, their pages are
-	// reused.
-	voterFileBytes = 4 << 20
-	// freeSpaceFactor is how many times voterFileBytes must be free before a voter allocates that much.
-	freeSpaceFactor = 4
+	// minVoterFileBytes is the minimum total allocation for a voter's Store. Pipelines keep running while the voter's disk is
+	// full, and each of their checkpoints adds an entry to the Raft log. The file must hold all entries until the next
+	// snapshot truncates the log, after which their pages are reused.
+	minVoterFileBytes = 4 << 20
+	// A voter allocates minVoterFileBytes only if the disk has minFreeSpaceFactor times that much free.
+	minFreeSpaceFactor = 4
 )
 
 // reserveSpace preallocates disk space for the store's file, so that the node survives if something else fills the
@@ -32,8 +33,8 @@ func (s *Store) reserveSpace() {
 		isVoter = first != nil // Only a voter stores log entries.
 		return nil
 	})
-	if isVoter && s.reservedBytes < voterFileBytes && freeDiskBytes(s.path) >= freeSpaceFactor*voterFileBytes && platform.Preallocate(s.path, voterFileBytes) {
-		s.reservedBytes = voterFileBytes
+	if isVoter && s.reservedBytes < minVoterFileBytes && freeDiskBytes(s.path) >= minFreeSpaceFactor*minVoterFileBytes && platform.Preallocate(s.path, minVoterFileBytes) {
+		s.reservedBytes = minVoterFileBytes
 	}
 	if err != nil || size+minReserveBytes <= s.reservedBytes {
 		return

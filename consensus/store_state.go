@@ -19,7 +19,8 @@ import (
 	"weir/internal/base/atomicfile"
 )
 
-// A Store holds two States: the one that the node saves periodically, and raft's snapshot. Each is stored in two parts:
+// A Store is a node's on-disk storage for Raft, a bbolt database. A State is the result of applying the Raft log. The
+// Store holds two States: one that the node saves periodically, and raft's snapshot. Each is stored in two parts:
 //
 //   - The head is everything except the backlogs. It is encoded as JSON, and stored as a bbolt value.
 //   - The backlogs, the queues of waiting jobs, are a second value if they are small. If they are large, they go into a
@@ -64,7 +65,8 @@ func (s *Store) readStoredState(key []byte) (v storedState, err error) {
 	return v, err
 }
 
-// decodeState decodes a stored State. To save memory, the result shares identical jobs with base, which may be nil.
+// decodeState decodes a stored State. base is a State that is already in memory, or nil. To save memory, the result
+// points to the waiting jobs of base where they are identical, instead of holding copies.
 func (s *Store) decodeState(v storedState, base *State) (*State, error) {
 	path := s.path
 	var backlogs io.Reader = bytes.NewReader(v.backlogs)
@@ -116,8 +118,8 @@ func (s *Store) loadState() (*State, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Start from a newer snapshot if either State has a backlog file. Raft would restore the snapshot anyway, but only
-	// after the seconds that a large State takes to load.
+	// If the snapshot is newer, raft is going to replace the saved State with it anyway. A State with a backlog file takes
+	// seconds to load, so if either has one, start from the snapshot directly.
 	if meta.Index > saved.Index && (v.fileHash != nil || snapshot.fileHash != nil) {
 		v = snapshot
 	}
@@ -144,7 +146,7 @@ func (s *Store) readStoredSnapshot() (meta raft.SnapshotMeta, v storedState, err
 	return meta, v, err
 }
 
-// loadSnapshot returns raft's latest snapshot, or nil. Its State shares identical jobs with base.
+// loadSnapshot returns raft's latest snapshot, or nil. base is as for decodeState.
 func (s *Store) loadSnapshot(base *State) (*savedSnapshot, error) {
 	meta, v, err := s.readStoredSnapshot()
 	if err != nil || v.head == nil {
@@ -168,9 +170,9 @@ func (snap *savedSnapshot) put(tx *bbolt.Tx, v storedState) error {
 	return errors.Join(err, putValue(tx, bucketNode, keySnapshotMeta, data), v.put(tx, keySnapshot))
 }
 
-// updateWithState runs f in a bbolt write transaction, and passes it the encoded values of next to store. op names the
-// operation in errors. Large backlogs are written to their file beforehand, so that they do not block appends to the
-// log.
+// updateWithState encodes the State next, and passes the resulting values to f, which stores them in a bbolt write
+// transaction. op names the operation in errors. Large backlogs are written to their file before the transaction starts,
+// so that they do not block appends to the log.
 func (s *Store) updateWithState(op string, next *State, f func(*bbolt.Tx, storedState) error) error {
 	encoded, err := state.Encode(next)
 	if err != nil {
@@ -179,7 +181,7 @@ func (s *Store) updateWithState(op string, next *State, f func(*bbolt.Tx, stored
 	defer s.removeUnusedFiles()
 	v := storedState{head: encoded.Head}
 	if hasLargeBacklog(next) {
-		defer s.fileLock.acquire()()
+		defer s.fileLock.acquire()() // locks now, and unlocks on return
 		v.fileHash = []byte(encoded.BacklogsHash())
 		err = s.writeBacklogFile(encoded)
 	} else {
@@ -204,7 +206,7 @@ func (s *Store) prepareBacklogFile(next *State) error {
 		return err
 	}
 	defer s.fileLock.acquire()()
-	s.preparedHash = encoded.BacklogsHash()
+	s.preparedBacklogHash = encoded.BacklogsHash()
 	return s.writeBacklogFile(encoded)
 }
 
@@ -215,7 +217,7 @@ func (s *Store) releaseBacklogFile(next *State) {
 	}
 	defer s.removeUnusedFiles()
 	defer s.fileLock.acquire()()
-	s.preparedHash = ""
+	s.preparedBacklogHash = ""
 }
 
 // writeBacklogFile writes the backlogs to their file, unless it already exists. The caller holds fileLock.
@@ -227,7 +229,7 @@ func (s *Store) writeBacklogFile(encoded *state.Encoded) error {
 	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
 		return s.failOnFileError(err)
 	}
-	s.mayHaveFiles = true
+	s.mayHaveBacklogFiles = true
 	f, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return s.failOnFileError(err)
@@ -282,12 +284,14 @@ func (s *Store) removeUnusedFiles() {
 	default:
 		return
 	}
-	if !s.mayHaveFiles {
+	if !s.mayHaveBacklogFiles {
 		return
 	}
-	used := []string{s.preparedHash}
+	used := []string{s.preparedBacklogHash}
 	for _, key := range [][]byte{keyState, keySnapshot} {
-		s.writeMu.Lock() // bbolt makes a write visible to readers before it is synced.
+		// bbolt makes a write visible to readers before it is synced. Wait for any write in progress, so as not to delete a file
+		// that the database would still refer to after a crash.
+		s.writeMu.Lock()
 		hash, err := s.read(bucketNode, fileHashKey(key))
 		s.writeMu.Unlock()
 		if err != nil && err != errNotFound {
@@ -296,11 +300,11 @@ func (s *Store) removeUnusedFiles() {
 		used = append(used, string(hash))
 	}
 	files, err := os.ReadDir(filepath.Dir(s.path))
-	s.mayHaveFiles = err != nil
+	s.mayHaveBacklogFiles = err != nil
 	for _, file := range files {
 		hash, isBacklog := strings.CutPrefix(file.Name(), filepath.Base(s.path)+backlogFileInfix)
 		if isBacklog && (slices.Contains(used, hash) || os.Remove(s.path+backlogFileInfix+hash) != nil) {
-			s.mayHaveFiles = true
+			s.mayHaveBacklogFiles = true
 		}
 	}
 }

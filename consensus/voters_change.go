@@ -27,9 +27,10 @@ const (
 )
 
 var (
-	// errFailedProbation means that a new voter failed before its promotion was committed.
+	// errFailedProbation means that a new voter failed during its probation, the time until its promotion is committed.
 	errFailedProbation = errors.New("it failed before its vote was committed")
-	// errCatchingUp means that a prospective voter is still receiving a large snapshot.
+	// errCatchingUp means that a prospective voter is still receiving a large snapshot. What makes a snapshot large is the
+	// backlog of waiting jobs.
 	errCatchingUp = errors.New("it is still getting the backlog of jobs")
 )
 
@@ -53,7 +54,7 @@ func (c *Consensus) AddVoters(ctx context.Context, nodes []topology.NodeID, prev
 }
 
 func (c *Consensus) addVoters(ctx context.Context, nodes []topology.NodeID, prevIndex uint64) (failed topology.NodeID, err error) {
-	v := c.currentVoter()
+	v := c.currentVoter() // this node's own raft server, or nil if it is not a voter
 	if v == nil || !c.IsLeader() {
 		return "", fmt.Errorf("add voters: %w", ErrNotLeader)
 	}
@@ -66,8 +67,8 @@ func (c *Consensus) addVoters(ctx context.Context, nodes []topology.NodeID, prev
 			return n, fmt.Errorf("add voter %s: it votes as %s", n, ids[i])
 		}
 	}
-	// Servers that are about to be promoted get a shorter heartbeat timeout, so that a failure is noticed in time. The
-	// comment of promote explains their probation.
+	// Give these servers a shorter heartbeat timeout. The leader must notice that one has failed before raft deposes it for
+	// lack of a majority, so that it can keep the quorum as described at promote.
 	v.transport.probation.setPromoting(ids)
 	defer v.transport.probation.setPromoting(nil)
 	if prevIndex, err = c.removeStaleLearners(ctx, v, ids, prevIndex); err != nil {
@@ -95,11 +96,12 @@ func (c *Consensus) addVoters(ctx context.Context, nodes []topology.NodeID, prev
 
 // promote turns a learner that has caught up into a voter, and returns the new ConfigIndex.
 //
-// If the promotion raises the quorum, the server is on probation until the change has committed: should it fail, the
-// leader acks entries on its behalf to keep the quorum, and then removes it again (see voterProbation).
+// A promotion that makes the number of voters even raises the quorum. The server is then on probation until the change
+// has committed: should it fail, the leader acks entries on its behalf to keep the quorum, and then removes it again.
+// That is safe, because any majority of the new voters is, even without this server, a majority of the old ones.
 //
-// Raft can also miss the server's ack of the change, and then waits for the ack of a later entry. An empty entry is
-// therefore appended if the change takes long.
+// The raft library can miss the new voter's first ack, and heartbeats do not repeat it. If the change takes long, promote
+// therefore appends an empty entry (a Barrier), whose ack commits the change too.
 func (c *Consensus) promote(ctx context.Context, v *voter, id raft.ServerID, prevIndex uint64) (uint64, error) {
 	term, onProbation := v.raft.CurrentTerm(), v.raisesQuorum(id)
 	if onProbation {
@@ -115,8 +117,8 @@ func (c *Consensus) promote(ctx context.Context, v *voter, id raft.ServerID, pre
 	}
 	// End the probation. That fails if the server has failed in the meantime.
 	if !v.transport.probation.tryPass() {
-		// The leader has acked entries on the server's behalf, so no other change may come next. The removal therefore
-		// has no timeout, and fails only if the term ends.
+		// The leader has acked entries on the server's behalf, which is safe only as long as the other voters stay the same. The
+		// next membership change must therefore be this removal. It has no timeout, and fails only if the term ends.
 		_, err := c.awaitConfig(ctx, v, v.raft.RemoveServer(id, 0, 0))
 		return 0, errors.Join(errFailedProbation, err)
 	}
@@ -157,9 +159,9 @@ func (c *Consensus) awaitCaughtUp(ctx context.Context, n topology.NodeID, id raf
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for {
-		server, applied, err := c.requestStart(ctx, n)
+		server, applied, err := c.requestStart(ctx, n) // The server is already running, so this only polls its progress.
 		switch {
-		case err == nil && server != id:
+		case err == nil && server != id: // The node has started a new raft server in the meantime.
 			return fmt.Errorf("it has a new vote, as %s", server)
 		case err == nil && applied >= index:
 			return nil
@@ -190,9 +192,9 @@ func (c *Consensus) RemoveVoter(ctx context.Context, id topology.NodeID, prevInd
 	return nil
 }
 
-// Answered returns when a voter last responded to a raft RPC from this node. lost reports that the voter has restarted
-// without its store, so its raft server is gone permanently.
-func (c *Consensus) Answered(id topology.NodeID) (respondedAt time.Time, lost bool) {
+// Answered returns when a voter last responded to a raft RPC from this node. storeLost reports that the voter has
+// restarted without its raft store, so its raft server is gone permanently.
+func (c *Consensus) Answered(id topology.NodeID) (respondedAt time.Time, storeLost bool) {
 	v := c.currentVoter()
 	s, ok := c.State().Server(id)
 	if v == nil || !ok {
@@ -245,7 +247,8 @@ func (c *Consensus) requestStart(ctx context.Context, n topology.NodeID) (id raf
 		return "", 0, fmt.Errorf("open: %w", err)
 	}
 	defer conn.Close()
-	// Began, the first index after the last recovery, lets the node reject a leader whose log has been replaced.
+	// A recovery from quorum loss starts a new log, and Began is the index at which the current one started. It lets the node
+	// reject a leader that still uses a log from before a recovery.
 	resp, err := roundTrip(conn, rpcTimeout, raftRequest{Start: true, Began: c.State().Began}, nil)
 	switch {
 	case err != nil:

@@ -24,10 +24,10 @@ type Change struct {
 }
 
 // ChooseVoters returns the next membership change that the leader, self, should make. It suits clusters whose nodes
-// are started for a single run: it moves votes to nodes that are neither tap nor sink, and whose death would not leave
-// any role without a node.
+// are started for a single run. It moves votes to nodes that run neither a tap nor a sink, and whose death would not
+// leave any role without a node.
 //
-// The goal is target voters, or in a smaller cluster the largest possible odd number. The rules are:
+// The desired number of voters is target, or in a smaller cluster the largest possible odd number. The rules are:
 //
 //   - A new voter is added before an old one is removed, so there is at most one voter too many.
 //   - A dead voter stays until another node has replaced it, because fewer voters tolerate fewer failures.
@@ -38,11 +38,12 @@ type Change struct {
 //
 //   - alive: nodes that are alive.
 //   - left: nodes that shut down gracefully. Their votes are removed immediately.
-//   - storeLost: voters that restarted without their store, and so can never vote again. These are removed first.
+//   - storeLost: voters that restarted without their stored Raft log, and so can never vote again. These are removed first.
 //   - unresponsive: voters that are not responding at the moment.
 func ChooseVoters(s *State, self topology.NodeID, alive, left, storeLost, unresponsive map[topology.NodeID]bool, target int) Change {
 	return nextVoterChange(s, self, nodeLiveness{alive, left, storeLost, unresponsive}, target, func(int) []topology.NodeID {
-		// Rank by voterCost first. If there are too few candidates, prefer the current voters instead.
+		// A vote moves to a better suited node only once the cluster has at least target nodes that may vote. Until then, the
+		// current voters rank first.
 		if ranked := rankCandidates(s, alive, false); len(ranked) >= target {
 			return ranked
 		}
@@ -50,9 +51,9 @@ func ChooseVoters(s *State, self topology.NodeID, alive, left, storeLost, unresp
 	})
 }
 
-// SpreadVoters is like ChooseVoters, but for a long-running cluster. A vacancy goes to a node with a data directory, in
-// the zone and on the machine with the fewest voters. A live voter is replaced only if the quorum can then survive the
-// loss of one more disk, zone or machine.
+// SpreadVoters is like ChooseVoters, but for a long-running cluster. A new voter is preferably a node with a data
+// directory, in the zone and on the machine with the fewest voters. A live voter is replaced only if that improves
+// resilienceScore: more voters then have a disk, or the quorum survives the loss of more zones or machines.
 func SpreadVoters(
 	s *State, self topology.NodeID, locations map[topology.NodeID]topology.Place, alive, left, storeLost, unresponsive map[topology.NodeID]bool, target int,
 ) Change {
@@ -104,8 +105,8 @@ func nextVoterChange(s *State, self topology.NodeID, liveness nodeLiveness, targ
 }
 
 // chooseRemoval picks a voter that is not in wanted: a dead one first, then the one with the lowest rank, and the
-// leader last. Among voters that have left it picks the one that left first, because the last one to leave waits until
-// the others no longer need it.
+// leader last. Among voters that have left the roster it picks the one that left first. The last one to leave may still
+// be able to vote, because it delays its exit until the others have a majority without it.
 func chooseRemoval(s *State, self topology.NodeID, unresponsive map[topology.NodeID]bool, ranked, wanted []topology.NodeID) Change {
 	surplus := slices.DeleteFunc(slices.Clone(s.Voters), func(id topology.NodeID) bool {
 		return slices.Contains(wanted, id) || !hasQuorumWithout(s, id, unresponsive)
@@ -146,9 +147,9 @@ func hasQuorumWithout(s *State, id topology.NodeID, unresponsive map[topology.No
 // rankCandidates returns the live nodes that may vote, best first. Nodes with a data directory come first, because they
 // keep their raft state across a restart. Ties are broken by the lower voterCost, and then in favor of current voters.
 //
-// With preferVoters, being a voter counts before the cost, and a voter that is the only node of some role gets a higher
-// cost, so that it is the first to lose its vote. This serves the orchestrator when it adds a voter in order to move the
-// leadership off such a node. There is then one voter too many, and the new voter must not be the one that is removed.
+// With preferVoters, being a voter counts before the cost. Among the voters, one that is the only node of some role then
+// gets a higher cost, so that it is the first to lose its vote. The reason is that the orchestrator moves the leadership
+// off such a node by adding another voter. That makes one voter too many, and the ranking must not remove the new one.
 func rankCandidates(s *State, alive map[topology.NodeID]bool, preferVoters bool) []topology.NodeID {
 	var list []topology.NodeID
 	cost, hasDisk := make(map[topology.NodeID]int), make(map[topology.NodeID]bool)
@@ -255,7 +256,7 @@ func voterCost(n topology.Node, s *State, alive map[topology.NodeID]bool) int {
 func isOnlyNodeOfRole(n topology.Node, s *State, alive map[topology.NodeID]bool) bool {
 	return slices.ContainsFunc(s.Pipelines, func(p Pipeline) bool {
 		return slices.ContainsFunc(p.Roles, func(r topology.Role) bool {
-			// A role that is fed by `weir put` needs no node.
+			// A role with Put set needs no node, because clients push its records with the command `weir put`.
 			return !r.Put && p.ServedBy(n, r.Name) && !servedByOthers(n.ID, p, r.Name, s, alive)
 		})
 	})

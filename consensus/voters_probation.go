@@ -8,26 +8,28 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// promotionHeartbeatTimeout is how long a server that is being promoted may take to respond to a heartbeat. Raft deposes a
-// leader that has not heard from a majority for twice this time.
+// promotionHeartbeatTimeout is how long a server that is being promoted to voter may take to respond to a heartbeat.
+// Raft deposes a leader that has not heard from a majority for electionTimeout, so the leader must notice the server's
+// failure well before that.
 const promotionHeartbeatTimeout = electionTimeout / 2
 
 // voterProbation keeps a failed promotion from costing the cluster its quorum.
 //
 // A promotion that makes the number of voters even raises the quorum, and raft uses the new configuration before it is
-// committed. If the new voter fails at that moment while another voter is down, nothing can ever be committed again.
-// Such a voter is therefore on probation:
+// committed. Suppose that one of three voters is down, and a fourth fails while it is being promoted. Two of four are no
+// majority, so nothing can be committed, not even the removal of the fourth. Such a new voter is therefore on probation:
 //
 //  1. The leader starts the probation before it appends the promotion.
-//  2. If an AppendEntries RPC to the new voter fails, the transport reports success on its behalf.
+//  2. If an AppendEntries RPC to the new voter fails, the leader acks it on the voter's behalf: its transport tells raft
+//     that the RPC has succeeded.
 //  3. Once the promotion and a later entry have committed, the voter passes, unless entries were acked on its behalf.
 //     In that case the leader removes it before making any other change.
 //
-// This is safe because the previous number of voters is odd: any majority of the new configuration, minus the new
-// voter, is still a majority of the old one. See also DESIGN.md.
+// The false acks are safe because the previous number of voters is odd. Any majority of the new configuration, minus
+// the new voter, is then still a majority of the old one, and that majority really has the entries. See also DESIGN.md.
 type voterProbation struct {
 	mu        sync.Mutex
-	promoting []raft.ServerID // all servers that the leader is about to promote
+	promoting []raft.ServerID // the servers that the leader is about to promote, which get the shorter heartbeat timeout
 	id        raft.ServerID   // the server on probation, or ""
 	term      uint64          // the only term in which the leader may ack on its behalf
 	failed    bool            // the leader has acked entries on its behalf
@@ -92,5 +94,6 @@ func (p *voterProbation) ackOnBehalf(id raft.ServerID, req *raft.AppendEntriesRe
 // raisesQuorum reports whether promoting id would make the number of voters even.
 func (v *voter) raisesQuorum(id raft.ServerID) bool {
 	f := v.raft.GetConfiguration()
+	// The Servers of a configurationEntry are the current voters, without the non-voters.
 	return f.Error() == nil && !configHasVoter(f.Configuration(), id) && len(configurationEntry(0, f.Configuration()).Servers)%2 == 1
 }

@@ -15,10 +15,15 @@ import (
 	"weir/topology"
 )
 
+// This file implements the watch protocol, by which observers, the nodes that do not run raft, follow the log.
+//
+// An observer opens a stream to another node, and reports the index that it has applied. That node, the watched node,
+// may be a voter or another observer. It streams frames with the committed entries after that index, or with its
+// complete State if it no longer has them. Frames without either serve as heartbeats, and report how recently a leader
+// was heard from. The observer switches to another node if the watched one is silent, lags or has no leader.
 const (
-	// watchHeartbeatInterval is how often a watched node, one that streams the log to an observer (see watchRequest), sends
-	// a frame if there are no new entries. In idle mode, which begins when the log has been unchanged for a while, the
-	// longer idleTickInterval applies.
+	// watchHeartbeatInterval is how often a watched node sends a frame if there are no new entries. Once the log has been
+	// unchanged for a while, the node enters idle mode, and uses the longer idleTickInterval.
 	watchHeartbeatInterval = 200 * time.Millisecond
 	// watchReadTimeout is how long an observer waits for a frame before it tries another node: four heartbeats.
 	watchReadTimeout = 800 * time.Millisecond
@@ -30,8 +35,8 @@ const (
 	// nothing new, because the others probably have nothing newer either.
 	watchRetryDelay = 100 * time.Millisecond
 	staleRetryDelay = time.Second
-	// replicationTimeout is how long a voter may go without contact from a leader before it starts to watch another
-	// node.
+	// replicationTimeout is how long a voter may go without contact from a leader before it assumes that raft has stopped
+	// replicating to it. It then starts to watch another node, like an observer.
 	replicationTimeout = time.Second
 	// maxNonVoterPeers is the number of non-voting nodes that are tried after the voters.
 	maxNonVoterPeers = 3
@@ -48,25 +53,19 @@ var (
 	errRaftTookOver   = errors.New("raft brings this node the same state")
 )
 
-// watchRequest is the first and only message that an observer sends on a watch stream.
-//
-// The watch protocol lets observers, the nodes that do not run raft, follow the log. An observer reports the index that
-// it has applied. The watched node, a voter or another observer, then streams watchFrames with the committed entries
-// after that index, or with its complete State if it no longer has them. Empty frames serve as heartbeats, and report
-// how recently a leader was heard from. The observer switches to another node if the watched one is silent, lags or has
-// no leader.
-//
-// With Ask or Ballot set, the request is a one-off query instead, and the response is a single frame.
+// watchRequest is the first and only message that an observer sends on a watch stream. It normally starts a watch. If
+// it holds a query or a Paxos ballot instead, the response is a single frame.
 type watchRequest struct {
 	Version int    `json:"version"`
 	LogID   uint64 `json:"log_id"`
 	Index   uint64 `json:"index"`
 	Rules   int    `json:"rules,omitempty"` // the newest feature version that the observer supports
-	Ask     string `json:"ask,omitempty"`   // names the one-off query: queryHashes, queryState or queryNewest
+	Ask     string `json:"ask,omitempty"`   // the kind of query, if any: queryHashes, queryState or queryNewest
 	Rests   bool   `json:"rests,omitempty"` // the observer accepts the less frequent heartbeats of idle mode
 	Brief   bool   `json:"brief,omitempty"` // status only: send neither entries nor the State
 
-	Ballot *paxosBallot `json:"ballot,omitempty"` // a Paxos message, by which new nodes agree on the first voters; see Form
+	// Ballot is a Paxos message. The nodes of a new cluster use Paxos to agree on its first voters.
+	Ballot *paxosBallot `json:"ballot,omitempty"`
 }
 
 // newWatchRequest returns the request of a node whose current State is s.
@@ -136,7 +135,8 @@ func (c *Consensus) serveWatch(ctx context.Context, conn net.Conn) error {
 	if r.Ask != "" {
 		return sendWatchFrame(conn, c.handleLeaderQuery(r))
 	}
-	// While an observer is catching up, the entry history retains more entries, and frames are sent without pause.
+	// c.history buffers the recent log entries. It retains more of them while an observer is catching up, so that those
+	// which are committed during a long transfer are still available afterwards. Such an observer gets frames without pause.
 	catchingUp := false
 	setCatchingUp := func(next bool) {
 		c.mu.Lock()
@@ -148,9 +148,10 @@ func (c *Consensus) serveWatch(ctx context.Context, conn net.Conn) error {
 	for sentIndex := r.Index; ; {
 		changed := c.Moved() // closed on the next change to the State, unless only checkpoints change
 		f := c.nextWatchFrame(r, sentIndex)
-		// Only voters slow their heartbeats. Along a chain of observers, the pauses would add up to quorumTimeout, and the
-		// last one would conclude that there is no leader.
+		// Only voters use the slow heartbeats of idle mode. If observers did too, the pauses along a chain of observers would
+		// add up. The last one would hear of the leader so late that it would conclude that there is none.
 		f.Rests = r.Rests && c.HasVote() && c.isLogIdle()
+		// The observer is catching up if it needs more entries, or is about to receive a State with a large backlog of jobs.
 		if next := f.hasMore || f.State != nil && hasLargeBacklog(f.State); next != catchingUp {
 			setCatchingUp(next)
 		}
@@ -189,9 +190,12 @@ func (c *Consensus) nextWatchFrame(r watchRequest, index uint64) watchFrame {
 	case r.LogID != 0 && s.LogID != 0 && r.LogID != s.LogID:
 		return watchFrame{Err: fmt.Sprintf("it belongs to another cluster of the same secret: log %x, not %x", s.LogID, r.LogID)}
 	case s.LogID == 0:
+		// This node has no log yet, so it reports whether it is creating a cluster.
 		f.Making = c.initNonce.Load()
 		if c.formation.hasAccepted() {
-			f.Making = paxosInitNonce // the highest nonce, because the Paxos ballots may already be creating a cluster
+			// This node has accepted a set of first voters in Paxos, and those may start a log at any time. Report the highest
+			// possible nonce, so that a node that wants to create a cluster on its own yields.
+			f.Making = highestInitNonce
 		}
 		return f
 	case r.Rules < s.Rules:
@@ -276,6 +280,7 @@ func (c *Consensus) watchLoop(ctx context.Context) {
 			interval = idleLogCheckInterval
 		}
 		pause := watchRetryDelay
+		// A follower that lags behind watches the leader even though raft is replicating to it.
 		if leader := c.leaderToWatch(); replicating && leader != "" {
 			pause = c.watchPeer(ctx, watchTarget{id: leader})
 		} else if !replicating || time.Since(checkedAt) > interval {
@@ -377,6 +382,7 @@ func shufflePeers(peers []watchTarget, last watchTarget) {
 
 // runWatch opens a watch stream to p and applies its frames. It returns nil once raft has made the watch unnecessary.
 func (c *Consensus) runWatch(ctx context.Context, p watchTarget) error {
+	// c.slack() extends the timeouts while this machine is overloaded.
 	openCtx, cancel := context.WithTimeout(ctx, watchDialTimeout+c.slack())
 	conn, err := c.net.Open(openCtx, p.id, p.addr, StreamWatch)
 	cancel()
@@ -456,6 +462,7 @@ func (c *Consensus) applyFrame(f *watchFrame, now time.Time) error {
 		if next.Began > s.Began {
 			next = state.WithCheckpointsOf(next, s) // The recovery may have missed newer checkpoints.
 		}
+		// Make next the current State of this node. The nil means that no single entry has produced it.
 		c.publish(next, nil, f.Recent)
 	}
 	for _, e := range f.Entries {

@@ -11,13 +11,17 @@ const (
 	// maxHistoryEntries is the number of entries that are retained, enough for several minutes of frequent changes. An
 	// observer that lags further receives the complete State instead.
 	maxHistoryEntries = 1024
-	// maxHistoryBytes limits the total size of the retained entries, and of the entries in one frame.
+	// maxHistoryBytes limits the total size of the retained entries, and of the entries in one frame, that is, one message
+	// to an observer.
 	maxHistoryBytes = 4 << 20
 )
 
 // entryHistory buffers the most recent committed entries, so that a node can send them to its observers, the non-voting
-// nodes that watch it. Large job backlogs make it expensive to send the complete State instead, so the limits grow with
-// the backlogs: by a fraction of their size normally, and by their full size while an observer is catching up.
+// nodes that watch it. An observer that needs an older entry must be sent the complete State instead.
+//
+// The State contains all waiting jobs, so a large backlog makes it expensive to send. To make that rare, the buffer may
+// exceed maxHistoryEntries and maxHistoryBytes by a sixteenth of the backlogs' size. While an observer is catching up, it
+// may exceed them by the full size, so that it still has the entries that are committed during the transfer.
 //
 // Protected by Consensus.mu.
 type entryHistory struct {
@@ -26,7 +30,9 @@ type entryHistory struct {
 	bytes     int // total size of entries
 
 	backlogBytes int64 // total size of the waiting jobs, copied from State.BacklogBytes
-	catchingUp   int   // observers that are receiving a large State, or the entries committed meanwhile
+	// catchingUp counts the observers that are receiving a large State, or are still receiving the entries that were
+	// committed during that transfer.
+	catchingUp int
 }
 
 // reset discards all entries. It is called when the node has received a complete State with the given index.
@@ -38,9 +44,9 @@ func (h *entryHistory) add(e *state.Entry) {
 	h.bytes += e.Size()
 	extra := h.backlogBytes
 	if h.catchingUp == 0 {
-		extra /= trailingDivisor // a sixteenth, the same fraction that a voter retains of its raft log after a snapshot
+		extra /= trailingDivisor // Divides by 16. A voter retains the same fraction in its Raft log after a snapshot.
 	}
-	// entryOverheadBytes, the assumed minimum cost of an entry, converts the extra bytes to a number of entries.
+	// Raise both limits. The limit on the number of entries grows by one for every entryOverheadBytes of extra.
 	for int64(len(h.entries)) > maxHistoryEntries+extra/entryOverheadBytes || int64(h.bytes) > maxHistoryBytes+extra {
 		h.baseIndex = h.entries[0].Index
 		h.bytes -= h.entries[0].Size()

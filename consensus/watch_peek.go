@@ -6,10 +6,12 @@ import (
 	"net"
 )
 
-// Peek fetches another node's State, excluding the job backlogs, without joining the cluster. It sends the request with
-// which an observer starts to follow the log, and reads only the first response. conn must be a new stream that the other
-// node serves with HandleWatch. Peek returns nil if that node has no log, or a log that requires a newer release. The
-// caller closes conn.
+// Peek fetches another node's replicated State once, without joining the cluster. The result omits the job backlogs.
+//
+// Observers follow the Raft log by sending a watch request, to which a node responds with its State and then with every
+// change. Peek sends the same request, but reads only the first response. conn must be a new stream to the other node's
+// handler for these requests, and the caller closes it. Peek returns nil if that node has no log, or a log that requires
+// a newer release of weir.
 func Peek(conn net.Conn) (*State, error) {
 	if err := writeFrame(conn, newWatchRequest(new(State))); err != nil {
 		return nil, err
@@ -20,6 +22,6 @@ func Peek(conn net.Conn) (*State, error) {
 		return f.State, err
 	}
 	// The encoded State starts with a JSON object that has everything but the backlogs. Decode only that.
-	head := new(State)
-	return head, json.NewDecoder(io.LimitReader(conn, maxFrameBytes)).Decode(head)
+	partialState := new(State)
+	return partialState, json.NewDecoder(io.LimitReader(conn, maxFrameBytes)).Decode(partialState)
 }

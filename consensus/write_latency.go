@@ -11,8 +11,8 @@ import (
 const (
 	// latencySamples is the number of samples that a latencyMeter retains.
 	latencySamples = 8
-	// minSampleInterval is the minimum time between two samples. However frequent the writes are, a disk must thus be
-	// slow for 3 s before most samples are slow.
+	// minSampleInterval is the minimum time between two samples. However frequent the writes are, it thus takes 3 s to
+	// replace more than half of the samples, and a shorter slowdown of the disk does not raise the low estimate of its latency.
 	minSampleInterval = 750 * time.Millisecond
 	// maxSampleAge is how long the last sample is considered meaningful if there have been no writes since.
 	maxSampleAge = time.Minute
@@ -39,7 +39,9 @@ func (m *latencyMeter) startWrite() {
 func (m *latencyMeter) finishWrite() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.startedAt.IsZero() { // An RPC from an earlier term overlapped this one.
+	// Writes can overlap after all, when an RPC to a follower from an earlier Raft term is still running. The write that
+	// finished first has then cleared startedAt.
+	if m.startedAt.IsZero() {
 		return
 	}
 	m.last = time.Since(m.startedAt)
@@ -51,8 +53,8 @@ func (m *latencyMeter) finishWrite() {
 	}
 }
 
-// latencyStats is a snapshot of a latencyMeter. A leader rates itself by lowEstimate and its followers by highEstimate,
-// so that noise does not cause a change of leader.
+// latencyStats is a snapshot of a latencyMeter. A leader compares its own lowEstimate with the highEstimate of its
+// followers, so that noise does not cause a change of leader.
 type latencyStats struct {
 	inProgress   time.Duration // how long the write in progress has taken so far
 	last         time.Duration

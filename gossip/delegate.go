@@ -11,9 +11,11 @@ import (
 	"weir/topology"
 )
 
-// memberlistName returns the name under which memberlist knows one incarnation of a node: "id@boot". memberlist rejects
-// a known name at a new address until the old member is dead. If the name were just the ID, the old member would never
-// be declared dead, because the new incarnation would respond to the pings that are sent over streams.
+// memberlistName returns the name under which memberlist knows one incarnation of a node: "id@boot".
+//
+// The ID alone would not work for a node that restarts at a new address. memberlist rejects a known name at a new
+// address until it has declared the old member dead, and that would never happen: its fallback pings use streams, which
+// reach a node by ID instead of by address, so the new incarnation would respond to them.
 func memberlistName(id topology.NodeID, boot uint64) string { return fmt.Sprintf("%s@%d", id, boot) }
 
 func nodeIDFromName(name string) topology.NodeID {
@@ -32,13 +34,14 @@ func (d *memberlistDelegate) NodeMeta(int) []byte {
 	d.g.mu.Unlock()
 	b, err := m.encode()
 	if err != nil {
-		panic(err) // New has checked that it fits, and its variable-size fields never change.
+		panic(err) // The constructor New has checked that the metadata fits memberlist's size limit, and its size never changes.
 	}
 	return b
 }
 
-// NotifyAlive rejects members that have invalid metadata, or that belong to another cluster. The LogID in the metadata
-// identifies a cluster's Raft log, and is 0 if the member has none yet.
+// NotifyAlive decides whether memberlist accepts a member. It rejects one that has invalid metadata, belongs to another
+// cluster, or would exceed maxMembers. The LogID in the metadata identifies a cluster's Raft log, and is 0 if the member
+// has none yet.
 func (d *memberlistDelegate) NotifyAlive(n *memberlist.Node) error {
 	id := nodeIDFromName(n.Name)
 	if id == "" || len(id) > maxIDBytes || strings.Contains(n.Name, "/") {
@@ -66,8 +69,8 @@ func (d *memberlistDelegate) NotifyJoin(n *memberlist.Node)   { d.recordMember(n
 func (d *memberlistDelegate) NotifyUpdate(n *memberlist.Node) { d.recordMember(n, StateAlive) }
 func (d *memberlistDelegate) NotifyLeave(n *memberlist.Node)  { d.recordMember(n, StateDead) }
 
-// recordMember stores the new state of a member. memberlist reports a graceful leave like a death, so the leaving flag
-// in the metadata tells the two apart.
+// recordMember stores the new state of a member. memberlist reports a graceful leave in the same way as a death. To tell
+// the two apart, a node sets the flag leaving in its metadata before it leaves.
 func (d *memberlistDelegate) recordMember(n *memberlist.Node, s State) {
 	m, err := decodeMeta(n.Meta)
 	if err != nil {

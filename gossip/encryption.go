@@ -15,18 +15,19 @@ const (
 	secretBytes = 32
 	// cipherOverheadBytes is what encryption adds to a packet: a version byte, the nonce and the authentication tag.
 	cipherOverheadBytes = 1 + 12 + 16
-	// maxPacketBytes is the maximum size of a packet passed to Net. The multiplexer that shares the UDP port with QUIC
+	// maxPacketBytes is the maximum size of an encrypted gossip packet. The multiplexer that shares the UDP port with QUIC
 	// adds two bytes. That makes 1200, the size of QUIC's initial packets, which every network path must carry.
 	maxPacketBytes = 1198
 
 	cipherVersion = 1
 )
 
-// memberlist's message types (see its net.go): the two that wrap other messages, and the compressed one.
+// These are message types of hashicorp/memberlist, the gossip library (see its net.go). The first byte of a message is
+// its type.
 const (
-	msgTypeCompound = 7
-	msgTypeCompress = 9
-	msgTypeCRC      = 12
+	msgTypeCompound = 7  // wraps several messages
+	msgTypeCompress = 9  // a compressed message
+	msgTypeCRC      = 12 // wraps one message, and adds a 4-byte checksum
 )
 
 var (
@@ -35,8 +36,9 @@ var (
 )
 
 // packetCipher encrypts and authenticates gossip packets with AES-256-GCM, under a key derived from the cluster secret.
-// Packets from another cluster therefore fail to decrypt. weir does this instead of memberlist so that it can inspect
-// the plaintext and reject compressed messages. Streams need no such encryption, because they run inside mutual TLS.
+// Packets from another cluster therefore fail to decrypt. weir does not use memberlist's built-in encryption, because it
+// must inspect the plaintext in order to reject compressed messages. The gossip that memberlist exchanges over streams
+// instead of packets needs no such encryption, because those streams run inside mutual TLS.
 type packetCipher struct{ aead cipher.AEAD }
 
 func newPacketCipher(secret []byte) (packetCipher, error) {
@@ -115,6 +117,7 @@ func mayBeCompressed(b []byte) bool {
 	if len(b) == 0 || b[0] != msgTypeCompound {
 		return len(b) > 0 && b[0] == msgTypeCompress
 	}
+	// A compound message consists of its type, a count, a 2-byte length for each nested message, and then those messages.
 	if len(b) < 2 || len(b)-2 < 2*int(b[1]) {
 		return false // memberlist drops it
 	}

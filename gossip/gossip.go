@@ -40,8 +40,8 @@ const (
 	// maxIDBytes is the maximum length of a node ID.
 	maxIDBytes = 64
 	// deadRetention is how long this node tries to reconnect to a member that vanished without leaving. Most network
-	// failures are repaired by then. It never stops trying the nodes in the roster and the seeds, which are the configured
-	// addresses of peers.
+	// failures are repaired by then. The limit does not apply to the nodes in the roster, nor to the seeds, which are the
+	// configured addresses of peers: those are retried forever.
 	deadRetention = time.Hour
 	// leftRetention is how long a member that has left remains in Members.
 	leftRetention = 10 * time.Minute
@@ -52,9 +52,9 @@ const (
 	// missed a node for more than 5 s.
 	initialSyncRounds   = 3
 	initialSyncInterval = time.Second
-	// rejoinInterval is the time between attempts to reach dead members and seeds, which memberlist does not do by
-	// itself after a partition. With 5 s, the two sides merge after 1 s in a cluster of 10 nodes, and after 60 s with
-	// 200 nodes.
+	// rejoinInterval is the time between calls of rejoin, which tries to reach dead members and seeds. memberlist does not
+	// do that by itself after a network partition. In measurements with this interval, the two sides merged 1 s after the
+	// network was repaired in a cluster of 10 nodes, and after 60 s with 200 nodes.
 	rejoinInterval = 5 * time.Second
 	// resyncPeriod is how long after a membership change every call of rejoin also fetches the full member list from a
 	// peer, to repair lost broadcasts. At other times memberlist does so every pushPullInterval, which it scales up
@@ -63,7 +63,8 @@ const (
 	pushPullInterval = 30 * time.Second
 	// maxRejoinsPerRound is the number of unreachable nodes that one call of rejoin tries.
 	maxRejoinsPerRound = 3
-	// leaveStepTimeout limits each of the two steps of leaving the cluster: gossiping a flag, and memberlist's Leave.
+	// leaveStepTimeout limits each of the two steps of leaving the cluster: gossiping the intent to leave, and then
+	// memberlist's Leave.
 	leaveStepTimeout = 500 * time.Millisecond
 	// seedLookupTimeout limits the DNS lookup of the seeds.
 	seedLookupTimeout = time.Second
@@ -95,11 +96,12 @@ type Member struct {
 	Version string // release of its program
 	Host    string // host name of its machine; "" if unknown
 	Zone    string // contains no spaces; may be ""
-	Rules   int    // feature version: the newest that it supports, at most 31
-	Voter   bool   // it claims to be a voter; only the log is authoritative
-	Disk    bool   // it has a data directory
-	State   State
-	Since   time.Time // when it entered State, by this node's clock
+	// Rules is the newest feature version that the node supports. It is gossiped in five bits, so it is at most 31.
+	Rules int
+	Voter bool // it claims to be a voter; only the log is authoritative
+	Disk  bool // it has a data directory
+	State State
+	Since time.Time // when it entered State, by this node's clock
 
 	// rolesPending means that Roles and Tags are not known yet. They were too large for the small metadata that memberlist
 	// gossips for each node, and must be fetched from the member itself.
@@ -121,8 +123,8 @@ type Config struct {
 	Secret []byte   // 32 bytes
 	Seeds  []string // host:port
 	Log    *slog.Logger
-	// ClusterEnds reports whether all nodes are shutting down, in which case this node does not announce its leave. May
-	// be nil.
+	// ClusterEnds reports whether the entire cluster is shutting down. This node then does not announce that it leaves.
+	// ClusterEnds may be nil.
 	ClusterEnds func() bool
 }
 
@@ -140,16 +142,17 @@ func (c Config) validate() error {
 
 // Gossip tracks the members of the cluster. Its methods are safe for concurrent use.
 type Gossip struct {
-	seeds         []string
-	log           *slog.Logger
-	transport     *memberlistTransport
-	clusterEnding func() bool
-	selfChanged   chan struct{} // capacity 1; wakes Run to broadcast new metadata
-	rolesNeeded   chan struct{} // capacity 1; wakes Run to fetch a member's roles and tags
+	seeds             []string
+	log               *slog.Logger
+	transport         *memberlistTransport
+	isClusterStopping func() bool
+	selfChanged       chan struct{} // capacity 1; wakes Run to broadcast new metadata
+	rolesNeeded       chan struct{} // capacity 1; wakes Run to fetch a member's roles and tags
 	// oversizedRolesAndTags encodes this node's roles and tags if they are too large for its metadata, and is nil otherwise.
 	oversizedRolesAndTags []byte
 
-	timersStartedAt atomic.Pointer[time.Time] // when memberlist started its timers; nil before that
+	// timersStartedAt is when memberlist started its timers, or nil before that. UntilTick aligns other timers with them.
+	timersStartedAt atomic.Pointer[time.Time]
 
 	mu          sync.Mutex
 	self        Member
@@ -183,7 +186,7 @@ func New(c Config) (*Gossip, error) {
 		c.ClusterEnds = func() bool { return false }
 	}
 	return &Gossip{
-		clusterEnding:         c.ClusterEnds,
+		isClusterStopping:     c.ClusterEnds,
 		seeds:                 c.Seeds,
 		log:                   c.Log,
 		transport:             newTransport(c.Net, cipher, addr),
@@ -222,7 +225,7 @@ func (g *Gossip) Run(ctx context.Context) error {
 		case <-time.After(g.rejoinDelay(alone, syncsLeft > 0)):
 		}
 	}
-	if !g.clusterEnding() {
+	if !g.isClusterStopping() {
 		g.leave(list)
 	}
 	if err := list.Shutdown(); err != nil {
@@ -259,9 +262,11 @@ func (g *Gossip) Changed() <-chan struct{} {
 	return g.changed
 }
 
-// Announce gossips which log this node belongs to, and whether it is a voter. It also sets the addresses of the roster,
-// the log's list of nodes, which are retried like seeds. That lets the two sides of a long partition find each other
-// again, because the side without a leader cannot have evicted the other from its roster.
+// Announce gossips which Raft log this node belongs to, and whether it is a voter.
+//
+// It also sets the addresses of the nodes in the roster, which are retried forever, like seeds. After a network partition
+// that outlasts deadRetention, gossip has forgotten the other side, and only these addresses lead back to it. At least
+// the side without a leader still has them, because it could not change its roster.
 func (g *Gossip) Announce(logID uint64, voter bool, roster []string) {
 	g.mu.Lock()
 	same := g.self.LogID == logID && g.self.Voter == voter
@@ -291,8 +296,9 @@ func (g *Gossip) rejoin(ctx context.Context, list *memberlist.Memberlist, resync
 	return len(alive) == 0
 }
 
-// resolveSeeds resolves the host names of the seeds, and returns their addresses as ip:port. Left to itself, memberlist
-// would first query DNS over TCP, and would rejoin a seed whose address is already known to be alive.
+// resolveSeeds resolves the host names of the seeds, and returns their addresses as ip:port. memberlist could resolve
+// them too, but it first queries DNS over TCP. Also, joinTargets needs the addresses in order to skip the seeds that are
+// already live members.
 func (g *Gossip) resolveSeeds(ctx context.Context) []string {
 	ctx, cancel := context.WithTimeout(ctx, seedLookupTimeout)
 	defer cancel()
@@ -318,9 +324,11 @@ func (g *Gossip) resolveSeeds(ctx context.Context) []string {
 	return slices.Concat(found...)
 }
 
-// joinTargets returns the other live members, and the nodes to contact in this round. Those are a random sample of the
-// dead members and of the roster addresses that are not alive, all members whose roles and tags are pending, and all
-// seeds that are not alive.
+// joinTargets returns the other live members, and the nodes to contact in this round. The latter are:
+//
+//   - a random sample of the dead members, and of the roster addresses that have no live member;
+//   - all members whose roles and tags are pending, because the exchange of state in a join delivers those;
+//   - all seeds that have no live member.
 func (g *Gossip) joinTargets(seeds []string) (alive, targets []string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -373,7 +381,8 @@ func (g *Gossip) leave(list *memberlist.Memberlist) {
 	g.mu.Lock()
 	g.leaving = true
 	g.mu.Unlock()
-	for range 2 { // A single broadcast sometimes misses a node, and Leave stops its propagation.
+	// Broadcast the flag twice. A single broadcast sometimes misses a node, and Leave keeps it from spreading any further.
+	for range 2 {
 		if err := list.UpdateNode(leaveStepTimeout / 2); err != nil {
 			g.log.Debug("gossip leave is slow", "err", err)
 		}

@@ -8,12 +8,12 @@ import (
 	"weir/topology"
 )
 
-// Places returns the location of each member: its zone and its machine. The orchestrator uses these failure domains to
-// spread voters and shard replicas.
+// Places returns the location of each member, a topology.Place, which consists of its zone and its machine. The
+// orchestrator uses these failure domains to spread voters and shard replicas.
 //
 // Members with the same IP address share a machine, even if they are containers with distinct host names. Members with
-// different addresses do not, even if they are cloned VMs with the same host name. A loopback address carries no
-// information, so in that case the host name decides. The host name also decides if the network is simulated.
+// different addresses do not, even if they are cloned VMs with the same host name. A loopback address does not identify a
+// machine, and neither does an address on a simulated network, so in those cases the host name decides.
 func Places(members []Member, simulated bool) map[topology.NodeID]topology.Place {
 	ipOf := func(m Member) string {
 		addr, err := netip.ParseAddrPort(m.Addr)
@@ -37,6 +37,7 @@ func Places(members []Member, simulated bool) map[topology.NodeID]topology.Place
 		if machine == "" && !simulated { // Older releases do not gossip their host name.
 			machine = hostByIP[ip]
 		}
+		// A member on a loopback address takes the IP address of another member with the same host name, if there is one.
 		if ip = cmp.Or(ip, ipByHost[machine]); ip != "" {
 			// Name the machine "host/ip", or just "ip" if its host name is unknown.
 			machine = strings.TrimPrefix(cmp.Or(hostByIP[ip], machine)+"/"+ip, "/")

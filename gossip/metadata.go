@@ -11,24 +11,24 @@ import (
 
 // The metadata that a member gossips about itself is encoded as follows:
 //
-//	format version (1 byte) | flags (1 byte) | log ID (8 bytes) | boot number (uvarint) | info | roles | tags
+//	format (1 byte) | flags (1 byte) | log ID (8 bytes) | boot number (uvarint) | info | roles | tags
 //
-// The log ID identifies the Raft log that the member has. A string is its length as a uvarint, followed by its bytes.
-// roles and tags are lists: a uvarint count, followed by the strings. info is the string "VERSION ZONE HOST", without
-// trailing empty parts, where VERSION is the member's release of weir. Zone and host share this string because older
-// releases ignore its contents, but would reject a new field.
+// The log ID identifies the Raft log of the cluster that the member has joined. A string is its length as a uvarint,
+// followed by its bytes. roles and tags are lists: a uvarint count, followed by the strings. info is the string
+// "VERSION ZONE HOST", without trailing empty parts, where VERSION is the member's release of weir. Zone and host were
+// put into this string because older releases ignore its contents, but would reject a new field.
 //
-// Format version 1 has no tags. Version 3, the overflow format, is for a member whose roles and tags do not fit. Both
-// lists are then empty, and are sent separately.
+// Format 2 is the usual one, and format 1 lacks the tags. Format 3, the overflow format, is for a member whose roles and
+// tags do not fit into maxMetaBytes. Both lists are then empty, and other nodes fetch them from the member directly.
 const (
-	metaVersion = 2
-	// metaVersionOverflow is used only when necessary, because older nodes reject a member that uses it.
-	metaVersionOverflow = 3
+	metaFormat = 2
+	// metaFormatOverflow is used only when necessary, because older nodes reject a member that uses it.
+	metaFormatOverflow = 3
 	// maxMetaBytes is the maximum size of the encoded metadata. It equals memberlist.MetaMaxSize.
 	maxMetaBytes = 512
 
 	flagVoter   = 1 << 0
-	flagLeaving = 1 << 1
+	flagLeaving = 1 << 1 // the member is leaving the cluster on purpose
 	flagDisk    = 1 << 2 // the member has a data directory
 	// featureVersionShift is the position of Member.Rules, the feature version, in the upper five bits of the flags.
 	featureVersionShift = 3
@@ -36,7 +36,8 @@ const (
 
 var errCorruptMeta = errors.New("what it says of itself is cut off or damaged")
 
-// memberMeta is the metadata that a member gossips about itself. The fields ID, Addr, State and Since are not encoded.
+// memberMeta is the metadata that a member gossips about itself. Only the fields of Member that appear in the format above
+// are encoded.
 type memberMeta struct {
 	Member
 	leaving bool
@@ -45,9 +46,9 @@ type memberMeta struct {
 // encode encodes the metadata. If it exceeds maxMetaBytes, encode drops the host name if that suffices and there is no
 // zone. Otherwise it drops the roles and tags.
 func (m memberMeta) encode() ([]byte, error) {
-	b := []byte{metaVersion, byte(m.Rules << featureVersionShift)}
-	if m.rolesPending { // The roles and tags did not fit, and are sent separately.
-		b[0] = metaVersionOverflow
+	b := []byte{metaFormat, byte(m.Rules << featureVersionShift)}
+	if m.rolesPending { // Other nodes will have to fetch the roles and tags, because they did not fit.
+		b[0] = metaFormatOverflow
 	}
 	if m.Voter {
 		b[1] |= flagVoter
@@ -60,7 +61,7 @@ func (m memberMeta) encode() ([]byte, error) {
 	}
 	b = binary.BigEndian.AppendUint64(b, m.LogID)
 	b = binary.AppendUvarint(b, m.Boot)
-	b = varint.AppendBytes(b, m.versionAndLocation())
+	b = varint.AppendBytes(b, m.infoString())
 	b = appendStrings(appendStrings(b, m.Roles), m.Tags)
 	if len(b) <= maxMetaBytes {
 		return b, nil
@@ -68,8 +69,10 @@ func (m memberMeta) encode() ([]byte, error) {
 	if m.rolesPending {
 		return nil, fmt.Errorf("a version of %d bytes does not fit into %d bytes of gossip", len(m.Version), maxMetaBytes)
 	}
-	if m.Host != "" && m.Zone == "" && len(b)-len(m.versionAndLocation())+len(m.Version) <= maxMetaBytes {
-		m.Host = "" // The host name alone must not make older nodes reject the member. Its address still identifies its machine.
+	if m.Host != "" && m.Zone == "" && len(b)-len(m.infoString())+len(m.Version) <= maxMetaBytes {
+		// Giving up the host name is better than switching to the overflow format, which older nodes reject. Other nodes can
+		// still tell the member's machine from its address.
+		m.Host = ""
 		return m.encode()
 	}
 	m.rolesPending = true
@@ -78,7 +81,7 @@ func (m memberMeta) encode() ([]byte, error) {
 	return m.encode()
 }
 
-func (m memberMeta) versionAndLocation() string {
+func (m memberMeta) infoString() string {
 	switch {
 	case m.Host != "":
 		return m.Version + " " + m.Zone + " " + m.Host
@@ -92,13 +95,13 @@ func decodeMeta(b []byte) (memberMeta, error) {
 	if len(b) < 10 || len(b) > maxMetaBytes {
 		return memberMeta{}, errCorruptMeta
 	}
-	if b[0] == 0 || b[0] > metaVersionOverflow {
-		return memberMeta{}, fmt.Errorf("it gossips in version %d, this node in version %d", b[0], metaVersionOverflow)
+	if b[0] == 0 || b[0] > metaFormatOverflow {
+		return memberMeta{}, fmt.Errorf("it gossips in version %d, this node in version %d", b[0], metaFormatOverflow)
 	}
 	m := memberMeta{leaving: b[1]&flagLeaving != 0}
 	m.Member = Member{Voter: b[1]&flagVoter != 0, Disk: b[1]&flagDisk != 0, LogID: binary.BigEndian.Uint64(b[2:])}
 	m.Rules = int(b[1] >> featureVersionShift)
-	m.rolesPending = b[0] == metaVersionOverflow
+	m.rolesPending = b[0] == metaFormatOverflow
 	r := varint.Reader{Rest: b[10:]}
 	m.Boot = r.Uvarint()
 	version, location, _ := strings.Cut(string(r.Bytes()), " ")
@@ -108,7 +111,7 @@ func decodeMeta(b []byte) (memberMeta, error) {
 	if b[0] > 1 {
 		m.Tags = readStrings(&r)
 	}
-	if r.Short || len(r.Rest) > 0 { // The input is truncated, or has trailing bytes.
+	if r.Short || len(r.Rest) > 0 { // Short means that the input was truncated. Rest holds any trailing bytes.
 		return memberMeta{}, errCorruptMeta
 	}
 	return m, nil

@@ -6,13 +6,14 @@ import (
 	"weir/internal/base/varint"
 )
 
-// memberlist limits a member's metadata to 512 bytes. If a member's lists of roles and tags do not fit, it omits them
-// from the metadata, and sends them as user state in each of memberlist's push/pull exchanges instead:
+// The memberlist library limits a member's metadata to 512 bytes. A member whose lists of roles and tags do not fit
+// leaves them out of its metadata. It sends them instead with each push/pull exchange, memberlist's full synchronization
+// of two nodes, in this form:
 //
 //	name | roles | tags
 //
-// A node that learns of such a member starts a push/pull exchange with it. Members omits the member until its lists
-// have arrived.
+// A node that learns of such a member starts a push/pull exchange with it. Until the lists have arrived, the member is
+// marked rolesPending, and the method Members does not return it.
 
 // maxOverflowBytes is the maximum size of a member's encoded lists. A pipeline of 1,000 roles with names of the maximum
 // length needs half of it.
@@ -22,7 +23,8 @@ const maxOverflowBytes = 256 << 10
 // metadata.
 func encodeOverflowLists(m Member) ([]byte, error) {
 	b, err := memberMeta{Member: m}.encode()
-	if err != nil || b[0] != metaVersionOverflow {
+	// The first byte of the metadata is its format, which shows whether the lists had to be left out.
+	if err != nil || b[0] != metaFormatOverflow {
 		return nil, err
 	}
 	b = varint.AppendBytes(nil, memberlistName(m.ID, m.Boot))
@@ -38,8 +40,8 @@ func encodeOverflowLists(m Member) ([]byte, error) {
 // calls it for each push/pull exchange.
 func (d *memberlistDelegate) LocalState(bool) []byte { return d.g.oversizedRolesAndTags }
 
-// MergeRemoteState stores the roles and tags of the peer in a push/pull exchange. memberlist has already reported that
-// member by the time it calls this.
+// MergeRemoteState stores the roles and tags that the peer has sent in a push/pull exchange. memberlist calls it only
+// after it has notified this node of that peer, so the peer is already in the map of members.
 func (d *memberlistDelegate) MergeRemoteState(b []byte, _ bool) {
 	if len(b) > maxOverflowBytes {
 		return

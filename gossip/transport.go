@@ -20,7 +20,8 @@ const (
 	// maxInboundStreams is the number of streams from peers that are served concurrently. It bounds the memory that
 	// peers can consume.
 	maxInboundStreams = 4
-	// maxStreamBytes is the most that is read from one stream. It is enough for the state of maxMembers members.
+	// maxStreamBytes is the most that is read from one stream. memberlist sends its entire list of members over a stream,
+	// and this is enough for the list of the largest possible cluster.
 	maxStreamBytes = 4 << 20
 	// streamTimeout limits each of three phases: opening a stream, waiting for it to be served, and serving it.
 	streamTimeout = 3 * time.Second
@@ -123,7 +124,7 @@ func (t *memberlistTransport) handleStream(c net.Conn) {
 		return
 	}
 	select {
-	case <-s.closed: // memberlist closes every stream, and sets its own deadline.
+	case <-s.closed: // This wait is bounded, because memberlist sets a deadline on every stream and then closes it.
 	case <-t.done:
 	}
 }
@@ -151,7 +152,8 @@ func (t *memberlistTransport) WriteToAddress(b []byte, a memberlist.Address) (ti
 }
 
 func (t *memberlistTransport) WriteTo(b []byte, addr string) (time.Time, error) {
-	// Encrypt with the first key, the oldest, which all nodes have while the secret is being rotated.
+	// While the cluster's secret is being rotated, the keyring has a key for both the old and the new secret. Encrypt with
+	// the old one, which comes first, because some nodes may not have the new one yet.
 	if err := t.net.Send((*t.keyring.Load())[0].encrypt(b), addr); err != nil {
 		return time.Time{}, fmt.Errorf("send gossip to %s: %w", addr, err)
 	}
@@ -179,7 +181,8 @@ func (t *memberlistTransport) StreamCh() <-chan net.Conn           { return t.st
 func (t *memberlistTransport) Shutdown() error { return nil }
 
 // limitedStream fails a stream that exceeds maxStreamBytes. It also fails one that starts with a compressed message,
-// because weir never compresses gossip. Close may be called concurrently, but Read may not.
+// which could expand far beyond that limit, and which no weir node sends. Close may be called concurrently, but Read may
+// not.
 type limitedStream struct {
 	net.Conn
 	remaining int  // bytes that may still be read

@@ -3,8 +3,9 @@
 //	lines ──> Maps[0] ──> Maps[1] ──> … ──> Reduce
 //	             └──────────┴── lines that failed ──> Failed
 //
-// A job is a weir pipeline on a single node in this process. A program that needs several nodes must build such a
-// pipeline itself: see package node.
+// A [Job] describes one such computation, and is unrelated to the jobs that clients submit to a cluster. It runs as a
+// weir pipeline on a single node in this process. A program that needs several nodes must build such a pipeline itself:
+// see package node.
 //
 // Reduce runs on one goroutine. Run waits for that goroutine, and for those of the node.
 package mapreduce
@@ -61,7 +62,7 @@ func Run(ctx context.Context, job Job) error {
 	// reduceDone is buffered, so that the reducer never blocks on sending its error.
 	results, reduceDone := make(chan []byte), make(chan error, 1)
 	// reducerStopped is done once Reduce has returned, so that the sink drops further results.
-	reducerStopped, markStopped := context.WithCancel(context.Background())
+	reducerStopped, markReducerStopped := context.WithCancel(context.Background())
 	cfg, err := job.pipelineConfig(func(_ map[string]string, body []byte) {
 		select {
 		case results <- bytes.Clone(body):
@@ -69,16 +70,16 @@ func Run(ctx context.Context, job Job) error {
 		}
 	})
 	// Run the pipeline on one node in this process.
-	var target run.InProcess
+	var inProcess run.InProcess
 	if err == nil {
-		target.Node, err = run.NewNode(cfg) // Reduce must not start if this fails.
+		inProcess.Node, err = run.NewNode(cfg) // Create the node now, because Reduce must not start if that fails.
 	}
 	if err != nil {
-		markStopped()
+		markReducerStopped()
 		return err
 	}
 	go func() { // This goroutine ends when results is closed or ctx is done.
-		defer markStopped()
+		defer markReducerStopped()
 		err := job.Reduce(func(yield func([]byte) bool) {
 			for {
 				select {
@@ -96,7 +97,7 @@ func Run(ctx context.Context, job Job) error {
 		}
 		reduceDone <- err
 	}()
-	if err = cmp.Or(run.Run(ctx, cfg, target), context.Cause(ctx)); err != nil {
+	if err = cmp.Or(run.Run(ctx, cfg, inProcess), context.Cause(ctx)); err != nil {
 		cancel(err) // Reduce has seen only part of the results.
 	}
 	close(results)
@@ -117,6 +118,7 @@ func (job Job) pipelineConfig(onResult func(header map[string]string, body []byt
 	for i, mapFunc := range job.Maps {
 		role := fmt.Sprintf("map-%d", i+1)
 		graph.To(role)
+		// stream.Each makes a handler that calls the function once for each record.
 		handler := stream.Each(func(ctx context.Context, r stream.Record, out stream.Emitter) error {
 			return mapFunc(ctx, r.Body, func(result []byte) error { return out.Emit(ctx, stream.Out{Body: result}) })
 		})
@@ -130,6 +132,7 @@ func (job Job) pipelineConfig(onResult func(header map[string]string, body []byt
 		return run.Config{}, err
 	}
 	if job.Failed != nil {
+		// Connect the port "dead" of each map role, which emits the lines that have failed, to a sink that calls job.Failed.
 		for i := range job.Maps {
 			p.Graph.Edges = append(p.Graph.Edges, topology.Edge{From: fmt.Sprintf("map-%d", i+1), Port: topology.PortDead, To: "failures"})
 		}

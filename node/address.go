@@ -17,8 +17,8 @@ import (
 const (
 	// startupLookupTimeout bounds the DNS lookups that a node makes while it starts.
 	startupLookupTimeout = 5 * time.Second
-	// defaultRouteProbeAddr is an address that no machine has (RFC 5737, TEST-NET-1), so the route to it is the default
-	// route. No packet is ever sent to it.
+	// defaultRouteProbeAddr is used to ask the kernel for its default route. No machine has this address (RFC 5737,
+	// TEST-NET-1), so no more specific route leads to it. No packet is ever sent to it.
 	defaultRouteProbeAddr = "192.0.2.1:9"
 )
 
@@ -60,29 +60,29 @@ func listenUDP(addr string) (*net.UDPConn, error) {
 //
 //  1. the address given by --advertise;
 //  2. the bound address, unless it is a wildcard;
-//  3. the local address from which this machine reaches the first seed (a --join address);
+//  3. the local address from which this machine reaches a seed, which is a node whose address --join gives;
 //  4. the local address of the default route.
 //
 // It rejects an address that a seed could not reach, such as loopback when a seed is on another machine.
 func chooseAdvertiseAddr(cfg Config, bound netip.AddrPort) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), startupLookupTimeout)
 	defer cancel()
-	addr, flag := bound, "--listen"
+	addr, origin := bound, "--listen" // origin tells in error messages where addr came from
 	switch {
 	case cfg.Advertise != "":
 		var err error
 		if addr, err = parseAdvertise(ctx, cfg.Advertise, bound.Port()); err != nil {
 			return "", err
 		}
-		flag = "--advertise"
+		origin = "--advertise"
 	case bound.Addr().IsUnspecified():
-		addr, flag = netip.AddrPortFrom(detectLocalAddr(ctx, cfg.Join), bound.Port()), "the default of --advertise,"
+		addr, origin = netip.AddrPortFrom(detectLocalAddr(ctx, cfg.Join), bound.Port()), "the default of --advertise,"
 	}
 	switch remote := firstRemoteSeed(ctx, cfg.Join); {
 	case addr.Addr().IsUnspecified(), addr.Port() == 0:
-		return "", &usageError{fmt.Sprintf("%s %s: others cannot send there: give --advertise an address of this machine", flag, addr)}
+		return "", &usageError{fmt.Sprintf("%s %s: others cannot send there: give --advertise an address of this machine", origin, addr)}
 	case addr.Addr().IsLoopback() && remote != "":
-		return "", &usageError{fmt.Sprintf("%s %s: %s, on another machine, cannot send there: give --advertise an address that it reaches", flag, addr, remote)}
+		return "", &usageError{fmt.Sprintf("%s %s: %s, on another machine, cannot send there: give --advertise an address that it reaches", origin, addr, remote)}
 	}
 	return addr.String(), nil
 }
@@ -119,9 +119,12 @@ func resolveHost(ctx context.Context, host string) (ip netip.Addr, err error) {
 	return ips[0].Unmap(), nil // a successful lookup returns at least one address
 }
 
-// detectLocalAddr returns the source address that this machine would use to reach the first routable seed, or else
-// that of the default route. Without a route it falls back to any non-loopback interface address, and then to
-// 127.0.0.1. A seed on another machine is tried first, because this machine's own host name may resolve to loopback.
+// detectLocalAddr returns the source address that this machine would use for the first seed to which it has a route, or
+// else that of the default route. Without a route it falls back to any non-loopback interface address, and then to
+// 127.0.0.1.
+//
+// A seed on another machine is tried first. The seeds may include this machine's own host name, which often resolves to
+// loopback. The source address would then be loopback too, which other machines cannot reach.
 func detectLocalAddr(ctx context.Context, seeds []string) netip.Addr {
 	if remote := firstRemoteSeed(ctx, seeds); remote != "" {
 		seeds = append([]string{remote}, seeds...)

@@ -14,10 +14,11 @@ import (
 	"weir/topology"
 )
 
-// AssembleOptions describes the environment in which a role of a pipeline file runs. See [Assemble].
+// AssembleOptions describes the environment in which a role of a pipeline file runs. To assemble a role here means to
+// build it from its definition, and has nothing to do with merging records. See [Assemble].
 type AssembleOptions struct {
 	Node    topology.NodeID // replaces {node} in file names
-	DataDir string          // stores the input of roles that need all of it; "" = a temporary directory
+	DataDir string          // where whole-input roles and aggregates collect their input; "" = a temporary directory
 	Stdin   io.Reader       // input of a stdin tap; nil = os.Stdin
 	Stdout  io.Writer       // output of a stdout sink; nil = os.Stdout
 	// Keep preserves the output of an earlier run: a sink renames that file instead of replacing it.
@@ -29,17 +30,18 @@ type AssembleOptions struct {
 	// use these options, and leave it 0 otherwise. Taps then size their blocks to fit the input and the machine.
 	Memory int64
 
-	// Prune lets roles omit the fields that no later step reads. Set it only if a single node runs all roles exactly as
-	// they were assembled, and stores no dead letters. It has no effect with a DataDir.
+	// Prune is an optimization that lets roles omit the JSON fields that no later step reads. Set it only if a single node
+	// runs all roles as Assemble returned them, and stores no dead letters, which would lack those fields. It has no effect
+	// with a DataDir.
 	Prune bool
 
-	// Together promises contiguous output: the caller's sinks never interleave the records of different sources, as is
-	// true of the sink of weir mapreduce. A role in `mode: whole` can then pass on its program's output byte for byte, even
-	// if it runs on several nodes.
+	// Together is the caller's promise that its sinks store each result contiguously, with no records of another source
+	// in between, as the sink of weir mapreduce does. A role in `mode: whole` can then pass on its program's output byte
+	// for byte, even if it runs on several nodes.
 	Together bool
 
-	// Spread is the block sizing for a run on a cluster: a tap sizes its blocks to suit the cluster's workers. It is for
-	// runs that are never resumed, and may be nil.
+	// Spread limits the size of a tap's blocks, so that the input is spread over all workers of a cluster. It is for runs
+	// that are never resumed, and may be nil.
 	Spread *tap.Spread
 
 	// Whole is a hook with which the simulator changes the settings of a role in `mode: whole`, such as its disk. It may be
@@ -51,15 +53,18 @@ type AssembleOptions struct {
 // named "role" or "pipeline/role". The error is a *stream.ConfigError if the role's program cannot be run.
 //
 // When Assemble returns, the output file of a sink is open and locked but not yet modified. The node that runs the
-// role closes it. An aggregate consists of two roles, and the one that computes the total is returned in Role.With.
-// A pipeline with a schedule needs [Adopting] instead, because a tap lists its input only once.
+// role closes it. An aggregate consists of two roles: one computes partial results, and the other their total. The
+// second is in the field With of the returned Role, which lists companion roles that the node must run too.
+//
+// A pipeline with a cron schedule needs [Adopting] instead. A tap lists its input only once, so it has to be rebuilt
+// for each run in order to find new input.
 func Assemble(f *spec.File, role string, opt AssembleOptions) (Role, error) {
 	return assemble.BuildRole(opt.buildPlan(f), role, opt.buildEnv())
 }
 
-// Adopting is like [Assemble], but the role adopts the settings that the cluster has stored for the pipeline, even where
-// f differs. The node may rebuild such a role, and does so for each run of a schedule, so changes that the caller makes
-// to the returned Role do not persist.
+// Adopting is like [Assemble], but builds a role that adopts the cluster's version of the pipeline: wherever the
+// settings in the Raft log differ from f, those of the log apply. The node may rebuild such a role, and does so for each
+// run of a schedule, so changes that the caller makes to the returned Role do not persist.
 func Adopting(f *spec.File, role string, opt AssembleOptions) (Role, error) {
 	return assemble.BuildAdoptingRole(opt.buildPlan(f), role, opt.buildEnv())
 }
@@ -82,7 +87,8 @@ func (opt AssembleOptions) buildEnv() assemble.Env {
 // buildCommandRole builds a role from a shell command that is stored in the Raft log. Only weir mapreduce of an
 // earlier release stores commands that way. The role's files are temporary, and are deleted when the role stops.
 func (n *Node) buildCommandRole(p topology.Pipeline, r topology.Role) (Role, error) {
-	// Recreate the role's entry of a pipeline file. Sh is the shell command, and OK the exit codes that count as success.
+	// Recreate the role's entry of a pipeline file. Sh is the shell command, Records is the framing, and OK lists the exit
+	// codes that count as success. Order is set if the role must receive its records in source order.
 	roleSpec := spec.Role{Sh: r.Sh, Mode: r.Kind, Records: r.Records, OK: spec.DefaultOK(nil, r.Sh), Order: r.Gather == topology.GatherOrder}
 	f := &spec.File{Pipeline: p, Roles: map[string]spec.Role{r.Name: roleSpec}}
 	return Assemble(f, p.Name+"/"+r.Name, AssembleOptions{Node: n.self.ID, Log: n.log, Together: true})
@@ -94,7 +100,7 @@ func (n *Node) buildCommandRole(p topology.Pipeline, r topology.Role) (Role, err
 func (n *Node) buildProcessorRole(p topology.Pipeline, r topology.Role) (Role, error) {
 	role := Role{Name: p.Name + "/" + r.Name}
 	switch {
-	case r.Jobs != nil:
+	case r.Jobs != nil: // only the tap that emits jobs has settings for them
 		role.Tap = new(job.Tap)
 	case r.Kind == topology.KindSink:
 		role.Sink = new(job.Sink)

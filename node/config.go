@@ -20,7 +20,7 @@ const (
 	defaultPort = ":7411"
 	// secretBytes is the length of a cluster's shared secret.
 	secretBytes = 32
-	// minMemoryBytes is the smallest allowed Config.Memory: enough for one batch on each of a few links.
+	// minMemoryBytes is the smallest allowed Config.Memory: enough for one batch of records on each of a few links.
 	minMemoryBytes = 1 << 20
 )
 
@@ -38,12 +38,13 @@ type Config struct {
 	Tags []string
 	// Zone is the node's failure domain, such as a rack, and may be empty. Voters are spread across zones.
 	Zone string
-	// AllowExec lets the node run any command that a node of the cluster puts into a pipeline.
+	// AllowExec lets the node run programs that it was not configured with: any command that a pipeline in the cluster
+	// names, whichever node submitted that pipeline.
 	AllowExec bool
-	// Pipelines are created at start-up, each unless the cluster already has a pipeline of that name.
+	// Pipelines are created at start-up. One whose name already exists in the cluster is skipped.
 	Pipelines []topology.Pipeline
-	// Join lists the seeds: host:port addresses of nodes in the cluster. If it is empty, the node bootstraps a
-	// single-node cluster.
+	// Join lists the host:port addresses of some nodes of the cluster to join, the seed nodes. If it is empty, the node
+	// creates a new cluster that consists only of itself.
 	Join []string
 	// JoinWait is how long Run tries to find a cluster before it fails with a [JoinError]. 0 means forever.
 	JoinWait time.Duration
@@ -61,8 +62,9 @@ type Config struct {
 	// DataDir stores what the node needs after a restart. No other node may use the same directory. If it is empty,
 	// nothing is persisted.
 	DataDir string
-	// Machine is a stable name for the machine of a node without a DataDir. The positions of taps that read local input,
-	// such as files, are stored under it, so a later node with the same Machine resumes there. The default is ID.
+	// Machine is a stable name for the machine, and matters only to a node without a DataDir, whose ID may change at each
+	// start. For input that is local to the machine, such as files, the cluster stores the taps' positions under this name.
+	// A later node with the same Machine therefore resumes from those positions. The default is ID.
 	Machine string
 	// Memory limits the bytes of records that the node holds. The default is 64 MiB.
 	Memory int64
@@ -72,63 +74,68 @@ type Config struct {
 	Voters int
 	// Conn, if set, is used instead of a socket on Listen. The simulator sets it.
 	Conn net.PacketConn
-	// Hooks is set only by the simulator.
+	// Hooks lets the simulator observe the node and plant bugs in it. Nothing else sets it.
 	Hooks *Hooks
 	// Log receives the node's log messages. If it is nil, they are discarded.
 	Log *slog.Logger
 	// Logbook is a buffer of the recent lines of Log, which weir logs reads. If it is nil, no lines are retained.
 	Logbook *admin.Logbook
 
-	// Expect is the bootstrap size, like Consul's bootstrap_expect. A cluster is created as soon as this many nodes with
-	// the same Expect have found each other through Join, provided that none of them knows an existing cluster. It must be
-	// more than half of the nodes that start together. An Ephemeral node ignores it. If it is 0, the node waits for an
-	// existing cluster or for Init (weir cluster init).
+	// Expect is the number of nodes that are needed to create a new cluster, like Consul's bootstrap_expect. The cluster is
+	// created as soon as this many nodes with the same Expect have found each other through Join, provided that none of them
+	// knows an existing cluster. Expect must be more than half of the nodes that start together, or two groups of them could
+	// each create a cluster. An Ephemeral node ignores it. If it is 0, the node waits for an existing cluster, or for
+	// "weir cluster init" to create one.
 	Expect int
 
-	// Ephemeral marks a node that may disappear permanently, such as a spot instance. Such a node never votes, and holds
-	// no state or dead letters that another node could hold. The cluster removes it a minute after it has disappeared.
-	// Ephemeral requires Join.
+	// Ephemeral marks a node that may disappear permanently, such as a spot instance. Such a node never votes, and it stores
+	// state or dead letters only if no other node can. The cluster removes it a minute after it has disappeared. Ephemeral
+	// requires Join.
 	Ephemeral bool
 
-	// DeadLetters stores the records that a role of this node cannot handle, either in DataDir or in the data directory
-	// of another node. While no node has a data directory, such a record waits. If DeadLetters is false, such a record
-	// fails its pipeline.
+	// DeadLetters enables dead letters. A record that a role of this node cannot handle is then stored in DataDir, or in the
+	// data directory of another node. While no node has a data directory, the record waits. If DeadLetters is false, such a
+	// record fails its pipeline.
 	DeadLetters bool
 
-	// Caller is the data directory of the temporary node with which weir run --join --data-dir joins a cluster, as a
-	// client that submits its pipeline. That command sets it in place of DataDir. Other programs leave it unset.
+	// Caller is set only by "weir run --join --data-dir". That command submits its pipeline to a cluster through a temporary
+	// node of its own, the caller node. Caller is that node's data directory, and is set instead of DataDir because the node
+	// keeps neither a Raft log nor an ID between runs.
 	Caller callerdir.Dir
-	// AnswersDir is the directory of the response cache for the slow roles of one run. Several nodes on one machine may
-	// share it. Only weir's own subcommands set it.
+	// AnswersDir is the directory in which one run stores its response cache, so that expensive calls are not repeated.
+	// Several nodes on one machine may share it. Only weir's own subcommands set it.
 	AnswersDir string
 
-	// SecretFile is the file that Secret was read from. A secret rotation writes the new secret to DataDir, and also to
-	// this file if it is writable.
+	// SecretFile is the file that Secret was read from. When "weir cluster rotate" replaces the cluster's secret, the node
+	// writes the new one to DataDir, and also to this file if it is writable.
 	SecretFile string
-	// FixedSecret makes the cluster reject a secret rotation, because whatever starts this node and its peers manages
-	// the secret.
+	// FixedSecret makes the cluster reject "weir cluster rotate". Set it if the secret is managed by the process that starts
+	// the nodes, as under "weir up".
 	FixedSecret bool
-	// Expected gives the number of nodes for each role, by role name, among the nodes that start together with this one. It
-	// is unrelated to Expect, and only delays the taps. Taps wait for all expected nodes of a program that gets its input
-	// by key, because a late node would take over keys without the state that the program holds for them. They wait only
-	// briefly for the nodes of other programs.
+	// Expected gives, by role name, how many of the nodes that start together with this one serve each role. It is unrelated
+	// to Expect. Its only effect is that this node's taps wait for those nodes before they begin to read.
+	//
+	// That matters if a program gets its input over a keyed edge. A node that joined late would take over some keys, but the
+	// state for those keys would stay in the programs on the other nodes. For roles without a keyed edge, the taps wait only
+	// briefly.
 	Expected map[string]int
-	// Together is the size of the group of nodes that start together, including this one, or 0 if unknown. The leader adds
-	// them to the roster as soon as all of them are present.
+	// Together is the size of the group of nodes that start together, including this one, or 0 if unknown. The leader waits
+	// a limited time for the whole group to appear, so that it can add all of them to the roster in one step.
 	Together int
-	// Drained is a barrier for the shutdown of an entire cluster. It is called when this node is leaving and no longer
-	// needs any other node. The returned channel must be closed only when the same is true of every node in the cluster.
-	// The node then stops without handing off its vote or announcing its departure. If Drained is nil, the node assumes
-	// that the others keep running.
+	// Drained is a barrier for the shutdown of an entire cluster. The node calls it while shutting down, once it no longer
+	// needs any other node. The returned channel must be closed only when every node in the cluster has reached that point.
+	// Since no node will remain, this one then stops without finding another voter to replace it, and without announcing its
+	// departure. If Drained is nil, the node assumes that the others keep running.
 	Drained func() <-chan struct{}
 
-	// Admitted, if set, is called once, as soon as the Raft log lists this incarnation of the node. It receives the
-	// pipelines that have not failed. Until then the node knows only the state that it had saved.
+	// Admitted, if set, is called once, as soon as the roster lists this incarnation of the node. It receives the cluster's
+	// pipelines, except those that have failed. That is the first moment at which they are known to be current: until then,
+	// the node may have only the copy of the replicated state that it saved before it restarted.
 	Admitted func([]topology.Pipeline)
 
-	// Broken is the handler for fatal disk errors. It is called, from any goroutine, when DataDir can no longer be
-	// written. It should exit the process immediately, because a system call on a hung disk never returns. If Broken is
-	// nil, Run returns the error if it can.
+	// Broken is called, from any goroutine, when DataDir can no longer be written. It should exit the process immediately.
+	// An orderly shutdown might never finish, because a system call on a hung disk never returns. If Broken is nil, Run
+	// returns the error, unless it is stuck in such a call.
 	Broken func(error)
 }
 
@@ -150,8 +157,8 @@ func (c Config) validate() error {
 				kinds++
 			}
 		}
-		// A stateful role sets either both Sink and Tap, for its input and its output, or only Shard, the function that opens
-		// the role on a shard's store.
+		// A role with state is the exception, and takes one of two forms. It has both a Sink, which stores its input, and a Tap,
+		// which emits its results. Or it has only Shard, the function that opens the role on a shard's key-value store.
 		isStateful := r.Handler == nil && (kinds == 2 || kinds == 0 && r.Shard != nil)
 		if kinds != 1 && !isStateful {
 			return fmt.Errorf("role %s: want exactly one of Handler, Tap and Sink, got %d", r.Name, kinds)

@@ -41,17 +41,20 @@ const (
 //	node.json  the node's identity, rewritten at each start before the socket opens
 //	log        the durable Raft state (consensus.Store)
 //	dead.db    the dead letters stored on this node
-//	state/     the node's replicas of keyed state (shardhost.Host)
+//	state/     the node's replicas of shards (shardhost.Host)
 //
-// After a secret rotation the directory also holds the cluster's secret (secretrotation.Store).
+// Once the cluster's secret has been replaced with a new one, the directory also holds that (secretrotation.Store).
 //
 // If path is empty, nothing is persisted, and the dataDir only carries an identity that was generated in memory.
+//
+// The command `weir run --join` starts a temporary node, called the caller, to run a pipeline on an existing cluster. A
+// caller's path is empty, but it may store dead letters in the data directory of that command.
 type dataDir struct {
 	path        string
 	noSync      bool
 	lock        *os.File         // nil if path is empty
 	raftStore   *consensus.Store // nil if path is empty
-	deadLetters *dead.Store      // nil if path is empty, except on the temporary node of weir run --join with a data directory
+	deadLetters *dead.Store      // nil if path is empty, except on a caller that stores dead letters
 	secrets     *secretrotation.Store
 	nodeIdentity
 }
@@ -62,8 +65,8 @@ type nodeIdentity struct {
 	Version int             `json:"version"`
 	ID      topology.NodeID `json:"id"`
 	Seed    []byte          `json:"seed"`    // seed of the node's ed25519 key
-	Cluster string          `json:"cluster"` // the cluster's name, which derives from its secret, when the node first started
-	Boot    uint64          `json:"boot"`    // incarnation number; starts at Config.firstBoot and grows with each start
+	Cluster string          `json:"cluster"` // the cluster's name at the node's first start; the name is derived from the secret
+	Boot    uint64          `json:"boot"`    // identifies the incarnation; grows by one with each start
 }
 
 // DirError reports why a data directory cannot be used.
@@ -79,8 +82,8 @@ func (e *DirError) Unwrap() error { return e.Err }
 // ExitCode returns the exit code for the process.
 func (e *DirError) ExitCode() int { return e.Code }
 
-// KeptID returns the node ID that an earlier start has stored in a data directory. It returns "" if dir is "" or has not
-// been used by a node yet.
+// KeptID returns the node ID that is kept in a data directory from an earlier start. It returns "" if dir is "" or has
+// not been used by a node yet.
 func KeptID(dir string) (topology.NodeID, error) {
 	if dir == "" {
 		return "", nil
@@ -97,7 +100,7 @@ func openDataDir(cfg Config) (*dataDir, error) {
 	d := &dataDir{path: cfg.DataDir, noSync: cfg.Hooks.noSync()}
 	if d.path == "" {
 		err := cmp.Or(d.generateIdentity(cfg, clusterName), d.openSecrets(cfg))
-		// The temporary node of weir run --join has no DataDir, but may store dead letters in that command's directory.
+		// A caller has no DataDir, but may store dead letters in its command's directory.
 		if err == nil && cfg.Caller.Path != "" {
 			d.deadLetters, err = openCallerDeadLetters(cfg.Caller)
 		}
@@ -181,7 +184,7 @@ func (d *dataDir) openStores(cfg Config, clusterName string) error {
 	if d.Boot > 0 && !d.hasFile("log") {
 		return &DirError{d.path, fmt.Errorf("log, which the node must not forget, is missing: put it back, or %s", d.recoveryHint()), 74}
 	}
-	// Broken is the callback for a failed write, and Commit lets the simulator intercept writes.
+	// The store calls cfg.Broken when a write fails. The commit hook lets the simulator intercept writes.
 	d.raftStore, err = consensus.OpenStore(consensus.StoreConfig{Path: d.filePath("log"), NoSync: d.noSync, Broken: cfg.Broken, Commit: cfg.Hooks.commitHook()})
 	if errors.Is(err, consensus.ErrDamaged) {
 		return &DirError{d.path, fmt.Errorf("%w: %s", err, d.recoveryHint()), 74}
@@ -214,15 +217,15 @@ func (d *dataDir) openDeadLetters() (err error) {
 	return nil
 }
 
-// openCallerDeadLetters opens the dead letters of a caller, the temporary node of weir run --join. The cluster knows the
-// pipeline by a different name in each run. The dead letters must outlive the run, so they are stored under the name
-// that the pipeline file gives.
+// openCallerDeadLetters opens the dead letters of a caller. The cluster knows the caller's pipeline by a different name
+// in each run, such as "etl~2", which is in dir.Pass. The dead letters must outlive the run, so they are stored under
+// dir.Pipeline, the name in the pipeline file.
 func openCallerDeadLetters(dir callerdir.Dir) (*dead.Store, error) {
 	d := &dataDir{path: dir.Path}
 	if err := d.openDeadLetters(); err != nil {
 		return nil, err
 	}
-	// Make the entries that are stored under dir.Pipeline appear under dir.Pass, the pipeline's name in this run.
+	// Make the stored dead letters appear under the name that the pipeline has in this run.
 	d.deadLetters.Alias(dir.Pipeline, dir.Pass)
 	return d.deadLetters, nil
 }
@@ -230,7 +233,8 @@ func openCallerDeadLetters(dir callerdir.Dir) (*dead.Store, error) {
 // openSecrets loads the cluster secrets that the node has stored. It does not check that the directory belongs to this
 // cluster: Node.verifySecret does that.
 func (d *dataDir) openSecrets(cfg Config) (err error) {
-	// Given is the configured secret, and First the cluster's name when this directory was created.
+	// The store compares the configured secret with the ones that the node has had. It recognizes the first of those by
+	// d.Cluster, the name that is derived from it.
 	d.secrets, err = secretrotation.OpenStore(secretrotation.StoreConfig{
 		Given: cfg.Secret, File: cfg.SecretFile, Dir: d.path, First: d.Cluster, NoSync: d.noSync,
 	})

@@ -22,7 +22,7 @@ func Run(ctx context.Context, cfg Config) error {
 	return n.Run(ctx)
 }
 
-// Logbook is a buffer of the most recent log lines, which weir logs reads.
+// Logbook is a buffer of the most recent log lines, which `weir logs` reads.
 //
 // Deprecated: Use [admin.Logbook].
 type Logbook = admin.Logbook
@@ -32,17 +32,18 @@ type Logbook = admin.Logbook
 // Deprecated: Use [admin.NewLogbook].
 func NewLogbook(next slog.Handler) *Logbook { return admin.NewLogbook(next) }
 
-// TwinError reports that another node has, or had, the same name as this one.
+// TwinError reports a duplicate node ID: another node has, or had, the same ID as this one.
 //
 // Deprecated: Use [DuplicateError].
 type TwinError = DuplicateError
 
-// BugDeaf is a planted bug that the simulator must find: heartbeats never detect a dead peer.
+// BugDeaf is a planted bug that the simulator must find: a node exchanges no heartbeats, and so never notices a dead peer.
 //
 // Deprecated: Use [links.BugDeaf].
 const BugDeaf = links.BugDeaf
 
-// BugEpochGen is a planted bug that the simulator must find: sources use the pipeline's version as their generation.
+// BugEpochGen is a planted bug that the simulator must find: a source uses the pipeline's version as its generation,
+// instead of a new number. Different records can then get the same ID.
 //
 // Deprecated: Use [runner.BugEpochGen].
 const BugEpochGen = runner.BugEpochGen
@@ -68,9 +69,10 @@ func (n *Node) DeadDrop(ctx context.Context, filter api.Pick) (api.Dropped, erro
 	return n.deadLetters.Drop(ctx, filter)
 }
 
-// Writable reports whether the role, named as pipeline/role, could emit a small record now.
+// Writable reports whether the role, named as pipeline/role, could emit a small record now, without waiting for
+// downstream roles.
 //
-// Deprecated: The status shows backpressure, in BlockedSeconds of [api.Role].
+// Deprecated: To detect backpressure, read BlockedSeconds of [api.Role] in the cluster's status.
 func (n *Node) Writable(role string) bool {
 	pipeline, name, _ := strings.Cut(role, "/")
 	return n.runner.Writable(runner.Key{Pipeline: pipeline, Role: name})

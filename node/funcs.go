@@ -6,9 +6,9 @@ import (
 	"weir/stream"
 )
 
-// Funcs maps names to Go code that roles can run. A role with `go: NAME` in a pipeline file runs the entry NAME. A
-// [Lines] is called with one line at a time. Any other Handler receives the records as they arrive, and a record may
-// be a block of several lines.
+// Funcs maps names to Go code that roles can run. A role with `go: NAME` in a pipeline file runs the entry NAME. An
+// entry of the function type [Lines] is called with one line at a time. Any other Handler receives the records as they
+// arrive, and a record may be a block of several lines.
 type Funcs map[string]stream.Handler
 
 // Lines is a function that is called with each input line, without its newline, and calls emit for each output line.
@@ -16,13 +16,14 @@ type Funcs map[string]stream.Handler
 // emit copies its argument.
 //
 // If the function returns an error or panics, the line becomes a dead letter, and the output emitted for it is
-// dropped. If the error is a [stream.Retry], the line is retried according to the role's attempts and backoff
-// settings.
+// dropped. If the error is a [stream.Retry], the line is retried according to the role's "attempts" and "backoff"
+// keys in the pipeline file.
 //
 // Its type is func(ctx context.Context, line []byte, emit func(out []byte)) error.
 type Lines = assemble.Lines
 
-// funcsHolder lets AssembleOptions hold a Funcs. That struct must stay comparable, so it cannot have a map field.
+// funcsHolder is the type of the field AssembleOptions.Funcs. Code that compares AssembleOptions with == must continue to
+// compile. A map field would prevent that, but an interface field that holds the map does not.
 type funcsHolder interface{ funcMap() Funcs }
 
 func (fs Funcs) funcMap() Funcs { return fs }

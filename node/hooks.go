@@ -12,7 +12,7 @@ import (
 )
 
 // Hooks let the simulator observe a node, and inject a bug to verify that the simulator's checks detect it. No flag or
-// configuration file sets them. Every function must be set unless noted otherwise, and must return immediately.
+// configuration file sets them. Elected, State, Layout and Letter must be set. No function may block.
 type Hooks struct {
 	stream.Hooks
 	NoSync  bool                                      // skip fsync: the data directory need not survive a machine crash
@@ -21,8 +21,9 @@ type Hooks struct {
 	State   func(StateSeen)                           // called when the node accepts a cluster state as committed
 	Layout  func(epoch uint64, links []topology.Link) // called with the links that the node computes for an epoch
 	Letter  func(stream.Letter)                       // called when a dead letter from one of this node's roles is stored
-	Log     consensus.Wraps                           // wrappers for the Raft layer; each may be nil
-	// Commit wraps each write to the Raft store's file, which it performs by calling next. It may be nil.
+	Log     consensus.Wraps                           // optional interceptors that inject faults into the node's use of the Raft log
+	// Commit, if set, is called in place of each write to the file at path, in which Raft stores its log. It performs the
+	// actual write by calling next.
 	Commit func(path string, next func() error) error
 	// StateDisk, if set, injects disk faults into the store of the shards, and is called before each write to it. While it
 	// returns syscall.ENOSPC the disk is full, and while it returns syscall.EAGAIN the write hangs.
@@ -48,7 +49,8 @@ func (h *Hooks) observeState(s *consensus.State) {
 	if h == nil {
 		return
 	}
-	// Hash only the part of the state that is identical on all nodes, which excludes checkpoints.
+	// Hash only the part of the state that is identical on all nodes. Agreed omits the checkpoints, which observers do not
+	// receive.
 	b, err := json.Marshal(s.Agreed())
 	if err != nil {
 		panic(fmt.Sprintf("node: encode state: %v", err)) // the state was decoded from JSON
@@ -88,12 +90,13 @@ func (h *Hooks) consensusHooks() *consensus.Hooks {
 	if h == nil {
 		return nil
 	}
-	// Reached reports rarely taken branches. ForgetVotes implements BugTwoLeaders, by letting a voter vote twice in one term.
+	// The hook Reached, from stream.Hooks, is called with the name of a rare code path when that is taken. ForgetVotes
+	// implements BugTwoLeaders, by letting a voter vote twice in one term.
 	return &consensus.Hooks{Elected: h.Elected, Reached: h.Reached, ForgetVotes: h.Bug == BugTwoLeaders, Wraps: h.Log}
 }
 
-// muxBranchHook returns the function that the QUIC transport (mux) calls when it takes a rarely reached branch.
-func (h *Hooks) muxBranchHook() func(branch string) {
+// rarePathHook returns the hook Reached for the QUIC transport, which calls it when it takes a rare code path.
+func (h *Hooks) rarePathHook() func(name string) {
 	if h == nil {
 		return nil
 	}

@@ -27,7 +27,7 @@ const (
 type DuplicateError struct {
 	ID   topology.NodeID
 	Addr string // address of the other node; "" if that node is no longer running
-	// Kept means that the ID is not new: it was loaded from a data directory that has been part of the cluster.
+	// Kept is set if this node's ID was kept from an earlier start, in a data directory that has been part of the cluster.
 	Kept    bool
 	Evicted bool // the cluster evicted the node while it was unreachable
 }
@@ -58,6 +58,7 @@ func (e *DuplicateError) ExitCode() int { return 78 }
 func (n *Node) checkForDuplicate(ctx context.Context) error {
 	if addr, elsewhere := n.conflictingRosterAddr(); elsewhere && n.duplicateRespondsAt(ctx, addr) {
 		if _, stillElsewhere := n.conflictingRosterAddr(); stillElsewhere {
+			// A node that started with a Raft log on its disk has been part of the cluster before.
 			return &DuplicateError{ID: n.self.ID, Addr: addr, Kept: !n.startedWithoutLog}
 		}
 	}
@@ -66,9 +67,11 @@ func (n *Node) checkForDuplicate(ctx context.Context) error {
 		return err
 	}
 	for _, m := range n.gossip.Members() {
+		// runner.Leaving is true while this node is shutting down anyway.
 		if m.ID == n.self.ID && m.Boot > n.self.Boot && m.State != gossip.StateAlive && !n.runner.Leaving() {
 			// A later incarnation with this ID has died. Gossip tracks only the highest boot number of each ID, so it reports this
-			// node as dead too. Stop, so that the next start can use a higher number.
+			// node as dead too. restartAboveBoot stores that number, so that the next start uses a higher one, and returns an error
+			// that makes this process exit.
 			return n.restartAboveBoot(m.Boot)
 		}
 	}
@@ -82,7 +85,7 @@ func (n *Node) duplicateRespondsAt(ctx context.Context, addr string) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, duplicateProbeTimeout)
 	defer cancel()
-	// Resolve dials addr and identifies the node there. mux is the node's QUIC transport.
+	// mux is the node's QUIC transport. Its Resolve method dials addr and checks the ID of the node there.
 	_, err := n.mux.Resolve(ctx, addr)
 	return errors.Is(err, mux.ErrSameID)
 }
@@ -115,7 +118,7 @@ func (n *Node) watchForDuplicate(ctx context.Context) error {
 		case <-stateChanged:
 		case <-membersChanged:
 		case <-retry:
-		case <-n.mux.Superseded(): // Peers use a later incarnation, and no longer send this one the cluster state.
+		case <-n.mux.Superseded(): // Peers are connected to a later incarnation of this node, and no longer send this one the cluster state.
 			return &DuplicateError{ID: n.self.ID, Addr: "another address", Kept: !n.startedWithoutLog}
 		case <-ctx.Done():
 			return nil

@@ -14,7 +14,7 @@ import (
 // cannot find that out by itself: the Raft log has no trace of a node that died, and gossip does not report dead
 // members to a new one. So a node that is not admitted to the roster queries the leader, rather than waiting forever.
 
-// lastBootCall is the name of the peer call that returns the last boot number of a node that is no longer running.
+// lastBootCall is the name of the RPC between nodes that returns the last boot number of a node that is no longer running.
 const lastBootCall = "last-boot"
 
 // handleLastBoot serves lastBootCall. It returns 0 if the node is alive or unknown.
@@ -34,19 +34,21 @@ func (n *Node) watchForNewerBoot(ctx context.Context) error {
 		entry, _ := n.consensus.State().Node(n.self.ID)
 		return entry.Boot != n.self.Boot
 	}
+	// While the roster does not list this incarnation, query the leader periodically. The interval is shared with the check
+	// for a running node that has the same ID.
 	for wait.Until(ctx, n.consensus.Changed, notAdmitted) == nil && wait.Sleep(ctx, duplicateProbeInterval) == nil {
-		if !notAdmitted() || n.runner.Leaving() {
+		if !notAdmitted() || n.runner.Leaving() { // Leaving means that this node is shutting down.
 			continue
 		}
 		switch boot := n.queryLastBoot(ctx); {
 		case boot <= n.self.Boot:
 		case n.startedWithoutLog:
-			// The node started without a Raft log, so it has no outdated state. It exits, and its next start uses a higher boot
-			// number.
+			// The node started without a Raft log, so it is a fresh node that merely reuses the ID, and has no stored state that
+			// could be outdated. It exits, and its next start uses a higher boot number.
 			return n.restartAboveBoot(boot)
 		default:
-			// The node started from an existing data directory, which is what Kept means. That directory is older than an
-			// incarnation that the cluster has seen.
+			// The node started from an existing data directory, but a later incarnation has run since that directory was written.
+			// Its state is therefore outdated. Kept tells the error that the ID came from such a directory.
 			return &DuplicateError{ID: n.self.ID, Kept: true}
 		}
 	}
@@ -62,6 +64,7 @@ func (n *Node) queryLastBoot(ctx context.Context) uint64 {
 	}
 	ctx, cancel := context.WithTimeout(ctx, idCheckTimeout)
 	defer cancel()
+	// AskOne sends an RPC to a single node, and waits for the response.
 	boot, err := peers.AskOne[uint64](ctx, n.peers, leader, lastBootCall, n.self.ID)
 	if err != nil {
 		return 0

@@ -19,16 +19,19 @@ import (
 // things:
 //
 //  1. It takes its first boot number from the clock, so that the number exceeds those of earlier nodes with the ID.
-//  2. Before it sends anything under the ID, it checks that no live node holds it. For that it uses a guest: a
-//     temporary QUIC transport (mux) that dials under a random ID, and so displaces no connections.
+//  2. Before it sends anything under the ID, it checks that no live node holds it. For that it contacts its seeds, the
+//     addresses given with --join. It uses a temporary QUIC transport (mux.Mux), called the guest, which dials under a
+//     random ID, so that peers drop no connections because of it.
 
 // idCheckTimeout is how long a new node waits for its seeds, and then for another node with its ID: enough for a
 // handshake and a transfer of the cluster state on a slow network.
 const idCheckTimeout = 2 * time.Second
 
-// mayReuseID reports whether another node may have had this node's ID before. That is never so for a generated ID. Nor is
-// it for the temporary node of a CLI command, which has the tag TagCaller, or for nodes that are all started together,
-// as under weir up, where Config.Together is not 0.
+// mayReuseID reports whether another node may have had this node's ID before. It is false in these cases:
+//
+//   - The ID is generated, or the node joins no cluster.
+//   - One command, such as weir up, starts all the nodes together. Config.Together is then their number.
+//   - The node is the temporary node of a CLI command, and so has the tag TagCaller.
 func (c Config) mayReuseID() bool {
 	return c.ID != "" && len(c.Join) > 0 && c.Together == 0 && !slices.Contains(c.Tags, topology.TagCaller)
 }
@@ -41,9 +44,8 @@ func (c Config) firstBoot() uint64 {
 	return uint64(max(1, time.Now().UnixMilli()))
 }
 
-// checkIDAvailable returns an error if this node has no Raft log yet and its ID is in use. If no seed (--join address)
-// responds, the check passes, and a duplicate can only be detected later, while the node runs. It also sets
-// n.startedWithoutLog.
+// checkIDAvailable returns an error if this node has no Raft log yet and its ID is in use. If no seed responds, the check
+// passes, and a duplicate can only be detected later, while the node runs. It also sets n.startedWithoutLog.
 func (n *Node) checkIDAvailable(ctx context.Context) error {
 	n.startedWithoutLog = n.consensus.State().LogID == 0 // a log ID of 0 means no Raft log
 	if !n.startedWithoutLog || !n.cfg.mayReuseID() {
@@ -52,6 +54,7 @@ func (n *Node) checkIDAvailable(ctx context.Context) error {
 	var conflict error
 	err := n.mux.AsGuest(ctx, func(guest *mux.Mux) {
 		s, holderAddr := n.fetchSeedState(ctx, guest)
+		// If the roster lists this ID under another address, check whether a node still responds there.
 		if entry, inRoster := s.Node(n.self.ID); holderAddr == "" && inRoster && entry.Addr != n.self.Addr {
 			if peer := n.identifyPeer(ctx, guest, entry.Addr); peer.ID == n.self.ID && peer.Boot != n.self.Boot {
 				holderAddr = entry.Addr
@@ -66,9 +69,8 @@ func (n *Node) checkIDAvailable(ctx context.Context) error {
 	return cmp.Or(err, conflict)
 }
 
-// fetchSeedState contacts all seeds (the --join addresses) concurrently. It returns the first cluster state that
-// arrives, or else an empty one. If a seed is itself an earlier incarnation with this node's ID, holderAddr is its
-// address.
+// fetchSeedState contacts all seeds concurrently. It returns the first cluster state that arrives, or else an empty one.
+// If a seed is itself an earlier incarnation with this node's ID, holderAddr is its address.
 func (n *Node) fetchSeedState(ctx context.Context, guest *mux.Mux) (s *consensus.State, holderAddr string) {
 	addrs := n.candidateAddrs(ctx)
 	ctx, cancel := context.WithTimeout(ctx, idCheckTimeout)
@@ -95,8 +97,8 @@ func (n *Node) fetchSeedState(ctx context.Context, guest *mux.Mux) (s *consensus
 	return cmp.Or(cmp.Or(states...), new(consensus.State)), cmp.Or(holderAddrs...)
 }
 
-// identifyPeer returns the node at addr, or the zero value if none responds in time. A concurrent UDP probe ends the
-// wait early if the port is closed or unreachable.
+// identifyPeer returns the node at addr, or the zero value if none responds in time. Concurrently, probeUDP sends a plain
+// UDP packet, which ends the wait early if the port is closed or unreachable.
 func (n *Node) identifyPeer(ctx context.Context, guest *mux.Mux, addr string) mux.Peer {
 	var probe sync.WaitGroup
 	defer probe.Wait()
@@ -140,6 +142,8 @@ func (n *Node) checkIncarnation(s *consensus.State) error {
 	}
 	entry, _ := s.Node(n.self.ID)
 	switch latest := max(entry.Boot, lastDeparture.Boot); {
+	// There is no conflict if this node is draining anyway (Leaving), or if the cluster knows of no later incarnation and has
+	// not seen this one depart.
 	case n.runner.Leaving(), entry.Boot <= n.self.Boot && lastDeparture.Boot < n.self.Boot:
 		return nil
 	case latest == n.self.Boot && lastDeparture.GaveUp: // the cluster declared this very incarnation lost
@@ -147,14 +151,14 @@ func (n *Node) checkIncarnation(s *consensus.State) error {
 	case n.startedWithoutLog:
 		return n.restartAboveBoot(latest)
 	}
-	// The node's data directory has an outdated boot number, for example because it is an old copy. Kept tells the error
-	// that the ID was stored in a data directory.
+	// The node's data directory has an outdated boot number, for example because it is an old copy. The error's field Kept
+	// means that the ID was loaded from a data directory.
 	return &DuplicateError{ID: n.self.ID, Kept: true}
 }
 
-// evictedError returns the error that stops a node that the cluster has declared lost. If an operator evicted the
-// node, a service manager must not restart it. An ephemeral node is evicted automatically, so its exit code allows a
-// restart.
+// evictedError returns the error that stops a node that the cluster has declared lost. If an operator did that, with
+// `weir cluster evict`, a service manager must not restart the node. An ephemeral node is declared lost automatically, so
+// it exits with exitcode.Busy, which means "try again" and allows a restart.
 func (n *Node) evictedError() error {
 	err := &DuplicateError{ID: n.self.ID, Kept: n.cfg.DataDir != "", Evicted: true} // Kept: the ID is stored in a data directory
 	if n.cfg.Ephemeral {

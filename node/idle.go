@@ -8,14 +8,15 @@ import (
 // idleModeDelay is how long a node must hold no records before it enters idle mode.
 const idleModeDelay = 2 * time.Second
 
-// idleTracker decides whether a node is in idle mode, in which it sends no heartbeats and so uses less CPU.
+// idleTracker decides whether a node is in idle mode, in which it sends no heartbeats to the peers of its links, and so
+// uses less CPU.
 //
-// Heartbeats exist to detect a dead peer quickly, so that its records can be redelivered. A node that holds no records
-// has nothing to redeliver. If an idle node does send a record to a dead peer, the record stays unacked in memory, so
-// the next call of update ends idle mode and heartbeats resume. An idleTracker is safe for concurrent use.
+// Heartbeats exist to detect a dead peer quickly, so that the records sent to it can be redelivered. A node that holds
+// no records has nothing to redeliver. If an idle node does send a record to a dead peer, the record stays unacked in
+// memory, so the next call of update ends idle mode and heartbeats resume. An idleTracker is safe for concurrent use.
 type idleTracker struct {
 	mu         sync.Mutex
-	lastBusyAt time.Time     // the last time that update was told of records
+	lastBusyAt time.Time     // the last time that the node was seen to hold records
 	idleEnded  chan struct{} // closed when idle mode ends; nil while the node is not idle
 }
 

@@ -22,21 +22,21 @@ import (
 )
 
 const (
-	// seedProbeInterval is the delay between two rounds of probing the seeds, which are the --join addresses. The probes
-	// only serve to tell the user what the node is waiting for: consensus and gossip find the cluster on their own.
+	// seedProbeInterval is the delay between two rounds of probing the seed nodes, or seeds, whose addresses --join gives.
+	// The probes only serve to tell the user what the node is waiting for: consensus and gossip find the cluster on their own.
 	seedProbeInterval = time.Second
-	// raftLogTimeout is how long the Raft log may take to arrive from a seed that responds: one second on a busy machine,
-	// plus a margin of one second.
+	// raftLogTimeout is how long the node waits for the Raft log from a seed that responds, before it concludes that the seed
+	// belongs to no cluster. The log can take one second to arrive on a busy machine, and the rest is a margin.
 	raftLogTimeout = 2 * time.Second
-	// groupStartLogTimeout replaces raftLogTimeout for nodes that are started as a group (Config.Together). Their seed is
-	// known to be correct, so only a busy machine can delay them.
+	// groupStartLogTimeout is how long a node that was launched together with its seed waits for the Raft log before it
+	// probes at all. The seed's address cannot be mistyped then, so a delay most likely means that the machine is busy.
 	groupStartLogTimeout = 15 * time.Second
 	// leaderWarningDelay is how long a cluster may be leaderless before the node logs a warning: several elections.
 	leaderWarningDelay = 3 * time.Second
 	// repeatWarningInterval is how often the node repeats a warning about what it is waiting for.
 	repeatWarningInterval = time.Minute
-	// udpProbeTimeout is how long probeUDP waits for a response. The kernel searches its local network for a host for
-	// three seconds before it reports an error (arp(7)).
+	// udpProbeTimeout is how long probeUDP waits for a response. It is a little more than the three seconds after which the
+	// kernel gives up an ARP lookup and reports the host as unreachable (arp(7)).
 	udpProbeTimeout = 3300 * time.Millisecond
 )
 
@@ -52,9 +52,10 @@ func (e *JoinError) Error() string { return e.reason }
 func (e *JoinError) ExitCode() int { return 69 }
 
 // monitorJoin explains to the user why a starting node is not in a cluster yet. Gossip and consensus do the actual
-// joining, through the seeds (the --join addresses). Meanwhile monitorJoin probes the seeds, and logs each new reason
-// once and then every minute. With --expect N, which lets N nodes create a new cluster together, it also runs the loop
-// that attempts this.
+// joining. Meanwhile monitorJoin probes the seeds to find the reason for the delay. It logs each reason when it first
+// appears, and then every minute.
+//
+// With --expect N, N nodes bootstrap a new cluster together. monitorJoin then also runs that bootstrap in the background.
 //
 // If Config.JoinWait is set, the reasons are not logged, and the last one is returned as a *JoinError after that time.
 func (n *Node) monitorJoin(ctx context.Context) error {
@@ -71,17 +72,18 @@ func (n *Node) monitorJoin(ctx context.Context) error {
 		defer cancel()
 		bootstrap.Go(func() { n.runBootstrap(ctx) }) // stopped by cancel
 	}
-	var logged []string // reasons logged since loggedAt
+	var loggedReasons []string // reasons logged since loggedAt
 	var loggedAt time.Time
 	startedAt := time.Now()
+	// cfg.Together is the number of nodes that were launched together with this one, including itself, or 0 if unknown.
 	joined := n.cfg.Together > 0 && n.waitJoined(ctx, groupStartLogTimeout)
 	for ; !joined; joined = joined || n.waitJoined(ctx, seedProbeInterval) {
 		reason := n.probeSeeds(ctx)
-		grace := time.Duration(0)
+		logTimeout := time.Duration(0)
 		if strings.Contains(reason, reasonNoCluster) {
-			grace = raftLogTimeout
+			logTimeout = raftLogTimeout
 		}
-		joined = n.waitJoined(ctx, grace)
+		joined = n.waitJoined(ctx, logTimeout)
 		switch {
 		case ctx.Err() != nil:
 			return nil
@@ -92,11 +94,11 @@ func (n *Node) monitorJoin(ctx context.Context) error {
 		case n.cfg.JoinWait > 0:
 			return &JoinError{cmp.Or(reason, fmt.Sprintf("%d nodes have not formed a cluster", n.cfg.Expect))}
 		case time.Since(loggedAt) > repeatWarningInterval:
-			logged, loggedAt = nil, time.Now()
+			loggedReasons, loggedAt = nil, time.Now()
 		}
-		if reason != "" && !slices.Contains(logged, reason) {
+		if reason != "" && !slices.Contains(loggedReasons, reason) {
 			n.log.Warn("waiting for a cluster", "why", reason)
-			logged = append(logged, reason)
+			loggedReasons = append(loggedReasons, reason)
 		}
 	}
 	n.log.Info("joined the cluster", "cluster", n.mux.ClusterID(), "log", fmt.Sprintf("%016x", n.consensus.State().LogID))
@@ -112,6 +114,7 @@ func (n *Node) isSecretRejected(reason string) bool {
 // leaderWarningDelay, and then once a minute.
 func (n *Node) warnWhileLeaderless(ctx context.Context) error {
 	var loggedAt time.Time
+	// Quorum reports whether this node knows of a leader that was active within the last few seconds.
 	for wait.Sleep(ctx, leaderWarningDelay) == nil && !n.consensus.Quorum() {
 		if time.Since(loggedAt) < repeatWarningInterval {
 			continue
@@ -165,19 +168,19 @@ func (n *Node) probeSeeds(ctx context.Context) string {
 // report, as when one of several seeds is this node itself.
 func (n *Node) probeSeed(ctx context.Context, seed string) string {
 	udpResult := make(chan error, 1)
-	probeCtx, stop := context.WithCancel(ctx)
-	defer stop()
-	go func() { // canceled by stop, and awaited below
+	probeCtx, stopUDPProbe := context.WithCancel(ctx)
+	defer stopUDPProbe()
+	go func() { // canceled by stopUDPProbe, and awaited below
 		if n.isSimulated() {
 			udpResult <- nil // a simulated network has no other sockets
 			return
 		}
 		udpResult <- probeUDP(probeCtx, seed)
 	}()
-	// Dial the seed over QUIC and identify the node there.
+	// Dial the seed over QUIC and identify the node there. The UDP probe is needed only to explain a dial that times out.
 	peer, err := n.mux.Resolve(ctx, seed)
 	if err == nil || !errors.Is(err, mux.ErrNoAnswer) {
-		stop()
+		stopUDPProbe()
 	}
 	udpErr := <-udpResult
 	switch {
@@ -191,8 +194,8 @@ func (n *Node) probeSeed(ctx context.Context, seed string) string {
 		return reasonNoCluster
 	case errors.Is(err, mux.ErrNoAnswer) && udpErr != nil:
 		err = udpErr
-	case errors.Is(err, mux.ErrNoAnswer) && links.TooNarrow(seed): // the path's MTU is too small for QUIC
-		// PathHint returns a message that explains the MTU problem.
+	case errors.Is(err, mux.ErrNoAnswer) && links.TooNarrow(seed): // the kernel knows that the path's MTU is too small for QUIC
+		// PathHint returns advice on raising the MTU.
 		return links.PathHint(seed)
 	}
 	return explainDialError(err)
@@ -213,8 +216,9 @@ func explainDialError(err error) string {
 	case errors.Is(err, mux.ErrNoAnswer):
 		return "no answer: is a node running there, is the address right, and its UDP port open in every firewall between?"
 	}
+	// mux.Resolve prefixes its errors with "resolve SEED". Remove that, because the caller already names the seed.
 	if inner := errors.Unwrap(err); inner != nil && strings.HasPrefix(err.Error(), "resolve ") {
-		err = inner // the caller already names the seed
+		err = inner
 	}
 	return err.Error()
 }

@@ -17,8 +17,8 @@ const (
 	// maxExpectedNodes is the upper limit of Config.Expect (--expect), the number of nodes that must be present before they
 	// create a cluster. It is limited because every waiting node contacts all the others.
 	maxExpectedNodes = 1000
-	// minBootstrapDelay is the shortest delay between two attempts to bootstrap the cluster. Overlapping attempts make
-	// each other fail, so a random jitter is added, whose range grows by this amount for each other node.
+	// minBootstrapDelay is the shortest delay between two attempts to bootstrap the cluster. Overlapping attempts of
+	// different nodes make each other fail, so a random delay is added: up to this much for each node that takes part.
 	minBootstrapDelay = 100 * time.Millisecond
 	// seedLookupTimeout bounds the DNS lookups of seeds, the --join addresses, while the node is running.
 	seedLookupTimeout = 2 * time.Second
@@ -35,13 +35,14 @@ func (c Config) takesPartInBootstrap() bool { return c.Expect > 0 && len(c.Join)
 func (n *Node) runBootstrap(ctx context.Context) {
 	var lastReason string
 	var loggedAt time.Time
+	// waitJoined serves as the delay between attempts, and returns true as soon as the node belongs to a cluster.
 	for delay := time.Duration(0); !n.waitJoined(ctx, delay) && ctx.Err() == nil; {
 		addrs := n.candidateAddrs(ctx)
 		delay = minBootstrapDelay + rand.N(minBootstrapDelay*time.Duration(1+len(addrs)))
 		if len(n.membersWithRaftLog()) > 0 {
 			continue // A cluster exists already, and consensus will fetch its log from these nodes.
 		}
-		// Make one attempt to bootstrap. If it fails, the result says what the nodes are waiting for.
+		// Form makes one attempt to bootstrap the cluster. If that fails, it returns what the nodes are waiting for.
 		reason := n.consensus.Form(ctx, n.cfg.Expect, cmp.Or(n.cfg.Voters, defaultVoters), addrs)
 		if reason != "" && ctx.Err() == nil && (reason != lastReason || time.Since(loggedAt) > repeatWarningInterval) {
 			n.log.Warn("waiting for a cluster", "why", reason)
@@ -56,7 +57,8 @@ func (n *Node) runBootstrap(ctx context.Context) {
 func (n *Node) candidateAddrs(ctx context.Context) []string {
 	addrs := resolveSeeds(ctx, n.cfg.Join)
 	for _, m := range n.gossip.Members() {
-		// shouldIgnoreLogOf excludes ephemeral nodes, which may be left over from a cluster whose voters no longer exist.
+		// Skip the members whose Raft log this node would not adopt. Those are the ephemeral nodes, which may be left over from
+		// a cluster whose voters no longer exist.
 		if m.State == gossip.StateAlive && !n.shouldIgnoreLogOf(m) {
 			addrs = append(addrs, m.Addr)
 		}

@@ -26,7 +26,7 @@ const (
 	// enough for several elections.
 	replacementCheckInterval = 3 * time.Second
 	// logQueryTimeout is how long a peer may take to report which Raft log it has. It allows for a handshake and one
-	// frame on a slow network.
+	// message on a slow network.
 	logQueryTimeout = 2 * time.Second
 )
 
@@ -34,11 +34,13 @@ var errAllVotersWiped = errors.New("all voters of its cluster have restarted wit
 	"or stop all nodes and start them with empty data directories")
 
 // watchForReplacement keeps Node.replacedErr up to date until ctx is done. It queries peers only if two consecutive
-// checks have found no leader. If an ephemeral node without a data directory finds a new cluster, watchForReplacement
-// returns an error that stops the node, because a restart is enough to make it join that cluster.
+// checks have found no leader.
+//
+// An ephemeral node without a data directory has the old log only in memory, so a restart is enough to make it join a new
+// cluster. If such a node finds one, watchForReplacement returns an error that stops the node.
 func (n *Node) watchForReplacement(ctx context.Context) error {
 	wasLeaderless := false
-	// Align the checks with gossip's timers, so that they cause no additional wake-ups.
+	// Align the checks with gossip's timers, so that an idle process does not have to wake up more often.
 	for wait.Sleep(ctx, n.gossip.UntilTick(replacementCheckInterval)) == nil {
 		s := n.consensus.State()
 		leaderless := s.LogID != 0 && !n.consensus.Quorum() // LogID is 0 without a Raft log. Quorum reports recent contact with a leader.
@@ -82,7 +84,7 @@ func (n *Node) findOtherCluster(ctx context.Context, s *consensus.State) string 
 	}
 	slices.Sort(addrs)
 	addrs = slices.DeleteFunc(slices.Compact(addrs), func(addr string) bool { return addr == "" || addr == n.self.Addr })
-	// extraWait extends the timeout while this machine is overloaded.
+	// n.slack tracks how overloaded this machine is, and extraWait is the time to add to timeouts for that.
 	ctx, cancel := context.WithTimeout(ctx, logQueryTimeout+n.slack.extraWait())
 	defer cancel()
 	var (
@@ -119,8 +121,10 @@ func (n *Node) findOtherCluster(ctx context.Context, s *consensus.State) string 
 	return otherAddr
 }
 
-// allVotersWiped reports whether every voter is alive and has a copy of the log, but none of them runs as a voter. Voters
-// that restart with empty disks end up in this state if they copy the log from a surviving node.
+// allVotersWiped reports whether all voters have lost their Raft data. A node that restarts with an empty disk can copy
+// the replicated state from a surviving node, but does not take part in Raft. The state then still lists it as a voter,
+// while its gossip (m.Voter) says that it is none. allVotersWiped checks that every listed voter is alive and in this
+// condition.
 func allVotersWiped(s *consensus.State, members []gossip.Member) bool {
 	wiped := 0
 	for _, m := range members {
@@ -131,8 +135,9 @@ func allVotersWiped(s *consensus.State, members []gossip.Member) bool {
 	return wiped > 0 && wiped == len(s.Voters)
 }
 
-// shouldIgnoreLogOf reports whether this node must not copy its first Raft log from m. A node that is about to
-// bootstrap a cluster ignores ephemeral nodes, which may be left over from a cluster whose voters no longer exist.
+// shouldIgnoreLogOf reports whether this node, while it belongs to no cluster, must not join the one that m belongs to.
+// A node that was started with --expect is about to create a new cluster with its peers. It ignores ephemeral nodes,
+// which may be left over from a cluster whose voters no longer exist.
 func (n *Node) shouldIgnoreLogOf(m gossip.Member) bool {
 	return n.cfg.takesPartInBootstrap() && n.consensus.State().LogID == 0 && slices.Contains(m.Tags, topology.TagEphemeral)
 }

@@ -15,8 +15,9 @@ import (
 )
 
 const (
-	// leadershipTransferTimeout is how long a leaving leader tries to transfer leadership: enough for one voter that does
-	// not respond and one that does. When all nodes leave simultaneously, no voter takes over.
+	// leadershipTransferTimeout is how long a leaving leader tries to transfer leadership. That is long enough to try a
+	// second voter if the first does not respond. The limit is needed because no voter takes over when all nodes leave
+	// simultaneously.
 	leadershipTransferTimeout = 500 * time.Millisecond
 	// voteHandoffTimeout is how long a leaving voter waits for the others to have a majority without it. That normally
 	// takes a second, but much longer on a busy machine, and leaving too early may cost the cluster its quorum.
@@ -46,16 +47,18 @@ func (n *Node) drainAndLeave(ctx context.Context, stopRoles func()) {
 	// StopReading stops the taps, and returns true only for its first call. If requestLeave came first, as after
 	// weir drain, this node leaves alone. Otherwise Run's context was canceled, usually by a signal.
 	stoppedBySignal := n.runner.StopReading()
-	// Together is positive if this node was started as one of a group. A signal to such nodes ends the whole run.
-	finishHalt := n.haltAllPipelines(ctx, stoppedBySignal && n.cfg.Together > 0)
+	// Halt the slow roles while this node drains. Config.Together is the size of the group of nodes that were started with
+	// this one, as by "weir up", or 0. A signal to such a group ends the whole run. In that case stopHalting first waits
+	// for the calls in flight on other nodes, because this node may store the output journal that their results go to.
+	stopHalting := n.haltAllPipelines(ctx, stoppedBySignal && n.cfg.Together > 0)
 	err := n.runner.Drain(ctx)
-	finishHalt()
+	stopHalting()
 	if err != nil {
 		n.log.Warn("leave with records in flight", "err", err)
 	}
-	// Hand the dead letters over to another node. Skip that if the entire cluster may be stopping, since all its data
-	// directories then remain available to the next start. The callback Config.Drained is set only if all nodes can be
-	// stopped as a group.
+	// The callback Config.Drained is set only if all nodes of the cluster can be stopped together. A signal may then mean
+	// that the entire cluster is stopping, and all its data directories remain available to the next start. In any other
+	// case, hand the dead letters over to another node.
 	if n.cfg.Drained == nil || !stoppedBySignal {
 		n.deadLetters.Leave(ctx)
 	}
@@ -77,8 +80,9 @@ func (n *Node) leaveTogether(ctx context.Context, drained bool, stopRoles func()
 	if drained {
 		n.runner.SaveCheckpoints(ctx)
 	}
-	stopRoles()                   // Downstream nodes finish draining only once these roles' links have closed.
-	allDrained := n.cfg.Drained() // closed once every node of the cluster has drained
+	stopRoles() // Downstream nodes finish draining only once these roles' links have closed.
+	// Report that this node has drained. The returned channel is closed once every node of the cluster has done so.
+	allDrained := n.cfg.Drained()
 	n.allDrained.Store(&allDrained)
 	ctx, cancel := context.WithCancel(ctx)
 	var handoff sync.WaitGroup
@@ -103,26 +107,28 @@ func (n *Node) isClusterStopping() bool {
 	return all != nil && wait.Poll(*all)
 }
 
-// handOffVote withdraws this node from the roster, and waits until the others can commit entries without its vote:
+// handOffVote removes this node from the roster, and waits until the others can commit entries without its vote:
 // either a majority of the voters remains and responds, or the orchestrator has removed this node from the voters.
 //
-// When several voters leave concurrently, the Raft log orders their withdrawals, and the later one waits. The majority
-// is therefore counted only after the withdrawal: an earlier state might miss another voter's departure.
+// When several voters leave concurrently, the Raft log orders their removals from the roster, and the later one waits.
+// The remaining voters are therefore counted only after this node's removal has committed. An earlier state might
+// still list another voter that is leaving.
 func (n *Node) handOffVote(ctx context.Context) {
-	timeout := voteHandoffTimeout + n.slack.extraWait() // slack extends timeouts while the machine is overloaded
+	timeout := voteHandoffTimeout + n.slack.extraWait() // extraWait is positive while the machine is overloaded
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	for withdrawn := false; !n.isClusterStopping(); {
+	for leftRoster := false; !n.isClusterStopping(); {
 		changed := n.consensus.Changed()
 		s := n.consensus.State()
 		others := n.liveRosterPeers(s)
-		// Stop if this node does not run Raft (HasVote), or if it is alone. After the withdrawal, also stop if the state no
-		// longer lists it as a voter (Votes), or if the others have a majority without it.
-		if !n.consensus.HasVote() || len(others) == 0 || withdrawn && (!s.Votes(n.self.ID) || n.hasLiveMajority(ctx, s, others)) {
+		// No handoff is needed if no Raft server runs on this node (HasVote is false), or if the node is alone. Once the node
+		// has left the roster, the handoff is complete if it is no longer among the voters (Votes is false), or if the others
+		// have a majority without it.
+		if !n.consensus.HasVote() || len(others) == 0 || leftRoster && (!s.Votes(n.self.ID) || n.hasLiveMajority(ctx, s, others)) {
 			return
 		}
-		if !withdrawn {
-			withdrawn = true
+		if !leftRoster {
+			leftRoster = true
 			err := n.runner.Withdraw(ctx)
 			if err != nil && !n.isClusterStopping() && n.consensus.State().Votes(n.self.ID) {
 				n.log.Warn("leave as a voter", "err", err)
@@ -154,7 +160,7 @@ func (n *Node) liveRosterPeers(s *consensus.State) (ids []topology.NodeID) {
 	return ids
 }
 
-// hasLiveMajority reports whether nodes includes a majority of the voters, counting only those that respond to a probe
+// hasLiveMajority reports whether nodes includes a majority of the voters, counting only those that respond to a ping
 // now. Gossip alone is not enough, because it reports a dead node as alive for several seconds.
 func (n *Node) hasLiveMajority(ctx context.Context, s *consensus.State, nodes []topology.NodeID) bool {
 	voters := slices.DeleteFunc(slices.Clone(nodes), func(id topology.NodeID) bool { return !s.Votes(id) })
@@ -163,16 +169,16 @@ func (n *Node) hasLiveMajority(ctx context.Context, s *consensus.State, nodes []
 	}
 	ctx, cancel := context.WithTimeout(ctx, orchestrator.ProbeWait+n.slack.extraWait())
 	defer cancel()
-	var probes sync.WaitGroup
+	var pings sync.WaitGroup
 	var responses atomic.Int32
 	for _, id := range voters {
-		probes.Go(func() {
+		pings.Go(func() {
 			if n.consensus.CanVote(ctx, id) {
 				responses.Add(1)
 			}
 		})
 	}
-	probes.Wait()
+	pings.Wait()
 	return 2*int(responses.Load()) > len(s.Voters)
 }
 

@@ -70,7 +70,7 @@ type Node struct {
 	log    *slog.Logger
 	budget *stream.Budget // limits the memory used by unacked records
 	slack  timeoutSlack   // extends timeouts while the machine is overloaded
-	idle   idleTracker    // suspends heartbeats while the node holds no records
+	idle   idleTracker    // switches to idle mode, in which no heartbeats are sent, while the node holds no records
 
 	mux           *mux.Mux
 	gossip        *gossip.Gossip
@@ -87,11 +87,14 @@ type Node struct {
 	*admin.Admin
 	orchestrator *orchestrator.Orchestrator
 
-	startedWithoutLog bool                            // set before the components start, and constant afterwards
-	ownsSocket        atomic.Bool                     // this node has created its Unix socket file
-	leaveRequested    chan struct{}                   // closed to make Run leave the cluster
-	allDrained        atomic.Pointer[<-chan struct{}] // what Config.Drained returned, once it has been called
-	replacedErr       atomic.Pointer[error]           // set by watchForReplacement if another cluster has replaced this node's
+	startedWithoutLog bool          // the node had no Raft log at its start; set before the components start, and constant afterwards
+	ownsSocket        atomic.Bool   // this node has created its Unix socket file
+	leaveRequested    chan struct{} // closed to make Run leave the cluster
+	// allDrained is nil until this node has drained. It then holds the channel from Config.Drained, which is closed when all
+	// nodes of the cluster have drained.
+	allDrained atomic.Pointer[<-chan struct{}]
+	// replacedErr is set by watchForReplacement if this node's cluster no longer exists, and its peers have formed a new one.
+	replacedErr atomic.Pointer[error]
 }
 
 // New validates cfg, opens the data directory and binds the UDP socket. It starts no goroutines.
@@ -145,8 +148,8 @@ func NewID(role string) topology.NodeID {
 	return topology.NodeID(name[:min(len(name), maxIDBytes-len(random))] + random)
 }
 
-// withCompanionRoles returns roles plus their companions. Role.With lists the companions of a role, which a node that
-// serves the role must serve too. Each is added only once.
+// withCompanionRoles returns roles plus their companions, each added only once. A companion is a role that must run on
+// every node of another role, such as the one that adds up an aggregate's partial sums. Role.With lists them.
 func withCompanionRoles(roles []Role) []Role {
 	all := slices.Clone(roles)
 	for _, r := range roles {
@@ -171,20 +174,22 @@ func roleNames(roles []Role) (names []string) {
 func (n *Node) buildComponents() error {
 	var err error
 	// The mux carries all traffic over the one UDP socket. Reached tells the simulator that a rarely taken code path has run.
-	// Slack, here and below, returns the extra time to add to timeouts while the machine is overloaded. Doubts selects the
-	// peers that count as dead after fewer missed heartbeats.
+	// Slack, here and below, returns the extra time to add to timeouts while the machine is overloaded. Doubts reports whether
+	// a peer is suspected to have died, as a Raft leader that has gone silent is. The mux then gives up on it after fewer
+	// missed heartbeats.
 	n.mux, err = mux.New(mux.Config{
 		Conn: n.conn, Secret: n.cfg.Secret, ID: n.self.ID, Boot: n.self.Boot, Key: n.dir.privateKey(), Log: n.log,
 		LogID: func() uint64 { return n.consensus.State().LogID },
-		Epoch: func() uint64 { return n.consensus.State().Epoch }, Reached: n.cfg.Hooks.muxBranchHook(),
+		Epoch: func() uint64 { return n.consensus.State().Epoch }, Reached: n.cfg.Hooks.rarePathHook(),
 		Slack: n.slack.extraWait, ResetSecret: n.dir.statelessResetSecret(), Doubts: n.isSuspectLeader,
 	})
 	if err != nil {
 		return err
 	}
 	// Others lists the live nodes that have a Raft log, and FirstRelease those that run weir 0.1.0. Progress is a watchdog
-	// counter: a leader whose orchestrator stalls steps down. ClusterEnds reports that all nodes are shutting down. UntilTick
-	// aligns the timers of Raft with those of gossip, so that they share wake-ups.
+	// counter: a leader whose orchestrator stalls steps down. ClusterEnds reports that all nodes are shutting down. Leaving
+	// reports that this node may soon be gone, and so must not become a voter. UntilTick aligns the timers of Raft with those
+	// of gossip, so that they share wake-ups.
 	n.consensus, err = consensus.New(consensus.Config{
 		ID: n.self.ID, Bootstrap: len(n.cfg.Join) == 0, Seeds: n.cfg.Join, Net: consensusTransport{n}, Store: n.dir.raftStore, Log: n.log,
 		Hooks: n.cfg.Hooks.consensusHooks(), Slack: n.slack.extraWait, Others: n.membersWithRaftLog, FirstRelease: n.newFirstReleaseFinder(),
@@ -198,6 +203,7 @@ func (n *Node) buildComponents() error {
 	n.gossip, err = gossip.New(gossip.Config{
 		Self: gossip.Member{
 			ID: n.self.ID, Addr: n.self.Addr, Boot: n.self.Boot, Roles: n.self.Roles, Tags: n.self.Tags, Disk: n.self.Disk,
+			// Rules is the newest feature version that this node supports.
 			Host: n.hostName(), Zone: n.cfg.Zone, Version: Version, Rules: consensus.NewestRules(),
 		},
 		Net: gossipTransport{n.mux}, Secret: n.cfg.Secret, Seeds: n.cfg.Join, Log: n.log, ClusterEnds: n.isClusterStopping,
@@ -205,35 +211,37 @@ func (n *Node) buildComponents() error {
 	if err != nil {
 		return err
 	}
-	var writeDead func(context.Context, stream.Letter) error // if nil, a record that a role cannot handle fails its pipeline
+	var writeDeadLetter func(context.Context, stream.Letter) error // if nil, a record that a role cannot handle fails its pipeline
 	if n.cfg.DeadLetters {
-		writeDead = func(ctx context.Context, l stream.Letter) error { return n.deadLetters.Write(ctx, l) }
+		writeDeadLetter = func(ctx context.Context, l stream.Letter) error { return n.deadLetters.Write(ctx, l) }
 	}
 	n.peers = peers.New(peers.Config{Self: n.self.ID, Mux: n.mux, AddrOf: n.peerAddr, State: n.consensus.State, Log: n.log})
 	n.shipping = newShipManager(n)
 	n.shards = n.newShardHost()
 	n.responseCache = n.newResponseCache()
 	n.runner = runner.New(n.withRemoteExec(runner.Config{
-		// Process builds roles for registered HTTP workers, Stores hosts shards, and AskLoads polls peers for free capacity.
+		// Process builds the roles that registered HTTP workers serve. Stores hosts the shards, and Answers is the response cache.
+		// AskLoads asks peers how many more jobs their roles could start.
 		Process: n.buildProcessorRole, Stores: n.shards, Answers: n.responseCache, AskLoads: n.queryJobCapacity,
 		// Older and Upgraded detect nodes of releases before 0.4.0 during a rolling upgrade. Expected is the number of nodes, by
 		// role, that start together with this one.
 		Older: n.isOlderThanV040, Upgraded: n.allSupportV040, Expected: n.cfg.Expected, DataDir: cmp.Or(n.cfg.DataDir, n.cfg.Caller.Path),
-		// Caller is set on the temporary node that weir run --join starts. Caller.Pass is the name that the pipeline has in that
-		// run, and DeadOfCaller stores its dead letters. KnowNewestRules reports whether all nodes support the newest feature
-		// version.
+		// weir run --join starts a temporary node, called the caller, which submits one pipeline to the cluster. n.cfg.Caller is
+		// the data directory of such a node, and is empty on any other. Its field Pass is the name under which the cluster runs
+		// that pipeline. DeadOfCaller stores a dead letter on the caller of its pipeline. KnowNewestRules reports whether all
+		// nodes support the newest feature version.
 		PositionsFile: n.cfg.Caller.PositionsFile(), OwnPipeline: n.cfg.Caller.Pass, KnowNewestRules: n.allSupportNewestFeatures,
 		DeadOfCaller: func(ctx context.Context, l stream.Letter) error { return n.deadLetters.Write(ctx, l) },
-		// Owner is the prefix of the partitions that only this node can read, such as local files.
+		// Owner is the prefix for the names of the partitions that only this node can read, such as local files.
 		Self: n.self, Owner: n.cfg.partitionOwner(n.self.ID), Roles: n.cfg.Roles, Consensus: n.consensus, Budget: n.budget, Slack: n.slack.extraWait,
 		Links: links.New(links.Config{
-			Resting: n.idle.idleEndedChan, // suspends heartbeats in idle mode
+			Resting: n.idle.idleEndedChan, // tells the links that the node is in idle mode, so that they send no heartbeats
 			Self:    n.self, Mux: n.mux, AddrOf: n.peerAddr, State: n.consensus.State, Members: n.gossip.Members, Hooks: n.cfg.Hooks.streamHooks(), Log: n.log,
 			FirstRelease: n.runsFirstRelease,
 		}),
-		// Dead stores a dead letter, DeadWaits explains why one cannot be stored yet, and DeadBefore returns those that a role
-		// produced before its current start.
-		Dead: writeDead, DeadWaits: func(pipeline, role string) string { return n.deadLetters.WaitsOf(pipeline, role) },
+		// Dead stores a dead letter, and DeadWaits explains why one cannot be stored yet. DeadBefore gives a role that restarts
+		// the dead letters that it produced before the restart.
+		Dead: writeDeadLetter, DeadWaits: func(pipeline, role string) string { return n.deadLetters.WaitsOf(pipeline, role) },
 		DeadBefore: func(pipeline, role string) []stream.Letter { return n.deadLetters.Recent(pipeline, role) },
 		InputEnded: func(ctx context.Context, pipeline, role string) bool { return n.Admin.InputEnded(ctx, pipeline, role) },
 		Layout:     n.cfg.Hooks.observeLayout, Hooks: n.cfg.Hooks.streamHooks(), Log: n.log,
@@ -248,15 +256,18 @@ func (n *Node) buildComponents() error {
 		Self: n.self, ClusterNow: n.mux.ClusterID, Consensus: n.consensus, Gossip: n.gossip, Peers: n.peers, Runner: n.runner, Letters: n.deadLetters,
 		Budget: n.budget, Logbook: n.cfg.Logbook, Leave: n.requestLeave, Log: n.log,
 		Version: Version, DataDir: n.cfg.DataDir, Simulated: n.isSimulated(), Paths: n.mux.Paths, Slack: n.slack.extraWait,
-		// Expects is true if the node forms its cluster through --expect. Supervised is true if weir run or weir up started it.
+		// Expects is true if the node was started with --expect N, to create a cluster once N nodes are present. Supervised is true
+		// if weir run or weir up started the node. Those commands manage the secret, so they can be recognized by FixedSecret.
 		Expects: n.cfg.Expect > 0 && !n.cfg.Ephemeral, Supervised: n.cfg.FixedSecret,
 		Voters: cmp.Or(n.cfg.Voters, defaultVoters), ClusterReplaced: n.clusterReplacedError,
 	})
+	// Here, Log is the Raft log, and Slog is the logger.
 	n.processors = processor.New(processor.Config{Self: n.self.ID, Log: n.consensus, Jobs: n.Admin, Peers: n.peers, Slog: n.log})
 	n.orchestrator = orchestrator.New(orchestrator.Config{
 		// Consensus serves as both the Raft log (Ledger) and the API for changing voters (Electorate).
 		Self: n.self.ID, Voters: n.cfg.Voters, Members: n.gossip, Ledger: n.consensus, Electorate: n.consensus,
-		// Places returns the zone and machine of each node. Together is the number of nodes that are launched at the same time.
+		// Places returns the zone and machine of each node. Together is the number of nodes that are launched at the same time,
+		// which the leader adds to the roster all at once.
 		Reports: n.Reports, Places: n.voterLocations, Slack: n.slack.extraWait, Log: n.log,
 		Together: n.cfg.Together, MembersChanged: n.gossip.Changed,
 	})
@@ -309,9 +320,11 @@ func (n *Node) Run(ctx context.Context) (err error) {
 	netCtx, stopNetwork := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopNetwork()
 	netGroup, netCtx := errgroup.WithContext(netCtx)
-	netGroup.Go(func() error { return wrapExit("mux", n.mux.Run(netCtx)) })
+	netGroup.Go(func() error { return wrapComponentError("mux", n.mux.Run(netCtx)) })
 	netGroup.Go(func() error { return n.slack.run(netCtx, n.updateIdle, n.gossip.UntilTick) })
-	// Run these checks before the node sends anything under an ID that may belong to another node.
+	// Check that the node has the right secret, and that no other node uses its ID. checkIDAvailable covers a new node, by
+	// asking the --join addresses. checkForDuplicate probes the address that the roster has for this ID. The checks must
+	// finish before the node sends anything under an ID that may belong to another node.
 	if err := cmp.Or(n.verifySecret(netCtx), n.checkIDAvailable(ctx), n.checkForDuplicate(netCtx)); err != nil {
 		for _, l := range listeners {
 			l.Close()
@@ -323,7 +336,7 @@ func (n *Node) Run(ctx context.Context) (err error) {
 	defer stopRaft()
 	raftGroup, raftCtx := errgroup.WithContext(raftCtx)
 	initial := n.consensus.State() // read before consensus runs and changes it
-	raftGroup.Go(func() error { return wrapExit("consensus", n.consensus.Run(raftCtx)) })
+	raftGroup.Go(func() error { return wrapComponentError("consensus", n.consensus.Run(raftCtx)) })
 	stopShards := n.startShardHost(raftCtx)
 	workCtx, stopWork := context.WithCancel(raftCtx)
 	defer stopWork()
@@ -331,10 +344,10 @@ func (n *Node) Run(ctx context.Context) (err error) {
 	n.startComponents(workCtx, workGroup, initial)
 	rolesCtx, stopRoles := context.WithCancel(workCtx)
 	defer stopRoles()
-	workGroup.Go(func() error { return wrapExit("runner", n.runner.Run(rolesCtx)) })
-	table := sync.OnceValue(func() *api.Table { return n.buildAPIRoutes(workCtx) }) // lazy, since a node may have no listeners
+	workGroup.Go(func() error { return wrapComponentError("runner", n.runner.Run(rolesCtx)) })
+	routes := sync.OnceValue(func() *api.Table { return n.buildAPIRoutes(workCtx) }) // lazy, since a node may have no listeners
 	for _, l := range listeners {
-		workGroup.Go(func() error { return wrapExit("api", api.Serve(workCtx, l, table())) })
+		workGroup.Go(func() error { return wrapComponentError("api", api.Serve(workCtx, l, routes())) })
 	}
 	select {
 	case <-ctx.Done():
@@ -351,7 +364,7 @@ func (n *Node) Run(ctx context.Context) (err error) {
 		}
 	}
 	if netCtx.Err() == nil { // the node was not killed
-		// The response cache waits for the calls in flight whose responses only this node could store.
+		// Delay the shutdown until the response cache has the responses of all calls in flight that no other node could store.
 		n.responseCache.Linger(workCtx)
 	}
 	n.ownsSocket.Store(false) // the API removes its socket as it stops, and another node may reuse the path
@@ -360,7 +373,7 @@ func (n *Node) Run(ctx context.Context) (err error) {
 	stopRaft()
 	raftErr := raftGroup.Wait()
 	if raftErr == nil && netCtx.Err() == nil { // the node was not killed
-		raftErr = wrapExit("consensus", n.consensus.Save())
+		raftErr = wrapComponentError("consensus", n.consensus.Save())
 	}
 	err = errors.Join(err, raftErr)
 	_ = closeDir() // the deferred call above reports the error
@@ -374,12 +387,12 @@ func (n *Node) updateIdle() bool { return n.idle.update(time.Now(), !n.budget.Em
 // startComponents starts in g everything that runs until ctx is done, except the roles and the API. initial is the
 // cluster state with which the node started.
 func (n *Node) startComponents(ctx context.Context, g *errgroup.Group, initial *consensus.State) {
-	g.Go(func() error { return wrapExit("answers", n.responseCache.Run(ctx)) })
-	g.Go(func() error { return wrapExit("gossip", n.gossip.Run(ctx)) })
-	g.Go(func() error { return wrapExit("orchestrator", n.orchestrator.Run(ctx)) })
-	g.Go(func() error { return wrapExit("announce", n.announceToGossip(ctx)) })
-	g.Go(func() error { return wrapExit("admission", n.notifyAdmitted(ctx)) })
-	g.Go(func() error { return wrapExit("join", n.monitorJoin(ctx)) })
+	g.Go(func() error { return wrapComponentError("answers", n.responseCache.Run(ctx)) }) // "answers" is the response cache
+	g.Go(func() error { return wrapComponentError("gossip", n.gossip.Run(ctx)) })
+	g.Go(func() error { return wrapComponentError("orchestrator", n.orchestrator.Run(ctx)) })
+	g.Go(func() error { return wrapComponentError("announce", n.announceToGossip(ctx)) })
+	g.Go(func() error { return wrapComponentError("admission", n.notifyAdmitted(ctx)) })
+	g.Go(func() error { return wrapComponentError("join", n.monitorJoin(ctx)) })
 	g.Go(func() error { return n.watchForDuplicate(ctx) })
 	g.Go(func() error { return n.watchForNewerBoot(ctx) })
 	g.Go(func() error { return n.watchForRetiredSecret(ctx) })
@@ -387,16 +400,16 @@ func (n *Node) startComponents(ctx context.Context, g *errgroup.Group, initial *
 	g.Go(func() error { return n.watchForReplacement(ctx) })
 	g.Go(func() error { n.rotator.Run(ctx); return nil })
 	g.Go(func() error { n.dir.watchForRemoval(ctx, n.log); return nil })
-	g.Go(func() error { return wrapExit("events", n.WatchEvents(ctx, initial)) })
-	g.Go(func() error { return wrapExit("callbacks", n.CallBack(ctx)) }) // posts finished jobs to their callback URLs
-	g.Go(func() error { return wrapExit("letters", n.deadLetters.Run(ctx, n.consensus.Changed)) })
-	g.Go(func() error { return wrapExit("files", n.shipping.pinBundles(ctx)) })
-	g.Go(func() error { return wrapExit("create", n.createPipelines(ctx)) })
-	g.Go(func() error { return wrapExit("processors", n.processors.Run(ctx)) })
+	g.Go(func() error { return wrapComponentError("events", n.WatchEvents(ctx, initial)) })
+	g.Go(func() error { return wrapComponentError("callbacks", n.CallBack(ctx)) }) // posts finished jobs to their callback URLs
+	g.Go(func() error { return wrapComponentError("letters", n.deadLetters.Run(ctx, n.consensus.Changed)) })
+	g.Go(func() error { return wrapComponentError("files", n.shipping.pinBundles(ctx)) })
+	g.Go(func() error { return wrapComponentError("create", n.createPipelines(ctx)) })
+	g.Go(func() error { return wrapComponentError("processors", n.processors.Run(ctx)) })
 }
 
-// wrapExit prefixes the error that stopped a component with the component's name. It returns nil for a cancellation.
-func wrapExit(component string, err error) error {
+// wrapComponentError prefixes the error that stopped a component with the component's name. It returns nil for a cancellation.
+func wrapComponentError(component string, err error) error {
 	if err == nil || errors.Is(err, context.Canceled) {
 		return nil
 	}
@@ -411,7 +424,8 @@ func (n *Node) buildAPIRoutes(ctx context.Context) *api.Table {
 	n.rotator.RegisterRoutes(t)
 	n.shipping.registerRoutes(t)
 	for _, pattern := range []string{"GET /{$}", "GET /page/"} {
-		t.Plain(pattern, page.Handler(n.pipelineGraph)) // outside the OpenAPI document
+		// Plain registers an ordinary http.Handler, which the OpenAPI document does not list. These routes serve the web UI.
+		t.Plain(pattern, page.Handler(n.pipelineGraph))
 	}
 	return t
 }
@@ -508,10 +522,10 @@ func (n *Node) createPipelines(ctx context.Context) error {
 	}
 	// Upgrade the pipelines that already existed.
 	for _, p := range n.cfg.Pipelines {
-		logged, _ := n.consensus.State().Pipeline(p.Name)
-		// A pipeline that was created by an older release has no stored plan (Basis). Once there is a leader, propose the same
-		// file again, which adds one. Moved signals changes to the state.
-		if logged.Basis == "" && p.Basis != "" && wait.Until(ctx, n.consensus.Moved, n.consensus.Quorum) == nil {
+		existing, _ := n.consensus.State().Pipeline(p.Name)
+		// A pipeline that was created by an older release has no stored plan (Basis). Proposing the same pipeline again adds one.
+		// That needs a leader, so first wait until Quorum reports one. Moved signals changes to the state.
+		if existing.Basis == "" && p.Basis != "" && wait.Until(ctx, n.consensus.Moved, n.consensus.Quorum) == nil {
 			_ = n.consensus.Propose(ctx, consensus.Create(p)) // the next start or apply retries
 		}
 	}

@@ -17,7 +17,7 @@ func (n *Node) isSimulated() bool {
 
 // hostName returns the name of the node's machine, or "" if it has none.
 func (n *Node) hostName() string {
-	// Under the simulator, Hooks has the name of the simulated machine.
+	// Only the simulator sets Hooks, which then holds the name of the simulated machine.
 	if n.cfg.Hooks != nil {
 		return n.cfg.Hooks.Machine
 	}
@@ -31,16 +31,17 @@ func (n *Node) hostName() string {
 // voterLocations returns the failure domains (zone and machine) of each node, across which the orchestrator spreads
 // the voters.
 //
-// It returns nil while a node of a release before 0.4.0 could become leader. All those releases report the version
-// 0.1.0. Such a leader would undo the choice of voters, and the old and the new leader could undo each other's changes
-// forever. A command that runs a pipeline joins as a temporary node, tagged topology.TagCaller. Such a node never
-// leads, and does not count.
+// It returns nil, which turns that spreading off, while a node of a release before 0.4.0 could become leader. Those
+// releases choose voters without regard to location, so an old and a new leader could undo each other's choices forever.
 func (n *Node) voterLocations() map[topology.NodeID]topology.Place {
 	members := n.gossip.Members()
 	for _, m := range members {
+		// All releases before 0.4.0 report their version as 0.1.0. TagCaller marks the temporary node of a command that runs a
+		// pipeline on the cluster. Such a node never becomes leader, so its release does not matter.
 		if m.Version == "0.1.0" && m.State == gossip.StateAlive && !slices.Contains(m.Tags, topology.TagCaller) {
 			return nil
 		}
 	}
+	// Places tells machines apart by IP address, or by host name if the network is simulated.
 	return gossip.Places(members, n.isSimulated())
 }

@@ -17,12 +17,14 @@ import (
 )
 
 // During a rolling upgrade, a cluster mixes releases, and a node must not use features that its peers lack. The
-// functions in this file find out which releases the peers run. Newer nodes announce their feature version through
-// gossip, in the field Rules. orchestrator.AllKnow reports whether all nodes support a given feature version.
+// functions in this file find out which releases the peers run. Newer nodes announce the feature version that they
+// support through gossip, in Member.Rules. The cluster's feature version, State.Rules, is raised once all of them
+// support a newer one. orchestrator.AllKnow reports whether all nodes support a given feature version.
 //
 // The first release, 0.1.0, is harder to detect. It has the same protocol versions as 0.2.0, but encodes records
 // differently and supports fewer commands. The version string in gossip does not help, because all releases before
-// 0.4.0 call themselves 0.1.0. The only sign is that its status report has no boot number.
+// 0.4.0 call themselves 0.1.0. A node of the first release can be recognized only by probing it: its status report has
+// no boot number.
 
 const (
 	// releaseProbeTimeout is how long a node may take to send its status report.
@@ -43,8 +45,8 @@ type firstReleaseCache struct {
 	cachedAt time.Time
 }
 
-// firstReleaseCandidates returns those of ids that might run the first release, and so must be probed. A feature
-// version above 0 rules that out. The function modifies ids in place.
+// firstReleaseCandidates returns those of ids that might run the first release, and so must be probed. A node is ruled
+// out if its own feature version, or that of the cluster, is above 0. The function modifies ids in place.
 func (n *Node) firstReleaseCandidates(ids ...topology.NodeID) []topology.NodeID {
 	if n.consensus.State().Rules > 0 {
 		return nil
@@ -61,7 +63,7 @@ func (n *Node) runsFirstRelease(ctx context.Context, id topology.NodeID) (bool, 
 	if len(n.firstReleaseCandidates(id)) == 0 {
 		return false, nil
 	}
-	// extraWait extends the timeout while this machine is overloaded.
+	// n.slack measures how overloaded this machine is, and the timeout is extended accordingly.
 	ctx, cancel := context.WithTimeout(ctx, releaseProbeTimeout+n.slack.extraWait())
 	defer cancel()
 	r, err := peers.AskOne[bootReport](ctx, n.peers, id, "status", struct{}{})
@@ -113,8 +115,8 @@ func (n *Node) newFirstReleaseFinder() func(context.Context, *consensus.State) [
 // gossipPollInterval is how often a node checks whether gossip has reported the releases of all other nodes.
 const gossipPollInterval = 50 * time.Millisecond
 
-// waitForFeatureSupport blocks until p may be proposed. It returns an error if p uses a feature, such as a schedule,
-// that an older node in the cluster would silently ignore.
+// waitForFeatureSupport blocks until all nodes are known to support the features of p, so that p may be added to the
+// Raft log. It returns an error if p uses a feature, such as a schedule, that an older node would silently ignore.
 func (n *Node) waitForFeatureSupport(ctx context.Context, p topology.Pipeline) error {
 	// NewFeature names a feature of p that requires release 0.4.0, or is "" if p uses none.
 	for waitingSince := time.Now(); orchestrator.NewFeature(p) != ""; {
@@ -125,9 +127,10 @@ func (n *Node) waitForFeatureSupport(ctx context.Context, p topology.Pipeline) e
 		// The roster does not list this incarnation yet, so s may be the state saved on disk, which can lack nodes.
 		case self.Boot != n.self.Boot:
 			waitingSince = time.Now()
-		case err == nil || exists:
+		case err == nil || exists: // If the log already has the pipeline, nothing will be added.
 			return nil
-		// Fail only for a node that is known to be too old. Nodes that gossip has not seen yet are skipped, and waited for.
+		// Fail only for a node that is known to be too old. The argument true makes AllKnow ignore the nodes that gossip has not
+		// seen yet, so for those the loop keeps waiting.
 		case !orchestrator.AllKnow(consensus.RulesQueue, s, members, true) && time.Since(waitingSince) > releaseProbeTimeout:
 			return &stream.ConfigError{Err: err}
 		}

@@ -14,27 +14,29 @@ import (
 	"weir/topology"
 )
 
-// newResponseCache creates this node's service for the cluster's response cache, and registers the handler for the
-// streams that peers open to it. The service stores the responses of roles with `remember` and the output journals of
-// slow roles, so that an expensive call is not repeated. In the names AnswersDir and KindAnswers, "answers" stands for
-// both kinds of entries.
+// newResponseCache creates this node's service for the cluster's response cache. The service stores the responses of
+// roles that have the key "remember" in the pipeline file, and the output journals of slow roles, so that an expensive
+// call is not repeated. Peers reach the service through streams of the kind mux.KindAnswers, whose handler is
+// registered here too.
 func (n *Node) newResponseCache() *cachestore.Service {
 	s := cachestore.New(cachestore.Config{
-		// AnswersDir is set if one run has a cache directory of its own. OfRun tells the service so. Otherwise Dir is in the
-		// node's data directory and holds only output journals, while the responses are in replicated shards.
+		// AnswersDir is a cache directory that belongs to a single run, such as one of "weir run". If there is one, OfRun is
+		// true, and the service keeps both responses and output journals there. Otherwise Dir is in the node's data directory
+		// and holds only output journals, while the responses are in replicated shards.
 		Self: n.self.ID, Dir: cmp.Or(n.cfg.AnswersDir, cachestore.DirPath(n.cfg.DataDir)), OfRun: n.cfg.AnswersDir != "", NoSync: n.dir.noSync,
-		// Ledger is the service's access to the Raft log, not a tap's read history. Stores hosts the cache's replicated shards.
+		// Ledger gives the service access to the Raft log, and Stores hosts the cache's replicated shards.
 		Ledger: n.consensus, Stores: n.shards, Log: n.log,
-		// Upgraded reports whether all nodes support the newest feature version (NewestRules). The argument false means that
-		// the nodes which the log lists but gossip has not seen must support it too.
+		// Upgraded reports whether all nodes support the newest feature version, which NewestRules returns. Nodes announce
+		// their versions by gossip. With false as its last argument, AllKnow assumes that a node which gossip has not seen
+		// lacks that support.
 		Upgraded: func() bool {
 			return orchestrator.AllKnow(consensus.NewestRules(), n.consensus.State(), n.gossip.Members(), false)
 		},
 		Dial: func(ctx context.Context, id topology.NodeID) (net.Conn, error) {
 			return n.mux.Open(ctx, id, n.peerAddr(id), mux.KindAnswers)
 		},
-		// Beat exchanges heartbeats with a peer to detect its death. BeatUnless pauses the heartbeats while this node is idle,
-		// which means that it holds no records. idleEndedChan tells it when to resume them.
+		// Beat exchanges heartbeats with a peer to detect its death. None are needed while this node is idle, which means that
+		// it holds no records. BeatUnless then pauses them, until the channel from idleEndedChan is closed.
 		Beat: func(ctx context.Context, id topology.NodeID) error {
 			return n.mux.BeatUnless(ctx, id, n.peerAddr(id), n.idle.idleEndedChan)
 		},

@@ -12,7 +12,8 @@ import (
 )
 
 const (
-	// pollBackoffDivisor sets the delay between two status polls to a quarter of the time since the Raft log last changed.
+	// The delay between two status polls is the time since the Raft log last changed, divided by pollBackoffDivisor. Polls
+	// therefore become rarer while nothing happens.
 	pollBackoffDivisor = 4
 	// minPollInterval is the shortest delay between two status polls. One poll takes about 0.1 ms.
 	minPollInterval = time.Millisecond
@@ -27,7 +28,7 @@ func (e *FailedError) Error() string { return e.Pipeline.Reason }
 func (e *FailedError) ExitCode() int { return max(e.Pipeline.ExitCode, 1) }
 
 // ErrUnreadable reports that a pipeline finished without reading some of its input files. A later run reads them once
-// they can be opened.
+// they can be opened. The text is worded as the last clause of the message that [Unreadable] builds.
 var ErrUnreadable = errors.New("all other input is done")
 
 // Unreadable returns an error that wraps [ErrUnreadable] and names the cause if the taps of p have skipped files that
@@ -52,12 +53,12 @@ func Unreadable(p api.Pipeline) error {
 
 // runnable is the part of a Node that RunToEnd needs.
 type runnable interface {
-	api.Source
+	api.Source // provides the Status method
 	Run(ctx context.Context) error
 }
 
-// RunToEnd runs n as a batch job: until the named pipeline has finished or failed, or ctx is done. The node has
-// stopped completely when RunToEnd returns.
+// RunToEnd runs n until the named pipeline has finished or failed, or ctx is done. The node has stopped completely when
+// RunToEnd returns.
 //
 // RunToEnd polls the status at least once per interval, and more often after a change in the Raft log, such as the end
 // of a partition. Each status is passed to onStatus, which may be nil. An error from onStatus stops the node.
@@ -70,15 +71,15 @@ func RunToEnd(ctx context.Context, n runnable, pipeline string, interval time.Du
 		defer close(stopped)
 		runErr = n.Run(ctx)
 	}()
-	target := runmonitor.StatusSource{Status: n.Status, Ended: stopped}
+	source := runmonitor.StatusSource{Status: n.Status, Ended: stopped}
 	// Pause returns the delay before the next poll.
-	target.Pause = func(sinceLogChange time.Duration) time.Duration {
+	source.Pause = func(sinceLogChange time.Duration) time.Duration {
 		return min(max(sinceLogChange/pollBackoffDivisor, minPollInterval), interval)
 	}
 	if n, ok := n.(*Node); ok {
-		target.Changed = n.consensus.Changed
+		source.Changed = n.consensus.Changed
 	}
-	p, err := runmonitor.Watch(ctx, target, pipeline, onStatus)
+	p, err := runmonitor.Watch(ctx, source, pipeline, onStatus)
 	switch {
 	case errors.Is(err, runmonitor.ErrStoppedEarly): // The node stopped by itself, or is draining because ctx is done.
 		<-stopped
@@ -93,10 +94,11 @@ func RunToEnd(ctx context.Context, n runnable, pipeline string, interval time.Du
 	return errors.Join(err, runErr)
 }
 
-// Dismiss removes a temporary pipeline: one that exists only for the command that runs this node, such as
-// weir run --join. If abort is set, the pipeline is failed first, so that all nodes stop its programs and drop the
-// records in flight. Dismiss returns once the removal is in the Raft log, which may be before the cluster has finished
-// cleaning up.
+// Dismiss removes a temporary pipeline: one that a command such as "weir run --join" has added to the cluster for as long
+// as the command runs. The command runs a temporary node of its own, which is the pipeline's Owner.
+//
+// If abort is set, the pipeline is failed first, so that all nodes stop its programs and drop the records in flight.
+// Dismiss returns once the removal is in the Raft log, which may be before the cluster has finished cleaning up.
 func (n *Node) Dismiss(ctx context.Context, pipeline string, abort bool) error {
 	p, exists := n.consensus.State().Pipeline(pipeline)
 	proposeUntil := func(c consensus.Command, done func(consensus.Pipeline) bool) error {
@@ -106,9 +108,9 @@ func (n *Node) Dismiss(ctx context.Context, pipeline string, abort bool) error {
 		})
 	}
 	if exists && p.Owner != "" && p.Owner != n.self.ID {
-		// The pipeline's Owner is the temporary node of another command. The leader declares such a node lost only when it
-		// removes the pipeline itself, so do that here. Such a node always has boot number 1. If the proposal fails, the only
-		// effect is a stale row in the status.
+		// The pipeline was left behind by the node of another command. Normally the leader removes such a pipeline, and declares
+		// its owner lost at the same time. Here this node removes the pipeline, so it must also declare the owner lost. A
+		// temporary node always has boot number 1. If the proposal fails, the only effect is a stale row in the status.
 		defer n.consensus.Propose(ctx, consensus.GiveUp(p.Owner, 1))
 	}
 	if exists && abort {

@@ -41,16 +41,18 @@ func (n *Node) Rotate(ctx context.Context, secret []byte) (api.Rotation, error) 
 	return n.rotator.Start(ctx, api.Rotate{Secret: hex.EncodeToString(secret)})
 }
 
-// buildRotator creates the component that carries out secret rotations, which passes the node's stored secrets to the
-// QUIC transport (mux) and to gossip. It fails early if the data directory does not know the configured secret, and
-// there is no peer that could confirm it.
+// buildRotator creates n.rotator, which carries out secret rotations, and supplies the secrets that the node has stored
+// to the QUIC transport (n.mux) and to gossip.
+//
+// If the node is started with a secret that its data directory has never seen, only a peer can confirm that secret (see
+// verifySecret). buildRotator therefore fails if there is no peer to ask.
 func (n *Node) buildRotator() (err error) {
 	if n.dir.secrets.IsUnknownSecret() && len(n.secretCheckAddrs()) == 0 {
 		// The error says that the data directory belongs to another cluster.
 		return n.dir.wrongClusterError(n.cfg.Secret, "")
 	}
-	// Fixed forbids rotations. Log is the Raft log, whereas Slog is the logger. Slack extends timeouts while the machine is
-	// overloaded.
+	// FixedSecret forbids rotations. Log is the Raft log, whereas Slog is the logger. Slack extends timeouts while the
+	// machine is overloaded.
 	n.rotator, err = secretrotation.New(secretrotation.Config{
 		Self: n.self.ID, Fixed: n.cfg.FixedSecret, Store: n.dir.secrets,
 		Mux: n.mux, Gossip: n.gossip, Log: n.consensus, Peers: n.peers, Slack: n.slack.extraWait, Slog: n.log,
@@ -58,8 +60,8 @@ func (n *Node) buildRotator() (err error) {
 	return err
 }
 
-// secretCheckAddrs returns the addresses at which other nodes of this cluster may be found: first the seeds (the --join
-// addresses), then the voters, and then the rest of the roster.
+// secretCheckAddrs returns the addresses at which other nodes of this cluster may be found: first those given with
+// --join, then the voters, and then the rest of the roster.
 func (n *Node) secretCheckAddrs() []string {
 	s := n.consensus.State()
 	addrs := slices.Clone(n.cfg.Join)
@@ -76,8 +78,9 @@ func (n *Node) secretCheckAddrs() []string {
 // verifySecret handles a node that is started with a secret that its data directory has never seen. Either the
 // directory belongs to another cluster, or the node was down during a secret rotation.
 //
-// To tell the two apart, verifySecret dials known peers with the new secret. The mux rejects a peer that has another
-// Raft log, so a response from any peer with a log proves a missed rotation. The directory then adopts the secret.
+// To tell the two apart, verifySecret dials known peers with the new secret. A connection succeeds only if the peer
+// accepts that secret, and if its Raft log, provided that it has one, has the same ID as the directory's. Reaching a peer
+// with a log therefore proves that the directory's own cluster uses the new secret. The directory then adopts it.
 // Otherwise verifySecret returns an error.
 func (n *Node) verifySecret(ctx context.Context) error {
 	if !n.dir.secrets.IsUnknownSecret() {
@@ -100,7 +103,8 @@ func (n *Node) verifySecret(ctx context.Context) error {
 	group.Wait()
 	switch {
 	case len(confirmed) > 0:
-	case len(n.mux.LockedOut()) > 0: // LockedOut is a channel that gets a value when a peer rejects the secret as replaced by a rotation.
+	// LockedOut returns a channel that gets a value when a peer reports that a rotation has replaced this node's secret.
+	case len(n.mux.LockedOut()) > 0:
 		return &OldSecretError{}
 	default:
 		return n.dir.wrongClusterError(n.cfg.Secret, "; if this secret comes from weir cluster rotate, start the node while another one runs")

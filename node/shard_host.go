@@ -13,8 +13,8 @@ import (
 // divided into shards, and a node hosts a shard either as its owner or as its backup.
 func (n *Node) newShardHost() *shardhost.Host {
 	cfg := shardhost.Config{
-		// Ledger is the Raft log here. AskFlow polls all nodes for how far their taps have read, which a windowed aggregate
-		// needs in order to tell an idle partition from a delayed one.
+		// Ledger is the Raft log. AskFlow polls the nodes for how far their taps have read. A windowed aggregate needs that when
+		// a tap's partition delivers nothing, to tell whether it has no new records or whether they are delayed on their way.
 		Self: n.self, NoSync: n.dir.noSync, Ledger: n.consensus, Hooks: n.cfg.Hooks.streamHooks(), Log: n.log, AskFlow: n.queryTapProgress,
 		Dial: func(ctx context.Context, id topology.NodeID) (net.Conn, error) {
 			return n.mux.Open(ctx, id, n.peerAddr(id), mux.KindReplica)
@@ -29,16 +29,18 @@ func (n *Node) newShardHost() *shardhost.Host {
 	return shardhost.New(cfg)
 }
 
-// startShardHost runs the shard host until stop is called. The host keeps running after ctx is done, because a store
-// must not close under a role that is still stopping. Unless ctx is done, stop first waits until no other node uses
-// this one as a backup.
+// startShardHost runs the shard host until stop is called. The host keeps running after ctx is done, because a shard's
+// store must not close under a role that is still stopping.
+//
+// A shard's owner needs its backup in order to commit its last output. stop therefore first waits, for a limited time,
+// until no other node uses this one as a backup. It does not wait if ctx is done.
 func (n *Node) startShardHost(ctx context.Context) (stop func() error) {
 	hostCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	result := make(chan error)
 	go func() { result <- n.shards.Run(hostCtx) }() // stopped by stop
 	return func() error {
-		n.shards.Linger(ctx) // waits, for a limited time, until no shard owner uses this node as its backup
+		n.shards.Linger(ctx) // waits until no owner uses this node as its backup
 		cancel()
-		return wrapExit("state", <-result)
+		return wrapComponentError("state", <-result) // prefixes an error with "state", and turns a cancellation into nil
 	}
 }

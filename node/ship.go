@@ -27,15 +27,18 @@ import (
 )
 
 // Shipping lets a command such as weir run --join execute a pipeline file on nodes that do not have the file, provided
-// that they permit it (Config.AllowExec). Each role's definition (its Spec) travels in the Raft log. The files that the
-// roles need travel from node to node as a bundle, which is identified by its hash. The values of the file's variables
-// are requested from the pipeline's Owner, which is the command's own node.
+// that they permit it (Config.AllowExec). Three things must reach those nodes:
 //
-// The command takes these steps:
+//   - Each role's definition travels in the Raft log, in the role's field Spec.
+//   - The files that the roles need travel from node to node as a bundle, which is identified by its hash.
+//   - The pipeline file may refer to variables, such as those of the environment, whose values may be secret. Nodes
+//     request the values from the pipeline's Owner, which is the command's own node.
 //
-//	s, err := node.Pack(f)     // sets Spec and Bundle in f.Pipeline
-//	n, err := node.New(cfg)    // with the roles that have no Spec
-//	defer n.Offer(s)()         // before the pipeline is applied
+// Given the parsed pipeline file f, the command takes these steps:
+//
+//	s, err := node.Pack(f)      // sets Spec and Bundle in f.Pipeline
+//	n, err := node.New(cfg)     // with the roles that have no Spec
+//	defer n.Offer(s)()          // before the pipeline is applied
 //	f.Pipeline.Owner = n.ID()
 //	n.Apply(ctx, api.Revision{Pipeline: f.Pipeline})
 //
@@ -52,8 +55,8 @@ type Shipment struct {
 	bundle *ship.Bundle // nil if the roles need no files
 }
 
-// Pack prepares f to run on the nodes with AllowExec: see spec.File.Ship. It reads and hashes the files that the
-// roles need.
+// Pack prepares f to run on the nodes with AllowExec. It stores the roles' definitions in f.Pipeline, and reads and
+// hashes the files that the roles need.
 func Pack(f *spec.File) (*Shipment, error) {
 	patterns, err := f.Ship()
 	s := &Shipment{file: f}
@@ -75,8 +78,8 @@ func (s *Shipment) Err() error {
 	return s.bundle.Err()
 }
 
-// Offer serves a shipment to the other nodes until withdraw is called. They request the variables only if this node is
-// the pipeline's Owner.
+// Offer serves a shipment to the other nodes until withdraw is called. Nodes request variables only from the pipeline's
+// Owner, so the shipment's variables are used only if this node is the Owner.
 func (n *Node) Offer(s *Shipment) (withdraw func()) {
 	sh, withdrawFiles := n.shipping, func() {}
 	if s.bundle != nil {
@@ -97,10 +100,10 @@ func (n *Node) Offer(s *Shipment) (withdraw func()) {
 type shipManager struct {
 	*Node
 	store      *ship.Store // the bundle cache, which fetches missing files from peers
-	localStore *ship.Store // the same cache, without access to peers
+	localStore *ship.Store // the same cache, but never fetches; for a node without AllowExec
 	offers     sync.Map    // pipeline name -> *spec.File, for each shipment that this node offers
 
-	warnings warningStore
+	warnings warningStore // what shipped roles have logged, until the command that shipped them fetches it
 
 	mu   sync.Mutex
 	dirs map[workDirKey]*workDir
@@ -118,7 +121,8 @@ type workDir struct {
 }
 
 func newShipManager(n *Node) *shipManager {
-	// Patience is the timeout for a fetch that makes no progress. The local store has no peers to wait for.
+	// This configuration is first used for localStore. Patience is the timeout for a fetch that makes no progress, and is
+	// minimal because that store has no peers to wait for.
 	cfg := ship.Config{BytesMax: n.cfg.ShipCache, Log: n.log, Patience: time.Millisecond}
 	if n.cfg.DataDir != "" {
 		cfg.Dir, _ = filepath.Abs(filepath.Join(n.cfg.DataDir, "ship")) // the data directory is open, so its path resolves
@@ -142,15 +146,16 @@ func (sh *shipManager) prepareRole(ctx context.Context, p topology.Pipeline, r t
 		return nil, nil, err
 	}
 	env := assemble.Env{Node: sh.self.ID, Log: sh.warnings.loggerFor(sh.Node, p)}
-	// A pipeline without an Owner is long-running, so its roles keep their input in the data directory, and their programs
-	// may be updated. Neither applies to a command's run. WholeRun is the function that runs a whole-input role's program.
+	// A pipeline without an Owner is long-running, unlike one that a command has started. Its roles may therefore store data
+	// in the node's data directory, and an update may replace their programs. WholeRun makes a whole-input role run the
+	// latest version of its program.
 	if p.Owner == "" {
 		env.DataDir, env.WholeRun = sh.cfg.DataDir, sh.latestProgramRunner(p, r)
 	}
 	// Build the role once now, so that a role that cannot start is reported immediately. A stateful role is not built,
 	// because it opens its state only when it really starts. For `mode: whole`, only the program is checked.
 	switch rolePlan.Kind(r.Name) {
-	case plan.KindOperator, plan.KindTotal: // a stateful step, or the role that adds up an aggregate's partial sums
+	case plan.KindOperator, plan.KindTotal: // an operator, or the role that stores and combines an aggregate's partial results
 	case plan.KindWhole:
 		_, err = assemble.WholeProgramRunner(rolePlan, r.Name, env)
 	default:
@@ -162,7 +167,8 @@ func (sh *shipManager) prepareRole(ctx context.Context, p topology.Pipeline, r t
 	}
 	return func(topology.Pipeline, topology.Role) (Role, error) {
 		role, err := assemble.BuildRole(rolePlan, p.Name+"/"+r.Name, env)
-		// The runner restarts the role when what it derived from the pipeline at start-up (its Premises) changes.
+		// A role reads some facts about its pipeline only at start-up. Premises is a function that summarizes them, and the
+		// runner restarts the role when the summary changes.
 		role.Premises = assemble.StartupDependencies(rolePlan, r.Name)
 		return role, err
 	}, release, nil
@@ -189,8 +195,9 @@ func (sh *shipManager) loadShippedPlan(ctx context.Context, p topology.Pipeline,
 		release()
 		return nil, nil, err
 	}
-	// A role without Settings comes from a pipeline that one of weir's own commands built in Go. Together tells the planner
-	// that the sinks write the records of each source contiguously, as the sinks of such pipelines do.
+	// A role has no Settings if a command such as weir mapreduce has built its pipeline in Go. The sinks of such a pipeline
+	// are not in the shipped definition, so the planner must be told how they behave. Together means that they write the
+	// records of each source contiguously, without interleaving them.
 	mode := plan.RunMode{Machine: assemble.ThisMachine(), DataDir: p.Owner == "" && sh.cfg.DataDir != "", Together: r.Settings == nil}
 	return plan.New(f, mode), release, nil
 }
@@ -261,7 +268,7 @@ func (sh *shipManager) latestProgramRunner(initial topology.Pipeline, initialRol
 }
 
 // resolveVariables returns the values of a role's variables. Values from the pipeline's owner take precedence over
-// this node's environment. WEIR_SECRET is never taken from the environment.
+// this node's environment. WEIR_SECRET, which holds the cluster's secret, is never taken from the environment.
 func (sh *shipManager) resolveVariables(ctx context.Context, p topology.Pipeline, role string, names []string) (map[string]string, error) {
 	values := make(map[string]string)
 	for _, name := range names {
@@ -274,7 +281,7 @@ func (sh *shipManager) resolveVariables(ctx context.Context, p topology.Pipeline
 	}
 	ctx, cancel := context.WithTimeout(ctx, variablesTimeout)
 	defer cancel()
-	// AskOne is an RPC to the owner. api.Place names the pipeline and the role.
+	// Request the values from the owner by RPC. The request, an api.Place, names the pipeline and the role.
 	fromOwner, err := peers.AskOne[map[string][]byte](ctx, sh.peers, p.Owner, "ship/variables", api.Place{Pipeline: p.Name, Role: role})
 	if err != nil {
 		return nil, fmt.Errorf("get the values of its variables: %w", err)

@@ -17,14 +17,15 @@ import (
 )
 
 // A long-running pipeline outlives the command that applied it, so the cluster itself must store the pipeline's
-// bundle: the files that its roles need, identified by a hash. The shipManager does that on each node.
+// bundle: the files that its roles need, identified by a hash. The shipManager does that on each node. A node may run
+// shipped programs only if it has the setting AllowExec, which it announces by the tag topology.TagExec.
 //
 //  1. The client uploads the bundle to one node.
-//  2. Before the pipeline is applied, that node has all other nodes with AllowExec fetch a copy. AllowExec is the
-//     setting that lets a node run shipped programs, and such a node has the tag topology.TagExec.
+//  2. Before the pipeline is applied, that node asks all other nodes with AllowExec to fetch a copy.
 //  3. Each node pins the bundle against cache eviction for as long as a pipeline refers to it.
 //
-// A node without AllowExec fetches nothing. It stores and serves what was uploaded to it, but never unpacks it.
+// A node without AllowExec fetches nothing. It stores what was uploaded to it, and lets other nodes download that, but
+// never unpacks it.
 
 const (
 	// uploadPinDuration is how long an uploaded bundle is protected from eviction while no pipeline refers to it. It
@@ -34,24 +35,24 @@ const (
 	minPinRetryDelay, maxPinRetryDelay = time.Second, time.Minute
 )
 
-// registerRoutes adds the HTTP routes for uploading files to t.
-func (sh *shipManager) registerRoutes(t *api.Table) {
+// registerRoutes adds the HTTP routes for uploading files. Both require the admin permission, api.RightAdmin.
+func (sh *shipManager) registerRoutes(routes *api.Table) {
 	type knownFilesRequest struct {
 		Pipeline string `path:"pipeline"`
 		Body     api.FileHashes
 	}
-	api.Add(t, api.RightAdmin, "POST /v1/pipelines/{pipeline}/files/known", "List the files that the node already has, which need no upload",
+	api.Add(routes, api.RightAdmin, "POST /v1/pipelines/{pipeline}/files/known", "List the files that the node already has, which need no upload",
 		func(_ context.Context, in *knownFilesRequest) (*api.Answer[api.FileHashes], error) {
 			return api.Reply(api.FileHashes{Hashes: append([]string{}, sh.store.CachedHashes(in.Body.Hashes)...)}, nil)
 		})
 	// AddStream registers a route that may send several responses.
-	api.AddStream(t, api.RightAdmin, "POST /v1/pipelines/{pipeline}/files", "Upload the files that a pipeline ships", sh.handleUpload)
+	api.AddStream(routes, api.RightAdmin, "POST /v1/pipelines/{pipeline}/files", "Upload the files that a pipeline ships", sh.handleUpload)
 }
 
 // handleUpload stores an uploaded bundle, and sends the result once other nodes have a copy too. Until then it sends
 // empty keep-alive responses.
 func (sh *shipManager) handleUpload(ctx context.Context, in *api.Upload, send func(...api.Uploaded) error) error {
-	// Interrupt the reading of the request body if ctx ends first.
+	// Import does not interrupt a blocked read when ctx ends, so call in.Stop then, which aborts reading the request body.
 	stop := context.AfterFunc(ctx, in.Stop)
 	hash, release, err := sh.store.Import(ctx, in)
 	if stop(); errors.Is(err, ship.ErrRejected) {
@@ -72,8 +73,8 @@ func (sh *shipManager) handleUpload(ctx context.Context, in *api.Upload, send fu
 	}
 }
 
-// replicateBundle makes all other nodes with AllowExec fetch and pin a bundle. The result lists the nodes that have it,
-// and in Faults an error message for each of the others.
+// replicateBundle makes all other nodes with AllowExec fetch and pin a bundle. In the result, Nodes lists those that have
+// it, and Faults has an error message for each of the others.
 func (sh *shipManager) replicateBundle(ctx context.Context, hash string) api.Uploaded {
 	out := api.Uploaded{Bundle: hash, Nodes: []string{string(sh.self.ID)}}
 	var mu sync.Mutex
@@ -83,6 +84,7 @@ func (sh *shipManager) replicateBundle(ctx context.Context, hash string) api.Upl
 			continue
 		}
 		group.Go(func() { // bounded by ctx, and by the fetch timeout of the peer's store
+			// Send an RPC to the node, which serves it in handlePinRequest.
 			_, err := peers.AskOne[struct{}](ctx, sh.peers, n.ID, "ship/keep", hash)
 			mu.Lock()
 			defer mu.Unlock()
@@ -98,7 +100,7 @@ func (sh *shipManager) replicateBundle(ctx context.Context, hash string) api.Upl
 	return out
 }
 
-// handlePinRequest serves the peer call of replicateBundle. It fetches the bundle, and pins it for uploadPinDuration.
+// handlePinRequest serves the RPC "ship/keep". It fetches the bundle, and pins it for uploadPinDuration.
 func (sh *shipManager) handlePinRequest(ctx context.Context, hash string) (struct{}, error) {
 	if !sh.cfg.AllowExec {
 		return struct{}{}, errors.New("it runs without --allow-exec")
@@ -124,7 +126,7 @@ func (sh *shipManager) pinBundles(ctx context.Context) error {
 				continue
 			}
 			wanted[p.Bundle] = true
-			// Roles that an update has removed still need their old bundle while they drain.
+			// p.Leaving holds the roles that an update has removed. They still need their old bundle while they drain.
 			for _, r := range p.Leaving.Roles {
 				wanted[r.Bundle] = true
 			}
@@ -149,13 +151,14 @@ func (sh *shipManager) pinBundles(ctx context.Context) error {
 // pinBundle pins one bundle until ctx is done, and retries with backoff while the bundle is unavailable. Failures are
 // not logged here, because a role that needs the bundle reports why it is missing.
 func (sh *shipManager) pinBundle(ctx context.Context, hash string) {
-	// localStore and store are the same cache, but only store fetches missing files from peers.
+	// sh.store and sh.localStore access the same cache directory, but only sh.store fetches missing files from peers.
 	store := sh.localStore
 	if sh.cfg.AllowExec {
 		store = sh.store
 	}
 	for backoff := (wait.Backoff{Min: minPinRetryDelay, Max: maxPinRetryDelay}); ctx.Err() == nil; _ = wait.Sleep(ctx, backoff.Next()) {
-		// A node that fetches nothing can pin only what it already has. Pin would needlessly create a cache.
+		// A node that fetches nothing can pin only what it already has. Check that first, because even a failed Pin would create
+		// the cache directory on a node that has no use for one.
 		if !sh.cfg.AllowExec && len(store.CachedHashes([]string{hash})) == 0 {
 			continue
 		}

@@ -13,8 +13,8 @@ import (
 )
 
 // preparePipeRole prepares this node to run a role of `weir pipe --join`, which ships a chain of shell commands to the
-// cluster instead of a pipeline file. It fetches the files that the commands need. It returns a factory for the role,
-// and a function that releases the role's working directory.
+// cluster instead of a pipeline file. It fetches the files that the commands need. It returns a runner.Maker, the
+// function that the node's runner calls to get the role, and a function that releases the role's working directory.
 func (sh *shipManager) preparePipeRole(ctx context.Context, p topology.Pipeline, r topology.Role) (runner.Maker, func(), error) {
 	dir, release, err := sh.acquireWorkDir(ctx, workDirKey{p.Name, p.BundleOf(r)})
 	if err != nil {
@@ -34,14 +34,16 @@ func (sh *shipManager) buildPipeRole(p topology.Pipeline, r topology.Role, dir s
 	if err != nil {
 		return Role{}, err
 	}
-	// NewSteps makes each shell command runnable. These are not the built-in steps of a pipeline file.
+	// NewSteps prepares each shell command for running. Despite the name, no built-in steps are involved. The logger also
+	// collects warnings for the user who runs `weir pipe`.
 	commands, err := chain.NewSteps(worker.Config{Dir: dir, Pipeline: p.Name, Node: string(sh.self.ID), Log: sh.warnings.loggerFor(sh.Node, p)})
 	// Run the requested number of processes, or else one for each CPU.
 	numProcesses := min(cmp.Or(max(chain.Procs, 0), platform.AvailableCPUs()), pipefile.MaxCapacity)
 	return Role{
 		// Capacity is how many records are processed concurrently, here one for each process.
 		Name: p.Name + "/" + r.Name, Capacity: numProcesses, Procs: numProcesses,
-		// Spans means that a JSON value may span lines, so a block may end within a value. RecordMax limits a record's size.
+		// Spans is set if the input is JSON whose values may span several lines. A failure of the commands may then only mean
+		// that a block ended within a value. RecordMax limits a record's size.
 		Handler: &cmdchain.Handler{Commands: commands, Spans: chain.Spans, RecordMax: p.RecordMax},
 	}, err
 }

@@ -13,13 +13,13 @@ import (
 	"weir/topology"
 )
 
-// When a command such as weir run --join ships its roles to other nodes, the user still expects to see the roles'
+// When a subcommand such as "weir run --join" ships its roles to other nodes, the user still expects to see the roles'
 // warnings, which include the stderr of their programs. So each node buffers these log lines by pipeline, and the
-// command polls for them with LogWarnings. Lines have sequence numbers, and each request acknowledges the lines that
-// were received before, so a lost response loses no lines.
+// subcommand's own node, the pipeline's Owner, polls for them with LogWarnings. Lines have sequence numbers, and each
+// request acknowledges the lines that were received before, so a lost response loses no lines.
 
 const (
-	// maxWarningBytes limits what a node buffers for one pipeline until the command fetches it.
+	// maxWarningBytes limits what a node buffers for one pipeline until the pipeline's Owner fetches it.
 	maxWarningBytes = 1 << 20
 	// warningsTimeout is how long a node may take to send its warnings. After a timeout, the next poll returns them.
 	warningsTimeout = 2 * time.Second
@@ -31,7 +31,7 @@ type warningStore struct {
 	buffers map[string]*warningBuffer // keyed by pipeline name
 }
 
-// warningBuffer holds the lines of one pipeline that its command has not acknowledged yet.
+// warningBuffer holds the lines of one pipeline that its Owner has not acknowledged yet.
 type warningBuffer struct {
 	mu       sync.Mutex
 	firstSeq int // sequence number of lines[0]
@@ -49,9 +49,9 @@ type warningLine struct {
 }
 
 // memorySize estimates how many bytes the line occupies in memory.
-func (w warningLine) memorySize() int {
-	size := 100 + len(w.Message) // 100 is an allowance for the fixed overhead
-	for _, a := range w.Attrs {
+func (line warningLine) memorySize() int {
+	size := 100 + len(line.Message) // 100 is an allowance for the fixed overhead
+	for _, a := range line.Attrs {
 		size += len(a[0]) + len(a[1])
 	}
 	return size
@@ -70,9 +70,9 @@ type warningsResponse struct {
 	Next  int           `json:"next"`
 }
 
-// loggerFor returns the logger for the shipped roles of p. p.Owner is set if a command such as weir run --join runs the
-// pipeline, and names that command's node. In that case the logger also copies warnings to the pipeline's buffer. As a
-// side effect, loggerFor discards the buffers of pipelines that no longer exist.
+// loggerFor returns the logger for the shipped roles of p. If p has an Owner that polls for warnings, the logger also
+// copies them to the pipeline's buffer. As a side effect, loggerFor discards the buffers of pipelines that no longer
+// exist.
 func (w *warningStore) loggerFor(n *Node, p topology.Pipeline) *slog.Logger {
 	if p.Owner == "" {
 		return n.log
@@ -93,9 +93,9 @@ func (w *warningStore) loggerFor(n *Node, p topology.Pipeline) *slog.Logger {
 	return slog.New(slog.NewMultiHandler(n.log.Handler(), warningHandler{buffer: w.buffers[p.Name]}))
 }
 
-// callHandler returns the RPC handler (a peers.Answer) for the requests of LogWarnings. peers.Once builds a handler that
-// sends a single response. self is this node's ID.
-func (w *warningStore) callHandler(self topology.NodeID) peers.Answer {
+// rpcHandler returns the handler for the requests of LogWarnings. self is this node's ID.
+func (w *warningStore) rpcHandler(self topology.NodeID) peers.Answer {
+	// peers.Once builds an RPC handler that sends a single response, as opposed to a stream of them.
 	return peers.Once(func(_ context.Context, req warningsRequest) (warningsResponse, error) {
 		w.mu.Lock()
 		b := w.buffers[req.Pipeline]
@@ -108,14 +108,14 @@ func (w *warningStore) callHandler(self topology.NodeID) peers.Answer {
 }
 
 // add appends a line, or counts it as dropped if the buffer is full.
-func (b *warningBuffer) add(w warningLine) {
+func (b *warningBuffer) add(line warningLine) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.bytes+w.memorySize() > maxWarningBytes {
+	if b.bytes+line.memorySize() > maxWarningBytes {
 		b.dropped++
 		return
 	}
-	b.lines, b.bytes = append(b.lines, w), b.bytes+w.memorySize()
+	b.lines, b.bytes = append(b.lines, line), b.bytes+line.memorySize()
 }
 
 // readFrom discards the lines before seq, and returns the rest. If lines were dropped, it adds one that reports how
@@ -123,15 +123,17 @@ func (b *warningBuffer) add(w warningLine) {
 func (b *warningBuffer) readFrom(seq int) warningsResponse {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if acked := seq - b.firstSeq; acked > 0 && acked <= len(b.lines) { // a higher seq refers to an earlier incarnation of this node
-		for _, w := range b.lines[:acked] {
-			b.bytes -= w.memorySize()
+	// Sequence numbers start over when this node restarts. A seq beyond the buffer dates from before such a restart, and
+	// acknowledges nothing.
+	if acked := seq - b.firstSeq; acked > 0 && acked <= len(b.lines) {
+		for _, line := range b.lines[:acked] {
+			b.bytes -= line.memorySize()
 		}
 		b.firstSeq, b.lines = seq, slices.Delete(b.lines, 0, acked)
 	}
 	if b.dropped > 0 {
-		w := warningLine{time.Now(), slog.LevelWarn, "more warnings are in the node's own log", [][2]string{{"lines", strconv.Itoa(b.dropped)}}}
-		b.lines, b.bytes, b.dropped = append(b.lines, w), b.bytes+w.memorySize(), 0
+		line := warningLine{time.Now(), slog.LevelWarn, "more warnings are in the node's own log", [][2]string{{"lines", strconv.Itoa(b.dropped)}}}
+		b.lines, b.bytes, b.dropped = append(b.lines, line), b.bytes+line.memorySize(), 0
 	}
 	return warningsResponse{slices.Clone(b.lines), b.firstSeq + len(b.lines)}
 }
@@ -146,13 +148,13 @@ func (n *Node) LogWarnings(ctx context.Context, pipeline string, nodes []topolog
 	log := n.cfg.Log.Handler()
 	for _, id := range slices.Sorted(maps.Keys(responses)) {
 		cursors[id] = responses[id].Next
-		for _, w := range responses[id].Lines {
-			r := slog.NewRecord(w.Time, w.Level, w.Message, 0)
+		for _, line := range responses[id].Lines {
+			r := slog.NewRecord(line.Time, line.Level, line.Message, 0)
 			r.Add("node", id)
-			for _, a := range w.Attrs {
+			for _, a := range line.Attrs {
 				r.Add(a[0], a[1])
 			}
-			if log.Enabled(ctx, w.Level) {
+			if log.Enabled(ctx, line.Level) {
 				_ = log.Handle(ctx, r) // slog.Logger ignores this error too
 			}
 		}
@@ -170,11 +172,11 @@ func (warningHandler) Enabled(_ context.Context, level slog.Level) bool {
 }
 
 func (h warningHandler) Handle(_ context.Context, r slog.Record) error {
-	w := warningLine{Time: r.Time, Level: r.Level, Message: r.Message}
+	line := warningLine{Time: r.Time, Level: r.Level, Message: r.Message}
 	for _, a := range slices.AppendSeq(slices.Clone(h.attrs), r.Attrs) {
-		w.Attrs = append(w.Attrs, [2]string{a.Key, a.Value.Resolve().String()})
+		line.Attrs = append(line.Attrs, [2]string{a.Key, a.Value.Resolve().String()})
 	}
-	h.buffer.add(w)
+	h.buffer.add(line)
 	return nil
 }
 

@@ -9,7 +9,8 @@ import (
 )
 
 const (
-	// slackSampleInterval is how often a node measures its timer delay.
+	// slackSampleInterval is how often a node measures its timer delay, which is how late a timer fires. From that it
+	// derives its slack, the extra time that it adds to timeouts (see timeoutSlack).
 	slackSampleInterval = 100 * time.Millisecond
 	// idleSlackSampleInterval is used instead while the node is in idle mode (it has held no records for a while) and its
 	// timers fire on time.
@@ -22,7 +23,8 @@ const (
 	// stallsPerRoundTrip is how many stalls can delay one response: while the request is sent, while the peer handles it,
 	// while the response is sent, and while it is read.
 	stallsPerRoundTrip = 4
-	// slackDecaySamples is the mean lifetime of a recorded delay, in samples. It amounts to 15 s.
+	// slackDecaySamples sets how fast a large delay is forgotten. Each sample reduces the recorded peak by 1/150, so that
+	// the peak falls to about a third in 15 s.
 	slackDecaySamples = 150
 )
 
@@ -46,8 +48,11 @@ func (s *timeoutSlack) extraWait() time.Duration {
 	return stallsPerRoundTrip * max(0, time.Duration(s.peakDelay.Load())-normalTimerDelay)
 }
 
-// run samples the timer delay until ctx is done. After each sample it calls updateIdle, which reports whether the node
-// is in idle mode. untilTick aligns the timer with that of gossip, so that sampling causes no additional wake-ups.
+// run samples the timer delay until ctx is done.
+//
+// The node also uses this loop to keep its idle mode up to date: after each sample, run calls updateIdle, which does that
+// and reports whether the node is idle. untilTick returns the time until the next multiple of period on gossip's timers.
+// Sleeping until then means that sampling causes no additional wake-ups.
 func (s *timeoutSlack) run(ctx context.Context, updateIdle func() bool, untilTick func(period time.Duration) time.Duration) error {
 	for sleptAt, sleep := time.Now(), slackSampleInterval; wait.Sleep(ctx, sleep) == nil; sleptAt = time.Now() {
 		s.addSample(time.Since(sleptAt) - sleep)

@@ -16,8 +16,9 @@ import (
 	"weir/topology"
 )
 
-// All traffic between nodes shares one UDP port, which the mux divides into gossip packets and QUIC streams of several
-// kinds. gossipTransport and consensusTransport adapt the mux to the network interfaces of gossip and consensus.
+// All traffic between nodes shares one UDP port. A multiplexer, mux.Mux, divides it into gossip packets and QUIC streams
+// of several kinds. gossipTransport and consensusTransport adapt the mux to the network interfaces that the packages
+// gossip and consensus expect.
 type (
 	gossipTransport    struct{ *mux.Mux }
 	consensusTransport struct{ n *Node }
@@ -52,7 +53,8 @@ func (n *Node) peerAddr(id topology.NodeID) string {
 	return members[i].Addr
 }
 
-// membersWithRaftLog returns the live gossip members that have a Raft log, and so belong to a cluster.
+// membersWithRaftLog returns the live gossip members that have a Raft log, and so belong to a cluster. A node that is
+// about to bootstrap a cluster leaves out ephemeral members, which may be left over from a cluster that no longer exists.
 func (n *Node) membersWithRaftLog() (ids []topology.NodeID) {
 	for _, m := range n.gossip.Members() {
 		if m.State == gossip.StateAlive && m.LogID != 0 && !n.shouldIgnoreLogOf(m) {
@@ -69,17 +71,17 @@ func (n *Node) registerHandlers() {
 	n.mux.Handle(mux.KindRaft, withPeerID(n.consensus.HandleRaft))
 	n.mux.Handle(mux.KindWatch, withPeerID(n.consensus.HandleWatch))
 	n.mux.Handle(mux.KindPropose, withPeerID(n.consensus.HandlePropose))
-	// Collect the RPC handlers by call name. The Answers methods return such handlers; n.Answers has those for
-	// administration. peers.Once adapts a function to a handler with a single response.
+	// Collect the RPC handlers by call name, starting with those for administration, for registered HTTP workers
+	// (processors), and for rotating the cluster's secret. peers.Once adapts a function to a handler with a single response.
 	handlers := n.Answers()
 	maps.Copy(handlers, n.processors.Answers())
 	maps.Copy(handlers, n.rotator.PeerHandlers())
-	handlers[haltCall] = peers.Once(n.runner.Halt)
+	handlers[haltRPCName] = peers.Once(n.runner.Halt)
 	handlers[jobCapacityCall] = peers.Once(n.runner.AnswerLoads)
 	handlers[lastBootCall] = peers.Once(n.handleLastBoot)
 	handlers[tapProgressCall] = peers.Once(n.runner.AnswerFlow)
 	handlers["ship/variables"] = peers.Once(n.shipping.handleVariables)
-	handlers["ship/warnings"] = n.shipping.warnings.callHandler(n.self.ID)
+	handlers["ship/warnings"] = n.shipping.warnings.rpcHandler(n.self.ID)
 	handlers["ship/keep"] = peers.Once(n.shipping.handlePinRequest)
 	n.mux.Handle(mux.KindShip, func(ctx context.Context, _ mux.Peer, c net.Conn) { n.shipping.store.Handle(ctx, c) })
 	n.mux.Handle(mux.KindReplica, func(ctx context.Context, _ mux.Peer, c net.Conn) { n.shards.Serve(ctx, c) })
@@ -95,14 +97,15 @@ func withPeerID(h func(context.Context, topology.NodeID, net.Conn)) func(context
 const (
 	// leaderSilenceTimeout is how long a leader must be silent before the voters may replace it.
 	leaderSilenceTimeout = 300 * time.Millisecond
-	// deposedLeaderSuspectPeriod is how long after an election the previous leader remains suspect. Within that time,
-	// ordinary heartbeats settle whether it is alive.
+	// deposedLeaderSuspectPeriod is how long after an election the previous leader is still suspected to have died. Within
+	// that time, ordinary heartbeats settle whether it is alive.
 	deposedLeaderSuspectPeriod = time.Second
 )
 
-// isSuspectLeader reports whether jobs are queued and the peer is a leader that has gone silent or was just replaced.
-// The mux lets such a peer miss fewer heartbeats, so its links close at about the time of the election. Otherwise the
-// job tap would send due jobs to the dead node, where they would use up its limit of unfinished jobs.
+// isSuspectLeader reports whether jobs are queued and the peer is a leader that has gone silent or was just replaced,
+// and so has probably died. The mux declares such a peer dead after fewer missed heartbeats, so its links close at about
+// the time of the election. If they stayed open, the job tap would go on sending queued jobs to the dead node. Those jobs
+// could not finish, and would use up the tap's limit on unfinished jobs.
 func (n *Node) isSuspectLeader(id topology.NodeID) bool {
 	s := n.consensus.State()
 	if !slices.ContainsFunc(s.Pipelines, func(p consensus.Pipeline) bool { return p.Jobs != nil && p.Jobs.Backlog.Len() > 0 }) {
@@ -128,10 +131,10 @@ func (n *Node) queryJobCapacity(ctx context.Context, nodes []topology.NodeID, pi
 // tapProgressCall is the name of the peer call with which a windowed aggregate finds out how far a node's taps have read.
 const tapProgressCall = "windows/flow"
 
-// queryTapProgress sends tapProgressCall to others, and returns the responses that arrive within timeout, along with this node's
-// own.
+// queryTapProgress sends tapProgressCall to others, and returns the responses that arrive within timeout, along with this
+// node's own. The aggregate treats the partitions of a node that does not respond as idle.
 func (n *Node) queryTapProgress(ctx context.Context, others []topology.NodeID, pipeline string, timeout time.Duration) map[topology.NodeID]state.Flow {
-	flows, _ := peers.AskAll[state.Flow](ctx, n.peers, others, tapProgressCall, pipeline, timeout) // an unresponsive node's partitions become idle
-	flows[n.self.ID], _ = n.runner.AnswerFlow(ctx, pipeline)                                       // never fails
+	flows, _ := peers.AskAll[state.Flow](ctx, n.peers, others, tapProgressCall, pipeline, timeout)
+	flows[n.self.ID], _ = n.runner.AnswerFlow(ctx, pipeline) // never fails
 	return flows
 }

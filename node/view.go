@@ -12,11 +12,13 @@ import (
 // View is a snapshot of what one node knows about its cluster locally. Unlike Status, it requires no calls to other
 // nodes.
 type View struct {
-	Leads  bool            // this node is the leader of Term
+	// Leads is true if this node is the Raft leader of Term.
+	Leads  bool
 	Leader topology.NodeID // the leader of Term according to the Raft log; it may have died since
 	Term   uint64
-	Epoch  uint64
-	Quorum bool // this node has had recent contact with a leader
+	Epoch  uint64 // the version number of the roster and the graphs
+	// Quorum is true if the cluster is known to have had a leader, and thus a quorum, within the last few seconds.
+	Quorum bool
 	Voters []topology.NodeID
 	// Stands is true if this node takes part in Raft elections: it is a voter, or is about to become one.
 	Stands   bool
@@ -25,7 +27,7 @@ type View struct {
 	// Held is the size, in bytes, of the unacked records on this node.
 	Held int64
 
-	Shards []consensus.Shard // which nodes hold the keyed state, for all pipelines
+	Shards []consensus.Shard // which nodes own and back up each shard, for all pipelines
 
 	Schedules map[string]api.Schedule // the status of each pipeline's cron schedule, by pipeline name
 }

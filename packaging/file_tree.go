@@ -21,7 +21,7 @@ const (
 )
 
 // docPatterns selects the repository's files that are installed in docDir. Only examples that need no Go toolchain are
-// included. Their patterns are narrow, so that they exclude any output left by running an example.
+// included. Their files are listed by name or by extension, so that output left by running an example is not installed.
 var docPatterns = []string{
 	"README.md", "CHANGELOG.md", "LICENSE", "docs/*.md", "docs/*/*.md", "docs/*/*/*.md", "docs/*.json", "docs/*/*.png", "docs/*/*.svg",
 	"examples/csv/weir.yaml", "examples/csv/orders.csv", "examples/csv/schema.sql",
@@ -79,9 +79,9 @@ func (t fileTree) writeToDir(dir string) error {
 	return nil
 }
 
-// sharedFiles returns the files that are the same for every target: the documentation, and the manual pages and shell
-// completions that the weir binary generates.
-func sharedFiles(weirPath, workDir string) (t fileTree, err error) {
+// platformIndependentFiles returns the files that are the same for every operating system and architecture: the
+// documentation, and the manual pages and shell completions that the weir binary generates.
+func platformIndependentFiles(weirBinary, workDir string) (t fileTree, err error) {
 	t = fileTree{}
 	for _, pattern := range docPatterns {
 		if err := t.addMatching(docDir, repoRoot, pattern); err != nil {
@@ -91,18 +91,19 @@ func sharedFiles(weirPath, workDir string) (t fileTree, err error) {
 	for shell, name := range map[string]string{
 		"bash": "share/bash-completion/completions/weir", "zsh": zshDir + "_weir", "fish": "share/fish/vendor_completions.d/weir.fish",
 	} {
-		if t[name], err = runWeir(weirPath, "completion", shell); err != nil {
+		if t[name], err = runWeir(weirBinary, "completion", shell); err != nil {
 			return nil, err
 		}
 	}
 	pages := filepath.Join(workDir, "man")
-	if _, err := runWeir(weirPath, "manual", pages); err != nil {
+	if _, err := runWeir(weirBinary, "manual", pages); err != nil {
 		return nil, err
 	}
 	return t, t.addMatching(manDir, pages, "*.1")
 }
 
-// collectLicenses returns one text with the licenses of everything that is compiled into weir for target.
+// collectLicenses returns one text with the licenses of everything that is compiled into weir for target, which has the
+// form GOOS/GOARCH.
 func collectLicenses(target string) ([]byte, error) {
 	modules, err := runGo(target, "list", "-deps", "-f", "{{with .Module}}{{if not .Main}}{{.Path}} {{.Dir}}{{end}}{{end}}", "./cmd/weir")
 	if err != nil {

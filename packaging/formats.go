@@ -20,19 +20,19 @@ const (
 	environmentFilePath = "etc/default/weir"
 )
 
-// buildArchive returns the release's .tar.gz for one target. It contains the files of t in a top-level directory with
-// the given name.
-func (r *release) buildArchive(name string, t fileTree) ([]byte, error) {
-	content, err := r.buildTar(name+"/", t, nil)
+// buildArchive returns the release's .tar.gz for one platform, such as linux/amd64. It contains the files of tree in a
+// top-level directory with the given name.
+func (r *release) buildArchive(name string, tree fileTree) ([]byte, error) {
+	content, err := r.buildTar(name+"/", tree, nil)
 	if err != nil {
 		return nil, err
 	}
 	return gzipped(content), nil
 }
 
-// buildTar returns a reproducible tar file with the directories dirs, whose headers supply their modes and owners,
-// followed by the files of t. Every path is prefixed with prefix.
-func (r *release) buildTar(prefix string, t fileTree, dirs map[string]tar.Header) ([]byte, error) {
+// buildTar returns a reproducible tar file with the directories in dirs, followed by the files of tree. dirs maps the
+// path of each directory to a header with its mode and owner. Every path is prefixed with prefix.
+func (r *release) buildTar(prefix string, tree fileTree, dirs map[string]tar.Header) ([]byte, error) {
 	var b bytes.Buffer
 	w := tar.NewWriter(&b)
 	for _, path := range slices.Sorted(maps.Keys(dirs)) {
@@ -45,12 +45,12 @@ func (r *release) buildTar(prefix string, t fileTree, dirs map[string]tar.Header
 			return nil, err
 		}
 	}
-	for _, path := range t.sortedPaths() {
-		header := &tar.Header{Name: prefix + path, Mode: int64(t.fileMode(path)), Size: int64(len(t[path])), ModTime: r.modTime}
+	for _, path := range tree.sortedPaths() {
+		header := &tar.Header{Name: prefix + path, Mode: int64(tree.fileMode(path)), Size: int64(len(tree[path])), ModTime: r.modTime}
 		if err := w.WriteHeader(header); err != nil {
 			return nil, err
 		}
-		if _, err := w.Write(t[path]); err != nil {
+		if _, err := w.Write(tree[path]); err != nil {
 			return nil, err
 		}
 	}
@@ -66,14 +66,14 @@ func gzipped(content []byte) []byte {
 	return b.Bytes()
 }
 
-// buildDeb returns a Debian package with the files of t and the systemd service.
-func (r *release) buildDeb(arch string, t fileTree) ([]byte, error) {
-	t, err := debianLayout(t)
+// buildDeb returns a Debian package with the files of tree and the systemd service.
+func (r *release) buildDeb(arch string, tree fileTree) ([]byte, error) {
+	tree, err := debianLayout(tree)
 	if err != nil {
 		return nil, err
 	}
 	dir := filepath.Join(r.workDir, "deb", arch)
-	if err := t.writeToDir(dir); err != nil {
+	if err := tree.writeToDir(dir); err != nil {
 		return nil, err
 	}
 	info := &nfpm.Info{
@@ -85,10 +85,11 @@ func (r *release) buildDeb(arch string, t fileTree) ([]byte, error) {
 	}
 	info.Depends = []string{"passwd"}
 	info.Scripts = nfpm.Scripts{PostInstall: "postinst", PreRemove: "prerm", PostRemove: "postrm"}
-	for _, name := range t.sortedPaths() {
-		c := &files.Content{Source: filepath.Join(dir, name), Destination: "/" + name, FileInfo: &files.ContentFileInfo{Mode: t.fileMode(name)}}
+	for _, name := range tree.sortedPaths() {
+		c := &files.Content{Source: filepath.Join(dir, name), Destination: "/" + name, FileInfo: &files.ContentFileInfo{Mode: tree.fileMode(name)}}
 		if name == environmentFilePath {
-			c.Type, c.FileInfo.Mode = files.TypeConfig, 0o640 // users may add passwords for their programs to this file
+			// The programs that a pipeline runs inherit this file's variables, so users may put passwords into it.
+			c.Type, c.FileInfo.Mode = files.TypeConfig, 0o640
 		}
 		info.Contents = append(info.Contents, c)
 	}
@@ -98,9 +99,9 @@ func (r *release) buildDeb(arch string, t fileTree) ([]byte, error) {
 }
 
 // debianLayout moves the files to their Debian locations, and adds the systemd unit and its environment file.
-func debianLayout(t fileTree) (debian fileTree, err error) {
+func debianLayout(tree fileTree) (debian fileTree, err error) {
 	debian = fileTree{}
-	for name, content := range t {
+	for name, content := range tree {
 		if strings.HasPrefix(name, manDir) {
 			name, content = name+".gz", gzipped(content)
 		}

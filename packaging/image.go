@@ -23,15 +23,17 @@ import (
 const (
 	// imageUser is the numeric ID of the image's user and group. Distroless images use the same one.
 	imageUser = 65532
-	// imageHome is the working directory, which that user owns.
-	imageHome    = "var/lib/weir"
-	imageProgram = "usr/local/" + binaryPath
+	// imageWorkDir is the container's working directory, and the home directory of that user, who owns it.
+	imageWorkDir = "var/lib/weir"
+	// imageBinaryPath is the location of the weir executable in the image. binaryPath is its location in a release archive.
+	imageBinaryPath = "usr/local/" + binaryPath
 	// imageCACerts is the first path at which Go searches for CA certificates on Linux.
 	imageCACerts = "etc/ssl/certs/ca-certificates.crt"
 )
 
 // buildImageLayout returns the release's container image, as a tar file in the OCI image layout. It holds one
-// multi-architecture image, tagged with the version. filesByArch holds the files of each Linux release archive.
+// multi-architecture image, tagged with the version. filesByArch holds, for each Linux architecture, the files of the
+// release archive, which is the .tar.gz that users download.
 func (r *release) buildImageLayout(filesByArch map[string]fileTree) ([]byte, error) {
 	index := v1.ImageIndex(empty.Index)
 	for _, arch := range slices.Sorted(maps.Keys(filesByArch)) {
@@ -46,14 +48,15 @@ func (r *release) buildImageLayout(filesByArch map[string]fileTree) ([]byte, err
 	if err != nil {
 		return nil, err
 	}
-	written, err := layout.Write(dir, empty.Index)
+	ociLayout, err := layout.Write(dir, empty.Index)
 	if err != nil {
 		return nil, err
 	}
-	err = written.AppendIndex(index, layout.WithAnnotations(map[string]string{"org.opencontainers.image.ref.name": r.version}))
+	err = ociLayout.AppendIndex(index, layout.WithAnnotations(map[string]string{"org.opencontainers.image.ref.name": r.version}))
 	if err != nil {
 		return nil, err
 	}
+	// Read the layout's files back from dir, and pack them. The empty arguments mean that their paths get no prefix.
 	files := fileTree{}
 	for _, pattern := range []string{"oci-layout", "index.json", "blobs/*/*"} {
 		err = files.addMatching("", dir, pattern)
@@ -81,9 +84,9 @@ func (r *release) buildImage(arch string, files fileTree) (v1.Image, error) {
 	image, err = mutate.ConfigFile(image, &v1.ConfigFile{
 		OS: "linux", Architecture: arch, Created: created, RootFS: v1.RootFS{Type: "layers"},
 		Config: v1.Config{
-			Entrypoint: []string{"/" + imageProgram},
+			Entrypoint: []string{"/" + imageBinaryPath},
 			User:       fmt.Sprintf("%d:%d", imageUser, imageUser), // Kubernetes can verify runAsNonRoot only for a numeric user.
-			WorkingDir: "/" + imageHome,
+			WorkingDir: "/" + imageWorkDir,
 			Env:        []string{"PATH=/usr/local/bin:/usr/bin:/bin"},
 			Labels: map[string]string{
 				"org.opencontainers.image.title":    "weir",
@@ -101,18 +104,18 @@ func (r *release) buildImage(arch string, files fileTree) (v1.Image, error) {
 // rootFileSystem returns a tar file of the container's entire file system, built from the files of a release archive.
 func (r *release) rootFileSystem(archive fileTree) ([]byte, error) {
 	files := fileTree{
-		imageProgram:                  archive[binaryPath],
+		imageBinaryPath:               archive[binaryPath],
 		"usr/" + docDir + "LICENSE":   archive[docDir+"LICENSE"],
 		"usr/" + docDir + "copyright": archive[docDir+"copyright"],
 		imageCACerts:                  rootCertificates(),
-		"etc/passwd":                  fmt.Appendf(nil, "root:x:0:0::/:\nweir:x:%d:%d::/%s:\n", imageUser, imageUser, imageHome),
+		"etc/passwd":                  fmt.Appendf(nil, "root:x:0:0::/:\nweir:x:%d:%d::/%s:\n", imageUser, imageUser, imageWorkDir),
 		"etc/group":                   fmt.Appendf(nil, "root:x:0:\nweir:x:%d:\n", imageUser),
 	}
 	dirs := parentDirHeaders(files)
 	dirs["tmp"] = tar.Header{Mode: 0o1777}
 	dirs["var"] = tar.Header{Mode: 0o755}
 	dirs["var/lib"] = tar.Header{Mode: 0o755}
-	dirs[imageHome] = tar.Header{Mode: 0o755, Uid: imageUser, Gid: imageUser}
+	dirs[imageWorkDir] = tar.Header{Mode: 0o755, Uid: imageUser, Gid: imageUser}
 	return r.buildTar("", files, dirs)
 }
 

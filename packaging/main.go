@@ -3,8 +3,8 @@
 // such as linux/amd64 as arguments.
 //
 // The output is reproducible. It depends only on the sources, the Go release and SOURCE_DATE_EPOCH, and not on git,
-// the directory, the clock or the umask. The command is a separate module, so that nfpm, go-containerregistry and the
-// Kubernetes types do not become dependencies of weir.
+// the directory, the clock or the umask. The command is a separate module, so that the libraries for Debian packages
+// (nfpm), container images (go-containerregistry) and Kubernetes types do not become dependencies of weir.
 package main
 
 import (
@@ -35,10 +35,10 @@ var allTargets = []string{"linux/amd64", "linux/arm64", "darwin/amd64", "darwin/
 
 // release holds what is common to all targets.
 type release struct {
-	version string
-	modTime time.Time // the timestamp of every file
-	shared  fileTree  // the files that are identical on every target
-	workDir string    // a temporary directory
+	version     string
+	modTime     time.Time // the timestamp of every file
+	commonFiles fileTree  // the files that are identical on every target; a fileTree maps paths to contents
+	workDir     string    // a temporary directory
 }
 
 func main() {
@@ -117,7 +117,7 @@ func newRelease(workDir string) (*release, error) {
 		return nil, fmt.Errorf("read the version: %w", err)
 	}
 	r.version = v.Version
-	r.shared, err = sharedFiles(weirPath, workDir)
+	r.commonFiles, err = platformIndependentFiles(weirPath, workDir)
 	return r, err
 }
 
@@ -128,7 +128,8 @@ func (r *release) packageTarget(target string, artifacts fileTree) (fileTree, er
 	if err != nil {
 		return nil, err
 	}
-	files := maps.Clone(r.shared)
+	files := maps.Clone(r.commonFiles)
+	// binaryPath and docDir are locations within the archive.
 	if files[binaryPath], err = os.ReadFile(weirPath); err != nil {
 		return nil, err
 	}

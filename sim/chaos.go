@@ -12,11 +12,11 @@ import (
 )
 
 // This file generates random scenarios for "weir sim --chaos". The result is ordinary scenario text (see Scenario), so
-// a user can read, edit and rerun a seed that has found a bug. All functions are pure. In this file, "a seed" also means
-// the scenario that is generated from it.
+// a user can read, edit and rerun a scenario that has found a bug. All functions are pure.
 //
 // A scenario has statements that set up the cluster, and steps, which inject a fault at a given time. The default graph
-// is source -> work -> sink. draw.Hash and draw.Mix are hash functions, which derive independent choices from one seed.
+// is source -> work -> sink. All choices derive from the seed. Some come from a random generator, and others from
+// hashing the seed with the name of the choice (draw.Mix and draw.Hash), which keeps them independent of each other.
 
 // Level is the intensity of the faults in a random scenario.
 type Level string
@@ -36,8 +36,8 @@ type chaosProfile struct {
 	maxJitter      time.Duration // of the packet delay
 	maxDuplicates  float64       // percent of packets
 	maxReordered   float64       // percent of packets
-	hasPauses      bool          // one seed in pauseOdds pauses a role or the pipeline
-	badRecordScale float64       // fraction of records that can never be handled, relative to LevelHigh
+	hasPauses      bool          // one scenario in pauseOdds pauses a role or the pipeline
+	badRecordScale float64       // scales the percentages in specialRecordOptions, from 0 (none) to 1
 	// hasSevereFaults adds tap restarts, power cuts, full disks, replaced inputs, slow or broken machines, and actions of an
 	// administrator, such as a cluster recovery.
 	hasSevereFaults bool
@@ -51,28 +51,30 @@ var chaosProfiles = map[Level]chaosProfile{
 		maxDuplicates: 10, maxReordered: 25, hasPauses: true, badRecordScale: 1, hasSevereFaults: true},
 }
 
-// Parameters of random scenarios. A constant named xOdds with the value n means that one seed in n has the feature x.
+// Parameters of random scenarios. A constant named xOdds with the value n means that one scenario in n has the feature x.
 const (
 	// chaosLength is long enough for about ten faults at LevelMedium.
 	chaosLength = 40 * time.Second
-	// chaosRate is in records per second. It is a third of what the fewest and slowest workers can handle.
+	// chaosRate is the input rate in records per second. It is a third of what the role "work" can handle with the fewest and
+	// slowest nodes that a scenario may have.
 	chaosRate = 250
 	// largeRecordOdds selects large records and little memory. If a sink stalls, unacked records then fill the senders'
 	// memory within a few seconds.
 	largeRecordOdds = 8
-	// expansionOdds selects, among the seeds with little memory, those in which the role "work" expands small records
-	// into large ones. Their rate is low, so that they run no longer than a seed with large records throughout.
+	// expansionOdds selects, among the scenarios with little memory, those in which the role "work" expands small records
+	// into large ones. They get a low input rate, so that they take no longer to simulate than those whose records are large
+	// from the start.
 	expansionOdds = 2
 	// keyedOdds selects a key on every edge.
 	keyedOdds = 4
-	// wholeInputOdds selects a whole-input role (mode: whole). Such a seed also has keys and disks.
+	// wholeInputOdds selects a whole-input role (`mode: whole`). Such a scenario also has keys and disks.
 	wholeInputOdds = 8
-	// lossyEdgeOdds selects an edge that drops records instead of applying backpressure, among the seeds that have no keys
-	// and the default graph.
+	// lossyEdgeOdds selects an edge that drops records instead of applying backpressure, among the scenarios that have no
+	// keys and the default graph.
 	lossyEdgeOdds = 4
-	// disklessOdds selects nodes without disks. They restart under new IDs, and there are no dead letters.
+	// disklessOdds selects nodes without disks. Such nodes restart under new IDs, and cannot store dead letters.
 	disklessOdds = 3
-	// pauseOdds selects a pause. A seed has at most one, because other faults hit no records during a pause.
+	// pauseOdds selects a pause. A scenario has at most one, because other faults hit no records during a pause.
 	pauseOdds = 4
 	// chaosWarmup is the time of the first fault, when the cluster has formed. The last fault starts at least
 	// chaosCooldown before the end.
@@ -83,8 +85,9 @@ const (
 // Chaos generates the text of a random scenario for a cluster with the given number of nodes. If nodes is 0, the
 // cluster has as many as the generated graph needs. The same arguments always give the same text.
 //
-// Most faults name their victim as "random", and the run chooses it when the fault starts. A voter that stops without a
-// disk is lost for good, so the run can then spare the other voters until the cluster has replaced it.
+// Most faults name their victim as "random", so that the simulator chooses it only when the fault starts. The choice can
+// then take the cluster's condition into account. For example, a voter that stops without a disk is lost for good, and
+// the simulator spares the other voters until the cluster has replaced it.
 func Chaos(level Level, seed uint64, nodes int) (string, error) {
 	profile, ok := chaosProfiles[level]
 	if !ok {
@@ -96,17 +99,18 @@ func Chaos(level Level, seed uint64, nodes int) (string, error) {
 	fmt.Fprintf(b, "length %v\n", chaosLength)
 	c := generateCluster(seed, cmp.Or(nodes, defaultNodes))
 	b.WriteString(c.header)
+	// "takes" is the time for each record, and "fails" the percentage of records that fail a few times before they succeed.
 	fmt.Fprintf(b, "role work takes %v capacity %d fails %.1f%%%s", randomMillis(r, 20, 150), 24+r.IntN(41), r.Float64(), c.workOptions)
 	if c.hasDisks && profile.badRecordScale > 0 {
-		for _, bad := range badRecordOptions {
-			fmt.Fprintf(b, " %s %.3f%%", bad.option, bad.maxPercent*profile.badRecordScale*r.Float64())
+		for _, special := range specialRecordOptions {
+			fmt.Fprintf(b, " %s %.3f%%", special.option, special.maxPercent*profile.badRecordScale*r.Float64())
 		}
 		fmt.Fprintf(b, " deadline %v\nrole sink poisons %.3f%%%s", randomMillis(r, 2000, 4000), 0.1*profile.badRecordScale*r.Float64(), c.sinkOptions)
 	} else if c.sinkOptions != "" {
 		fmt.Fprintf(b, "\nrole sink%s", c.sinkOptions)
 	}
 	taps := tapVariants[r.IntN(len(tapVariants))]
-	if c.hasExtraRoles { // drop the second tap node, so that five nodes are enough for every seed
+	if c.hasExtraRoles { // drop the second tap node, so that five nodes are enough for every generated graph
 		taps = strings.Replace(taps, "nodes 2 ", "", 1)
 	}
 	fmt.Fprintf(b, "\n%s%s", taps, c.graphText)
@@ -135,7 +139,7 @@ func Chaos(level Level, seed uint64, nodes int) (string, error) {
 		b.WriteString(generateDegradations(seed, c))                // machines that slow down, fail every record or power off
 		b.WriteString(generateEphemeral(seed, "work", chaosLength)) // ephemeral nodes, one of which is destroyed with its disk
 		// A "reinstall" step erases a node's disk. A replay of dead letters would legitimately miss those on that disk, so a
-		// seed has only one of the two steps.
+		// scenario has only one of the two steps.
 		if c.hasDisks && !strings.Contains(adminSteps, verbReplay) {
 			b.WriteString(generateReinstall(seed, chaosLength, "voter", "leader", "worker"))
 		}
@@ -168,7 +172,7 @@ func (p chaosProfile) generateFaults(r *rand.Rand, templates []string, length ti
 	return b.String()
 }
 
-// generatedCluster describes how the cluster of a seed differs from the default, source -> work -> sink.
+// generatedCluster describes how the cluster of a scenario differs from the default, source -> work -> sink.
 type generatedCluster struct {
 	header        string // the statements that precede those about roles
 	graphText     string // the statements about the graph and its roles, if generateGraph has produced one
@@ -179,7 +183,7 @@ type generatedCluster struct {
 	hasExtraRoles bool // the graph has more roles than the default
 }
 
-// generateCluster chooses the graph, rate, record size, memory, keys and disks of a seed.
+// generateCluster chooses the graph, rate, record size, memory, keys and disks of a scenario.
 func generateCluster(seed uint64, nodes int) (c generatedCluster) {
 	hasFeature := func(feature string, odds uint64) bool { return draw.Mix(seed, draw.Hash(feature))%odds == 0 }
 	wholeInput, keyed := hasFeature("whole", wholeInputOdds), hasFeature("keys", keyedOdds)
@@ -216,23 +220,29 @@ func generateCluster(seed uint64, nodes int) (c generatedCluster) {
 	return c
 }
 
-// badRecordOptions lists the role options that make records fail on every attempt (poisons), block (hangs), crash their
-// node (kills) or yield two outputs (pairs), each with the largest percentage that is generated. Hangs and kills are
-// rare, because each such record stops a node three times or more.
-var badRecordOptions = []struct {
+// specialRecordOptions lists the role options that make some records behave specially, each with the largest percentage
+// of records that is generated. With "poisons" they fail on every attempt, with "hangs" they block, with "kills" they
+// crash their node, and with "pairs" they yield two outputs. The middle two are rare, because each such record stops a
+// node three times or more.
+var specialRecordOptions = []struct {
 	option     string
 	maxPercent float64
 }{{"poisons", 0.2}, {"hangs", 0.02}, {"kills", 0.02}, {"pairs", 10}}
 
-// lossyGraphFormat is the graph of a seed with a lossy edge. Its argument is "newest" or "oldest".
+// lossyGraphFormat is the graph of a scenario with a lossy edge, which leads to a second sink named "some". Its argument
+// says which records the edge drops: "newest" or "oldest".
 const lossyGraphFormat = "graph source -> work -> sink; source -> some\nlossy %s source -> some\nrole some nodes 1\n"
 
-// tapVariants are the tap configurations from which a seed chooses. The empty string selects the default. A "live" tap
-// cannot read a record again.
+// tapVariants are the tap configurations, of which a scenario gets one. The empty string selects the default. The number
+// after "partitions", "shared" or "live" is that of the tap's partitions. With "shared", the tap's nodes divide them
+// among themselves, and with "live", a record cannot be read again.
 var tapVariants = []string{"", "", "role source nodes 2 partitions 2\n", "role source nodes 2 shared 3\n", "role source live 1\n"}
 
 // commonFaults are the fault templates for all levels. expandFault replaces the placeholders LASTS, PERCENT and TIMES.
-// A "bare" node has no role, "cut" drops the packets between nodes, and a "busy" node asks for records to be retried.
+//
+// A "worker" is a node of a role between tap and sink, a "bare" node has no role, and "rest" means all other nodes.
+// "freeze" is like SIGSTOP, and "cut" drops packets in the direction of the arrow. Under "stall", a node accepts records
+// but does not finish them, and under "busy" it asks for them to be retried later.
 var commonFaults = []string{
 	"kill random worker for LASTS",
 	"kill random sink for LASTS",
@@ -314,7 +324,7 @@ func randomMicros(r *rand.Rand, limit time.Duration) time.Duration {
 	return time.Duration(r.IntN(int(limit/time.Microsecond)+1)) * time.Microsecond
 }
 
-// The odds of the steps in generateAdminSteps, among the seeds that can have them.
+// The odds of the steps in generateAdminSteps, among the scenarios that can have them.
 const (
 	rerunOdds    = 4
 	recoveryOdds = 3
@@ -327,7 +337,7 @@ const firstRerunAt = 3 * time.Second
 
 // generateAdminSteps returns the steps that involve data directories. Most are actions of an administrator: reruns, a
 // cluster recovery, and replays of dead letters. The others fill the disks of a whole-input role. These steps use their
-// own random source, so the other steps of the seed do not depend on them.
+// own random generator, so the other steps of the scenario do not depend on them.
 func generateAdminSteps(seed uint64, c generatedCluster, hasPause bool) string {
 	if !c.hasDisks {
 		return ""
@@ -339,9 +349,9 @@ func generateAdminSteps(seed uint64, c generatedCluster, hasPause bool) string {
 	if r.IntN(rerunOdds) == 0 {
 		fmt.Fprintf(b, "at %v rerun\nat %v rerun\n", firstRerunAt, timeBefore(chaosLength))
 	}
-	// A recovery from quorum loss continues from the Raft log of one lagging node. It may therefore lose the command that
-	// ends a pause, or an "omit" step, which removes a role from the graph. A real administrator would repeat the command;
-	// here the combination is avoided.
+	// A recovery from quorum loss continues from the Raft log of one node, which lags by logLag, and so loses the latest
+	// commands. One of those could be the end of a pause, or an "omit" step, which removes a role from the graph. A real
+	// administrator would repeat the command. A scenario does not, so it has a recovery only if it has neither.
 	if r.IntN(recoveryOdds) == 0 && !hasPause && !strings.Contains(c.graphText, verbOmit) {
 		logLag := randomMillis(r, 0, 8000)
 		duration := logLag + randomMillis(r, 8000, 12000)

@@ -10,13 +10,15 @@ import (
 )
 
 // This file generates churn for random scenarios. Churn means the rare events that a long-lived cluster meets: machines
-// that disappear, are reinstalled or degrade, failing disks under stateful roles, and recoveries from quorum loss.
+// that disappear, are reinstalled, or become slow or faulty, failing disks under stateful roles, and recoveries from
+// quorum loss.
+//
+// The generate functions are pure, and return steps of a scenario, which are lines such as "at 7s reinstall random
+// leader for 2s". The keyword of the action, here "reinstall", is the step's verb, and "random X" picks one node of the
+// class X. An ordinary random scenario lasts for chaosLength, and one with a stateful pipeline for statefulLength.
 //
 // A seed determines one scenario. Each kind of event has its own random source, derived from the seed and a hash of the
-// kind's name, so it does not affect the scenario's other steps. The generate functions are pure, and return lines of
-// the scenario language, such as "at 7s reinstall random leader for 2s". In that language, a "verb" is the keyword of an
-// action, and "random X" picks one node of the class X. The constants chaosLength and statefulLength are the durations
-// of ordinary and of stateful random scenarios.
+// kind's name, so it does not affect the scenario's other steps.
 
 // churnOdds sets how often each kind of event occurs: in one of every churnOdds scenarios that can have it.
 const churnOdds = 3
@@ -43,9 +45,9 @@ func generateEphemeral(seed uint64, nodes string, length time.Duration) string {
 	return fmt.Sprintf("ephemeral %s\nat %v wipe random %s for %v\n", nodes, randomFaultTime(r, length), nodes, randomMillis(r, 200, 4000))
 }
 
-// generateReinstall makes one of the given nodes return under its old name with an empty disk. The time is biased
-// towards the end of the run, because a reinstalled voter has lost its Raft state, and the quorum may not survive the
-// loss of another.
+// generateReinstall makes one of the given nodes return under its old name with an empty disk. A reinstalled voter has
+// lost its Raft state, so the quorum may not survive if another voter fails afterwards. To leave less of the run for
+// that, the step takes the later of two random times.
 func generateReinstall(seed uint64, length time.Duration, nodes ...string) string {
 	r, chosen := churnRand(seed, verbReinstall)
 	if !chosen {
@@ -57,7 +59,7 @@ func generateReinstall(seed uint64, length time.Duration, nodes ...string) strin
 
 // generateStateChurn returns the events for a stateful pipeline, on a cluster in which every node serves every role.
 func generateStateChurn(seed uint64, nodes int) string {
-	// The reinstall hits the node with the primary replica of a shard (its owner), the node with its backup, or the leader.
+	// The reinstalled node is the owner of a shard, the backup of a shard, or the leader.
 	text := generateReinstall(seed, statefulLength, classOwner, classBackup, "leader") + generateOwnerDiskFault(seed) + generateStateRecovery(seed)
 	if nodes > 1 {
 		// Make the last node, such as node-3, ephemeral.
@@ -89,20 +91,23 @@ func generateStateRecovery(seed uint64) string {
 }
 
 const (
-	// degradationOdds sets how often each kind of degradation occurs: in one of every degradationOdds scenarios that can
-	// have it.
+	// degradationOdds sets how often each kind of degradation, such as a slow worker or a slow disk, occurs: in one of every
+	// degradationOdds scenarios that can have it.
 	degradationOdds = 3
-	// maxDegradationTime is the longest degradation. It is twice the time after which a write is considered hung.
+	// maxDegradationTime is the longest degradation. It is twice health.HungWriteTimeout, after which weir treats a blocked
+	// write as hung.
 	maxDegradationTime = 20 * time.Second
 )
 
 // generateDegradations returns the steps that make machines slow, break them, or power them off. They use their own
 // random source, so the other steps of the seed do not depend on them.
-func generateDegradations(seed uint64, c generatedCluster) string {
+func generateDegradations(seed uint64, cluster generatedCluster) string {
 	r := rand.New(rand.NewPCG(seed, draw.Hash("sickness")))
 	// "lag" delays each sync of a disk, "break" makes a node fail every record, and "lose" powers off a whole machine.
 	faults := []string{"slow random worker 300x", "lag random sink 15s"}
-	if c.hasDisks { // Only with disks are dead letters stored, the log synced, and votes preserved.
+	// These faults need nodes with data directories. Without one, a node stores no dead letters, has no Raft log to sync,
+	// and forgets its vote when it loses power.
+	if cluster.hasDisks {
 		faults = append(faults, "break random worker", "lag leader 700ms", "lose random voter")
 	}
 	var b strings.Builder

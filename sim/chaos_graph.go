@@ -9,12 +9,15 @@ import (
 	"weir/sim/draw"
 )
 
-// This file generates graphs with forks, merges and ordered roles for random scenarios (see Chaos). A fork copies each
-// record to several branches, and a merge joins their outputs again. An ordered role receives records in the order in
-// which their tap read them. All functions are pure.
+// This file generates graphs with forks, merges and ordered roles for the random scenarios that the function Chaos
+// builds. A fork copies each record to several branches, and a merge joins their outputs again. An ordered role receives
+// records in the order in which their tap read them. All functions are pure.
 //
-// The output is text in the scenario language, such as "role work takes 5ms fails 0.5%", where "takes" gives the time per
-// record. Every graph has a tap named "source", a first worker named "work", and a sink named "sink".
+// The output is text in the scenario language. For example, "role work nodes 2 takes 5ms fails 0.5%" describes a role
+// that runs on two nodes, takes 5 ms per record, and fails on 0.5% of the records. "keeps order" makes a role ordered.
+//
+// Every graph has a tap named "source", a sink named "sink", and at least one worker, which here means an ordinary role
+// that transforms records. The first worker is named "work".
 
 const (
 	// complexGraphOdds makes one in every three seeds have merges, ordered roles, or both.
@@ -32,16 +35,16 @@ type graphGenerator struct {
 	nameCounter   int      // workers and merges so far; numbers their names
 	graphParts    []string // parts of the graph statement, such as "a -> b"
 	roleLines     []string // the statements that configure the roles
-	omitSteps     []string // the scenario's "omit" actions, each of which removes an optional role from the graph for a while
+	omitLines     []string // the "omit" statements, each of which removes an optional role from the graph from time to time
 	allowOptional bool     // branches may have roles that are removed from time to time
 }
 
 // generateGraph returns the statements for the graph of a seed, and for its roles other than "work" and "sink". It also
 // returns the options for "sink". The graph fits on the given number of nodes. Most seeds keep the default graph, and
 // both results are then empty.
-func generateGraph(seed uint64, nodes int, hasDisks, hasKeys bool) (text, sinkOptions string) {
-	// Hashing the seed with a label makes this choice independent of the seed's other choices. Package draw provides
-	// deterministic hashes for random choices.
+func generateGraph(seed uint64, nodes int, hasDisks, hasKeyedEdges bool) (text, sinkOptions string) {
+	// Hash the seed together with a label, so that this choice is independent of the other choices that are derived from
+	// the same seed. draw.Hash hashes a string, and draw.Mix combines numbers into one hash.
 	if draw.Mix(seed, draw.Hash("graph"))%complexGraphOdds != 0 {
 		return "", ""
 	}
@@ -64,11 +67,11 @@ func generateGraph(seed uint64, nodes int, hasDisks, hasKeys bool) (text, sinkOp
 	if g.rolesLeft > 0 && g.IntN(3) == 0 {
 		g.graphParts = append(g.graphParts, "work -> log")
 		g.roleLines = append(g.roleLines, "role log nodes 1")
-		if !hasKeys && g.IntN(2) == 0 {
+		if !hasKeyedEdges && g.IntN(2) == 0 {
 			g.roleLines = append(g.roleLines, "lossy "+[]string{"newest", "oldest"}[g.IntN(2)]+" work -> log")
 		}
 	}
-	return "graph " + strings.Join(g.graphParts, "; ") + "\n" + strings.Join(slices.Concat(g.roleLines, g.omitSteps, []string{""}), "\n"), sinkOptions
+	return "graph " + strings.Join(g.graphParts, "; ") + "\n" + strings.Join(slices.Concat(g.roleLines, g.omitLines, []string{""}), "\n"), sinkOptions
 }
 
 // addMerges appends zero or more consecutive fork-and-merge sections after the role from. It returns the last merge,
@@ -79,18 +82,21 @@ func (g *graphGenerator) addMerges(from string) string {
 		g.rolesLeft -= branches + 1
 		var branchEnds []string
 		for range branches {
-			if extra := g.maybeAddOptional(from, 4); extra != from { // an additional branch that is optional as a whole
+			// Sometimes add an extra branch that consists of a single optional role.
+			if extra := g.maybeAddOptional(from, 4); extra != from {
 				branchEnds = append(branchEnds, extra)
 			}
 			first := g.maybeAddOptional(from, 8)
-			// Return the role that was reserved above for this branch's worker, because addWorker deducts it itself.
+			// A worker for each branch was already deducted from rolesLeft above. Undo that for this one, because addWorker deducts
+			// it again.
 			g.rolesLeft++
 			branchEnds = append(branchEnds, g.maybeAddOptional(g.addMerges(g.addWorker(first)), 8))
 		}
 		g.nameCounter++
 		from = fmt.Sprintf("join%d", g.nameCounter)
 		g.graphParts = append(g.graphParts, strings.Join(branchEnds, ", ")+" -> "+from)
-		// A merge of "any" tolerates missing branches. One of "all" makes a dead letter instead, which needs disks.
+		// "merges any" tolerates a branch that yields no output. "merges all" makes a dead letter of such a record, so it needs
+		// nodes with disks.
 		mode := "any"
 		if g.hasDisks && g.IntN(4) > 0 {
 			mode = "all"
@@ -117,7 +123,7 @@ func (g *graphGenerator) maybeAddOptional(from string, odds int) string {
 	}
 	name := g.appendRole(from, "extra", fmt.Sprintf("takes %v capacity 64", randomMillis(g.Rand, 1, 300)))
 	omitFor := randomMillis(g.Rand, 500, 5000)
-	g.omitSteps = append(g.omitSteps, fmt.Sprintf("every %v from %v omit %s for %v", omitFor+randomMillis(g.Rand, 500, 5000), chaosWarmup, name, omitFor))
+	g.omitLines = append(g.omitLines, fmt.Sprintf("every %v from %v omit %s for %v", omitFor+randomMillis(g.Rand, 500, 5000), chaosWarmup, name, omitFor))
 	return name
 }
 
@@ -141,8 +147,8 @@ func (g *graphGenerator) addWorker(from string) (name string) {
 		if g.IntN(4) == 0 {
 			takes = randomMillis(g.Rand, 100, 300) // much slower than the others
 		}
-		// The percentages are of records that fail a few times, that yield two outputs, and that yield none. "poisons" adds
-		// records that always fail.
+		// "fails" is the percentage of records that fail a few times, "pairs" of those that yield two outputs, and "drops" of
+		// those that yield none. "poisons" is the percentage that always fails.
 		line := fmt.Sprintf("role %s takes %v capacity 64 fails %.1f%% pairs %.1f%% drops %.1f%%", name, takes, g.Float64(), 5*g.Float64(), g.Float64())
 		if g.hasDisks {
 			line += fmt.Sprintf(" poisons %.2f%%", 0.2*g.Float64())

@@ -19,13 +19,13 @@ import (
 // reference run, which has no faults.
 
 const (
-	// statefulLength is the duration of a run in virtual time. It allows about ten faults, and keeps the cost of a seed at
-	// a few CPU seconds.
+	// statefulLength is how long the simulation of such a pipeline lasts, in virtual time. It allows about ten faults, and
+	// keeps the cost of a seed at a few CPU seconds.
 	statefulLength = 22 * time.Second
-	// statefulRate is in lines per second. Each tap then sends a block of a few lines five times a second.
-	statefulRate = 60
-	// wipesPerRun is how many nodes a run at the highest fault level destroys together with their disks, if the cluster can
-	// afford it.
+	// statefulLinesPerSecond is the rate of the input. Each tap then sends a block of a few lines five times a second.
+	statefulLinesPerSecond = 60
+	// wipesPerRun is how many nodes a run at the highest fault level wipes, that is, destroys together with their disks. A
+	// wipe is postponed while there is no node that the cluster could safely lose.
 	wipesPerRun = 3
 	// firstEventTime is the event time of the first input lines, in seconds since 1970.
 	firstEventTime = 1_700_000_000
@@ -66,11 +66,11 @@ var statefulFaults = []string{
 	"full random owner for LASTS",
 }
 
-// StatefulShape generates a pipeline and its input from a seed, and returns them as a Shape, which overrides the graph
-// and roles of a scenario. The pipeline has a windowed aggregate over unbounded input, and often also a dedupe step and
-// a sharded aggregate.
+// StatefulShape generates a pipeline and its input from a seed. It returns them as a Shape, the value that tells the
+// simulator to run a scenario's faults against this pipeline instead of the scenario's own. The pipeline has a windowed
+// aggregate over unbounded input, and often also a dedupe step and a sharded aggregate.
 func StatefulShape(ctx context.Context, seed uint64) (Shape, error) {
-	r := rand.New(rand.NewPCG(seed, draw.Hash("pipeline"))) // Package draw has the simulator's deterministic hashes.
+	r := rand.New(rand.NewPCG(seed, draw.Hash("pipeline"))) // Hashing a label gives each use of the seed its own random sequence.
 	text := generatePipeline(r)
 	f, err := spec.Parse("stateful.yaml", []byte(text), nil)
 	if err != nil {
@@ -88,7 +88,7 @@ func StatefulShape(ctx context.Context, seed uint64) (Shape, error) {
 	if err != nil {
 		return Shape{}, fmt.Errorf("the pipeline of seed %d: %w", seed, err)
 	}
-	// With RealShape, the pipeline's own steps run, rather than synthetic workers. shape.Real then describes that pipeline.
+	// Simulate the pipeline with weir's real steps, rather than with synthetic workers. That sets shape.Real to p.
 	shape := RealShape(p)
 	shape.generatedYAML = text
 	shape.About = []string{"real: the steps that each seed draws", "modelled: taps that resume, and a sink that drops duplicates"}
@@ -133,7 +133,7 @@ func generatePipeline(r *rand.Rand) string {
 // generateEvents returns the JSON lines that a tap reads. Some repeat an earlier ID, some are late, and a few have a
 // time in the far future. IDs start with the tap's name, so two taps never share one.
 func generateEvents(r *rand.Rand, tap string) (text []byte) {
-	const lines = statefulRate * int(statefulLength/time.Second)
+	const lines = statefulLinesPerSecond * int(statefulLength/time.Second)
 	secondsPerLine := 0.03 + 0.04*r.Float64() // random, so that the event times of different taps drift apart
 	for n := range lines {
 		id, eventTime := n, firstEventTime+float64(n)*secondsPerLine-r.Float64()
@@ -159,20 +159,21 @@ func ChaosFor(level Level, seed uint64, shape Shape) (string, error) {
 		return "", err
 	}
 	r, profile := rand.New(rand.NewPCG(seed, draw.Hash("state"))), chaosProfiles[level]
-	// Chaos generates a scenario for a graph of its own. Fit rewrites it for the roles of shape.
-	text, length := Fit(text, shape), chaosLength
+	// Chaos has written the scenario for a built-in graph. Fit replaces the roles that it names with those of shape.
+	text, duration := Fit(text, shape), chaosLength
 	nodes := 0
 	if shape.generatedYAML != "" {
+		// Cap the size of the generated text. One node beyond maxNodes is enough for the parser to reject the scenario.
 		nodes = min(shape.Nodes, maxNodes+1)
 		nodes = cmp.Or(nodes, []int{3, 3, 3, 4}[r.IntN(4)])
 		text = fmt.Sprintf("about chaos %s for steps with state, drawn from seed %d\n%s", level, seed, generateStatefulScenario(r, profile, shape, nodes))
-		length = statefulLength
+		duration = statefulLength
 	}
-	// Wipe nodes only if some role's state is replicated (Copied). Skip that if the scenario has a "recover" step, which
-	// kills all voters but one and needs them to return.
+	// Wipe nodes only if Real.Copied reports that the state of some role is replicated. Do not wipe any if the scenario
+	// includes a recovery, which kills all voters but one and needs them to return.
 	if profile.hasSevereFaults && shape.Real != nil && slices.ContainsFunc(shape.Graph.Roles(), shape.Real.Copied) &&
 		!strings.Contains(text, " "+verbRecover+" ") {
-		text += generateWipes(r, length)
+		text += generateWipes(r, duration)
 	}
 	if profile.hasSevereFaults && shape.generatedYAML != "" {
 		text += generateStateChurn(seed, nodes) // Add faults such as a reinstalled node, a failing disk and a recovery.
@@ -190,17 +191,19 @@ func generateStatefulScenario(r *rand.Rand, profile chaosProfile, shape Shape, n
 	for i := range nodes {
 		fmt.Fprintf(b, "node %s roles %s\n", nodeName(sharedNodePrefix, i+1), strings.Join(shape.Graph.Roles(), " "))
 	}
-	fmt.Fprintf(b, "disks\nlength %v\nrate %d\n", statefulLength, statefulRate)
+	fmt.Fprintf(b, "disks\nlength %v\nrate %d\n", statefulLength, statefulLinesPerSecond)
 	b.WriteString(profile.generateNetworkFaults(r))
-	profile.meanInterval *= 2 // Each fault hits a third of the cluster, which must still do some work in between.
+	// The cluster has only about three nodes, so each fault hits a third of it. Make the faults rarer and shorter, so that
+	// the cluster still does some work in between.
+	profile.meanInterval *= 2
 	profile.maxDuration = profile.maxDuration * 2 / 3
 	b.WriteString(profile.generateFaults(r, statefulFaults, statefulLength))
 	return b.String()
 }
 
-// generateWipes divides the run into wipesPerRun equal periods, and returns for each a step that destroys a node.
-func generateWipes(r *rand.Rand, length time.Duration) (text string) {
-	period := (length - chaosWarmup - chaosCooldown) / wipesPerRun
+// generateWipes divides the run into wipesPerRun equal periods, and returns for each a scenario line that wipes a node.
+func generateWipes(r *rand.Rand, runDuration time.Duration) (text string) {
+	period := (runDuration - chaosWarmup - chaosCooldown) / wipesPerRun
 	for i := range time.Duration(wipesPerRun) {
 		at := (chaosWarmup + i*period + randomMicros(r, period)).Round(time.Millisecond)
 		text += fmt.Sprintf("at %v wipe random %s for %v\n", at, randomChoice(r, classOwner, classOwner, classBackup, "leader"), randomMillis(r, 200, 4000))

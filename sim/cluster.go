@@ -34,19 +34,24 @@ const (
 )
 
 // simCluster manages the nodes of one simulated run. They are real node.Node values, connected to a simulated network
-// and simulated disks. The scenarioDriver uses it to start, kill, drain and freeze nodes, and each such change is
-// recorded in the history that is checked after the run.
+// and simulated disks. The code that executes the scenario uses it to start, kill, drain and freeze nodes, and each such
+// change is recorded in the history that is checked after the run.
+//
+// The nodes run either a synthetic workload, or the pipeline from a user's file. In this file, a "step" is one instruction
+// of the scenario, and a "member" is a node of the scenario, which has nothing to do with gossip's members.
 //
 // Only one goroutine may call its methods, unless a method says otherwise.
 type simCluster struct {
-	seed         uint64
-	net          *fault.Network
-	workload     *load.Workload // generates synthetic records, and the roles that handle them
-	modelRun     *simmodel.Run  // creates the real roles of a user's pipeline file, which replace workload; nil if the work is synthetic
+	seed     uint64
+	net      *fault.Network
+	workload *load.Workload // generates synthetic records, and the roles that handle them
+	// modelRun creates the roles of a user's pipeline, with simulated taps and sinks. It is nil for a synthetic
+	// workload, in which case its method End does nothing.
+	modelRun     *simmodel.Run
 	history      *check.History
 	log          *slog.Logger
 	secret       []byte                      // the secret that a new node is given
-	targetSecret []byte                      // the secret requested by the latest "rotate" step; nil if there was none
+	targetSecret []byte                      // the secret that the latest "rotate" step switches the cluster to; nil if there was none
 	injectBug    func(*member, *node.Config) // set by tests: edits a node's config to inject a bug that the checks must find
 	pipeline     topology.Pipeline
 	dataRoot     string // parent of the nodes' data directories; empty if they have none
@@ -75,13 +80,13 @@ type member struct {
 	draining          *incarnation   // the incarnation that was told to drain, if any
 	startBlockers     int            // number of scenario steps in progress that keep the member down
 	startPending      bool           // the member must start when startBlockers reaches 0
-	wiped             bool           // the member is lost for good, and another one takes over its roles
-	drainEffectsEndAt time.Duration  // when the last drain can no longer affect the set of voters
+	wiped             bool           // the node and its disk are destroyed for good, and a new member takes over its roles
+	drainEffectsEndAt time.Duration  // until this time, the leader may still remove the node from the voters because of its last drain
 	goroutines        sync.WaitGroup // those of all incarnations, and of the API calls to them
 	disk              *fault.Disk
 	sinkFiles         []string // paths on disk that the member's sinks write
 
-	dirName   string // name of the data directory; differs from that of a wiped member with the same name
+	dirName   string // name of the data directory; a member that replaces a wiped one gets a new one
 	ephemeral bool
 }
 
@@ -133,10 +138,11 @@ func (c *simCluster) addMember(name string, roles []string) *member {
 	switch {
 	case c.machines == 0:
 		m.machine = len(c.members)
-	case len(roles) == 0: // Nodes without roles are preferred as voters, so sharing one machine is the worst case.
+	// Nodes without roles are preferred as voters. Put them all on one machine, the worst case, since they then fail together.
+	case len(roles) == 0:
 		m.machine = 1
 	default:
-		m.machine = 1 + cmp.Or(check.NumberOf(name), len(c.members))%c.machines
+		m.machine = 1 + cmp.Or(check.NumberOf(name), len(c.members))%c.machines // NumberOf returns 2 for "work-2", and 0 for a name without a number
 	}
 	m.addr = c.newAddress(m)
 	return m
@@ -168,6 +174,7 @@ func (c *simCluster) startNode(m *member) error {
 	if m.startCount > 1 && c.dataRoot == "" {
 		id = topology.NodeID(fmt.Sprintf("%s.%d", m.name, m.startCount))
 	}
+	// A node with a data directory is restarted with its original secret, and must learn of a rotation by itself.
 	if m.secret == nil || c.dataRoot == "" {
 		m.secret = c.secret
 	}
@@ -191,9 +198,9 @@ func (c *simCluster) startNode(m *member) error {
 	workFaults, mount := make(map[string]*load.Pace), m.disk.Mount()
 	// Expose the Raft log and the shard store, which use real files, to the faults of the simulated disk.
 	if c.dataRoot != "" {
-		cfg.Hooks.Log.Disk = mount.AwaitSync
-		cfg.Hooks.Commit = mount.Commit
-		cfg.Hooks.StateDisk = mount.StateDisk
+		cfg.Hooks.Log.Disk = mount.AwaitSync  // delays writes to the Raft log by the duration of a sync
+		cfg.Hooks.Commit = mount.Commit       // tears or loses those writes after a power cut
+		cfg.Hooks.StateDisk = mount.StateDisk // fails writes to the shard store while the disk is full or hung
 	}
 	if c.machines > 0 {
 		cfg.Hooks.Machine = nodeName("machine", m.machine)
@@ -203,19 +210,21 @@ func (c *simCluster) startNode(m *member) error {
 		if c.modelRun != nil {
 			continue
 		}
-		number := 1 + slices.Index(c.nodesByRole()[name], m.name)
-		cfg.Tags = append(cfg.Tags, c.workload.Tags(name, nodeName(name, number))...)
+		// The workload tags only the first few nodes of a role, so it needs this node's number within the role.
+		numberInRole := 1 + slices.Index(c.nodesByRole()[name], m.name)
+		cfg.Tags = append(cfg.Tags, c.workload.Tags(name, nodeName(name, numberInRole))...)
 		role, err := c.workload.Role(name, id, mount, cfg.DataDir, workFaults[name])
 		if err != nil {
 			return fmt.Errorf("start %s: %w", id, err)
 		}
 		cfg.Roles = append(cfg.Roles, role)
+		// StoreOf returns the path of the file that a sink writes. Remember it, so that recordSinkFiles can read it after the run.
 		if sinkFile := load.StoreOf(name, id); role.Sink != nil && role.Tap == nil && !slices.Contains(m.sinkFiles, sinkFile) {
 			m.sinkFiles = append(m.sinkFiles, sinkFile)
 		}
 	}
 	if c.modelRun != nil {
-		// Add the pipeline's real roles to cfg.
+		// Add the roles of the user's pipeline to cfg.
 		if err := c.modelRun.Equip(&cfg, workFaults, mount); err != nil {
 			return fmt.Errorf("start %s: %w", id, err)
 		}
@@ -270,10 +279,10 @@ func (c *simCluster) kill(m *member) {
 	inc := m.current
 	m.current = nil
 	c.history.Add(check.Event{Kind: check.EventKilled, Node: inc.id})
-	// Cut off the network, the disk and the modelled taps and sinks first, so that the node cannot clean up.
+	// Cut off the network, the disk and the simulated taps and sinks first, so that the node cannot clean up.
 	inc.port.Crash()
-	inc.mount.End()
-	// The last argument says that the node was killed.
+	inc.mount.End() // revokes access to the disk
+	// End stops the node's simulated taps and sinks. true says that the node was killed.
 	c.modelRun.End(inc.mount, true)
 	inc.stop(node.ErrKilled)
 }
@@ -315,7 +324,7 @@ func (c *simCluster) freeze(inc *incarnation) {
 	if inc.freezeCount++; inc.freezeCount == 1 {
 		inc.port.Freeze()
 		for _, faults := range inc.workFaults {
-			faults.Hold()
+			faults.Hold() // stalls the role's work until Release
 		}
 		c.history.Add(check.Event{Kind: check.EventFrozen, Node: inc.id})
 	}
@@ -332,16 +341,16 @@ func (c *simCluster) thaw(inc *incarnation) {
 	}
 }
 
-// recordSinkFiles simulates a power cut on all disks (Disk.Cut). It then reads the sinks' files, and adds an event to the
-// history for each record that has survived (Workload.Stored).
+// recordSinkFiles finds out what the sinks have stored durably. It simulates a power cut on all disks, then reads the
+// sinks' files, and adds an event to the history for each record that has survived.
 func (c *simCluster) recordSinkFiles() error {
 	for _, m := range c.members {
 		if m.current != nil {
 			m.current.mount.End()
 		}
-		m.disk.Cut()
+		m.disk.Cut() // the power cut
 		for _, path := range m.sinkFiles {
-			if err := c.workload.Stored(path, m.disk); err != nil {
+			if err := c.workload.Stored(path, m.disk); err != nil { // reads the file and adds the events
 				return fmt.Errorf("read %s of %s: %w", path, m.name, err)
 			}
 		}
@@ -362,7 +371,7 @@ func (c *simCluster) close() {
 	}
 }
 
-// nodesByRole returns the names of the members of each role. Members without a role are listed under "bare".
+// nodesByRole returns the names of the members of each role. Members without a role are listed under the key bareName.
 func (c *simCluster) nodesByRole() map[string][]string {
 	nodes := make(map[string][]string)
 	for _, m := range c.members {
@@ -381,8 +390,8 @@ func (c *simCluster) runningMembers() []*member {
 	return slices.DeleteFunc(slices.Clone(c.members), func(m *member) bool { return m.current == nil })
 }
 
-// heldRecordEvents returns a history event (EventLeft) for each running node that still holds unacked records, with
-// their size in bytes.
+// heldRecordEvents returns a history event for each running node that still holds unacked records. Its kind, EventLeft,
+// means that records are left over, and its argument N is their size in bytes.
 func (c *simCluster) heldRecordEvents() (events []check.Event) {
 	for _, m := range c.runningMembers() {
 		if held := m.current.node.View().Held; held > 0 {
@@ -392,7 +401,8 @@ func (c *simCluster) heldRecordEvents() (events []check.Event) {
 	return events
 }
 
-// leader returns the member that is the leader in the highest term, and its view. It returns nil if no node leads.
+// leader returns the member that is the leader in the highest term, and its View, which is a snapshot of what that node
+// knows about the cluster. It returns nil if no node leads.
 func (c *simCluster) leader() (leader *member, view node.View) {
 	for _, m := range c.runningMembers() {
 		if v := m.current.node.View(); v.Leads && (leader == nil || v.Term > view.Term) {
@@ -419,9 +429,10 @@ func (c *simCluster) voters() (running []*member, total int) {
 	return running, len(best.Voters)
 }
 
-// canStopSafely reports whether the Raft quorum survives if m's node stops. A node without a disk then ceases to be a
-// voter for good. That is safe if the node neither is a voter nor is about to become one (View.Stands), or if there are
-// at least three voters, all of them are running, and no node is draining.
+// canStopSafely reports whether m's node can be stopped without the risk of losing the Raft quorum for good. That is
+// always so for a node with a data directory, which still has its vote after a restart. A node without one loses its vote.
+// It may stop if it neither is a voter nor is about to become one (View.Stands). It may also stop if there are at least
+// three voters, all of them are running, and no node is draining.
 func (c *simCluster) canStopSafely(m *member) bool {
 	if c.dataRoot != "" {
 		return true

@@ -32,45 +32,45 @@ type (
 //
 // Deprecated: Use the constants of package [check].
 const (
-	EventAcked      = check.EventAcked
-	EventBroken     = check.EventBroken
-	EventClaimed    = check.EventClaimed
-	EventDone       = check.EventDone
-	EventElected    = check.EventElected
+	EventAcked      = check.EventAcked   // a tap received the ack of a record
+	EventBroken     = check.EventBroken  // a record arrived with a corrupt body, or a scan failed
+	EventClaimed    = check.EventClaimed // a node accepts a source's records under a claim
+	EventDone       = check.EventDone    // a receiver acked records
+	EventElected    = check.EventElected // a node became the leader
 	EventFaultBegin = check.EventFaultBegin
 	EventFaultEnd   = check.EventFaultEnd
-	EventFreed      = check.EventFreed
-	EventFrozen     = check.EventFrozen
-	EventGranted    = check.EventGranted
-	EventHandled    = check.EventHandled
-	EventHeld       = check.EventHeld
+	EventFreed      = check.EventFreed   // a sender released acked records
+	EventFrozen     = check.EventFrozen  // a node was suspended, as if by SIGSTOP
+	EventGranted    = check.EventGranted // a receiver granted credit
+	EventHandled    = check.EventHandled // a handler received a record
+	EventHeld       = check.EventHeld    // the bytes of records in a node's memory reached a new peak
 	EventKilled     = check.EventKilled
-	EventLate       = check.EventLate
-	EventLayout     = check.EventLayout
-	EventLetter     = check.EventLetter
-	EventLinkAccept = check.EventLinkAccept
-	EventLinkClose  = check.EventLinkClose
-	EventLinkEnd    = check.EventLinkEnd
-	EventLinkOpen   = check.EventLinkOpen
-	EventMark       = check.EventLowWater
-	EventOpened     = check.EventOpened
-	EventOver       = check.EventOver
-	EventPauseAsked = check.EventPauseAsked
+	EventLate       = check.EventLate       // a handler was canceled before it had finished a record
+	EventLayout     = check.EventLayout     // a node set up the links of a new layout
+	EventLetter     = check.EventLetter     // a record became a dead letter
+	EventLinkAccept = check.EventLinkAccept // a receiver started to read a link
+	EventLinkClose  = check.EventLinkClose  // a sender saw a link close
+	EventLinkEnd    = check.EventLinkEnd    // a receiver stopped reading a link
+	EventLinkOpen   = check.EventLinkOpen   // a sender saw a link open
+	EventMark       = check.EventLowWater   // reports a source's low-water mark
+	EventOpened     = check.EventOpened     // a tap opened a partition
+	EventOver       = check.EventOver       // the simulated run has ended
+	EventPauseAsked = check.EventPauseAsked // a pause was requested
 	EventPaused     = check.EventPaused
 	EventRead       = check.EventRead
-	EventReadAll    = check.EventReadAll
+	EventReadAll    = check.EventReadAll // a tap reached the end of its input
 	EventResumed    = check.EventResumed
-	EventSeen       = check.EventSeen
+	EventSeen       = check.EventSeen // reports the size of a sink's dedup set
 	EventSent       = check.EventSent
-	EventSource     = check.EventSource
-	EventStarted    = check.EventStarted
-	EventState      = check.EventState
-	EventStopped    = check.EventStopped
-	EventStored     = check.EventStored
-	EventStruck     = check.EventCrashed
-	EventSunk       = check.EventSunk
-	EventTaken      = check.EventTaken
-	EventThawed     = check.EventThawed
+	EventSource     = check.EventSource  // a source started a generation
+	EventStarted    = check.EventStarted // a node started
+	EventState      = check.EventState   // a node applied the state at a log index
+	EventStopped    = check.EventStopped // a node shut down gracefully
+	EventStored     = check.EventStored  // a record is in a sink's file at the end of the run
+	EventStruck     = check.EventCrashed // a record crashed a node
+	EventSunk       = check.EventSunk    // a sink wrote a record durably
+	EventTaken      = check.EventTaken   // a receiver's handlers dequeued records
+	EventThawed     = check.EventThawed  // a suspended node was resumed
 )
 
 // NewHistory returns an empty history.
@@ -83,7 +83,10 @@ func NewHistory() *History { return check.NewHistory() }
 // Deprecated: Use [check.Check].
 func Check(h *History, x Expect) []Violation { return check.Check(h, x) }
 
-// Unreached lists the rarely taken code branches that none of the runs has reached.
+// Unreached lists the rarely taken code branches that no simulated run has reached. Each argument counts how often one
+// run took each branch.
 //
 // Deprecated: Use [check.Unreached].
-func Unreached(runs ...map[string]uint64) (never []string) { return check.Unreached(runs...) }
+func Unreached(branchCounts ...map[string]uint64) (unreached []string) {
+	return check.Unreached(branchCounts...)
+}

@@ -15,34 +15,35 @@ import (
 	"weir/sim/load"
 )
 
-// scenarioDriver executes the steps of a scenario against a simCluster. A step is one line of the scenario's script. It
-// has a start time, a verb such as "kill", and groups of targets, as in "partition a b | c". A target is a word that
-// selects nodes: a node's name, a role, or a class such as "leader" or "sink".
+// scenarioDriver executes the steps of a scenario against a simCluster. In this file, a step is one line of the
+// scenario's script, not a built-in role. It has a start time, a verb such as "kill", and groups of targets, as in
+// "partition a b | c". A target is a word that selects nodes: a node's name, a role, or a class such as "leader" or
+// "sink". If the script writes "random" before a target, only one of those nodes is picked.
 //
 // Here, a member is a simulated node across all its restarts, and has nothing to do with gossip. Its field current is
 // the running incarnation, or nil while the node is down.
 //
 // The driver is a single-threaded event loop over a queue of timed tasks. Starting a step injects its fault, and queues
 // a task that undoes the fault. Periodic work, such as sampling or retrying an API call, queues itself again until
-// finished is set, and the loop ends when the queue is empty. All times are offsets from the start of the run.
+// finished is set, and the loop ends when the queue is empty. All times are offsets from the start of the simulation.
 //
 // Only the goroutine of simRun.run may use a scenarioDriver, except for its atomic field.
 type scenarioDriver struct {
-	scenario        *Scenario
-	cluster         *simCluster
-	net             *fault.Network
-	tasks           []timedTask                // sorted with the next task last, where most insertions happen
-	lastFaultEndAt  time.Duration              // when the last fault ended
-	lastUnackedAt   time.Duration              // when the run was last seen with unacked records; 0 before the first check
-	finished        bool                       // periodic tasks stop queueing themselves
-	rerunPending    bool                       // a "rerun" step is waiting for the current pipeline run to end
-	requests        map[string]*pendingRequest // the admin commands that have not succeeded yet, by what they change
-	omitted         map[string]bool            // the roles that "omit" steps have currently removed from the graph
-	maybePaused     bool                       // a pause of the whole pipeline was requested, and no resume has succeeded since
-	lostShardChange bool                       // a recovery from quorum loss has rolled the Raft log back to before a change of a shard
-	activeReplays   atomic.Int64               // dead-letter replays in progress
+	scenario              *Scenario
+	cluster               *simCluster
+	net                   *fault.Network
+	tasks                 []timedTask                // sorted with the next task last, where most insertions happen
+	lastFaultEndAt        time.Duration              // when the last fault ended
+	lastUnackedAt         time.Duration              // when unacked records were last seen; 0 before the first check
+	finished              bool                       // periodic tasks stop queueing themselves
+	rerunPending          bool                       // a "rerun" step is waiting for the pipeline to finish, in order to run it again
+	requests              map[string]*pendingRequest // the admin commands that have not succeeded yet, by what they change
+	omitted               map[string]bool            // the roles that "omit" steps have currently removed from the graph
+	maybePaused           bool                       // a pause of the whole pipeline was requested, and no resume has succeeded since
+	rolledBackShardChange bool                       // a recovery from quorum loss has undone a change of a shard's replicas
+	activeReplays         atomic.Int64               // dead-letter replays in progress
 
-	timeline *Timeline
+	timeline *Timeline        // the chart in the simulation's report, with a bar for each step
 	schedule *scheduleChecker // nil if the pipeline has no cron schedule
 }
 
@@ -104,8 +105,8 @@ func (d *scenarioDriver) queueScenario() {
 			continue
 		}
 		d.runAt(at, func() error { return d.cluster.startNode(m) })
-		// Stagger the starts by a fraction of maxStartInterval that is derived from the seed. draw.Mix and draw.Hash combine
-		// values into a hash, and draw.Unit maps that hash to [0, 1).
+		// Stagger the starts by a pseudo-random fraction of maxStartInterval. Package draw hashes the seed and the node's name
+		// to a number in [0, 1).
 		at += time.Duration(draw.Unit(draw.Mix(d.cluster.seed, draw.Hash(m.name))) * float64(maxStartInterval))
 	}
 	for i, st := range d.scenario.steps {
@@ -120,8 +121,8 @@ func (d *scenarioDriver) startStep(i int, st scenarioStep) error {
 	if len(groups) > 0 {
 		targets = groups[0]
 	}
-	if len(targets) == 0 && st.action.groups != nil {
-		// A random wipe or reinstall that finds no node is tried again later.
+	if len(targets) == 0 && st.action.groups != nil { // the step has targets, but they select no node
+		// A "wipe" or "reinstall" step destroys a node with its disk. If its target is random, it is tried again later.
 		if !d.postponeWipe(i, st) {
 			d.addToTimeline(st, ": there is no such node now", true)
 		}
@@ -174,11 +175,11 @@ func (d *scenarioDriver) startStep(i int, st scenarioStep) error {
 	default:
 		undo = d.startNetworkFault(st, groups)
 	}
-	row := d.addToTimeline(st, formatChosenNodes(st, groups), undo == nil)
+	faultIndex := d.addToTimeline(st, formatChosenNodes(st, groups), undo == nil)
 	if undo != nil {
 		d.runAt(end, func() error {
 			d.lastFaultEndAt = d.net.Now()
-			d.timeline.Faults[row].To = d.lastFaultEndAt
+			d.timeline.Faults[faultIndex].To = d.lastFaultEndAt
 			return undo()
 		})
 	}
@@ -187,7 +188,7 @@ func (d *scenarioDriver) startStep(i int, st scenarioStep) error {
 
 // addToTimeline adds a step to the timeline, and returns its index in Timeline.Faults. Unless the step is instant, its
 // end time is set later.
-func (d *scenarioDriver) addToTimeline(st scenarioStep, suffix string, instant bool) (row int) {
+func (d *scenarioDriver) addToTimeline(st scenarioStep, suffix string, instant bool) (faultIndex int) {
 	text, _, _ := strings.Cut(st.text, " for ") // the bar in the timeline shows the duration
 	// To stays -1 until the step ends.
 	span := Span{Step: st.text, Text: text + suffix, From: d.net.Now(), To: -1}
@@ -229,7 +230,8 @@ func (d *scenarioDriver) stopNodes(st scenarioStep, members []*member, end time.
 	}, end
 }
 
-// restartMembers queues the starts of the members' nodes. Several nodes start in random order within maxBootSpread.
+// restartMembers queues the starts of the members' nodes. Several nodes start at random times, at most maxBootSpread
+// from now.
 func (d *scenarioDriver) restartMembers(members []*member) {
 	now := d.net.Now()
 	for _, m := range members {
@@ -248,7 +250,9 @@ func (d *scenarioDriver) restartMember(m *member) error {
 	if m.startPending = m.startBlockers > 0; m.startPending || m.current != nil {
 		return nil
 	}
-	if now := d.net.Now(); now < d.scenario.Length && d.cluster.isDataDirBusy(m) { // Blocking here would delay the other steps.
+	// The previous incarnation still holds the data directory. Kill it if it is draining, and try again shortly, because
+	// blocking here would delay the other steps.
+	if now := d.net.Now(); now < d.scenario.Length && d.cluster.isDataDirBusy(m) {
 		d.cluster.forceStop(m)
 		d.runAt(now+settlePollInterval, func() error { return d.restartMember(m) })
 		return nil
@@ -319,13 +323,13 @@ func (d *scenarioDriver) startNetworkFault(st scenarioStep, groups [][]*member) 
 // groups select goes only into the first. The target "rest" is the exception: it adds all unselected members to each
 // group that has it.
 func (d *scenarioDriver) resolveGroups(i int, st scenarioStep) (groups [][]*member) {
-	var rest []int // indexes of the groups with the target "rest": all members that no target selects
+	var restGroups []int // indexes of the groups with the target "rest": all members that no target selects
 	selected := make(map[*member]bool)
 	for k, g := range st.action.groups {
 		var group []*member
 		for j, t := range g {
 			if t.selector == "rest" {
-				rest = append(rest, k)
+				restGroups = append(restGroups, k)
 				continue
 			}
 			for _, m := range d.resolveTarget(st, t, draw.Mix(draw.Mix(d.cluster.seed, uint64(i)), uint64(j))) {
@@ -337,7 +341,7 @@ func (d *scenarioDriver) resolveGroups(i int, st scenarioStep) (groups [][]*memb
 		}
 		groups = append(groups, group)
 	}
-	for _, k := range rest {
+	for _, k := range restGroups {
 		for _, m := range d.cluster.members {
 			if !selected[m] && !m.wiped {
 				groups[k] = append(groups[k], m)
@@ -348,8 +352,8 @@ func (d *scenarioDriver) resolveGroups(i int, st scenarioStep) (groups [][]*memb
 }
 
 // resolveTarget returns the members that one target selects now. Steps that act on a node skip members that are down.
-// For a random target, the hash value random picks one member among those whose failure the cluster must survive.
-func (d *scenarioDriver) resolveTarget(st scenarioStep, t stepTarget, random uint64) (found []*member) {
+// For a random target, randomBits picks one member among those whose failure the cluster must survive.
+func (d *scenarioDriver) resolveTarget(st scenarioStep, t stepTarget, randomBits uint64) (found []*member) {
 	stopsNode := slices.Contains(nodeRemovalVerbs, st.action.verb)
 	losesDisk := slices.Contains(diskLossVerbs, st.action.verb)
 	permanent := stopsNode && st.duration == 0 && st.action.verb != verbRestart && st.action.verb != verbMove && !losesDisk
@@ -366,7 +370,9 @@ func (d *scenarioDriver) resolveTarget(st scenarioStep, t stepTarget, random uin
 		case "follower":
 			matches = m != leader && slices.Contains(voters, m)
 		default:
-			matches = matches || slices.Contains(d.scenario.staticNodes(stepTarget{selector: t.selector}), m.name) || d.scenario.isReplacementInClass(m, t.selector)
+			// A class such as "sink" selects the nodes that the scenario declares for it, and the fresh nodes that have replaced
+			// them after a wipe.
+			matches = matches || slices.Contains(d.scenario.knownTargetNodes(stepTarget{selector: t.selector}), m.name) || d.scenario.isReplacementInClass(m, t.selector)
 		}
 		// The target is the "owner" or the "backup" of a shard.
 		if t.isReplica {
@@ -387,14 +393,15 @@ func (d *scenarioDriver) resolveTarget(st scenarioStep, t stepTarget, random uin
 		found = append(found, m)
 	}
 	if t.random && len(found) > 1 {
-		k := int(draw.Unit(random) * float64(len(found)))
+		k := int(draw.Unit(randomBits) * float64(len(found)))
 		found = found[k : k+1]
 	}
 	return found
 }
 
-// isIrreplaceable reports whether a random fault must not remove m for good. That is the case if m serves a whole-input
-// role, or if nodes have several roles each (s.placement) and one of m's roles cannot work without it.
+// isIrreplaceable reports whether a random fault must not remove m for good. If the scenario places several roles on a
+// node, that is the case if one of m's roles cannot work without m. Otherwise m has at most one role, and is
+// irreplaceable if that is a whole-input role.
 func (s *Scenario) isIrreplaceable(m *member) bool {
 	if s.placement != nil {
 		return s.rolesDisabledBy(m.name) != nil
@@ -437,7 +444,7 @@ func (d *scenarioDriver) degradeNodes(st scenarioStep, members []*member) (undo 
 			d.cluster.freeze(m.current)
 			continue
 		case verbFull:
-			m.disk.Fill(1) // counts active disk-full faults, since they may overlap; the undo subtracts 1
+			m.disk.Fill(1) // the argument 1 adds a disk-full fault and -1 removes one, since they may overlap
 		case verbLag:
 			m.disk.Lag(st.action.delay)
 		default:

@@ -9,14 +9,14 @@ import "fmt"
 // held. incidental covers what depends on Go's scheduler: which nodes a fault hit, the elections, and the flow of
 // records.
 func Difference(a, b *Result) (deterministic, incidental string) {
-	// Held is true if a run has completed without violating a guarantee.
+	// Held reports whether weir's guarantees held: the run completed, and no checker found a violation.
 	if a.Held() != b.Held() {
-		deterministic = fmt.Sprintf("the first run %s, the second %s", outcomeWord(a), outcomeWord(b))
+		deterministic = fmt.Sprintf("the first run %s, the second %s", heldOrViolated(a), heldOrViolated(b))
 	}
 	fa, fb := a.Timeline.Faults, b.Timeline.Faults
 	for i := range min(len(fa), len(fb)) {
-		// From is a fault's start time. Step is the text of the scenario's instruction for the fault, and Text is that
-		// instruction with the nodes that it actually hit.
+		// The seed determines when a fault starts (From), and which instruction of the scenario causes it (Step). It does not
+		// always determine which nodes the fault hits. Their names appear only in the fault's label, Text.
 		if fa[i].From != fb[i].From || fa[i].Step != fb[i].Step {
 			deterministic = fmt.Sprintf("fault %d: %s at %v, then %s at %v", i+1, fa[i].Step, fa[i].From, fb[i].Step, fb[i].From)
 			break
@@ -45,6 +45,7 @@ func progressDifference(a, b *Timeline) string {
 	if len(a.Elections) != len(b.Elections) {
 		return fmt.Sprintf("%d elections, then %d", len(a.Elections), len(b.Elections))
 	}
+	// Samples holds the run's progress, measured at regular intervals.
 	for i := range min(len(a.Samples), len(b.Samples)) {
 		if x, y := a.Samples[i], b.Samples[i]; x.Acked != y.Acked {
 			return fmt.Sprintf("at %v: %d records acked, then %d", x.At, x.Acked, y.Acked)
@@ -53,7 +54,7 @@ func progressDifference(a, b *Timeline) string {
 	return ""
 }
 
-func outcomeWord(r *Result) string {
+func heldOrViolated(r *Result) string {
 	if r.Held() {
 		return "held"
 	}

@@ -22,10 +22,10 @@ const (
 	// lanDelay and lanJitter model the network between machines on one switch. They apply to every packet.
 	lanDelay  = 300 * time.Microsecond
 	lanJitter = 100 * time.Microsecond
-	// ackDeadlineMargin is how long a run continues after the deadline by which all records must be acked. The checks need
-	// the history to extend beyond that deadline.
+	// ackDeadlineMargin is how long a run continues after the ack deadline, the time by which weir guarantees that all records
+	// are acked. The checks can only report a missed deadline if the history extends beyond it.
 	ackDeadlineMargin = time.Second
-	// settlePollInterval is how often a run checks whether all records are acked.
+	// settlePollInterval is how often a run checks whether it has settled, which means that all records are acked.
 	settlePollInterval = 50 * time.Millisecond
 	// maxTimerLinger is longer than any library keeps timers after its Close: quic-go keeps closed connections for a
 	// few round trips, and memberlist keeps a push/pull exchange for 10 s.
@@ -33,8 +33,8 @@ const (
 	// stallTimeout is how much real time may pass without virtual time advancing. After that, some goroutine must be
 	// waiting for a lock or for something outside the simulation, and the run is abandoned.
 	stallTimeout = 60 * time.Second
-	// clockPublishInterval is how far virtual time must advance within stallTimeout. It is small, because one virtual
-	// second can take minutes while hundreds of nodes are joining.
+	// clockPublishInterval is how often, in virtual time, a run publishes its clock to the watchdog that enforces
+	// stallTimeout. It is small, because one virtual second can take minutes while hundreds of nodes are joining.
 	clockPublishInterval = 10 * time.Millisecond
 )
 
@@ -61,12 +61,12 @@ type Result struct {
 	Seed          uint64
 	Violations    []check.Violation
 	Properties    []check.Property  // for each guarantee, how often it was checked and violated
-	Outcome       *simmodel.Outcome // the comparison with the run without faults; nil if the work was synthetic
-	Runs          []api.Run         // the pipeline runs that a cron schedule has started, oldest first
+	Outcome       *simmodel.Outcome // the comparison with the reference run; nil unless the roles of a user's pipeline file were run
+	Runs          []api.Run         // if the simulated pipeline has a cron schedule, its scheduled executions, oldest first
 	LeaderChanges int
 	Nodes         int
 	Packets       uint64        // sent by all nodes together
-	Virtual, Real time.Duration // the duration of the run in virtual and in real time
+	Virtual, Real time.Duration // how long the run took on the simulated clock and on the wall clock
 	Timeline      Timeline
 	History       *check.History
 	Err           error // a panic, a deadlock, or a node that stopped unexpectedly
@@ -124,6 +124,7 @@ func (r *simRun) runWithWatchdog() {
 			now := r.virtualNow.Load()
 			if now == last {
 				stuck := &Result{Seed: r.cfg.Seed} // a new Result, because the stalled run may still write to the old one
+				// The error includes the stacks of the goroutines that run in virtual time, which package synctest calls a bubble.
 				stuck.Err = fmt.Errorf("virtual time stands still at %v:\n%s", time.Duration(now), filterBubbleStacks(dumpStacks()))
 				r.result = stuck
 				return
@@ -143,7 +144,7 @@ func (r *simRun) run() error {
 		time.Sleep(referenceClockOffset)
 	}
 	net := fault.NewNetwork(r.cfg.Seed)
-	net.Impose(fault.Delay{Base: lanDelay, Jitter: lanJitter}, fault.Scope{})
+	net.Impose(fault.Delay{Base: lanDelay, Jitter: lanJitter}, fault.Scope{}) // An empty Scope selects all packets.
 	history := check.NewHistory()
 	r.history.Store(history)
 	work := load.New(load.Config{
@@ -204,12 +205,14 @@ func (r *simRun) executeSynthetic(ctx context.Context, d *scenarioDriver) error 
 	}
 	d.runAt(s.Length, func() error { work.Stop(); return r.pollUntilSettled(d, work) })
 	err := d.runTasks(ctx)
+	// Check that any rotation of the cluster's secret has completed. Then simulate a power cut, and add the records that
+	// survive it in the sinks' files to the history.
 	err = errors.Join(err, c.checkRotationDone(), c.recordSinkFiles())
 	r.finishResult(d, history)
 	allUp := len(c.runningMembers()) == len(c.members)
 	c.close()
 	err = errors.Join(err, c.recordFinalDeadLetters())
-	expect := work.Expect()
+	expect := work.Expect()                   // what the history must show for this workload
 	expect.Flows = s.throughputRequirements() // minimum throughputs
 	expect.Nodes = c.nodesByRole()
 	expect.Ephemeral = c.ephemeralNames()
@@ -243,7 +246,7 @@ func (d *scenarioDriver) sampleProgress(acked func() uint64) error {
 			t.Elections = append(t.Elections, Election{now, m.name, v.Term})
 		}
 	}
-	d.schedule.observe(views, d.maybePaused)
+	d.schedule.observe(views, d.maybePaused) // Let the checker of the cron schedule see the nodes, and whether the pipeline may be paused.
 	t.Samples = append(t.Samples, sample)
 	t.End = now
 	if !d.finished {
@@ -257,12 +260,13 @@ func (d *scenarioDriver) sampleProgress(acked func() uint64) error {
 // across a link. During that wait the links become idle, so that the checks can compare the states of their two ends.
 func (r *simRun) pollUntilSettled(d *scenarioDriver, work *load.Workload) error {
 	now := d.net.Now()
+	// More records may come from a replay of dead letters, or from a repeated or scheduled execution of the pipeline.
 	busy := d.activeReplays.Load() > 0 || d.rerunPending || d.schedule.hasUnfinishedRun(d.scenario.Length)
 	if d.lastUnackedAt == 0 || !work.Settled() || busy || d.cluster.checkRotationDone() != nil || len(d.cluster.heldRecordEvents()) > 0 {
 		d.lastUnackedAt = now
 	}
 	last := max(d.lastFaultEndAt, d.scenario.Length, now-time.Since(work.LastRead())) // taps may still be catching up
-	// work.Settle is the time within which all records must be acked, after the last fault and the last read.
+	// The ack deadline is the timeout work.Settle after the last fault and the last read.
 	if now-d.lastUnackedAt > check.DeliveryMax || now >= last+work.Settle()+ackDeadlineMargin {
 		d.finished = true
 		return nil
@@ -287,6 +291,7 @@ func (r *simRun) finishResult(d *scenarioDriver, h *check.History) {
 	for _, e := range d.cluster.heldRecordEvents() {
 		h.Add(e)
 	}
-	// Mark the end of the run. N = 1 tells the checks that an event follows for each dead letter that is still stored.
+	// Mark the end of the run. For this kind of event, N is a flag. It tells the checks that the history continues with one
+	// event for each dead letter that is still stored.
 	h.Add(check.Event{Kind: check.EventOver, N: 1})
 }

@@ -5,18 +5,18 @@ import (
 	"time"
 )
 
-// progressInterval is the real time between two calls of Config.Progress.
+// progressInterval is the wall-clock time between two calls of Config.Progress.
 const progressInterval = 200 * time.Millisecond
 
 // reportProgress lets the caller of Run show how far a long simulation has progressed. It starts a goroutine that calls
 // Config.Progress periodically, until stop is called. The goroutine runs outside the simulation, so its ticker uses
-// real time, and the nodes never wait for the callback.
+// wall-clock time, and the nodes never wait for the callback.
 func (r *simRun) reportProgress() (stop func()) {
 	if r.cfg.Progress == nil {
 		return func() {}
 	}
-	// r.real is set if the simulation runs the roles of a user's pipeline file, and not synthetic work. A reference run
-	// then comes first, and cfg.Reference passes its output to the later runs. So only the reference run has none.
+	// r.real is set if the simulation runs the roles of a user's pipeline file, instead of synthetic work. The first such run
+	// is the reference run. Each later one gets its output in cfg.Reference, so that field is nil only in the reference run.
 	isReferenceRun := r.real != nil && r.real.cfg.Reference == nil
 	done := make(chan struct{})
 	var reporter sync.WaitGroup

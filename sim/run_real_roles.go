@@ -21,12 +21,12 @@ import (
 const (
 	// statusPollInterval is how often a run checks whether its pipeline has finished.
 	statusPollInterval = 500 * time.Millisecond
-	// stubCheckAt is the virtual time at which the reference run checks its stubs, having read a little input. A stub
-	// replaces a role that would reach outside the simulation, and passes its input on unchanged. If later roles reject all
-	// of that unchanged input, the run is aborted.
+	// A role that would reach outside the simulation is replaced by a stub, which passes its input on unchanged. Later roles
+	// may reject all of that unchanged input, which leaves nothing to test. stubCheckAt is the virtual time at which the
+	// reference run checks for that, having read a little input, and aborts if so.
 	stubCheckAt = 2 * time.Second
-	// referenceClockOffset is how much later in virtual time the reference run starts. Every field of its date and
-	// time differs from the other run's, which exposes a step that reads any of them.
+	// referenceClockOffset is how much later in virtual time the reference run starts than the run with faults. The year,
+	// month, day, hour, minute and second all differ. A step whose output depends on any of them thus shows up as a difference.
 	referenceClockOffset = 400*24*time.Hour + 13*time.Hour + 31*time.Minute + 7*time.Second
 )
 
@@ -40,8 +40,8 @@ const (
 // ErrUndisturbed means that the reference run has failed. The pipeline cannot be simulated until it is fixed.
 var ErrUndisturbed = errors.New("the pipeline fails even without faults")
 
-// Verdict classifies a run with real roles as one of the Verdict constants. Held is true if no guarantee was violated,
-// and Findings are the differences that the pipeline's settings allow.
+// Verdict classifies a run with real roles as one of the Verdict constants. r.Held reports whether all guarantees have
+// held, and the outcome's Findings are the differences that the pipeline's settings allow.
 func (r *Result) Verdict() string {
 	switch {
 	case !r.Held():
@@ -75,7 +75,8 @@ func runWithRealRoles(cfg Config) *Result {
 	programs.Go(func() { modelCfg.RealTime.Run(ctx) }) // stopped by cancel
 	defer programs.Wait()
 	defer cancel()
-	// s.Real is the user's pipeline, which caches its reference runs.
+	// s.Real is the user's pipeline. Its method Reference returns the cached reference run for this load, or else calls the
+	// function to perform one.
 	reference, err := s.Real.Reference(modelCfg.Load, func() (*simmodel.Run, error) {
 		ref := &realRoles{cfg: modelCfg}
 		if err := runSimulation(Config{Scenario: s.referenceScenario(), Log: cfg.Log, Progress: cfg.Progress}, ref).Err; err != nil {
@@ -89,7 +90,7 @@ func runWithRealRoles(cfg Config) *Result {
 	}
 	modelCfg.Reference = reference
 	res := runSimulation(cfg, &realRoles{cfg: modelCfg})
-	res.Real = time.Since(start) // the wall-clock duration
+	res.Real = time.Since(start) // Here Real means real time: how long the runs took by the wall clock.
 	return res
 }
 
@@ -99,7 +100,8 @@ func (r *simRun) executeReal(ctx context.Context, d *scenarioDriver) error {
 	defer c.close()
 	d.runAt(d.scenario.Length+statusPollInterval, func() error { return r.pollUntilEnded(ctx, d) })
 	if r.real.cfg.Reference == nil {
-		// Miscast is the check of the stubs. It returns an error if all input so far has become dead letters after a stub.
+		// Miscast returns an error if a stub is an unsuitable substitute for its role, in that all input so far has become dead
+		// letters downstream of it.
 		d.runAt(min(stubCheckAt, d.scenario.Length), c.modelRun.Miscast)
 	}
 	// Run the scenario's script, and check that any rotation of the cluster's secret has completed.
@@ -116,19 +118,20 @@ func (r *simRun) executeReal(ctx context.Context, d *scenarioDriver) error {
 func (r *simRun) pollUntilEnded(ctx context.Context, d *scenarioDriver) error {
 	c, now := d.cluster, d.net.Now()
 	p, hasLeader := c.pipelineStatus(ctx)
-	// Anew: the only node has restarted without a data directory, and has thus created a new cluster.
+	// The cluster has started anew if its only node has restarted without a data directory.
 	r.real.endState = simmodel.FinalState{Leaderless: !hasLeader, Shards: c.shards(),
 		Anew: c.dataRoot == "" && len(c.members) == 1 && c.bootstrap.startCount > 1}
-	// Rewound: a recovery from quorum loss has rolled the Raft log back to before a change of a shard.
-	r.real.endState.Rewound = d.lostShardChange
-	// Split: the pipeline has failed after a split brain, in which old voters returned after a recovery.
+	// The Raft log has been rewound if a recovery from quorum loss has rolled it back to before a change of a shard.
+	r.real.endState.Rewound = d.rolledBackShardChange
+	// In a split brain, old voters have returned after a recovery. Record that only if the pipeline has failed.
 	r.real.endState.Split = p.State == "failed" && c.hadSplitBrain()
 	if p.State != "finished" {
 		r.real.endState.Stuck = cmp.Or(p.Reason, "its records do not move")
 	}
 	// The cluster is idle if no rotation of its secret is under way, no node holds unacked records, and all faults are over.
 	idle := c.checkRotationDone() == nil && len(c.heldRecordEvents()) == 0 && now > d.lastFaultEndAt
-	// Drained means that all input is read and acked, and Stuck that nothing has progressed for too long.
+	// Stop polling if the pipeline has finished with all its input read and acked (Drained), if it has failed, or if it has made
+	// no progress for too long since the faults and the input ended (Stuck).
 	d.finished = p.State == "finished" && idle && c.modelRun.Drained() || p.State == "failed" || c.modelRun.Stuck(now-max(d.lastFaultEndAt, d.scenario.Length))
 	if d.finished && !c.modelRun.Drained() {
 		r.real.endState.Stuck = cmp.Or(r.real.endState.Stuck, "some of its input is not delivered")
@@ -162,19 +165,20 @@ func (r *simRun) verifyReal(c *simCluster) error {
 		}
 		return c.modelRun.Miscast()
 	}
-	// Compare the sinks with those of the reference run.
-	judgment := r.real.modelRun.Judge(r.real.endState)
+	// Judge compares the sinks with those of the reference run.
+	evaluation := r.real.modelRun.Judge(r.real.endState)
 	res := r.result
-	res.Outcome = &judgment.Outcome
-	res.Tally = judgment.Tally
-	res.Violations = judgment.Violations
-	res.Properties = judgment.Properties
+	res.Outcome = &evaluation.Outcome
+	res.Tally = evaluation.Tally
+	res.Violations = evaluation.Violations
+	res.Properties = evaluation.Properties
 	if r.real.endState.Anew {
 		return nil // Each restart has legitimately created a new cluster, so the checks of the log do not apply.
 	}
 	expect := check.Expect{Flows: r.cfg.Scenario.throughputRequirements(), Ephemeral: c.ephemeralNames()}
-	// The links are checked only if the pipeline has finished, that is, if there is no reason why it is stuck.
-	violations, properties := check.VerifyNodes(c.history, expect, judgment.Stuck == "")
+	// The last argument says whether the pipeline has finished. Only then are the links checked, because those of a stuck
+	// pipeline may be blocked for good reason.
+	violations, properties := check.VerifyNodes(c.history, expect, evaluation.Stuck == "")
 	res.Violations = append(res.Violations, violations...)
 	res.Properties = append(res.Properties, properties...)
 	return nil

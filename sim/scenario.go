@@ -16,15 +16,19 @@ import (
 
 // This file defines the scenario language and the top level of its parser. All functions are pure.
 
-// Scenario describes a simulated run: a cluster, its load, and the steps that inject faults into it. Its text has one
-// statement per line, and # starts a comment. These statements set up the cluster and the load:
+// Scenario describes a simulated run: a cluster, its workload, and the steps that inject faults into it. A step here is
+// a timed action, and is unrelated to the built-in steps of a pipeline.
+//
+// A scenario's text has one statement per line, and # starts a comment. These statements set up the cluster and the
+// workload. Those that are said to need "disks" or "keys" are valid only together with that statement:
 //
 //	about a leader dies while the network is bad      what the scenario shows, in one sentence
 //	graph source -> work -> sink                      as in a pipeline file; this is the default
-//	role  work nodes 4 capacity 8 takes 5ms fails 1%  every option may be left out; takes is the service time
-//	role  check tagged 2                              the role needs a tag, which its first two nodes have
-//	role  work poisons 0.1% hangs 0.1% kills 0.01%    records that fail on every attempt; these options need disks
-//	role  work poisons 2% runs 200                    the bad records come in runs of 200
+//	role  work nodes 4 capacity 8 takes 5ms fails 1%  every option may be left out; capacity is the concurrency of a
+//	                                                  node, and takes is the service time
+//	role  check tagged 2                              the role runs only on nodes with a tag, which its first two have
+//	role  work poisons 0.1% hangs 0.1% kills 0.01%    records that always fail, hang, or crash the node; needs "disks"
+//	role  work poisons 2% runs 200                    the bad records come in streaks of 200
 //	role  work varies 100                             one record in 100 takes 100 times as long
 //	role  work deadline 2s                            an attempt fails after 2 s without progress
 //	role  work pairs 5%                               5% of the records yield two outputs, in any order
@@ -33,14 +37,15 @@ import (
 //	role  sink keeps order                            receives the records in the order in which their tap read them
 //	role  source nodes 2 partitions 3                 each node reads three partitions
 //	role  source nodes 2 shared 3                     both nodes share three partitions
-//	role  source nodes 2 live 3                       each node reads three, and cannot read a record again
-//	role  count mode whole nodes 2                    as in a pipeline file; needs keys, and implies disks
+//	role  source nodes 2 live 3                       each node reads three partitions, whose records cannot be reread
+//	role  count mode whole nodes 2                    as in a pipeline file; implies "disks"; several nodes need "keys"
 //	role  count mode whole every 10s                  emits a result for the input of every 10 s
-//	nodes 12                                          the total; nodes without a role may vote; if there are too few,
-//	                                                  the nodes share the roles and have disks
+//	nodes 12                                          the total, including nodes without a role; if that is too few for
+//	                                                  one role per node, the nodes share the roles, and "disks" is implied
 //	node  a roles source work                         a node and its roles; with such lines there are no other nodes
-//	machines 3                                        each role is spread over them; nodes without a role share the first
-//	ephemeral work                                    these nodes have --ephemeral, except for the bootstrap node
+//	machines 3                                        each role's nodes are spread over three machines; nodes without a
+//	                                                  role are all on the first machine
+//	ephemeral work                                    these nodes have --ephemeral, except one that creates the cluster
 //	rate 1000                                         records per second, of all taps together
 //	length 60s                                        then the taps stop, and all records must be acked; with mode whole
 //	                                                  they stop at half time, and the program runs in the second half
@@ -48,8 +53,9 @@ import (
 //	keys 30                                           all edges have a key, and each record has one of 30 keys
 //	lossy newest source -> sink                       the edge drops the newest (or oldest) records instead of waiting
 //	disks                                             a restarted node keeps its data and ID; "disks off" forbids that
-//	schedule * * * * *                                the taps read new input at these times, from midnight; needs disks
-//	memory 2MiB                                       the limit for a node's send windows
+//	schedule * * * * *                                the taps read new input at the times of this cron expression; the
+//	                                                  simulated clock starts at midnight; needs "disks"
+//	memory 2MiB                                       the limit for the unacked records that a node retains
 //
 // All other statements are steps:
 //
@@ -61,7 +67,8 @@ import (
 //	at 30s recover random follower behind 5s for 15s  the node is partitioned for 5 s; then the other voters are lost,
 //	                                                  and it starts a new Raft log
 //	at 20s rerun                                      the pipeline finishes, and runs again over a longer input
-//	at 20s rotate kill leader for 5s                  the secret changes, and the leader dies at a random point of that
+//	at 20s rotate kill leader for 5s                  the cluster's secret is replaced, and the leader is killed at a
+//	                                                  random moment of that rotation
 //	at 50s replay                                     all dead letters return to their roles, which now accept them
 //	at 55s crash random sink for 3s                   a power cut: the disk loses what was not synced
 //	at 50s replace source                             the tap finds a different input at its next start
@@ -69,15 +76,16 @@ import (
 //	at 55s busy work for 3s                           the nodes ask for each record to be retried later
 //	at 10s break work-1 for 30s                       the node fails every record
 //	at 10s lag leader 700ms for 30s                   each sync of the node's disk takes 700 ms
-//	at 10s lose leader for 30s                        a power cut for all nodes on the same machine
+//	at 10s lose leader for 30s                        a power cut for all nodes on the leader's machine
 //	at 10s wipe random owner for 2s                   node and disk are lost for good; a fresh node joins after 2 s
-//	at 10s reinstall random voter for 2s              the same, but the fresh node has the old name; needs disks
+//	at 10s reinstall random voter for 2s              the same, but the fresh node has the old name; needs "disks"
 //	at 25s expect 95% within 2s for 15s               in these 15 s, 95% of the rate must be read, and acked within 2 s
-//	loss 5%                                           a step without a time lasts from start to end
+//	loss 5%                                           5% packet loss; a step without a time lasts from start to end
 //
 // Nodes are named after their role: work-1, work-2, and so on. Nodes without a role are "bare": bare-1, bare-2. A step
 // can target a node, a role, or a class of nodes: all, leader, follower, voter, worker (neither tap nor sink), tap,
-// sink, bare, and owner or backup (of the state of a real role). The prefix "random" selects one of these nodes.
+// sink, bare, and owner or backup. The last two are the nodes that hold the replicas of a shard, and exist only if a
+// user's pipeline runs its real stateful roles. The prefix "random" selects one of the targeted nodes.
 type Scenario struct {
 	Name  string
 	About string
@@ -90,17 +98,19 @@ type Scenario struct {
 	Size   int                  // minimum size of a record, in bytes
 	Keys   int                  // number of distinct record keys; 0 if the edges are not keyed
 	Lossy  []topology.EdgeLossy // the edges that drop records instead of applying backpressure
-	Disks  bool
-	Memory int // bytes of unacked records that a node may hold; 0 selects weir's default
+	Disks  bool                 // every node keeps its data and ID when it restarts
+	Memory int                  // bytes of unacked records that a node may hold; 0 selects weir's default
 
 	Schedule string // a cron expression; empty if the pipeline has no schedule
 	Machines int    // number of machines that the nodes share; 0 if each has its own
 
-	Real *simmodel.Pipeline // the user's pipeline, if its own roles run; nil if the simulator generates the work
+	// Real is set if the simulator runs the real handlers of a user's pipeline on sample input. If it is nil, the work is
+	// synthetic: the simulator generates the records, and models the roles.
+	Real *simmodel.Pipeline
 
 	steps        []scenarioStep // sorted by start time
-	placement    []nodeSpec     // the roles of each node; nil if each has at most one role and is named after it
-	replacements []nodeSpec     // the nodes that have replaced destroyed ("wiped") ones; appended to during a run
+	placement    []nodeSpec     // the roles of each node; nil if each node has at most one role, and is named after that role
+	replacements []nodeSpec     // the fresh nodes that "wipe" steps have started in place of destroyed ones; grows during a run
 
 	ephemeral []string // the nodes, roles and classes that "ephemeral" statements bar from becoming voters
 }
@@ -109,7 +119,7 @@ type Scenario struct {
 type scenarioStep struct {
 	at       time.Duration
 	duration time.Duration // 0 means until the end of the scenario
-	text     string        // as shown in the timeline
+	text     string        // how the step appears in the report of a run
 	line     int
 	action   stepAction
 }
@@ -129,7 +139,7 @@ const (
 	defaultWholeInputTime = 2 * time.Second
 	// defaultKeys is the number of distinct keys for a pipeline file with keyed edges. Each node gets several.
 	defaultKeys = 50
-	// defaultBareNodes is the number of nodes without a role. They become the voters.
+	// defaultBareNodes is the number of nodes without a role. Having no other work, they serve as the cluster's voters.
 	defaultBareNodes = 3
 )
 
@@ -169,7 +179,7 @@ type Shape struct {
 	Lossy []topology.EdgeLossy
 
 	Real  *simmodel.Pipeline // the pipeline whose real roles run on sample input; nil if the work is synthetic
-	About []string           // lines for a report that say which roles are real and which are modelled
+	About []string           // lines for the report of a run, which say which roles are real and which are synthetic
 
 	generatedYAML string // the text of the pipeline file, if the simulator has generated it instead of reading the user's
 }
@@ -252,7 +262,9 @@ func (p *scenarioParser) parse(text string, shape Shape) error {
 			return fmt.Errorf("two nodes would be called %s: choose another name", names[i])
 		}
 	}
-	// A cluster that the user has described, by a pipeline file or node by node, may lose all nodes of a role.
+	// The argument says whether the steps may permanently take down all nodes of a role. That is normally a mistake in the
+	// scenario. It is allowed if the user has described the cluster, in a pipeline file or with "node" statements, because
+	// the run then shows the user what losing the role would cost.
 	return p.s.checkConflicts(len(shape.Roles) > 0 || p.s.placement != nil)
 }
 
@@ -344,13 +356,14 @@ func (p *scenarioParser) buildCluster(shape Shape) error {
 	}
 	if p.s.placement == nil {
 		p.assignNodeCounts()
+		// Nodes that share roles have disks by default, and so do those of a scenario with a synthetic whole-input role.
 		needsDisks := p.s.placement != nil || p.s.wholeInputRoles() != nil && shape.Real == nil
 		p.s.Disks = p.s.Disks || needsDisks && !p.diskless
-	} else if err := p.checkPlacement(); err != nil {
+	} else if err := p.validateAndAddBareNodes(); err != nil {
 		return err
 	}
 	if p.s.placement != nil {
-		if err := p.s.countPlacedNodes(); err != nil {
+		if err := p.s.placeTotalsAndCountNodes(); err != nil {
 			return err
 		}
 	}
@@ -370,7 +383,9 @@ func (p *scenarioParser) buildCluster(shape Shape) error {
 // instead.
 func (p *scenarioParser) assignNodeCounts() {
 	if p.shareRoles {
-		p.s.spreadRoles(cmp.Or(p.nodes, defaultFailureNodes)) // place several roles on each node
+		// spreadRoles creates the nodes, and records several roles for each in p.s.placement. The default size is the one that
+		// scenarios with a single failure use: the smallest cluster that survives the loss of a voter.
+		p.s.spreadRoles(cmp.Or(p.nodes, defaultFailureNodes))
 		return
 	}
 	explicitNodes, unsizedRoles := 0, 0
@@ -390,23 +405,23 @@ func (p *scenarioParser) assignNodeCounts() {
 	default:
 		nodes = explicitNodes + defaultBareNodes
 	}
-	spare := nodes - explicitNodes - unsizedRoles
-	if spare < max(p.bare, 0) {
+	unassigned := nodes - explicitNodes - unsizedRoles
+	if unassigned < max(p.bare, 0) {
 		p.s.spreadRoles(nodes)
 		return
 	}
 	p.s.Bare = p.bare
 	if p.bare < 0 {
-		p.s.Bare = min(defaultBareNodes, spare)
+		p.s.Bare = min(defaultBareNodes, unassigned)
 	}
-	spare -= p.s.Bare
+	unassigned -= p.s.Bare
 	if unsizedRoles == 0 {
-		p.s.Bare += spare
+		p.s.Bare += unassigned
 	}
 	for i := range p.s.Roles {
 		if r := &p.s.Roles[i]; r.Nodes == 0 { // an equal share; the first roles get the remainder
-			r.Nodes = 1 + (spare+unsizedRoles-1)/unsizedRoles
-			spare -= r.Nodes - 1
+			r.Nodes = 1 + (unassigned+unsizedRoles-1)/unsizedRoles
+			unassigned -= r.Nodes - 1
 			unsizedRoles--
 		}
 	}
@@ -444,11 +459,13 @@ func (p *scenarioParser) buildRoles(shape Shape) error {
 		delete(p.declaredRoles, name)
 		if len(shape.Roles) == 0 {
 			kind := inferKind(p.s.Graph, name)
+			// inferKind returns KindGo for a role that is neither a tap nor a sink.
 			if r.Kind == topology.KindWhole && kind != topology.KindGo {
 				return fmt.Errorf("role %s is a %s: mode whole is for a role between others", name, kind)
 			}
 			r.Kind = cmp.Or(r.Kind, kind)
 			r.Nodes = cmp.Or(r.Nodes, map[topology.Kind]int{topology.KindTap: 1, topology.KindSink: 2}[r.Kind])
+			// Without keys, the input of a whole-input role cannot be divided among several nodes.
 			if r.Kind == topology.KindWhole && p.s.Keys == 0 {
 				r.Nodes = cmp.Or(r.Nodes, 1)
 			}

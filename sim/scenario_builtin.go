@@ -15,12 +15,13 @@ var builtinFiles embed.FS
 // DefaultScenario is the name of the scenario that runs if the user names none.
 const DefaultScenario = "tour"
 
-// Builtin describes an embedded scenario, or a fault that cannot be simulated yet.
+// Builtin describes an embedded scenario. It may instead be a placeholder for a fault that cannot be simulated yet, in
+// which case Lacks says what the simulator lacks for it.
 type Builtin struct {
 	Name  string
 	About string // one sentence that says what the scenario shows
 	Text  string // the scenario, as input for ParseScenario
-	Lacks string // the reason why the fault cannot be simulated; empty if it can
+	Lacks string // empty for a scenario that can run
 }
 
 // unsupportedFaults lists the faults that have a name, but cannot be simulated yet.
@@ -62,7 +63,8 @@ func Builtins() []Builtin {
 	return all
 }
 
-// numberedAliases are alternative names of scenarios. Each stands for the name that follows its first dash.
+// numberedAliases are alternative names of scenarios, which have a serial number as a prefix. For example, f2-voter-dies
+// means voter-dies.
 var numberedAliases = []string{
 	"f1-leader-dies", "f2-voter-dies", "f3-worker-dies", "f4-source-dies", "f5-sink-dies", "f6-two-die-at-once", "f7-no-quorum",
 	"f8-one-way-cuts", "f9-acks-cut", "f10-bridge", "f11-grey", "f12-leader-disk-hang", "f13-clock-jump", "f14-disk-full",
@@ -75,7 +77,7 @@ var numberedAliases = []string{
 // FindBuiltin returns the text of an embedded scenario. It also accepts the numbered aliases, such as f1-leader-dies
 // for leader-dies, and "orchestrator" in place of "leader".
 func FindBuiltin(name string) (string, error) {
-	wanted := strings.ReplaceAll(name, leaderSynonym, "leader")
+	wanted := strings.ReplaceAll(name, leaderSynonym, "leader") // leaderSynonym is "orchestrator".
 	if slices.Contains(numberedAliases, wanted) {
 		_, wanted, _ = strings.Cut(wanted, "-")
 	}

@@ -16,10 +16,11 @@ import (
 // A step is one timed line of a scenario, not a built-in role. It has a verb, such as kill, and targets, which select the
 // nodes that it acts on.
 
-// staticNodes returns the names of the nodes that a target always selects. A target's word names a node, a role, or a
-// class of nodes such as "sink". The result is empty if the selection is only known at run time: by chance, by the Raft
-// state (the leader, or a replica of a shard), or as the "rest" that the step's other targets leave.
-func (s *Scenario) staticNodes(t stepTarget) (names []string) {
+// staticNodes returns the names of the nodes that a target always selects. A target's selector names a node, a role, or
+// a class of nodes such as "sink". The result is empty if the nodes are only known at run time. That is so if the target
+// picks a random node, depends on the Raft state (the leader, or a replica of a shard), or is "rest", which means all
+// nodes that the step's other targets do not select.
+func (s *Scenario) knownTargetNodes(t stepTarget) (names []string) {
 	if t.random || t.isReplica || t.selector == "rest" || slices.Contains(raftClasses, t.selector) {
 		return nil
 	}
@@ -48,11 +49,14 @@ type outage struct {
 
 func (o outage) isActiveAt(at time.Duration) bool { return o.step != nil && (o.end == 0 || at < o.end) }
 
-// checkConflicts returns an error for the first step that cannot be executed: one that targets a node which is down,
-// one that leaves a role without a node for good, or one that changes a setting which an earlier step still controls.
+// checkConflicts returns an error for the first step that cannot be executed, because it does one of these things:
 //
-// mayLoseRoles permits the second case. It is set for a cluster that the user has described, because the run then shows
-// what losing the role costs.
+//  1. It targets a node that is down.
+//  2. It leaves a role without a node for good.
+//  3. It changes a setting, such as the latency of the network, while an earlier step's change is still in effect.
+//
+// mayLoseRoles permits the second case. It is set if the user has supplied a pipeline file or a list of nodes, because
+// the run then shows what losing the role would cost in that cluster.
 func (s *Scenario) checkConflicts(mayLoseRoles bool) error {
 	outages := make(map[string]outage)
 	nodesLeft := make(map[string]int) // by role: the nodes that are not down for good
@@ -61,7 +65,8 @@ func (s *Scenario) checkConflicts(mayLoseRoles bool) error {
 			break
 		}
 		nodesLeft[r.Name] = r.Nodes
-		if r.Kind == topology.KindWhole { // each node of a whole-input role has input that no other node has
+		// Each node of a whole-input role has input that no other node has. Losing one is thus as bad as losing all.
+		if r.Kind == topology.KindWhole {
 			nodesLeft[r.Name] = 1
 		}
 	}
@@ -73,12 +78,13 @@ func (s *Scenario) checkConflicts(mayLoseRoles bool) error {
 		if err := s.checkOverlappingSetting(i); err != nil {
 			return &ScenarioError{s.Name, st.line, err.Error()}
 		}
+		// Only the steps that stop a node, or impair one as "freeze" does, need their targets to be running.
 		if !slices.Contains(nodeRemovalVerbs, st.action.verb) && !slices.Contains(degradationVerbs, st.action.verb) {
 			continue
 		}
 		// The targets come in groups. Only a network fault has several, one for each side.
 		for _, t := range st.action.groups[0] {
-			for _, name := range s.staticNodes(t) {
+			for _, name := range s.knownTargetNodes(t) {
 				if name != t.selector && outages[name].isActiveAt(st.at) {
 					continue // a class or a role selects only the nodes that are running
 				}
@@ -97,7 +103,8 @@ func recordOutage(st *scenarioStep, name string, outages map[string]outage, node
 	if o := outages[name]; o.isActiveAt(st.at) {
 		return fmt.Errorf("%s at %v: %s has been away since %v (line %d)", st.text, st.at, name, o.step.at, o.step.line)
 	}
-	// Only these steps keep a node down: "lose" powers off its machine, and "wipe" and "reinstall" destroy it with its disk.
+	// Only these steps keep a node down. "crash" also drops its unsynced writes, "lose" crashes all nodes on its machine,
+	// and "wipe" and "reinstall" destroy the node with its disk.
 	if !slices.Contains([]string{verbKill, verbDrain, verbCrash, verbLose, verbWipe, verbReinstall}, st.action.verb) {
 		return nil
 	}
@@ -123,8 +130,8 @@ func recordOutage(st *scenarioStep, name string, outages map[string]outage, node
 // the whole network, or to one of the same roles.
 func (s *Scenario) checkOverlappingSetting(i int) error {
 	st := &s.steps[i]
-	// Without targets, a step changes a setting: it pauses roles, removes a role from the graph (omit), or degrades the
-	// whole network.
+	// Only steps without targets change a setting. Such a step pauses roles, removes a role from the graph ("omit"), or
+	// degrades the whole network.
 	if st.action.verb != verbPause && st.action.verb != verbOmit && !slices.Contains(networkVerbs, st.action.verb) || st.action.groups != nil {
 		return nil
 	}

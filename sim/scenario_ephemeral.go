@@ -11,8 +11,9 @@ import (
 
 const keywordEphemeral = "ephemeral"
 
-// parseEphemeral parses the arguments of "ephemeral NODES". Each word is a node, a role, or a class of roles. The classes
-// are tap, sink, and worker, which stands for the roles that process records in between.
+// parseEphemeral parses the words that follow "ephemeral", and adds them to p.s, the scenario being built. Each word
+// names a node, a role, or a class of roles. The classes are "tap", "sink" and "worker", which stands for the roles that
+// process records in between.
 func (p *scenarioParser) parseEphemeral(words []string) error {
 	if len(words) == 0 {
 		return errors.New("want: ephemeral NODES, as in: ephemeral work")
@@ -41,18 +42,18 @@ func (s *Scenario) bootstrapNode() string {
 	return names[0]
 }
 
-// isEphemeral reports whether the named node is started with --ephemeral. A role or a class includes the nodes that are
-// added during the run, but never the bootstrap node.
+// isEphemeral reports whether the named node is started with --ephemeral. If the statement names a role or a class, it
+// covers all nodes of those roles, including the ones that are added during the run, but never the bootstrap node.
 func (s *Scenario) isEphemeral(name string) bool {
-	isListed := func(role string) bool {
+	isEphemeralRole := func(role string) bool {
 		return slices.Contains(s.ephemeral, role) || slices.Contains(s.ephemeral, classOf(findRole(s.Roles, role).Kind))
 	}
-	return slices.Contains(s.ephemeral, name) || name != s.bootstrapNode() && slices.ContainsFunc(s.rolesOf(name), isListed)
+	return slices.Contains(s.ephemeral, name) || name != s.bootstrapNode() && slices.ContainsFunc(s.rolesOf(name), isEphemeralRole)
 }
 
 // ephemeralNames returns the names of the cluster's ephemeral nodes.
 func (c *simCluster) ephemeralNames() (names []string) {
-	for _, m := range c.members {
+	for _, m := range c.members { // all simulated nodes
 		if m.ephemeral {
 			names = append(names, m.name)
 		}

@@ -15,24 +15,27 @@ import (
 // This file adapts scenarios, which are written for their own graph, to the graph of a user's pipeline file. All
 // functions are pure.
 
-// Fit rewrites the text of a scenario for the graph of shape, which may not have the roles that the text names. A Shape
-// holds the graph and roles that override a scenario's own. A scenario's text has statements that set up the cluster,
-// such as "graph" and "role", a description in "about", and timed steps, each with a verb such as "add" or "pause".
+// Fit adapts the text of a scenario to another graph, which may not have the roles that the text names. shape holds that
+// graph and its roles.
 //
-// Every role belongs to a class: tap, worker or sink. In a step, a role is replaced by its class. Where a single role
-// is needed (in a node name, an "add" step or a "role" statement), the first role of that class in shape is used. Lines
-// that cannot apply to the new graph are dropped or commented out.
+// Each line of a scenario is a statement that sets up the cluster, such as "graph" or "role", a description that starts
+// with "about", or a step. A step is a timed action with a verb, such as "at 5s pause work".
+//
+// Every role belongs to a class: tap, sink, or worker, which is any role in between. In a step, Fit replaces a role by
+// its class. Where a single role is needed (in a node name, an "add" step or a "role" statement), it uses the first role
+// of that class in shape. Lines that cannot apply to the new graph are dropped or commented out.
 func Fit(text string, shape Shape) string {
 	if len(shape.Roles) == 0 {
 		return text
 	}
 	firstRole := make(map[string]string) // by class: its first role in shape
 	for _, r := range shape.Roles {
+		// A whole-input role (KindWhole) never stands in for an ordinary worker.
 		if class := classOf(r.Kind); firstRole[class] == "" && r.Kind != topology.KindWhole {
 			firstRole[class] = r.Name
 		}
 	}
-	classes, configured := roleClasses(text), make(map[string]bool)
+	classes, hasRoleStatement := roleClasses(text), make(map[string]bool)
 	// Gather is set for a role that merges branches or keeps records in order.
 	hasMergeOrOrder := slices.ContainsFunc(shape.Roles, func(r load.Role) bool { return r.Gather != "" })
 	var b strings.Builder
@@ -47,6 +50,7 @@ func Fit(text string, shape Shape) string {
 			words[0] == "role" && slices.ContainsFunc(words, isStructuralOption) {
 			continue // shape determines the graph, the nodes, and which roles merge, keep order or need their whole input
 		}
+		// A step such as "expect 95% within 2s" demands a certain throughput.
 		if slices.Contains(words, verbExpect) && slices.Contains(words, "within") {
 			continue // a different graph has a different throughput
 		}
@@ -60,35 +64,36 @@ func Fit(text string, shape Shape) string {
 				class, nodeSuffix = classes[check.RoleOf(word)], strings.TrimPrefix(word, check.RoleOf(word)) // a node name, such as work-2
 			}
 			name := firstRole[class]
-			needsRole := words[i-1] == "role" || i > 1 && words[i-2] == "add"
+			needsSingleRole := words[i-1] == "role" || i > 1 && words[i-2] == "add" // as in "role NAME" and "add COUNT NAME"
 			switch {
 			case class == "":
-			case name == "" && (needsRole || words[i-1] == "pause"):
+			case name == "" && (needsSingleRole || words[i-1] == "pause"):
 				words[0] = "# no " + class + " in this graph: " + words[0]
 			case name == "" && nodeSuffix != "":
-				words[i] = "random " + class // the run will report that there is no such node
-			case needsRole || nodeSuffix != "":
+				words[i] = "random " + class // "random" picks any node of the class, so the run will report that there is none
+			case needsSingleRole || nodeSuffix != "":
 				words[i] = name + nodeSuffix
 			default:
 				words[i] = class
 			}
 		}
 		if words[0] == "role" {
-			if configured[words[1]] {
+			if hasRoleStatement[words[1]] {
 				continue // an earlier line about a role of the same class has configured this role
 			}
-			configured[words[1]] = true
+			hasRoleStatement[words[1]] = true
 		}
 		b.WriteString(strings.Join(words, " ") + "\n")
 	}
-	if shape.Real != nil { // The user's real steps run instead of simulated workers.
+	if shape.Real != nil { // The user's own roles run instead of simulated workers.
 		return adaptToRealRoles(b.String(), shape.Real)
 	}
 	return b.String()
 }
 
-// isStructuralOption reports whether an option of a "role" statement makes the role wait for several records: for its
-// whole input (mode), for the parts of a merge (merges), or for earlier records, to keep their order (keeps).
+// isStructuralOption reports whether an option of a "role" statement makes the role wait for several records. With "mode"
+// it waits for its whole input, with "merges" for the parts of a merge, and with "keeps" for earlier records, to keep
+// their order.
 func isStructuralOption(word string) bool {
 	return word == "mode" || word == "merges" || word == "keeps"
 }
@@ -125,18 +130,19 @@ func classOf(kind topology.Kind) string {
 	return string(kind)
 }
 
-// ShapeOf returns the Shape (the graph and roles that override a scenario's own) for simulating a pipeline file with
-// synthetic work. It keeps the graph, but taps read numbered records, and simulated workers replace the programs. It
-// also simplifies:
+// ShapeOf returns the graph and roles for simulating a pipeline file with synthetic work. It keeps the file's graph, but
+// taps read numbered records, and simulated workers replace the programs. It also simplifies:
 //
 //   - If any edge has a key, all edges do.
-//   - A merge accepts whichever parts arrive, because dead letters would need disks.
-//   - Every route of a step gets all records.
-//   - The role that combines the partial results of an aggregate has its own nodes.
+//   - A merge proceeds with whichever parts arrive. One that required all parts would make dead letters of incomplete
+//     sets, and a scenario may have no disks to store those.
+//   - If a role chooses among several named ports, each of them gets all records.
+//   - An aggregate runs as two roles, of which the second combines the partial results. That role gets its own nodes.
 func ShapeOf(f *spec.File) Shape {
 	s := Shape{About: simmodel.DescribeSynthetic(f)}
 	p := simmodel.PlanOf(f)
-	// The simulated workers do not route, so take the graph without named ports. Lossy lists the edges that may drop records.
+	// Simulated workers emit only to the default port, so StubGraph moves the edges of the named ports there. It also
+	// returns the lossy edges.
 	s.Graph, s.Lossy = p.StubGraph()
 	if len(f.Pipeline.Keys) > 0 {
 		s.Keys = defaultKeys
@@ -148,15 +154,17 @@ func ShapeOf(f *spec.File) Shape {
 			kind = topology.KindGo
 		}
 		role, _ := f.Pipeline.Role(name)
-		if p.Kind(name) == plan.KindOperator { // Like a worker, a stateful step emits while input still arrives.
+		if p.Kind(name) == plan.KindOperator { // Like a worker, a stateful role such as dedupe emits while input still arrives.
 			kind = topology.KindGo
 			role.Gather = ""
 		}
-		// Takes is the service time, Every the period of a whole-input role, and Any lets a merge proceed with missing parts.
+		// Takes is the time that the role needs for a record. Every is the interval at which a whole-input role runs its program,
+		// if it does so periodically.
 		s.Roles = append(s.Roles, load.Role{
 			Name: name, Kind: kind, Nodes: roleSpec.Nodes, Capacity: roleSpec.Capacity, Send: roleSpec.Send,
 			Takes: defaultServiceTime(kind), Every: roleSpec.Every,
-			Gather: role.Gather, Any: role.Gather == topology.GatherParts, // the simulated workers emit an output for each record
+			// For a merge (GatherParts), Any lets it proceed with missing parts. The simulated workers emit an output for each record.
+			Gather: role.Gather, Any: role.Gather == topology.GatherParts,
 		})
 	}
 	return s

@@ -92,8 +92,8 @@ at 9s restart random worker
 	if want := "at 5s kill worker for 5s\n# no worker in this graph: at 6s add 1 b\n"; got != want {
 		t.Errorf("with a whole role:\n%s\nwant\n%s", got, want)
 	}
-	if s := mustParse(t, "whole", got, whole); !s.Disks || len(s.staticNodes(stepTarget{selector: "worker"})) != 1 {
-		t.Errorf("with a whole role: disks %v, workers %v", s.Disks, s.staticNodes(stepTarget{selector: "worker"}))
+	if s := mustParse(t, "whole", got, whole); !s.Disks || len(s.knownTargetNodes(stepTarget{selector: "worker"})) != 1 {
+		t.Errorf("with a whole role: disks %v, workers %v", s.Disks, s.knownTargetNodes(stepTarget{selector: "worker"}))
 	}
 	if Fit(text, Shape{}) != text {
 		t.Error("the text for its own graph was changed")

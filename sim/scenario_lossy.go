@@ -10,17 +10,18 @@ import (
 // This file implements the scenario statement "lossy", which makes edges drop records instead of applying
 // backpressure. All functions are pure.
 
-// parseLossy parses the arguments of "lossy newest EDGES" or "lossy oldest EDGES".
-func (p *scenarioParser) parseLossy(words []string, shape Shape) error {
-	// shape holds overrides for the scenario. It has roles if a user's pipeline file replaces the scenario's graph.
-	if len(shape.Roles) > 0 {
+// parseLossy parses the arguments of "lossy newest EDGES" or "lossy oldest EDGES", where the keyword says which records
+// are dropped. It adds the edges to p.s, the scenario that is being parsed.
+func (p *scenarioParser) parseLossy(words []string, overrides Shape) error {
+	// overrides has roles if a user's pipeline file replaces the scenario's graph.
+	if len(overrides.Roles) > 0 {
 		return nil // the pipeline file determines the lossy edges
 	}
 	if len(words) < 2 {
 		return errors.New("want: lossy newest source -> sink, or lossy oldest source -> sink")
 	}
-	named, err := topology.Parse(strings.Join(words[1:], " "))
-	for _, e := range named.Edges {
+	graph, err := topology.Parse(strings.Join(words[1:], " "))
+	for _, e := range graph.Edges {
 		p.s.Lossy = append(p.s.Lossy, topology.EdgeLossy{Edge: e, Drops: topology.Lossy(words[0])}) // Drops is "newest" or "oldest"
 	}
 	return err
@@ -31,5 +32,6 @@ func (s *Scenario) checkLossyEdges() error {
 	if len(s.Lossy) == 0 {
 		return nil
 	}
+	// Build the pipeline that the scenario would run, and validate it as a cluster does.
 	return s.validationWorkload().Pipeline().Validate()
 }

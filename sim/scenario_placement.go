@@ -15,7 +15,7 @@ import (
 
 // This file decides which nodes a scenario has, and which roles each one serves. By default every node has one role
 // and is named after it, as in work-1. Otherwise Scenario.placement lists the nodes, either because the scenario's script
-// has "node" statements, or because there are so few nodes that they must share the roles. A node without any role is
+// has "node" statements, or because there are so few nodes that each must serve several roles. A node without any role is
 // called bare. All functions are pure.
 
 // nodeSpec describes a node that may serve several roles.
@@ -26,9 +26,9 @@ type nodeSpec struct {
 }
 
 const (
-	// bareName replaces the role in the names of nodes without a role, as in bare-1.
+	// bareName takes the place of the role in the names of nodes without a role, as in bare-1.
 	bareName = "bare"
-	// sharedNodePrefix replaces the role in the names of generated nodes that share the roles, as in node-1.
+	// sharedNodePrefix takes the place of the role in the names of generated nodes that serve several roles, as in node-1.
 	sharedNodePrefix = "node"
 )
 
@@ -50,9 +50,9 @@ func (p *scenarioParser) parseNode(words []string) error {
 	return nil
 }
 
-// checkPlacement validates the "node" statements against the graph and the requested number of nodes (p.nodes). It also
-// adds the requested number of nodes without a role (p.bare).
-func (p *scenarioParser) checkPlacement() error {
+// validateAndAddBareNodes validates the "node" statements against the graph, and adds the p.bare nodes without a role that
+// the script requests. If the script also gives a total number of nodes, p.nodes, the result must have that many.
+func (p *scenarioParser) validateAndAddBareNodes() error {
 	roles := p.s.Graph.Roles()
 	// A node must not be named like a role, a class of nodes such as "sink", or a keyword of the script.
 	reserved := slices.Concat(roles, nodeClasses, []string{"random", "for", "on", "behind"})
@@ -80,8 +80,8 @@ func (p *scenarioParser) checkPlacement() error {
 	return nil
 }
 
-// spreadRoles creates the given number of nodes, and distributes the roles over them. Stateless workers run on all
-// nodes. Every other role gets as many nodes as it requests, assigned round-robin.
+// spreadRoles creates the given number of nodes, and distributes the roles over them. A stateless role between the taps and
+// the sinks runs on all nodes. Every other role gets as many nodes as it requests, assigned round-robin.
 func (s *Scenario) spreadRoles(nodes int) {
 	for i := range nodes {
 		s.placement = append(s.placement, nodeSpec{name: nodeName(sharedNodePrefix, i+1)})
@@ -89,11 +89,11 @@ func (s *Scenario) spreadRoles(nodes int) {
 	next := 0
 	for _, r := range s.Roles {
 		if s.aggregateCombinedBy(r) != "" {
-			continue
+			continue // placeTotalsAndCountNodes places this role.
 		}
 		count := min(cmp.Or(r.Nodes, nodes), nodes)
-		isAggregate := slices.ContainsFunc(s.Roles, func(total load.Role) bool { return s.aggregateCombinedBy(total) == r.Name })
-		if r.Kind == topology.KindGo && !isAggregate { // a stateless worker
+		isAggregate := slices.ContainsFunc(s.Roles, func(other load.Role) bool { return s.aggregateCombinedBy(other) == r.Name })
+		if r.Kind == topology.KindGo && !isAggregate { // The simulator runs its stateless roles as Go handlers.
 			count = nodes
 		}
 		for range count {
@@ -104,8 +104,9 @@ func (s *Scenario) spreadRoles(nodes int) {
 	}
 }
 
-// aggregateCombinedBy returns the name of the aggregate whose partial results r combines, or "" if r is not such a role.
-// The plan adds that role after an aggregate, and names it with the suffix "-total".
+// aggregateCombinedBy returns the name of the aggregate whose total r computes, or "" if r is not such a role. The plan
+// splits an aggregate into two roles. The first keeps the name, and computes partial results. The second, NAME-total,
+// combines those into the total.
 func (s *Scenario) aggregateCombinedBy(r load.Role) string {
 	in := s.Graph.In(r.Name)
 	if r.Kind == topology.KindWhole && len(in) == 1 && r.Name == in[0].From+"-total" {
@@ -114,9 +115,9 @@ func (s *Scenario) aggregateCombinedBy(r load.Role) string {
 	return ""
 }
 
-// countPlacedNodes sets the node count of each role from the placement. The role that computes the total of an
-// aggregate is placed on nodes of the aggregate, as in a real cluster.
-func (s *Scenario) countPlacedNodes() error {
+// placeTotalsAndCountNodes places each role that computes the total of an aggregate on nodes of that aggregate, as in a real
+// cluster, unless it has nodes already. It then sets the node count of each role from the placement.
+func (s *Scenario) placeTotalsAndCountNodes() error {
 	tagged := 0
 	for i := range s.Roles {
 		r := &s.Roles[i]
@@ -131,7 +132,7 @@ func (s *Scenario) countPlacedNodes() error {
 		if r.Nodes == 0 {
 			return fmt.Errorf("no node serves role %s: add it to the roles of one", r.Name)
 		}
-		tagged += min(r.Tagged, 1) // Tagged is nonzero if the role runs only on nodes that have its tag
+		tagged += min(r.Tagged, 1) // Tagged is nonzero if the role requires a node tag, and so runs only on the nodes that have it
 	}
 	if tagged > 1 {
 		return errors.New("where nodes share roles, only one role can be tagged")
@@ -190,7 +191,7 @@ func (s *Scenario) allNames() (names []string) {
 	return append(names, s.nodeNames(bareName)...)
 }
 
-// rolesOf returns the roles of the named node.
+// rolesOf returns the roles of the named node, which may be one that has replaced a destroyed node during the run.
 func (s *Scenario) rolesOf(name string) []string {
 	for _, n := range slices.Concat(s.placement, s.replacements) {
 		if n.name == name {
@@ -203,8 +204,8 @@ func (s *Scenario) rolesOf(name string) []string {
 	return nil
 }
 
-// resolveNodeName translates a word such as work-2 into the name of the second node of that role, which may be
-// different if nodes share roles. Other words are returned unchanged.
+// resolveNodeName translates a word such as work-2 into the name of the second node that serves the role work. If nodes
+// serve several roles, that may be a name such as node-3. Other words are returned unchanged.
 func (s *Scenario) resolveNodeName(word string) string {
 	names, n := s.nodeNames(check.RoleOf(word)), check.NumberOf(word)
 	if n < 1 || n > len(names) || slices.Contains(s.allNames(), word) || slices.Contains(s.Graph.Roles(), word) {
@@ -219,7 +220,8 @@ func (s *Scenario) rolesDisabledBy(lost ...string) (roles []string) {
 	for _, r := range s.Roles {
 		left := slices.DeleteFunc(s.nodeNames(r.Name), func(name string) bool { return slices.Contains(lost, name) })
 		toleratedLosses := 0
-		if s.Real != nil && s.Real.Copied(r.Name) { // the role is a real one from the user's pipeline, and its state is replicated
+		// s.Real is the user's pipeline, if the scenario runs one. Copied reports whether the role's state is replicated.
+		if s.Real != nil && s.Real.Copied(r.Name) {
 			toleratedLosses = 1
 		}
 		if len(left) == 0 || r.Kind == topology.KindWhole && len(left)+toleratedLosses < r.Nodes {
@@ -229,18 +231,19 @@ func (s *Scenario) rolesDisabledBy(lost ...string) (roles []string) {
 	return roles
 }
 
-// affectedRoles returns the roles of the named node that st, a fault in the scenario's script, stalls, slows or breaks.
-// These are the roles that the fault's targets name, or all of the node's roles if the targets name none.
-func (s *Scenario) affectedRoles(st scenarioStep, name string) (roles []string) {
-	all := s.rolesOf(name)
-	for _, t := range st.action.groups[0] { // only network faults have further groups of targets
-		if t.selector == name {
+// affectedRoles returns the roles of the named node that a fault in the scenario's script stalls, slows or breaks. A fault
+// has targets, each with a selector: the name of a node, of a role, or of a class of roles. The affected roles are those
+// that a selector matches, or all of the node's roles if the node itself is named or no role matches.
+func (s *Scenario) affectedRoles(fault scenarioStep, node string) (roles []string) {
+	all := s.rolesOf(node)
+	for _, target := range fault.action.groups[0] { // A network fault has a group of targets for each side, and other faults have only one.
+		if target.selector == node {
 			return all
 		}
-		isRole := slices.Contains(s.Graph.Roles(), t.selector)
+		isRole := slices.Contains(s.Graph.Roles(), target.selector)
 		for _, role := range all {
-			// A target may also name a class of roles: tap, worker or sink.
-			named := role == t.selector || !isRole && classOf(findRole(s.Roles, role).Kind) == t.selector
+			// The classes of roles are tap, worker and sink.
+			named := role == target.selector || !isRole && classOf(findRole(s.Roles, role).Kind) == target.selector
 			if named && !slices.Contains(roles, role) {
 				roles = append(roles, role)
 			}

@@ -15,8 +15,10 @@ import (
 // This file adapts scenarios to runs with real roles, in which the nodes execute the steps of a user's pipeline file on
 // sample input. By default, a scenario's roles are synthetic: stand-ins that pass on generated records.
 //
-// A scenario is a text with one statement per line, such as "rate 100" or "role work nodes 2". A statement that starts
-// with a time ("at", "every", "from" or "until", and a value) continues with an action, whose first word is its verb.
+// A scenario is a text with one statement per line, such as "rate 100" or "role work nodes 2". A statement can also
+// schedule an action, as in "at 5s rerun". The time comes first, in clauses of two words that begin with "at", "every",
+// "from" or "until". The next word names the action, and is called its verb.
+//
 // All functions are pure.
 
 var (
@@ -27,17 +29,19 @@ var (
 	syntheticKeywords = []string{"size", "keys", "lossy", keywordSchedule, verbOmit, verbRerun, verbReplay, verbReplace}
 )
 
-// RealShape returns the Shape for simulating a pipeline with its real roles. A Shape is a graph and roles that override
-// a scenario's own. The graph is the one written in the pipeline file, so an aggregate counts as a single role.
+// RealShape returns the Shape for simulating a pipeline with its real roles. A Shape supplies a graph and roles that
+// replace those in a scenario's text. The graph is the one written in the pipeline file: an aggregate is a single role
+// in it, even if the plan splits it into two.
 func RealShape(p *simmodel.Pipeline) Shape {
-	// About is a description for the report. Keys, the number of distinct synthetic keys, is set only because scenario
-	// validation demands it if a whole-input role has several nodes. Lint has checked the real keys.
+	// About is a description for the report. Keys is the number of distinct keys in synthetic records, which this run does
+	// not use. It is set because a scenario without it is rejected if a whole-input role has several nodes. Lint has already
+	// checked how the real records are keyed.
 	s := Shape{Real: p, About: p.Describe(), Keys: defaultKeys}
 	filePlan := simmodel.PlanOf(p.File)
 	s.Graph, _ = filePlan.DeclaredGraph()
 	for _, name := range s.Graph.Roles() {
 		roleSpec := p.File.Roles[name]
-		// Takes is the service time of a batch.
+		// A role counts as a Go handler unless the switch finds otherwise. Takes is the service time of a batch.
 		r := load.Role{Name: name, Kind: topology.KindGo, Nodes: roleSpec.Nodes, Takes: simmodel.DefaultHandlerTime}
 		switch {
 		case roleSpec.Tap != nil:
@@ -46,8 +50,9 @@ func RealShape(p *simmodel.Pipeline) Shape {
 			r.Kind = topology.KindSink
 			r.Takes = simmodel.DefaultSinkTime
 		case p.HasState(name):
-			r.Kind = topology.KindWhole
-			// Copied means that the state is replicated if there is a second node. An operator is a stateful step such as dedupe.
+			r.Kind = topology.KindWhole // A scenario uses the kind of a whole-input role for every role with state.
+			// p.Copied reports whether the state is replicated as soon as a second node serves the role. Provide that node for a
+			// stateful step such as dedupe (an operator), and for a role whose "copies" key asks for more than one replica.
 			if p.Copied(name) && (filePlan.Kind(name) == plan.KindOperator || roleSpec.Copies > 1) {
 				r.Nodes = max(r.Nodes, 2) // the second node holds the replica
 			}
@@ -75,8 +80,9 @@ func findSyntheticWord(words []string) string {
 	return ""
 }
 
-// adaptToRealRoles removes everything that needs synthetic roles from a scenario text, which must already use the
-// pipeline's role names. It also limits the rate to what the pipeline can handle, and gives the nodes disks.
+// adaptToRealRoles removes everything that needs synthetic roles from a scenario text. It also limits the rate to what
+// the pipeline can handle, and gives the nodes disks. The caller must already have replaced the role names in the text
+// with those of the pipeline.
 func adaptToRealRoles(text string, p *simmodel.Pipeline) string {
 	var b strings.Builder
 	for line := range strings.Lines(text) {

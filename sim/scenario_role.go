@@ -8,8 +8,8 @@ import (
 	"weir/topology"
 )
 
-// This file parses and validates the scenario statement "role", which configures a simulated role. Scenario documents
-// the options. All functions are pure.
+// This file parses and validates the scenario statement "role", which configures a simulated role. The comment on the
+// type Scenario documents the options. All functions are pure.
 
 // roleOptions lists the options of a "role" statement. Each is followed by one value.
 var roleOptions = []string{
@@ -18,11 +18,12 @@ var roleOptions = []string{
 }
 
 // parseRole parses the arguments of "role NAME [OPTION VALUE]...".
-func (p *scenarioParser) parseRole(words []string, shape Shape) (err error) {
+func (p *scenarioParser) parseRole(words []string, overrides Shape) (err error) {
 	if len(words)%2 == 0 {
 		return fmt.Errorf("want: role NAME WORD VALUE..., with these words: %s", strings.Join(roleOptions, ", "))
 	}
-	r := findRole(shape.Roles, words[0])
+	// If a user's pipeline file replaces the scenario's graph, start from its role of that name. Otherwise r is a new role.
+	r := findRole(overrides.Roles, words[0])
 	for i := 1; i < len(words) && err == nil; i += 2 {
 		err = setRoleOption(&r, words[i], words[i+1])
 	}
@@ -38,11 +39,11 @@ func setRoleOption(r *load.Role, option, value string) (err error) {
 	switch option {
 	case "nodes":
 		r.Nodes, err = parseInt(value, 1, maxNodes)
-	case "capacity":
+	case "capacity": // how many records a node handles concurrently
 		r.Capacity, err = parseInt(value, 1, 4096)
 	case "takes": // the service time
 		r.Takes, err = parseDuration(value)
-	case "fails": // records that fail a few times, and then succeed
+	case "fails": // the percentage of records that fail a few times, and then succeed
 		r.Fails, err = parsePercent(value)
 	case "tagged": // the role needs a tag, which this many of its nodes have
 		r.Tagged, err = parseInt(value, 1, maxNodes)
@@ -54,19 +55,19 @@ func setRoleOption(r *load.Role, option, value string) (err error) {
 		r.Runs, err = parseInt(value, 1, maxBurst)
 	case "varies": // one record in n takes n times as long
 		r.Varies, err = parseInt(value, 2, maxSlowdown)
-	case "hangs":
+	case "hangs": // records whose handler blocks until it is canceled
 		r.Hangs, err = parsePercent(value)
 	case "kills": // records that crash their node
 		r.Kills, err = parsePercent(value)
 	case "pairs": // records that yield two outputs
 		r.Pairs, err = parsePercent(value)
-	case "drops":
+	case "drops": // records that yield no output
 		r.Drops, err = parsePercent(value)
 	case "expands": // the minimum size of an output
 		if r.Expands, err = parseBytes(value); err == nil && r.Expands > maxRecordSize {
 			err = fmt.Errorf("expands %s: at most %dKiB", value, maxRecordSize>>10)
 		}
-	case "merges": // joins the outputs of branches; "any" tolerates missing ones
+	case "merges": // the role is a merge: "all" needs the output of every branch, and "any" tolerates missing ones
 		if r.Gather, r.Any = topology.GatherParts, value == "any"; value != "all" && value != "any" {
 			err = unknownWordError("value of merges", value, "all", "any")
 		}
@@ -102,7 +103,7 @@ func checkRole(r *load.Role, s *Scenario) error {
 	switch {
 	case r.Tagged > r.Nodes:
 		return fail("tagged %d, but the role has %d nodes", r.Tagged, r.Nodes)
-	case r.Gather == topology.GatherParts && !r.Any && !s.Disks:
+	case r.Gather == topology.GatherParts && !r.Any && !s.Disks: // GatherParts marks a merge; Disks gives the nodes data directories
 		return fail("merges all makes dead letters, which need disks: add a line \"disks\"")
 	case r.Drops*float64(len(s.Roles)) > 1:
 		return fail("no record is dropped by two roles, so each of %d can drop at most %d%%", len(s.Roles), 100/len(s.Roles))
@@ -114,7 +115,7 @@ func checkRole(r *load.Role, s *Scenario) error {
 		return fail("a tap handles no records: it cannot fail, have a deadline, drop records or make pairs")
 	case r.Kind == topology.KindWhole && (r.Fails+deadFraction > 0 || r.Deadline > 0 || r.Pairs+r.Drops > 0):
 		return fail("a whole role handles no single records: it cannot fail, have a deadline, drop records or make pairs")
-	case r.Kind == topology.KindWhole && r.Nodes > 1 && s.Keys == 0:
+	case r.Kind == topology.KindWhole && r.Nodes > 1 && s.Keys == 0: // Keys is the number of distinct record keys
 		return fail("%d nodes with mode whole need keys: add a line such as \"keys 30\"", r.Nodes)
 	case r.Kind != topology.KindWhole && r.Every > 0:
 		return fail("every %v goes with mode whole", r.Every)

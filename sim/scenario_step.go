@@ -12,8 +12,8 @@ import (
 	"weir/topology"
 )
 
-// This file parses the steps of a scenario, each of which injects a fault or performs an operator's action at a given
-// time. The scenarioDriver executes them. All functions are pure.
+// This file parses the steps of a scenario. A step is here one line of the script, which injects a fault or performs an
+// administrator's action at a given time. The scenarioDriver executes the steps. All functions are pure.
 
 // A step's verb says what it does. NODES stands for one or more targets: a node, a role, or a class of nodes such as
 // "leader", optionally prefixed by "random". A step may end with "for TIME". Without that, it lasts until the end of the
@@ -26,26 +26,26 @@ const (
 	verbMove      = "move"      // move NODES: restart at a different address
 	verbFreeze    = "freeze"    // freeze NODES: like SIGSTOP
 	verbPause     = "pause"     // pause [ROLE]: like weir pause, for a role or the whole pipeline
-	verbOmit      = "omit"      // omit ROLE: like weir apply, with a graph that lacks this role of a branch
-	verbRecover   = "recover"   // recover NODE [behind 5s]: NODE's log lags, all other voters die, and weir cluster recover runs
+	verbOmit      = "omit"      // omit ROLE: like weir apply, with a graph that lacks this role, which must be between a fork and a merge
+	verbRecover   = "recover"   // recover NODE [behind 5s]: NODE is cut off for 5s, the other voters die, and weir cluster recover runs
 	verbReplay    = "replay"    // replay: like weir dead replay --all, after the cause has been fixed
 	verbRotate    = "rotate"    // rotate [kill NODES]: like weir cluster rotate; the nodes die partway through
 	verbRerun     = "rerun"     // rerun: let the pipeline finish, then restart all nodes with more input
 	verbStall     = "stall"     // stall NODES: handlers and sinks accept records, but do not finish them
 	verbSlow      = "slow"      // slow NODES 10x: handlers and sinks take ten times as long
-	verbReplace   = "replace"   // replace NODES: these taps find a different input at their next start
+	verbReplace   = "replace"   // replace NODES: the input of these taps is replaced, which they notice at their next start
 	verbBusy      = "busy"      // busy NODES: handlers and sinks ask for each record to be retried later
 	verbFull      = "full"      // full NODES: the disks are full for sinks and whole-input roles
 	verbBreak     = "break"     // break NODES: handlers fail every record, as if a local file were missing
 	verbLag       = "lag"       // lag NODES 700ms: each sync of a sink or of the Raft log takes this long
-	verbLose      = "lose"      // lose NODES: crash all nodes on the same machines
+	verbLose      = "lose"      // lose NODES: cut the power of their machines, which crashes all nodes there
 	verbWipe      = "wipe"      // wipe NODES: lose nodes and disks for good; fresh nodes join after "for"
 	verbReinstall = "reinstall" // reinstall NODES: like wipe, but the fresh nodes have the old names
-	verbExpect    = "expect"    // expect 95% within 2s: this fraction of the input rate must be read and acked in time
+	verbExpect    = "expect"    // expect 95% within 2s: the taps must read 95% of their normal rate, each record acked within 2s
 	verbAdd       = "add"       // add COUNT ROLE: start more nodes; ROLE is "bare" for nodes without a role
 	verbPartition = "partition" // partition NODES | NODES: drop all packets between the groups
 	verbCut       = "cut"       // cut NODES -> NODES: drop packets in this direction, or in both with <->
-	verbLoss      = "loss"      // loss 5% [bursts 20] [on NODES [-> NODES]]
+	verbLoss      = "loss"      // loss 5% [bursts 20] [on NODES [-> NODES]]: drop packets at random, optionally many in a row
 	verbDuplicate = "duplicate" // duplicate 20%
 	verbReorder   = "reorder"   // reorder 25% [by 20ms]
 	verbDelay     = "delay"     // delay 50ms [jitter 20ms]
@@ -62,34 +62,37 @@ var (
 	allVerbs         = slices.Concat(nodeRemovalVerbs, degradationVerbs, otherVerbs, networkVerbs)
 )
 
-// stepAction is the verb of a step with its parsed arguments. The verb determines which fields are set.
+// stepAction is the verb of a step with its parsed arguments. The verb determines which fields are set. A verb at the
+// start of a field's comment names the step that uses the field.
 type stepAction struct {
 	verb          string
 	groups        [][]stepTarget // the targets; several groups are the sides of a network fault
 	victims       [][]stepTarget // rotate: the nodes to kill
 	bidirectional bool           // the network fault applies in both directions
 
-	fraction      float64       // of packets; for expect, of the taps' input rate
-	burst         float64       // loss: packets that are lost together; 0 makes losses independent
-	delay, jitter time.Duration // delay also holds the time of lag, reorder, expect and recover
-	bytes         int           // mtu: the packet size; bandwidth: bytes per second
-	queueBytes    int           // bandwidth
-	factor        float64       // slow
-	count         int           // add
-	role          string        // add
-	roles         []string      // pause and omit; empty means the whole pipeline
+	fraction float64 // of packets; for expect, of the taps' input rate
+	burst    float64 // loss: packets that are lost together; 0 makes losses independent
+	// delay is the time argument of delay, reorder, lag, expect ("within") and recover ("behind"). Only the verb delay has
+	// a jitter.
+	delay, jitter time.Duration
+	bytes         int      // mtu: the packet size; bandwidth: bytes per second
+	queueBytes    int      // bandwidth: the size of the queue
+	factor        float64  // slow: how many times longer the work takes
+	count         int      // add: the number of new nodes
+	role          string   // add: their role
+	roles         []string // pause and omit: the affected roles; empty means the whole pipeline
 }
 
 // stepTarget selects nodes for a step. The driver resolves it when the step starts.
 type stepTarget struct {
 	random    bool   // select only one of the matching nodes
 	selector  string // the name of a node, a role, or a class of nodes
-	isReplica bool   // selector is "owner" or "backup", and means those replicas of shards, not a role or node
+	isReplica bool   // selector is "owner" or "backup", and selects the nodes that hold that replica of a shard
 }
 
 var (
 	// nodeClasses are the keywords that select several nodes, as the name of a role does. "rest" is all nodes that the
-	// step's other targets do not select, and bareName is the nodes without a role.
+	// step's other targets do not select. bareName is the keyword "bare", for the nodes without a role.
 	nodeClasses = append([]string{"all", "rest", "worker", "tap", "sink", bareName}, raftClasses...)
 	// raftClasses are the classes whose members depend on the current Raft state.
 	raftClasses = []string{"leader", "follower", "voter"}
@@ -396,7 +399,8 @@ func (p *scenarioParser) parseGroups(words []string, sep string, minGroups int) 
 			t.selector = "leader"
 		}
 		err := p.checkTargetExists(t)
-		// Shards exist only if the real roles of a pipeline file run (Real), and not with synthetic work.
+		// "owner" and "backup" refer to shards. Those exist only if the scenario runs the real roles of a user's pipeline file,
+		// in which case p.s.Real is set, and not with synthetic work.
 		t.isReplica = err != nil && p.s.Real != nil && (t.selector == classOwner || t.selector == classBackup)
 		if err != nil && !t.isReplica {
 			return nil, err
@@ -439,12 +443,13 @@ func (p *scenarioParser) knownNodeNames() []string {
 	return names
 }
 
-// checkDisjoint checks that no node is in two groups.
+// checkDisjoint checks that no node is in two groups. It cannot check targets such as "leader", whose nodes are only
+// known at run time.
 func (p *scenarioParser) checkDisjoint(groups [][]stepTarget) error {
 	side := make(map[string]int)
 	for i, g := range groups {
 		for _, t := range g {
-			for _, name := range p.s.staticNodes(t) {
+			for _, name := range p.s.knownTargetNodes(t) {
 				if j, ok := side[name]; ok && j != i {
 					return fmt.Errorf("%s is on two sides at once", name)
 				}

@@ -198,7 +198,7 @@ func TestShapeOverridesCluster(t *testing.T) {
 	if names := strings.Join(s.allNames(), " "); names != "a-1 b-1 b-2 c-1 d-1 bare-1 bare-2 bare-3 bare-4" {
 		t.Errorf("nodes %s", names)
 	}
-	if got := s.staticNodes(stepTarget{selector: "worker"}); strings.Join(got, " ") != "b-1 b-2 c-1" {
+	if got := s.knownTargetNodes(stepTarget{selector: "worker"}); strings.Join(got, " ") != "b-1 b-2 c-1" {
 		t.Errorf("workers %v", got)
 	}
 }

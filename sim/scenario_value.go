@@ -10,7 +10,8 @@ import (
 	"weir/node/spec"
 )
 
-// This file parses the values in scenario statements. All functions are pure.
+// A scenario is a text with one statement per line, such as "rate 100" or "at 5s kill leader". This file parses the values
+// in those statements: numbers, durations, percentages and sizes. All functions are pure.
 
 // parseInt parses an integer in [lo, hi].
 func parseInt(word string, lo, hi int) (int, error) {

@@ -30,8 +30,8 @@ const (
 	propertyDeliversInput
 )
 
-// Schedules reports whether the text of a scenario has a "schedule" statement. Such a scenario needs synthetic work, and
-// cannot run the real roles of a pipeline file.
+// Schedules reports whether the text of a scenario has a "schedule" statement. Such a scenario cannot run the real roles
+// of a pipeline file, only the simulator's stand-ins, which process generated records.
 func Schedules(text string) bool {
 	for line := range strings.Lines(text) {
 		if words := strings.Fields(line); len(words) > 0 && words[0] == keywordSchedule {
@@ -47,7 +47,8 @@ func (s *Scenario) checkSchedule() error {
 		return nil
 	}
 	for _, st := range s.steps {
-		// The verb is the statement's keyword. These two run the pipeline again by hand, and recover from a lost quorum.
+		// Reject the statements that run the pipeline again by hand, or that recover from a lost quorum. verb is the keyword
+		// with which a statement begins.
 		if st.action.verb == verbRerun || st.action.verb == verbRecover {
 			return &ScenarioError{s.Name, st.line, st.action.verb + " cannot be simulated with a schedule: leave one of them out"}
 		}
@@ -55,7 +56,8 @@ func (s *Scenario) checkSchedule() error {
 	if !s.Disks {
 		return errors.New("a schedule needs the data dirs of earlier runs: add a line \"disks\"")
 	}
-	// A live tap cannot read a record again, and so has no input that a later run could continue.
+	// Each scheduled run continues the input where the previous run stopped. A tap with Live set cannot do that, because
+	// its input cannot be read again.
 	if slices.ContainsFunc(s.Roles, func(r load.Role) bool { return r.Live }) {
 		return errors.New("a schedule needs taps that end: take away live")
 	}
@@ -69,9 +71,9 @@ func (s *Scenario) checkSchedule() error {
 // The checker periodically gets each node's view, a snapshot of what the node knows about the cluster. It computes the
 // due times independently. A nil *scheduleChecker stands for a scenario without a schedule, and checks nothing.
 type scheduleChecker struct {
-	times       cron.Schedule
-	undelivered func(before time.Time) string // names a partition with an unacked record from before that time, or returns ""
-	startedAt   time.Time                     // when the simulation started
+	dueTimes         cron.Schedule
+	unackedPartition func(before time.Time) string // names a partition with an unacked record from before that time, or returns ""
+	startedAt        time.Time                     // when the simulation started
 
 	runs      []api.Run // the runs seen so far; run n is at index n-1
 	nextDueAt time.Time // the first due time without a run; zero until the cluster has activated the schedule
@@ -84,13 +86,13 @@ type scheduleChecker struct {
 }
 
 // newScheduleChecker returns a checker for a cron expression, or nil if the expression is empty.
-func newScheduleChecker(cronExpr string, undelivered func(time.Time) string) (*scheduleChecker, error) {
+func newScheduleChecker(cronExpr string, unackedPartition func(time.Time) string) (*scheduleChecker, error) {
 	if cronExpr == "" {
 		return nil, nil
 	}
-	times, err := cron.Parse(cronExpr, "")
+	dueTimes, err := cron.Parse(cronExpr, "")
 	// Rule is the identifier under which reports list a property, and Promise is its description.
-	return &scheduleChecker{times: times, undelivered: undelivered, startedAt: time.Now(), properties: []check.Property{
+	return &scheduleChecker{dueTimes: dueTimes, unackedPartition: unackedPartition, startedAt: time.Now(), properties: []check.Property{
 		propertyRunsOnce:      {Rule: "I26", Unit: "run", Promise: "a run is for the latest due time, and no due time runs twice"},
 		propertyNoOverlap:     {Rule: "I27", Unit: "run", Promise: "runs never overlap"},
 		propertyStartsInTime:  {Rule: "I28", Unit: "sample", Promise: "while there is a quorum, a due run starts as soon as the last one has ended"},
@@ -124,7 +126,7 @@ func (c *scheduleChecker) observe(views []node.View, paused bool) {
 				c.observeRun(run)
 			}
 			if c.nextDueAt.IsZero() && s.NextMS != 0 { // NextMS is the next due time, in Unix milliseconds
-				c.nextDueAt = c.times.Next(time.Now())
+				c.nextDueAt = c.dueTimes.Next(time.Now())
 			}
 			if v.Leads && v.Quorum { // the node is the leader, and in contact with a quorum
 				term = max(term, v.Term)
@@ -152,7 +154,7 @@ func (c *scheduleChecker) observeRun(run api.Run) {
 	}
 	if run.Ended() && !known.Ended() {
 		*known = run
-		unacked := c.undelivered(time.UnixMilli(run.StartedMS))
+		unacked := c.unackedPartition(time.UnixMilli(run.StartedMS))
 		c.checkProperty(propertyDeliversInput, run.State == api.RunFailed || unacked == "",
 			"run %d is done, but older input of %s is not acked", run.Number, unacked)
 	}
@@ -162,8 +164,8 @@ func (c *scheduleChecker) observeRun(run api.Run) {
 func (c *scheduleChecker) checkNewRun(run api.Run) {
 	prev := c.latestRun()
 	due, start := time.UnixMilli(run.DueMS), time.UnixMilli(run.StartedMS)
-	c.nextDueAt, c.startableSince = c.times.Next(due), time.Time{}
-	isLatestDue := c.times.Next(due.Add(-time.Millisecond)).Equal(due) && !start.Before(due) && start.Before(c.nextDueAt)
+	c.nextDueAt, c.startableSince = c.dueTimes.Next(due), time.Time{}
+	isLatestDue := c.dueTimes.Next(due.Add(-time.Millisecond)).Equal(due) && !start.Before(due) && start.Before(c.nextDueAt)
 	c.checkProperty(propertyRunsOnce, isLatestDue && run.DueMS > prev.DueMS,
 		"run %d starts at %v for %v, which is not the latest due time, or has had its run", run.Number, start.Sub(c.startedAt), due.Sub(c.startedAt))
 	c.checkProperty(propertyNoOverlap, !c.isRunning() && prev.EndedMS <= run.StartedMS, "run %d starts before run %d has ended", run.Number, prev.Number)
@@ -180,7 +182,8 @@ func (c *scheduleChecker) latestRun() api.Run {
 
 func (c *scheduleChecker) isRunning() bool { return c.latestRun().State == api.RunRunning }
 
-// hasUnfinishedRun reports whether a run that started within the scenario's length is still running.
+// hasUnfinishedRun reports whether a run is still running that started before the scenario ended. length is the
+// scenario's duration.
 func (c *scheduleChecker) hasUnfinishedRun(length time.Duration) bool {
 	return c.isRunning() && time.UnixMilli(c.latestRun().StartedMS).Sub(c.startedAt) <= length
 }

@@ -17,14 +17,14 @@ import (
 // failure, and computes the cost of the failure from a run of that scenario. All functions are pure.
 
 const (
-	// failureAt is when the failure happens. A small cluster has chosen its voters by then, and records have flowed
-	// steadily for steadyPeriod.
-	failureAt    = 5 * time.Second
+	// failureAt is when the failure happens. A small cluster has chosen its voters by then.
+	failureAt = 5 * time.Second
+	// steadyPeriod is how long records flow steadily before the failure, and how long the run continues after it has ended.
 	steadyPeriod = 2 * time.Second
 	// failureDuration is roughly how long a supervisor needs to notice a crash and restart the node.
 	failureDuration = 5 * time.Second
-	// maxFailureRate limits the default rate, in lines per second. At 1000, the scenarios of one report on a pipeline
-	// with a merge need 30 CPU seconds (measured).
+	// maxFailureRate limits the input rate, in lines per second, unless the user sets one. It keeps the simulation cheap: at
+	// 1000 lines per second, all scenarios for a pipeline with a merge together took 30 CPU seconds.
 	maxFailureRate = 200
 	// defaultFailureNodes is the size of the smallest cluster that survives the loss of a voter.
 	defaultFailureNodes = 3
@@ -39,8 +39,11 @@ type Failure struct {
 }
 
 // Failures returns a scenario for each single failure of a pipeline file's cluster. shape supplies the file's graph and
-// roles. text, which may be empty, is a scenario that describes the nodes and the load. Its steps, the statements that
-// inject faults, are ignored. Unless it assigns roles to nodes, the nodes share the roles.
+// roles.
+//
+// text, which may be empty, is a scenario that describes the nodes and the load. It has one statement per line, such as
+// "nodes 3". Statements that inject faults, which are called steps, are ignored. Unless the text assigns roles to nodes,
+// each node serves several roles.
 func Failures(name, text string, shape Shape) ([]Failure, error) {
 	if len(text) > maxScenarioBytes {
 		return nil, &ScenarioError{Name: name, Text: fmt.Sprintf("the text has more than %d bytes", maxScenarioBytes)}
@@ -59,7 +62,7 @@ func Failures(name, text string, shape Shape) ([]Failure, error) {
 	}
 	// Drop the statements that declare nodes and their disks, which are rebuilt below. "bare" declares nodes without a role.
 	rest := filterStatements(text, func(word string) bool { return !slices.Contains([]string{"node", "nodes", "bare", "disks"}, word) })
-	// Placement lists each node with its roles.
+	// Placement returns a "node" statement for each node, which lists its roles.
 	cluster := strings.TrimSpace(s.Placement() + strings.TrimSpace(rest))
 	if !strings.Contains(cluster, "\nrate ") {
 		cluster += fmt.Sprintf("\nrate %d", min(s.Rate, maxFailureRate))
@@ -107,25 +110,25 @@ func (s *Scenario) singleFailures() (all []singleFailure) {
 		add(n.name+" dies for good", "kill "+n.name)
 	}
 	add("the orchestrator dies"+forClause, "kill leader"+forClause)
-	add("a majority of voters dies"+forClause, "kill leader random follower"+forClause)
+	add("a majority of voters dies"+forClause, "kill leader random follower"+forClause) // The step kills the leader and one random follower.
 
-	var sinks, writers []string
+	var sinks, diskWriters []string // diskWriters has one node for each role that writes to its local disk.
 	for _, r := range s.Roles {
 		if r.Kind == topology.KindSink {
 			sinks = append(sinks, r.Name)
 		}
 		if r.Kind == topology.KindWhole || s.Real.WritesLocally(r.Name) {
-			writers = append(writers, s.nodeNames(r.Name)[0])
+			diskWriters = append(diskWriters, s.nodeNames(r.Name)[0])
 		}
 	}
 	// Slow down the first node of the last role, which is usually a sink.
 	last := s.nodeNames(s.Roles[len(s.Roles)-1].Name)[0]
 	add(last+" is 10x slower"+forClause, "slow "+last+" 10x"+forClause)
-	if writers == nil {
-		writers = []string{last}
+	if diskWriters == nil {
+		diskWriters = []string{last}
 	}
-	slices.Sort(writers)
-	for _, name := range slices.Compact(writers) {
+	slices.Sort(diskWriters)
+	for _, name := range slices.Compact(diskWriters) {
 		add(name+" has a full disk"+forClause, "full "+name+forClause)
 	}
 	for _, role := range sinks {
@@ -137,9 +140,9 @@ func (s *Scenario) singleFailures() (all []singleFailure) {
 // A Cost describes the effect of a failure on a pipeline.
 type Cost struct {
 	simmodel.Outcome               // the differences from a run without faults
-	MayRepeat        bool          // the kinds of taps and sinks involved allow duplicates
+	MayRepeat        bool          // the failure can cause duplicates with these taps and sinks, even if this run had none
 	Killed           []string      // the names of the nodes that died
-	Pause            time.Duration // how long the failure held up the input; meaningless if the pipeline is stuck
+	Pause            time.Duration // how long the failure delayed acks; meaningless if the pipeline never finished (Outcome.Stuck)
 }
 
 // Cost computes the cost of the failure from the result of running it. One run may be lucky and hit no record in
@@ -163,7 +166,7 @@ func (f *Failure) Cost(res *Result) (c Cost) {
 	for _, name := range c.Killed {
 		for _, role := range f.rolesOf(name) {
 			// Risk says what the death of one of the role's nodes can cause: data loss if Loses is set, and otherwise duplicates.
-			// Duplicates are not reported for a pipeline that never finishes.
+			// c.Stuck is the reason why the pipeline has not finished, if any. Duplicates are not reported for such a pipeline.
 			risk, ok := f.Real.Risk(role, len(f.nodeNames(role)), f.Disks)
 			if !ok || !risk.Loses && c.Stuck != "" {
 				continue
@@ -177,9 +180,11 @@ func (f *Failure) Cost(res *Result) (c Cost) {
 	return c
 }
 
-// measurePause returns the longest time for which the oldest unacked line of any input stayed the same, minus the
-// longest such time in the steady period before the failure. A line that is held up therefore counts even while later
-// lines overtake it. Lines that are never acked are ignored.
+// measurePause returns how long the failure held up the input.
+//
+// For each input partition, it follows the point up to which all lines are acked, and finds the longest time for which that
+// point stood still. A line that is held up therefore counts even while later lines overtake it. From that time it
+// subtracts the longest such standstill in the steady period before the failure. Lines that are never acked are ignored.
 func measurePause(h *check.History) time.Duration {
 	acked := make(map[uint64]time.Duration)
 	for _, e := range h.All {

@@ -9,9 +9,9 @@ import (
 	"weir/sim/check"
 )
 
-// This file supports the scenario steps that degrade machines: "lag" delays each sync of a disk, "break" makes a node
-// fail every record, and "lose" powers a machine off. It also supports the step "expect", which demands a minimum
-// throughput in the meantime.
+// A scenario is a script of steps, each of which starts with a keyword. This file has the parsers and helpers for the
+// steps that degrade machines: "lag" delays each sync of a disk, "break" makes a node fail every record, and "lose" powers
+// a machine off. It also supports the step "expect", which demands a minimum throughput in the meantime.
 
 // parseLag parses the arguments of "lag NODES TIME".
 func (p *scenarioParser) parseLag(a *stepAction, words []string) (err error) {
@@ -20,14 +20,15 @@ func (p *scenarioParser) parseLag(a *stepAction, words []string) (err error) {
 	}
 	last := len(words) - 1
 	a.delay, err = parseDuration(words[last])
-	if err != nil || a.delay == 0 || a.delay > maxLength {
+	if err != nil || a.delay == 0 || a.delay > maxLength { // maxLength is the longest that a scenario may run.
 		return fmt.Errorf("lag %s: want a time above 0s and up to %s", words[last], formatDuration(maxLength))
 	}
-	a.groups, err = p.parseGroups(words[:last], "|", 1)
+	a.groups, err = p.parseGroups(words[:last], "|", 1) // at least one group of nodes; "|" separates groups
 	return err
 }
 
-// parseExpect parses the arguments of "expect PERCENT within TIME".
+// parseExpect parses the arguments of "expect PERCENT within TIME". The step demands that the taps read at least PERCENT
+// of the scenario's normal rate of records, and that each of those records be acked within TIME.
 func (p *scenarioParser) parseExpect(a *stepAction, words []string) error {
 	if len(words) != 3 || words[1] != "within" {
 		return errors.New("want: expect 95% within 2s")
@@ -38,22 +39,23 @@ func (p *scenarioParser) parseExpect(a *stepAction, words []string) error {
 	return cmp.Or(percentErr, timeErr)
 }
 
-// throughputRequirements converts the scenario's "expect" steps into requirements that are checked after the run. Each
-// is a check.Flow, which demands that a number of records be read between From and To, and each be acked within a time
-// limit.
-func (s *Scenario) throughputRequirements() (flows []check.Flow) {
+// throughputRequirements converts the scenario's "expect" steps into requirements that are checked after the run. A
+// check.Flow is such a requirement: between From and To, the taps must read the given number of records, and each must be
+// acked within a time limit.
+func (s *Scenario) throughputRequirements() (requirements []check.Flow) {
 	for _, st := range s.steps {
 		if st.action.verb == verbExpect {
+			// A step without a duration lasts until the end of the scenario, and no step lasts longer.
 			duration := min(cmp.Or(st.duration, s.Length), s.Length-st.at)
 			records := int(st.action.fraction * float64(s.Rate) * duration.Seconds())
-			flows = append(flows, check.Flow{From: st.at, To: st.at + duration, Within: st.action.delay, Records: records})
+			requirements = append(requirements, check.Flow{From: st.at, To: st.at + duration, Within: st.action.delay, Records: records})
 		}
 	}
-	return flows
+	return requirements
 }
 
-// colocatedMembers returns all running members that share a machine with one of the given members. In the simulator, a
-// member is one simulated node, across its restarts.
+// colocatedMembers returns all running members that share a machine with one of the given members, which are those that
+// a "lose" step powers off. In the simulator, a member is one simulated node, across its restarts.
 func (c *simCluster) colocatedMembers(members []*member) []*member {
 	return slices.DeleteFunc(c.runningMembers(), func(m *member) bool {
 		return !slices.ContainsFunc(members, func(other *member) bool { return other.machine == m.machine })
@@ -64,7 +66,8 @@ func (c *simCluster) colocatedMembers(members []*member) []*member {
 func (c *simCluster) hasHealthyPeer(m *member, roles []string) bool {
 	for _, role := range roles {
 		isHealthyPeer := func(other *member) bool {
-			// current is the node's running incarnation. workFaults has a fault injector for each role that the node serves.
+			// current is the node's running incarnation. It has a fault injector for each role that it serves, so faults is nil if
+			// the node does not serve this role.
 			faults := other.current.workFaults[role]
 			return other != m && faults != nil && !faults.Broken()
 		}

@@ -13,22 +13,26 @@ import (
 	"weir/topology"
 )
 
-// parseOmit parses the argument of "omit ROLE", a line (step) of a scenario script. The step tests graph changes under
-// load: it removes a role from a branch of a merge, and restores it when the step ends. parseOmit marks the role as
-// optional, which means that the graph must be valid both with and without it.
+// parseOmit parses the argument of "omit ROLE" in a scenario script. Each such line of a script is called a step, which
+// is unrelated to the built-in steps of a pipeline.
+//
+// "omit" tests graph changes under load. It takes a role out of one of the branches between a fork and a merge, and
+// restores it when the step ends. parseOmit marks the role as optional, which means that the graph must be valid both
+// with and without it.
 func (p *scenarioParser) parseOmit(words []string) ([]string, error) {
 	if len(words) != 1 {
 		return nil, errors.New("want: omit ROLE")
 	}
-	s, name := &p.s, words[0]
+	s, name := &p.s, words[0] // p.s is the scenario that is being parsed.
 	i := slices.IndexFunc(s.Roles, func(r load.Role) bool { return r.Name == name })
 	if i < 0 {
 		return nil, unknownWordError("role", name, s.Graph.Roles()...)
 	}
 	r := &s.Roles[i]
 	switch {
-	// The role must not itself merge or order records (Gather), and must lie in a branch that leads to a merge.
-	// validationWorkload builds the scenario's pipeline only for such checks, and never runs it.
+	// The role must not itself merge or order records, so its Gather must be empty. It must have one edge in and one edge
+	// out, and lie on a branch of a merge, whose name MergeOf returns. validationWorkload builds a temporary copy of the
+	// scenario's pipeline, so that its graph can be examined.
 	case r.Gather != "" || len(s.Graph.In(name)) != 1 || len(s.Graph.Out(name)) != 1 || s.validationWorkload().Pipeline().MergeOf(name) == "":
 		return nil, fmt.Errorf("omit %s: want a role in a branch of a merge, with one role before it and one behind it", name)
 	// The role must emit exactly one output for each record. These fields are the fractions of records for which it always
@@ -45,23 +49,24 @@ func (p *scenarioParser) parseOmit(words []string) ([]string, error) {
 
 // startOmit asks the cluster to switch to a graph without the step's role. The run's history records this as a fault,
 // which lasts until undo asks for the role to be restored.
-func (d *scenarioDriver) startOmit(st scenarioStep) (undo func() error) {
-	change := func(kind check.EventKind, omitted bool) {
-		d.cluster.history.Add(check.Event{Kind: kind, Text: st.text})
-		d.omitted[st.action.roles[0]] = omitted
+func (d *scenarioDriver) startOmit(step scenarioStep) (undo func() error) {
+	setOmitted := func(kind check.EventKind, omitted bool) {
+		d.cluster.history.Add(check.Event{Kind: kind, Text: step.text})
+		d.omitted[step.action.roles[0]] = omitted
 		p := d.cluster.workload.Without(d.omitted)
-		d.submitCommand(verbOmit, adminCommand{call: func(n *node.Node) error { return applyPipeline(n, p) }})
+		d.submitCommand(verbOmit, adminCommand{call: func(n *node.Node) error { return applyPipeline(n, p) }}) // verbOmit is the keyword "omit"
 	}
-	change(check.EventFaultBegin, true)
+	setOmitted(check.EventFaultBegin, true)
 	return func() error {
-		change(check.EventFaultEnd, false)
+		setOmitted(check.EventFaultEnd, false)
 		return nil
 	}
 }
 
 // applyPipeline replaces the running pipeline through the node n, as "weir apply" does.
 func applyPipeline(n *node.Node, p topology.Pipeline) error {
-	// As in "weir plan", preview the change first. The preview has the pipeline version that Apply must name.
+	// As "weir plan" does, request a preview of the change first. The preview has the pipeline's current version, and Apply
+	// succeeds only if the pipeline still has the version that it is given.
 	plan, err := n.Plan(context.Background(), api.Revision{Pipeline: p})
 	if err == nil {
 		_, err = n.Apply(context.Background(), api.Revision{Pipeline: p, Version: plan.Version})

@@ -25,8 +25,9 @@ func (p *scenarioParser) parseRecover(a *stepAction, words []string) (err error)
 		return err
 	}
 	// The target must be a single node. Reject lists of targets, and words that stand for several nodes, unless "random"
-	// picks one of them.
-	if t := a.groups[0][0]; len(a.groups) > 1 || len(a.groups[0]) > 1 || len(p.s.staticNodes(t)) > 1 ||
+	// picks one of them. staticNodes expands a word such as a role's name. The nodes of "voter", "follower" and "rest" are
+	// known only at run time.
+	if t := a.groups[0][0]; len(a.groups) > 1 || len(a.groups[0]) > 1 || len(p.s.knownTargetNodes(t)) > 1 ||
 		!t.random && slices.Contains([]string{"voter", "follower", "rest"}, t.selector) {
 		return errors.New("recover takes one node, as in: recover random follower behind 5s")
 	}
@@ -41,8 +42,8 @@ func (p *scenarioParser) parseRecover(a *stepAction, words []string) (err error)
 //  3. survivor is asked to start a new log. The request is retried, because a node rejects it if it has recently heard
 //     from a leader.
 //
-// undo heals the partition and, if the step has a duration, restarts the killed voters. If they have disks, they return
-// with their old log.
+// undo heals the partition and, if the step has a duration, restarts the killed voters. Those that have a data directory
+// return with their old log.
 //
 // In the simulator, a member is a node across all its restarts. Its field current is its running process, if any, and
 // latest is its most recently started one, which may have stopped.
@@ -51,25 +52,25 @@ func (d *scenarioDriver) startRecovery(st scenarioStep, survivor *member) (undo 
 	c.history.Add(check.Event{Kind: check.EventFaultBegin, Text: st.text})
 	// Drop all packets between survivor and the voters, in both directions.
 	healPartition := d.net.Impose(fault.Cut{}, fault.Scope{From: []string{survivor.name}, To: memberNames(c.possibleVoters(survivor)), Both: true})
-	var lost []*member
-	var ended atomic.Bool
+	var lostVoters []*member
+	var stepEnded atomic.Bool
 	d.runAt(st.at+st.action.delay, func() error {
-		if ended.Load() {
+		if stepEnded.Load() {
 			return nil
 		}
-		lost = c.possibleVoters(survivor)
+		lostVoters = c.possibleVoters(survivor)
 		// Record whether the recovery will roll back a change of a shard's replicas.
-		d.lostShardChange = d.lostShardChange || c.missesShardChange(survivor)
-		for _, m := range lost {
+		d.rolledBackShardChange = d.rolledBackShardChange || c.missesShardChange(survivor)
+		for _, m := range lostVoters {
 			c.forceStop(m) // kills an earlier process of the member that is still draining
-			// Keep the voter down until undo, which restarts it if startPending is set.
+			// No other step may restart the voter while startBlockers is positive. undo restarts it if startPending is set.
 			if m.startBlockers++; m.current != nil {
 				m.startPending = true
 				c.kill(m)
 			}
 		}
 		d.submitCommand(verbRecover, adminCommand{target: survivor, call: func(n *node.Node) error {
-			if ended.Load() {
+			if stepEnded.Load() {
 				return nil
 			}
 			_, err := n.Recover(context.Background(), api.Recover{Cluster: n.Cluster()})
@@ -81,16 +82,16 @@ func (d *scenarioDriver) startRecovery(st scenarioStep, survivor *member) (undo 
 		return nil
 	})
 	return func() error {
-		ended.Store(true)
+		stepEnded.Store(true)
 		healPartition()
 		c.history.Add(check.Event{Kind: check.EventFaultEnd, Text: st.text})
 		if st.duration == 0 {
 			return nil
 		}
-		for _, m := range lost {
+		for _, m := range lostVoters {
 			m.startBlockers--
 		}
-		d.restartMembers(slices.DeleteFunc(lost, func(m *member) bool { return !m.startPending }))
+		d.restartMembers(slices.DeleteFunc(lostVoters, func(m *member) bool { return !m.startPending }))
 		return nil
 	}
 }
@@ -107,52 +108,52 @@ func (c *simCluster) missesShardChange(survivor *member) bool {
 	return slices.ContainsFunc(c.members, func(m *member) bool { return m.latest != nil && newestEpoch(m) > newestEpoch(survivor) })
 }
 
-// recoveryIndexGap is the minimum number of log indexes that a recovery skips. All indexes of the original log are
-// below it.
+// recoveryIndexGap separates the indexes of the original log from those of a recovered one. A recovery skips at least
+// this many indexes, so that it never reuses the index of a lost entry. All indexes of the original log are below it.
 const recoveryIndexGap = 1 << 32
 
 // hasOldLog reports whether m still follows a log that a recovery has replaced. Its view of the voters and of the shard
 // replicas is then unreliable.
 func (c *simCluster) hasOldLog(m *member) bool {
-	var own, newest uint64
+	var ownIndex, newestIndex uint64
 	for _, e := range c.history.All {
 		if e.Kind == check.EventState { // a node has applied the log up to State.Index
-			newest = max(newest, e.State.Index)
+			newestIndex = max(newestIndex, e.State.Index)
 			if e.Node == m.latest.id {
-				own = e.State.Index
+				ownIndex = e.State.Index
 			}
 		}
 	}
-	return newest-own >= recoveryIndexGap
+	return newestIndex-ownIndex >= recoveryIndexGap
 }
 
 // hadSplitBrain reports whether the original log has grown after a recovery, which means that the returning voters have
 // elected a leader of their own.
 func (c *simCluster) hadSplitBrain() bool {
-	recovered, last := false, uint64(0)
+	recovered, lastOldIndex := false, uint64(0)
 	for _, e := range c.history.All {
 		switch {
 		case e.Kind == check.EventRecovered:
 			recovered = true
-		case e.Kind != check.EventState || e.State.Index >= recoveryIndexGap || e.State.Index <= last:
+		case e.Kind != check.EventState || e.State.Index >= recoveryIndexGap || e.State.Index <= lastOldIndex: // not a new entry of the original log
 		case recovered:
 			return true
 		default:
-			last = e.State.Index
+			lastOldIndex = e.State.Index
 		}
 	}
 	return false
 }
 
 // possibleVoters returns the members, other than except, that any running node considers to be voters. If all nodes are
-// down, it uses their last views.
+// down, it uses the last cluster state that each of them has seen.
 func (c *simCluster) possibleVoters(except *member) (voters []*member) {
-	viewers := c.runningMembers()
-	if len(viewers) == 0 {
-		viewers = slices.DeleteFunc(slices.Clone(c.members), func(m *member) bool { return m.latest == nil })
+	sources := c.runningMembers()
+	if len(sources) == 0 {
+		sources = slices.DeleteFunc(slices.Clone(c.members), func(m *member) bool { return m.latest == nil })
 	}
-	for _, viewer := range viewers {
-		ids := viewer.latest.node.View().Voters
+	for _, source := range sources {
+		ids := source.latest.node.View().Voters
 		for _, m := range c.members {
 			if m != except && m.latest != nil && slices.Contains(ids, m.latest.id) && !slices.Contains(voters, m) {
 				voters = append(voters, m)

@@ -30,23 +30,23 @@ func (p *scenarioParser) validateReplay(words []string) error {
 // letters to their roles again, as "weir dead replay --all" does. The run does not end until the node has responded or
 // exited.
 //
-// Dead letters may be added at any time, so the dead-letter stores are scanned three times for the checkers. What is
-// found before the request is recorded in the history must be replayed. What is found just after that, or when the replay
-// ends, may be replayed.
+// New dead letters may appear at any time, so the checkers need to know which ones existed when. startReplay therefore
+// scans the dead-letter stores three times. The first scan precedes the request's event in the history, and the checkers
+// require a replay of all that it finds. The other scans follow that event and the response. For the dead letters that
+// only they find, a replay is allowed but not required.
 func (d *scenarioDriver) startReplay(i int) {
 	running, h := d.cluster.runningMembers(), d.cluster.history
 	if len(running) == 0 {
 		return
 	}
-	// Pick a node deterministically from the seed. In this package, a member is a simulated machine, and current is the node
-	// process that runs on it.
-	m := running[draw.Mix(d.cluster.seed, uint64(i))%uint64(len(running))]
-	process := m.current
+	// Pick one of the simulated machines, which this package calls members, by a hash (draw.Mix) of the seed and the step.
+	machine := running[draw.Mix(d.cluster.seed, uint64(i))%uint64(len(running))]
+	process := machine.current // the node process that runs on the machine
 	d.cluster.scanDeadLetters()
 	h.Add(check.Event{Kind: check.EventReplayAsked, Node: process.id, N: uint64(i)})
 	d.cluster.scanDeadLetters()
 	d.activeReplays.Add(1)
-	m.goroutines.Go(func() { // returns when the node responds or exits; joined by simCluster.close
+	machine.goroutines.Go(func() { // returns when the node responds or exits; simCluster.close waits for it
 		defer d.activeReplays.Add(-1)
 		var last api.Replayed
 		// The empty Pick selects all dead letters. The callback receives progress reports, of which the last one counts.
@@ -54,7 +54,8 @@ func (d *scenarioDriver) startReplay(i int) {
 		ended := check.Event{Kind: check.EventReplayEnded, Node: process.id, N: uint64(i)}
 		if err != nil {
 			ended.Text = err.Error()
-			// The replay is incomplete if a node has failed (Partial) or not responded (Silent), or if Notes explains an omission.
+			// The replay is incomplete if a node has failed (Partial) or not responded (Silent), or if some dead letters were
+			// skipped, for the reasons in Notes.
 		} else if last.Partial || len(last.Silent)+len(last.Notes) > 0 {
 			ended.Text = fmt.Sprintf("%+v", last)
 		}
@@ -80,7 +81,7 @@ func (c *simCluster) recordFinalDeadLetters() error {
 		if _, err := os.Stat(path); c.dataRoot == "" || err != nil {
 			continue // the member has no dead-letter store
 		}
-		// Kept reads the store, and adds an event for each dead letter.
+		// Kept reads the store, and adds an event for each dead letter. The events name the machine's last node process.
 		if err := c.workload.Kept(m.latest.id, path); err != nil {
 			return fmt.Errorf("read the dead letters of %s: %w", m.name, err)
 		}

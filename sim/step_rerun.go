@@ -13,7 +13,8 @@ import (
 // shutdownTimeout is how long the nodes of a finished pipeline run may take to stop. "weir up" kills them after that.
 const shutdownTimeout = 3 * time.Second
 
-// validateRerun checks that the scenario step "rerun" has no arguments, and that the nodes have disks.
+// validateRerun checks that the scenario step "rerun" has no arguments, and that the scenario gives its nodes data
+// directories, in which the next run finds what the first has read.
 func (p *scenarioParser) validateRerun(words []string) error {
 	switch {
 	case len(words) > 0:
@@ -30,11 +31,12 @@ func (s *Scenario) hasRerun() bool {
 }
 
 // startRerun executes step i of the scenario, a "rerun" step. That simulates a user who runs a finished pipeline again
-// over input that has grown. startRerun ends the input of the current run, and waits until all records are acked. Once
-// that has held for check.DeliveryMax, the longest time that a frame takes to cross a link, it calls restartPipeline.
+// over input that has grown. startRerun ends the input of the current run, and waits until all records are acked. It
+// then waits for check.DeliveryMax, the longest time that a message takes to cross a link, so that none is still on
+// its way. Then it calls restartPipeline.
 func (d *scenarioDriver) startRerun(i int, st scenarioStep) {
 	if d.rerunPending {
-		// The timeline is the list of steps in the run's report. The text is appended to the step's entry, and true marks a
+		// Skip this step, and say why in the timeline, the list of steps in the simulator's report. The last argument marks a
 		// step that has no duration.
 		d.addToTimeline(st, ": the last run has not ended yet", true)
 		return
@@ -51,7 +53,8 @@ func (d *scenarioDriver) startRerun(i int, st scenarioStep) {
 		switch {
 		case d.finished:
 		case now-lastBusyAt > check.DeliveryMax:
-			// A hash of the seed and the step's index decides whether the nodes shut down gracefully or are killed.
+			// The nodes either shut down gracefully or are killed. To make that choice reproducible, draw.Mix hashes the seed with
+			// the step's index.
 			d.restartPipeline(timelineRow, draw.Mix(d.cluster.seed, uint64(i))%2 == 0)
 		default:
 			d.runAt(now+settlePollInterval, poll)
@@ -62,8 +65,8 @@ func (d *scenarioDriver) startRerun(i int, st scenarioStep) {
 }
 
 // restartPipeline drains or kills all nodes, appends to the inputs, and starts the nodes again. timelineRow is the
-// index of the step in the timeline, where its end time is recorded. Here, a member is the simulator's record of a
-// node, whether or not that node is running.
+// index of the step in the timeline. The members of the simulated cluster are all its nodes, running or not, and have
+// nothing to do with gossip.
 func (d *scenarioDriver) restartPipeline(timelineRow int, graceful bool) {
 	c, delay := d.cluster, restartDelay
 	toRestart := c.runningMembers()
@@ -76,8 +79,8 @@ func (d *scenarioDriver) restartPipeline(timelineRow int, graceful bool) {
 		}
 	}
 	allMembers := slices.Clone(c.members)
-	// Keep other steps from starting a node before the inputs have grown. A step that tries to sets the node's startPending
-	// instead, and the node is then started with the others.
+	// Keep other steps from starting a node before the inputs have grown. While startBlockers is positive, an attempt to
+	// start the node only sets its startPending. Such a node is then started with the others.
 	for _, m := range allMembers {
 		m.startBlockers++
 	}
@@ -90,6 +93,7 @@ func (d *scenarioDriver) restartPipeline(timelineRow int, graceful bool) {
 			}
 		}
 		c.workload.Append()
+		// Record the step's end time in the timeline, which lists all steps as faults.
 		d.rerunPending, d.timeline.Faults[timelineRow].To = false, d.net.Now()
 		d.restartMembers(toRestart)
 		return nil

@@ -11,8 +11,8 @@ import (
 	"weir/sim/draw"
 )
 
-// typicalRotationTime is roughly how long a secret rotation takes without faults. Most of it is spent waiting for the
-// leader's next periodic check.
+// typicalRotationTime is roughly how long a rotation of the cluster's secret takes without faults. Most of it is spent
+// waiting for the leader, which checks only periodically whether the rotation can enter its next phase.
 const typicalRotationTime = 600 * time.Millisecond
 
 // parseRotate parses the arguments of the scenario step "rotate [kill NODES]".
@@ -23,7 +23,7 @@ func (p *scenarioParser) parseRotate(a *stepAction, words []string) (err error) 
 	case words[0] != verbKill:
 		return errors.New("want: rotate, or rotate kill NODES")
 	}
-	// NODES is parsed as a single group of nodes. "|" is what separates groups in other steps.
+	// parseGroups parses lists of nodes that are separated by "|". This step needs only one list.
 	a.victims, err = p.parseGroups(words[1:], "|", 1)
 	return err
 }
@@ -33,8 +33,8 @@ func (p *scenarioParser) parseRotate(a *stepAction, words []string) (err error) 
 // most messages are sent in the first milliseconds.
 func (d *scenarioDriver) startRotation(i int, st scenarioStep) {
 	c := d.cluster
-	random := draw.Mix(draw.Mix(c.seed, draw.Hash(verbRotate)), uint64(i)) // a hash of the seed and the step, so that the run is reproducible
-	secret, isFirstRotation := secretFromSeed(random), c.targetSecret == nil
+	stepHash := draw.Mix(draw.Mix(c.seed, draw.Hash(verbRotate)), uint64(i)) // a hash of the seed and the step, so that the run is reproducible
+	secret, isFirstRotation := secretFromSeed(stepHash), c.targetSecret == nil
 	c.targetSecret = secret
 	d.submitCommand(verbRotate, adminCommand{call: func(n *node.Node) error {
 		r, err := n.Rotate(context.Background(), secret)
@@ -53,30 +53,31 @@ func (d *scenarioDriver) startRotation(i int, st scenarioStep) {
 	}
 	kill := scenarioStep{line: st.line, duration: st.duration, action: stepAction{verb: verbKill, groups: st.action.victims}}
 	// draw.Unit maps the hash to [0, 1), and cubing it favors early moments.
-	kill.at = st.at + time.Duration(math.Pow(draw.Unit(random), 3)*float64(typicalRotationTime))
+	kill.at = st.at + time.Duration(math.Pow(draw.Unit(stepHash), 3)*float64(typicalRotationTime))
 	d.runAt(kill.at, func() error {
 		kill.text = "kill before the first phase"
-		if _, v := c.leader(); v.Rotation != "" {
-			kill.text = "kill in phase " + v.Rotation
+		if _, view := c.leader(); view.Rotation != "" {
+			kill.text = "kill in phase " + view.Rotation
 		}
 		return d.startStep(i, kill)
 	})
 }
 
-// updateNodeSecrets plays the operator's part after a rotation, and repeats until the run is finished. Once the leader
-// uses the new secret, new nodes are given it. Nodes that have exited because their secret was rejected are restarted
-// with the current one. All other nodes with disks keep the secret of their first start.
+// updateNodeSecrets does what an administrator would do after a rotation, and repeats until the run is finished. Once
+// the leader uses the new secret, new nodes are given it. Nodes that have exited because their secret was rejected are
+// restarted with the current one. Any other node with a data directory is always restarted with its original secret.
 func (d *scenarioDriver) updateNodeSecrets() error {
 	c := d.cluster
-	// A cluster's name is derived from its secret, so the name shows which secret the leader uses.
+	// A cluster's name is derived from its secret, so the name shows which secret the leader uses. The field current is
+	// the running incarnation of a simulated node.
 	if leader, _ := c.leader(); leader != nil && leader.current.node.Cluster() == node.ClusterOf(c.targetSecret) {
 		c.secret = c.targetSecret
 	}
-	for _, m := range c.runningMembers() {
-		if m.current.secretRejected.Load() {
-			c.kill(m)
-			m.secret = nil // the next start takes the cluster's current secret
-			d.runAt(d.net.Now()+restartDelay, func() error { return d.restartMember(m) })
+	for _, simNode := range c.runningMembers() {
+		if simNode.current.secretRejected.Load() {
+			c.kill(simNode)
+			simNode.secret = nil // the next start takes the cluster's current secret
+			d.runAt(d.net.Now()+restartDelay, func() error { return d.restartMember(simNode) })
 		}
 	}
 	if !d.finished {
@@ -87,10 +88,11 @@ func (d *scenarioDriver) updateNodeSecrets() error {
 
 // isSecretRejected reports whether err says that a node has exited because of its secret.
 func isSecretRejected(err error) bool {
-	_, old := errors.AsType[*node.OldSecretError](err)
-	dir, isDirErr := errors.AsType[*node.DirError](err)
-	// A DirError with exit code 78 (EX_CONFIG) means that no node has confirmed the new secret in time.
-	return old || isDirErr && dir.Code == 78
+	_, isOldSecret := errors.AsType[*node.OldSecretError](err)
+	dirErr, isDirErr := errors.AsType[*node.DirError](err)
+	// A node that is started with a secret that its data directory does not know asks its peers whether the secret is the
+	// cluster's. If none responds in time, it rejects the directory with a DirError and exit code 78 (EX_CONFIG).
+	return isOldSecret || isDirErr && dirErr.Code == 78
 }
 
 // checkRotationDone returns an error unless all running nodes have completed the latest rotation, if there was one.
@@ -99,9 +101,9 @@ func (c *simCluster) checkRotationDone() error {
 		return nil
 	}
 	name := node.ClusterOf(c.targetSecret)
-	for _, m := range c.runningMembers() {
-		if n := m.current.node; n.Cluster() != name || n.View().Rotation != "done" {
-			return fmt.Errorf("the rotation has not finished: %s is in phase %q, and of cluster %s, not %s", m.name, n.View().Rotation, n.Cluster(), name)
+	for _, simNode := range c.runningMembers() {
+		if n := simNode.current.node; n.Cluster() != name || n.View().Rotation != "done" {
+			return fmt.Errorf("the rotation has not finished: %s is in phase %q, and of cluster %s, not %s", simNode.name, n.View().Rotation, n.Cluster(), name)
 		}
 	}
 	return nil

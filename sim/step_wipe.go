@@ -16,18 +16,19 @@ import (
 // This file implements the scenario steps "wipe" and "reinstall", which destroy a node together with its disk and start
 // a fresh one: under a new name for a wipe, and under the old name for a reinstall.
 //
-// A step names the nodes that it acts on by a target. A target may be a class, a word such as "all" or "sink" that stands
-// for a set of nodes. This file also implements the classes for the replicas of a stateful role's shards.
+// A step selects its nodes by targets, such as "work-1" or "random worker". A word like "worker", "sink" or "all", which
+// stands for a set of nodes, is called a class. This file also implements the classes "owner" and "backup".
 //
-// A member is a simulated node across all its restarts. Its field current is the running incarnation, or nil, and latest
-// is the one that was started last.
+// The type member has nothing to do with gossip. It is a simulated node across all its restarts. Its field current is the
+// running incarnation, or nil, and latest is the one that was started last.
 
 const (
 	// defaultReplaceDelay is the default time from a wipe until the fresh node starts.
 	defaultReplaceDelay = time.Second
 	// wipeRetryInterval is how often a random wipe tries again to find a node that the cluster can afford to lose.
 	wipeRetryInterval = 250 * time.Millisecond
-	// maxVoterRemovalDelay is how long after the end of a drain the leader may still remove that node from the voters.
+	// maxVoterRemovalDelay is how long after the end of a drain the leader may still remove that node from the voters. It
+	// determines member.drainEffectsEndAt.
 	maxVoterRemovalDelay = 3 * time.Second
 )
 
@@ -38,11 +39,13 @@ const (
 	classBackup = "backup"
 )
 
-// parseWipe parses the arguments of "wipe NODES" and "reinstall NODES". Scenario.Real is set if the scenario runs the
-// roles of a user's pipeline file. Otherwise the work is synthetic, and its checks cannot tell which records are
-// legitimately lost with a disk. The target must then be random, so that the run can choose a node whose loss is harmless.
+// parseWipe parses the arguments of "wipe NODES" and "reinstall NODES".
+//
+// A scenario runs either the roles of a user's pipeline file, in which case Scenario.Real is set, or synthetic roles. The
+// checks for synthetic roles cannot tell which records are legitimately lost with a disk. With them, the target must be
+// random, so that the run can choose a node whose loss is harmless.
 func (p *scenarioParser) parseWipe(a *stepAction, words []string) (err error) {
-	a.groups, err = p.parseGroups(words, "|", 1)
+	a.groups, err = p.parseGroups(words, "|", 1) // Some steps take several groups of targets. A wipe acts on the first.
 	isFixed := func(t stepTarget) bool { return !t.random }
 	switch {
 	case err != nil:
@@ -61,7 +64,7 @@ func (d *scenarioDriver) startWipe(st scenarioStep, members []*member) (replace 
 	for _, m := range members {
 		d.cluster.kill(m)
 		m.wiped = true
-		m.startBlockers++
+		m.startBlockers++ // keeps other steps from restarting it
 	}
 	return func() error {
 		for _, m := range members {
@@ -74,7 +77,8 @@ func (d *scenarioDriver) startWipe(st scenarioStep, members []*member) (replace 
 			if name == m.name {
 				fresh.dirName = m.dirName + "+" // a new, empty data directory
 			}
-			// A hash of the seed and the directory name acts as a coin toss. Half of the time, only the disk was replaced.
+			// A hash of the seed and the directory name acts as a coin toss. Half of the time, the fresh node gets the old one's machine
+			// and address, as if only the disk had been replaced.
 			if draw.Mix(d.cluster.seed, draw.Hash(fresh.dirName))%2 == 0 {
 				fresh.addr = m.addr
 				fresh.machine = m.machine
@@ -110,12 +114,13 @@ func (s *Scenario) registerReplacement(m *member) string {
 	return name
 }
 
-// isReplacementInClass reports whether m has replaced a wiped node, and belongs to a class such as "all" or "sink".
-func (s *Scenario) isReplacementInClass(m *member, word string) bool {
-	if !slices.ContainsFunc(s.replacements, func(n nodeSpec) bool { return n.name == m.name }) || slices.Contains(s.Graph.Roles(), word) {
+// isReplacementInClass reports whether m has replaced a wiped node, and belongs to a class such as "all" or "sink". It
+// returns false if class is also the name of a role, which takes precedence.
+func (s *Scenario) isReplacementInClass(m *member, class string) bool {
+	if !slices.ContainsFunc(s.replacements, func(n nodeSpec) bool { return n.name == m.name }) || slices.Contains(s.Graph.Roles(), class) {
 		return false
 	}
-	return word == "all" || slices.ContainsFunc(m.roles, func(role string) bool { return classOf(findRole(s.Roles, role).Kind) == word })
+	return class == "all" || slices.ContainsFunc(m.roles, func(role string) bool { return classOf(findRole(s.Roles, role).Kind) == class })
 }
 
 // canWipe reports whether the pipeline survives the loss of m and its disk. That requires that m has no input that only
@@ -125,17 +130,18 @@ func (d *scenarioDriver) canWipe(m *member) bool {
 	if slices.ContainsFunc(m.roles, func(role string) bool { return !d.scenario.canMoveToEmptyNode(role) }) || d.hasPendingRecovery() {
 		return false
 	}
-	leader, view := c.leader()
+	leader, view := c.leader() // view is the cluster's state as that leader sees it
 	// The leader's view is unreliable if it lacks a quorum, or follows a log that "weir cluster recover" has replaced.
 	if leader == nil || !view.Quorum || c.hasOldLog(leader) {
 		return false
 	}
-	// survives reports whether the node with this ID can be counted on after the wipe. A node that is down returns if
-	// it has a disk. Two kinds of nodes do not count, because the leader's view of them may be outdated: a reinstalled
-	// node no longer has what its old disk had, and a draining node is giving up its vote.
+	// survives reports whether the node with this ID can be counted on after the wipe. A node that is down counts if the nodes
+	// have data directories (dataRoot), since it then returns with its state. Two kinds of nodes do not count, because the
+	// leader's view of them may be outdated: a reinstalled node no longer has what its old disk had, and a draining node is
+	// giving up its vote.
 	survives := func(id topology.NodeID) bool {
 		return slices.ContainsFunc(c.members, func(other *member) bool {
-			hasOriginalDisk := !other.wiped && other.dirName == other.name
+			hasOriginalDisk := !other.wiped && other.dirName == other.name // A reinstall changes dirName.
 			isDraining := other.draining != nil || d.net.Now() < other.drainEffectsEndAt
 			return other != m && other.latest != nil && other.latest.id == id && hasOriginalDisk && !isDraining && (other.current != nil || c.dataRoot != "")
 		})
@@ -156,11 +162,11 @@ func (s *Scenario) canMoveToEmptyNode(role string) bool {
 		return s.Real.Portable(role)
 	}
 	r := findRole(s.Roles, role)
-	return r.Kind == topology.KindGo && r.Tagged == 0 // a stateless worker that needs no node tag
+	return r.Kind == topology.KindGo && r.Tagged == 0 // a stateless Go handler whose role requires no node tag
 }
 
-// hasPendingRecovery reports whether the scenario has a "recover" step that has not ended yet. Such a step needs the
-// voters that it kills to return.
+// hasPendingRecovery reports whether the scenario has a "recover" step that has not ended yet. Such a step kills voters,
+// and relies on restarting them later, which a wipe would make impossible.
 func (d *scenarioDriver) hasPendingRecovery() bool {
 	return slices.ContainsFunc(d.scenario.steps, func(st scenarioStep) bool {
 		return st.action.verb == verbRecover && d.net.Now() <= st.at+cmp.Or(st.duration, d.scenario.Length)

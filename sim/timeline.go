@@ -9,8 +9,9 @@ import (
 	"time"
 )
 
-// Timeline records the faults, the leader elections and the flow of records of a run over time. "weir sim" prints it as
-// a chart, so that a user can see how each fault affected the throughput.
+// Timeline records the faults, the leader elections and the flow of records during a simulated run. "weir sim" prints it
+// as a chart, so that a user can see how each fault affected the throughput. All times in this file are virtual time
+// since the start of the run.
 type Timeline struct {
 	End       time.Duration
 	Samples   []Sample // in time order, sampleInterval apart
@@ -23,7 +24,7 @@ type Sample struct {
 	At    time.Duration
 	Acked uint64 // records acked end to end so far
 	Held  int64  // bytes of unacked records in the memory of all nodes
-	Led   bool   // the cluster has a leader
+	Led   bool   // whether the cluster has a leader at that moment
 }
 
 // Election records that a node became the leader.
@@ -35,12 +36,13 @@ type Election struct {
 
 // Span is the period of one fault. From and To are equal if the fault had no duration.
 type Span struct {
-	Step     string // the scenario's instruction that caused the fault, as written
-	Text     string // the label in the chart: that instruction, with the nodes that it hit
+	Step     string // the step of the scenario that caused the fault, as written there
+	Text     string // the label in the chart: that step, with the nodes that it affected
 	From, To time.Duration
 }
 
-// sampleInterval is the time between samples. With one sample per column, a minute fills the width of a terminal.
+// sampleInterval is the time between samples. A run of one minute has 120 samples, which is enough to give each column
+// of a typical terminal its own.
 const sampleInterval = 500 * time.Millisecond
 
 const (
@@ -52,8 +54,8 @@ const (
 	maxFaultRows = 24
 )
 
-// Write renders the timeline as a text chart that is at most width characters wide, unless that is too narrow for the
-// labels and a minimal chart.
+// Write renders the timeline as a text chart that is at most width characters wide. The chart exceeds a width that leaves
+// fewer than minAxisWidth columns beside the labels.
 func (t *Timeline) Write(w io.Writer, width int) error {
 	a := timeAxis{end: max(t.End, time.Second), width: max(width-labelWidth-1, minAxisWidth)}
 	b := new(strings.Builder)
@@ -156,8 +158,8 @@ func (a timeAxis) formatSpan(s Span) string {
 	return strings.Repeat(" ", from) + strings.Repeat(mark, to-from+1)
 }
 
-// fullBarMedianMultiple is the rate that a full-height bar represents, as a multiple of the median rate. Scaling to the
-// maximum would let the peak after an outage make all other bars look empty.
+// fullBarMedianMultiple sets the scale of the throughput row: its bars reach their full height at this multiple of the
+// median rate. Scaling to the maximum would let the peak after an outage make all other bars look empty.
 const fullBarMedianMultiple = 2
 
 // positiveMedian returns the median of the values above 0, or 0 if there are none.

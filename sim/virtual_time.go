@@ -13,11 +13,12 @@ import (
 // stands still while any goroutine of f runs, and jumps to the next timer when all are blocked. The call returns when f
 // and all its goroutines have exited. If a goroutine blocks forever, the error shows its stack.
 //
-// Go does not promise that synctest.Test works with a zero testing.T outside of tests. TestRunInVirtualTime checks that
-// it does, and Config.Realtime avoids it.
+// Go does not promise that synctest.Test works with a zero testing.T outside of tests, so TestRunInVirtualTime checks
+// that. A run with Config.Realtime uses the real clock, and does not depend on synctest.
 func runInVirtualTime(f func() error) error {
 	done := make(chan error, 1)
-	go func() { // joined below; the testing package may end this goroutine with runtime.Goexit
+	// Use a separate goroutine, because the testing package may end it with runtime.Goexit. It always reports on done.
+	go func() {
 		err := errors.New("virtual time: the testing package ended the run")
 		defer func() {
 			if p := recover(); p != nil {

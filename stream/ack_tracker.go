@@ -9,16 +9,19 @@ import (
 	"weir/stream/wire"
 )
 
-// ackTracker tracks one unacked input, which is a record that a handler has received or a tap has read. An input may be
-// acked only when all its outputs are acked, so acks propagate from the sinks back to the tap.
+// ackTracker tracks one unacked input of a role. For a tap, that is a record that it has read, and for any other role a
+// record that its handler has received. An input may be acked only when all its outputs are acked, so acks propagate from
+// the sinks back to the tap.
 //
-// The tracker is a reference count. Each unacked output holds one reference, and the handler holds one until it
-// returns. When the count reaches 0, the tracker's owner acks the input. A plain counter suffices, because an output is
-// in the send window of only one link at a time, and its entry there is removed once, however often it is acked.
+// The tracker is a reference count. Each unacked output holds one reference, and the handler holds one until it returns.
+// When the count reaches 0, the input's origin (its ackOwner) acks it.
+//
+// A duplicate ack cannot release a reference twice, so the tracker need not know which outputs are acked. An output is in
+// the send window of only one link at a time, and only the ack that removes it from there releases its reference.
 type ackTracker struct {
 	refs   int32  // accessed atomically once the tracker is shared
 	nacked bool   // never ack the input; set before the handler's reference is released
-	seq    uint64 // the input's sequence number at its owner
+	seq    uint64 // the sequence number by which the ackOwner knows the input
 	slab   *trackerSlab
 }
 
@@ -31,8 +34,9 @@ type ackOwner interface {
 	// ack is called when all outputs of the inputs [lo, hi) are acked. Any goroutine may call it, with no lock of this
 	// package held.
 	ack(lo, hi uint64)
-	// fence is called when an output was rejected because another node has taken over the tap's partition with a newer
-	// claim. A Source then stops reading. The caller may hold locks.
+	// fence is called when a downstream node has rejected an output for its outdated fencing token, which means that another
+	// node has taken over the tap's partition. A Source then stops reading, and other owners do nothing. The caller may hold
+	// locks.
 	fence()
 	// isCancelled reports whether nobody awaits the ack of an input any more. The caller may hold locks.
 	isCancelled(seq uint64) bool
@@ -45,11 +49,13 @@ type trackerSlab struct {
 	live     atomic.Int32 // trackers that still have references
 }
 
-// slabSizeClasses is the number of slab sizes, which are powers of two. A batch may have as many records as its link
-// has credit, which grows with the round-trip time, so the classes cover any count.
+// slabSizeClasses is the number of slab sizes, which are the powers of two from 1 to 1<<32. A batch may have as many
+// records as its link has credit, which is a lot on a link with a long round-trip time. These sizes are enough for any
+// batch.
 const slabSizeClasses = 33
 
-// maxSlabTrackers is the most trackers that an ordered role puts into one slab.
+// maxSlabTrackers is the most trackers in one slab when an ordered role delivers the records of an assemblyGroup. A larger
+// group gets several slabs.
 const maxSlabTrackers = 4096
 
 // slabPool pools free slabs, indexed by the base-2 logarithm of their size.
@@ -138,9 +144,9 @@ func (t *ackTracker) inboundLink() (*Receiver, uint64) {
 	return t.slab.owner.(*Receiver), t.seq
 }
 
-// stopRun sends n to the sender of the tracked record, as a nack that stops the whole pipeline. For a record built from
-// a group, n goes to the senders of all parts and of their redelivered duplicates, because some of their links may have
-// closed.
+// stopRun sends the nack n to the sender of the tracked record, with the code that asks it to stop the whole pipeline. For
+// a record built from a group, n goes to the senders of all parts and of their redelivered duplicates, because some of
+// their links may have closed.
 func (t *ackTracker) stopRun(n wire.Nack) {
 	g, ok := t.slab.owner.(*assemblyGroup)
 	if !ok {

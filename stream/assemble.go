@@ -23,22 +23,21 @@ type Gather struct {
 }
 
 const (
-	// Records that belong together, such as the parts of one fork, form a group. These constants control when the groups
-	// that are acked are removed from memory.
+	// Records that belong together, such as the parts of one fork, form a group. Garbage collection (GC) evicts the groups
+	// that are acked from memory. These constants control when it runs.
 	//
-	// minGroupsBeforeGC is the number of groups from which creating another one can trigger that eviction.
+	// minGroupsBeforeGC is the number of groups from which creating another one can trigger it.
 	minGroupsBeforeGC = 1024
 	// maxRetainedGroups is how many groups a merge with a Timeout retains before it also evicts acked groups above
 	// the low-water mark. That many groups take about 12 MiB.
 	maxRetainedGroups = 1 << 15
-	// groupGCInterval is how often acked groups are evicted even if there are few. They may still pin the buffers of
-	// duplicate records.
+	// groupGCInterval is how often acked groups are evicted even if there are few. Even a few may keep the buffers of
+	// duplicate records in memory.
 	groupGCInterval = time.Second
 )
 
-// maxAmplifiedBytes limits amplification: it returns how many bytes of outputs one input line may produce
-// upstream of a merge or an ordered role. The limit is a quarter of the memory budget, and small enough that
-// sums cannot overflow.
+// maxAmplifiedBytes returns how many bytes of outputs one input line may produce upstream of a merge or an ordered role.
+// The limit is a quarter of the memory budget, and small enough that sums cannot overflow.
 func maxAmplifiedBytes(b *Budget) int { return int(min(b.limit/4, math.MaxInt/2)) }
 
 // assemblerOutput receives the records that an assembler releases. In an inlet, assemblyIntake implements it.
@@ -46,12 +45,13 @@ type assemblerOutput interface {
 	// canDeliverNow reports whether a record may go directly into the batch that is being filled.
 	canDeliverNow(r *wire.Record) bool
 	// deliverNow delivers a record that canDeliverNow has accepted. t is its ack tracker, which acks the record once all its
-	// outputs are acked. rb is the received batch that holds its body, and group holds its merged parts. Either of those
-	// two may be nil.
+	// outputs are acked. rb, which may be nil, is the received batch that holds the record's body. group, which may be nil
+	// too, holds the parts from which the record was merged.
 	deliverNow(r *wire.Record, t *ackTracker, rb *receivedBatch, group *assemblyGroup)
 	// queueForHandler queues a record until a handler is free.
 	queueForHandler(qr queuedRecord)
-	// requestTick requests a call of assembler.tick, which advances the timeout clock, after an eighth of the Timeout.
+	// requestTick asks for assembler.tick to be called after an eighth of the Timeout. Those calls are how the assembler
+	// measures the time that parts have waited.
 	requestTick()
 }
 
@@ -63,9 +63,9 @@ type assemblerOutput interface {
 // Waiting records consume neither credit nor space in their sender's window. Otherwise they could block the very
 // records that they wait for, which may have to arrive on the same link.
 //
-// The assembler is a state machine without goroutines or a clock, so that the scripts in testdata/gather can drive it.
-// Its inputs are add, recordLowWater, tick and dropOrphans. It passes records to out, and acks to the owners of their
-// ack trackers. In an inlet, it is protected by Inlet.mu.
+// The assembler is a state machine without goroutines or a clock, so that test scripts (testdata/gather) can drive it.
+// Its inputs are the methods add, recordLowWater, tick and dropOrphans. It passes records to out, and acks to the links
+// on which the records arrived. In an inlet, it is protected by Inlet.mu.
 type assembler struct {
 	Gather
 	out       assemblerOutput
@@ -78,14 +78,13 @@ type assembler struct {
 	groupsAfterGC int              // len(groups) after the last eviction
 	freeGroups    []*assemblyGroup // evicted groups, for reuse
 	lastGCAt      time.Time        // time of the last periodic eviction
-	// cursors has an ordered role's reorder buffer for each generation of each source. A cursor knows the next sequence
-	// number to deliver, and keeps records that arrive early in a ring buffer. It takes over the ring of lastRingOwner if
-	// that ring is empty.
-	cursors       map[generationID]*orderCursor
-	lastCursor    *orderCursor // cursor of the most recent record
-	lastRingOwner *orderCursor // the cursor that most recently got a ring
-	totalRingSize int          // total entries in the rings of all cursors
-	current       groupPart    // the record that add is processing
+	// cursors has an ordered role's read cursor for each generation of each source. A cursor knows the next sequence number
+	// to deliver, and keeps records that arrive early in a ring buffer.
+	cursors            map[generationID]*orderCursor
+	lastCursor         *orderCursor // cursor of the most recent record
+	lastCursorWithRing *orderCursor // the cursor that most recently got a ring; the next one to need a ring takes it over, if it is empty
+	totalRingSize      int          // total entries in the rings of all cursors
+	current            groupPart    // the record that add is processing
 }
 
 // groupID identifies the records that belong together: those that descend from the source record seq and, in a merge,
@@ -116,7 +115,7 @@ func (a *assembler) add(rb *receivedBatch) {
 	}
 	a.current = groupPart{rec: rb.rec, tracker: rb.take(), received: rb}
 	p := &a.current
-	if rb.receiver.isCancelled(p.tracker.seq) { // its sender has since given it to another node
+	if rb.receiver.isCancelled(p.tracker.seq) { // the sender has since given the record to another node
 		return
 	}
 	rb.refs.Add(1)
@@ -147,10 +146,11 @@ func (a *assembler) findOrCreateGroup(id groupID) *assemblyGroup {
 }
 
 // evictAckedGroups removes the groups that are acked, and those whose source record is below the low-water mark. Two
-// kinds of acked groups stay until the mark passes them:
+// kinds of acked groups stay until the mark passes them, so that a part which arrives later is recognized:
 //
 //   - A group that timed out, because its missing parts may still arrive.
-//   - Any group of a merge with a Timeout, because a part that is redelivered alone must not time out.
+//   - Any group of a merge with a Timeout, up to maxRetainedGroups. A part that is redelivered alone would otherwise
+//     start a new group, which would time out.
 func (a *assembler) evictAckedGroups() {
 	for id, group := range a.groups {
 		belowMark := id.seq < a.lowWater.firstUnacked(id.generationID)
@@ -172,11 +172,11 @@ func (a *assembler) evictAckedGroups() {
 	a.groupsAfterGC = len(a.groups)
 }
 
-// isMarkEvicted reports whether the low-water mark of a generation seems to have been evicted: it has none, and its
-// source already has the maximum of maxMarksPerSource marks, one for each generation. That is common, because every run
-// of weir put, which sends records into a pipeline, starts a generation. The result is also true for a generation that
-// is too new to have a mark.
-func (a *assembler) isMarkEvicted(id generationID) bool {
+// mayHaveLostMark reports whether the low-water mark of a generation may have been evicted. The inlet keeps the marks of
+// at most maxMarksPerSource generations of a source, so that is possible if the generation has no mark and its source
+// is at the limit. The limit is often reached, because every `weir put`, which sends records into a pipeline, starts a
+// generation. The result is also true for a generation that is too new to have a mark.
+func (a *assembler) mayHaveLostMark(id generationID) bool {
 	return a.lowWater.find(id) == nil && len(a.lowWater[id.source]) == maxMarksPerSource
 }
 
@@ -206,8 +206,9 @@ func (a *assembler) deliverPart(p *groupPart) {
 // recordLowWater stores a low-water mark, and reports whether it is new. It also discards waiting records whose
 // source records are acked.
 func (a *assembler) recordLowWater(m wire.LowWater, now time.Time) bool {
-	if a.Timeout > 0 && a.isMarkEvicted(generationID{m.Source, m.Gen}) {
-		// Storing m will evict another generation's mark, the only evidence that its forks are acked. Use it first.
+	if a.Timeout > 0 && a.mayHaveLostMark(generationID{m.Source, m.Gen}) {
+		// The source is at its limit of marks, so storing m will evict the mark of another generation. That mark is the only
+		// evidence that the generation's groups are acked, so evict those groups while it is still there.
 		a.evictAckedGroups()
 	}
 	if !a.lowWater.raise(m) {
@@ -228,7 +229,7 @@ func (a *assembler) recordLowWater(m wire.LowWater, now time.Time) bool {
 func (a *assembler) dropAll() {
 	clear(a.groups)
 	clear(a.cursors)
-	a.lastCursor, a.lastRingOwner, a.totalRingSize = nil, nil, 0
+	a.lastCursor, a.lastCursorWithRing, a.totalRingSize = nil, nil, 0
 }
 
 // dropOrphans discards waiting orphans, which are records whose ack nobody awaits any more. It drops those in the rings
@@ -246,14 +247,14 @@ func (a *assembler) dropOrphans() {
 	for id, group := range a.groups {
 		switch {
 		case group.hasOnlyOrphans():
-			group.abandoned.Store(true)
-			delete(a.groups, id) // a redelivered part starts a new group
+			group.abandoned.Store(true) // records that nobody awaits the group's ack
+			delete(a.groups, id)        // a redelivered part starts a new group
 			if !group.delivered {
 				group.seal() // accept no more parts
 				group.releaseBuffers()
 			}
-		// A part is replaced when a duplicate or a part from another attempt arrives. If that newer part was an orphan, the
-		// replaced one may fit again.
+		// When a duplicate or a part from another attempt arrives, it replaces the earlier part, which the group sets aside. If
+		// the newer part has become an orphan, the earlier one may complete the group after all.
 		case len(group.replacedParts) > 0:
 			group.restoreReplaced()
 			a.deliverIfComplete(id, group)

@@ -5,19 +5,20 @@ import (
 	"encoding/binary"
 )
 
-// Noter attaches annotations to outputs, and is implemented by the Emitters of a Batch. An annotation, called a
-// note in this interface, is a short byte string that a role between a fork and its merge passes to that merge.
-// The merge receives it with each part that descends from the output. No other role sees it, and it ends at that
-// merge.
+// Noter attaches annotations to outputs, and is implemented by the Emitters of a Batch. Its methods call an annotation a
+// note. A note is a short byte string that a role between a fork and its merge passes to that merge, for example to say
+// which fields of a document the role has changed. The merge receives it with each part that descends from the output.
+// No other role sees it, and the merge does not pass it on.
 type Noter interface {
 	// NoteRoom returns the maximum size of the next note, in bytes. awaited is false if no downstream merge waits for
 	// the outputs.
 	NoteRoom() (bytes int, awaited bool)
 	// EmitNoted is like Emit, but attaches a note. A note that exceeds NoteRoom is dropped.
 	EmitNoted(ctx context.Context, o Out, note []byte) error
-	// Notes returns the notes of Record.Parts[part], oldest first, each padded with up to six zero bytes. direct
-	// reports that the fork sent the record directly to the role that added the first note or, if there is no note,
-	// directly to the merge.
+	// Notes returns the notes of Record.Parts[part], oldest first, each padded with up to six zero bytes.
+	//
+	// direct reports that no role has handled the record between the fork and the role that added the first note. If there
+	// is no note, it reports that the branch has no role at all.
 	Notes(part int) (notes [][]byte, direct bool)
 }
 
@@ -25,17 +26,18 @@ type Noter interface {
 //
 //   - Each role adds the index of the output among the outputs of its input record.
 //   - A fork adds a marker with its ID, and the index of the copy that it sends along each branch.
-//   - A digest is a hash that tells the attempts of a record apart.
+//   - A digest is a hash by which a merge recognizes outputs that come from different attempts at one record.
 //
-// Indices and digests are varints, whose low two bits give their type. An annotation follows the output's index, as
-// digest elements with annotationFlag set. Nodes that do not support annotations therefore forward them, and records
-// with different annotations are treated as coming from different attempts.
+// Indices and digests are varints, whose low two bits give their type. An annotation follows the output's index, and is
+// encoded as digest elements with annotationFlag set. A node that does not support annotations takes them for ordinary
+// digests, and forwards them. Like different digests, different annotations mark records as coming from different
+// attempts.
 const (
 	annotationBytesPerElem     = 7                                   // payload bytes in one element
 	annotationFlag             = 1 << (8*annotationBytesPerElem + 2) // the bit above the payload, which no digest has
 	encodedAnnotationElemBytes = 9                                   // size of such an element as a varint
-	// maxAnnotationPathBytes is how much of a sequence path's 2 KiB the annotations may use. The remainder is enough
-	// for 64 roles at 14 bytes each, and 31 forks at 13 bytes each.
+	// maxAnnotationPathBytes is how much of a sequence path's 2 KiB the annotations may use. The remainder is enough for the
+	// other elements of a path through 64 roles, which add up to 14 bytes each, and 31 forks, which add up to 13 bytes each.
 	maxAnnotationPathBytes = 80 * encodedAnnotationElemBytes
 )
 
@@ -60,7 +62,7 @@ func (p sequencePath) annotationCapacity() (bytes int, forked bool) {
 			continue
 		}
 		var elem uint64
-		// Fork size elements, which hold a fork's line counts, are charged to the same space as annotations.
+		// Another special digest element holds the line counts of a fork's block. It counts against the same limit.
 		if elem, rest = rest.next(); isAnnotation(elem) || isForkSize(elem) {
 			used += encodedAnnotationElemBytes
 		}
@@ -71,7 +73,7 @@ func (p sequencePath) annotationCapacity() (bytes int, forked bool) {
 // annotations returns the annotations since the last fork, as described at Noter.Notes.
 func (p sequencePath) annotations() (all [][]byte, direct bool) {
 	_, _, rest, _ := p.splitAtLastFork()
-	hops, inAnnotation := 0, false // hops counts the indices before the first annotation: the fork's copy, and each role
+	indexCount, inAnnotation := 0, false // only the indices before the first annotation are counted
 	for len(rest) > 0 {
 		var elem uint64
 		switch elem, rest = rest.next(); {
@@ -83,13 +85,13 @@ func (p sequencePath) annotations() (all [][]byte, direct bool) {
 			binary.BigEndian.PutUint64(b[:], elem>>2)
 			all[len(all)-1] = append(all[len(all)-1], b[8-annotationBytesPerElem:]...)
 		case !isDigest(elem) && all == nil:
-			hops++
+			indexCount++
 		}
 		inAnnotation = isAnnotation(elem)
 	}
 	// A direct route has the index of the fork's copy and, if there is an annotation, that of the role that added
 	// it.
-	return all, hops == 1+min(len(all), 1)
+	return all, indexCount == 1+min(len(all), 1)
 }
 
 func (e *recordEmitter) NoteRoom() (int, bool) { return e.seqPath.annotationCapacity() }

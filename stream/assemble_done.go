@@ -8,13 +8,14 @@ import (
 	"weir/stream/wire"
 )
 
-// An assembling role (a merge or an ordered role) acks all records of a group together. If its node crashes at that
-// moment, only some of the acks may arrive. The other records are then redelivered to the role's next node, where they
-// would wait forever for those that were acked.
+// An assembling role (a merge or an ordered role) acks all records that belong together at the same time. If its node
+// crashes at that moment, only some of the acks may arrive. The other records are then redelivered to the role's next
+// node, where they would wait forever for those that were acked.
 //
-// Senders resolve this. They track which outputs are acked together. A record is parked if the assembling role has
-// received it and holds it until others arrive. If one output is acked while another stays parked, the sender follows
-// the parked record with a "done" tombstone, which tells the receiver that its group needs no more parts.
+// Senders resolve this. They track in an ackGroup which outputs are acked together. A record is parked if the assembling
+// role has received it and holds it until others arrive. If one output of an ackGroup is acked while another stays
+// parked, the sender sends a "done" tombstone. That tells the receiver to stop waiting for the records that belong with
+// the parked one.
 //
 // A role may feed several assembling roles, which ack independently. An edge group is a set of edges that lead to the
 // same assembling roles. The outputs of one input, called siblings, have one ackGroup for each edge group.
@@ -23,8 +24,8 @@ import (
 type ackGroup struct {
 	acked  bool // at least one of the outputs is acked
 	isFork bool // the outputs are the copies of a fork, which a merge acks together
-	// outer is set for a fork whose input has several outputs. It is the group of all those outputs, which a role after
-	// the merge acks together.
+	// outer is set if the group is a fork of one output, and the input has further outputs. outer is then the ackGroup of all
+	// those outputs, which an assembling role after the merge acks together.
 	outer   *ackGroup
 	outputs *siblingSet // all outputs of the input; set only in the outermost group, and may be nil there too
 }
@@ -56,13 +57,13 @@ func (g *ackGroup) siblingsIfAnyAcked() *siblingSet {
 	return nil
 }
 
-// scanParked runs periodically over the link's parked records. It cancels orphans, whose ack nobody awaits, and sends a
-// done tombstone after each record whose group is acked. The tombstone is not sent before the second scan, because
-// usually the record's own ack is about to arrive.
+// scanParked runs periodically over the link's parked records. It drops orphans, whose ack nobody awaits, and sends a
+// done tombstone for each record whose ackGroup has an acked output. The tombstone is not sent before the second scan,
+// because usually the record's own ack is about to arrive.
 func (s *Sender) scanParked() {
 	s.scansSinceAck++
-	// Wake the link's writer to finish a drain, or to send a CANCEL frame, which lists the records that the sender has
-	// withdrawn. Such a frame is also due if the last one could not hold the entire list.
+	// Wake the link's writer to finish a drain, or to send a CANCEL frame, which tells the receiver about the dropped
+	// orphans. Another such frame is due if the last one could not hold the entire list.
 	if s.cancelDue = s.cancelDue || s.cancelTruncated; s.cancelDue || s.draining {
 		wait.Notify(s.wakeWriter)
 	}
@@ -70,7 +71,8 @@ func (s *Sender) scanParked() {
 	for seq := s.window.base; seq < s.window.next; seq++ {
 		switch entry := s.window.entryAt(seq); {
 		case !entry.sequenced || !entry.handled: // not parked: it has no sequence path, or the receiver's handler has not returned yet
-		// Keep an orphan while its slot has unhandled ones, or the slot's next owner could get a key's records with a gap.
+		// Keep an orphan while its slot has other orphans that no handler has finished. If the link closed, the slot's next owner
+		// would otherwise get those later records of a key without this one.
 		case entry.tracker.isOrphan() && slotHasUnhandledOrphans[entry.slot]:
 		case entry.tracker.isOrphan() && !s.outlet.cfg.Hooks.Has(BugOrphans): // BugOrphans is a planted bug.
 			// Sometimes reports to the simulator that a rare branch was reached.
@@ -82,7 +84,7 @@ func (s *Sender) scanParked() {
 				s.edge.sendDoneTombstone(entry, seq)
 			}
 		case entry.ackGroup.siblingsIfAnyAcked() != nil:
-			s.outlet.sequenced.sendDoneToOtherGroups(entry.ackGroup.siblingsIfAnyAcked(), entry, seq)
+			s.outlet.sequenced.sendDoneToOtherEdges(entry.ackGroup.siblingsIfAnyAcked(), entry, seq)
 		}
 	}
 }
@@ -91,29 +93,30 @@ func (s *Sender) scanParked() {
 // another output of the same input or, if this role is an ordered role too, another descendant of the same source
 // record.
 func (s *Sender) isGroupAcked(entry *windowEntry) bool {
-	// The tracker counts the unacked outputs of the entry's input. If this role has assembled that input itself, the
-	// tracker belongs to an assemblyGroup.
-	group, inGroup := entry.tracker.slab.owner.(*assemblyGroup)
-	// sequencing.For names the downstream assembling roles that wait for this role's outputs.
-	return entry.ackGroup.hasAckedOutput() || inGroup && s.edge.sequencing.For != "" && group.partlyAcked.Load()
+	// entry.tracker counts the unacked outputs of the entry's input, and its slab's owner is where that input came from. If
+	// this role is an assembling role too, that is an assemblyGroup, the set of records that it delivered together.
+	assembled, isAssembled := entry.tracker.slab.owner.(*assemblyGroup)
+	// sequencing.For is not empty if a downstream assembling role waits for the records of this edge.
+	return entry.ackGroup.hasAckedOutput() || isAssembled && s.edge.sequencing.For != "" && assembled.partlyAcked.Load()
 }
 
-// sendDoneTombstone queues a tombstone with the same position as a parked record, to report that its group is acked.
+// sendDoneTombstone queues a done tombstone with the same sequence path as a parked record.
 func (e *outboundEdge) sendDoneTombstone(entry *windowEntry, seq uint64) {
 	var r wire.Record
-	// Trail is the sequence path, which also stores the kind of a tombstone. tombstoneForkLevel is added to the kind for each
-	// fork that the tombstone passes, and subtracted at the matching merge, so the remainder is the actual kind.
+	// Send no tombstone for a record that is itself a done tombstone. The kind of a tombstone is stored in its sequence path,
+	// Trail. Each fork adds tombstoneForkLevel to the kind, and the matching merge subtracts it, so only the remainder counts.
 	if entry.buffer.decodeRecord(seq, &r); sequencePath(r.Trail).tombstoneKind()%tombstoneForkLevel == tombstoneDone {
-		return // otherwise done tombstones would multiply while the downstream role is away
+		return // otherwise done tombstones would multiply while the downstream role does not ack them
 	}
 	e.outlet.cfg.Hooks.Sometimes("a sender says that a group is done with")
 	r.Key, r.Header, r.At, r.Body, r.Attempt, r.Suspect = nil, nil, "", nil, 1, false // a tombstone has no payload
-	tombstone := byte(tombstoneDone)
-	// If only a role after the merge has acked, raise the level, so that the tombstone passes through the merge.
+	kind := byte(tombstoneDone)
+	// If only a role after the merge has acked, the tombstone is meant for that role. Mark it as coming from before the fork,
+	// so that the merge passes it on.
 	if g := entry.ackGroup; g != nil && g.isFork && !g.acked {
-		tombstone += tombstoneForkLevel
+		kind += tombstoneForkLevel
 	}
-	r.Trail = sequencePath(r.Trail).withKind(tombstone)
+	r.Trail = sequencePath(r.Trail).withKind(kind)
 	e.trackNewRecord(&r, entry.tracker)
 	// Queue the tombstone like any record that is not assigned to a link yet.
 	u := e.outlet.newUnassigned(&r, ackParent{tracker: entry.tracker})
@@ -124,20 +127,20 @@ func (e *outboundEdge) sendDoneTombstone(entry *windowEntry, seq uint64) {
 	}
 }
 
-// crossGroupDoneDelay is how long an input stays parked in one edge group before done tombstones go to the other
-// groups. The delay doubles for each repetition.
-const crossGroupDoneDelay = 8 * time.Second
+// otherEdgesDoneDelay is how long a record stays parked before sendDoneToOtherEdges sends its tombstones. The delay
+// doubles for each repetition.
+const otherEdgesDoneDelay = 8 * time.Second
 
-// sendDoneToOtherGroups sends a done tombstone to each edge group that has already acked outputs of a parked record's
-// input.
+// sendDoneToOtherEdges handles a record that is parked downstream of one edge group, while other edge groups have acked
+// its siblings. It sends a done tombstone to each of those other edge groups.
 //
-// The input itself is not acked, because this record is parked. The upstream senders therefore cannot find out that
-// those groups are finished. That can deadlock, because the record that this one waits for may itself be waiting in one
-// of them.
-func (se *sequencedEdges) sendDoneToOtherGroups(siblings *siblingSet, entry *windowEntry, seq uint64) {
+// Normally an upstream sender would send such tombstones, after it has seen an ack. But the siblings' input is not acked
+// while this record is parked, so no upstream sender can tell that they are needed. That can deadlock: the record that
+// this one waits for may itself be held downstream of one of the other edge groups, until the tombstone arrives there.
+func (se *sequencedEdges) sendDoneToOtherEdges(siblings *siblingSet, entry *windowEntry, seq uint64) {
 	now := time.Now()
 	if siblings.doneInterval == 0 {
-		siblings.doneSentAt, siblings.doneInterval = now, crossGroupDoneDelay
+		siblings.doneSentAt, siblings.doneInterval = now, otherEdgesDoneDelay
 	}
 	if now.Sub(siblings.doneSentAt) < siblings.doneInterval {
 		return
@@ -148,7 +151,8 @@ func (se *sequencedEdges) sendDoneToOtherGroups(siblings *siblingSet, entry *win
 		pos: outputPosition{parentPath: siblings.parentPath, noOutput: true, tombstoneKind: tombstoneDone, last: true}}
 	item.rec = wire.Record{Source: r.Source, Gen: r.Gen, Claim: r.Claim, Seq: r.Seq, Path: r.Path, Attempt: 1}
 	tombstones := slices.DeleteFunc(se.buildCopies(&item), func(c edgeCopy) bool {
-		// With `send: split`, another edge may take the tombstone of an edge that has no links.
+		// An edge without links is still reachable if the role has `send: split`, because bestSender may then choose a link of
+		// another edge.
 		unreachable := len(c.edge.senders) == 0 && c.edge.plain.bestSender(0) == nil
 		return unreachable || !siblings.ackGroups[c.edge.sequencing.For].hasAckedOutput()
 	})

@@ -293,7 +293,7 @@ func TestDoneTombstonesSkipRoleWithoutNode(t *testing.T) {
 		cl.startAll("a")
 		cl.nodes["right1"].in.Pause(true)
 		done := cl.startSource(1, &numberedReader{n: 1})
-		time.Sleep(2 * crossGroupDoneDelay) // virtual time
+		time.Sleep(2 * otherEdgesDoneDelay) // virtual time
 		cl.nodes["right1"].in.Pause(false)
 		cl.waitForSource(done)
 	})

@@ -13,21 +13,23 @@ import (
 //
 // The size travels in the record's sequence path, which is encoded as a list of varint elements. The low two bits of
 // an element give its type: the index of an output, a fork, or a digest, which is a hash. Older releases know no other
-// type, but forward digests unchanged. The size is therefore encoded as a digest with a flag bit set.
+// type, but forward digests unchanged. The element with the size therefore has the type of a digest. In place of a hash
+// it holds the two counts, and forkSizeFlag to tell it from a real digest.
 type forkSize struct{ lines, nonBlank int }
 
 const (
 	// forkSizeBits is the width of each of the two counts. It is enough for the largest record.
 	forkSizeBits = 27
 	// forkSizeFlag is the bit that marks a path element as a fork size. It lies above both counts, and no real digest has
-	// it set. The next higher bit marks an annotation: a few bytes that a role on a branch passes to the merge, which are
-	// encoded as digests in the same way.
+	// it set. The next higher bit, annotationFlag, marks another such use of the digest type: an annotation, in which a role
+	// on a branch passes a few bytes to the merge.
 	forkSizeFlag = annotationFlag >> 1
-	// maxPathBytesForSize is the length of the longest sequence path to which a fork size is still added. Fork sizes
-	// thus fit into the space that is reserved for annotations.
-	maxPathBytesForSize = maxAnnotationPathBytes - encodedAnnotationElemBytes
+	// maxPathBytesForForkSize is the length of the longest sequence path to which a fork size is still added. A path has a
+	// size limit, of which maxAnnotationPathBytes are set aside for annotations. Fork sizes must stay within that share.
+	maxPathBytesForForkSize = maxAnnotationPathBytes - encodedAnnotationElemBytes
 )
 
+// isForkSize reports whether elem is a digest element whose highest set bit is forkSizeFlag.
 func isForkSize(elem uint64) bool { return elem/forkSizeFlag == 1 && isDigest(elem) }
 
 // forkSizeOf counts the lines of a block. It returns the zero value for a single line.
@@ -72,7 +74,8 @@ func (e *recordEmitter) ForkLines() (lines, nonBlank int) {
 	return size.lines, size.nonBlank
 }
 
-// Branch returns the index of the fork's edge through which Record.Parts[part] came.
+// Branch returns the number of the branch that produced one of the parts of a merged record. part is an index into
+// Record.Parts, and the result is an index into the edges on which the fork sent its copies.
 func (e *recordEmitter) Branch(part int) int {
 	for elems := e.group.dataParts[part].elems; len(elems) > 0; {
 		var elem uint64

@@ -9,8 +9,8 @@ import (
 	"weir/stream/wire"
 )
 
-// truncatedBodyBytes is how much of each body is retained for a group that exceeds the size limit. It is enough to
-// identify the record in its dead letter.
+// truncatedBodyBytes is how much of each body is retained for a group that will become a dead letter, because its parts
+// need too much memory. It is enough to identify the record there.
 const truncatedBodyBytes = 256
 
 // assemblyGroup collects records that belong together, called its parts. In a merge, these are the outputs of all
@@ -20,15 +20,15 @@ const truncatedBodyBytes = 256
 // An upstream role may process a record again after a failure, and produce different outputs in that attempt. Parts from
 // different attempts do not fit together, so the one that arrives later replaces the other.
 //
-// All parts are acked together, once everything that was produced from them is acked. A sender that has the ack for one
-// part can therefore conclude that the others are finished too.
+// All parts are acked together, once everything that was produced from them is acked. The ack of one part therefore
+// proves that the entire group is finished. If other parts are delivered again, their group need not wait for the rest.
 type assemblyGroup struct {
 	parts         []groupPart // sorted by sequence path; protected by Inlet.mu until delivery
 	replacedParts []groupPart // parts that a duplicate, or a part from another attempt, has pushed out
 	gaps          int         // positions before, between or after the parts where something is missing
 	tombstones    int         // parts that are placeholders for missing outputs
 	bytes         int
-	ackedEarlier  bool // a sender reports that the group was acked before, so it needs no more parts
+	ackedEarlier  bool // a sender reports that a part was acked before, which proves that the group is finished
 	delivered     bool // the group has gone to a handler or been discarded, and accepts no more parts
 	timedOut      bool // the group was delivered before all parts had arrived
 
@@ -36,9 +36,9 @@ type assemblyGroup struct {
 	dataParts      []groupPart // in a merge: the parts that are not tombstones
 	rejectErr      error       // why the group becomes a dead letter, or nil
 	storedForkName string      // name of the fork, if its parts were stored for a replay
-	ticks          int         // ticks of the merge's timeout clock since the first part arrived
+	timeoutTicks   int         // the group's age, counted by the periodic timer that enforces the merge's timeout
 
-	slabs       *slabPool    // pool of ack trackers, which are allocated in arrays called slabs
+	slabs       *slabPool    // the pool to which the parts' ack trackers return once they are acked
 	unacked     atomic.Int32 // delivered records that are not acked yet
 	partlyAcked atomic.Bool  // some of the delivered records are acked
 
@@ -56,10 +56,11 @@ func (g *assemblyGroup) reset() {
 	*g = assemblyGroup{slabs: g.slabs, parts: g.parts[:0]}
 }
 
-// groupPart is a record that waits for other records. Its slices point into the buffer of received.
+// groupPart is a record that waits for other records. The slices in rec point into the buffer of the batch in which the
+// record arrived.
 type groupPart struct {
 	rec      wire.Record
-	elems    pathElements   // decides the part's position: the elements of its sequence path, rec.Trail
+	elems    pathElements   // the elements of the record's sequence path (rec.Trail), by which parts are sorted
 	tracker  *ackTracker    // a reference count; releasing its last reference acks the record
 	received *receivedBatch // the batch in which the record arrived on its link
 }
@@ -233,7 +234,8 @@ func (g *assemblyGroup) reject(reason error) {
 	}
 }
 
-// retainBuffers keeps the buffers of the parts alive for one more call of the merge's handler.
+// retainBuffers takes another reference on the buffers of the parts, so that they stay valid for a retry of the merge's
+// handler.
 func (g *assemblyGroup) retainBuffers() {
 	for i := range g.dataParts {
 		if rb := g.dataParts[i].received; rb != nil {
@@ -255,10 +257,11 @@ func (g *assemblyGroup) addDuplicate(t *ackTracker) {
 	g.slabs.releaseOne(t)
 }
 
-// fence implements ackOwner, the interface of whatever is notified of acks. It is called when a claim is taken over. That
-// stops only a tap's source, so a group does nothing.
+// fence, like ack and isCancelled, belongs to ackOwner, the interface of whatever waits for acks. It tells a tap's source
+// to stop because another node has claimed its partition. A group has nothing to stop.
 func (g *assemblyGroup) fence() {}
 
+// isCancelled reports whether nobody awaits the ack of the group's records any more.
 func (g *assemblyGroup) isCancelled(uint64) bool { return g.abandoned.Load() }
 
 // isAwaited reports whether a sender still waits for the part's ack.
@@ -273,8 +276,8 @@ func (g *assemblyGroup) hasOnlyOrphans() bool {
 		!slices.ContainsFunc(g.duplicates, func(t *ackTracker) bool { return !t.isOrphan() })
 }
 
-// restoreReplaced puts the replaced parts back into the group, and drops those that are orphans. A late part
-// from an earlier attempt may have replaced them.
+// restoreReplaced puts the replaced parts back into the group, except for orphans, which it drops. It repairs a group in
+// which a part from an earlier attempt arrived late, and displaced parts that are still needed.
 func (g *assemblyGroup) restoreReplaced() {
 	replaced := g.replacedParts
 	g.replacedParts = nil

@@ -11,9 +11,10 @@ import (
 // feeds each received record to the assembler, which holds records until all that belong together, an assemblyGroup, have
 // arrived. It also runs the timer for the merge's timeout.
 //
-// A record that the assembler releases goes directly into the batch that is being filled, or else into the queue of its
-// slot. These are the queues of inlet.keyed, which otherwise serve keyed edges. Here, each fork or ordered sequence is
-// given a slot, whose queue keeps its records in order. Protected by Inlet.mu.
+// A record that the assembler releases goes directly into the batch that is being filled if it can, and otherwise into a
+// queue. For that, assemblyIntake borrows the queues that inlet.keyed has for keyed edges, one for each slot. The records
+// here have a slot although they have no key of the user's: records that must stay in order have the same one, and so share
+// a queue. Protected by Inlet.mu.
 type assemblyIntake struct {
 	*assembler
 	inlet         *Inlet
@@ -41,33 +42,40 @@ func (ai *assemblyIntake) fillBatch(b *Batch, now time.Time) {
 	}
 }
 
-// admitRecord passes the next record of rb, a batch that arrived on a link, to the assembler.
+// admitRecord passes the next record of rb, a batch that arrived on a link, to the assembler. It reports whether it has
+// consumed the record, which it always does.
 func (ai *assemblyIntake) admitRecord(rb *receivedBatch, _ *Batch) bool {
 	ai.add(rb)
 	return true
 }
 
-// retryRecord arranges for record i of b, which has failed, to be retried on this node.
+// retryRecord arranges for record i of b, which has failed, to be retried on this node. n describes the failure.
 func (ai *assemblyIntake) retryRecord(b *Batch, i int, n wire.Nack) {
-	qr := ai.inlet.keyed.prepareRetry(b, i, n)
-	qr.receiver = nil // detach it from its link: like the records queued after it, it must survive a close
-	if qr.group = b.emitters[i].group; qr.group != nil {
-		qr.group.retainBuffers()
+	retry := ai.inlet.keyed.prepareRetry(b, i, n)
+	// Detach the record from its link, so that it is not dropped if that link closes. The records that are queued after it would
+	// not be dropped either.
+	retry.receiver = nil
+	// If the record is merged from a group of parts, their bodies must stay in memory for the next attempt.
+	if retry.group = b.emitters[i].group; retry.group != nil {
+		retry.group.retainBuffers()
 	}
-	b.retries = append(b.retries, qr)
+	b.retries = append(b.retries, retry)
 }
 
 // canDeliverNow reports whether r may go directly into the batch that is being filled. It may if no other record of its
 // slot is ahead of it, and it does not need a batch of its own.
 func (ai *assemblyIntake) canDeliverNow(r *wire.Record) bool {
 	b, queue := ai.filling, &ai.inlet.keyed.slots[r.Slot]
-	// busyLanes is 0 if no handler has a record of the slot. Trail is the sequence path, and its tombstoneKind is 0 unless the
-	// record is a tombstone. Suspect means that the record may have crashed a node.
+	// The slot must have no records in its queue, and none in a handler (busyLanes). A record may need a batch of its own if it
+	// is retried, gets only one attempt, or is suspected of crashing a node. A tombstone, which has a nonzero kind in its
+	// sequence path (Trail), is never passed to a handler.
 	return b != nil && !b.runsAlone && len(queue.records) == 0 && queue.busyLanes == 0 && r.Attempt == 1 &&
 		!ai.inlet.cfg.singleAttempt() && sequencePath(r.Trail).tombstoneKind() == 0 &&
 		!r.Suspect && b.hasCapacity() && !b.isFromOtherSource(r)
 }
 
+// deliverNow adds r, which canDeliverNow has accepted, to the batch that is being filled. t is the tracker through which r
+// will be acked. rb holds its body, and group its merged parts. Either of those two may be nil.
 func (ai *assemblyIntake) deliverNow(r *wire.Record, t *ackTracker, rb *receivedBatch, group *assemblyGroup) {
 	ai.inlet.keyed.markBusy(r, ai.filling)
 	ai.filling.add(r, t)
@@ -102,17 +110,19 @@ func (ai *assemblyIntake) requestTick() {
 	})
 }
 
-// attachParts sets the Parts of the batch's last record to the merged parts of a fork.
+// attachParts makes the batch's last record a merged record, by setting its field Parts to the outputs of the fork's branches.
 func (b *Batch) attachParts(group *assemblyGroup) {
 	i := len(b.Records) - 1
 	b.emitters[i].group = group
-	b.weights[i].parent = mergedLineage(group.dataParts) // the merged record's lineage follows from its parts
-	b.Records[i].KeySlot = 0                             // the slot of a fork does not correspond to any key
+	b.weights[i].parent = mergedLineage(group.dataParts) // The lineage that the record's outputs will share is combined from that of its parts.
+	b.Records[i].KeySlot = 0                             // The handler must not see the slot, which belongs to no key.
 	start := len(b.parts)
 	for k := range group.dataParts {
 		p := &group.dataParts[k]
 		b.parts = appendRecord(b.parts, &p.rec, p.tracker)
-		b.parts[len(b.parts)-1].restoreFrom() // a replayed part names its upstream role in a header
+		// A part's field From names the role that sent it. A part that is replayed with a dead letter has that name in a header
+		// instead, so move it back.
+		b.parts[len(b.parts)-1].restoreFrom()
 		b.bytes += len(p.rec.Body)
 		if p.received != nil {
 			b.received = append(b.received, p.received)

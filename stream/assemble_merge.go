@@ -12,8 +12,9 @@ import (
 	"weir/stream/wire"
 )
 
-// HeaderPartial marks a record whose merges proceed with the remaining parts even if a branch has turned it into a dead
-// letter. A merge that is configured to accept any subset of its branches (Gather.Any) does that for all records.
+// HeaderPartial marks a record that may be merged incompletely. If one branch turns the record into a dead letter, the
+// merge proceeds with the parts from the other branches. A merge that is configured to accept any subset of its branches
+// (Gather.Any) does that for all records.
 const HeaderPartial = "weir-job-partial"
 
 // amplificationHint is the advice in the error for a record that has produced too much output.
@@ -23,47 +24,54 @@ const amplificationHint = "make less of each record, or raise --memory"
 // parts. A fork thus waits at most an eighth longer than the timeout.
 const ticksPerTimeout = 8
 
-// addToMerge adds a part to the group that collects the parts of its fork, and delivers the group once it is complete.
+// addToMerge adds a part to the group that collects the parts of its fork, and delivers the group to the role's handler
+// once it is complete.
 //
-// A fork is a record that an upstream role copied to several branches, and a merge joins what the branches made of it.
-// The part's sequence path (Trail) identifies the innermost fork, and gives the part's position within it. The merged
-// record continues with the prefix of the path before the fork, which lets merges nest.
+// In this file, a fork is one record that an upstream role has copied to several branches. A merge joins what the
+// branches made of it. Forks may be nested, so a part's sequence path (Trail) is split at the innermost one. The elements
+// after the split (elems) give the part's position within that fork. The prefix before it becomes the sequence path of
+// the merged record.
 //
-// A branch without output sends a tombstone, so a fork is complete when its parts and tombstones leave no gap. The kind
-// of a tombstone, which is stored in the path, gives the reason: the branch had no output, or the record became a dead
-// letter, or the group is already acked and needs no merging. The last is called a done tombstone. Each fork that a
-// tombstone passes adds tombstoneForkLevel to its kind, and the matching merge subtracts it again.
+// A branch without output sends a tombstone, so a fork is complete when its parts and tombstones leave no gap. The
+// sequence path also holds a number, the tombstone's kind, which is 0 for an ordinary record. There are three kinds:
+//
+//   - tombstoneNoOutput: a role produced no output.
+//   - tombstoneDeadLetter: the record became a dead letter.
+//   - tombstoneDone, a "done tombstone": the other records of the group are already acked, so there is no point in waiting.
+//
+// When a tombstone is itself forked, tombstoneForkLevel is added to its kind, and the matching merge subtracts it again.
+// A kind above tombstoneForkLevel thus shows that the tombstone arose before the fork, and not in one of its branches.
 func (a *assembler) addToMerge(p *groupPart) {
-	prefix, forkID, elems, ok := sequencePath(p.rec.Trail).splitAtLastFork()
+	prefix, forkID, elems, wasForked := sequencePath(p.rec.Trail).splitAtLastFork()
 	p.elems = elems
-	// A kind above tombstoneForkLevel arose before this merge's fork, so the tombstone is meant for a role after the merge.
-	if kind := sequencePath(p.rec.Trail).tombstoneKind(); ok && kind > tombstoneForkLevel && kind%tombstoneForkLevel == tombstoneDone {
+	// A done tombstone that arose before this fork is meant for an assembling role after the merge.
+	if kind := sequencePath(p.rec.Trail).tombstoneKind(); wasForked && kind > tombstoneForkLevel && kind%tombstoneForkLevel == tombstoneDone {
 		a.forwardDoneTombstone(p, prefix.withKind(kind-tombstoneForkLevel), forkID)
 		return
 	}
 	gen := generationID{p.rec.Source, p.rec.Gen}
 	var group *assemblyGroup
-	if ok {
+	if wasForked {
 		group = a.findOrCreateGroup(groupID{gen, p.rec.Seq, forkGroupKey(forkID, prefix, elems)})
 	} else { // the record has not passed through a fork, so it is merged alone
 		prefix, forkID = p.rec.Trail, p.rec.Path
-		group = &assemblyGroup{slabs: &a.budget.slabs} // slabs is the pool of ack trackers
+		group = &assemblyGroup{slabs: &a.budget.slabs} // slabs is the pool of ack trackers, the reference counts that decide when a record is acked
 	}
 	if group.delivered {
 		a.handleLatePart(group, p, prefix)
 		return
 	}
-	// The source record is below the low-water mark, so it is acked end to end. The part's sender must have been cut off by
-	// the network.
+	// The source record is below the low-water mark, so it has already been processed and acked end to end. This part is a
+	// late copy from a sender that the network had cut off, and only needs an ack.
 	if p.rec.Seq < a.lowWater.firstUnacked(gen) {
 		group.add(p)
 		group.ackWithoutDelivery()
 		return
 	}
-	if group.merged.Attempt == 0 { // this is the fork's first part
+	if group.merged.Attempt == 0 { // The merged record is not initialized yet, so this is the fork's first part.
 		group.merged = wire.Record{
 			Source: p.rec.Source, Gen: p.rec.Gen, Claim: p.rec.Claim, Seq: p.rec.Seq, Path: forkID,
-			Attempt: 1, Keyed: true, Slot: p.rec.Slot, // Path is the last component of a record's ID
+			Attempt: 1, Keyed: true, Slot: p.rec.Slot, // Path is a hash in the record's ID, and is unrelated to the sequence path.
 		}
 		if len(prefix) > 1 || prefix.isOrdered() { // another assembling role waits beyond this fork
 			group.merged.Trail = prefix.withKind(0) // kind 0 is an ordinary record
@@ -94,9 +102,9 @@ func (a *assembler) addToMerge(p *groupPart) {
 
 // forwardDoneTombstone forwards a done tombstone that is addressed to an assembling role further downstream. The fork
 // is still merged here, because other roles may need the result.
-func (a *assembler) forwardDoneTombstone(p *groupPart, seqPath sequencePath, fork uint64) {
-	if p.elems.isFirst() { // every branch brings such a tombstone, and one is enough
-		p.rec.Path, p.rec.Trail = fork, seqPath
+func (a *assembler) forwardDoneTombstone(p *groupPart, seqPath sequencePath, forkID uint64) {
+	if p.elems.isFirst() { // The fork has copied the tombstone to every branch, so forward only the first copy.
+		p.rec.Path, p.rec.Trail = forkID, seqPath
 		a.deliverPart(p)
 		return
 	}
@@ -104,18 +112,18 @@ func (a *assembler) forwardDoneTombstone(p *groupPart, seqPath sequencePath, for
 	a.budget.slabs.releaseOne(p.tracker)
 }
 
-// forkGroupKey returns the key of a fork's group. It distinguishes forks that have the same ID, but different bodies or
-// different positions at an assembling role further downstream. Such forks come from different attempts, and must not
-// be mixed.
-func forkGroupKey(fork uint64, prefix sequencePath, elems pathElements) uint64 {
+// forkGroupKey returns the key of a fork's group. If a nondeterministic role upstream is retried, two attempts may yield
+// forks with the same ID, but with a different body or a different prefix of the sequence path. The key includes both, so
+// that the parts of such forks are not mixed.
+func forkGroupKey(forkID uint64, prefix sequencePath, elems pathElements) uint64 {
 	if len(elems) > 0 {
-		content, _ := elems.next() // a hash of the body that the fork copied
-		fork ^= content
+		bodyHash, _ := elems.next() // a hash of the body that the fork copied
+		forkID ^= bodyHash
 	}
 	if len(prefix) <= 1 {
-		return fork
+		return forkID
 	}
-	return xxh3.HashSeed(prefix.elements(), fork)
+	return xxh3.HashSeed(prefix.elements(), forkID)
 }
 
 // handleLatePart handles a part that arrives after its fork has been delivered.
@@ -124,9 +132,12 @@ func (a *assembler) handleLatePart(group *assemblyGroup, p *groupPart, prefix se
 		a.partStore.storeLatePart(p)
 	}
 	p.release()
-	// If an assembling role waits downstream, send it a done tombstone in two cases. If this part is a done tombstone, the
-	// merged record may be waiting there for records that are already acked. If the group is finished (reusable),
-	// redelivered records may be waiting there for the merged record, which is already acked.
+	// If another assembling role follows this merge (the merged record has a sequence path), it may be waiting in vain. Send
+	// it a done tombstone in two cases:
+	//
+	//   - This part is a done tombstone. The merged record may then be waiting there for records that are already acked.
+	//   - The merged record is already acked, which has made the group reusable. Redelivered records may be waiting there
+	//     for it.
 	if group.merged.Trail != nil && (sequencePath(p.rec.Trail).tombstoneKind() == tombstoneDone || group.reusable.Load()) {
 		r := group.merged
 		r.Trail = prefix.withKind(tombstoneDone)
@@ -143,12 +154,12 @@ func (a *assembler) completeFork(group *assemblyGroup, missing []string) {
 	group.seal()
 	group.dataParts = group.parts
 	if group.tombstones > 0 || len(missing) > 0 {
-		// If the fork fails, the parts that did arrive are stored as fragments, so that a replay can complete it later. fork is
-		// the name under which they are stored, or "" if no dead letter will refer to them.
-		fragments, fork := a.partStore.collectFragments(group)
+		// If the fork fails, copies of the parts that did arrive (fragments) are stored, so that a replay of its dead letter can
+		// complete the merge later. They are stored under forkName, which is "" if no dead letter will refer to them.
+		fragments, forkName := a.partStore.collectFragments(group)
 		tombstone := a.resolveMissingBranches(group, missing)
-		if fork != "" && (tombstone == tombstoneDeadLetter || group.rejectErr != nil) {
-			group.storedForkName = fork
+		if forkName != "" && (tombstone == tombstoneDeadLetter || group.rejectErr != nil) {
+			group.storedForkName = forkName
 			a.partStore.storeAsync(fragments, group.parts)
 		}
 		if tombstone != 0 {
@@ -162,7 +173,8 @@ func (a *assembler) completeFork(group *assemblyGroup, missing []string) {
 		}
 	}
 	group.unacked.Store(1)
-	t := &group.slabs.get(1, group, 0).trackers[0] // one ack tracker, numbered 0 and owned by the group
+	// Take an ack tracker from the pool for the merged record. When that record is acked, the group acks its parts.
+	t := &group.slabs.get(1, group, 0).trackers[0]
 	if group.rejectErr == nil && a.out.canDeliverNow(&group.merged) {
 		a.out.deliverNow(&group.merged, t, nil, group)
 		return
@@ -208,15 +220,15 @@ func (a *assembler) resolveMissingBranches(group *assemblyGroup, missing []strin
 	return 0
 }
 
-// tick advances the timeout clock of each waiting fork, and delivers those that have timed out. links lists the inbound
-// links, from which tick names the missing branches.
+// tick adds one to the tick count of each waiting fork, and completes those that have waited for more than
+// ticksPerTimeout ticks. links lists the inbound links, from which tick names the missing branches.
 func (a *assembler) tick(links iter.Seq[linkKey]) {
 	a.evictAckedGroups()
 	for _, group := range a.groups {
 		if group.delivered {
 			continue
 		}
-		if group.ticks++; group.ticks <= ticksPerTimeout {
+		if group.timeoutTicks++; group.timeoutTicks <= ticksPerTimeout {
 			a.out.requestTick()
 			continue
 		}

@@ -6,17 +6,19 @@ import (
 	"weir/stream/wire"
 )
 
-// maxTotalRingSize limits the total number of entries in the rings of an ordered role. A record that does not fit into
-// a ring is held in an assemblyGroup instead.
+// maxTotalRingSize limits the total number of entries in the ring buffers in which an ordered role holds records that have
+// arrived early (orderCursor.ring). A record that does not fit is held in an assemblyGroup instead.
 const maxTotalRingSize = 1 << 17
 
-// orderCursor is the reorder buffer of an ordered role for one generation of a source. Such a role must handle records
-// in the order in which the tap read them, although they arrive through different nodes. The role's assembler has one
-// cursor for each generation. To deliver a record is to pass it to the role's handler.
+// orderCursor is the reorder buffer of an ordered role for one generation of a source, with the position that the role has
+// reached in it. Such a role must handle records in the order in which the tap read them, although they arrive through
+// different nodes. The role's assembler has one cursor for each generation. To deliver a record is to pass it to the
+// role's handler.
 //
 // Everything that descends from the source record nextSeq is delivered as soon as it is complete, and later records
-// wait. A waiting record is a groupPart, whose tracker is the handle by which it is acked. In the common case, a source
-// record has exactly one descendant, which waits in ring. Several descendants are collected in an assemblyGroup.
+// wait. A waiting record is held in a groupPart, together with the tracker through which it will be acked. In the common
+// case, a source record has exactly one descendant, which waits in ring. Several descendants are collected in an
+// assemblyGroup.
 type orderCursor struct {
 	generationID
 	nextSeq   uint64      // the next source record to deliver
@@ -32,11 +34,12 @@ func (cursor *orderCursor) groupIDFor(seq uint64) groupID {
 // ringEntry returns the ring entry for the source record seq, and grows the ring if necessary. It returns nil if
 // seq is too far ahead, or has already been delivered.
 func (a *assembler) ringEntry(cursor *orderCursor, seq uint64) *groupPart {
-	if last := a.lastRingOwner; last != cursor && cursor.ring == nil {
+	// A cursor without a ring first tries to take over that of the cursor which most recently got one.
+	if last := a.lastCursorWithRing; last != cursor && cursor.ring == nil {
 		if last != nil && last.ringCount == 0 {
 			cursor.ring, last.ring = last.ring, nil // reuse the empty ring of the previous cursor
 		}
-		a.lastRingOwner = cursor
+		a.lastCursorWithRing = cursor
 	}
 	if n := seq - cursor.nextSeq; n >= uint64(len(cursor.ring)) {
 		old, size := cursor.ring, max(64, 1<<bits.Len64(min(n, maxTotalRingSize)))
@@ -54,8 +57,8 @@ func (a *assembler) ringEntry(cursor *orderCursor, seq uint64) *groupPart {
 	return &cursor.ring[seq&uint64(len(cursor.ring)-1)]
 }
 
-// tryDeliverDirect is the fast path for a record that arrives in order. It puts the next record of rb directly into the
-// batch that is being filled, and reports whether it could.
+// tryDeliverDirect is the fast path for a record that arrives in order. rb is a batch that has arrived on a link.
+// tryDeliverDirect puts its next record directly into the handler's next batch, and reports whether it could.
 func (a *assembler) tryDeliverDirect(rb *receivedBatch) bool {
 	r := &rb.rec
 	if !a.out.canDeliverNow(r) {
@@ -67,7 +70,9 @@ func (a *assembler) tryDeliverDirect(rb *receivedBatch) bool {
 		cursor.ringCount > 0 && a.ringEntry(cursor, r.Seq).tracker != nil {
 		return false
 	}
-	a.out.deliverNow(r, rb.take(), nil, nil) // The nils are the record's buffer and group. It has no group, and the caller retains rb for it.
+	// take consumes the record and returns its tracker. deliverNow needs neither a buffer to keep alive, because the caller
+	// retains rb, nor an assemblyGroup.
+	a.out.deliverNow(r, rb.take(), nil, nil)
 	cursor.nextSeq++
 	a.deliverReady(cursor)
 	return true
@@ -87,14 +92,16 @@ func (a *assembler) addToOrder(p *groupPart) {
 		p.release()
 		group.addDuplicate(p.tracker)
 		return
+	// This source record's turn has passed, so p is a redelivery. It need not wait for others if its sequence path (elems)
+	// shows that it is the only descendant, or if the source record is already acked.
 	case group == nil && p.rec.Seq < cursor.nextSeq && (p.elems.isOnlyDescendant() || p.rec.Seq < a.lowWater.firstUnacked(cursor.generationID)):
-		a.deliverPart(p) // a redelivery, which a sink will drop
+		a.deliverPart(p) // A sink will drop the duplicate.
 		return
 	}
 	// A tombstone of this kind says that the descendants of this source record were acked before, so no more will arrive.
-	done := sequencePath(p.rec.Trail).tombstoneKind() == tombstoneDone
+	isDoneTombstone := sequencePath(p.rec.Trail).tombstoneKind() == tombstoneDone
 	if entry := a.ringEntry(cursor, p.rec.Seq); entry != nil && group == nil {
-		if entry.tracker == nil && !done && p.elems.isOnlyDescendant() {
+		if entry.tracker == nil && !isDoneTombstone && p.elems.isOnlyDescendant() {
 			*entry = *p
 			cursor.ringCount++
 			a.deliverReady(cursor)
@@ -107,7 +114,7 @@ func (a *assembler) addToOrder(p *groupPart) {
 		}
 	}
 	group = a.findOrCreateGroup(id)
-	group.ackedEarlier = group.ackedEarlier || done
+	group.ackedEarlier = group.ackedEarlier || isDoneTombstone
 	group.add(p)
 	a.deliverIfComplete(id, group)
 }
@@ -124,23 +131,24 @@ func (a *assembler) cursorFor(r *wire.Record) *orderCursor {
 	return a.lastCursor
 }
 
-// evictIdleCursors frees the rings of generations that have no waiting records. Only a limited number of low-water
-// marks is stored for each source. If that of an idle generation has been discarded, its cursor is removed too.
+// evictIdleCursors frees the rings of generations that have no waiting records. The assembler remembers the low-water marks
+// of only a limited number of generations for each source. Once it has forgotten the mark of an idle generation, that
+// generation's cursor is removed too.
 func (a *assembler) evictIdleCursors() {
 	if len(a.cursors) <= 1 {
 		return
 	}
-	used := make(map[generationID]bool)
+	hasGroups := make(map[generationID]bool)
 	for id := range a.groups {
-		used[id.generationID] = true
+		hasGroups[id.generationID] = true
 	}
 	for id, cursor := range a.cursors {
-		if cursor == a.lastCursor || cursor.ringCount > 0 || used[id] {
+		if cursor == a.lastCursor || cursor.ringCount > 0 || hasGroups[id] {
 			continue
 		}
 		a.totalRingSize -= len(cursor.ring)
 		cursor.ring = nil
-		if a.isMarkEvicted(id) {
+		if a.mayHaveLostMark(id) {
 			delete(a.cursors, id)
 		}
 	}
@@ -194,25 +202,25 @@ func (a *assembler) deliverGroup(id groupID, group *assemblyGroup) {
 
 // skipToLowWater advances a cursor to a low-water mark. The source records below the mark are acked end to end, so
 // their waiting descendants are acked without delivery.
-func (a *assembler) skipToLowWater(m wire.LowWater) {
-	cursor := a.cursors[generationID{m.Source, m.Gen}]
-	if cursor == nil || m.Next <= cursor.nextSeq { // Next is the first unacked sequence number
+func (a *assembler) skipToLowWater(mark wire.LowWater) {
+	cursor := a.cursors[generationID{mark.Source, mark.Gen}]
+	if cursor == nil || mark.Next <= cursor.nextSeq { // Next is the first unacked sequence number
 		return
 	}
 	for i := range cursor.ring {
-		if p := &cursor.ring[i]; p.tracker != nil && p.rec.Seq < m.Next {
+		if p := &cursor.ring[i]; p.tracker != nil && p.rec.Seq < mark.Next {
 			a.findOrCreateGroup(cursor.groupIDFor(p.rec.Seq)).add(p)
 			*p = groupPart{}
 			cursor.ringCount--
 		}
 	}
 	a.evictAckedGroups()
-	cursor.nextSeq = m.Next
+	cursor.nextSeq = mark.Next
 	a.deliverReady(cursor)
 }
 
-// Awaited returns the IDs of the source records that an ordered role is waiting for: one for each generation in which
-// the role is ahead of the low-water mark. For other roles it returns nil.
+// Awaited returns the IDs of the source records that an ordered role must deliver next. It has one for each generation in
+// which the role has delivered records that are not acked end to end yet. For other roles it returns nil.
 func (in *Inlet) Awaited() (ids []ID) {
 	in.mu.Lock()
 	defer in.mu.Unlock()

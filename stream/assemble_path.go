@@ -9,8 +9,8 @@ import (
 // merge or an ordered role) uses it to sort records, and to tell when none is missing, without knowing the graph or any
 // counts. Exported fields call it a Trail.
 //
-// The first byte gives the kind of the record. It is followed by varint elements. For each output, a role appends these
-// to the path of its input, in order:
+// The first byte gives the record's kind, which says whether it is an ordinary record or a tombstone. It is followed by
+// varint elements. For each output, a role appends these to the path of its input, in order:
 //
 //  1. If the input has several outputs, a digest element with a hash of all of them.
 //  2. An index element, with the output's number among those of its input, and a flag for the last one.
@@ -24,21 +24,23 @@ type sequencePath []byte
 const (
 	tombstoneNoOutput   = 1 // a role produced no output for its input
 	tombstoneDeadLetter = 2 // the record became a dead letter
-	// tombstoneDone says that the records with which this position was to be assembled are already acked.
+	// tombstoneDone says that the other records of the same fork or source record were already assembled and acked. A
+	// redelivered record at this position must therefore not wait for them.
 	tombstoneDone = 3
 	// tombstoneForkLevel is added to the kind at each fork that a tombstone passes, and subtracted at the matching merge.
-	// A merge can thus tell a tombstone from before its fork from one that one of its branches has caused.
+	// A kind below it therefore tells a merge that the tombstone arose in one of its own branches, and not before the fork.
 	tombstoneForkLevel = 4
 	// pathOrderedFlag is set in the first byte if an ordered role will sort the record after all forks in the path have
 	// been merged.
 	pathOrderedFlag = 1 << 7
 )
 
-// The low two bits of an element give its type.
+// The low two bits of an element give its type, and the higher bits (elem>>2) its value. An index element has the bits
+// 00, or 10 if it is the last one.
 const (
-	elemLast   = 1 << 1 // flag of an index element, whose number is in the higher bits
-	elemFork   = 1      // the 8-byte ID of a fork follows
-	elemDigest = 3      // a hash is in the higher bits
+	elemLastFlag = 1 << 1 // marks an index element as the last one
+	elemFork     = 1      // the 8-byte ID of a fork follows
+	elemDigest   = 3      // a hash is in the higher bits
 )
 
 // rootSequencePath is the path of a source record that a downstream role will put in order.
@@ -48,7 +50,7 @@ var rootSequencePath = sequencePath{pathOrderedFlag}
 func (p sequencePath) appendIndex(n int, last bool) sequencePath {
 	elem := uint64(n) << 2
 	if last {
-		elem |= elemLast
+		elem |= elemLastFlag
 	}
 	return binary.AppendUvarint(p, elem)
 }
@@ -58,9 +60,9 @@ func (p sequencePath) appendFork(id uint64) sequencePath {
 	return binary.BigEndian.AppendUint64(append(p, elemFork), id)
 }
 
-// appendDigest appends 26 bits of a hash of whatever the next index counts: the outputs of an input, or the edges that
-// get copies. Records from two attempts are therefore never assembled together if the handler's outputs or the graph
-// have changed in between.
+// appendDigest appends a digest element with 26 bits of hash. The hash covers the items that the following index element
+// numbers: all outputs of an input, or all edges that get copies. Records from two attempts are therefore never assembled
+// together if the handler's outputs or the graph have changed in between.
 func (p sequencePath) appendDigest(hash uint64) sequencePath {
 	return binary.AppendUvarint(p, hash>>38<<2|elemDigest)
 }
@@ -127,7 +129,7 @@ func (elems pathElements) next() (uint64, pathElements) {
 func (elems pathElements) isFirst() bool {
 	for len(elems) > 0 {
 		var elem uint64
-		if elem, elems = elems.next(); elem>>2 != 0 && !isDigest(elem) {
+		if elem, elems = elems.next(); elem>>2 != 0 && !isDigest(elem) { // an index other than 0
 			return false
 		}
 	}
@@ -138,16 +140,17 @@ func (elems pathElements) isFirst() bool {
 func (elems pathElements) isLast() bool {
 	for len(elems) > 0 {
 		var elem uint64
-		if elem, elems = elems.next(); elem&elemLast == 0 {
+		if elem, elems = elems.next(); elem&elemLastFlag == 0 { // an index that is not the last; a digest always has this bit set
 			return false
 		}
 	}
 	return true
 }
 
-// isOnlyDescendant reports whether a record with these elements is the only descendant of its source record.
+// isOnlyDescendant reports whether a record with these elements is the only descendant of its source record. Each
+// element must then be index 0 with elemLastFlag, which is encoded as a single byte.
 func (elems pathElements) isOnlyDescendant() bool {
-	return !slices.ContainsFunc(elems, func(elem byte) bool { return elem != elemLast })
+	return !slices.ContainsFunc(elems, func(elem byte) bool { return elem != elemLastFlag })
 }
 
 // pathRelation describes how the positions of two records relate.
@@ -171,14 +174,14 @@ func (a pathElements) compare(b pathElements) (before bool, relation pathRelatio
 		case isDigest(x) || isDigest(y):
 			return false, pathsConflict
 		case x>>2 == y>>2: // the same index, but only one is marked as last
-			return y&elemLast == 0, pathsConflict
+			return y&elemLastFlag == 0, pathsConflict
 		case x > y:
 			x, y, a, b = y, x, b, a
 		default:
 			before = true
 		}
 		switch {
-		case x&elemLast != 0: // y follows an output that claims to be the last
+		case x&elemLastFlag != 0: // y follows an output that claims to be the last
 			return before, pathsConflict
 		case y>>2 == x>>2+1 && a.isLast() && b.isFirst():
 			return before, pathsAdjacent

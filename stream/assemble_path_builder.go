@@ -9,9 +9,12 @@ import (
 	"weir/topology"
 )
 
-// A merge or an ordered role must know when it has received all outputs that descend from one record. It is said to wait
-// for that record. Each output on its way to such a role therefore carries a sequence path, which says where the output
-// stands among its siblings, and which of them is the last. This file builds those paths.
+// A merge or an ordered role must know when it has received all outputs that descend from one record. Below, such a role
+// is said to wait for that record, although only the record's descendants reach it. Each output on its way to the role
+// therefore carries a sequence path, which says where the output stands among its siblings, and which of them is the
+// last. This file builds those paths.
+//
+// A role may feed several assembling roles. Its edges that lead to the same ones form an edge group.
 //
 // outputPosition is the position of an output among the outputs of its input, which is called its parent. pathBuilder
 // turns it into a sequence path. The zero value is for an output that no assembling role waits for.
@@ -22,7 +25,7 @@ type outputPosition struct {
 	annotation    sequencePath // extra data from the handler for the merge; it travels inside the path, so it is encoded as path elements
 	isRoot        bool         // the output is a source record, and has no parent
 	noOutput      bool         // there is no output, so only tombstones are sent
-	tombstoneKind byte         // the kind of tombstone for each edge group (see pathBuilder) that does not get the output
+	tombstoneKind byte         // the kind of tombstone that each edge group gets if it does not get the output
 	index         int          // from 0
 	last          bool
 	siblings      *siblingSet // state shared with the other outputs; may be nil for an only output
@@ -35,11 +38,11 @@ type siblingSet struct {
 	digest     uint64               // hash of all outputs, in order
 	ackGroups  map[string]*ackGroup // the outputs that are acked together, keyed by the names of the assembling roles that wait for them
 	parentPath sequencePath         // set only if the outputs go to several edge groups, and an assembling role waits for the parent
-	// Some outputs may be acked by their assembling role while a sibling is still held at another. The parent then stays
-	// unacked, so this node sends tombstones to report that those outputs are done. doneSentAt is when it last did that, or
-	// when it first considered it.
+	// One assembling role may ack its outputs while another still holds a sibling. The parent then stays unacked, so
+	// upstream nodes cannot learn that the first role is done with it. This node therefore sends that role a tombstone that
+	// says so, after a delay and then repeatedly. doneSentAt is when it last did, or else when the first delay began.
 	doneSentAt   time.Time
-	doneInterval time.Duration // how long after doneSentAt those tombstones are sent again
+	doneInterval time.Duration // how long after doneSentAt the next such tombstone is due
 }
 
 func newSiblingSet() *siblingSet { return &siblingSet{ackGroups: make(map[string]*ackGroup)} }
@@ -52,12 +55,11 @@ func (s *siblingSet) add(item *outputItem) {
 	}
 }
 
-// pathBuilder builds the sequence paths for the copies of one output on one edge group, which is a set of edges that
-// lead to the same assembling roles. It keeps no pointer to the outputItem, because that would make every item escape
-// to the heap.
+// pathBuilder builds the sequence paths for the copies of one output on one edge group. It keeps no pointer to the
+// outputItem, because that would make every item escape to the heap.
 type pathBuilder struct {
-	// sequencing is the same for all edges of the group. Its field For names the assembling roles that wait for this
-	// role's outputs, and Fork is set if the copies will be merged.
+	// sequencing holds the settings for sequence paths, which are the same for all edges of the group. Its field For names
+	// the assembling roles that wait for this role's outputs, and Fork is set if the copies will be merged.
 	sequencing    topology.Trail
 	parentAwaited bool // a downstream role waits for the parent's descendants
 	tombstoneKind byte // 0 if the copies are records
@@ -114,9 +116,11 @@ func (pb *pathBuilder) appendPath(p sequencePath, item *outputItem, i int) seque
 		}
 	}
 	if pb.sequencing.Fork {
-		p = p.appendFork(item.rec.Path).appendDigest(pb.bodyHash) // rec.Path is the part of the record's ID that tells outputs apart, not a sequence path. It serves as the fork's ID.
+		// The fork's ID is rec.Path, the part of the record's ID that tells outputs apart. Despite its name, that is a hash
+		// and not a sequence path.
+		p = p.appendFork(item.rec.Path).appendDigest(pb.bodyHash)
 	}
-	if pb.size.lines > 0 && len(p)-start <= maxPathBytesForSize { // The line counts are optional, and a long path has no space for them.
+	if pb.size.lines > 0 && len(p)-start <= maxPathBytesForForkSize { // The line counts are optional, and a long path has no space for them.
 		p = p.appendForkSize(pb.size)
 	}
 	if pb.copies > 1 {
@@ -125,8 +129,9 @@ func (pb *pathBuilder) appendPath(p sequencePath, item *outputItem, i int) seque
 	return p
 }
 
-// ackGroupFor returns the group with which the copies are acked, or nil if there is a single copy that is acked alone.
-// All outputs of the parent on this edge group share one ackGroup. The copies of a fork form a nested group within it.
+// ackGroupFor returns the ackGroup of the copies, which is the set of records that the assembling role will ack together
+// with them. It returns nil if there is a single copy that is acked alone. All outputs of the parent on this edge group
+// share one ackGroup. The copies of a fork form a nested group within it.
 func (pb *pathBuilder) ackGroupFor(siblings *siblingSet) (group *ackGroup) {
 	if pb.parentAwaited && siblings != nil {
 		if group = siblings.ackGroups[pb.sequencing.For]; group == nil {

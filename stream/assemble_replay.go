@@ -16,7 +16,8 @@ import (
 )
 
 // If a record fails in one branch of a fork, replaying only its dead letter is not enough, because the merge also needs
-// the results of the other branches. A failed fork is therefore stored as a set of fragments, each of which is a Letter:
+// the results of the other branches. A failed fork is therefore stored as a set of fragments, all of which have the type
+// of a dead letter, Letter:
 //
 //  1. The dead letter of a branch includes its sequence path, which is its position within the fork.
 //  2. A merge that abandons the fork, because of such a dead letter or its timeout, stores the other parts with their
@@ -24,11 +25,13 @@ import (
 //  3. Together, these fragments fill every position of the fork (CompleteFork). A replay sends each one to its role, as
 //     an output of one new source record, and the merges assemble them as they would have the first time.
 //
-// An encoded sequence path starts with one byte, the kind of tombstone or 0, which is followed by its elements. A merge
-// collects the parts of one fork in an assemblyGroup.
+// The first byte of an encoded sequence path is 0 for an ordinary record. For a tombstone, it says why the record is
+// missing. The path's elements follow: one for each fork that the record has passed, and others for its position. A
+// merge collects the parts of one fork in an assemblyGroup.
 
 // headerFrom is the record header that tells a merge which role produced a replayed part (Record.From). A merge normally
-// learns that from the link, but the link of a replay does not start at a role.
+// learns that from the link on which the part arrives. A replayed part, however, comes straight from the store of dead
+// letters, so its link names no upstream role.
 const headerFrom = "weir-from"
 
 // fromOutermostFork returns the path from its outermost fork on, or nil if it has no fork. The earlier elements are
@@ -156,7 +159,7 @@ func (in *Inlet) KeepParts(storesDeadLetters func(role string) bool, store func(
 // collectFragments returns the fragments that this merge must store for a replay of the fork, and the fork's name. The
 // name is "" if no stored dead letter will refer to the fork. ps may be nil.
 func (ps *forkPartStore) collectFragments(group *assemblyGroup) (fragments []Letter, fork string) {
-	if ps == nil || group.rejectErr != nil {
+	if ps == nil || group.rejectErr != nil { // with rejectErr, the merge itself turns the fork into a dead letter
 		return nil, ""
 	}
 	var failedRoles []string
@@ -187,15 +190,16 @@ func (ps *forkPartStore) toFragment(p *groupPart) (_ Letter, needed bool) {
 	receiver, _ := p.tracker.inboundLink()
 	r := appendRecord(nil, &p.rec, p.tracker)[0] // converts the part from its wire form to a Record
 	r.restoreFrom()
-	r.ID.Sum = xxh3.Hash(p.rec.Trail)
+	r.ID.Sum = xxh3.Hash(p.rec.Trail) // makes the stored ID depend on the part's position instead of its body
 	r.Body = slices.Clone(r.Body)
 	r.Key = slices.Clone(r.Key)
 	r.Header = maps.Clone(r.Header)
 	// Part marks the entry as a stored part, which has not failed itself.
 	l := Letter{Pipeline: receiver.hello.Pipeline, Role: ps.inlet.cfg.Role, Record: r, Part: true}
 	l.setForkPosition(p.rec.Trail)
-	// Ordinary records and "no output" tombstones are needed. A tombstone's kind grows by tombstoneForkLevel at each fork
-	// that it passes, so taking it modulo that constant gives the original kind.
+	// A replay must fill every position, so it needs ordinary records, and also the tombstones that stand for a branch
+	// without output. A tombstone's kind grows by tombstoneForkLevel at each fork that it passes, so taking it modulo that
+	// constant gives the original kind.
 	return l, sequencePath(p.rec.Trail).tombstoneKind()%tombstoneForkLevel <= tombstoneNoOutput
 }
 
@@ -214,7 +218,7 @@ func (ps *forkPartStore) storeAsync(fragments []Letter, parts []groupPart) {
 	if in.closed {
 		return // the parts stay unacked, and are redelivered when their links close
 	}
-	ctx := in.stealer.ctx         // the context of Inlet.Run, which the work stealer happens to store
+	ctx := in.stealer.ctx         // the context of Inlet.Run; only the work stealer has a reference to it
 	in.deadLetters.wg.Go(func() { // exits when the fragments are stored or ctx is done
 		if wait.Acquire(ctx, in.deadLetters.sem) != nil {
 			return
@@ -242,11 +246,11 @@ func (ps *forkPartStore) storeLatePart(p *groupPart) {
 // emitReplayedFork sends the fragments of a fork in place of the source record root, each on the edge to its role. The
 // caller must hold o.mu.
 func (o *Outlet) emitReplayedFork(ctx context.Context, root *outputItem) error {
-	// The merge acks all fragments together, so they form one ack group.
+	// The merge acks all fragments together. A shared ackGroup tells the senders so.
 	forkAcks := &ackGroup{isFork: true}
 	for i, l := range o.cfg.Pieces() { // Pieces returns the fragments of the fork
 		item := *root
-		item.rec.Path = childIDPath(root.rec.Path, 0, i, true) // derive an ID for output i
+		item.rec.Path = childIDPath(root.rec.Path, 0, i, true) // derive the fragment's ID from that of root and from i
 		item.rec.Key, item.rec.Header, item.rec.Body = l.Record.Key, l.Record.Header, l.Record.Body
 		if l.Part {
 			item.rec.Header = l.Record.headerWithFrom()
@@ -258,12 +262,12 @@ func (o *Outlet) emitReplayedFork(ctx context.Context, root *outputItem) error {
 			}
 			// Read the count of memory releases first, so that the wait cannot miss one.
 			releaseSeq := o.cfg.Budget.releaseCount()
-			// Try to send the fragment. If the edge has no capacity, busy is what to wait for.
-			busy := trySendCopies([]edgeCopy{{edge: o.openEdges[edgeIndex], seqPath: l.Trail, ackGroup: forkAcks}}, &item)
-			if busy == nil {
+			// Try to send the fragment. If its edge has no capacity, wait and try again.
+			fullEdge := trySendCopies([]edgeCopy{{edge: o.openEdges[edgeIndex], seqPath: l.Trail, ackGroup: forkAcks}}, &item)
+			if fullEdge == nil {
 				break
 			}
-			if err := busy.waitForCapacity(ctx, wire.RecordBytes(&item.rec), releaseSeq); err != nil {
+			if err := fullEdge.waitForCapacity(ctx, wire.RecordBytes(&item.rec), releaseSeq); err != nil {
 				return err
 			}
 		}

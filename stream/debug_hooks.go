@@ -10,7 +10,7 @@ type Hooks struct {
 	Watch func(Event)
 	// Reached is called with the name of each rare branch that is taken, for coverage. The rules of Watch apply.
 	Reached func(branch string)
-	// Emitted receives a complete copy (a Peeked) of each new record on an edge. It may be nil. The rules of Watch apply.
+	// Emitted is called with a complete copy of each new record on an edge. It may be nil. The rules of Watch apply.
 	Emitted func(topology.Edge, Peeked)
 	// Bug is the bug to inject, in order to test that the simulator's checks detect it.
 	Bug Bug
@@ -20,10 +20,10 @@ type Hooks struct {
 // what the fields mean for each kind.
 type Event struct {
 	Kind   EventKind
-	Hello         // the link's opening frame, whose fields Link and Generation identify it
+	Hello         // the frame that opened the link; it provides the fields Link and Generation, which identify that opening
 	Lo, Hi uint64 // usually the half-open range [Lo, Hi) of link sequence numbers
-	Again  int    // number of redelivered records, for EventSent
-	Held   int64  // memory in use on the node, in bytes; for EventSeen, a number of IDs
+	Again  int    // for EventSent: how many of the records are being sent again
+	Held   int64  // bytes of records that the node holds in memory; for EventSeen, a count instead
 	Text   string // the partition, for EventSource
 }
 
@@ -31,26 +31,29 @@ type Event struct {
 // Link.To empty, because it is the local node.
 type EventKind uint8
 
-// The kinds of events. Unless stated otherwise, Lo and Hi are link sequence numbers, with which a link numbers the
-// records that it carries. A prefix names the side that reports the event. Generation and Link are fields of Hello.
+// The kinds of events. Each comment starts with the component that reports the event, if there is only one. Unless stated
+// otherwise, Lo and Hi are link sequence numbers, with which a link numbers the records that it carries. In the events of
+// a link, Generation identifies one opening of the link. In those about a source, it is the source's generation.
 const (
-	_              EventKind = iota
-	EventOpen                // sender: the link has opened, and may send records below Hi
-	EventClose               // sender: the link has closed, and its unacked records go elsewhere
-	EventSent                // sender: [Lo, Hi) are being written; the node holds Held bytes
-	EventGrant               // sender: new credit; handlers took the records below Lo, and those below Hi may be sent
-	EventFreed               // sender: [Lo, Hi) are acked, and no longer retained
-	EventAccept              // receiver: this link generation is accepted, and may send below Hi
-	EventEnd                 // receiver: this link generation is no longer read
-	EventTaken               // receiver: handlers took the records below Lo; those below Hi may be sent
-	EventDone                // receiver: [Lo, Hi) are acked
-	EventSource              // source Lo starts generation Generation of partition Text
-	EventClaimed             // receiver: the tap of source Lo sends under claim number Hi, and its records are accepted
-	EventLowWater            // generation Generation of source Lo is acked below Hi
-	EventDropped             // sender: a lossy edge dropped Hi records; of Link, only Edge is set
-	EventSeen                // sink: the largest dedup set for Generation of source Lo has Held IDs, all with sequence numbers below Hi
-	EventHeld                // records were queued at an inlet, and the node holds Held bytes
-	EventWithdrawn           // sender: [Lo, Hi) leave the link unacked, being nacked or cancelled
+	_             EventKind = iota
+	EventOpen               // sender: the link has opened, and may send records below Hi
+	EventClose              // sender: the link has closed, and its unacked records go elsewhere
+	EventSent               // sender: [Lo, Hi) are being written; the node holds Held bytes
+	EventGrant              // sender: new credit; handlers took the records below Lo, and those below Hi may be sent
+	EventFreed              // sender: [Lo, Hi) are acked, and no longer retained
+	EventAccept             // receiver: this link generation is accepted, and may send below Hi
+	EventEnd                // receiver: this link generation is no longer read
+	EventTaken              // receiver: handlers took the records below Lo; those below Hi may be sent
+	EventDone               // receiver: [Lo, Hi) are acked
+	EventSource             // source Lo starts generation Generation of partition Text
+	EventClaimed            // receiver: the tap of source Lo sends under claim number Hi, and its records are accepted
+	EventLowWater           // generation Generation of source Lo is acked below Hi
+	EventDropped            // sender: a lossy edge dropped Hi records; of Link, only Edge is set
+	// EventSeen reports the size of a sink's dedup set for generation Generation of source Lo. The set has up to Held sequence
+	// numbers for any one output of a source record, and all of them are below Hi.
+	EventSeen
+	EventHeld      // records were queued at an inlet, and the node holds Held bytes
+	EventWithdrawn // sender: [Lo, Hi) are removed from the link without an ack, because they were nacked or cancelled
 )
 
 // Bug names a defect that the simulator can inject to test its own checks. This package defines those that cannot be
@@ -59,15 +62,17 @@ type Bug string
 
 // The bugs that can be injected into this package.
 const (
-	BugCounter    Bug = "counter instead of set"    // the ack of a redelivered output counts twice
+	BugCounter    Bug = "counter instead of set"    // a sender counts the ack of a redelivered output twice, so its input is acked too early
 	BugLostCredit Bug = "lost credit"               // the credit for a record that a handler has taken is sometimes not returned
 	BugUnfenced   Bug = "generation not fenced"     // a receiver accepts any generation of a link
 	BugFreedEarly Bug = "record freed when written" // a sender retains a record only until it is written
 	BugNoMarks    Bug = "a sink without marks"      // a sink ignores low-water marks, so it never evicts IDs
-	BugNoVoid     Bug = "no void"                   // a role without an output sends no tombstone to the merge
-	BugNoShape    Bug = "versions mixed"            // a fork's copies do not record its set of branches, so a merge may mix graph versions
-	BugOrphans    Bug = "orphans kept"              // a sender retains orphans, whose acks nobody awaits, instead of dropping them
-	BugUncounted  Bug = "uncounted drops"           // a lossy edge does not count drops due to a full queue
+	BugNoVoid     Bug = "no void"                   // a role without an output sends no tombstone (a "void") to the merge
+	// With BugNoShape, the records that a fork sends do not identify its shape, which is its set of branches. A merge may then
+	// combine parts from different versions of the graph.
+	BugNoShape   Bug = "versions mixed"
+	BugOrphans   Bug = "orphans kept"    // a sender retains orphans, whose acks nobody awaits, instead of dropping them
+	BugUncounted Bug = "uncounted drops" // a lossy edge does not count drops due to a full queue
 )
 
 // Sometimes reports to the simulator that a rare branch was taken, so that it can check that its scenarios reach the
@@ -84,8 +89,8 @@ func (h *Hooks) Has(b Bug) bool { return h != nil && h.Bug == b }
 // Divert lets the simulator intercept the outputs of a handler. A handler gets the emitter for each record from
 // Batch.To. While handle runs, that method returns the given emitters instead, one for each record. Divert returns
 // which records are nacked afterward.
-func (b *Batch) Divert(to []Emitter, handle func()) (nacked []bool) {
-	b.simulatorEmitters = to
+func (b *Batch) Divert(emitters []Emitter, handle func()) (nacked []bool) {
+	b.simulatorEmitters = emitters
 	defer func() { b.simulatorEmitters = nil }()
 	handle()
 	b.mu.Lock()
@@ -128,7 +133,7 @@ func (h *Hooks) traceHeld(b *Budget) {
 // traceDropped reports records that a lossy edge has dropped. The caller must hold Outlet.mu, and the hooks must not be
 // nil.
 func (l *lossyEdge) traceDropped(n int) {
-	if h := l.edge.outlet.cfg.Hooks; !h.Has(BugUncounted) || !l.full {
+	if h := l.edge.outlet.cfg.Hooks; !h.Has(BugUncounted) || !l.full { // l.full means that the edge's queue is full
 		h.Watch(Event{Kind: EventDropped, Hello: Hello{Link: topology.Link{Edge: l.edge.spec}}, Hi: uint64(n)})
 	}
 }

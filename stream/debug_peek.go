@@ -19,12 +19,13 @@ const (
 	maxPeeksPerEdge = 16
 )
 
-// Peek is a sampler that lets a user watch the records that leave on one edge. It skips records while its buffer
-// is full, and never delays one.
+// A Peek samples the records that leave on one edge, so that a user can watch them. It skips records while its buffer is
+// full, and never delays one.
 type Peek struct {
 	outlet *Outlet
 	edge   *outboundEdge
-	// forwardsToHook passes each record, with its complete body, to the callback Hooks.Emitted instead of buffering it.
+	// forwardsToHook is set if the Peek serves a dry run, which needs all records. It then buffers nothing, and passes each
+	// record, with its complete body, to the callback Hooks.Emitted.
 	forwardsToHook bool
 
 	// Protected by Outlet.mu.
@@ -34,7 +35,7 @@ type Peek struct {
 
 // Peeked is a copy of a record that a Peek has sampled.
 type Peeked struct {
-	ID    ID  // without Sum, the hash of the body
+	ID    ID  // the record's ID, except that the hash of the body (Sum) is left 0
 	Out       // the body, key and headers; Body is truncated to PeekBytesMax
 	Bytes int // size of the complete body
 }
@@ -81,7 +82,7 @@ func (p *Peek) sample(r *wire.Record) {
 		return
 	}
 	header := maps.Clone(r.Header)
-	if delete(header, HeaderAt); len(header) == 0 { // the header with input line numbers is internal
+	if delete(header, HeaderAt); len(header) == 0 { // HeaderAt, which has the record's line number in the input, is only for weir's own use
 		header = nil
 	}
 	peeked := Peeked{

@@ -14,18 +14,19 @@ import "weir/stream/wire"
 //
 // The dedup set stores three parts of a record's ID: Seq, the sequence number of its source record; Path, the ID path,
 // a hash of how it derives from that record; and Sum, a hash of its body. There is one seqSet, a set of sequence
-// numbers, for each ID path. Two sets whose ID paths differ only in the lowest bit are siblings.
+// numbers, for each ID path. The lowest bit of an ID path is a flag, and each set points to its sibling, the set with
+// the opposite flag.
 //
-// For each result, the dedup set also records two facts: that the sink has some of it, and that the sink has all of
-// it. Both are stored as ordinary IDs under reserved ID paths, with Origin in place of Sum. Older releases can
-// therefore read the stored set, and a source record whose body has changed gets a result of its own.
+// The dedup set also records whether the sink has some of a result, and whether it has all of it. It stores each of
+// these facts like a record's ID, but under a reserved ID path, so that older releases can still read the stored set.
+// Origin takes the place of Sum, so a source record whose body has changed gets a result of its own.
 
 // resultPathPrefix is the upper half of the reserved ID paths, and spells "rslt". The lower half holds the fork path,
 // and a lowest bit that is 1 for a complete result and 0 for a partial one.
 const resultPathPrefix = 0x72736c74
 
-// resultSetCache caches the sets of results for one fork path.
-type resultSetCache struct {
+// completeSetCache caches what completeResults has returned for one fork path.
+type completeSetCache struct {
 	forkPath uint32
 	complete *seqSet // source records with a complete result; complete.sibling has those with a partial one
 }
@@ -38,33 +39,33 @@ type pendingWeight struct {
 }
 
 // checkAndMark looks up a record, and marks it as pending unless the sink has either the record itself or a complete
-// result for its source record. The dedupResult that it returns is the outcome of that lookup. It is resultConflict if
-// the sink has some outputs of a different attempt, whose lines this record may repeat.
-func (s *dedupSet) checkAndMark(id *ID, lineage wire.Lineage) dedupResult {
+// result for its source record. It returns lookupConflict if the sink has some outputs of a different attempt, whose
+// lines this record may repeat.
+func (s *dedupSet) checkAndMark(id *ID, lineage wire.Lineage) lookupOutcome {
 	g := s.generationFor(id.Gen)
 	if id.Seq < g.lowWater {
-		return resultDuplicate
+		return lookupDuplicate
 	}
 	var complete *seqSet
-	priorOutcome := resultNew
+	priorOutcome := lookupNew
 	if lineage.Origin != 0 { // 0 means that the record has no lineage
 		complete = g.completeResults(lineage.Way) // Way is the fork path
-		if priorOutcome = complete.find(id.Seq, lineage.Origin); priorOutcome == resultDuplicate || priorOutcome == resultPending {
+		if priorOutcome = complete.find(id.Seq, lineage.Origin); priorOutcome == lookupDuplicate || priorOutcome == lookupPending {
 			return priorOutcome
 		}
 	}
 	set := g.setFor(id.Path)
 	outcome := s.markPending(g, set, id.Seq, uint32(id.Sum))
-	if outcome == resultDuplicate || outcome == resultPending {
+	if outcome == lookupDuplicate || outcome == lookupPending {
 		return outcome
 	}
-	// Look for two further signs of a different attempt:
+	// Look for two further signs that the sink has outputs of a different attempt:
 	//
-	//   - The lowest bit of an ordinary ID path marks a handler's last output. The sibling set therefore has the record if
-	//     it was the last output in one attempt, but not in another.
+	//   - The sibling set has the sequence number. The flag in an ordinary ID path marks a handler's last output, so the
+	//     output at this position was the last in one attempt, but not in the other.
 	//   - The record is a sole output, but the sink already has a partial result.
-	if priorOutcome == resultConflict || set.sibling.containsSeq(id.Seq) || complete != nil && lineage.Share == 0 && complete.sibling.containsSeq(id.Seq) {
-		outcome = resultConflict
+	if priorOutcome == lookupConflict || set.sibling.containsSeq(id.Seq) || complete != nil && lineage.Share == 0 && complete.sibling.containsSeq(id.Seq) {
+		outcome = lookupConflict
 	}
 	if complete != nil && (lineage.Share == 0 || s.addPartialResult(g, complete, id.Seq, lineage)) {
 		s.markPending(g, complete, id.Seq, lineage.Origin)
@@ -74,14 +75,15 @@ func (s *dedupSet) checkAndMark(id *ID, lineage wire.Lineage) dedupResult {
 
 // completeResults returns the set of source records for which the sink has a complete result on the given fork path.
 func (g *dedupGeneration) completeResults(forkPath uint32) *seqSet {
-	if r := &g.lastResults; r.complete == nil || r.forkPath != forkPath {
-		*r = resultSetCache{forkPath, g.setFor(resultPathPrefix<<32 | uint64(forkPath<<1) | 1)}
+	if r := &g.lastComplete; r.complete == nil || r.forkPath != forkPath {
+		*r = completeSetCache{forkPath, g.setFor(resultPathPrefix<<32 | uint64(forkPath<<1) | 1)}
 	}
-	return g.lastResults.complete
+	return g.lastComplete.complete
 }
 
-// addPartialResult adds a record's weight to its result, and reports whether the result is now complete. The sums are
-// not persisted, because the missing records of a result that a restart has interrupted may never arrive.
+// addPartialResult adds a record's weight to the sum of its result, and reports whether the result is now complete. The
+// sums are not persisted. After a restart, the missing records of a partial result may never arrive, so a stored sum
+// might never be completed.
 func (s *dedupSet) addPartialResult(g *dedupGeneration, complete *seqSet, seq uint64, lineage wire.Lineage) bool {
 	partial := g.setFor(complete.path ^ 1)
 	s.markPending(g, partial, seq, lineage.Origin)

@@ -44,12 +44,13 @@ type dedupSet struct {
 type dedupGeneration struct {
 	gen      uint64
 	lowWater uint64 // all sequence numbers below this count as written
-	// deferredLowWater is a received mark that is applied only when the set grows too large. It is used downstream
-	// of a lossy edge, whose records can arrive after their mark.
+	// deferredLowWater is a low-water mark that has been received, but is applied only when the set grows too large. It is
+	// used downstream of a lossy edge. Nothing waits for the acks of such an edge, so a mark can overtake its records, and
+	// applying it immediately would drop them as duplicates.
 	deferredLowWater uint64
 	byPath           map[uint64]*seqSet // by ID path
 	recent           [16]*seqSet        // cache for byPath, indexed by four bits of the path
-	lastResults      resultSetCache     // caches the most recently used sets of the reserved ID paths, which track results
+	lastComplete     completeSetCache   // caches the most recently used set of source records that have a complete result
 }
 
 // seqSet is the set of written sequence numbers for one ID path, from the low-water mark on.
@@ -81,8 +82,10 @@ type alternateBody struct {
 
 // pagePool holds up to maxPooledPages free pages for reuse. Its methods accept a nil receiver.
 type pagePool struct {
-	free      []*dedupPage
-	allocated int // pages handed out since a sink downstream of a lossy edge last applied deferredLowWater, and reset this count
+	free []*dedupPage
+	// allocated counts the pages handed out. When it reaches a limit, a sink downstream of a lossy edge applies
+	// deferredLowWater, and resets the count.
+	allocated int
 }
 
 func (pp *pagePool) get() *dedupPage {
@@ -126,14 +129,14 @@ const (
 	maxPooledPages = 4096
 )
 
-// dedupResult is the result of looking up a record in a dedupSet.
-type dedupResult uint8
+// lookupOutcome is what a dedupSet knows about a record.
+type lookupOutcome uint8
 
 const (
-	resultNew       dedupResult = iota // the record has not been written
-	resultDuplicate                    // the record is durable, or was acked end to end
-	resultPending                      // the same record is already in the current Write
-	resultConflict                     // new, but its ID was written with another body, or its source record with another result
+	lookupNew       lookupOutcome = iota // the record has not been written
+	lookupDuplicate                      // the record has been written, or is below the low-water mark
+	lookupPending                        // the same record is already in the current Write
+	lookupConflict                       // the record is new, but the sink has another body for its ID, or other outputs for its source record
 )
 
 // generationFor returns the state of a generation. If it must create one, it may evict the oldest.
@@ -154,10 +157,10 @@ func (s *dedupSet) generationFor(gen uint64) *dedupGeneration {
 }
 
 // add looks up an ID, and marks it as pending if it is new.
-func (s *dedupSet) add(id *ID) dedupResult {
+func (s *dedupSet) add(id *ID) lookupOutcome {
 	g := s.generationFor(id.Gen)
 	if id.Seq < g.lowWater {
-		return resultDuplicate
+		return lookupDuplicate
 	}
 	return s.markPending(g, g.setFor(id.Path), id.Seq, uint32(id.Sum)) // Sum is the hash of the body
 }
@@ -179,23 +182,23 @@ func (g *dedupGeneration) setFor(path uint64) *seqSet {
 }
 
 // markPending looks up a sequence number and a body hash in a set, and marks them as pending if they are new.
-func (s *dedupSet) markPending(g *dedupGeneration, set *seqSet, seq uint64, sum uint32) dedupResult {
+func (s *dedupSet) markPending(g *dedupGeneration, set *seqSet, seq uint64, bodyHash uint32) lookupOutcome {
 	p := s.pageFor(set, seq)
-	result, offset := p.find(seq, sum), seq-p.firstSeq
+	outcome, offset := p.find(seq, bodyHash), seq-p.firstSeq
 	switch {
-	case result == resultNew:
+	case outcome == lookupNew:
 		p.pending |= 1 << offset
-		p.bodyHashes[offset] = sum
-	case result != resultConflict:
-		return result
+		p.bodyHashes[offset] = bodyHash
+	case outcome != lookupConflict:
+		return outcome
 	case len(p.alternates) < maxAlternatesPerPage:
-		p.alternates = append(p.alternates, alternateBody{uint8(offset), true, sum})
+		p.alternates = append(p.alternates, alternateBody{uint8(offset), true, bodyHash})
 	}
 	if !p.dirty {
 		p.dirty = true
 		s.dirty = append(s.dirty, pageRef{g, set, p})
 	}
-	return result
+	return outcome
 }
 
 // pageFor returns the page for a sequence number, and creates it if necessary.
@@ -222,37 +225,37 @@ func (set *seqSet) search(seq uint64) (i int, found bool) {
 }
 
 // find looks up a sequence number and a body hash, without changing the set.
-func (set *seqSet) find(seq uint64, sum uint32) dedupResult {
+func (set *seqSet) find(seq uint64, bodyHash uint32) lookupOutcome {
 	if i, found := set.search(seq); found {
-		return set.pages[i].find(seq, sum)
+		return set.pages[i].find(seq, bodyHash)
 	}
-	return resultNew
+	return lookupNew
 }
 
 // containsSeq reports whether the set has seq with any body hash. The receiver may be nil.
-func (set *seqSet) containsSeq(seq uint64) bool { return set != nil && set.find(seq, 0) != resultNew }
+func (set *seqSet) containsSeq(seq uint64) bool { return set != nil && set.find(seq, 0) != lookupNew }
 
-func (p *dedupPage) find(seq uint64, sum uint32) dedupResult {
+func (p *dedupPage) find(seq uint64, bodyHash uint32) lookupOutcome {
 	offset := seq - p.firstSeq
 	bit := uint64(1) << offset
 	switch {
 	case (p.committed|p.pending)&bit == 0:
-		return resultNew
-	case p.bodyHashes[offset] == sum && p.committed&bit != 0:
-		return resultDuplicate
-	case p.bodyHashes[offset] == sum:
-		return resultPending
+		return lookupNew
+	case p.bodyHashes[offset] == bodyHash && p.committed&bit != 0:
+		return lookupDuplicate
+	case p.bodyHashes[offset] == bodyHash:
+		return lookupPending
 	}
 	for _, alt := range p.alternates {
 		switch {
-		case uint64(alt.offset) != offset || alt.bodyHash != sum:
+		case uint64(alt.offset) != offset || alt.bodyHash != bodyHash:
 		case alt.pending:
-			return resultPending
+			return lookupPending
 		default:
-			return resultDuplicate
+			return lookupDuplicate
 		}
 	}
-	return resultConflict
+	return lookupConflict
 }
 
 // commit marks all pending IDs as written.
@@ -282,17 +285,17 @@ func (s *dedupSet) rollback() {
 
 // forgetBelow raises the low-water mark of a generation, and evicts the pages below it. That may include pending IDs,
 // which is safe because their source records are acked.
-func (s *dedupSet) forgetBelow(gen, low uint64) {
+func (s *dedupSet) forgetBelow(gen, lowWater uint64) {
 	g := s.generationFor(gen)
-	if low <= g.lowWater {
+	if lowWater <= g.lowWater {
 		return
 	}
-	g.lowWater = low
+	g.lowWater = lowWater
 	clear(g.recent[:])
-	g.lastResults = resultSetCache{}
+	g.lastComplete = completeSetCache{}
 	for path, set := range g.byPath {
 		n := 0
-		for n < len(set.pages) && set.pages[n].firstSeq+seqsPerPage <= low {
+		for n < len(set.pages) && set.pages[n].firstSeq+seqsPerPage <= lowWater {
 			if !set.pages[n].dirty {
 				s.pool.put(set.pages[n])
 			}
@@ -325,8 +328,8 @@ func (s *dedupSet) idCount() (n int) {
 	return n
 }
 
-// largestSet returns the number of sequence numbers in the generation's largest set. end is greater than every stored
-// sequence number.
+// largestSet returns the number of sequence numbers in the generation's largest seqSet, for the simulator's checks. end
+// is greater than every committed sequence number.
 func (g *dedupGeneration) largestSet() (count int, end uint64) {
 	for _, set := range g.byPath {
 		n := 0
@@ -449,8 +452,9 @@ var (
 	errDedupCorrupt = errors.New("it is damaged")
 )
 
-// load adds the stored segments in b to the set. Generations that the set already knows, from their low-water marks
-// alone, are moved after the stored ones. Otherwise the newest generation would be the first to be evicted.
+// load adds the stored segments in b to the set. The set may already have generations, because a low-water mark can
+// arrive before load is called. Those are newer than the stored ones, so load moves them to the end of s.generations,
+// where they are evicted last.
 func (s *dedupSet) load(b []byte) error {
 	existing := s.generations
 	s.generations, s.lastGen = nil, nil

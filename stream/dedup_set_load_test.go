@@ -14,7 +14,7 @@ func TestRestartsKeepTheNewestGenerations(t *testing.T) {
 				t.Fatal(err)
 			}
 			for old := gen - min(gen, maxGenerations-1); old < gen; old++ {
-				if s.add(&ID{Gen: old}) != resultDuplicate {
+				if s.add(&ID{Gen: old}) != lookupDuplicate {
 					t.Fatalf("in generation %d, a late record of generation %d is written again", gen, old)
 				}
 			}

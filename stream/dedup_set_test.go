@@ -17,18 +17,18 @@ type dedupModel struct {
 	sums map[ID]map[uint32]bool // by ID, without its Sum
 }
 
-func (m *dedupModel) lookup(id ID, pending, positions map[ID]bool) dedupResult {
+func (m *dedupModel) lookup(id ID, pending, positions map[ID]bool) lookupOutcome {
 	place := id
 	place.Sum = 0
 	switch {
 	case id.Seq < m.low[id.Gen], m.sums[place][uint32(id.Sum)]:
-		return resultDuplicate
+		return lookupDuplicate
 	case pending[id]:
-		return resultPending
+		return lookupPending
 	case len(m.sums[place]) > 0, positions[place]:
-		return resultConflict
+		return lookupConflict
 	}
-	return resultNew
+	return lookupNew
 }
 
 // With successful and failed Writes, low-water marks, changing generations and restarts at any time, a sink knows
@@ -56,7 +56,7 @@ func TestSeen(t *testing.T) {
 					if got := s.add(&id); got != want {
 						t.Fatalf("step %d: %+v: outcome %d, want %d (low %d)", step, id, got, want, m.low[id.Gen])
 					}
-					if want == resultNew || want == resultConflict {
+					if want == lookupNew || want == lookupConflict {
 						pending[id] = true
 						id.Sum = 0
 						places[id] = true
@@ -144,12 +144,12 @@ func TestDedupSetSeparatesGenerations(t *testing.T) {
 		s.commit()
 	}
 	for gen := range uint64(maxGenerations) {
-		if v := s.add(&ID{Gen: gen, Seq: 5}); v != resultDuplicate {
+		if v := s.add(&ID{Gen: gen, Seq: 5}); v != lookupDuplicate {
 			t.Errorf("generation %d of %d: outcome %d", gen, maxGenerations, v)
 		}
 	}
 	s.add(&ID{Gen: maxGenerations, Seq: 5})
-	if s.commit(); len(s.generations) != maxGenerations || s.add(&ID{Gen: 1, Seq: 5}) != resultDuplicate {
+	if s.commit(); len(s.generations) != maxGenerations || s.add(&ID{Gen: 1, Seq: 5}) != lookupDuplicate {
 		t.Errorf("%d generations, the second one not among them", len(s.generations))
 	}
 }
@@ -158,7 +158,7 @@ func TestDedupSetSeparatesGenerations(t *testing.T) {
 func TestDedupAlternatesAreBounded(t *testing.T) {
 	s := new(dedupSet)
 	for i := range uint64(maxAlternatesPerPage + 1) {
-		if v := s.add(&ID{Seq: 9, Sum: i}); v != resultConflict && i > 0 {
+		if v := s.add(&ID{Seq: 9, Sum: i}); v != lookupConflict && i > 0 {
 			t.Errorf("body %d: outcome %d", i, v)
 		}
 	}
@@ -166,7 +166,7 @@ func TestDedupAlternatesAreBounded(t *testing.T) {
 	if n := s.idCount() - 1; n != maxAlternatesPerPage {
 		t.Errorf("%d bodies made otherwise", n)
 	}
-	if v := s.add(&ID{Seq: 9, Sum: maxAlternatesPerPage + 7}); v != resultConflict || len(s.generations[0].byPath[0].pages[0].alternates) != maxAlternatesPerPage {
+	if v := s.add(&ID{Seq: 9, Sum: maxAlternatesPerPage + 7}); v != lookupConflict || len(s.generations[0].byPath[0].pages[0].alternates) != maxAlternatesPerPage {
 		t.Errorf("one more: outcome %d", v)
 	}
 }

@@ -2,7 +2,8 @@ package stream
 
 import "weir/stream/wire"
 
-// Mark is the deprecated name of Position, a location in a partition.
+// Mark is the deprecated name of Position, a location in a partition. The other names in this file that contain Mark
+// refer to a low-water mark instead.
 //
 // Deprecated: Use [Position].
 type Mark = Position

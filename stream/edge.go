@@ -35,26 +35,26 @@ type edgeKind interface {
 // outboundEdge is the sending state of one edge that starts at the outlet's role. It has one Sender for each downstream
 // node. Protected by Outlet.mu.
 //
-// Until the outlet closes, each unacked record of the edge is in exactly one location: the window of one sender, one of
-// the lists of plain, the quarantine, or a slot queue of keyed. unackedCount is the total. The kind of the edge changes
-// only while unackedCount and blockedEmitters are 0.
+// Until the outlet closes, each unacked record of the edge is in exactly one location: the window of one sender, the
+// quarantine, or one of the queues in the fields plain and keyed. unackedCount is the total. The kind of the edge
+// changes only while unackedCount and blockedEmitters are 0.
 type outboundEdge struct {
 	outlet       *Outlet
 	spec         topology.Edge
 	closed       bool           // accepts no new records, but still delivers those that it has
-	usesFastPath bool           // open, not lossy and without sequence paths, so Outlet.emitDirect serves it
-	splitByID    bool           // the role splits its output among edges, and the record ID selects the edge
-	forkPathHash uint32         // added to the lineage of each record, to tell the copies of a fork apart
+	usesFastPath bool           // the edge is open, not lossy and needs no sequence paths, so emitting can take a shortcut, Outlet.emitDirect
+	splitByID    bool           // the role sends each output on only one of its edges, which the record's ID selects
+	forkPathHash uint32         // mixed into the lineage of each record, to tell apart the copies that a fork sends on different edges
 	sequencing   topology.Trail // sequence path settings for downstream merges and ordered roles
 	compression  topology.Compression
 	senders      []*Sender
-	backoff      sharedBackoff
+	backoff      sharedBackoff // the delay before a retry, shared by all records of the edge
 	lowWater     lowWaterMarks // low-water marks, which each new link receives
 	peeks        []*Peek       // a Peek samples the edge's records, for a user who watches them
 
 	kind edgeKind // keyed or lossy if one of them is set, and &plain otherwise
-	// plain is also used by the other kinds. It selects the links of a lossy edge. For a keyed edge, it only retains a
-	// record whose failure has stopped the pipeline.
+	// plain is the strategy for an edge that is neither keyed nor lossy, but the other kinds use it too. A lossy edge lets it
+	// select the links. A keyed edge uses it only to retain a record whose failure has stopped the pipeline.
 	plain      plainEdge
 	keyed      *keyedEdge   // nil unless the edge has a key
 	lossy      *lossyEdge   // nil unless the edge may drop records
@@ -93,9 +93,8 @@ func newOutboundEdge(o *Outlet, edge topology.Edge) *outboundEdge {
 // open opens the edge as the kind that route specifies. If the kind and its settings are unchanged, the edge keeps its
 // state.
 func (e *outboundEdge) open(route topology.Route) {
-	// route.Trail has the settings for sequence paths. Edges that lead to the same assembling role form a group, and
-	// Trail.Way is the number of this edge's group, or 0 if no assembling role is downstream. route.Lossy is the drop
-	// policy, or "".
+	// route.Trail has the settings for sequence paths. Its field Way is 0 if the edge's records need none. route.Lossy says
+	// which records a lossy edge drops, and is "" for any other edge.
 	e.closed, e.sequencing, e.usesFastPath = false, route.Trail, route.Lossy == "" && route.Trail.Way == 0
 	e.compression = route.Compress
 	e.splitByID = route.ByID
@@ -110,8 +109,8 @@ func (e *outboundEdge) open(route topology.Route) {
 		e.kind, e.keyed = keyed, keyed
 	case route.Lossy != "":
 		if lossy == nil || lossy.dropPolicy != route.Lossy {
-			// Inputs do not wait for the acks of a lossy edge, so its records share an ack tracker whose count never reaches
-			// 0.
+			// An ack tracker counts the unacked outputs of an input, and acks the input when the count, refs, reaches 0. No input
+			// waits for a lossy edge, so its records share a dummy tracker, whose count starts at 1 and so never reaches 0.
 			lossy = &lossyEdge{edge: e, dropPolicy: route.Lossy, tracker: ackTracker{refs: 1}}
 		}
 		e.kind, e.lossy = lossy, lossy
@@ -155,8 +154,8 @@ func (e *outboundEdge) trackNewRecord(r *wire.Record, t *ackTracker) {
 }
 
 // waitForCapacity blocks until the outlet may have capacity for size bytes, and counts the emitter as blocked on this
-// edge in the meantime. releaseSeq is the number of releases that the node's memory budget had seen before the caller
-// checked for capacity. Passing it ensures that no release is missed.
+// edge in the meantime. releaseSeq is how often the node's budget had freed memory before the caller checked for
+// capacity. By comparing it, the wait notices memory that was freed after that check.
 func (e *outboundEdge) waitForCapacity(ctx context.Context, size int, releaseSeq uint64) error {
 	if e.blockedEmitters++; e.blockedEmitters == 1 {
 		e.blockedSince = time.Now()

@@ -16,12 +16,15 @@ import (
 )
 
 // A keyed edge routes each record by its slot, which is the hash bucket of its key. A block has many lines with
-// different keys, so it must be split before it can be routed. It is split into one part per slot, and not into single
-// lines, so that programs still receive blocks. These parts are unrelated to those of a fork. They depend only on the
-// body, so they and their IDs are the same on every attempt, regardless of which nodes exist.
+// different keys, so it must be split before it can be routed. It is split into one smaller block for each slot, and not
+// into single lines, so that programs still receive blocks. This file calls those smaller blocks parts, whether or not
+// the pipeline has a fork. The split depends only on the body, so the parts and their IDs are the same on every attempt,
+// regardless of which nodes exist.
 //
-// Each part gets its own ID path (Record.Path), the hash that identifies a record among the descendants of its source
-// record. That is not the sequence path (Record.Trail), which only records bound for a merge or an ordered role have.
+// Each part needs its own value for two fields:
+//
+//   - Record.Path is the ID path, a hash that identifies a record among the descendants of its source record.
+//   - Record.Trail is the sequence path, which only records bound for a merge or an ordered role have.
 
 var newline = []byte{'\n'}
 
@@ -44,7 +47,8 @@ var keySplitterPool = sync.Pool{New: func() any { return new(keySplitter) }}
 // split returns the parts of r, each with its slot set. The result is valid until the next call.
 func (ks *keySplitter) split(k *topology.Key, r *wire.Record) []wire.Record {
 	ks.parts, ks.lineCount, ks.missingKeyCount, ks.missingKeySample = append(ks.parts[:0], *r), 0, 0, nil
-	// A lane is a finer hash bucket within a slot. Lane 0 means that the record may have any key of its slot.
+	// Each slot is divided into finer hash buckets, called lanes, which a receiver may process concurrently. Lane 0 means
+	// that the record may have any key of its slot.
 	ks.parts[0].Keyed, ks.parts[0].Lane = true, 0
 	if k.Gathers() { // the edge leads to a merge or an ordered role
 		ks.parts[0].Slot = assemblySlot(k, r)
@@ -72,7 +76,7 @@ func (ks *keySplitter) split(k *topology.Key, r *wire.Record) []wire.Record {
 		return ks.parts
 	}
 	if r.Trail != nil { // the record has a sequence path
-		ks.splitIntoRuns(r)
+		ks.splitAtSlotChanges(r)
 	} else {
 		ks.splitBySlot(r, &bytesPerSlot, slots)
 	}
@@ -80,13 +84,14 @@ func (ks *keySplitter) split(k *topology.Key, r *wire.Record) []wire.Record {
 	return ks.parts
 }
 
-// splitIntoRuns creates one part for each run of adjacent lines with the same slot. It is used upstream of a merge or
-// an ordered role, which must be able to restore the order of the lines.
-func (ks *keySplitter) splitIntoRuns(r *wire.Record) {
+// splitAtSlotChanges creates one part for each group of adjacent lines with the same slot. It is used upstream of a
+// merge or an ordered role, which must be able to restore the order of the lines.
+func (ks *keySplitter) splitAtSlotChanges(r *wire.Record) {
 	ks.parts = ks.parts[:0]
 	start, rest := 0, r.Body
-	// The digest is a hash in the sequence path that keeps the parts of different attempts from being assembled
-	// together. It covers the slots, because another version may compute other slots, and so split elsewhere.
+	// A merge or an ordered role must not combine parts from two attempts that split the record differently. The sequence
+	// path therefore includes a digest of the body. The digest also covers the slots, because another release of weir may
+	// compute other slots for the same lines.
 	digest := xxh3.HashSeed(r.Body, xxh3.Hash(ks.lineSlots))
 	basePath := slices.Clip(slices.Clip(sequencePath(r.Trail)).appendDigest(digest)) // clipped, so that each append copies it
 	for i, slot := range ks.lineSlots {
@@ -97,8 +102,9 @@ func (ks *keySplitter) splitIntoRuns(r *wire.Record) {
 		}
 		part := *r
 		part.Keyed, part.Slot, part.Body = true, slot, r.Body[start:end]
-		// Derive the part's ID path from its ordinal. The ordinals start at topology.Slots, because splitBySlot uses those
-		// below. The lowest bit of an ID path marks the last output of an input, so only the last part inherits it.
+		// Derive the part's ID path from its index. Adding topology.Slots keeps it distinct from the ID paths that splitBySlot
+		// derives from slot numbers. The lowest bit of an ID path marks a handler's last output for an input. If r has that bit,
+		// only its last part inherits it.
 		part.Path = childIDPath(r.Path, 0, topology.Slots+len(ks.parts), !more && r.Path&1 == 1)
 		part.Trail = basePath.appendIndex(len(ks.parts), !more)
 		ks.parts, start = append(ks.parts, part), end+1
@@ -180,8 +186,9 @@ func (ks *keySplitter) extractKey(k *topology.Key, r *wire.Record, line []byte) 
 func (ks *keySplitter) addKeyStats(k *keyedEdge, r *wire.Record) {
 	k.keyStats.Lines += ks.lineCount
 	k.keyStats.Missing += ks.missingKeyCount
-	if ks.missingKeyCount > 0 && k.keyStats.WantsSample() { // No similar key has been found yet, and few lines have been searched.
-		k.keyStats.Near = suggestKey(k.key, r, ks.missingKeySample) // a similar key, for "did you mean"
+	// The key may be misspelled. Search the first few lines that lack it for a similar key, to suggest to the user.
+	if ks.missingKeyCount > 0 && k.keyStats.WantsSample() {
+		k.keyStats.Near = suggestKey(k.key, r, ks.missingKeySample)
 	}
 }
 
@@ -212,11 +219,11 @@ func assemblySlot(k *topology.Key, r *wire.Record) uint8 {
 	if k.Kind == topology.KeyAll { // the key of an ordered role
 		return 0
 	}
-	_, fork, _, ok := sequencePath(r.Trail).splitAtLastFork()
+	_, forkID, _, ok := sequencePath(r.Trail).splitAtLastFork()
 	if !ok { // the record has not passed through a fork
-		fork = r.Path
+		forkID = r.Path
 	}
-	return uint8(xxh3.Hash(encodeID(r, fork)))
+	return uint8(xxh3.Hash(encodeID(r, forkID)))
 }
 
 // encodeID returns the ID of r as bytes, with path in place of r's own ID path.

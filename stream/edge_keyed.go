@@ -36,8 +36,9 @@ const (
 // releasing and reacquiring the lock would cost more.
 const maxLockedSplitBytes = 2 << 10
 
-// keyedEdge is the edgeKind that sends each record to the owner of its slot. keySplitter finds the slot, and senderFor
-// finds the link. Outlet.mu protects all fields except key, which is immutable.
+// keyedEdge implements the sending side of a keyed edge, as one of the implementations of the interface edgeKind. It
+// sends each record to the owner of its slot. A keySplitter finds the slot, and senderFor finds the link. Outlet.mu
+// protects all fields except key, which is immutable.
 type keyedEdge struct {
 	edge          *outboundEdge
 	key           topology.Key
@@ -57,9 +58,10 @@ type outboundSlot struct {
 	queue      []unassignedRecord // records that are on no link yet, in order
 }
 
-// emitRecord splits a record's lines by slot into smaller records, its parts, and sends each to the owner of its slot.
-// parent identifies the input whose ack waits for them. emitRecord blocks while the owner of the next part has no
-// credit, or while the queues are full. It reports false if the edge was closed before anything was sent.
+// emitRecord divides a record's lines by slot into smaller records, and sends each to the owner of its slot. This file
+// calls those records parts, although they are not the parts of a merge. parent identifies the input whose ack waits for
+// them. emitRecord blocks while the owner of the next part has no credit, or while the queues are full. It reports false
+// if the edge was closed before anything was sent.
 func (k *keyedEdge) emitRecord(ctx context.Context, r wire.Record, parent ackParent) (bool, error) {
 	ks := keySplitterPool.Get().(*keySplitter)
 	defer keySplitterPool.Put(ks)
@@ -73,9 +75,10 @@ func (k *keyedEdge) emitRecord(ctx context.Context, r wire.Record, parent ackPar
 	}
 	// A reconfiguration may have changed the kind of the edge while the lock was released.
 	switch changed := k.edge.keyed != k; {
-	case changed && k.edge.usesFastPath: // now an ordinary edge: not lossy, and without sequence paths
+	case changed && k.edge.usesFastPath: // the edge is still open, is not lossy, and leads to no merge or ordered role
 		return k.edge.kind.emitRecord(ctx, r, parent)
-	// If the edge is lossy or has sequence paths now, Outlet.emit sends it the record in a later step.
+	// If the edge has become lossy, or now leads to a merge or an ordered role, do not send the record here. The caller,
+	// Outlet.emit, serves such edges after the others.
 	case changed || k.edge.closed:
 		return false, nil
 	}
@@ -88,12 +91,12 @@ func (k *keyedEdge) emitRecord(ctx context.Context, r wire.Record, parent ackPar
 	return true, nil
 }
 
-// emitPart sends one part of a record. It reports false if the edge was closed first, unless force is set because
-// earlier parts have already been sent.
-func (k *keyedEdge) emitPart(ctx context.Context, r *wire.Record, parent ackParent, force bool) (bool, error) {
+// emitPart sends one part of a record. If the edge closes first, it reports false. With evenIfClosed, which is set once
+// earlier parts have been sent, it queues the part instead.
+func (k *keyedEdge) emitPart(ctx context.Context, r *wire.Record, parent ackParent, evenIfClosed bool) (bool, error) {
 	size := wire.RecordBytes(r)
 	for !k.route(r, parent, size, false) {
-		if k.edge.closed && !force {
+		if k.edge.closed && !evenIfClosed {
 			return false, nil
 		}
 		// Read the count of memory releases first, so that the wait cannot miss one.
@@ -115,7 +118,7 @@ func (k *keyedEdge) reserveCapacity(size int, allOrNothing bool) bool {
 	if allOrNothing {
 		return len(k.edge.senders) > 0 && k.canAcceptAnyKey(size)
 	}
-	return !k.queuesFull(size) || k.edge.unackedCount() == 0 // an edge may always have one record in flight
+	return !k.queuesFull(size) || k.edge.unackedCount() == 0 // an empty edge always accepts one record, even beyond the limits
 }
 
 // sendReserved splits a record by slot and sends the parts, after reserveCapacity has accepted it. Parts that their
@@ -135,16 +138,16 @@ func (k *keyedEdge) sendReserved(r wire.Record, parent ackParent) {
 
 // route puts a new record on the link to its slot's owner. It queues the record instead if the slot is stalled, for
 // example because it is moving or because its owner has no link while other nodes do. route reports false if the record
-// must wait for credit, for queue capacity or for the edge's first link. With force, it queues the record in those
+// must wait for credit, for queue capacity or for the edge's first link. With neverWait, it queues the record in those
 // cases too.
-func (k *keyedEdge) route(r *wire.Record, parent ackParent, size int, force bool) bool {
+func (k *keyedEdge) route(r *wire.Record, parent ackParent, size int, neverWait bool) bool {
 	e, o, slotState := k.edge, k.edge.outlet, &k.slots[r.Slot]
 	s := k.senderFor(slotState)
 	if s != nil && len(slotState.queue) == 0 && s.canSend(size) {
 		s.sendNew(r, parent, size)
 		return true
 	}
-	if !force && (len(e.senders) == 0 || !k.isStalled(slotState) || k.queuesFull(size)) {
+	if !neverWait && (len(e.senders) == 0 || !k.isStalled(slotState) || k.queuesFull(size)) {
 		return false
 	}
 	// Sometimes reports to the simulator that a rare branch was reached.
@@ -157,7 +160,7 @@ func (k *keyedEdge) route(r *wire.Record, parent ackParent, size int, force bool
 // senderFor returns the link for the slot's next record, or nil if the record must wait.
 func (k *keyedEdge) senderFor(slotState *outboundSlot) *Sender {
 	// Wait until the previous owner has acked its records. That does not apply if the edge leads to a merge or an
-	// ordered role (Gathers), because reroute takes those records back.
+	// ordered role, which key.Gathers reports. There, reroute takes those records back from the previous owner instead.
 	if !k.key.Gathers() && slotState.isMoving() && !slotState.owner.outlet.cfg.Hooks.Has(BugSlotEarly) {
 		return nil
 	}
@@ -198,8 +201,9 @@ func (k *keyedEdge) isStalled(slotState *outboundSlot) bool {
 	return k.senderFor(slotState) == nil || len(slotState.queue) > 0 && slotState.queue[0].crashes.isQuarantined()
 }
 
-// canAcceptAnyKey reports whether the edge accepts a record of size bytes, whatever its keys are. It requires all
-// queued slots to be stalled, so that at most one record is queued merely for lack of credit.
+// canAcceptAnyKey reports whether the edge accepts a record of size bytes, whatever its keys are. sendReserved queues
+// such a record if its owner has no credit. To preserve backpressure, the edge then accepts no further one until all
+// slots that still have a queue are stalled, that is, wait for something other than credit.
 func (k *keyedEdge) canAcceptAnyKey(size int) bool {
 	return k.queuedRecords == 0 || !k.queuesFull(size) && !slices.ContainsFunc(k.queuedSlots, func(slot uint8) bool { return !k.isStalled(&k.slots[slot]) })
 }
@@ -240,8 +244,8 @@ func (k *keyedEdge) dropQueued() {
 }
 
 // reroute adapts to a change of the slot owners or of the links. If the edge leads to a merge or an ordered role, it
-// also takes back the records of each slot that has moved, because the records that they are waiting for will go to the
-// new owner.
+// also takes back the unacked records of each slot that has moved. Those wait at the previous owner for other records
+// of the same slot, which now go to the new owner.
 func (k *keyedEdge) reroute() {
 	e, o := k.edge, k.edge.outlet
 	k.resolveOwners()
@@ -252,6 +256,7 @@ func (k *keyedEdge) reroute() {
 		var moved []unassignedRecord
 		for seq := s.window.base; seq < s.window.next; seq++ {
 			entry := *s.window.entryAt(seq)
+			// Skip records that are acked, and so have no tracker, and those whose slot has no new owner.
 			if entry.tracker == nil || k.slots[entry.slot].owner == nil || k.slots[entry.slot].owner == s {
 				continue
 			}
@@ -302,7 +307,8 @@ func (k *keyedEdge) trySendHead(slotState *outboundSlot, u *unassignedRecord, no
 	}
 	// An isolation run handles the record alone, to test whether it crashes the node.
 	if u.crashes.isQuarantined() || u.crashes.needsIsolationRun() {
-		// The quarantine waits for the edge's links to stop changing, to tell a crashed node from one that was only cut off.
+		// The quarantine decides whether enough nodes have died with the record to declare it poison. A node that was only
+		// cut off will reconnect, so that decision may have to wait until no link has opened or closed for a while.
 		if retryAt := k.edge.quarantine.evaluateSuspect(u, now, k.edge.senders); !retryAt.IsZero() {
 			k.edge.outlet.timer.schedule(retryAt, now)
 			return false
@@ -323,7 +329,8 @@ func (k *keyedEdge) handleLinkClosed(s *Sender, peerMayBeDead bool) {
 	var unacked []unassignedRecord
 	s.reclaimWindow(peerMayBeDead, func(u unassignedRecord) {
 		if u.crashes != nil {
-			// Testing a suspect waits for the edge's links to stop changing, but only until this deadline.
+			// Before a suspect is declared poison, the quarantine waits until links have stopped opening and closing. This
+			// deadline limits that wait.
 			u.crashes.stabilityDeadline = k.edge.quarantine.linksChangedAt.Add(maxStabilityWait)
 		}
 		unacked = append(unacked, u)

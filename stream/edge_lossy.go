@@ -23,21 +23,29 @@ const (
 	lossyMemoryDivisor = 4
 )
 
-// lossyEdge implements the sending side of a lossy edge. It reuses plainEdge, the logic of an ordinary edge without a
-// key, to select the least loaded link, but drops records instead of blocking. Its queue is that plainEdge's list
-// unassigned, of the records that have no link yet. Every record that it accepts is eventually either acked or counted
-// in dropped. Protected by Outlet.mu.
+// lossyEdge implements the sending side of a lossy edge. Like the other implementations of the interface edgeKind, it
+// decides which link gets a record, but it drops records instead of blocking. Every record that it accepts is
+// eventually either acked or counted in dropped. Protected by Outlet.mu.
+//
+// A lossyEdge reuses edge.plain, the logic of an ordinary edge without a key, to select the least loaded link. It also
+// uses three lists of edge.plain:
+//
+//   - unassigned is the queue of records that have no link yet.
+//   - retries has the rejected records whose backoff is still running.
+//   - nacked has the rejected records that are due to be resent.
 type lossyEdge struct {
 	edge       *outboundEdge
 	dropPolicy topology.Lossy
 	// tracker counts the edge's unacked records. An output normally holds a reference to the ack tracker of its input, which
 	// delays the input's ack. The outputs on this edge refer to this tracker instead, so that no input waits for them.
-	tracker      ackTracker
-	queuedBytes  int64 // memory used by the records that wait for a link
-	full         bool  // cached result: the queue is full; cleared when a link may have gained capacity
-	oldestIndex  int   // index of the oldest queued record, while the full queue is used as a ring
-	needsReorder bool  // replaceOldest has overwritten records in encoded form, so restoreOrder must run before the queue is read
-	dropped      uint64
+	tracker     ackTracker
+	queuedBytes int64 // memory used by the records that wait for a link
+	full        bool  // the queue was found to be full; cleared when a link may have gained capacity
+	// While the queue is full, replaceOldest uses it as a ring buffer, in which oldestIndex is the index of the oldest
+	// record. usedAsRing is then set, and restoreOrder must run before the queue is read.
+	oldestIndex int
+	usedAsRing  bool
+	dropped     uint64
 }
 
 // lossyEdges is the set of open lossy edges of an outlet. They receive an output after the other edges of its port.
@@ -47,7 +55,7 @@ type lossyEdges []*lossyEdge
 func (ls lossyEdges) sendItem(item *outputItem) (sent bool) {
 	for _, l := range ls {
 		if l.edge.spec.Port == item.port {
-			r := l.edge.withForkPath(item.rec) // mark the lineage with this branch
+			r := l.edge.withForkPath(item.rec) // lets a sink tell this edge's copy of the record from those on other edges
 			l.sendOrDrop(&r)
 			sent = true
 		}
@@ -60,6 +68,7 @@ func (l *lossyEdge) emitRecord(_ context.Context, r wire.Record, _ ackParent) (b
 	return true, nil
 }
 
+// reserveCapacity always succeeds, because a record for which there is no capacity is dropped.
 func (l *lossyEdge) reserveCapacity(int, bool) bool          { return true }
 func (l *lossyEdge) sendReserved(r wire.Record, _ ackParent) { l.sendOrDrop(&r) }
 
@@ -67,7 +76,7 @@ func (l *lossyEdge) sendReserved(r wire.Record, _ ackParent) { l.sendOrDrop(&r) 
 func (l *lossyEdge) sendOrDrop(r *wire.Record) {
 	// Fast path for a stalled edge: the policy LossyNewest drops r, and LossyOldest overwrites the oldest record.
 	if l.full && (l.dropPolicy == topology.LossyNewest || l.replaceOldest(r)) {
-		l.edge.records++
+		l.edge.records++ // the edge's statistics count dropped records too
 		l.countDropped(1)
 		return
 	}
@@ -84,7 +93,7 @@ func (l *lossyEdge) sendOrDrop(r *wire.Record) {
 func (l *lossyEdge) handleLinkClosed(s *Sender, _ bool) {
 	l.edge.inflight -= s.window.records
 	l.untrackAndCountDropped(s.window.records)
-	s.charge(-s.bufferBytes) // pinned is the memory of the link's buffers; return it to the node's memory budget
+	s.charge(-s.bufferBytes) // return the memory of the link's buffers to the node's memory budget
 }
 
 // dropAll drops all unacked records of the edge, so that a stalled branch cannot keep a removed edge alive.
@@ -95,7 +104,7 @@ func (l *lossyEdge) dropAll() {
 		l.edge.outlet.charge(-int64(cap(u.buffer.data)))
 	}
 	p.unassigned, p.nacked, p.retries = nil, nil, nil
-	l.queuedBytes, l.full, l.oldestIndex, l.needsReorder = 0, false, 0, false
+	l.queuedBytes, l.full, l.oldestIndex, l.usedAsRing = 0, false, 0, false
 	for _, s := range e.senders {
 		for s.window.records > 0 {
 			s.cancelRecord(s.window.base)
@@ -152,21 +161,22 @@ func (l *lossyEdge) replaceOldest(r *wire.Record) bool {
 		return false
 	}
 	u.buffer.replaceRecord(r)
-	l.needsReorder = true
+	l.usedAsRing = true
 	l.oldestIndex = (l.oldestIndex + 1) % maxLossyQueued
 	return true
 }
 
-// restoreOrder undoes the rotation by replaceOldest, and decodes the records that have replaced others.
+// restoreOrder turns the ring buffer of replaceOldest back into a queue that starts with the oldest record.
+// replaceOldest writes only the encoded form of a record, so restoreOrder also decodes the records that it wrote.
 func (l *lossyEdge) restoreOrder() {
 	p := &l.edge.plain
-	if !l.needsReorder {
+	if !l.usedAsRing {
 		return
 	}
 	p.unassigned = slices.Concat(p.unassigned[l.oldestIndex:], p.unassigned[:l.oldestIndex])
-	l.oldestIndex, l.needsReorder = 0, false
+	l.oldestIndex, l.usedAsRing = 0, false
 	for i := range p.unassigned {
-		if u := &p.unassigned[i]; u.buffer.decodedCount == 0 {
+		if u := &p.unassigned[i]; u.buffer.decodedCount == 0 { // the buffer was overwritten since it was last decoded
 			u.buffer.decodeRecord(0, &u.rec)
 		}
 	}
@@ -180,6 +190,7 @@ func (l *lossyEdge) popOldest(bytes int64) {
 	p.unassigned = p.unassigned[1:]
 }
 
+// sendQueued moves as many waiting records as possible to links. It is called whenever a link may have gained capacity.
 func (l *lossyEdge) sendQueued() {
 	p := &l.edge.plain
 	l.full = false

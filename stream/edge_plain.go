@@ -13,9 +13,11 @@ import (
 // the processing of an ack cheap while no link has credit.
 const maxFailedNackedSends = 16
 
-// plainEdge is the edgeKind for edges without a key, on which any downstream node may receive any record. It sends each
-// record to the least loaded link, which is the one with the fewest records that no handler has taken yet. While
-// unassigned is not empty, the edge accepts no new records. Protected by Outlet.mu.
+// plainEdge decides which link gets a record on an edge without a key, where any downstream node may receive any
+// record. Keyed and lossy edges have their own implementations of the same interface, edgeKind.
+//
+// plainEdge sends each record to the least loaded link, which is the one with the fewest records that no handler has
+// taken yet. While unassigned is not empty, the edge accepts no new records. Protected by Outlet.mu.
 type plainEdge struct {
 	edge      *outboundEdge
 	nextIndex int     // round-robin position among equally loaded links
@@ -49,6 +51,7 @@ func (p *plainEdge) emitRecord(ctx context.Context, r wire.Record, parent ackPar
 	return false, nil
 }
 
+// reserveCapacity reports whether a link can take a record of size bytes now, and remembers that link for sendReserved.
 func (p *plainEdge) reserveCapacity(size int, _ bool) bool {
 	p.reserved = p.bestSender(size)
 	return p.reserved != nil
@@ -58,27 +61,30 @@ func (p *plainEdge) sendReserved(r wire.Record, parent ackParent) {
 	p.reserved.sendNew(&r, parent, wire.RecordBytes(&r))
 }
 
-// bestSender returns the least loaded link that can take a new record of size bytes now, or nil. If the role has
-// "send: split", which sends each record on only one edge, the links of all edges of the port are candidates,
-// unless the record's ID selects the edge. An edge that has unassigned records takes no new ones.
+// bestSender returns the least loaded link that can take a new record of size bytes now, or nil.
+//
+// Normally only the links of this edge are candidates. If the role has "send: split", each record goes on only one edge
+// of its port. The links of all those edges are then candidates, unless the record's ID must select the edge.
+//
+// An edge is skipped while it has unassigned records, or too many that wait to be resent.
 func (p *plainEdge) bestSender(size int) *Sender {
 	e, o := p.edge, p.edge.outlet
 	var best *Sender
-	for _, other := range o.edges {
-		if other != e && (!o.isSplit() || e.splitByID || other.closed || other.spec.Port != e.spec.Port) ||
-			len(other.plain.unassigned) > 0 || other.requeuedCount() > 0 && other.plain.isOverloaded(size) {
+	for _, candidate := range o.edges {
+		if candidate != e && (!o.isSplit() || e.splitByID || candidate.closed || candidate.spec.Port != e.spec.Port) ||
+			len(candidate.plain.unassigned) > 0 || candidate.requeuedCount() > 0 && candidate.plain.isOverloaded(size) {
 			continue
 		}
-		if s := other.plain.pickSender(size, linkFilter{}); s != nil && (best == nil || s.untakenCount() < best.untakenCount()) {
+		if s := candidate.plain.pickSender(size, linkFilter{}); s != nil && (best == nil || s.untakenCount() < best.untakenCount()) {
 			best = s
 		}
 	}
 	return best
 }
 
-// isOverloaded reports whether so many records have come back to the edge that it must not accept new ones.
-// Returned records are in no send window, so they need a bound of their own. New records would also delay those
-// in quarantine, which are suspected of crashing nodes, while an ordered role is waiting for them.
+// isOverloaded reports whether so many records wait to be resent, after a nack or a crash, that the edge must not
+// accept new ones. Those records are in no send window, so they need a bound of their own. New records would also delay
+// those in quarantine, which are suspected of crashing nodes, while an ordered role is waiting for them.
 func (p *plainEdge) isOverloaded(size int) bool {
 	e := p.edge
 	switch {
@@ -87,13 +93,14 @@ func (p *plainEdge) isOverloaded(size int) bool {
 	case e.inflight == 0:
 		return !e.outlet.hasMemoryFor(newBufferBytes(size))
 	}
-	// A retry may have been given a buffer beyond the memory budget. New records must not fill that buffer, because all of
-	// them may come back too. e.parked counts the records in flight that are already handled, and whose acks only wait for
-	// other records. Those are left out.
+	// A link may exceed the memory budget to allocate a buffer for a retry. New records must not fill the rest of that
+	// buffer, because they may all be nacked too. The edge therefore accepts none while it is over budget, unless all
+	// records in flight are parked. A parked record is already handled, and its ack only waits for other records.
 	return e.inflight > e.parked && !e.outlet.hasMemoryFor(0)
 }
 
-// linkFilter specifies the links to which a record must not go.
+// linkFilter specifies the links to which a record must not go. Each field that is set excludes the links that it
+// describes.
 type linkFilter struct {
 	avoidNode    topology.NodeID // the link to this node, unless it is the only one
 	withSuspect  bool            // links that carry a record suspected of crashing nodes
@@ -111,7 +118,7 @@ func (p *plainEdge) pickSender(size int, exclude linkFilter) *Sender {
 	for k := range e.senders {
 		i := (p.nextIndex + k) % len(e.senders)
 		s := e.senders[i]
-		// The work-stealing balancer may hold records back from a slow link.
+		// Work stealing marks a link as throttled if its node is slow. Skip it if another node can take the record.
 		if exclude.unhealthy && s.health.isUnhealthy() || exclude.lowerRanked.excludes(s) || s.balancer.maybeThrottled && s.balancer.shouldSkip(exclude) {
 			continue
 		}
@@ -135,8 +142,8 @@ func (p *plainEdge) pickSender(size int, exclude linkFilter) *Sender {
 // isLessLoaded reports whether s has fewer records than other that no handler has taken.
 //
 // In a pipeline of jobs, records seldom queue on a link, so the number of unacked records breaks a tie. The next job then
-// goes to a node whose last job has finished. Such a pipeline is recognized by cfg.Stamp, a callback for adding headers
-// that no other pipeline sets.
+// goes to a node whose last job has finished. Only pipelines of jobs set cfg.Stamp, a callback that adds headers to
+// outputs, so it serves to recognize them.
 func (s *Sender) isLessLoaded(other *Sender) bool {
 	if s.untakenCount() == other.untakenCount() && s.outlet.cfg.Stamp != nil {
 		return s.window.records < other.window.records
@@ -144,6 +151,7 @@ func (s *Sender) isLessLoaded(other *Sender) bool {
 	return s.untakenCount() < other.untakenCount()
 }
 
+// sendQueued assigns waiting records to links, starting with the unassigned ones in their order.
 func (p *plainEdge) sendQueued() {
 	n := 0
 	for n < len(p.unassigned) && p.trySend(&p.unassigned[n]) {
@@ -175,6 +183,9 @@ func (p *plainEdge) sendNacked() {
 // trySend assigns a queued record to a link. It reports false if no link can take the record.
 func (p *plainEdge) trySend(u *unassignedRecord) bool {
 	size := wire.RecordBytes(&u.rec)
+	// A quarantined record never joins one that is being tested alone. If possible, it also avoids links with other
+	// suspects, and it must avoid them if it is to be tested alone itself (stateIsolated). A record that has failed
+	// before or is quarantined goes to a healthy node, if there is one.
 	exclude := linkFilter{avoidNode: u.avoidNode, withIsolated: u.crashes.isQuarantined()}
 	exclude.withSuspect = exclude.withIsolated && (u.crashes.state == stateIsolated || hasLinkWithoutSuspect(p.edge.senders))
 	exclude.unhealthy = (u.failure != nil || exclude.withIsolated) && p.edge.health.hasHealthyNode()

@@ -14,8 +14,8 @@ import (
 // edge has already carried them, sinks drop the duplicates.
 //
 // Redirect does nothing if the port has no open edge, or if any of the edges involved has a key or leads to a merge or
-// an ordered role. A key splits and orders the records, and a sequence path is valid only for the edges that it was
-// built for.
+// an ordered role. A keyed edge splits blocks by key and keeps each key's records in order, which moved records would not
+// fit into. A sequence path is valid only for the edges that it was built for.
 func (o *Outlet) Redirect(edge topology.Edge) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -32,32 +32,33 @@ func (o *Outlet) Redirect(edge topology.Edge) {
 	if o.isSplit() { // the role sends each record on only one edge
 		targets = targets[:1]
 	}
-	for _, u := range from.withdrawAll() {
-		// The record's failures and crash history concerned another role, so it starts afresh.
-		moved := unassignedRecord{ackParent: u.ackParent, buffer: u.buffer, rec: u.rec, neverSent: true}
+	for _, original := range from.removeUnacked() {
+		// The record's failures, and the crashes that it is suspected of, concerned another role, so it starts afresh. It keeps
+		// ackParent, its reference to the input that it is an output of.
+		moved := unassignedRecord{ackParent: original.ackParent, buffer: original.buffer, rec: original.rec, neverSent: true}
 		moved.rec.Attempt = 1
-		// Drop the lineage. Its hash of the branches taken would be the same for all copies, and sinks could not tell
-		// them apart.
+		// Drop the lineage. It has a hash of the edges that the record has taken, by which a sink tells the copies of a record
+		// apart, and all of these copies would have the same one.
 		moved.rec.Lineage = wire.Lineage{}
 		moved.failure = nil
 		for _, e := range targets {
-			e.trackNewRecord(&moved.rec, u.tracker)
+			e.trackNewRecord(&moved.rec, original.tracker)
 			e.plain.unassigned = append(e.plain.unassigned, moved) // The record waits there until it is assigned to a link.
 		}
-		// The copies share the original's buffer. They also replace it in the tracker, the count of unacked outputs that must
-		// reach zero before their input is acked.
-		u.buffer.unacked += len(targets) - 1
-		atomic.AddInt32(&u.tracker.refs, -1)
+		// The copies replace the original in two counts: the unacked records in the buffer that they share, and the unacked
+		// outputs of their input (the tracker). trackNewRecord has already added the copies to the latter.
+		original.buffer.unacked += len(targets) - 1
+		atomic.AddInt32(&original.tracker.refs, -1)
 	}
 	for _, e := range targets {
-		e.resume()
+		e.resume() // sends the queued records
 	}
 }
 
-// withdrawAll removes all unacked records from a plain edge, which is one that is neither keyed nor lossy. That includes
+// removeUnacked removes all unacked records from a plain edge, which is one that is neither keyed nor lossy. That includes
 // the records in quarantine on suspicion of crashing nodes. It returns them ordered by source sequence number. Their
 // buffers still count toward the outlet's memory. The caller must hold Outlet.mu.
-func (e *outboundEdge) withdrawAll() []unassignedRecord {
+func (e *outboundEdge) removeUnacked() []unassignedRecord {
 	all := slices.Concat(e.quarantine.pendingSuspects, e.quarantine.readyToSend, e.plain.retries, e.plain.nacked, e.plain.unassigned)
 	e.quarantine.pendingSuspects = nil
 	e.quarantine.readyToSend = nil
@@ -69,7 +70,7 @@ func (e *outboundEdge) withdrawAll() []unassignedRecord {
 			seq := s.window.base
 			entry := *s.window.entryAt(seq)
 			if !entry.handled {
-				e.quarantine.recordHandled(s, entry.crashes) // the link no longer carries this suspect
+				e.quarantine.recordHandled(s, entry.crashes) // If the record is in quarantine, it no longer counts as being on this link.
 			}
 			all = append(all, e.outlet.copyFromWindow(entry, seq))
 			s.cancelRecord(seq)

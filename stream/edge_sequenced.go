@@ -9,12 +9,12 @@ import (
 
 // This file sends the outputs of a role that is upstream of an assembling role (a merge or an ordered role). The
 // assembling role must be able to tell when it has received everything that belongs together. Each output therefore
-// carries a sequence path, which gives its position among its siblings: the outputs of the same input record, their
-// parent. Three rules follow:
+// carries a sequence path, which gives its position among its siblings. Siblings are the outputs of the same input record,
+// and that record is their parent. Three rules follow:
 //
 //   - The outputs of a record are sent together, after its handler has returned. Only then is their number known, and a
 //     failed attempt leaves nothing downstream.
-//   - All copies of one output are sent atomically.
+//   - An output that goes to several edges is copied to all of them atomically.
 //   - An edge group that gets no copy of an output gets a tombstone in its place, which fills the gap in the sequence.
 //
 // An edge group is a set of edges that lead to the same assembling roles. An edge's field sequencing.Way holds the number
@@ -25,27 +25,27 @@ import (
 type edgeGroupSummary struct {
 	count       int
 	ports       []string // ports that have an edge in some group
-	splitsLines bool     // one of those edges has a key, and may turn each line into a record
+	splitsLines bool     // some edge in a group routes each line by its own key, and so may split a block into one record per line
 }
 
 func summarizeEdgeGroups(open []*outboundEdge) *edgeGroupSummary {
-	sum := new(edgeGroupSummary)
+	summary := new(edgeGroupSummary)
 	for _, e := range open {
-		if e.sequencing.Way > 0 && !slices.Contains(sum.ports, e.spec.Port) {
-			sum.ports = append(sum.ports, e.spec.Port)
+		if e.sequencing.Way > 0 && !slices.Contains(summary.ports, e.spec.Port) {
+			summary.ports = append(summary.ports, e.spec.Port)
 		}
-		sum.splitsLines = sum.splitsLines || e.sequencing.Way > 0 && e.keyed != nil && e.keyed.key.OfLines() // OfLines: each line has its own key
-		sum.count = max(sum.count, e.sequencing.Way)
+		summary.splitsLines = summary.splitsLines || e.sequencing.Way > 0 && e.keyed != nil && e.keyed.key.OfLines() // OfLines: each line has its own key
+		summary.count = max(summary.count, e.sequencing.Way)
 	}
-	return sum
+	return summary
 }
 
 // feedsAssembler reports whether a merge or an ordered role is downstream. o may be nil.
 func (o *Outlet) feedsAssembler() bool { return o != nil && o.edgeGroups.Load().count > 0 }
 
 // sequencedEdges sends all copies of an output atomically, as soon as all their edges have capacity. A change of the
-// graph can therefore never fall between two copies. Each of the edges is plain or keyed. Protected by Outlet.mu; the
-// buffers are valid only until that lock is released.
+// graph can therefore never fall between two copies. Lossy edges take no part in that, and get their copies afterward.
+// Protected by Outlet.mu; the buffers are valid only until that lock is released.
 type sequencedEdges struct {
 	outlet  *Outlet
 	copies  []edgeCopy   // the copies of the current output
@@ -62,7 +62,7 @@ type edgeCopy struct {
 
 // toRecord builds the record to send for this copy of item.
 func (c *edgeCopy) toRecord(item *outputItem) wire.Record {
-	r := c.edge.withForkPath(item.rec) // mark the lineage with this branch
+	r := c.edge.withForkPath(item.rec) // records in the lineage which edge this copy took
 	r.Trail = c.seqPath                // the wire's name for the sequence path
 	if c.tombstoneBody != nil {
 		r.Key, r.Header, r.At, r.Body = nil, nil, "", c.tombstoneBody // a tombstone has no key, headers or input location
@@ -73,13 +73,14 @@ func (c *edgeCopy) toRecord(item *outputItem) wire.Record {
 // emit sends an output and the tombstones that accompany it. It blocks until all their edges have capacity.
 func (se *sequencedEdges) emit(ctx context.Context, item *outputItem) error {
 	for {
-		// Read the count of memory releases first, so that the wait cannot miss one.
-		releaseSeq := se.outlet.cfg.Budget.releaseCount()
+		// The wait below ends when the node frees memory. Count the releases of memory before trying to send, so that the wait
+		// notices one that happens in between.
+		releases := se.outlet.cfg.Budget.releaseCount()
 		fullEdge, err := se.trySend(item)
 		if fullEdge == nil {
 			return err
 		}
-		if err := fullEdge.waitForCapacity(ctx, wire.RecordBytes(&item.rec), releaseSeq); err != nil {
+		if err := fullEdge.waitForCapacity(ctx, wire.RecordBytes(&item.rec), releases); err != nil {
 			return err
 		}
 	}
@@ -92,8 +93,9 @@ func (se *sequencedEdges) trySend(item *outputItem) (fullEdge *outboundEdge, err
 	if fullEdge := trySendCopies(copies, item); fullEdge != nil {
 		return fullEdge, nil
 	}
-	// It is an error if no edge takes the output. sentDirect means that the edges without sequence paths have already got
-	// their copies. noOutput means that there is no output, and only tombstones are sent.
+	// Send the output on the port's lossy edges too. If there are none, and no other edge got a copy, that is an error. Skip
+	// both steps if the item stands only for tombstones (noOutput), or if it was already sent on the edges without sequence
+	// paths (sentDirect).
 	if !item.pos.noOutput && !item.pos.sentDirect && !se.outlet.lossy.sendItem(item) && len(copies) == 0 {
 		return nil, se.outlet.noEdgeError(item.port)
 	}
@@ -108,7 +110,8 @@ func trySendCopies(copies []edgeCopy, item *outputItem) (fullEdge *outboundEdge)
 			return c.edge
 		}
 	}
-	// This may exceed the memory budget, because each edge counted on the same free memory.
+	// The checks above reserved no memory, so each edge counted on the same free bytes. Together, the copies may therefore
+	// exceed the budget.
 	for i := range copies {
 		c := &copies[i]
 		c.edge.kind.sendReserved(c.toRecord(item), ackParent{tracker: item.tracker, ackGroup: c.ackGroup})
@@ -121,10 +124,12 @@ func trySendCopies(copies []edgeCopy, item *outputItem) (fullEdge *outboundEdge)
 func (se *sequencedEdges) buildCopies(item *outputItem) []edgeCopy {
 	se.copies, se.pathBuf = se.copies[:0], se.pathBuf[:0]
 	groups := se.outlet.edgeGroups.Load().count
-	// With several edge groups, the assembling role of one group may ack while that of another still waits for related
-	// records. The sender must then tell the other groups to stop waiting, with a "done" tombstone, so save the parent's
-	// path for that. This is unnecessary if the parent is its source record's only descendant, or if the item is itself a
-	// done tombstone. Each fork adds tombstoneForkLevel to a tombstone's kind, which the modulo removes.
+	// With several edge groups, the assembling role of one group may ack its siblings while that of another waits for siblings
+	// that will never come. The sender then sends that role a "done" tombstone, which tells it to stop waiting. Save the
+	// parent's sequence path, from which that tombstone is built.
+	//
+	// This is unnecessary if the parent is its source record's only descendant, or if the item is itself a done tombstone. A
+	// tombstone's kind grows by tombstoneForkLevel at each fork that it passes, so the modulo gives the original kind.
 	if pos := &item.pos; groups > 1 && !pos.parentPath.elements().isOnlyDescendant() && pos.tombstoneKind%tombstoneForkLevel != tombstoneDone {
 		if pos.siblings == nil {
 			pos.siblings = newSiblingSet()
@@ -134,7 +139,8 @@ func (se *sequencedEdges) buildCopies(item *outputItem) []edgeCopy {
 	for group := 1; group <= groups; group++ {
 		se.addGroupCopies(group, item)
 	}
-	// Under "send: split", each output takes only one edge, and a port's edges are all in one group or in none.
+	// Add the copies for the edges without sequence paths. Under `send: split`, an output must take only one edge. It cannot
+	// get a second copy here, because under that setting a port's edges are either all in one group or all in group 0.
 	if !item.pos.noOutput && !item.pos.sentDirect {
 		se.addEdgeCopies(0, &item.port, item)
 	}
@@ -157,18 +163,18 @@ func (se *sequencedEdges) addGroupCopies(group int, item *outputItem) {
 	if len(copies) == 0 {
 		return
 	}
-	// The builder computes the sequence paths. Its parentAwaited means that a downstream role waits for the parent's
-	// outputs, and its sequencing.Fork means that the copies start branches that will be merged.
+	// The copies need sequence paths in two cases: an assembling role waits for all outputs of the parent (parentAwaited), or
+	// the copies start branches that will be merged (sequencing.Fork).
 	builder := newPathBuilder(item, copies, tombstoneBody != nil, se.outlet.cfg.Hooks)
 	switch {
 	case !builder.parentAwaited && tombstoneBody != nil: // no role is waiting for this tombstone
 		se.copies = se.copies[:firstCopy]
 	case builder.parentAwaited || builder.sequencing.Fork:
-		acks := builder.ackGroupFor(item.pos.siblings)
+		sharedAcks := builder.ackGroupFor(item.pos.siblings)
 		for i := range copies {
 			start := len(se.pathBuf)
 			se.pathBuf = builder.appendPath(se.pathBuf, item, i)
-			copies[i].seqPath, copies[i].tombstoneBody, copies[i].ackGroup = slices.Clip(se.pathBuf[start:]), tombstoneBody, acks
+			copies[i].seqPath, copies[i].tombstoneBody, copies[i].ackGroup = slices.Clip(se.pathBuf[start:]), tombstoneBody, sharedAcks
 		}
 	}
 }

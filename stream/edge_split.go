@@ -2,10 +2,12 @@ package stream
 
 import "weir/stream/wire"
 
-// isSkippedBySplit reports whether r must take another edge of the same port. With "send: split", each record
-// takes only one edge. If the record's ID selects that edge (splitByID), every attempt sends the record down the
-// same branch. The edge is chosen by rendezvous hashing, which makes the order of the edges irrelevant. The
-// caller must hold Outlet.mu.
+// isSkippedBySplit reports whether r must not be sent on e, because it belongs on another edge of the same port. With
+// "send: split", each record takes only one edge. Normally that may be any edge with capacity, and no edge is skipped.
+//
+// With splitByID, the record's ID selects the edge instead, so that every attempt sends the record down the same branch.
+// The edge is chosen by rendezvous hashing, which makes the order of the edges irrelevant. The caller must hold
+// Outlet.mu.
 func (e *outboundEdge) isSkippedBySplit(r *wire.Record) bool {
 	if !e.splitByID {
 		return false

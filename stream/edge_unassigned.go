@@ -12,7 +12,7 @@ import (
 // link yet. It waits in a queue of its edge until a link takes it. Its buffer stays charged to the memory budget in the
 // meantime.
 type unassignedRecord struct {
-	ackParent // the input whose ack waits for this record
+	ackParent // the input whose ack waits for this record, and the record's latest failure
 	buffer    *batchBuffer
 	rec       wire.Record     // its slices point into buffer
 	avoidNode topology.NodeID // the node that nacked it
@@ -21,15 +21,16 @@ type unassignedRecord struct {
 	neverSent bool            // sending it does not count as a redelivery
 }
 
-// copyFromWindow copies a record from a send window into a buffer of its own, because the rest of the old buffer stays
-// with the link.
+// copyFromWindow copies a record from a send window into a buffer of its own. It cannot take the old buffer along,
+// because that also holds other records, which stay on the link.
 func (o *Outlet) copyFromWindow(entry windowEntry, seq uint64) unassignedRecord {
 	var r wire.Record
 	entry.buffer.decodeRecord(seq, &r)
 	u := o.newUnassigned(&r, entry.ackParent)
 	u.neverSent = false
-	// sequenced means that the record goes to a merge or an ordered role, and handled that the receiver's handler has returned.
-	// Such records wait downstream for others, and may all come back together, so spill them to disk if memory is short.
+	// sequenced means that the record goes to a merge or an ordered role, and handled that the receiver's handler has
+	// returned. Such records accumulate downstream while they wait for others, so a great many may be copied at the same
+	// time. Spill them to disk if memory is short.
 	if entry.sequenced && entry.handled {
 		onDisk, segment := o.held.spillIfOverBudget(u.buffer.data)
 		o.charge(o.moveToDisk(u.buffer, onDisk, segment))
@@ -52,7 +53,7 @@ func (o *Outlet) newUnassigned(r *wire.Record, parent ackParent) unassignedRecor
 // outlet is closed, it discards the records instead.
 func (s *Sender) reclaimWindow(peerMayBeDead bool, requeue func(unassignedRecord)) {
 	if s.outlet.closed {
-		s.charge(-s.bufferBytes) // pinned is the memory that the link's buffers use; a negative charge returns it to the budget
+		s.charge(-s.bufferBytes) // return the memory of the link's buffers to the budget
 		return
 	}
 	// The classifier decides which records are suspected of having crashed the peer.
@@ -90,7 +91,8 @@ func (s *Sender) reclaimWindow(peerMayBeDead bool, requeue func(unassignedRecord
 
 // sendUnassigned puts an unassigned record on the link.
 func (s *Sender) sendUnassigned(u *unassignedRecord, size int) {
-	// Flag a record that may have crashed a node, so that the receiver handles it apart from others.
+	// Flag a record that may have crashed a node, so that the receiver handles it apart from others. The second condition
+	// is for an edge to a merge or an ordered role, where the receiver isolates such a record instead of the sender.
 	u.rec.Suspect = u.crashes.isQuarantined() || u.crashes.needsIsolationRun()
 	s.appendRecord(&u.rec, u.ackParent, size)
 	entry := s.window.entryAt(s.window.next - 1)
@@ -105,20 +107,21 @@ func (s *Sender) sendUnassigned(u *unassignedRecord, size int) {
 	}
 }
 
-// reassignRecalled redistributes the records whose sequence numbers are in r, which the peer has returned for work
-// stealing. Up to limit of them go to target, which may be nil. The others wait in the queues of e.plain, the state of an
-// edge without a key. No handler had these records, so this does not count as a redelivery.
-func (s *Sender) reassignRecalled(r wire.Range, target *Sender, limit uint64) {
+// reassignRecalled redistributes the records with the sequence numbers seqs, which the sender has recalled from the peer
+// for work stealing. Up to limit of them go to target, which may be nil. The others wait in the queues of e.plain, the
+// state of an edge without a key. No handler had these records, so this does not count as a redelivery.
+func (s *Sender) reassignRecalled(seqs wire.Range, target *Sender, limit uint64) {
 	e := s.edge
-	s.traceEvent(EventWithdrawn, r.Lo, r.Hi)
-	for seq := max(r.Lo, s.window.base); seq < r.Hi; seq++ {
+	s.traceEvent(EventWithdrawn, seqs.Lo, seqs.Hi)
+	for seq := max(seqs.Lo, s.window.base); seq < seqs.Hi; seq++ {
 		entry, ok := s.removeEntry(seq)
 		if !ok {
 			continue
 		}
 		u := s.outlet.copyFromWindow(entry, seq)
 		s.releaseCopied(entry)
-		e.quarantine.recordHandled(s, entry.crashes) // if the record is suspected of crashing a node, this link is no longer testing it
+		// If the record is suspected of crashing a node, stop counting it as a suspect on this link.
+		e.quarantine.recordHandled(s, entry.crashes)
 		u.crashes = entry.crashes
 		u.neverSent = !entry.redelivered
 		e.deliveries--

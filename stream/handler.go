@@ -64,12 +64,12 @@ type Batch struct {
 
 	inlet       *Inlet
 	outlet      *Outlet // nil for a sink
-	intake      intake  // selects the records for a batch, in the way that a plain edge, a keyed edge or an assembling role needs
+	intake      intake  // the inlet's strategy for filling the batch and retrying its records
 	runsAlone   bool    // holds one record that must run alone, usually because it failed before
 	hasSuspects bool    // all records are suspected of crashing nodes, and came on one link
 	hasKeyed    bool    // some record came on a keyed edge
-	// heldFinalFailure is set if a record has failed its last attempt, and the inlet has waited to learn whether this node
-	// is at fault before reporting that. The call is then already counted in the health stats.
+	// When a record fails its last attempt, the inlet may hold back that failure until it knows whether this node or the
+	// record is at fault. heldFinalFailure is set if it did, in which case the call is already counted in the health stats.
 	heldFinalFailure bool
 	defersOutputs    bool              // a merge or an ordered role is downstream, so outputs are deferred
 	tombstones       []tombstoneRecord // forwarded without going to the handler
@@ -77,19 +77,21 @@ type Batch struct {
 	retries          []queuedRecord    // failed records that will be retried on this node
 	trackers         []*ackTracker     // one for each record
 	claims           []uint64          // for each record, the fencing token under which the tap read it
-	weights          []weightSplitter  // divide each record's lineage weight among its outputs; protected by mu, except for their field parent
-	received         []*receivedBatch  // the buffers that the records point into
-	bytes            int               // total size of the bodies
-	items            []outputItem      // scratch space for flushOutputs
-	startedAt        time.Time         // when the handler was called
+	// weights has one entry for each record, which divides the record's lineage weight among its outputs. The entries
+	// are protected by mu, except for the record's own lineage (weightSplitter.parent).
+	weights   []weightSplitter
+	received  []*receivedBatch // the buffers that the records point into
+	bytes     int              // total size of the bodies
+	items     []outputItem     // scratch space for flushOutputs
+	startedAt time.Time        // when the handler was called
 
 	receiver    *Receiver // link of the first record; nil unless the work stealer handles the batch
-	timedUnits  int       // number of records that the call counts as, when work stealing compares the speed of nodes
+	timedUnits  int       // the records or lines over which work stealing averages the call's duration, to compare nodes
 	captureOnly bool      // outputs are collected for work stealing instead of sent
 
 	call callState // halt and output journal state of this call
-	// fullBatch is set if the output journal already had the outputs of some records. This batch is then a view of fullBatch
-	// that holds only the records which the handler must still process.
+	// If the output journal already has the outputs of some records, the handler gets a second Batch, called a view, with
+	// only the records that it must still process. In a view, fullBatch points to the original batch. Otherwise it is nil.
 	fullBatch  *Batch
 	journaling []*journalingEmitter // in a view: each record's emitter, which also copies its outputs for the journal
 
@@ -104,8 +106,10 @@ type Batch struct {
 	heldOutputs []*heldBuffer    // memory charges for the deferred outputs
 	emitters    []*recordEmitter // at least one for each record; reused with their buffers
 
-	bundle      []lineDeadLetter // dead letters for single lines, bundled so that one write stores them all; protected by mu
-	bundleBytes int              // total size of their bodies; protected by mu
+	// bundle collects the dead letters for single lines of a block that have failed, so that one write stores them all.
+	// Protected by mu.
+	bundle      []lineDeadLetter
+	bundleBytes int // total size of their bodies; protected by mu
 }
 
 // Len returns the number of records.
@@ -144,8 +148,8 @@ func (b *Batch) Nack(i int, err error) {
 	}
 }
 
-// Progress signals that the handler is still working. A handler must call it if its role has a deadline, and neither
-// outputs nor nacks show its progress.
+// Progress signals that the handler is still working. A role may have a deadline, which fails a batch that makes no
+// progress for that long. Outputs and nacks count as progress, so only a handler that has neither must call Progress.
 func (b *Batch) Progress() { cmp.Or(b.fullBatch, b).progressCalls.Add(1) }
 
 // Each returns a Handler that calls f for each record of a batch in turn. An error from f nacks only that record.
@@ -217,8 +221,9 @@ func (b *Batch) add(rec *wire.Record, t *ackTracker) {
 	}
 	e := b.emitters[i]
 	e.hasPendingOutput, e.nackErr, e.closed, e.ordinal, e.stderrCount = false, nil, false, -1, 0 // -1: no output yet
-	e.keyed, e.slot, e.lane, e.group = rec.Keyed, rec.Slot, rec.Lane, nil                        // a lane is a finer hash bucket within the slot
-	e.failedLines, e.inputLocation = 0, rec.At
+	// A lane is a finer hash bucket of the key within its slot. Different lanes may be processed concurrently.
+	e.keyed, e.slot, e.lane, e.group = rec.Keyed, rec.Slot, rec.Lane, nil
+	e.failedLines, e.inputLocation = 0, rec.At // rec.At is the value of HeaderAt
 	if rec.Keyed {
 		b.hasKeyed = true
 		b.Records[i].KeySlot = 1 + int(rec.Slot) // 0 would mean "not keyed"
@@ -234,8 +239,8 @@ func (b *Batch) add(rec *wire.Record, t *ackTracker) {
 	}
 }
 
-// flushOutputs runs after the handler has returned. It sends the outputs that the emitters have held back, and the dead
-// letters of lines, for all records that were not nacked.
+// flushOutputs runs after the handler has returned. For all records that were not nacked, it sends the outputs that the
+// emitters have held back, and stores the dead letters of any single lines that failed.
 func (b *Batch) flushOutputs(ctx context.Context) error {
 	b.mu.Lock()
 	b.items = b.items[:0]
@@ -252,7 +257,9 @@ func (b *Batch) flushOutputs(ctx context.Context) error {
 		e.assignFinalLineage(b.items[start:])
 	}
 	if slices.ContainsFunc(b.heldOutputs, (*heldBuffer).onDisk) {
-		b.inlet.cfg.Budget.spill.dropAllPages() // The outputs that were spilled to disk have been paged in to hash them. Release that memory.
+		// Deferred outputs that exceeded the memory budget were moved to a memory-mapped file. Hashing them above has read
+		// them in again, so release those pages.
+		b.inlet.cfg.Budget.spill.dropAllPages()
 	}
 	hasDeadLetters := len(b.bundle) > 0
 	b.mu.Unlock()
@@ -269,8 +276,7 @@ func (b *Batch) flushOutputs(ctx context.Context) error {
 
 // closeEmitters closes the batch's emitters, nacks with err all records that were not nacked individually, and
 // drops large buffers. A Poison error for a batch of several records is downgraded to a failed attempt, because
-// it is unknown which record caused it. If outputs were deferred, closeEmitters returns the memory that they
-// needed.
+// it is unknown which record caused it. If outputs were deferred, closeEmitters returns their total size.
 func (b *Batch) closeEmitters(err error) (deferredBytes int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -282,7 +288,8 @@ func (b *Batch) closeEmitters(err error) (deferredBytes int64) {
 		if e.nackErr == nil {
 			e.nackErr = err
 		}
-		// Free large buffers. The first emitter keeps its own for reuse, unless the handler takes records in bulk.
+		// Free large buffers. Only the first emitter keeps its own for reuse, and even that one does not if the handler
+		// takes many records at a time (bulk).
 		if (i > 0 || b.inlet.pool.bulk) && cap(e.buf)+cap(e.spareBuf) > maxRetainedBufferBytes {
 			e.buf, e.spareBuf, e.pendingOutput = nil, nil, Out{}
 		}
@@ -306,7 +313,8 @@ func (b *Batch) closeEmitters(err error) (deferredBytes int64) {
 
 // HeaderAt is the header that locates a block of consecutive input lines. Its value is the number of the first line,
 // counting from 1, followed by a space and the file name if there is one. Built-in steps use it to identify a line that
-// fails. A step that drops or adds lines makes the numbers non-consecutive, and so lists the others after the first.
+// fails. After a step has dropped or added lines, the first number is followed by a bitmap that gives the numbers of
+// the other lines.
 //
 // Handlers and sinks never find HeaderAt among the headers of a record, because one that changes the lines would pass
 // on wrong numbers. A handler that needs it calls [Batch.At].

@@ -3,9 +3,11 @@ package stream
 // An output's ID includes an ordinal: its number among the outputs of its input record. Normally, outputs are numbered
 // in the order of emission.
 //
-// portNumberer is implemented by a Handler whose outputs must instead be numbered port by port. Earlier releases
-// emitted them in that order, and their IDs must not change. A downstream ordered role still sees the outputs in the
-// order of emission. Such a handler never emits at PortErr, the port for a program's stderr.
+// portNumberer is implemented by a Handler whose outputs must instead be numbered port by port: first all outputs at
+// one port, then all at the next. Earlier releases of the handler emitted its outputs grouped like that, and their IDs
+// must not change. A downstream ordered role still sees the outputs in the order of emission.
+//
+// Such a handler never emits at PortErr, the port for a program's stderr, so ordinalsByPort does not provide for it.
 type portNumberer interface {
 	// NumberedPorts returns the ports in the order in which their outputs are numbered. If it returns nil, outputs are
 	// numbered in the order of emission.

@@ -11,13 +11,13 @@ import (
 	"weir/topology"
 )
 
-// A node can be alive but unable to do its work, for example because a file is missing or its disk hangs. Since it
-// fails fast, it would attract records and turn them into dead letters. Each sender detects such nodes on its own, so
-// no quorum is needed:
+// A node can be alive but unable to do its work. If it fails fast, for example because a file is missing, it is always ready
+// for more records, and turns them into dead letters. If its disk hangs, it holds its records forever. Each sender detects
+// such nodes on its own, so no quorum is needed:
 //
 //  1. Each receiver reports the health stats of its handler (health_stats.go).
-//  2. edgeHealth has package health compare each node with the other nodes of the edge. A node that fails while a peer
-//     does not becomes suspect (health.Suspect), and with enough evidence it is ejected (health.Ejected).
+//  2. edgeHealth uses package health to compare each node with its peers, the other nodes of the edge. A node that fails
+//     while a peer does not becomes suspect (health.Suspect), and with enough evidence it is ejected (health.Ejected).
 //  3. Each link acts on the status of its node (health_link.go). An unhealthy node receives only probes.
 
 const (
@@ -43,17 +43,18 @@ type edgeHealth struct {
 type nodeHealth struct {
 	health.NodeState                // its stats, and its health status in the field Standing
 	incarnation      uint64         // of the node's end of the link; it changes when the role restarts there
-	finding          health.Finding // the diagnosis of the node's last problem; its Cause is "" if there was none
+	finding          health.Finding // the node's last problem, as it is reported to the user; its Cause is "" if there was none
 	probeDelay       time.Duration  // delay before the next probe
-	writeHung        bool           // the current write hangs, so its completion is no sign of recovery
+	writeHung        bool           // the current write of the node's sink hangs, so its completion is no sign of recovery
 	recoveredAt      time.Time
 	unlinkedAt       time.Time // zero while the node has a link
 }
 
-// Want registers an expected link: it declares that a link of the edge is open or being opened, until done is
-// called. Without it, a broken node that happens to connect first would be taken for the role's only node.
+// Want declares that the edge should have one more link, until done is called. The caller calls it before it opens the link.
+// The edge thus knows that more nodes are about to connect. Otherwise, a broken node that happens to connect first would be
+// taken for the role's only node.
 func (o *Outlet) Want(edge topology.Edge) (done func()) {
-	edge.From = ""
+	edge.From = "" // All edges of an outlet start at the same role, so the map's keys omit it.
 	add := func(n int) {
 		o.mu.Lock()
 		defer o.mu.Unlock()
@@ -130,7 +131,7 @@ func (h *edgeHealth) evaluateNodes(now time.Time) {
 	h.peers = h.peers[:0]
 	for _, s := range e.senders {
 		if anySuspect {
-			s.health.updateOldestUnhandled(now) // records up to what time the node has handled all that it was sent
+			s.health.updateHandledThrough(now) // sets Through, the time before which the node has handled all that it was sent
 		}
 		if !s.draining {
 			h.peers = append(h.peers, &s.health.NodeState)
@@ -142,7 +143,7 @@ func (h *edgeHealth) evaluateNodes(now time.Time) {
 	// to their nodes, or if there is no OnHealth callback through which to request the move.
 	case e.keyed != nil && (e.outlet.routes[e.spec].Pinned || e.outlet.cfg.OnHealth == nil):
 		cannotCompare = true
-	case h.hasStandby():
+	case h.hasStandby(): // The nodes that could take over an ordered role count as one healthy peer.
 		cannotCompare = false
 		// Through is the time before which a node has handled all that it was sent, so the standby counts as caught up.
 		h.peers = append(h.peers, &health.NodeState{Name: "its standby", Through: now})
@@ -153,7 +154,9 @@ func (h *edgeHealth) evaluateNodes(now time.Time) {
 		if !cannotCompare {
 			result = health.Evaluate(&n.NodeState, h.peers, h.edgeTraits(), now)
 		}
-		if result.Standing == health.FailingLikePeers && e.keyed != nil && len(h.peers) < 2 && h.hasPendingLinks() { // no peer has reported yet
+		// The node fails and no peer does better, but so far it has no peers, because their links are still being opened. Draw no
+		// conclusion from that.
+		if result.Standing == health.FailingLikePeers && e.keyed != nil && len(h.peers) < 2 && h.hasPendingLinks() {
 			result.Standing = health.Healthy
 		}
 		if result.Standing == health.Ejected {
@@ -166,15 +169,18 @@ func (h *edgeHealth) evaluateNodes(now time.Time) {
 }
 
 // hasStandby reports whether the edge leads to an ordered role that could move to another node. Such a role runs on one
-// node at a time. Its other nodes have no links, and count as one idle peer. If the role has just moved off an ejected
-// node, hasStandby reports false, so that a second failure is attributed to the input.
+// node at a time, and the edge has no links to its other nodes, the standbys.
+//
+// If the role has just moved off an ejected node, hasStandby reports false. A failure on the second node too suggests that
+// the input is at fault, so that node is not ejected.
 func (h *edgeHealth) hasStandby() bool {
-	k := h.edge.keyed
-	if k == nil || k.key.Kind != topology.KeyAll { // With KeyAll, all records have the same key, and so go to one node. That is how an ordered role gets them.
+	keyed := h.edge.keyed
+	// An ordered role gets all records on one node, because its edge gives them all the same key (KeyAll).
+	if keyed == nil || keyed.key.Kind != topology.KeyAll {
 		return false
 	}
 	for id, n := range h.nodes {
-		if id != k.owners[0] && n.Standing == health.Ejected {
+		if id != keyed.owners[0] && n.Standing == health.Ejected {
 			return false
 		}
 	}
@@ -187,10 +193,11 @@ func (h *edgeHealth) ejectNode(s *Sender, result health.Evaluation, now time.Tim
 	hung := result.Cause == health.CauseHung
 	newlyEjected := n.Standing != health.Ejected
 	n.writeHung = n.writeHung || hung
-	// A receiver that is retrying keyed records may have stopped reading its link, and would never see its new
-	// status. Close the link, because the status is the first thing sent on a new one.
+	// Close the link of a hung node, to take back its records. Also close a keyed link, because a receiver that is retrying keyed
+	// records may have stopped reading it, and would never learn that it is ejected. The link is then reopened, and the status
+	// is the first thing sent on it.
 	if hung || newlyEjected && h.edge.keyed != nil {
-		s.health.closeLink(now)
+		s.health.requestClose(now)
 	}
 	if !newlyEjected {
 		return
@@ -208,8 +215,8 @@ func (h *edgeHealth) ejectNode(s *Sender, result health.Evaluation, now time.Tim
 	// Redeliver the records that failed on this node immediately. Their backoff is meant for faults of records and
 	// services, not of nodes. plain.retries is the retry queue of an edge that is neither keyed nor lossy.
 	for i := range h.edge.plain.retries {
-		if u := &h.edge.plain.retries[i]; u.avoidNode == s.peer {
-			u.notBefore = now
+		if retry := &h.edge.plain.retries[i]; retry.avoidNode == s.peer {
+			retry.notBefore = now
 			h.edge.outlet.timer.schedule(now, now)
 		}
 	}

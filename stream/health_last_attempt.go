@@ -42,6 +42,7 @@ func (in *Inlet) holdFinalFailure(ctx context.Context, b *Batch, err error) (det
 	if failure == nil || !in.detachFromPool(receiver) {
 		return false
 	}
+	// Count the failed call in the node's health statistics now, because the senders decide on the basis of these.
 	in.health.recordCall(b)
 	if in.awaitRefundDecision(ctx, b, receiver) {
 		// Sometimes reports to the simulator that a rare branch was reached.
@@ -58,9 +59,11 @@ func (in *Inlet) holdFinalFailure(ctx context.Context, b *Batch, err error) (det
 	return true
 }
 
-// nodeMayBeAtFault reports whether the batch is a last attempt that another node could repeat, and whether other
-// records can provide evidence in the meantime. For a record from a keyed edge, they cannot if the role is a sink, which
-// keeps such records in order, or if the node owns only a few keys.
+// nodeMayBeAtFault reports whether a failure of the batch would be worth holding. The batch must be a single record on
+// its last attempt, which must not also be its first, and there must be another node that could repeat it.
+//
+// Other records must also be able to provide evidence in the meantime. On a keyed edge, they cannot if the role is a
+// sink, which writes such records in order, or if the node owns only a few keys.
 func (in *Inlet) nodeMayBeAtFault(b *Batch) bool {
 	attempt := b.Records[0].Attempt
 	if attempt == 1 || attempt != in.cfg.Attempts || b.Len() > 1 || in.healthStatus() == health.Unrated { // Unrated: there is no peer to move the work to
@@ -109,9 +112,12 @@ func (in *Inlet) detachFromPool(receiver *Receiver) bool {
 func (in *Inlet) awaitRefundDecision(ctx context.Context, b *Batch, receiver *Receiver) bool {
 	failedAt := time.Now()
 	deadline := failedAt.Add(failureHoldTimeout)
-	// If the role's other nodes fail too, the records are probably bad. The timeout then counts from the start of the
-	// streak, the current run of consecutive failed calls, so only its first failures are held. The exception is a short
-	// streak on a keyed edge, where the senders may already have decided to eject the node, unknown to it.
+	// If the role's other nodes fail too, the records are probably bad, and holding each of them would only delay its dead
+	// letter. The timeout then counts from the start of the streak, the node's current series of consecutive failed calls,
+	// so only the first failures of a streak are held.
+	//
+	// A short streak on a keyed edge still gets the full timeout. The senders may already have decided to eject the node,
+	// and their decision may not have arrived yet.
 	if stats, streakStartedAt := in.health.snapshot(); in.healthStatus() == health.FailingLikePeers && !(b.hasKeyed && stats.Streak < 2*health.MinFailedKeys) {
 		deadline = streakStartedAt.Add(failureHoldTimeout)
 	}
@@ -131,9 +137,9 @@ func (in *Inlet) awaitRefundDecision(ctx context.Context, b *Batch, receiver *Re
 		case in.health.succeededAfter(failedAt):
 			return wasBroken
 		case time.Now().Before(deadline):
-		case !b.hasKeyed: // the record will go to a node that is not suspect
+		case !b.hasKeyed: // timed out: refund only on a suspect node, because the retry will then go to a healthier one
 			return status == health.Suspect
-		case !in.shouldDelayLastAttempt(): // past the deadline, a keyed record waits only while the node may still be at fault
+		case !in.shouldDelayLastAttempt(): // timed out, but a keyed record keeps waiting as long as the node may still be ejected
 			return false
 		}
 		if wait.Sleep(ctx, failureHoldPollInterval) != nil {

@@ -8,8 +8,8 @@ import (
 	"weir/stream/wire"
 )
 
-// probeBackoffFactor is the ratio of the delay after a failed probe to the time that the probe took. It limits the time
-// that records spend in failing probes to about a tenth.
+// probeBackoffFactor lengthens the delay between the probes of an ejected node that fails slowly. The delay is at least
+// this many times as long as the last probe took, so that a record is tied up in a probe only about a tenth of the time.
 const probeBackoffFactor = 10
 
 // linkHealth applies the health status of a downstream node to the link that leads to it. The status comes from
@@ -35,9 +35,10 @@ type linkHealth struct {
 	probeState
 }
 
-// probeState is the part of linkHealth that is reset while the node is healthy, unless the edge is keyed.
+// probeState is the part of linkHealth that decides when an unhealthy node gets records. On an edge without a key,
+// applyStatus clears it whenever the node is healthy.
 type probeState struct {
-	gotStats bool // this link has reported stats, which replace those of earlier links
+	gotStats bool // the node's stats come from this link, and no longer from an earlier link to the same node
 	blocked  bool // the link accepts no records
 
 	// Probing applies only to edges without a key.
@@ -47,8 +48,8 @@ type probeState struct {
 	probeSentAt time.Time // zero unless a probe is in flight
 
 	failuresWhenIdle uint64    // on a keyed edge: the node's failure count when it last had no records
-	lastWindowBase   uint64    // the base of the send window when closeLink last checked
-	lastWindowBaseAt time.Time // when closeLink first saw that base
+	lastWindowBase   uint64    // the oldest sequence number in the send window when requestClose last checked
+	lastWindowBaseAt time.Time // when requestClose first saw that number
 }
 
 // isUnhealthy reports whether the node is suspect or ejected, and therefore receives only probes.
@@ -91,9 +92,9 @@ func (h *linkHealth) applyStats(stats health.Vitals) {
 	h.sender.edge.resume() // Let the edge send again, in case a link has been unblocked.
 }
 
-// updateOldestUnhandled sets h.Through, the time before which the node has handled everything that it was sent.
-// That is when the oldest unfinished record was sent, or now if there is none.
-func (h *linkHealth) updateOldestUnhandled(now time.Time) {
+// updateHandledThrough sets h.Through, the time before which the node has handled everything that it was sent. That is when
+// the oldest unhandled record was sent, or now if there is none.
+func (h *linkHealth) updateHandledThrough(now time.Time) {
 	h.Through = now
 	for h.handledBelow = max(h.handledBelow, h.sender.window.base); h.handledBelow < h.sender.sentBelow(); h.handledBelow++ {
 		if h.sender.isUnhandled(h.handledBelow) {
@@ -138,6 +139,7 @@ func (h *linkHealth) probeDelayElapsed(now time.Time) bool {
 		h.probeDelay = health.NextProbeDelay(h.probeDelay, h.edge.edgeTraits())
 		h.probeAt = now.Add(h.probeDelay)
 		if took := now.Sub(h.probeSentAt); probing && h.Standing == health.Ejected {
+			// The end of the probe may have been noticed up to healthCheckInterval late, so do not count that time.
 			h.probeAt = now.Add(max(h.probeDelay, probeBackoffFactor*(took-healthCheckInterval)))
 		}
 		h.probeSentAt = time.Time{}
@@ -161,9 +163,12 @@ func (h *linkHealth) startProbe() {
 	h.edge.scheduleEvaluation(now.Add(healthCheckInterval), now)
 }
 
-// closeLink closes the link in order to take back its records. If records get only one attempt (Once), they must
-// not run twice, so closeLink waits as long as the node keeps nacking them by itself.
-func (h *linkHealth) closeLink(now time.Time) {
+// requestClose has the link closed, so that its unacked records go to other nodes.
+//
+// If records get only one attempt (Once), closing is a last resort, because it is then unknown which of them have run. The
+// node is first given time to return them with nacks. The link is closed only if the oldest record has stayed in the send
+// window for health.HungWriteTimeout, if that record has failed before, or if a write of the node hangs.
+func (h *linkHealth) requestClose(now time.Time) {
 	if h.sender.window.records == 0 {
 		return
 	}
@@ -171,36 +176,38 @@ func (h *linkHealth) closeLink(now time.Time) {
 		h.lastWindowBase = h.sender.window.base
 		h.lastWindowBaseAt = now
 	}
-	stillNacking := h.edge.edgeTraits().Once && h.Hung == 0 && h.sender.window.entryAt(h.sender.window.base).failure == nil
-	if stuckAt := h.lastWindowBaseAt.Add(health.HungWriteTimeout); stillNacking && now.Before(stuckAt) {
-		h.edge.scheduleEvaluation(stuckAt, now)
+	mayNack := h.edge.edgeTraits().Once && h.Hung == 0 && h.sender.window.entryAt(h.sender.window.base).failure == nil
+	if giveUpAt := h.lastWindowBaseAt.Add(health.HungWriteTimeout); mayNack && now.Before(giveUpAt) {
+		h.edge.scheduleEvaluation(giveUpAt, now)
 		return
 	}
 	wait.Notify(h.sender.ejected) // wakes the goroutine that closes the link
 }
 
-// applyKeyedStatus is the part of applyStatus for keyed edges, on which only the cluster can move work. It requests
-// that the slots of an ejected node be moved. Such a node is probed by getting its slots back.
+// applyKeyedStatus is the part of applyStatus for keyed edges. A keyed record must go to the owner of its slot, so the
+// sender can neither avoid a node nor probe it with single records. It asks the cluster to move the slots of an ejected
+// node instead. To test whether the node has recovered, the cluster later gives it its slots back.
 func (h *linkHealth) applyKeyedStatus(now time.Time) {
 	ejected := h.Standing == health.Ejected
 	if h.Standing == health.Suspect && h.sender.window.records > 0 {
 		h.edge.scheduleEvaluation(now.Add(healthCheckInterval), now)
 	}
-	if !ejected && !h.FailsKeys() && h.Hung < health.HungWriteTimeout { // FailsKeys: enough keys failed to eject the node
+	// The rest concerns only a node that is ejected or could be: it has failed for enough keys (FailsKeys), or a write hangs.
+	if !ejected && !h.FailsKeys() && h.Hung < health.HungWriteTimeout {
 		return
 	}
-	owns := h.edge.ownsSlots(h.sender.peer)
+	ownsSlots := h.edge.ownsSlots(h.sender.peer)
 	// Close the link of a node that has lost its slots, or the new owners would wait for its acks. The status Unrated means
 	// that the node has no peer to be compared with, or that its work cannot move.
-	if !owns && h.Standing != health.Unrated {
-		h.closeLink(now)
+	if !ownsSlots && h.Standing != health.Unrated {
+		h.requestClose(now)
 	}
 	if h.sender.window.records == 0 {
 		h.failuresWhenIdle = h.Failed
 	}
 	// finding.Move asks the cluster to reassign the node's slots. Ask again if the node has failed since it got them
 	// back.
-	move := ejected && owns && (h.finding.Move || h.writeHung && h.gotStats || h.Failed > h.failuresWhenIdle)
+	move := ejected && ownsSlots && (h.finding.Move || h.writeHung && h.gotStats || h.Failed > h.failuresWhenIdle)
 	newMove := move && !h.finding.Move
 	h.finding.Move = move
 	if newMove {

@@ -16,7 +16,8 @@ import (
 // stops only if no other node can do the work.
 //
 // edgeHealth tracks all downstream nodes of an edge, and linkHealth the link to one of them. Both use nodeHealth, the
-// statistics of a node, in which Passed counts successful handler calls and Streak counts consecutive failed ones.
+// statistics of a node. There, Passed counts the successful handler calls, Streak counts the consecutive failed ones,
+// and Standing is the node's health status.
 
 const (
 	// localErrorRetryDelay is the delay before a record is retried after a local error.
@@ -33,13 +34,13 @@ const (
 
 // deliveryFailure is an element of the linked list of a record's failures, newest first.
 type deliveryFailure struct {
-	prev          *deliveryFailure
-	node          *nodeHealth
-	nodeSuccesses uint64 // the node's count of successful calls (Passed) at the time of the failure
-	attributable  bool   // the record was a probe, or the node has never succeeded, so the failure is evidence against the node
-	usedAttempt   bool   // the failure counted as one of the record's attempts
-	stopRequests  int    // how often this node has asked to stop the run because of the record
-	nextIsLast    bool   // the next attempt is the record's last
+	prev           *deliveryFailure
+	node           *nodeHealth
+	nodeSuccesses  uint64 // the node's count of successful calls (Passed) at the time of the failure
+	implicatesNode bool   // the record was a probe, or the node has never succeeded, so the failure is evidence against the node
+	usedAttempt    bool   // the failure counted as one of the record's attempts
+	localErrors    int    // how often the record has hit a local error on this node
+	nextIsLast     bool   // the next attempt is the record's last
 
 	deferredBackoff time.Duration // backoff that the record has skipped so far, and must still wait
 }
@@ -53,16 +54,16 @@ func isLocalStop(n wire.Nack) bool { return n.Code == wire.CodeStop && n.After >
 func (h *linkHealth) recordFailure(n wire.Nack, prev *deliveryFailure) *deliveryFailure {
 	// A probe is a single record that tests an unhealthy node.
 	isProbe := !h.probeSentAt.IsZero() && n.Seq == h.probeSeq
-	f := &deliveryFailure{prev: prev, node: h.nodeHealth, nodeSuccesses: h.Passed, attributable: isProbe || h.Passed == 0}
+	f := &deliveryFailure{prev: prev, node: h.nodeHealth, nodeSuccesses: h.Passed, implicatesNode: isProbe || h.Passed == 0}
 	if prev != nil {
 		f.deferredBackoff = prev.deferredBackoff
 	}
 	if isLocalStop(n) {
-		f.stopRequests = 1
+		f.localErrors = 1
 	}
 	for ptr := &f.prev; *ptr != nil; ptr = &(*ptr).prev {
 		if old := *ptr; old.node == f.node && !old.usedAttempt {
-			f.stopRequests += old.stopRequests
+			f.localErrors += old.localErrors
 			*ptr = old.prev
 			break
 		}
@@ -70,41 +71,44 @@ func (h *linkHealth) recordFailure(n wire.Nack, prev *deliveryFailure) *delivery
 	return f
 }
 
-// historyOn reports whether the record has failed on the peer of s, and whether that peer asked to stop the run.
-func (f *deliveryFailure) historyOn(s *Sender) (failed, stopped bool) {
+// historyOn reports whether the record has failed on the peer of s, and whether it hit a local error there.
+func (f *deliveryFailure) historyOn(s *Sender) (failed, hadLocalError bool) {
 	for ; f != nil; f = f.prev {
 		if f.node == s.health.nodeHealth {
 			failed = true
-			stopped = stopped || f.stopRequests > 0
+			hadLocalError = hadLocalError || f.localErrors > 0
 		}
 	}
-	return failed, stopped
+	return failed, hadLocalError
 }
 
 // recordSuccessElsewhere is called when this link's node has handled a record that failed before. It counts that as
 // evidence against each other node that failed the record and has had no success since.
 func (h *linkHealth) recordSuccessElsewhere(f *deliveryFailure, now time.Time) {
-	if f.nextIsLast && (h.Rate > 0 || h.Passed == 0) { // Rate is the node's recent failure rate
-		return // The ack may only mean that the record became a dead letter. A node of an older release sends no stats that would tell.
+	// A node also acks a record that fails its last attempt, after it has stored it as a dead letter. The ack of a last
+	// attempt therefore proves success only if the node's recent failure rate, Rate, is 0. Passed must be positive too,
+	// because a node of an older release sends no statistics, and would seem never to fail.
+	if f.nextIsLast && (h.Rate > 0 || h.Passed == 0) {
+		return
 	}
 	for ; f != nil; f = f.prev {
-		if f.attributable && f.node != h.nodeHealth && f.node.Passed == f.nodeSuccesses {
-			f.attributable = false
+		if f.implicatesNode && f.node != h.nodeHealth && f.node.Passed == f.nodeSuccesses {
+			f.implicatesNode = false
 			f.node.Rescued++                    // counts the records that failed there and succeeded elsewhere
 			h.edge.scheduleEvaluation(now, now) // reassess the health of the edge's nodes immediately
 		}
 	}
 }
 
-// applyBackoff schedules the retry of a failed record, which is unassigned because it is on no link until then. It skips
-// the delay if the failing node seems broken and a better node is available. A skipped delay is added to the next one,
-// and the delay before the last attempt is never skipped, so the attempts still outlast an outage that affects all nodes.
+// applyBackoff schedules the retry of a failed record, which is assigned to no link until then. It skips the delay if
+// the failing node seems broken and a better node is available. A skipped delay is added to the next one, and the delay
+// before the last attempt is never skipped, so the attempts still outlast an outage that affects all nodes.
 func (h *edgeHealth) applyBackoff(u *unassignedRecord, delay time.Duration) {
 	f := u.failure
 	f.deferredBackoff = min(f.deferredBackoff+delay, maxRetryAfter)
-	// Streak counts the node's consecutive failed calls.
 	broken := f.node.Streak >= health.MinFailureStreak || f.node.Streak > 0 && f.node.Passed == 0
 	isBetter := func(s *Sender) bool { return f.rankNode(s) <= rankUnused }
+	// maxAttempts is the limit for every record of the edge, although it is stored with the state of the quarantine.
 	if f.deferredBackoff == 0 || broken && u.rec.Attempt < h.edge.quarantine.maxAttempts && slices.ContainsFunc(h.edge.senders, isBetter) {
 		return
 	}
@@ -117,6 +121,7 @@ func (h *edgeHealth) applyBackoff(u *unassignedRecord, delay time.Duration) {
 // record, so that a different record becomes the next probe.
 func (h *edgeHealth) handleEjectedFailure(u *unassignedRecord) {
 	if !h.hasHealthyNode() {
+		// Wait a little longer than the delay before the node's next probe.
 		h.edge.plain.scheduleRetry(u, health.NextProbeDelay(u.failure.node.probeDelay, h.edgeTraits())+2*healthCheckInterval)
 	}
 }
@@ -124,22 +129,23 @@ func (h *edgeHealth) handleEjectedFailure(u *unassignedRecord) {
 // retryOnOtherNode handles a record that has hit a local error. It reports true if the record will be retried, and
 // false if the run must stop.
 func (h *edgeHealth) retryOnOtherNode(u *unassignedRecord, delay time.Duration) bool {
-	if u.failure.node.Standing == health.Ejected { // Standing is the node's health status
+	if u.failure.node.Standing == health.Ejected {
 		h.handleEjectedFailure(u)
 		return true
 	}
-	if slices.ContainsFunc(h.edge.senders, func(s *Sender) bool { return u.failure.rankNode(s) < rankRequestedStop }) {
+	if slices.ContainsFunc(h.edge.senders, func(s *Sender) bool { return u.failure.rankNode(s) < rankLocalError }) {
 		return true
 	}
-	if !h.hasPendingLinks() || u.failure.stopRequests >= maxLocalErrorTries {
+	if !h.hasPendingLinks() || u.failure.localErrors >= maxLocalErrorTries {
 		return false
 	}
 	h.edge.plain.scheduleRetry(u, delay)
 	return true
 }
 
-// awaitOwnerChange is the counterpart of retryOnOtherNode for keyed edges. It reports true while the record's slot may
-// still move to another node. Until then the record stays with the receiver, which retries it.
+// awaitOwnerChange records a local error on a keyed edge, where only the owner of a record's slot may get the record.
+// It does not block, but reports whether the sender should keep waiting for the slot to move to another node. In the
+// meantime the record stays with the receiver, which retries it. If the result is false, the run must stop.
 func (h *linkHealth) awaitOwnerChange(seq uint64) bool {
 	// A record that is before the window, or has no ack tracker, is no longer in flight.
 	if seq < h.sender.window.base || h.sender.window.entryAt(seq).tracker == nil {
@@ -148,14 +154,14 @@ func (h *linkHealth) awaitOwnerChange(seq uint64) bool {
 	entry := h.sender.window.entryAt(seq)
 	entry.failure = h.recordFailure(wire.Nack{Code: wire.CodeStop, After: 1}, entry.failure) // a nonzero After marks a local error
 	switch h.Standing {
-	case health.Unrated: // there is no peer that could take the slot
+	case health.Unrated: // the node's health is not assessed, because no peer could take over its slots
 		return false
 	case health.FailingLikePeers:
-		return h.edge.hasPendingLinks() && entry.failure.stopRequests < maxLocalErrorTries
+		return h.edge.hasPendingLinks() && entry.failure.localErrors < maxLocalErrorTries
 	case health.Healthy:
-		return entry.failure.stopRequests < maxLocalErrorTries
+		return entry.failure.localErrors < maxLocalErrorTries
 	case health.Suspect:
-		return entry.failure.stopRequests < maxSuspectOwnerTries
+		return entry.failure.localErrors < maxSuspectOwnerTries
 	}
 	return true
 }
@@ -164,24 +170,24 @@ func (h *linkHealth) awaitOwnerChange(seq uint64) bool {
 type retryRank int
 
 const (
-	rankHealthy       retryRank = iota // has not tried the record, and its last call succeeded
-	rankUnused                         // has not had any record yet
-	rankRecovered                      // has failed the record, but has succeeded with another since
-	rankFailing                        // has not tried the record, and its last call failed
-	rankFailedRecord                   // has failed the record, and its last call failed
-	rankRequestedStop                  // has asked to stop the run because of the record
-	rankUnavailable                    // is unhealthy, or its link is draining
+	rankHealthy      retryRank = iota // has not tried the record, and its last call succeeded
+	rankUnused                        // has not had any record yet
+	rankRecovered                     // has failed the record, but has succeeded with another since
+	rankFailing                       // has not tried the record, and its last call failed
+	rankFailedRecord                  // has failed the record, and its last call failed
+	rankLocalError                    // has hit a local error with the record
+	rankUnavailable                   // is unhealthy, or its link is draining
 )
 
 // rankNode returns the rank of the peer of s for the record whose failure list starts at f.
 func (f *deliveryFailure) rankNode(s *Sender) retryRank {
-	failed, stopped := f.historyOn(s)
+	failed, hadLocalError := f.historyOn(s)
 	h := &s.health
 	switch {
 	case s.health.isUnhealthy() || s.draining:
 		return rankUnavailable
-	case stopped:
-		return rankRequestedStop
+	case hadLocalError:
+		return rankLocalError
 	case failed && h.Streak > 0:
 		return rankFailedRecord
 	case h.Streak > 0:
@@ -209,7 +215,7 @@ func (r rankFilter) excludes(s *Sender) bool {
 func (h *edgeHealth) prepareRetry(u *unassignedRecord) rankFilter {
 	attempts := h.edge.quarantine.maxAttempts
 	if u.rec.Attempt > attempts {
-		return rankFilter{} // it used up its attempts by crashing nodes, so no handler will get it
+		return rankFilter{} // crashes of nodes have used up its attempts, so no handler will get it
 	}
 	tries := uint64(0)
 	neverSucceeded := true
@@ -235,7 +241,7 @@ func (h *edgeHealth) prepareRetry(u *unassignedRecord) rankFilter {
 		u.refundAttempt(u.failure)
 	}
 	u.failure.nextIsLast = u.rec.Attempt == attempts
-	if !u.failure.nextIsLast && u.failure.stopRequests == 0 && u.failure.deferredBackoff == 0 && !neverSucceeded {
+	if !u.failure.nextIsLast && u.failure.localErrors == 0 && u.failure.deferredBackoff == 0 && !neverSucceeded {
 		return rankFilter{}
 	}
 	return r

@@ -13,7 +13,8 @@ import (
 // which stores the outputs of slow roles. runCall proceeds in this order:
 //
 //  1. It replays the records that the journal has. If that covers all records, the handler is not called.
-//  2. If the role has no deadline, it calls the handler, through the work stealer if other processes or nodes may help.
+//  2. If the role has no deadline, it calls the handler. If the batch can be stolen, the call goes through the work
+//     stealer, so that idle nodes, or idle processes of the role's program, can take over some of the work.
 //  3. Otherwise it calls the handler under a watchdog, a timer that fails the batch if it makes no progress for too long.
 //
 // ok is false if the handler missed its deadline. In that case the watchdog has already failed the batch, and the
@@ -22,7 +23,8 @@ func (in *Inlet) runCall(ctx context.Context, b *Batch) (err error, ok bool) {
 	if in.replayFromJournal(ctx, b) {
 		return nil, true
 	}
-	if in.cfg.Deadline <= 0 && b.receiver != nil { // receiver, the link that the batch came on, is set only if the batch can be stolen
+	// A batch that can be stolen is marked by setting b.receiver to the link on which it arrived.
+	if in.cfg.Deadline <= 0 && b.receiver != nil {
 		return in.stealer.runStealable(ctx, b), true
 	}
 	if in.cfg.Deadline <= 0 {
@@ -67,14 +69,15 @@ func (b *Batch) callHandler(ctx context.Context) (err error) {
 // sender because the role has halted, and whether it uses the output journal. The caller must hold in.mu.
 func (in *Inlet) beginCall(b *Batch) {
 	b.call = callState{halted: in.halt.isActive()}
-	in.trackCalls(b) // prepare to count the handler's calls that repeat an earlier one, for the role's statistics
-	// Serial means that the role is a sink. Record how far beyond the low-water marks its records reach.
+	in.trackCalls(b) // for the role's statistics, which count how many calls were repeated after a redelivery
+	// Only a sink is Serial, that is, gets one batch at a time. Record the highest sequence numbers that it is given.
+	// After a halt, they show whether it has stored records that the tap would read again.
 	if in.cfg.Serial {
 		in.trackHighestSeqs(b)
 	}
-	// in.callCost holds the role's output journal, if it has one. b.claims has the number of the claim under which each
-	// record was read. It is 0 for a tap that never rereads a record. Such a tap has no checkpoints, so its journal entries
-	// would never be deleted.
+	// Use the output journal, which is kept in in.callCost, if the role is slow and all records come from taps with
+	// checkpoints. A journal entry is deleted when the checkpoint passes its record, so that of any other tap would stay
+	// forever. b.claims has the number of the claim under which each record was read, and 0 marks such a tap.
 	if in.callCost.journal != nil && !b.call.halted && in.isSlow() && !slices.Contains(b.claims, 0) {
 		b.call.journal = in.callCost.journal
 	}

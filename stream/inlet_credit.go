@@ -7,8 +7,8 @@ const (
 	// maxLANCredit is the most credit that a role on one node grants on a LAN. 4096 records of 128 bytes saturate a
 	// link, and more credit measured no faster.
 	maxLANCredit = 4096
-	// maxWANCredit replaces maxLANCredit if a sender has a long round-trip time. The factor grows with that time, up to
-	// maxDistanceFactor.
+	// maxWANCredit is the most credit for a distant sender, which needs more records in flight to fill its link. The LAN
+	// limit is multiplied by a factor that grows with the round-trip time (distanceFactor), up to maxDistanceFactor.
 	maxWANCredit = maxDistanceFactor * maxLANCredit
 	// maxQueueDelay is how long a record may wait for a handler before the total credit is halved.
 	maxQueueDelay = 10 * time.Millisecond
@@ -17,8 +17,8 @@ const (
 	maxCreditDuration = time.Second
 	// minHalvingInterval prevents one slow batch from halving the credit twice.
 	minHalvingInterval = 100 * time.Millisecond
-	// guaranteedLinkCredit is the credit that a link gets however much other links hold, unless the total divided by the
-	// number of links is less. The other links may take minutes to use up a large grant.
+	// guaranteedLinkCredit keeps a link going while other links hold all the credit, which may take them minutes to use up.
+	// The link then still gets this much, or its equal share of the total if that is less.
 	guaranteedLinkCredit = 64
 )
 
@@ -26,9 +26,9 @@ const (
 // together may have sent that no handler has taken yet. That limit, the total, doubles while the role is idle for lack
 // of credit, and halves when records queue up. The caller provides the clock and the lock.
 //
-// The records of each link are numbered from 0, and the link has two marks in that sequence. Handlers have taken all
-// records below taken, and the sender may send all records below limit. The limit never decreases. The difference,
-// limit - taken, is the link's unused credit, and counts toward the total.
+// The records of each link are numbered from 0, and the caller keeps two of those numbers for each link. Handlers have
+// taken all records below taken, and the sender may send all records below limit. The limit never decreases. The
+// difference, limit - taken, is the link's unused credit, and counts toward the total.
 //
 // A link that has never sent gets credit for one record. Any other link gets what the other links leave of the total,
 // or the total divided by the number of active links if that is more. Credit is never revoked, not even from a link
@@ -108,12 +108,12 @@ func (c *creditPool) shrinkIfQueued(queueDelay, lastCallTime time.Duration, now 
 // caller must hold in.mu.
 func (in *Inlet) growCreditIfIdle() {
 	for _, r := range in.links {
-		if !r.creditSpent {
+		if !r.creditSpent { // The link's sender has not reported that it is out of credit.
 			continue
 		}
 		r.creditSpent = false
-		// Grant no more than usefulCredit, which is what the handlers can process in maxCreditDuration. Also grant no more
-		// than the link needs, which is the LAN limit scaled by a factor that grows with the link's round-trip time.
+		// Grant no more than the handler goroutines (in.pool) can process in maxCreditDuration. Also grant no more than the link
+		// needs, which is the LAN limit scaled for the link's round-trip time.
 		if !in.credit.grow(min(in.pool.usefulCredit(), uint64(maxLANCredit*distanceFactor(roundTripOf(r.conn))))) {
 			return
 		}

@@ -17,9 +17,9 @@ const maxDeadlineCheckInterval = time.Second
 
 // progressSnapshot summarizes what a handler has done with a batch so far. Snapshots are only compared for equality.
 type progressSnapshot struct {
-	progressCalls  uint64 // calls of Batch.Progress
+	progressCalls  uint64 // calls of Batch.Progress, with which a handler signals that it is still working
 	outputs, nacks int
-	unackedOutputs int32
+	unackedOutputs int32 // an ack from downstream changes this, and so also counts as progress
 }
 
 // snapshotProgress returns the current progress of the batch. blocked reports that an output is waiting for credit,
@@ -48,11 +48,11 @@ type watchdog struct {
 
 	mu           sync.Mutex
 	lastProgress progressSnapshot
-	// idleTime is the time without progress. Each check adds exactly one interval, so that a check which is late
-	// because the entire process was suspended does not count against the handler.
-	idleTime time.Duration
-	returned bool // the handler has returned
-	expired  bool // the handler has missed its deadline
+	// timeWithoutProgress grows by exactly one interval with each check, and not by the elapsed time. A check that is late
+	// because the entire process was suspended thus does not count against the handler.
+	timeWithoutProgress time.Duration
+	returned            bool // the handler has returned
+	expired             bool // the handler has missed its deadline
 
 	recordsFailed chan struct{} // closed after the records of an expired call have been failed
 }
@@ -65,11 +65,11 @@ func (w *watchdog) checkProgress(ctx context.Context) {
 		w.mu.Unlock()
 		return
 	}
-	w.idleTime += w.interval
+	w.timeWithoutProgress += w.interval
 	if p, blocked := w.batch.snapshotProgress(); blocked || p != w.lastProgress {
-		w.lastProgress, w.idleTime = p, 0
+		w.lastProgress, w.timeWithoutProgress = p, 0
 	}
-	expired := w.idleTime >= w.inlet.cfg.Deadline
+	expired := w.timeWithoutProgress >= w.inlet.cfg.Deadline
 	if w.expired = expired; !expired {
 		w.timer.Reset(w.interval)
 	}
@@ -85,7 +85,7 @@ func (w *watchdog) checkProgress(ctx context.Context) {
 // which are goroutines that call the handler for one batch after another. The stuck goroutine stops counting as one, so
 // that the inlet can start a replacement.
 func (in *Inlet) abandonCall(ctx context.Context, b *Batch) {
-	defer in.wg.Done() // on behalf of the stuck goroutine, so that Run does not wait for it
+	defer in.wg.Done() // on behalf of the stuck goroutine, so that Inlet.Run can return without waiting for it
 	// Sometimes reports to the simulator that a rare branch was reached.
 	in.cfg.Hooks.Sometimes("a handler misses its deadline")
 	b.closeEmitters(fmt.Errorf("no progress for %v", in.cfg.Deadline))
@@ -109,7 +109,9 @@ func (in *Inlet) finishAbandonedCall(b *Batch) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if in.pool.stuck--; in.pool.stuck == 0 {
-		in.heldBuffers.freeDisk() // a closed inlet has kept the files of record buffers that were spilled to disk only for stuck handlers
+		// Record buffers can be spilled to disk. If the inlet has closed, it has kept that disk space only because a stuck handler
+		// might still read from it.
+		in.heldBuffers.freeDisk()
 	}
 	in.dispatchCond.Signal()
 }

@@ -6,8 +6,8 @@ import (
 	"weir/stream/wire"
 )
 
-// maxTrackedFailures limits how many failed records an inlet remembers. It exceeds the number of records from a few links
-// that can be in handlers at the same time.
+// maxTrackedFailures limits how many failed records an inlet remembers. It is more than the number of records that
+// the handlers can be working on at one time, as long as those come from only a few links.
 const maxTrackedFailures = 1024
 
 // failureCounts maps a record to the number of attempts that it has failed at this inlet. Senders count attempts too,
@@ -15,8 +15,8 @@ const maxTrackedFailures = 1024
 // long and then fails could be redelivered forever. Protected by Inlet.mu.
 type failureCounts map[ID]int
 
-// record stores that the given attempt of a record has failed.
-func (f *failureCounts) record(id ID, attempt int) {
+// add stores that the given attempt of a record has failed.
+func (f *failureCounts) add(id ID, attempt int) {
 	if *f == nil {
 		*f = make(failureCounts)
 	}
@@ -40,21 +40,21 @@ func (f failureCounts) raiseAttempt(r *wire.Record) {
 	}
 }
 
-// maxTrackedDeadLetters limits how many dead letters an inlet remembers. Only those since the last checkpoint of their
-// tap can be delivered again.
+// maxTrackedDeadLetters limits how many dead letters an inlet remembers. Recent ones suffice, because a record that is
+// before its tap's checkpoint is never delivered again.
 const maxTrackedDeadLetters = 4096
 
 // deadLetterHistory holds the most recent records of keyed edges that became dead letters at this inlet. Such a record
 // is delivered again if its ack is lost or its tap rereads it. It must remain a dead letter, because later records with
 // the same key have already been handled. Protected by Inlet.mu.
 type deadLetterHistory struct {
-	attempts failureCounts
+	attempts failureCounts // the attempt on which each record became a dead letter
 	reasons  map[ID]error
 	order    []ID // oldest first
 }
 
-// record adds a dead letter to the history, and evicts the oldest one if the history is full.
-func (h *deadLetterHistory) record(id ID, attempt int, reason error) {
+// add adds a dead letter to the history, and evicts the oldest one if the history is full.
+func (h *deadLetterHistory) add(id ID, attempt int, reason error) {
 	id.Sum = 0
 	if h.reasons[id] != nil {
 		return
@@ -73,17 +73,18 @@ func (h *deadLetterHistory) record(id ID, attempt int, reason error) {
 	h.order = append(h.order, id)
 }
 
-// raiseAttempt raises the attempt number of a keyed record that is a known dead letter. The inlet puts a record on a
-// later attempt into a batch of its own, and looks it up in this history before any handler receives it.
+// raiseAttempt raises the attempt number of a keyed record that is a known dead letter. That is how the record gets
+// noticed: the inlet consults this history, before calling the handler, only for records that are past their first
+// attempt. It puts each of them into a batch of its own.
 func (h *deadLetterHistory) raiseAttempt(r *wire.Record) {
 	if r.Keyed {
 		h.attempts.raiseAttempt(r)
 	}
 }
 
-// Remember adds to the history a dead letter that its role produced earlier. Only the record's ID, its attempt
-// number and the reason are used. If the record arrives again on a keyed edge, it remains a dead letter and no
-// handler receives it. Call Remember with the oldest dead letter first.
+// Remember adds a dead letter that the role produced earlier to the inlet's history of dead letters. Only the record's
+// ID, its attempt number and the reason are used. If the record arrives again on a keyed edge, it remains a dead letter
+// and no handler receives it. Call Remember with the oldest dead letter first.
 func (in *Inlet) Remember(l Letter) {
 	in.addToDeadLetterHistory(&l.Record, errors.New(l.Reason))
 }
@@ -92,7 +93,7 @@ func (in *Inlet) Remember(l Letter) {
 func (in *Inlet) addToDeadLetterHistory(rec *Record, reason error) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.deadHistory.record(rec.ID, rec.Attempt, reason)
+	in.deadHistory.add(rec.ID, rec.Attempt, reason)
 }
 
 // priorDeadLetterReason returns the reason why a keyed record became a dead letter at this inlet, or nil if it did not.
@@ -107,5 +108,5 @@ func (in *Inlet) priorDeadLetterReason(id ID) error {
 func (in *Inlet) recordFailure(id ID, attempt int) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.failures.record(id, attempt)
+	in.failures.add(id, attempt)
 }

@@ -11,8 +11,8 @@ import (
 const maxFencedLinks = 4096
 
 // linkFences holds the newest generation that an inlet has accepted for each link, even after the link has closed. A
-// generation works as a fencing token: a HELLO frame that was delayed in the network cannot reopen or replace a newer
-// link.
+// generation works as a fencing token: if the request that opens a link (its HELLO frame) is delayed in the network, it
+// cannot reopen or replace a newer link.
 type linkFences map[linkKey]linkGeneration
 
 // linkGeneration orders the successive links that one sender opens: first by the boot number of its node, and
@@ -37,8 +37,9 @@ func (f linkFences) tryAdvance(k linkKey, g linkGeneration, isLive func(linkKey)
 	return g, true
 }
 
-// claimCache lets claimFence skip its check for most records. Each receiver has one, in which it remembers the claims
-// that have passed the check since its last batch arrived. It is indexed by the low bits of the source ID.
+// claimCache holds the claims that claimFence has recently found to be current, so that most records need no further check.
+// Each receiver has one, and clears it whenever a batch arrives, because the cluster may know a newer claim by then. It is
+// indexed by the low bits of the source ID.
 type claimCache [8]struct{ source, claim uint64 }
 
 // claimFence rejects records from a tap whose partition has since been taken over by another node. Each record carries
@@ -49,34 +50,35 @@ type claimFence struct {
 	newest map[uint64]uint64 // the newest claim of each source
 }
 
-// isCurrent reports whether the next record of rb has the newest known claim of its source. Only records that come
-// directly from a tap are checked.
+// isCurrent reports whether the next record of rb, a batch that has arrived on a link, has the newest known claim of its
+// source. Only records that come directly from a tap are checked.
 func (c *claimFence) isCurrent(rb *receivedBatch) bool {
 	rec := &rb.rec
-	// Path is a hash of the steps by which a record derives from its source record. A record directly from the tap has the
-	// Path tapIDPath. However, a keyed edge splits a block into one part for each slot, and partIDPath computes the Path of
-	// such a part. Its lowest bit only marks the last part, and is ignored here.
+	// A record comes directly from a tap if its Path, a hash of the roles that have produced it, equals tapIDPath. On a keyed
+	// edge, it may also be the lines of a tap's block that fall into one slot, whose Path partIDPath computes. The lowest bit
+	// of that Path marks the block's last slot, and is ignored here.
 	if rec.Path != rb.receiver.tapIDPath && !(rec.Keyed && rec.Path|1 == partIDPath(rb.receiver.tapIDPath, rec.Slot, true)) {
-		return true // an upstream role has already accepted it
+		return true // The first role after the tap has already checked the claim.
 	}
 	cached := &rb.receiver.claimCache[rec.Source%uint64(len(rb.receiver.claimCache))]
 	if cached.source == rec.Source && cached.claim == rec.Claim {
 		return true
 	}
-	seen, known := c.newest[rec.Source]
-	newest := seen
+	newestSeen, known := c.newest[rec.Source]
+	newest := newestSeen
 	if c.cfg.Claim != nil { // asks the cluster's state for the newest claim
 		newest = max(newest, c.cfg.Claim(rec.Source))
 	}
 	if rec.Claim < newest {
 		return false
 	}
-	if rec.Claim > seen && (known || len(c.newest) < maxTrackedSources) {
+	if rec.Claim > newestSeen && (known || len(c.newest) < maxTrackedSources) {
 		c.newest[rec.Source] = rec.Claim
 	}
 	cached.source, cached.claim = rec.Source, rec.Claim
 	if h := c.cfg.Hooks; h != nil { // only in the simulator
-		h.Watch(Event{Kind: EventClaimed, Hello: rb.receiver.linkInfo(), Lo: rec.Source, Hi: rec.Claim}) // Hello identifies the link; Lo and Hi are generic arguments.
+		// Report the accepted claim. Hello identifies the link, and for this kind of event Lo is the source and Hi the claim.
+		h.Watch(Event{Kind: EventClaimed, Hello: rb.receiver.linkInfo(), Lo: rec.Source, Hi: rec.Claim})
 	}
 	return true
 }
@@ -85,7 +87,8 @@ func (c *claimFence) isCurrent(rb *receivedBatch) bool {
 func (c *claimFence) rejectRecord(rb *receivedBatch) {
 	// Hooks.Sometimes tells the simulator that this rarely taken branch has run.
 	c.cfg.Hooks.Sometimes("a record of an older claim is refused")
-	t := rb.take() // takes the record from the batch, and returns its ack tracker, a reference count that acks it at 0
+	// Consume the record, and get its ack tracker. That is a reference count, which normally acks the record when it reaches 0.
+	t := rb.take()
 	rb.receiver.nack(wire.Nack{Seq: t.seq, Code: wire.CodeFenced, Reason: ErrFenced.Error()})
 	t.nacked = true                  // suppresses that ack
 	c.cfg.Budget.slabs.releaseOne(t) // drops the last reference; slabs is the pool of trackers

@@ -24,11 +24,11 @@ type intake interface {
 	// record for another batch. rb is a frame of records as it arrived on a link, whereas b is the batch for the handler.
 	// The record is already decoded in rb.rec.
 	admitRecord(rb *receivedBatch, b *Batch) bool
-	// retryRecord arranges another attempt for record i of b, which the handler has rejected.
+	// retryRecord arranges another attempt for record i of b, which the handler has nacked.
 	retryRecord(b *Batch, i int, n wire.Nack)
 }
 
-// plainIntake takes records in the order of their arrival. It returns a rejected record to its sender.
+// plainIntake takes records in the order of their arrival. It returns a nacked record to its sender.
 type plainIntake struct{}
 
 func (plainIntake) fillBatch(b *Batch, now time.Time) { b.inlet.fillFromQueue(b, now) }
@@ -42,8 +42,8 @@ func (plainIntake) admitRecord(rb *receivedBatch, b *Batch) bool {
 }
 
 func (plainIntake) retryRecord(b *Batch, i int, n wire.Nack) {
-	r, _ := b.trackers[i].inboundLink()
-	r.nack(n)
+	receiver, _ := b.trackers[i].inboundLink()
+	receiver.nack(n)
 }
 
 // hasCapacity reports whether the batch is below its size limits.
@@ -54,17 +54,17 @@ func (b *Batch) isFromOtherSource(r *wire.Record) bool {
 	return b.inlet.cfg.Serial && len(b.Records) > 0 && r.Source != b.Records[0].ID.Source // Serial is set for a sink
 }
 
-// tryAddNext moves the next record of rb into the batch, and reports false if the record may not share it. A
-// record that has failed before runs alone. Records that are suspected of crashing nodes share a batch only with
-// other suspects from the same received batch.
+// tryAddNext moves the next record of rb into the batch, and reports false if the record may not share it. A record
+// runs alone if it has failed before, or if it gets only one attempt, so that it cannot fail because of another. Records
+// that are suspected of crashing nodes share a batch only with other suspects that arrived in the same frame, rb.
 func (b *Batch) tryAddNext(rb *receivedBatch) bool {
 	r := &rb.rec
 	if sequencePath(r.Trail).tombstoneKind() != 0 { // the sequence path (Trail) marks the record as a tombstone
-		b.tombstones = append(b.tombstones, tombstoneRecord{*r, rb.take()})
+		b.tombstones = append(b.tombstones, tombstoneRecord{*r, rb.take()}) // take consumes the record, and returns its ack tracker
 		return true
 	}
 	singleOnly := r.Attempt > 1 || b.inlet.cfg.singleAttempt()
-	// b.received lists the earlier frames that b has taken records from.
+	// b.received is not empty if b already has records from an earlier frame than rb.
 	if len(b.Records) > 0 && (singleOnly || b.runsAlone || r.Suspect != b.hasSuspects || b.hasSuspects && len(b.received) > 0 || b.isFromOtherSource(r)) {
 		return false
 	}

@@ -6,9 +6,9 @@ import (
 )
 
 // All keys that hash to one slot go to the same node, but they should not have to wait for each other there. Each slot
-// is therefore divided into lanes by further bits of the key's hash. A record with a single key occupies one lane, and
-// waits only for earlier records in that lane. Any other record, such as a block of lines, has lane 0, which stands for
-// all lanes.
+// is therefore divided into lanes 1 to 63 by further bits of the key's hash. A record with a single key occupies one
+// lane, and waits only for earlier records in that lane. Any other record, such as a block of lines, may contain any key
+// of its slot. It has the lane number 0, which means that it occupies all lanes.
 
 // laneSet is a bit set of the lanes of one slot.
 type laneSet uint64
@@ -25,11 +25,15 @@ func laneMask(lane uint8) laneSet {
 // Inlet.mu.
 type slotQueue struct {
 	records     []queuedRecord
-	queuedLanes laneSet   // lanes of the queued records; may have stale bits, which nextRunnable clears
-	busyLanes   laneSet   // lanes of the records that are in handlers; always empty in a sink
-	lastBatch   *Batch    // the batch that last took a record; nil if a handler has returned since
-	isReady     bool      // the slot is in keyedIntake.ready, so nextRunnable will find a record
-	timerAt     time.Time // when the most recently started timer will check the slot
+	queuedLanes laneSet // lanes of the queued records; may have stale bits, which nextRunnable clears
+	// busyLanes has the lanes of the records that are in handlers. A sink marks none as busy, because it writes records in
+	// order anyway.
+	busyLanes laneSet
+	// lastBatch is the batch that last took a record of the slot, or nil if a handler has returned since. While that batch
+	// is being filled, a record whose lane is busy can be left for the next batch instead of being queued here.
+	lastBatch *Batch
+	isReady   bool      // the slot is on the inlet's list of slots that have a record which a handler may take now
+	timerAt   time.Time // when the latest timer fires that wakes the slot at the end of a record's backoff
 }
 
 // push appends a record to the queue.

@@ -17,9 +17,10 @@ const (
 	// batches start. One slow record would delay its entire batch.
 	minFastRecordsForBulk = 2048
 	maxBulkLatency        = 200 * time.Millisecond
-	// maxIdleBulkLoops is how many idle handler loops, the goroutines that call the handler, may retain the large buffers of
-	// a bulk batch. Four such batches fill the role's capacity, and the limit is twice that. A limit is needed because a role
-	// has one loop per record until bulk batches start. These loops take turns, so each would end up with such buffers.
+	// maxIdleBulkLoops limits the idle handler loops, the goroutines that call the handler, which retain the large buffers of
+	// a bulk batch. Until bulk batches start, a role runs one loop for each concurrent record. Without a limit, each of these
+	// many loops would sooner or later get a bulk batch, and keep its buffers. Four bulk batches fill the role's capacity,
+	// and the limit is twice that.
 	maxIdleBulkLoops = 8
 )
 
@@ -40,8 +41,8 @@ type handlerPool struct {
 	handled              uint64        // total records handled
 	bytes                uint64        // total bytes passed to handlers
 	serviceTime          time.Duration // smoothed handler time per record
-	lastBatchTime        time.Duration
-	outputBytesPerRecord int64 // smoothed; measured only upstream of a merge or an ordered role
+	lastBatchTime        time.Duration // how long the handler took for the last batch; 0 before the first
+	outputBytesPerRecord int64         // smoothed; measured only upstream of a merge or an ordered role
 
 	bulk               bool          // the handler is a bulkHandler
 	consecutiveFast    int           // consecutive records that took less than maxBulkLatency
@@ -50,7 +51,7 @@ type handlerPool struct {
 
 // maxLoops returns the maximum number of working handler loops. Up to the same number of stuck loops may exist besides.
 func (p *handlerPool) maxLoops() int {
-	if p.cfg.Serial { // a sink gets one batch at a time
+	if p.cfg.Serial { // Serial is set for a sink, which gets one batch at a time
 		return 1
 	}
 	return cmp.Or(p.cfg.HandlerLoops, p.cfg.Capacity)
@@ -72,7 +73,8 @@ func (p *handlerPool) removeSurplusLoop(largestBatch int) bool {
 	return true
 }
 
-// justifiesLoop reports whether the given number of queued records justifies another handler loop.
+// justifiesLoop reports whether the given number of queued records justifies another handler loop. They do if they would
+// take longer than one batch should (targetBatchTime), or if there is no loop or no measurement yet.
 func (p *handlerPool) justifiesLoop(records int) bool {
 	return records > 0 && (p.loops == 0 || p.lastBatchTime == 0 || time.Duration(records)*p.serviceTime > targetBatchTime)
 }
@@ -85,7 +87,9 @@ func (p *handlerPool) batchLimits(maxRecords int) (records, bytes int) {
 		return records, bytes
 	}
 	n, target := maxBatchRecords, targetBatchTime
-	if p.cfg.HandlerLoops > 0 { // a fixed number of loops gets longer batches
+	// HandlerLoops fixes the number of loops. No extra loop can then work during the gap between two batches, so batches
+	// are longer to make such gaps rare.
+	if p.cfg.HandlerLoops > 0 {
 		target = targetFixedLoopBatchTime
 	}
 	if p.serviceTime > 0 {
@@ -99,8 +103,8 @@ func (p *handlerPool) batchLimits(maxRecords int) (records, bytes int) {
 	return min(max(n, 1), records, maxBatchRecords, p.cfg.Capacity-p.busyRecords, maxRecords), bytes
 }
 
-// recordServiceTime updates the estimate of the handler's time per record. Rejected records do not count. A rejection
-// may take no time, and would then cause one loop to get a large batch while the others are idle.
+// recordServiceTime updates the estimate of the handler's time per record. handled excludes the records that the handler
+// failed or nacked. A failure may take no time, and would then cause one loop to get a large batch while others are idle.
 func (p *handlerPool) recordServiceTime(handled int, took time.Duration) {
 	if handled == 0 {
 		return
@@ -132,11 +136,11 @@ func (p *handlerPool) recordOutputSize(handled int, bytes int64) {
 // usefulCredit returns the most credit that the role can make use of: the number of records that its handlers process
 // in maxCreditDuration.
 //
-// The result is 0 until a record has been handled, not counting rejected ones. A sink takes everything available at once,
-// so its need is unknown, and it gets the highest credit of all, maxWANCredit.
+// The result is 0 until a record has been handled successfully. A sink takes everything available at once, so its need
+// is unknown. It gets maxWANCredit, the highest credit that any role can have.
 //
 // Upstream of a merge or an ordered role, the credit is also limited to the records whose outputs fit into memory.
-// Stopping the tap would not be enough, because records that already have credit still arrive.
+// Backpressure on the tap would come too late once memory is full, because records that already have credit still arrive.
 func (p *handlerPool) usefulCredit() uint64 {
 	switch {
 	case p.cfg.Serial:

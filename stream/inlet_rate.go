@@ -9,15 +9,15 @@ import (
 // A role can have a rate limit, in records or lines per second. Its inlet takes no records while the tokens are used
 // up. Records that wait for the limit stay with their sender, just as if the handlers were busy.
 
-// maxBurstDuration limits the tokens that an idle role accumulates, expressed as the time in which they are earned. It
-// is enough to make up for a late timer, and too little for a burst.
-const maxBurstDuration = 10 * time.Millisecond
+// maxTokenAccrualTime sets the size of the token bucket: an idle role saves up at most the tokens that it earns in this
+// time. That is enough to make up for a late timer, and too little for a noticeable burst.
+const maxTokenAccrualTime = 10 * time.Millisecond
 
 // Rate limits how fast an inlet takes records. The zero value means no limit.
 type Rate struct {
 	PerSecond float64
 	Lines     bool // count lines instead of records
-	Paced     bool // the handler throttles itself by calling Pace for all its work, so taking a record costs no token
+	Paced     bool // taking a record costs no token, because the handler calls Pace before each request instead
 }
 
 // rateLimiter is a token bucket. Its balance can become negative, because a block of lines is taken as a unit. The
@@ -47,7 +47,7 @@ func (l *rateLimiter) refill(now time.Time) {
 		l.tokens = 1
 	} else {
 		l.throttledTime += min(now.Sub(l.refilledAt), l.timeUntilToken())
-		l.tokens = min(l.tokens+now.Sub(l.refilledAt).Seconds()*l.PerSecond, max(1, maxBurstDuration.Seconds()*l.PerSecond))
+		l.tokens = min(l.tokens+now.Sub(l.refilledAt).Seconds()*l.PerSecond, max(1, maxTokenAccrualTime.Seconds()*l.PerSecond))
 	}
 	l.refilledAt = now
 }
@@ -77,8 +77,9 @@ func (in *Inlet) SetRate(r Rate) {
 	in.rate.refill(time.Now())
 	in.rate.Rate = r
 	if r.PerSecond > 0 { // lower the credit, so that few records queue here
-		// Capacity is how many records the role handles concurrently. Compute the minimum total credit as if the capacity were
-		// at most the records of one second. maxLANCredit, the largest credit on a local network, caps that number.
+		// minTotal, the least credit that the inlet grants to all senders together, normally follows from Capacity, the number of
+		// records that the role handles concurrently. Derive it from the records of one second instead, if those are fewer.
+		// maxLANCredit, the largest credit on a local network, caps that number.
 		in.credit.minTotal = newCreditPool(min(in.cfg.Capacity, int(math.Ceil(min(r.PerSecond, maxLANCredit))))).minTotal
 		in.credit.total = in.credit.minTotal
 	}
@@ -116,7 +117,7 @@ func Pace(ctx context.Context, lines int) error {
 	in.mu.Lock()
 	delay := in.rate.reserve(lines)
 	in.mu.Unlock()
-	return Sleep(ctx, delay)
+	return Sleep(ctx, delay) // Sleep ends early, with an error, if the role halts
 }
 
 // reserve takes the tokens for a request with the given number of lines, and returns the delay until the first of them
@@ -135,7 +136,7 @@ func (l *rateLimiter) reserve(lines int) time.Duration {
 	return delay
 }
 
-// updateThrottle throttles the handler loops until a token is available, or wakes them if one is.
+// updateThrottle stops the inlet's handlers from taking records until a token is available, or wakes them if one is.
 func (l *rateLimiter) updateThrottle() {
 	delay := l.timeUntilToken()
 	l.throttled = delay > 0
@@ -152,7 +153,8 @@ func (l *rateLimiter) updateThrottle() {
 	}
 }
 
-// refundTokens returns the rate limit tokens for a record with the given number of lines. The caller must hold in.mu.
+// refundTokens puts the tokens for a record with the given number of lines back into the bucket, because those lines
+// needed no call after all. The caller must hold in.mu.
 func (in *Inlet) refundTokens(lines int) {
 	limiter := &in.rate
 	if limiter.PerSecond == 0 {

@@ -7,19 +7,19 @@ import (
 	"weir/stream/wire"
 )
 
-// receivedBatch is a BATCH frame that a receiver has read from its link. It waits in the inlet's queue until the
-// goroutines that call the handler take its records. Records are decoded one at a time, and their slices point into
-// buffer. The buffer is reference counted, and returns to the pool when all records have been handled.
+// receivedBatch holds the encoded records that a receiver has read from its link in one frame. It waits in the inlet's
+// queue until the goroutines that call the handler take its records. Records are decoded one at a time, and their slices
+// point into buffer. The buffer is reference counted, and returns to the pool when all records have been handled.
 type receivedBatch struct {
 	receiver *Receiver
 	buffer   *batchBuffer
-	// slab holds one ack tracker for each record, in a single allocation. A tracker counts the record's unacked outputs, so
-	// that the record can be acked after the last one.
+	// slab is an array with one ack tracker for each record. A tracker counts the record's unacked outputs, so that the
+	// record can be acked after the last one.
 	slab       *trackerSlab
 	decoder    wire.Batch
 	remaining  int // records not taken yet
 	receivedAt time.Time
-	refs       atomic.Int32 // one for the queue, and one for each handler call (a Batch) that uses its records
+	refs       atomic.Int32 // one for the queue, and one for each call of the handler that has some of the records
 
 	rec    wire.Record // the next record; valid if peeked is set
 	peeked bool

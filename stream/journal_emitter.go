@@ -11,9 +11,9 @@ import (
 )
 
 // This file stores the outputs of a slow role's calls in the output journal, from which they are replayed if a record
-// is delivered again (journal_replay.go). The handler gets a view of the batch without the records that were already
-// replayed. The view's emitters pass each output on, and retain a copy. When the handler returns successfully, the
-// copies are added to the journal.
+// is delivered again (journal_replay.go). The handler gets a view of the batch: a second Batch that lacks the records
+// that were already replayed. The view's emitters pass each output on, and retain a copy. When the handler returns
+// successfully, the copies are added to the journal.
 
 // haltedEmitTimeout is how long an output waits for credit while the role is halted. After that it goes only to the
 // journal, because the downstream role may have halted too.
@@ -33,10 +33,10 @@ type journalingEmitter struct {
 // callHandlerJournaled calls the handler for the records that were not replayed from the journal, and adds their
 // outputs to it.
 func (b *Batch) callHandlerJournaled(ctx context.Context) error {
-	in, c := b.inlet, &b.call
+	in, call := b.inlet, &b.call
 	view := &Batch{inlet: in, outlet: b.outlet, fullBatch: b}
 	for i, e := range b.emitters[:b.Len()] {
-		if !c.entries[i].replayed {
+		if !call.entries[i].replayed { // entries has the result of the journal lookup for each record
 			view.Records = append(view.Records, b.Records[i])
 			view.emitters = append(view.emitters, e)
 			view.journaling = append(view.journaling, &journalingEmitter{recordEmitter: e})
@@ -44,7 +44,7 @@ func (b *Batch) callHandlerJournaled(ctx context.Context) error {
 	}
 	in.addJournalingBatches(1)
 	defer in.addJournalingBatches(-1)
-	if err := in.cfg.Handler.Handle(context.WithValue(ctx, journalContextKey{}, c.journal), view); err != nil {
+	if err := in.cfg.Handler.Handle(context.WithValue(ctx, journalContextKey{}, call.journal), view); err != nil {
 		return err
 	}
 	if ctx.Err() != nil { // the handler may have ignored the cancellation, so its outputs are unreliable
@@ -53,10 +53,10 @@ func (b *Batch) callHandlerJournaled(ctx context.Context) error {
 	for _, j := range view.journaling {
 		j.mu.Lock()
 		if !j.discarded {
-			// A Piece is a journal entry. One without a line range covers the entire record.
-			c.journal.Add(c.entries[j.index].key, responsecache.Piece{Outputs: encodeOutputs(j.outputs)})
-			// j.calls counts the external calls of this attempt that a retry would have to repeat. Their results are in the journal
-			// now, so reset that count: Take subtracts from it.
+			// The journal stores a Piece for some adjacent lines of a record. One that names no lines covers the entire record.
+			call.journal.Add(call.entries[j.index].key, responsecache.Piece{Outputs: encodeOutputs(j.outputs)})
+			// For the role's statistics, j.calls counts the calls to a program or an endpoint that would be repeated if the
+			// record were redelivered now. With the outputs in the journal, none would be, so remove them all from the count.
 			j.calls.Take(responsecache.AllCalls)
 		}
 		j.mu.Unlock()
@@ -103,7 +103,7 @@ func (j *journalingEmitter) emitAndRetain(ctx context.Context, annotation sequen
 		j.batch.Nack(j.index, errHalted)
 		err = nil
 	}
-	if err == ErrBusy {
+	if err == ErrBusy { // Offer has sent nothing, and the handler may try again
 		return err
 	}
 	j.mu.Lock()
@@ -111,6 +111,8 @@ func (j *journalingEmitter) emitAndRetain(ctx context.Context, annotation sequen
 	j.halted = j.halted || halted
 	for i := range outs {
 		j.bytes += len(outs[i].Body)
+		// The journal must have all of a record's outputs or none. It gets none if one could not be sent, goes to the port
+		// for dead letters, or exceeds the limits on size and number.
 		j.discarded = j.discarded || err != nil || outs[i].Port == PortDead || j.bytes > maxBlockOutputBytes || len(j.outputs) == maxCapturedRecords
 		if !j.discarded {
 			j.outputs = append(j.outputs, cloneOutput(&outs[i], annotation))
@@ -133,12 +135,11 @@ func (j *journalingEmitter) Offer(o Out) error {
 	return j.emitAndRetain(j.batch.inlet.stealer.ctx, nil, []Out{o}, func(context.Context) error { return j.recordEmitter.Offer(o) })
 }
 
-// EmitNoted is like Emit, and attaches an annotation, the parameter note, to o. The annotation is dropped, from the output
-// and from its journaled copy alike, if there is no merge downstream or if it is too large. NoteRoom returns the size
-// limit, and whether there is such a merge.
+// EmitNoted is like Emit, and attaches the annotation note to o. The annotation is dropped, from the output and from its
+// journaled copy alike, if there is no merge downstream or if it is too large.
 func (j *journalingEmitter) EmitNoted(ctx context.Context, o Out, note []byte) error {
 	var annotation sequencePath
-	if capacity, hasMerge := j.NoteRoom(); hasMerge && len(note) <= capacity {
+	if capacity, hasMerge := j.NoteRoom(); hasMerge && len(note) <= capacity { // NoteRoom returns the size limit for an annotation
 		annotation = annotation.appendAnnotation(note)
 	}
 	return j.emitAndRetain(ctx, annotation, []Out{o}, func(ctx context.Context) error { return j.recordEmitter.EmitNoted(ctx, o, note) })

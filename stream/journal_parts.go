@@ -7,8 +7,8 @@ import (
 	"weir/stream/wire"
 )
 
-// partsKeySalt goes into the journal key. It separates the entries that handlers add through Parts from those
-// that the inlet adds.
+// partsKeySalt is hashed into the journal key of a record's partial results. It keeps them apart from the record's complete
+// outputs, which the inlet journals under a key without this salt.
 const partsKeySalt = 1 << 32
 
 // journalContextKey is the context key under which a handler's context carries the output journal.
@@ -23,9 +23,9 @@ type journalContextKey struct{}
 type Parts struct {
 	inlet   *Inlet
 	journal responsecache.Journal
-	key     responsecache.Record // the record's journal key
-	// unsavedCalls counts the calls for the record whose results are not stored, so that a retry would repeat them. It may
-	// be nil.
+	key     responsecache.Record // identifies the record in the journal
+	// unsavedCalls counts the calls for the record whose results are not stored yet. If the record is retried, they are reported
+	// to the user as repeated calls. It may be nil.
 	unsavedCalls *responsecache.Attempt
 	chunks       map[[2]int][]byte // encoded outputs, by first line and number of lines
 }
@@ -61,8 +61,9 @@ func (p *Parts) Find(first, lines int) (outs []Out, ok bool) {
 	p.inlet.mu.Lock()
 	defer p.inlet.mu.Unlock()
 	p.inlet.recordJournalHit(lines)
-	// The role's rate limit is a token bucket. If it counts lines, refund the tokens for these lines, which need no call. If
-	// it counts records, there is nothing to refund: the handler takes a token only when it makes a further call.
+	// The role's rate limit is a token bucket. If it limits lines, tokens were already taken for all lines of the record, so
+	// refund those of the lines that need no call. Otherwise there is nothing to refund, because the handler takes a token for a
+	// further call only when it makes that call.
 	if p.inlet.rate.Lines {
 		p.inlet.refundTokens(lines)
 	}
@@ -79,10 +80,10 @@ func (p *Parts) Add(first, lines int, outs []Out) {
 		outputs[i] = cloneOutput(&outs[i], nil)
 	}
 	p.journal.Add(p.key, responsecache.Piece{First: first, Lines: lines, Outputs: encodeOutputs(outputs)})
-	// A call for a single line is now saved, because a retry finds it in the journal. A call for several lines leaves the
-	// count unchanged. A handler makes one only after its call for the entire block has failed, and a retry repeats that
-	// failed call.
+	// A retry will find this result in the journal, so a call for a single line no longer counts as unsaved. A call for several
+	// lines does not reduce the count. A handler makes such a call only after its call for the entire block has failed, and a
+	// retry would repeat that failed call, which covers the same lines.
 	if lines == 1 {
-		p.unsavedCalls.Take(1) // subtracts 1
+		p.unsavedCalls.Take(1) // subtracts 1 from the count
 	}
 }

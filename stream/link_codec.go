@@ -12,15 +12,15 @@ import (
 	"weir/stream/wire"
 )
 
-// partCodec compresses and decompresses batches for links that cross a network. A batch is cut into parts of
-// wire.PartBytes, which are unrelated to the parts of a merge. Each part is compressed independently and sent as a PART
-// frame. A link holds a partCodec only while it writes or reads a batch.
+// partCodec compresses and decompresses batches for links that cross a network. A batch is split into sections of
+// wire.PartBytes bytes, called parts. Each is compressed independently, with S2 or zstd, and sent as a PART frame. These
+// parts have nothing to do with those that a merge joins. A link holds a partCodec only while it writes or reads a batch.
 type partCodec struct {
 	buf  []byte // space for one PART frame
 	pool *codecPool
 }
 
-// codecPool pools the codecs of a node. The large zstd encoders and decoders are taken from their pools for only one
+// codecPool pools the partCodecs of a node. The large zstd encoders and decoders are taken from their pools for only one
 // part at a time, so that a blocked link holds none.
 type codecPool struct{ partCodecs, encoders, decoders sync.Pool }
 
@@ -52,8 +52,8 @@ func (c *partCodec) compress(algorithm wire.Codec, src []byte, batchBytes int) [
 	return frame
 }
 
-// decompress fills dst from a part, which must decompress to exactly len(dst) bytes. It never allocates based on a size
-// that the part claims.
+// decompress fills dst from a part, which must decompress to exactly len(dst) bytes. The compressed data states its own
+// size, but that comes from the peer, so decompress never allocates based on it.
 func (c *partCodec) decompress(dst []byte, p wire.Part) error {
 	var n int
 	var err error

@@ -6,15 +6,15 @@ import (
 )
 
 const (
-	// minCompressBytes is the size of the smallest batch that is ever compressed, and minAutoCompressBytes is the
-	// smallest in automatic mode. A link that keeps up with its records has small batches, which compression would only
-	// delay.
+	// minCompressBytes is the size of the smallest batch that is ever compressed. minAutoCompressBytes is the smallest in
+	// automatic mode (`compress: auto`, the default), in which a link compresses only if that saves time. Batches are small when
+	// the link keeps up with its records, and compression would then only delay them.
 	minCompressBytes     = 256
 	minAutoCompressBytes = 32 << 10
-	// zstdThresholdNanosPerByte is the link speed at or below which automatic mode uses zstd instead of s2. It equals
-	// 25 MB/s. zstd makes a batch smaller than s2 does by about a tenth of its original size, and at that speed,
-	// sending that tenth takes as long as running zstd.
-	zstdThresholdNanosPerByte = 40
+	// minZstdNanosPerByte selects the codec in automatic mode. A link that needs at least this long to send a byte, which
+	// equals 25 MB/s or less, uses zstd, and a faster one uses s2. Compared with s2, zstd saves about another tenth of a
+	// batch's original size. At 25 MB/s, sending that tenth takes as long as running zstd.
+	minZstdNanosPerByte = 40
 	// maxSkippedBatches limits how many batches are sent uncompressed before compression is tried again.
 	maxSkippedBatches = 64
 )
@@ -27,11 +27,13 @@ var codecNanosPerByte = [...]float64{wire.CodecS2: 1, wire.CodecZstd: 4}
 // backs off exponentially while compression costs more time than it saves on the wire. It performs no I/O and reads no
 // clock.
 type compressionPolicy struct {
-	batchesToSkip, nextSkipCount int // batches left to send uncompressed, and the length of the next such run
+	// batchesToSkip is how many more batches are sent uncompressed. It is set to nextSkipCount the next time that compression
+	// does not pay off.
+	batchesToSkip, nextSkipCount int
 }
 
-// chooseCodec returns the codec for a batch of the given size, or 0 for no compression. nanosPerByte is the measured
-// speed of the link.
+// chooseCodec returns the codec for a batch of the given size, or 0 for no compression. nanosPerByte is the measured time
+// that the link needs to send one byte.
 func (c *compressionPolicy) chooseCodec(mode topology.Compression, bytes int, nanosPerByte float64) wire.Codec {
 	switch {
 	case mode == topology.CompressOff || bytes < minCompressBytes:
@@ -45,16 +47,16 @@ func (c *compressionPolicy) chooseCodec(mode topology.Compression, bytes int, na
 	case c.batchesToSkip > 0:
 		c.batchesToSkip--
 		return 0
-	case nanosPerByte >= zstdThresholdNanosPerByte:
+	case nanosPerByte >= minZstdNanosPerByte:
 		return wire.CodecZstd
 	}
 	return wire.CodecS2
 }
 
-// recordResult records that a batch of the given size was compressed to written bytes. If that saved less time than it
-// cost, the number of batches to skip before the next try doubles.
-func (c *compressionPolicy) recordResult(codec wire.Codec, bytes, written int, nanosPerByte float64) {
-	if float64(bytes-written)*nanosPerByte > float64(bytes)*codecNanosPerByte[codec] {
+// recordResult records the size of a batch before and after compression. If compressing saved less time than it cost, the
+// number of batches to skip before the next try doubles.
+func (c *compressionPolicy) recordResult(codec wire.Codec, bytes, compressed int, nanosPerByte float64) {
+	if float64(bytes-compressed)*nanosPerByte > float64(bytes)*codecNanosPerByte[codec] {
 		c.nextSkipCount = 0
 		return
 	}

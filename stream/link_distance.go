@@ -9,10 +9,10 @@ import (
 	"weir/topology"
 )
 
-// The default limits on a link's records in flight, and on the bytes that its sender retains, suit a LAN. Over a long
+// The default limits on a link's unacked records, and on the bytes that its sender retains, suit a LAN. Over a long
 // distance they would cap the throughput at one window per round trip. They are therefore multiplied by a distance
-// factor, which grows with the round-trip time (RTT). The separate limit on bytes in transit adapts to the measured
-// throughput (link_receive_window.go).
+// factor, which grows with the round-trip time (RTT). A link also limits the bytes that its receiver has not read yet,
+// but that limit adapts to the measured throughput instead (link_receive_window.go).
 
 const (
 	// lanRoundTrip is the longest RTT at which the default limits keep a link saturated.
@@ -48,8 +48,8 @@ func distanceFactor(rtt time.Duration) int {
 
 // linkDistance is what a sender knows about the route from its link to the sinks. Protected by Outlet.mu.
 type linkDistance struct {
-	rtt             time.Duration // the link's RTT plus the longest downstream RTT, truncated to lanRoundTrip
-	peerLowOnMemory bool          // from the receiver's last WINDOW frame
+	rtt             time.Duration // the link's RTT plus the longest downstream RTT, rounded down to a multiple of lanRoundTrip
+	peerLowOnMemory bool          // as last reported by the receiver
 	memoryLimitedAt time.Time     // when the link last waited for memory although acks arrived promptly
 }
 
@@ -63,28 +63,29 @@ func (s *Sender) recordMemoryShortage() {
 	}
 }
 
-// updateDistance applies a WINDOW frame, in which the receiver reports its own RTT to the sinks (Ahead) and whether it
-// is low on memory (Short), and resizes the send window. A record is acked only after it has reached the sinks, so the
-// window must cover the RTT of the entire downstream route.
+// updateDistance applies a WINDOW frame, the receiver's flow control message, and resizes the send window. w.Ahead is
+// the RTT from the receiver to the sinks, and w.Short is set if the receiver is short of memory. A record is acked only
+// after it has reached the sinks, so the send window must cover the RTT of the entire downstream route.
 func (s *Sender) updateDistance(w wire.Window) {
 	rtt := (roundTripOf(s.conn) + w.Ahead).Truncate(lanRoundTrip)
 	if rtt == s.distance.rtt && w.Short == s.distance.peerLowOnMemory { // no lock needed: only this goroutine writes them
 		return
 	}
 	o := s.outlet
-	// A BufferedSink advertises the artificially large RTT bufferedSinkRTT. By that, all links upstream recognize that they
-	// must ask it to flush. Pass the RTT on to the nodes upstream of this role without delay.
+	// A BufferedSink advertises the artificially large RTT bufferedSinkRTT. That is how the senders upstream learn that they
+	// must ask the sink to flush when they need acks. Pass such an RTT on to the nodes upstream of this role without delay.
 	if in := o.inlet.Load(); in != nil && rtt >= bufferedSinkRTT {
 		defer in.announceDownstreamRTT() // runs after o.mu is released
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	s.distance.rtt, s.distance.peerLowOnMemory = rtt, w.Short
-	// The extra records must fit into cfg.Share, which here is the outlet's part of the node's memory budget, in bytes.
+	// extraRecords is how far the window may exceed its size on a LAN, maxWindowRecords. The bookkeeping for the enlarged
+	// window must fit into cfg.Share, the outlet's part of the node's memory budget in bytes.
 	s.window.extraRecords = max(0, min(maxWindowRecords*distanceFactor(rtt), int(o.cfg.Share/inflightRecordOverhead))-maxWindowRecords)
 	o.updateDownstreamRTT()
 	s.edge.resume() // a larger window may let queued records go out
-	// Wake the link's goroutines, so that they take the BufferedSink into account.
+	// Wake the goroutine that writes frames, which may have to ask for a flush, and the one that watches for a silent link.
 	if s.feedsBufferedSink() {
 		wait.Notify(s.wakeWriter)
 		wait.Notify(s.wakeMonitor)

@@ -13,9 +13,10 @@ import (
 // FLUSH frames tell the sink when to store early:
 //
 //  1. Every receiver reports the round-trip time from its role to the sinks in its WINDOW frames, which grant credit. A
-//     BufferedSink reports an artificial, very long time. That time propagates upstream, and marks all links on the way.
-//  2. A sender on such a link sends FLUSH when it cannot proceed without acks, once the receiver's handler has processed
-//     the records that it is waiting for.
+//     BufferedSink reports an artificial, very long time. Each role includes that time in its own reports, so every
+//     sender upstream can tell that its link leads to a BufferedSink.
+//  2. When such a sender cannot proceed without acks, it waits until the receiver's handler has processed the records
+//     in question, and then sends FLUSH.
 //  3. A role that receives FLUSH forwards it under the same rule, until it reaches the sink.
 //
 // A sender repeats FLUSH for as long as it waits, so no node needs to remember one. Links that lead to no BufferedSink
@@ -75,18 +76,20 @@ func (s *Sender) requestFlush() {
 	wait.Notify(s.wakeWriter)
 }
 
-// hasAckWaiter reports whether something other than a blocked emit is waiting for the link's acks: a drain, a removed
-// edge, a client that waits for the results of its records (Awaited), a source that is blocked or has ended, or a key
-// slot that is moving to another node.
+// hasAckWaiter reports whether something other than a blocked emit is waiting for the link's acks. That may be a drain,
+// a removed edge, a source that is blocked or has ended, or a slot of a keyed edge that is moving to another node. If
+// cfg.Awaited is set, a client of the tap waits for the ack of every record.
 func (s *Sender) hasAckWaiter() bool {
 	sources, k := s.outlet.sources, s.edge.keyed
 	if s.draining || s.edge.closed || s.outlet.cfg.Awaited || sources.blocked > 0 || sources.ended > 0 && sources.ended == sources.running {
 		return true
 	}
-	if l := s.edge.lossy; l != nil { // a lossy edge drops records where other edges would block
-		return s.window.isFull() || !l.hasMemoryFor(2*newBufferBytes(0)) // no memory for two more of the smallest batches
+	// An emit never blocks on a lossy edge, but drops its record. The link therefore needs acks as soon as its window is
+	// full, or it lacks the memory for two more of the smallest batches.
+	if l := s.edge.lossy; l != nil {
+		return s.window.isFull() || !l.hasMemoryFor(2*newBufferBytes(0))
 	}
-	// A slot that has a new owner stays queued until this link's records of that slot are acked.
+	// When a slot gets a new owner, its further records wait in a queue until those on this link are acked.
 	return k != nil && slices.ContainsFunc(k.queuedSlots, func(slot uint8) bool { return k.slots[slot].inflightOn == s && k.slots[slot].owner != s })
 }
 
@@ -102,6 +105,8 @@ func (s *Sender) shouldSendFlush() bool {
 			break
 		}
 	}
+	// FLUSH is due if the records for which it was requested are handled but not yet acked. It is also due if an emit is
+	// still blocked, and all unacked records are handled.
 	due := f.requestedBelow > s.window.base && f.handledBelow >= f.requestedBelow ||
 		f.blockedAtSeq == s.window.next && f.handledBelow == s.window.next && s.window.records > 0
 	if due {
@@ -126,7 +131,7 @@ func (o *Outlet) forEachBufferedLink(fn func(*Sender)) {
 // returns when a handler takes a record. The caller must hold o.mu.
 func (o *Outlet) flushIfBlocked(size int) {
 	o.forEachBufferedLink(func(s *Sender) {
-		// Memory is short if the receiving node is over its budget, or if this link may not allocate another buffer.
+		// Memory is short if the receiving node is over its budget, or if this link may not retain another buffer.
 		if s.window.isFull() || s.peerOverBudget || !s.canPin(newBufferBytes(size)) {
 			s.flush.blockedAtSeq = s.window.next
 			wait.Notify(s.wakeWriter)

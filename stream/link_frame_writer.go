@@ -21,33 +21,36 @@ const (
 	// speedAveragingWindow is roughly how much time spent writing the speed estimate covers.
 	speedAveragingWindow = 200 * time.Millisecond
 	// maxQueuedParts is how many parts may be unwritten while the next one is being compressed. In this file, a part is a
-	// section of a batch that is compressed on its own. Each pins a buffer, and a higher limit was no faster in benchmarks.
+	// section of a batch that is compressed on its own. Each occupies a buffer until it is written, and a higher limit was
+	// no faster in benchmarks.
 	maxQueuedParts = 1
 )
 
 // frameWriter writes the frames of a link to its connection. On a network link, it also measures the speed of the
 // connection, compresses batches, and stays within the receiver's window, which here is a flow control limit in bytes.
 //
-// A write to QUIC returns only after its bytes have been encrypted and sent. To overlap that with compression, a
-// separate goroutine (run) writes one compressed part while the link's writer goroutine compresses the next. Only run
-// and updateWindow may be called from a goroutine other than the link's writer.
+// Each link has one goroutine that produces its frames and calls the frameWriter, called the link's writer below. A
+// write to QUIC returns only after its bytes have been encrypted and sent. To overlap that with compression, a second
+// goroutine, in the method run, writes one compressed part while the link's writer compresses the next. Only run and
+// updateWindow may be called from a goroutine other than the link's writer.
 type frameWriter struct {
 	conn         net.Conn
 	codecs       *codecPool
 	firstRelease bool // the receiver runs weir 0.1.0, which needs an older batch format
-	omitLineage  bool // the receiver's protocol version lacks the records' lineage (provenance) fields
-	// flowControlled is set if the link crosses a network and the receiver supports WINDOW and PART frames, as it does from
-	// the protocol version wire.VersionFar on. Otherwise frames are written directly, without a window or compression.
+	omitLineage  bool // the receiver's protocol version has no lineage fields in records
+	// flowControlled is set if the link crosses a network, and the receiver's protocol version is at least
+	// wire.VersionFar. That version added WINDOW frames for flow control, and PART frames for compression. Otherwise frames
+	// are written directly.
 	flowControlled bool
 
 	writeLimit   atomic.Uint64 // the total number of bytes that may be written
 	limitChanged chan struct{} // signaled by updateWindow
 
-	compression    compressionPolicy
-	partQueue      chan queuedPart // has capacity for maxQueuedParts, plus the one compressed meanwhile
-	unwrittenParts atomic.Int32    // parts that run has not finished writing
-	partWritten    chan struct{}   // signaled when unwrittenParts decreases
-	speedBits      atomic.Uint64   // math.Float64bits of nanosPerByte
+	compression      compressionPolicy
+	partQueue        chan queuedPart // has capacity for maxQueuedParts, plus the one compressed meanwhile
+	unwrittenParts   atomic.Int32    // parts that run has not finished writing
+	partWritten      chan struct{}   // signaled when unwrittenParts decreases
+	nanosPerByteBits atomic.Uint64   // the result of nanosPerByte, as math.Float64bits
 
 	// The following fields belong to run while unwrittenParts is positive, and to the link's writer otherwise.
 	written       uint64        // total bytes, for comparison with writeLimit
@@ -56,10 +59,10 @@ type frameWriter struct {
 }
 
 // queuedPart is a PART frame, which holds one compressed section of a batch, that waits to be written. The frame is in
-// the buffer of codec.
+// the buffer of the compressor that produced it, which returns to its pool after the write.
 type queuedPart struct {
-	frame []byte
-	codec *partCodec
+	frame      []byte
+	compressor *partCodec
 }
 
 func newFrameWriter(conn net.Conn, version uint64, firstRelease bool, codecs *codecPool) *frameWriter {
@@ -122,11 +125,13 @@ func (fw *frameWriter) recordWriteTime(bytes int, took time.Duration) {
 		fw.timedBytes, fw.timedDuration = fw.timedBytes/2, fw.timedDuration/2
 	}
 	fw.timedBytes, fw.timedDuration = fw.timedBytes+float64(bytes), fw.timedDuration+took
-	fw.speedBits.Store(math.Float64bits(float64(fw.timedDuration) / fw.timedBytes))
+	fw.nanosPerByteBits.Store(math.Float64bits(float64(fw.timedDuration) / fw.timedBytes))
 }
 
 // nanosPerByte returns the estimated time that the connection needs to send one byte.
-func (fw *frameWriter) nanosPerByte() float64 { return math.Float64frombits(fw.speedBits.Load()) }
+func (fw *frameWriter) nanosPerByte() float64 {
+	return math.Float64frombits(fw.nanosPerByteBits.Load())
+}
 
 // writeBatch writes a BATCH frame in a format that the receiver supports, compressed if worthwhile. It returns the size
 // on the wire. It does not retain frame.
@@ -158,14 +163,14 @@ func (fw *frameWriter) writeCompressed(ctx context.Context, frame []byte, codec 
 		if err := fw.waitForQueuedParts(ctx, maxQueuedParts); err != nil {
 			return written, err
 		}
-		c := fw.codecs.get()
-		part := c.compress(codec, chunk, len(body))
+		compressor := fw.codecs.get()
+		part := compressor.compress(codec, chunk, len(body))
 		if written == 0 && !isWorthCompressing(len(chunk), len(part)) {
-			fw.codecs.put(c)
+			fw.codecs.put(compressor)
 			return len(frame), fw.write(ctx, frame)
 		}
 		fw.unwrittenParts.Add(1)
-		fw.partQueue <- queuedPart{part, c} // cannot block after waitForQueuedParts
+		fw.partQueue <- queuedPart{part, compressor} // cannot block after waitForQueuedParts
 		written += len(part)
 	}
 	return written, nil
@@ -190,7 +195,7 @@ func (fw *frameWriter) run(ctx context.Context) error {
 			if err := fw.writeWithinWindow(ctx, p.frame); err != nil {
 				return fmt.Errorf("write batch: %w", err)
 			}
-			fw.codecs.put(p.codec)
+			fw.codecs.put(p.compressor)
 			fw.unwrittenParts.Add(-1)
 			wait.Notify(fw.partWritten)
 		case <-ctx.Done():

@@ -28,8 +28,10 @@ type receiveWindow struct {
 	size        int64       // bytes
 	lowOnMemory bool        // the budget keeps the window smaller than the link needs
 
-	rttStart, shrinkStart readSample // start of the current round trip, and of the current windowShrinkInterval
-	peakWantedSize        int64      // the largest size that was needed since shrinkStart
+	// rttStart and shrinkStart are the samples at the start of the two periods that resize measures: the current round
+	// trip, and the current windowShrinkInterval.
+	rttStart, shrinkStart readSample
+	peakWantedSize        int64 // the largest size that was needed since shrinkStart
 }
 
 // readSample is the total number of bytes that had been read from a link at some time.
@@ -43,12 +45,14 @@ func newReceiveWindow(b *Budget, now time.Time) *receiveWindow {
 		rttStart: readSample{takenAt: now}, shrinkStart: readSample{takenAt: now}}
 }
 
-// resize adjusts the window to three times the bytes read per round trip, because QUIC may double its rate in each
-// round trip. isStalled reports whether the receiving role has stopped reading although bytes have arrived. Those bytes
-// still occupy memory, so the window then shrinks by no more than what has been read.
+// resize adjusts the window to three times the bytes read in the last round trip. QUIC may double its rate in each
+// round trip, and the window must stay ahead of that. isStalled reports whether the receiving role has stopped reading
+// although bytes have arrived. Those bytes still occupy memory, so the window then shrinks by no more than what has been
+// read.
 func (rw *receiveWindow) resize(sample readSample, rtt time.Duration, isStalled func() bool) {
 	elapsed := sample.takenAt.Sub(rw.rttStart.takenAt)
-	// Measure over one round trip, and at least 10 ms. A link on a LAN keeps the default window, wire.WindowBytes.
+	// Measure over one round trip, and at least 10 ms. A link whose round trip is shorter than lanRoundTrip (2 ms) keeps
+	// the default window, wire.WindowBytes.
 	if elapsed < max(rtt, 5*lanRoundTrip) || rtt < lanRoundTrip && !rw.isEnlarged() {
 		return
 	}
@@ -57,6 +61,8 @@ func (rw *receiveWindow) resize(sample readSample, rtt time.Duration, isStalled 
 	if want > rw.size {
 		rw.size += rw.budget.reserveWindow(want - rw.size)
 	}
+	// The link is short of memory if the budget did not grant the wanted size, and it uses over half of its window in
+	// one round trip.
 	rw.lowOnMemory = rw.lowOnMemory || rw.size < want && 2*bytesPerRTT > rw.size
 	rw.rttStart, rw.peakWantedSize = sample, max(rw.peakWantedSize, want)
 	if sample.takenAt.Sub(rw.shrinkStart.takenAt) < windowShrinkInterval {
@@ -73,7 +79,7 @@ func (rw *receiveWindow) resize(sample readSample, rtt time.Duration, isStalled 
 }
 
 // isEnlarged reports whether the window is above its default size, or is flagged as low on memory. In both cases
-// resize must still be called while the link is idle, so that it returns to the default.
+// resize must still be called while the link is idle, so that the window returns to its default state.
 func (rw *receiveWindow) isEnlarged() bool { return rw.size > wire.WindowBytes || rw.lowOnMemory }
 
 // updateThreshold returns the total number of bytes read at which a WINDOW frame must be sent immediately, and not just

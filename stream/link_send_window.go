@@ -4,41 +4,43 @@ package stream
 const (
 	// maxWindowRecords limits the unacked records of a link.
 	maxWindowRecords = 4096
-	// maxWindowBytes limits the memory that the unacked records of a link pin. A single larger record is allowed.
+	// maxWindowBytes limits the memory that the unacked records of a link occupy. A single larger record is allowed.
 	maxWindowBytes = 8 << 20
-	// maxWindowSpan limits the distance in link sequence numbers from the oldest unacked record to the newest. One slow
-	// record thus stops its link only after 16 full windows.
+	// maxWindowSpan limits the distance in link sequence numbers from the oldest unacked record to the newest. While one slow
+	// record stays unacked, the link can thus send 16 full windows of later records before it must stop.
 	maxWindowSpan = 16 * maxWindowRecords
 )
 
 // windowEntry is one unacked record in a sendWindow. The record is an output of some input record, whose ack must wait
-// for it. The embedded ackParent points to the tracker of that input, which counts its unacked outputs. An entry is in
-// use exactly while tracker is not nil, and then holds one reference to the tracker and one to buffer.
+// for it. The embedded ackParent has the field tracker, which points to that input's count of unacked outputs. An entry
+// is in use exactly while tracker is not nil, and then holds one reference to the tracker and one to buffer.
 //
-// A downstream merge or ordered role may hold a record for long, until the records that belong with it arrive. An entry
-// with both sequenced and handled set may be held in that way, and is called parked. So that it does not block the records
-// that it waits for, a parked entry counts neither against maxWindowRecords nor as in flight for its slot.
+// A downstream merge or ordered role may hold a record for a long time, until the records that belong with it arrive.
+// That is possible once the flags sequenced and handled are both set, and the entry is then called parked. A parked entry
+// must not block the records that it waits for. It therefore does not count against maxWindowRecords, and on a keyed edge
+// it does not count as in flight.
 type windowEntry struct {
 	ackParent
 	buffer      *batchBuffer // holds the encoded record
 	bytes       uint32
-	handled     bool // the receiver's handler has returned, and the latency has been recorded
+	handled     bool // the receiver has reported that its handler has returned for the record
 	redelivered bool // the record was sent before, and was nacked or lost with its link
 	sequenced   bool // the record carries a sequence path for a downstream merge or ordered role
-	// scansSinceGroupAcked counts the periodic scans (Sender.scanParked) that found this record still unacked, although
-	// the group of records with which it is merged has been acked.
+	// scansSinceGroupAcked counts how often the periodic Sender.scanParked has found this record unacked, although a record
+	// that a downstream role acks together with it has been acked.
 	scansSinceGroupAcked uint16
 	keyed                bool          // the edge has a key; only then are slot and lane set
 	slot                 uint8         // hash bucket of the record's key
-	lane                 uint8         // finer hash bucket within the slot
+	lane                 uint8         // finer hash bucket within the slot; the receiver may handle different lanes concurrently
 	crashes              *crashHistory // nil unless a node died while it had the record
 }
 
 // sendWindow holds the unacked records of a link, indexed by link sequence number. A sender retains them so that it can
 // resend them on another link. Records are added in order, and may be acked in any order.
 //
-// The ring grows with the span in use, up to maxWindowSpan plus twice extraRecords. sendWindow panics on misuse.
-// Protected by Outlet.mu.
+// The entries are in a ring buffer, which grows with the distance from base to next. That distance is limited to
+// maxWindowSpan plus twice extraRecords, except while a record is parked. sendWindow panics on misuse. Protected by
+// Outlet.mu.
 type sendWindow struct {
 	base, next   uint64 // all unacked records are in [base, next)
 	records      int    // entries in use

@@ -30,7 +30,7 @@ const (
 	// finalAckTimeout is how long a link keeps reading after a write has failed. In that time it may get the peer's
 	// last acks, and the end of the stream, which shows that the peer closed the link and did not crash.
 	finalAckTimeout = 100 * time.Millisecond
-	// maxOutstandingCredit is the most credit that a receiver may grant beyond the records that it has taken.
+	// maxOutstandingCredit is the most credit that a receiver may grant beyond the records that its handlers have dequeued.
 	maxOutstandingCredit = 1 << 20
 )
 
@@ -49,20 +49,21 @@ var ErrDrained = errors.New("link drained")
 // it, and retains each in its send window until the receiver acks it. The records of a link are numbered consecutively,
 // and frames refer to them by these link sequence numbers.
 //
-// The receiver reports a record as taken when a handler has dequeued it. A record is parked if the handler has returned
-// but the record is still unacked, because it may be waiting for other records at a merge or an ordered role.
+// The receiver reports a record as taken when a handler has dequeued it. A record that is bound for a merge or an ordered
+// role counts as parked from when the handler returns until its ack arrives. That may take long, because the record or
+// its outputs may be waiting there for other records.
 //
 // Outlet.Serve runs its goroutines: writeLoop writes batches, readAckLoop applies the receiver's frames, and
 // monitorLink closes a link that has gone silent. In addition, balancer does work stealing for the link, and health
 // keeps records away from an unhealthy peer.
 //
-// Outlet.mu protects the second group of fields.
+// Outlet.mu protects the fields from openedAt to peerOverBudget.
 type Sender struct {
 	outlet      *Outlet
 	edge        *outboundEdge
 	peer        topology.NodeID
 	incarnation uint64 // identifies one start of the role on the peer
-	capacity    uint64 // the most records that the peer's handlers have at a time
+	capacity    uint64 // the most records that the peer's handlers can process concurrently
 	version     uint64 // the negotiated version of the link protocol
 	conn        net.Conn
 	writer      *frameWriter
@@ -71,10 +72,11 @@ type Sender struct {
 	wakeMonitor chan struct{} // signaled when monitorLink must restart its ticker
 	ejected     chan struct{} // signaled when monitorLink must close the link to an unhealthy peer
 
-	openedAt         time.Time
-	window           sendWindow
-	pending          *batchBuffer   // the batch that is being filled, or nil
-	pendingLowWaters []generationID // tap partitions whose low-water mark (acked so far) must be sent
+	openedAt time.Time
+	window   sendWindow
+	pending  *batchBuffer // the batch that is being filled, or nil
+	// pendingLowWaters lists the generations of tap partitions whose low-water mark must be sent.
+	pendingLowWaters []generationID
 	// cancelDue is set if a CANCEL frame must be sent. That frame lists the ranges of records that the sender no longer
 	// retains, and for which it expects no ack.
 	cancelDue       bool
@@ -84,16 +86,19 @@ type Sender struct {
 	bufferBytes, unackedBytes int64        // capacity of the link's buffers, and size of the unacked records in them
 	bytesAtCompaction         int64        // bufferBytes after unacked records were last moved out of mostly empty buffers
 	suspects                  linkSuspects // records on the link that may have crashed a node
-	distance                  linkDistance // the round-trip time from this link to the sinks
+	distance                  linkDistance // the round-trip time of this link plus that of the links downstream of it
 	flush                     flushState   // whether to send a FLUSH frame, which asks a sink that buffers records to store and ack them
 	balancer                  linkBalancer
 	health                    linkHealth
-	scansSinceAck             int            // periodic checks of the parked records since the last ack or the start of the drain
-	pendingHighWaters         []generationID // tap partitions whose high-water mark (read so far) must be sent
-	draining                  bool
-	monitorIdle               bool // monitorLink has stopped its ticker until wakeMonitor is signaled
-	gotAck                    bool // an ACK frame has arrived
-	peerOverBudget            bool // the last ACK frame said that the peer, or a node downstream of it, is over its memory budget
+	// scansSinceAck counts how often the outlet has run its periodic check for parked records that are stuck. It starts
+	// over at each ack, and when a drain starts.
+	scansSinceAck int
+	// pendingHighWaters lists the generations whose high-water mark must be sent, which says how far the tap has read.
+	pendingHighWaters []generationID
+	draining          bool
+	monitorIdle       bool // monitorLink has stopped its ticker until wakeMonitor is signaled
+	gotAck            bool // an ACK frame has arrived
+	peerOverBudget    bool // the last ACK frame said that the peer, or a node downstream of it, is over its memory budget
 
 	gotFrame atomic.Bool // a frame has arrived since monitorLink last checked
 
@@ -109,7 +114,7 @@ type Hello struct {
 	Generation uint64 // orders the links within one Boot
 	Epoch      uint64 // version of the cluster state from which the sender computed the link
 
-	FirstRelease bool // the receiver runs release 0.1.0
+	FirstRelease bool // the receiver runs weir 0.1.0, which needs an older batch format
 }
 
 // Serve opens a link on conn, and runs it until ctx is done or the link breaks. Its unacked records then go to other
@@ -148,7 +153,8 @@ func (o *Outlet) Serve(ctx context.Context, conn net.Conn, h Hello, drain <-chan
 		}
 		return err
 	})
-	// Across a network, the writer queues frames in parts, and its own goroutine sends them within a byte window.
+	// On a link that crosses a network, the receiver also limits the bytes in flight. The frame writer then queues what it
+	// is given, and this goroutine sends it as the receiver allows.
 	if s.writer.flowControlled {
 		g.Go(func() error { // exits on ctx or interruptIO
 			err := s.writer.run(ctx)
@@ -181,7 +187,7 @@ func (o *Outlet) handshake(conn net.Conn, r *bufio.Reader, h Hello) (ok wire.Hel
 		return ok, err
 	}
 	hello := wire.Hello{
-		Min: wire.Version, Max: wire.VersionRepeats, // the oldest and the newest protocol version
+		Min: wire.Version, Max: wire.VersionRepeats, // the oldest and the newest protocol version that this release speaks
 		Pipeline: h.Link.Pipeline, From: h.Link.Edge.From, Port: h.Link.Edge.Port, To: h.Link.Edge.To,
 		Boot: h.Boot, Generation: h.Generation, Epoch: h.Epoch, RecordMax: uint64(o.cfg.RecordMax),
 	}
@@ -293,7 +299,7 @@ func (s *Sender) writeLoop(ctx context.Context) error {
 			continue
 		}
 		if s.isDrained() {
-			// Wait until the writer's queue is empty.
+			// Wait until the frame writer has sent everything that it has queued.
 			return cmp.Or(s.writer.waitForQueuedParts(ctx, 0), ErrDrained)
 		}
 		if err := wait.For(ctx, s.wakeWriter); err != nil {
@@ -319,8 +325,10 @@ func (s *Sender) takePending(frames []byte) (*batchBuffer, topology.Compression,
 	if s.cancelDue {
 		frames = s.appendCancelFrame(frames)
 	}
-	// A receiver handles a record that may have crashed a node only after a TAKEN-ACK frame confirms that this sender
-	// knows it was taken. The next batch is held back until then, so that it cannot block that frame.
+	// A suspect is a record that may have crashed a node. Before the receiver handles one, it waits for a TAKEN-ACK frame,
+	// which confirms that this sender knows that the suspect was taken. If the receiver then dies, the sender can be sure
+	// that a handler had that record. The receiver does not read past a further batch while its suspects are still queued,
+	// so the next batch is held back below until the TAKEN-ACK is sent.
 	if s.suspects.needsTakenAck(s.takenBelow) {
 		s.suspects.confirmedBelow = s.takenBelow
 		frames = wire.TakenAck{Below: s.takenBelow}.Append(frames)
@@ -348,18 +356,20 @@ func (s *Sender) takePending(frames []byte) (*batchBuffer, topology.Compression,
 }
 
 // isDrained reports whether a draining link is finished. Its peer must not be working on any stolen task
-// (helpingCount), and normally all its records must be acked. The link is also finished if all its records are parked,
-// and the records that they wait for may need the link that replaces this one.
+// (helpingCount), and normally all its records must be acked.
+//
+// There is one exception, which prevents a deadlock. If all the link's records are parked, they may be waiting for
+// records that can only be sent on the link that will replace this one. The link then counts as finished too.
 func (s *Sender) isDrained() bool {
 	s.outlet.mu.Lock()
 	defer s.outlet.mu.Unlock()
 	return s.draining && s.balancer.helpingCount == 0 && (s.window.records == 0 || s.window.records == s.window.parked && s.blocksReplacementLink())
 }
 
-// blocksReplacementLink reports whether records may be waiting for the link that will replace this one. On an edge
-// without keys, that is so if all links are draining. On a keyed edge, it is so if this link still owns a slot. A slot
-// has no owner if the last node of a role is leaving. Such a slot counts too, once the peer has acked nothing during
-// two periodic checks. The caller must hold Outlet.mu.
+// blocksReplacementLink reports whether unsent records may be waiting for the link that will replace this one. On an
+// edge without keys, that is so if all links are draining. On a keyed edge, it is so if this link still owns a slot.
+// It is also so if a slot has no owner, as when the last node of a role is leaving, but only once the peer has acked
+// nothing during two periodic checks. The caller must hold Outlet.mu.
 func (s *Sender) blocksReplacementLink() bool {
 	if k := s.edge.keyed; k != nil {
 		return slices.ContainsFunc(k.slots[:], func(slot outboundSlot) bool { return slot.owner == s || slot.owner == nil && s.scansSinceAck > 1 })

@@ -9,9 +9,9 @@ import (
 	"weir/stream/wire"
 )
 
-// readAckLoop reads the frames that the receiver sends back over a link, and dispatches them: acks and credit, nacks,
-// flow control, health stats and work stealing. It never waits for a write, so acks are processed even while the link's
-// writer is blocked.
+// readAckLoop reads and dispatches all frames that the receiver sends back over a link: acks and credit, nacks, flow
+// control, health stats and work stealing. It never waits for a write, so acks are processed even while the goroutine that
+// writes to the link (the writer) is blocked.
 func (s *Sender) readAckLoop(r *bufio.Reader) error {
 	var buf []byte
 	var ack wire.Ack
@@ -31,20 +31,20 @@ func (s *Sender) readAckLoop(r *bufio.Reader) error {
 			if trackers, err = s.handleAck(&ack, trackers[:0]); err != nil {
 				return err
 			}
-		case wire.TypeWindow:
+		case wire.TypeWindow: // flow control; the frame also reports the receiver's round-trip time to the sinks
 			w, err := wire.ParseWindow(body)
 			if err != nil {
 				return fmt.Errorf("window: %w", err)
 			}
 			s.writer.updateWindow(w)
-			s.updateDistance(w) // sizes the send window for the round-trip time to the sinks, which the frame reports
-		case wire.TypeHighWater: // how far a tap has read; the body has the format of a low-water frame
+			s.updateDistance(w) // A longer round trip needs more unacked records in flight, so resize the send window.
+		case wire.TypeHighWater: // the high-water mark, which says how far a tap has read; it is encoded like a low-water mark
 			m, err := wire.ParseLowWater(body)
 			if err != nil {
 				return fmt.Errorf("high-water: %w", err)
 			}
 			s.outlet.highWaters.advance(m)
-		case wire.TypeTrial: // start or end of an isolation run, in which a record that may have crashed a node is handled alone
+		case wire.TypeTrial: // the start or end of an isolation run, in which a record that may have crashed a node is handled alone
 			if err := s.handleTrialFrame(body); err != nil {
 				return err
 			}
@@ -81,34 +81,38 @@ func (s *Sender) readAckLoop(r *bufio.Reader) error {
 // Each sent record is an output of some input of this role. That input has an ackTracker, a reference count of its unacked
 // outputs. After releasing Outlet.mu, handleAck releases one reference for each acked record, which may in turn ack the
 // input. trackers is scratch space, and is returned for reuse.
-func (s *Sender) handleAck(a *wire.Ack, trackers []*ackTracker) ([]*ackTracker, error) {
+func (s *Sender) handleAck(ack *wire.Ack, trackers []*ackTracker) ([]*ackTracker, error) {
 	o := s.outlet
 	o.mu.Lock()
 	sent := s.sentBelow()
-	if n := len(a.Acked); a.Taken > sent || n > 0 && a.Acked[n-1].Hi > sent || a.Limit > a.Taken+maxOutstandingCredit {
+	if n := len(ack.Acked); ack.Taken > sent || n > 0 && ack.Acked[n-1].Hi > sent || ack.Limit > ack.Taken+maxOutstandingCredit {
 		o.mu.Unlock()
 		return nil, fmt.Errorf("ack of records that were never sent: %w", wire.ErrBad)
 	}
-	s.gotAck, s.peerOverBudget = true, a.Overdrawn         // Overdrawn: the peer or a node downstream is over its memory budget
-	if a.Taken > s.takenBelow || a.Limit > s.creditLimit { // otherwise the frame is a keepalive, or only has acks
-		s.takenBelow, s.creditLimit = max(s.takenBelow, a.Taken), max(s.creditLimit, a.Limit)
+	s.gotAck, s.peerOverBudget = true, ack.Overdrawn           // Overdrawn: the peer or a node downstream is over its memory budget
+	if ack.Taken > s.takenBelow || ack.Limit > s.creditLimit { // otherwise the frame is a keepalive, or only has acks
+		s.takenBelow, s.creditLimit = max(s.takenBelow, ack.Taken), max(s.creditLimit, ack.Limit)
 		s.traceEvent(EventGrant, s.takenBelow, s.creditLimit)
 	}
 	now := time.Now()
-	for _, r := range a.Handled {
+	for _, r := range ack.Handled {
 		s.markHandled(r, now)
 	}
-	for _, r := range a.Acked {
+	for _, r := range ack.Acked {
 		s.traceEvent(EventFreed, r.Lo, r.Hi)
 		before := len(trackers)
 		trackers = s.releaseAcked(r, now, trackers)
-		s.scansSinceAck = 0 // counts the periodic checks for stuck records that have seen no ack
+		s.scansSinceAck = 0 // The link is making progress, so restart the periodic checks that look for stuck records.
 		s.edge.acks += uint64(len(trackers) - before)
 	}
 	s.edge.resume() // send queued records, and wake blocked emitters
-	// Wake the writer in three cases. It must confirm that records suspected of crashing a node were taken. Or its drain may
-	// be complete, because all remaining records are parked: handled, but waiting for others at a merge or an ordered role.
-	// Or it may have to ask a buffering sink to flush.
+	// Wake the writer if it may have something to do:
+	//
+	//   - The receiver has taken records that are suspected of crashing nodes. It handles them only after the writer has
+	//     confirmed that the sender knows this.
+	//   - The link is draining, and all its remaining records are parked, which may complete the drain. A record is parked if
+	//     it is handled, but waits for others at a merge or an ordered role.
+	//   - A sink downstream buffers its records, and the writer may have to ask it to flush.
 	if s.suspects.needsTakenAck(s.takenBelow) || s.draining && s.window.records == s.window.parked || s.feedsBufferedSink() {
 		wait.Notify(s.wakeWriter)
 	}
@@ -140,9 +144,9 @@ func (s *Sender) markHandled(r wire.Range, now time.Time) {
 			if entry.sequenced {
 				s.window.parked++
 				s.edge.parked++
-				s.outlet.timer.scheduleScan(now)
+				s.outlet.timer.scheduleScan(now) // checks later whether parked records are stuck
 				if entry.keyed {
-					s.edge.keyed.slots[entry.slot].inflight--
+					s.edge.keyed.slots[entry.slot].inflight-- // A slot's count of records in flight excludes parked ones.
 				}
 			}
 			s.edge.quarantine.recordHandled(s, entry.crashes) // the record has not crashed this node
@@ -156,10 +160,11 @@ func (s *Sender) markHandled(r wire.Range, now time.Time) {
 }
 
 // releaseAcked removes the acked records in r from the send window, and appends the trackers of their inputs to
-// trackers. It updates each buffer only once for a run of adjacent records.
+// trackers. Records that were sent in one batch share a buffer, which is updated only once for all of them that are
+// adjacent.
 func (s *Sender) releaseAcked(r wire.Range, now time.Time, trackers []*ackTracker) []*ackTracker {
 	var buf *batchBuffer
-	var records, bytes, bucket int
+	var records, bytes, histogramBucket int
 	newlyHandled := false // some of the records were not known to be handled
 	for seq := max(r.Lo, s.window.base); seq < min(r.Hi, s.window.next); seq++ {
 		entry, ok := s.removeEntry(seq)
@@ -169,7 +174,7 @@ func (s *Sender) releaseAcked(r wire.Range, now time.Time, trackers []*ackTracke
 		if entry.buffer != buf {
 			s.releaseRecords(buf, records, bytes)
 			buf, records, bytes = entry.buffer, 0, 0
-			bucket = latencyBucket(now.Sub(buf.sentAt))
+			histogramBucket = latencyBucket(now.Sub(buf.sentAt))
 		}
 		records++
 		bytes += int(entry.bytes)
@@ -179,7 +184,7 @@ func (s *Sender) releaseAcked(r wire.Range, now time.Time, trackers []*ackTracke
 				s.health.recordSuccessElsewhere(entry.failure, now)
 			}
 			newlyHandled = true
-			s.edge.latency.counts[bucket]++
+			s.edge.latency.counts[histogramBucket]++
 		}
 		if entry.redelivered && s.edge.firstRedeliveryAckedAt.IsZero() {
 			s.edge.firstRedeliveryAckedAt = now
@@ -189,7 +194,8 @@ func (s *Sender) releaseAcked(r wire.Range, now time.Time, trackers []*ackTracke
 			trackers = append(trackers, entry.tracker)
 		}
 		trackers = append(trackers, entry.tracker)
-		entry.ackGroup.markAcked() // for outputs of one input that a downstream role acks together
+		// If an assembling role acks this record together with others, record that it has begun to ack them.
+		entry.ackGroup.markAcked()
 	}
 	s.releaseRecords(buf, records, bytes)
 	if newlyHandled {

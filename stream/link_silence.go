@@ -8,15 +8,15 @@ import (
 	"weir/internal/base/wait"
 )
 
-// A link can stop carrying data although its peer is alive and heartbeats pass, for example on a network path that
-// drops full-size packets but not small ones. To detect this, a receiver that has work, or is receiving bytes, sends an
-// ACK frame at least once per keepaliveInterval. These frames also tell the sender which records the receiver's handlers
-// have taken, that is, started to process. While some written records are not taken yet, the sender expects frames, and
-// closes the link after maxSilentChecks intervals without any.
+// A link can stop carrying data although its peer is alive and still exchanges heartbeats with this node, for example on
+// a network path that drops full-size packets but not small ones. To detect this, a receiver that has work, or is
+// receiving bytes, sends an ACK frame at least once per keepaliveInterval. These frames also tell the sender which records
+// the receiver's handlers have taken, that is, started to process. While some written records are not taken yet, the
+// sender expects frames, and closes the link after maxSilentChecks intervals without any.
 const (
 	keepaliveInterval = 500 * time.Millisecond
 	maxSilentChecks   = 5
-	// Silence is how long a link has been silent when it closes with ErrSilent.
+	// Silence is the timeout after which a link on which no expected frame arrives is closed with ErrSilent.
 	Silence = maxSilentChecks * keepaliveInterval
 )
 
@@ -31,9 +31,9 @@ type silenceDetector struct {
 	silentChecks int
 }
 
-// check performs one check, and reports whether the link is silent. A check that runs late resets the count, because
-// this process was suspended and so has learned nothing about the peer. slack extends the timeout while this machine is
-// overloaded.
+// check performs one check, and reports whether the link is silent. If the check itself is more than an interval late,
+// this process must have been suspended, and could not have received anything. That resets the count. slack extends the
+// timeout while this machine is overloaded.
 func (d *silenceDetector) check(now time.Time, frameExpected, gotFrame bool, slack time.Duration) bool {
 	late := now.Sub(d.lastCheckAt) >= 2*keepaliveInterval
 	d.lastCheckAt = now
@@ -52,12 +52,12 @@ func (s *Sender) monitorLink(ctx context.Context, drain <-chan struct{}) error {
 	for detector := (silenceDetector{lastCheckAt: time.Now()}); ; {
 		select {
 		case <-tick.C:
-			frameExpected, busy := s.pollActivity()
+			frameExpected, keepTicking := s.pollActivity()
 			if detector.check(time.Now(), frameExpected, s.gotFrame.Swap(false), s.outlet.cfg.Slack()) {
 				s.closedByMonitor = true
 				return ErrSilent
 			}
-			if !busy {
+			if !keepTicking {
 				tick.Stop()
 			}
 		case <-s.wakeMonitor:
@@ -75,13 +75,14 @@ func (s *Sender) monitorLink(ctx context.Context, drain <-chan struct{}) error {
 	}
 }
 
-// pollActivity reports whether a frame is expected, and whether the link is busy. If it is not busy, monitorLink sleeps
-// until the next batch is written.
+// pollActivity reports whether a frame is expected, and whether monitorLink must keep checking. If not, monitorLink
+// sleeps until the next batch is written.
 //
-// The link is busy if a frame is expected, or if it has unacked records that lead to a BufferedSink. Such a sink
-// withholds its acks until it flushes its buffer. pollActivity then wakes the goroutines that wait for those acks, so
-// that they repeat their request for a flush.
-func (s *Sender) pollActivity() (frameExpected, busy bool) {
+// Checks continue while a frame is expected. They also continue while the link has unacked records that lead to a
+// BufferedSink, which withholds its acks until it flushes its buffer. An emitter may be blocked until those acks arrive,
+// and must then ask the sink to flush. pollActivity wakes the emitters and the link's writer, so that this request is
+// repeated.
+func (s *Sender) pollActivity() (frameExpected, keepTicking bool) {
 	s.outlet.mu.Lock()
 	defer s.outlet.mu.Unlock()
 	// The records with sequence numbers below sentBelow have been written, and those below takenBelow have been taken.

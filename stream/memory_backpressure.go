@@ -5,9 +5,8 @@ import (
 	"slices"
 )
 
-// waitUntilWithinBudget blocks a tap until its outlet is within its part of the node's memory budget, and no downstream
-// node is over budget. o.pinned is the number of bytes that the outlet's unacked records occupy, and o.cfg.Share is its
-// limit.
+// waitUntilWithinBudget blocks a tap until its outlet's unacked records fit into o.cfg.Share, the outlet's part of the
+// node's memory budget, and no downstream node is over budget.
 //
 // A tap needs this extra backpressure if a merge or an ordered role is downstream. Edges that lead to such a role
 // accept records even beyond the budget, because those may be the records that others are waiting for. Only the tap can
@@ -18,7 +17,8 @@ func (o *Outlet) waitUntilWithinBudget(ctx context.Context) error {
 	defer o.mu.Unlock()
 	hasInflight := func(e *outboundEdge) bool { return e.inflight > 0 && e.lossy == nil }
 	for o.usedBytes > o.cfg.Share && slices.ContainsFunc(o.edges, hasInflight) || o.downstreamOverBudgetLocked() {
-		// The size is 0, because no record is waiting to be sent. releaseCount ensures that no release of memory is missed.
+		// Wait for an ack, or for the node to free memory. The size is 0, because no record is waiting to be sent. releaseCount
+		// says how often memory has been freed so far, which lets waitForCapacity notice any later occasion.
 		if err := o.waitForCapacity(ctx, 0, o.cfg.Budget.releaseCount()); err != nil {
 			return err
 		}
@@ -26,19 +26,19 @@ func (o *Outlet) waitUntilWithinBudget(ctx context.Context) error {
 	return nil
 }
 
-// isOverBudget reports whether this node or a downstream one exceeds its budget with parked records, which wait for
-// other records at a merge or an ordered role. o may be nil.
+// isOverBudget reports whether this node or a downstream one exceeds its budget with parked records. A record is parked
+// if it has been sent, but its ack is delayed until other records reach a merge or an ordered role. o may be nil.
 func (o *Outlet) isOverBudget() bool {
 	if !o.feedsAssembler() { // no merge or ordered role is downstream
 		return false
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	parked := int64(0)
+	parkedRecords := int64(0)
 	for _, e := range o.edges {
-		parked += int64(e.parked)
+		parkedRecords += int64(e.parked)
 	}
-	return parked > 0 && o.cfg.Budget.used.Load()+parked*parkedRecordOverhead > o.cfg.Budget.limit || o.downstreamOverBudgetLocked()
+	return parkedRecords > 0 && o.cfg.Budget.used.Load()+parkedRecords*parkedRecordOverhead > o.cfg.Budget.limit || o.downstreamOverBudgetLocked()
 }
 
 // downstreamOverBudgetLocked reports whether a downstream node has reported that it is over budget. It considers only
@@ -55,24 +55,25 @@ func (o *Outlet) downstreamOverBudgetLocked() bool {
 }
 
 // isOverBudget reports whether the records that wait for other records exceed the memory budget, at this inlet, at the
-// role's outlet, or further downstream. The normal read-ahead of a sink does not count as exceeding it.
+// role's outlet, or further downstream. It also stores the outlet's state for mustPauseForLargeOutputs, and ends such a
+// pause when the outlet is within budget again.
 func (in *Inlet) isOverBudget() bool {
-	downstream := in.cfg.Outlet.isOverBudget()
-	if in.outletOverBudget.Swap(downstream) && !downstream {
+	outletOver := in.cfg.Outlet.isOverBudget()
+	if in.outletOverBudget.Swap(outletOver) && !outletOver {
 		in.mu.Lock()
 		defer in.mu.Unlock()
-		in.dispatchCond.Signal() // the outlet is within budget again, so let Inlet.Run restart the handlers
+		in.dispatchCond.Signal() // wakes the goroutine that gives queued records to the handlers
 	}
-	// heldBuffers has the received records that wait at this inlet. A sink may always read ahead by two of its largest
-	// writes.
-	return downstream || in.heldBuffers.receivedBytes.Load() > max(in.cfg.Budget.limit, 2*maxSinkWriteBytes)
+	// heldBuffers has the received records that wait at this inlet. The limit is at least two of a sink's largest writes,
+	// because a sink normally receives that much in advance.
+	return outletOver || in.heldBuffers.receivedBytes.Load() > max(in.cfg.Budget.limit, 2*maxSinkWriteBytes)
 }
 
 // mustPauseForLargeOutputs reports whether a role whose outputs are much larger than its inputs must stop taking
 // records, because the outputs would only add to an exceeded budget. This cannot deadlock, because the role takes the
 // next batch once all its handlers are idle. The caller must hold in.mu.
 func (in *Inlet) mustPauseForLargeOutputs() bool {
-	// in.pool runs the handlers, and busyRecords counts the records in them. Outputs are large if those of Capacity
-	// records, the most that the role handles concurrently, would take more than half of the budget.
+	// in.pool runs the handlers, and busyRecords counts the records in them. The role handles at most Capacity records
+	// concurrently. Its outputs are large if that many records would produce more than half of the budget.
 	return in.pool.busyRecords > 0 && in.pool.outputBytesPerRecord > in.cfg.Budget.limit/int64(2*in.cfg.Capacity) && in.outletOverBudget.Load()
 }

@@ -19,18 +19,25 @@ type batchBuffer struct {
 
 	unacked      int // number of records not acked yet
 	unackedBytes int
-	hasSequenced bool // some record is bound for a merge or an ordered role, and may wait there
+	// hasSequenced is set if some record has a sequence path. Such a record is bound for a merge or an ordered role, and
+	// may wait there for other records.
+	hasSequenced bool
 	writing      bool // in use by the writer goroutine, so the buffer must not be freed or compacted
 
-	held *heldBuffer // tracks the memory of a buffer that is spilled to disk or that a receiver retains; otherwise nil
+	// held does the memory and disk accounting for a buffer that is spilled to disk, or that a receiver retains. For any
+	// other buffer it is nil, and its methods do nothing.
+	held *heldBuffer
 
-	decodedCount int // records that decoder has read; 0 makes it start over
+	// decodeRecord keeps its position here between calls. decodedCount is the number of records that decoder has read.
+	// Setting it to 0 makes the next call start at the first record.
+	decodedCount int
 	decoder      wire.Batch
 }
 
-// bufferSizeClasses are the capacities of pooled buffers, in bytes. They grow by factors of four up to a full batch.
-// The larger classes fit a full block of text (512 KiB plus the rest of its last line), the blocks of up to 4 MiB that
-// programs receive, and records of up to 16 MiB. Still larger buffers are allocated at their exact size.
+// bufferSizeClasses are the capacities of pooled buffers, in bytes. The first four grow by factors of four, up to the
+// size limit of a batch of several records. The larger ones are for a batch of one large record: a full block of text
+// (512 KiB plus the rest of its last line), the blocks of up to 4 MiB that programs receive, and records of up to
+// 16 MiB. Still larger buffers are allocated at their exact size.
 var bufferSizeClasses = [...]int{
 	2 << 10, 8 << 10, 32 << 10, wire.BatchBytes, 640 << 10, 784 << 10, 1040 << 10, 1552 << 10, 2064 << 10, 3088 << 10, 4112 << 10,
 	5136 << 10, 6160 << 10, 8208 << 10, 10256 << 10, 12304 << 10, 14352 << 10, 16400 << 10,
@@ -63,7 +70,8 @@ func (p *bufferPool) get(n int) *batchBuffer {
 	return newBatchBuffer(n)
 }
 
-// newBatchBuffer allocates a buffer with a capacity of exactly n bytes, bypassing the pool.
+// newBatchBuffer allocates a buffer with a capacity of exactly n bytes, bypassing the pool. Its first wire.BatchPrefix
+// bytes are reserved for the header that finishFrame fills in.
 func newBatchBuffer(n int) *batchBuffer { return &batchBuffer{data: make([]byte, wire.BatchPrefix, n)} }
 
 // put frees a buffer. The buffer is reused if it is in memory and its capacity matches a size class.
@@ -92,7 +100,8 @@ func (buf *batchBuffer) appendRecord(seq uint64, r *wire.Record) (bytes int) {
 	return bytes
 }
 
-// replaceRecord replaces the buffer's only record with r. The buffer must not be one that is sent as a frame.
+// replaceRecord replaces the buffer's only record with r. It is only for a buffer that stores a queued record until a
+// link can take it, and not for one that is written to a link.
 func (buf *batchBuffer) replaceRecord(r *wire.Record) {
 	buf.data = new(wire.Coder).Append(buf.data[:wire.BatchPrefix], r)
 	buf.decodedCount = 0
@@ -116,7 +125,8 @@ func (buf *batchBuffer) decodeRecord(seq uint64, r *wire.Record) {
 		}
 		buf.decodedCount++
 	}
-	buf.held.dropPages() // A buffer that is spilled to disk is memory-mapped, and should not stay resident.
+	// A buffer that is spilled to disk is memory-mapped. Let the kernel drop the pages that decoding has read in.
+	buf.held.dropPages()
 }
 
 // forEachRecord calls f for each record in order, until f returns false. The record's slices point into the buffer.

@@ -13,7 +13,7 @@ const MemoryDefault = 64 << 20
 
 // parkedRecordOverhead is the memory, in bytes, that a sender needs for each parked record, in addition to the record
 // itself. A record is parked while it waits for others at a downstream merge or ordered role. The amount covers its
-// entry in the sender's window, a ring buffer that may be only half full.
+// entry in the sender's window, and as much again because up to half of the window's array may be unused.
 const parkedRecordOverhead = 128
 
 // Budget limits the memory that a node uses for records: those that senders retain until they are acked, and those that
@@ -21,10 +21,14 @@ const parkedRecordOverhead = 128
 // pools freed buffers for reuse. Each node has one. It is safe for concurrent use.
 type Budget struct {
 	limit int64        // bytes
-	used  atomic.Int64 // bytes, including those spilled to disk
+	used  atomic.Int64 // bytes, including those of buffers that were moved to disk (spilled)
 
-	windowBytes atomic.Int64 // the part of used that links with a long round-trip time reserve for incoming data
-	stolenBytes atomic.Int64 // work that this node relays or runs for other nodes; not part of used
+	// windowBytes is the part of used that is reserved for receive windows. A link with a long round-trip time needs a
+	// large one, and the bytes in it occupy memory until they are read.
+	windowBytes atomic.Int64
+	// stolenBytes is the size of the stolen tasks that this node runs, or forwards between their owner and a helper. It is
+	// not part of used.
+	stolenBytes atomic.Int64
 
 	buffers bufferPool
 	slabs   slabPool // arrays of ack trackers
@@ -122,7 +126,7 @@ func (b *Budget) cancelNotify(ready chan struct{}) {
 
 // reserveWindow reserves up to the given number of bytes for the receive window of a link with a long round-trip time,
 // or releases them if the number is negative. It returns the actual change. All such windows together get at most half
-// of the budget, so that records can still leave the node.
+// of the budget. The rest remains for outputs, without which the node could not process what it receives.
 func (b *Budget) reserveWindow(bytes int64) int64 {
 	if bytes > 0 {
 		b.mu.Lock()

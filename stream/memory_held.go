@@ -8,13 +8,14 @@ import (
 )
 
 // Backpressure cannot limit the records that wait at a merge or an ordered role, because the records that they are
-// waiting for may be queued after them. Instead, a buffer that would take a node over its memory budget is spilled: it is
-// written to a segment of disk space, and used through a memory mapping from then on. A sender spills a buffer after
-// writing it to the link, the merge or ordered role spills it on receipt, and a handler's output is spilled when it is
-// emitted.
+// waiting for may be queued after them. Instead, a buffer that would take a node over its memory budget is spilled: it
+// is appended to a temporary file, a spillSegment, and used through a memory mapping from then on. That can happen at
+// three points: when a sender has written the buffer to its link, when the merge or ordered role receives it, and when
+// a handler emits it.
 //
-// To charge a buffer is to count its bytes against the budget. Spilled bytes still count when a node decides whether to
-// accept more input, so they eventually stop the tap.
+// To charge a buffer is to count its bytes against the budget. A spilled buffer stays charged. Its bytes are left out
+// when a node decides whether to spill another buffer, but they count when it decides whether to accept more input, so
+// they eventually stop the tap.
 
 // BugNoSpill is a bug that the simulator can inject: records that wait for other records are never spilled to disk.
 const BugNoSpill Bug = "nothing spills"
@@ -23,13 +24,14 @@ const BugNoSpill Bug = "nothing spills"
 // and may be spilled. Smaller ones are not worth a write.
 const minHeldOutputBytes = 1 << 10
 
-// heldBuffers tracks the held buffers of an inlet or an outlet: those that are charged to the budget individually, or are
-// spilled. It releases them all when the role stops. It is safe for concurrent use.
+// heldBuffers is the set of buffers that an inlet or an outlet holds for records on their way to a merge or an ordered
+// role. An inlet adds buffers both in memory and on disk. An outlet adds only spilled ones, and charges all its buffers
+// itself. The set releases its buffers when the role stops. It is safe for concurrent use.
 type heldBuffers struct {
 	budget *Budget
 	hooks  *Hooks
-	// receivedBytes is the total cost of the received batches in the set, whether in memory or on disk. It includes
-	// queuedRecordOverhead for each record.
+	// receivedBytes is the total size of the received batches among the buffers, whether in memory or on disk. It includes
+	// an allowance for the bookkeeping of each record, queuedRecordOverhead.
 	receivedBytes atomic.Int64
 
 	mu             sync.Mutex
@@ -40,16 +42,16 @@ type heldBuffers struct {
 
 // heldBuffer is the accounting for one buffer in a heldBuffers. A nil *heldBuffer stands for an untracked buffer.
 type heldBuffer struct {
-	set          *heldBuffers
-	charged      int64         // bytes charged to the budget; 0 if the outlet charges them
-	spilled      int64         // bytes on disk
-	receivedCost int64         // its contribution to heldBuffers.receivedBytes
-	segment      *spillSegment // nil if the buffer is in memory
+	set           *heldBuffers
+	charged       int64         // bytes that the set has charged to the budget; 0 for a buffer of an outlet
+	spilled       int64         // bytes on disk
+	receivedBytes int64         // its contribution to heldBuffers.receivedBytes
+	segment       *spillSegment // nil if the buffer is in memory
 }
 
 // withinBudget reports whether the node would stay within its memory budget with extra more bytes.
 func (s *heldBuffers) withinBudget(extra int64) bool {
-	return s.budget.Held()+extra <= s.budget.limit || s.hooks.Has(BugNoSpill) // Held excludes spilled bytes
+	return s.budget.Held()+extra <= s.budget.limit || s.hooks.Has(BugNoSpill) // Budget.Held counts only the bytes in memory
 }
 
 // spillIfOverBudget copies buf, which is already charged, to disk if the node is over its budget. It returns the mapped
@@ -153,7 +155,7 @@ func (held *heldBuffer) release() {
 	defer held.set.mu.Unlock()
 	if !held.set.closed {
 		delete(held.set.buffers, held)
-		held.set.receivedBytes.Add(-held.receivedCost)
+		held.set.receivedBytes.Add(-held.receivedBytes)
 		if held.uncharge(); held.onDisk() {
 			held.set.budget.spill.free(held.segment)
 		}
@@ -186,12 +188,12 @@ func (in *Inlet) holdReceived(rb *receivedBatch) {
 		in.cfg.Budget.buffers.put(rb.buffer)
 		rb.buffer, rb.decoder = &batchBuffer{data: mapped}, batch
 		if rb.receiver.firstRelease {
-			rb.decoder.FromFirstRelease() // the sender runs weir 0.1.0, whose batch format differs
+			rb.decoder.FromFirstRelease() // the sender runs weir's first version, 0.1.0, whose batch format differs
 		}
 	}
 	if rb.buffer.held = held; held != nil {
-		held.receivedCost = held.charged + int64(rb.remaining)*queuedRecordOverhead
-		in.heldBuffers.receivedBytes.Add(held.receivedCost)
+		held.receivedBytes = held.charged + int64(rb.remaining)*queuedRecordOverhead
+		in.heldBuffers.receivedBytes.Add(held.receivedBytes)
 	}
 }
 
@@ -219,9 +221,9 @@ func (o *Outlet) closeHeldBuffers() {
 	o.held.freeDisk()
 }
 
-// chargeLastOutput charges the emitter's newest output to the budget, and spills it if necessary. Upstream of a merge
-// or an ordered role, outputs stay in memory until the handler returns. e.buf holds the output's body, followed by its
-// key. The caller must hold Batch.mu.
+// chargeLastOutput charges the emitter's newest output to the budget, and spills it if necessary. It is called upstream
+// of a merge or an ordered role, where no output is sent until the handler returns, so that outputs can pile up. e.buf
+// holds the output's body, followed by its key. The caller must hold Batch.mu.
 func (e *recordEmitter) chargeLastOutput() {
 	if len(e.buf) < minHeldOutputBytes {
 		return

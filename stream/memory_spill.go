@@ -14,12 +14,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// segmentBytes is the size of a spill file, unless a single buffer is larger. A file's disk space is freed when all its
-// buffers are.
+// segmentBytes is the size of a segment, which is one of the files to which buffers are spilled. A larger buffer gets a
+// segment of its own size. A segment's disk space is freed once all buffers in it are freed.
 const segmentBytes = 16 << 20
 
-// dropPagesIntervalBytes is how many bytes are written before the pages of all segments are dropped from memory.
-// Copying a spilled buffer into another spill file pages the original in, and this releases such pages.
+// dropPagesIntervalBytes is how many bytes are written before the mapped pages of all segments are dropped from memory.
+// A buffer that is being written may itself lie in a segment, and reading it brings its pages back into memory.
 const dropPagesIntervalBytes = 4 << 20
 
 // spillStore holds buffers on disk, for records that wait at a merge or an ordered role when the node is over its
@@ -34,9 +34,11 @@ type spillStore struct {
 	mu       sync.Mutex
 	segments []*spillSegment // append-only
 	current  *spillSegment   // receives the next buffer
-	empty    []*spillSegment // free segments; they stay mapped, so that a handler's stale slice cannot crash the node
-	failedAt time.Time       // when a write last failed
-	loggedAt time.Time       // when a failure was last logged
+	// freeSegments are ready for reuse. They stay mapped, so that the node does not crash if a handler still reads from a
+	// buffer that has been freed.
+	freeSegments []*spillSegment
+	failedAt     time.Time // when a write last failed
+	loggedAt     time.Time // when a failure was last logged
 }
 
 // spillSegment is one spill file, which is filled sequentially. spillStore.mu protects used and buffers.
@@ -88,12 +90,12 @@ func (s *spillStore) dropAllPages() {
 // write copies buf to disk. It returns the mapped copy, and the segment to pass to free. Both are nil if the write
 // fails.
 func (s *spillStore) write(buf []byte) ([]byte, *spillSegment) {
-	if n := int64(len(buf)); s.totalWritten.Add(n)%dropPagesIntervalBytes < n {
+	if n := int64(len(buf)); s.totalWritten.Add(n)%dropPagesIntervalBytes < n { // the total has crossed a multiple of the interval
 		s.dropAllPages()
 	}
 	seg, offset, err := s.reserve(len(buf))
 	if seg != nil {
-		if _, err = seg.file.WriteAt(buf, int64(offset)); err == nil { // unlike a store to the mapping, this reports a full disk
+		if _, err = seg.file.WriteAt(buf, int64(offset)); err == nil { // unlike copying into the mapping, WriteAt reports a full disk as an error
 			return seg.mapped[offset : offset+len(buf) : offset+len(buf)], seg
 		}
 		s.free(seg)
@@ -112,16 +114,16 @@ func (s *spillStore) reserve(n int) (seg *spillSegment, offset int, err error) {
 		return nil, 0, nil
 	}
 	if seg = s.current; seg == nil || seg.used+n > len(seg.mapped) {
-		if i := slices.IndexFunc(s.empty, func(seg *spillSegment) bool { return n <= len(seg.mapped) }); i >= 0 {
-			seg = s.empty[i]
-			s.empty = slices.Delete(s.empty, i, i+1)
+		if i := slices.IndexFunc(s.freeSegments, func(seg *spillSegment) bool { return n <= len(seg.mapped) }); i >= 0 {
+			seg = s.freeSegments[i]
+			s.freeSegments = slices.Delete(s.freeSegments, i, i+1)
 		} else if seg, err = newSpillSegment(s.dir, max(n, segmentBytes)); err != nil {
 			return nil, 0, err
 		} else {
 			s.segments = append(s.segments, seg)
 		}
 		if old := s.current; old != nil && old.buffers == 0 {
-			go s.recycle(old) // blocks only on the disk
+			go s.recycle(old) // in the background, because s.mu is held; it ends as soon as the disk responds
 		}
 		s.current = seg
 	}
@@ -140,7 +142,7 @@ func (s *spillStore) free(seg *spillSegment) {
 		return
 	}
 	if seg.used = 0; seg != s.current {
-		go s.recycle(seg) // blocks only on the disk
+		go s.recycle(seg) // in the background, as in reserve
 	}
 }
 
@@ -151,7 +153,7 @@ func (s *spillStore) recycle(seg *spillSegment) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.empty = append(s.empty, seg)
+	s.freeSegments = append(s.freeSegments, seg)
 }
 
 // recordFailure records that a write has failed, and logs that at most once per repeatedLogInterval.

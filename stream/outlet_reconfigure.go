@@ -10,9 +10,11 @@ import (
 // This file has the operations that reconfigure or shut down an outlet while its role is running, for example when the
 // user edits the pipeline's graph or the cluster moves keys to other nodes.
 
-// Revise reconfigures the outlet with new edges, all of which must start at the outlet's role. Records in flight on a
-// removed edge are still delivered, to another node of that edge if necessary. A removed lossy edge, which is one that
-// may drop records, drops its remaining ones after at most one second.
+// Revise reconfigures the outlet with new edges, all of which must start at the outlet's role. send selects whether
+// each downstream role gets a copy of every record, or the records are split among those roles.
+//
+// Records in flight on a removed edge are still delivered, to another node of that edge if necessary. A removed lossy
+// edge, which is one that may drop records, drops its remaining ones after at most one second.
 //
 // Revise changes nothing and reports false if an edge that is in use would get a different key, or would change between
 // lossy and lossless.
@@ -24,12 +26,14 @@ func (o *Outlet) Revise(edges []topology.Edge, send topology.Send) bool {
 			return false
 		}
 	}
-	// Close all edges, and reopen those that remain below.
+	// Close all edges first. The loop over the new edges then reopens those that the graph still has.
 	for _, e := range o.edges {
 		e.closed, e.usesFastPath = true, false // The fast path of emit is only for open edges.
 	}
 	if len(o.lossy) > 0 {
-		o.timer.scheduleScan(time.Now()) // The outlet's next periodic scan drops the records of the lossy edges that stay closed.
+		// The outlet's timer periodically scans its edges. Its next scan drops the records of the lossy edges that stay
+		// closed.
+		o.timer.scheduleScan(time.Now())
 	}
 	// A new edge must learn how far each tap partition is acked (its low-water mark).
 	var marks lowWaterMarks
@@ -48,7 +52,8 @@ func (o *Outlet) Revise(edges []topology.Edge, send topology.Send) bool {
 			o.edges = append(o.edges, e)
 		}
 		e.open(o.routes[edge])
-		e.forkPathHash = forkPathHashOf(edge, edges, send) // distinguishes this edge's copy of a record from the others
+		// The hash goes into the lineage of each record, so that a sink can tell this edge's copy from those on other edges.
+		e.forkPathHash = forkPathHashOf(edge, edges, send)
 		o.openEdges = append(o.openEdges, e)
 		if e.lossy != nil {
 			o.lossy = append(o.lossy, e.lossy)
@@ -77,8 +82,8 @@ func (o *Outlet) Closing() (edges []topology.Edge) {
 }
 
 // Route updates the routes of the outlet's edges: the nodes that own the slots of keyed edges, and how records are
-// numbered on edges that lead to a merge or an ordered role. Route must be given an edge before Revise opens it. The
-// key of an open edge does not change.
+// numbered on edges that lead to a merge or an ordered role. To add an edge, call Route with its route first, and then
+// Revise. The key of an open edge does not change.
 func (o *Outlet) Route(routes map[topology.Edge]topology.Route) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -102,14 +107,16 @@ func (o *Outlet) Close() {
 	defer o.mu.Unlock()
 	o.closed = true
 	o.timer.stop()
-	// pinned counts the bytes that are charged to the memory budget. Those of the links stay charged.
+	// The buffers of open links stay charged to the node's memory budget. All other memory is returned to it below.
 	pinnedByLinks := int64(0)
 	for _, e := range o.edges {
 		// Count the records that wait for a link, including those that wait to be resent.
 		if queued := len(e.plain.unassigned) + e.requeuedCount(); e.lossy != nil {
-			e.lossy.untrackAndCountDropped(queued) // count them as dropped
+			e.lossy.untrackAndCountDropped(queued)
 		} else {
-			e.inflight += queued // so that Stats still reports the final count
+			// Stats still reports the number of unacked records after Close. The queues are emptied below, so count their
+			// records as in flight.
+			e.inflight += queued
 		}
 		// Empty the queues of an edge without keys (plain), and those of records that are suspected of crashing nodes.
 		e.plain.unassigned, e.plain.nacked, e.plain.retries, e.quarantine.readyToSend, e.quarantine.pendingSuspects = nil, nil, nil, nil, nil

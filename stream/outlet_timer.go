@@ -7,8 +7,9 @@ import "time"
 const scanInterval = time.Second
 
 // outletTimer is the single timer that an outlet uses for all delayed work: retries, health probes, resending records
-// that may have crashed a node, and periodic scans. It fires at the earliest time that was scheduled since it last
-// fired. Later times are discarded, so the onFire callback must schedule them again. Protected by Outlet.mu.
+// that may have crashed a node, and periodic scans. It remembers only the earliest time that was scheduled since it last
+// fired. The onFire callback must therefore schedule the timer again for any work that is not due yet. Protected by
+// Outlet.mu.
 type outletTimer struct {
 	onFire func()
 	timer  *time.Timer // nil until first use
@@ -29,7 +30,7 @@ func (t *outletTimer) schedule(due, now time.Time) {
 	t.fireAt = due
 }
 
-// scheduleScan requests a scan of parked records and of closed lossy edges, unless one is already scheduled.
+// scheduleScan requests a call of scanEdge for each edge, unless one is already scheduled.
 func (t *outletTimer) scheduleScan(now time.Time) {
 	if t.scanAt.IsZero() {
 		t.scanAt = now.Add(scanInterval)
@@ -60,8 +61,8 @@ func (o *Outlet) onTimer() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	now := time.Now()
-	// A scan may send tombstones, which are placeholder records for a merge or an ordered role. After Close, nothing
-	// would free their memory.
+	// Do not scan after Close. A scan may create tombstones, the placeholder records for a merge or an ordered role, and
+	// nothing would free their memory anymore.
 	if o.timer.markFired(now) && !o.closed {
 		for _, e := range o.edges {
 			e.scanEdge(now)
@@ -74,9 +75,11 @@ func (o *Outlet) onTimer() {
 	}
 }
 
-// scanEdge drops the remaining records of a closed lossy edge. It also scans each link that has parked records, or whose
-// last CANCEL frame was truncated. That frame tells the receiver which records' acks are no longer awaited, and has a
-// limited size.
+// scanEdge drops the remaining records of a lossy edge that was closed, because the graph no longer has it.
+//
+// It also calls scanParked, which releases parked records that would otherwise wait forever, and sends any CANCEL frame
+// that is due. Such a frame lists the records whose acks are no longer awaited. Its size is limited, so another one must
+// follow if the last was truncated.
 func (e *outboundEdge) scanEdge(now time.Time) {
 	if e.closed && e.lossy != nil && e.unackedCount() > 0 {
 		e.lossy.dropAll()

@@ -13,12 +13,13 @@ func (s *Source) Pause(on bool) { s.gate.setClosed(on) }
 // gate is closed. The zero value is an open gate.
 type pauseGate struct {
 	closed atomic.Bool // atomic, so that passing an open gate is cheap
-	// passCount counts the records that have passed. It is incremented before closed is read, so the goroutine that
-	// closes the gate sees every record that got through.
+	// passCount counts the records that have passed, so that Source.InFlight can tell when a paused source has finished all
+	// of them. It is incremented before closed is read. Once the gate is closed, the count therefore includes every record
+	// that got through.
 	passCount atomic.Int64
 
-	mu     sync.Mutex
-	opened chan struct{} // closed when the gate opens
+	mu         sync.Mutex
+	openSignal chan struct{} // receiving from this channel blocks until the gate opens
 }
 
 func (g *pauseGate) setClosed(closed bool) {
@@ -26,27 +27,29 @@ func (g *pauseGate) setClosed(closed bool) {
 	defer g.mu.Unlock()
 	switch wasClosed := g.closed.Swap(closed); {
 	case closed && !wasClosed:
-		g.opened = make(chan struct{})
+		g.openSignal = make(chan struct{})
 	case wasClosed && !closed:
-		close(g.opened)
+		close(g.openSignal)
 	}
 }
 
-// waitOpen blocks until the gate is open or readCtx, which ends when the source stops reading, is done. In both cases it
-// returns nil, and the record that was just read may proceed. It returns an error if ctx is done.
+// waitOpen holds back the record that was just read until the gate is open. It also lets the record pass once readCtx is
+// done, which means that the source stops reading and only finishes the records that it has. It returns an error only if
+// ctx is done.
 func (g *pauseGate) waitOpen(ctx, readCtx context.Context) error {
 	if g.passCount.Add(1); !g.closed.Load() {
 		return nil
 	}
-	// Starved marks the source as waiting for input, so that its utilization counts the pause as idle time.
+	// Count the pause as idle time in the source's utilization. Starved starts an idle period, and returns the function
+	// that ends it.
 	defer Starved(readCtx)()
 	for ; g.closed.Load() && readCtx.Err() == nil; g.passCount.Add(1) {
 		g.passCount.Add(-1) // the record has not passed while it waits
 		g.mu.Lock()
-		opened := g.opened
+		openSignal := g.openSignal
 		g.mu.Unlock()
 		select {
-		case <-opened:
+		case <-openSignal:
 		case <-readCtx.Done():
 		case <-ctx.Done():
 			return context.Cause(ctx)

@@ -3,21 +3,22 @@ package stream
 // After a pipeline is paused, some records are still in flight. To wait until they are finished, a caller polls
 // Outlet.Quiesce, Inlet.Quiesce, SinkHandler.RecordsUnstored and Source.InFlight until they return 0.
 
-// Quiesce returns the number of the outlet's unacked records, and asks any downstream [BufferedSink], a sink that
-// collects records before it stores them, to flush.
+// Quiesce returns the number of the outlet's unacked records. It may also ask the downstream [BufferedSink]s, which
+// collect records before they store them, to flush.
 //
-// The request is made only by a tap, or on a lossy edge, where no tap waits for the acks. Other roles just forward it
-// after their last record, so that the sink does not store many small objects.
+// Normally only a tap's outlet starts that request, and each later role forwards it after its last record. If every role
+// started one, the sink would store many small objects. A lossy edge needs its own request, because no tap waits for the
+// acks of its records.
 func (o *Outlet) Quiesce() (records int) {
 	for _, e := range o.Stats() {
-		if !e.Lossy || e.Links > 0 {
+		if !e.Lossy || e.Links > 0 { // the records of a lossy edge without links have nowhere to go, so do not wait for them
 			records += int(e.Inflight)
 		}
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.forEachBufferedLink(func(s *Sender) {
-		if o.sources.running > 0 || s.edge.lossy != nil {
+		if o.sources.running > 0 || s.edge.lossy != nil { // only a tap's outlet has running sources
 			s.requestFlush()
 		}
 	})
@@ -36,20 +37,21 @@ func (in *Inlet) Quiesce() (records int) {
 	return records
 }
 
-// RecordsUnstored returns the number of records that a [BufferedSink] has received but not stored, for whatever reason.
+// RecordsUnstored returns the number of records that a [BufferedSink] has received but not stored. That includes those
+// which it is storing or retrying right now.
 func (h *SinkHandler) RecordsUnstored() int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.buffer == nil {
 		return 0
 	}
-	return int(h.stats.Records - h.stored.records)
+	return int(h.stats.Records - h.durableTotals.records)
 }
 
 // InFlight returns the number of records from the oldest unacked one to the newest one read. If the source is not
-// paused, it adds one for the record that may be read at any moment. Each record that is read passes through s.gate,
-// which counts it, and which is closed during a pause.
+// paused, it adds one for the record that may be read at any moment.
 func (s *Source) InFlight() (records int) {
+	// s.gate blocks the reading goroutine during a pause, and counts the records that it has let through.
 	if !s.gate.closed.Load() {
 		records = 1
 	}

@@ -17,24 +17,25 @@ import (
 //  2. Suspects are resent a few at a time, alongside ordinary records. A suspect whose handler returns, with any
 //     result, is an ordinary record again.
 //  3. A suspect whose node dies again is isolated, which means that it is sent only to a node without other suspects.
-//  4. A record is poison once it has been the only suspect on N dead nodes, where N is the role's limit of attempts.
-//     The suspect is pending until those deaths are certain. The next receiver then turns it into a dead letter
-//     without calling the handler.
+//  4. Once a record has been the only suspect on as many lost nodes as the role allows attempts, it is pending. A pending
+//     suspect is not sent anywhere until it is clear whether those nodes died, or were only unreachable.
+//  5. If they died, the record is poison. The next receiver turns it into a dead letter without calling the handler.
 //
 // A record is "taken" when it leaves the receiver's queue for a handler, and the receiver reports that to the sender.
 // For a suspect, the receiver then waits until the sender has confirmed the report with a TAKEN-ACK frame. A suspect
 // that was merely queued is therefore never held responsible. DESIGN.md has the state diagram.
 
 const (
-	// suspectInterval is how long the next suspect waits for the previous one to be handled, if some link has no suspect.
-	// Most fatal records crash a node sooner, and so are the only suspect when they do. Yet the interval is short compared
-	// with handlers that take seconds. suspectIntervalBusy applies instead if every link has a suspect. Isolated suspects
-	// wait only for a free node.
+	// suspectInterval is the longest time that the next suspect waits for the previous one to be handled. Most fatal records
+	// crash a node within this time, and so are the only suspect when they do. Waiting until the handler returns would be too
+	// slow where that takes seconds. The longer suspectIntervalBusy applies if every link already has a suspect. Isolated
+	// suspects wait only for a node that has none.
 	suspectInterval     = 50 * time.Millisecond
 	suspectIntervalBusy = 200 * time.Millisecond
-	// maxSerialSuspects is the longest queue of suspects that is sent one at a time. From a longer queue, an eighth is
-	// sent together. A dead handler leaves few suspects, since it works on at most 50 records by default. A dead sink leaves
-	// thousands, and one fsync for each would take many seconds. With this rule, 4096 suspects need about a hundred sends.
+	// maxSerialSuspects is the longest queue of suspects that is sent one at a time. From a longer queue, an eighth is sent
+	// together. The death of a node that runs a handler leaves few suspects, since it works on at most 50 records by default.
+	// That of a sink's node leaves thousands, and one fsync for each would take many seconds. With this rule, 4096 suspects
+	// need about a hundred sends.
 	maxSerialSuspects = 64
 	// takenAckTimeout is how long a handler loop waits for the TAKEN-ACK of a suspect before it closes the link.
 	// Heartbeats detect a dead link sooner, unless the link is no longer in the cluster's layout.
@@ -42,8 +43,9 @@ const (
 	// linkStabilityPeriod is how long the links of an edge must be unchanged before a node without a link counts as
 	// dead. It matches the time that gossip needs to declare a node dead.
 	linkStabilityPeriod = 3 * time.Second
-	// maxStabilityWait is how long a pending suspect waits for stable links while some link keeps flapping. After that,
-	// it suffices that one link has been open for as long, and that none of the dead nodes has come back.
+	// maxStabilityWait bounds the wait of a pending suspect if some link keeps opening and closing, so that the links never
+	// become stable. After this time, the lost nodes count as dead if none of them has come back, and at least one link has
+	// been open for this long, which shows that the sender itself is not cut off.
 	maxStabilityWait = 30 * time.Second
 )
 
@@ -52,8 +54,8 @@ type crashHistory struct {
 	state             quarantineState
 	deaths            []nodeDeath // nodes that died with this record as their only suspect; one per incarnation
 	stabilityDeadline time.Time   // for a pending suspect: when it stops waiting for stable links
-	// isolation is the crash history on an edge to a merge or an ordered role. Such edges have a separate mechanism, so
-	// state stays stateExposed there.
+	// isolation is used instead of state on an edge to a merge or an ordered role, where state stays stateExposed. A sender
+	// cannot hold back a record for which such a role waits, so there the receiver runs each suspect alone.
 	isolation isolationState
 }
 
@@ -118,8 +120,8 @@ type quarantine struct {
 type linkSuspects struct {
 	count          int    // suspects that are on the link and not yet handled
 	hasIsolated    bool   // the link's suspect must remain the only one
-	appendedBelow  uint64 // link sequence number after the last suspect appended
-	writtenBelow   uint64 // link sequence number after the last suspect written
+	appendedBelow  uint64 // link sequence number after the last suspect that was queued for sending
+	writtenBelow   uint64 // link sequence number after the last suspect that was written to the stream
 	confirmedBelow uint64 // link sequence number in the last TAKEN-ACK sent
 }
 
@@ -158,11 +160,13 @@ func (q *quarantine) recordHandled(s *Sender, crashes *crashHistory) {
 
 // closedLinkClassifier determines the quarantine state of each unacked record of a link that has closed.
 type closedLinkClassifier struct {
-	sender             *Sender
-	peerMayBeDead      bool
-	sentBelow          uint64 // records below this link sequence number were written
-	singleSuspect      bool   // the link had exactly one suspect
-	maxUnreportedTaken uint64 // how many more records a handler may have taken without the sender learning of it
+	sender        *Sender
+	peerMayBeDead bool
+	sentBelow     uint64 // records below this link sequence number were written
+	singleSuspect bool   // the link had exactly one suspect
+	// maxUnreportedTaken is how many more records may have been in a handler when the link closed. The receiver's last report
+	// of taken records may have been lost, so this starts at the number that its handlers can hold at a time.
+	maxUnreportedTaken uint64
 
 	// On a keyed edge, each slot is divided into lanes, which are finer hash buckets of keys. A receiver handles the records
 	// of a lane one at a time, so only the first unhandled one can have been in a handler. occupiedLanes has, for each
@@ -181,7 +185,7 @@ func (q *quarantine) newClassifier(s *Sender, peerMayBeDead bool) closedLinkClas
 func (c *closedLinkClassifier) classify(entry *windowEntry, seq uint64) *crashHistory {
 	crashes := entry.crashes
 	if k := c.sender.edge.keyed; k != nil && k.key.Gathers() { // the edge leads to a merge or an ordered role
-		return c.classifyAssembled(crashes, seq)
+		return c.classifyForAssemblingRole(crashes, seq)
 	}
 	if entry.handled {
 		return nil
@@ -204,12 +208,14 @@ func (c *closedLinkClassifier) classify(entry *windowEntry, seq uint64) *crashHi
 			crashes.recordDeath(c.sender)
 		}
 		return crashes
-	// The remaining cases are for a record that was no suspect. A non-nil history means that it was exposed before.
+	// The remaining cases are for a record that was no suspect. A non-nil history means that it was exposed before. A record
+	// of a keyed edge skips stateSuspect: it is exposed by the first death, and isolated by the second.
 	case entry.keyed && crashes != nil:
 		crashes.state = stateIsolated
 		return crashes
 	case entry.keyed:
 		return &crashHistory{state: stateExposed}
+	// Any other record is a suspect if it was reported as taken, was exposed before, or may have been taken without a report.
 	case seq < c.sender.takenBelow || crashes != nil || c.maxUnreportedTaken > 0:
 		c.maxUnreportedTaken -= min(c.maxUnreportedTaken, 1)
 		return &crashHistory{state: stateSuspect}
@@ -269,8 +275,8 @@ func (q *quarantine) evaluateSuspect(u *unassignedRecord, now time.Time, links [
 	return nextCheck
 }
 
-// sendDueSuspects passes the suspects that are due to send, until send reports false. It returns when the next ones
-// will be due.
+// sendDueSuspects calls send for each suspect whose wait is over, until send reports false. It returns when the next
+// ones will be due.
 func (q *quarantine) sendDueSuspects(now time.Time, links []*Sender, send func(*unassignedRecord) bool) (nextCheck time.Time) {
 	if len(q.readyToSend) == 0 {
 		return nextCheck
@@ -318,8 +324,8 @@ func (l *linkSuspects) needsTakenAck(taken uint64) bool {
 	return l.confirmedBelow < min(taken, l.writtenBelow)
 }
 
-// blocksNextBatch reports whether the next batch must wait for a TAKEN-ACK to be sent first. The peer reads no further
-// batch until its suspects are taken, so a TAKEN-ACK that followed a batch on the stream could get stuck.
+// blocksNextBatch reports whether the sender must hold back its next batch until it has sent a TAKEN-ACK. The peer reads
+// no further batch while it waits with suspects. A TAKEN-ACK that followed such a batch on the stream might never be read.
 func (l *linkSuspects) blocksNextBatch() bool { return l.confirmedBelow < l.writtenBelow }
 
 // waitForTakenAck blocks a batch of suspects until their sender has confirmed that it knows they were taken. If this
@@ -333,7 +339,7 @@ func (in *Inlet) waitForTakenAck(b *Batch) bool {
 		return true
 	}
 	last := b.trackers[len(b.trackers)-1]
-	r := last.slab.owner.(*Receiver) // the link on which the batch arrived
+	r := last.slab.owner.(*Receiver) // the owner of a record's ack tracker is the link on which it arrived
 	timeout := time.AfterFunc(takenAckTimeout, func() { r.fail(fmt.Errorf("suspects were not cleared for %v", takenAckTimeout)) })
 	defer timeout.Stop()
 	in.mu.Lock()

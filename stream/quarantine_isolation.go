@@ -14,7 +14,8 @@ import (
 // Instead:
 //
 //  1. The sender only marks the record as a suspect.
-//  2. The receiver runs each suspect alone, and notifies the sender with a TRIAL frame before and after the call.
+//  2. The receiver passes each suspect to the handler alone, which is the isolation run. It reports the start and the
+//     end of the run to the sender, each in a frame of the type TRIAL.
 //  3. If the node dies between the two frames, the sender counts that against the suspect. With enough such deaths, the
 //     suspect is declared poison, as on any other edge.
 
@@ -24,19 +25,23 @@ const (
 	minCrashesForIsolation = 2
 	// isolationNoticeDelay is the time that a TRIAL frame gets to leave the node before the handler is called. The receiver
 	// cannot wait for the sender to confirm the frame, because the confirmation might be queued behind batches that the
-	// receiver has no capacity to read. A lost frame costs one more crash.
+	// receiver has no capacity to read. If the node crashes before the frame has left, the crash is not counted against the
+	// suspect, which then crashes one more node.
 	isolationNoticeDelay = 2 * time.Millisecond
 	// maxIsolationTime limits the total time of an inlet's isolation runs, because thousands of harmless records may be
-	// suspects. If the fatal record comes later, the next node continues where this one stopped.
+	// suspects. If the poison record is not tested in that time, it crashes the node again. The next node then skips the
+	// suspects that have already survived a run, and so gets further.
 	maxIsolationTime = 5 * time.Second
 )
 
 // isolationState is what a sender knows about the crashes of a record on an edge to a merge or an ordered role.
 type isolationState struct {
-	lostIncarnation uint64 // the receiving incarnation of the role that had the record when its link broke; 0 once resent
-	crashCount      int    // how often the record was then resent to a different incarnation, which counts as a crash
-	running         bool   // an isolation run is in progress
-	survived        bool   // an isolation run has finished without a crash
+	// lostIncarnation identifies the incarnation of the downstream role that had the record when its link broke. It is
+	// reset to 0 when the record is resent.
+	lostIncarnation uint64
+	crashCount      int  // how often the record was then resent to a different incarnation, which counts as a crash
+	running         bool // an isolation run is in progress
+	survived        bool // an isolation run has finished without a crash
 }
 
 // needsIsolationRun reports whether the record must be marked as a suspect for a merge or an ordered role. h may be
@@ -55,9 +60,9 @@ func (s *isolationState) recordResend(incarnation uint64) {
 	s.running = false
 }
 
-// classifyAssembled returns the new crash history of an unacked record whose link to a merge or an ordered role has
-// closed.
-func (c *closedLinkClassifier) classifyAssembled(crashes *crashHistory, seq uint64) *crashHistory {
+// classifyForAssemblingRole returns the new crash history of an unacked record whose link to a merge or an ordered role
+// has closed.
+func (c *closedLinkClassifier) classifyForAssemblingRole(crashes *crashHistory, seq uint64) *crashHistory {
 	if !c.peerMayBeDead || seq >= c.sentBelow { // A record at or above sentBelow was never written to the link.
 		return crashes
 	}
@@ -108,9 +113,10 @@ func (ir *isolationRunner) start(b *Batch, now time.Time) {
 	ir.batch = b
 	ir.startedAt = now
 	tracker := b.trackers[0]
-	// Find the received records from which the suspect was built. In a merge, these are all parts of the fork. In an
-	// ordered role, it is one of the group of records that descend from the same source record. That group owns the
-	// array (slab) that holds the record's ack tracker.
+	// Find the received records from which the suspect was built. In a merge, those are all parts of the fork. An ordered
+	// role has only the suspect itself, which it may have stored in an assemblyGroup with the other descendants of the
+	// same source record. In that case, the ack tracker leads to the group, which owns the array of trackers (slab) that it
+	// is in.
 	parts := []groupPart{{tracker: tracker}}
 	if fork := b.emitters[0].group; fork != nil {
 		parts = fork.parts

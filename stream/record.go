@@ -13,8 +13,10 @@ type ID struct {
 	Source uint64 // hash of the tap's pipeline, role and partition
 	Gen    uint64 // generation: a random number that changes whenever Seq starts over
 	Seq    uint64 // sequence number, from 0, of the source record that this record descends from
-	Path   uint64 // hash of the parent's Path, the role and the output's ordinal; bit 0 marks the last output
-	Sum    uint64 // xxh3 hash of the body; a different body makes a different record
+	// Path distinguishes the descendants of one source record. It is a hash of the input record's Path, the role, and the
+	// record's index among the outputs for that input. Bit 0 marks the last of those outputs.
+	Path uint64
+	Sum  uint64 // xxh3 hash of the body; a different body makes a different record
 }
 
 // Out is a record as a tap or a handler produces it. Emit copies its slices.
@@ -52,14 +54,14 @@ type Record struct {
 	// Parts is set in a merge. It holds the results of the fork's branches for one record, in the order of the fork's
 	// edges. Out is empty in that case.
 	Parts []Record
-	// KeySlot is a number from 1 to 256 that is the same for all records with the same key. It is 1 in an ordered role,
-	// and 0 in a merge or if the edge has no key.
+	// KeySlot is the slot of the record's key, from 1 to 256, and so is the same for all records with the same key. An ordered
+	// role treats all records as having one key, so there it is always 1. It is 0 in a merge, or if the edge has no key.
 	KeySlot int
 	// Repeated reports that a handler may have received the record before, because an attempt failed or a node was lost
 	// with it.
 	Repeated bool
-	// Calls is where weir's own handlers count their calls to a program or an endpoint, so that repeated calls can be
-	// reported. It may be nil.
+	// Calls is a counter for this attempt at the record. weir's own handlers add their calls to a program or an endpoint to
+	// it, so that repeated calls can be reported. It may be nil.
 	Calls *responsecache.Attempt
 }
 
@@ -71,11 +73,11 @@ type Letter struct {
 	Stderr         string // the end of the program's stderr
 
 	// Fork names the fork that the record belongs to, if it failed between a fork and its merge. Trail is the record's
-	// encoded position within that fork. A dead letter of the merge itself has no Trail.
+	// sequence path, which is its position within that fork. A dead letter of the merge itself has no Trail.
 	Fork  string
 	Trail []byte
-	// Part marks a record that has not failed itself. It is the result of one branch of a fork whose other branch has failed.
-	// The merge named by Role has stored it, so that a replay of the failed branch can complete the merge.
+	// Part is set if the record has not failed itself, but is the output of one branch of a fork whose other branch has. The
+	// merge named by Role stores it like a dead letter, so that a replay of the failed branch can complete the merge.
 	Part bool
 }
 
@@ -90,9 +92,9 @@ const (
 	// short enough that no record waits long for the rest of its batch.
 	targetBatchTime = 50 * time.Microsecond
 	// targetFixedLoopBatchTime replaces targetBatchTime for a role that calls its handler from a fixed number of goroutines.
-	// Each goroutine does no work between two batches, so longer batches waste less time. That gap takes 0.1 ms, and up to
-	// 10 ms on a busy machine. On such a machine, two roles with "mode: line" handled 1,700 records per second with a target
-	// of 20 ms, and 4,000 with this one.
+	// Such a goroutine is idle between two batches for 0.1 ms, or for up to 10 ms on a busy machine, so longer batches waste
+	// less time. On a busy machine, two roles with "mode: line" handled 1,700 records per second with a target of 20 ms, and
+	// 4,000 with this one.
 	targetFixedLoopBatchTime = 200 * time.Millisecond
 )
 

@@ -14,16 +14,16 @@ func ExitCode(err error) int {
 	return 0
 }
 
-// Retry wraps a transient error that is not the record's fault, such as HTTP status 429 or exit code 75. The record is
-// retried after the given delay, on this or another node, and uses no attempt. If after is 0, the sender chooses the
-// delay.
+// Retry wraps a transient error that is not the record's fault, such as HTTP status 429, or exit code 75 of a role's
+// program. The record is retried after the given delay, on this or another node, and the failure does not count towards
+// its limit of attempts. If after is 0, the sender chooses the delay.
 //
 // Retry, Defer, Doubt, Poison and ConfigError are how handlers and sinks classify their errors. An error without a
 // class counts as a failed attempt.
 func Retry(after time.Duration, err error) error { return &retryError{error: err, after: after} }
 
-// Defer wraps a transient error like Retry, but for only one record. If a sink returns it, that record waits while the
-// others proceed.
+// Defer wraps a transient error like Retry, but for only one record. The difference matters for a sink: after Retry all
+// its records wait, whereas after Defer only that record waits and the others proceed.
 func Defer(after time.Duration, err error) error {
 	return &retryError{error: err, after: after, singleRecord: true}
 }
@@ -40,12 +40,12 @@ func IsDeferred(err error) bool {
 	return ok && e.singleRecord
 }
 
-// Poison wraps a permanent error, for which retrying cannot help (exit code 65). The record becomes a dead letter
-// immediately.
-func Poison(err error) error { return &poisonError{err, nil} } // nil: the entire record is bad
+// Poison wraps a permanent error, for which retrying cannot help, such as exit code 65 of a role's program. The entire
+// record becomes a dead letter immediately.
+func Poison(err error) error { return &poisonError{err, nil} }
 
-// HeaderLine is the header of a dead letter that consists of only some lines of its record. It lists their line numbers
-// and ranges, such as 7 or 7-9.
+// HeaderLine is the name of a record header that is set on a dead letter that consists of only some lines of its record.
+// The value lists their line numbers and ranges, such as 7 or 7-9.
 const HeaderLine = "weir-line"
 
 // PoisonLines is like Poison, but for only some lines of a block whose other lines were handled. The dead letter holds
@@ -54,11 +54,12 @@ func PoisonLines(err error, lines []byte, numbers string) error {
 	return &poisonError{err, &poisonedLines{lines, numbers}}
 }
 
+// retryError is the error that Retry, Defer and Doubt return.
 type retryError struct {
 	error
 	after        time.Duration
 	singleRecord bool // the error concerns one record, and not the entire store or service
-	usesAttempt  bool // the error uses an attempt, unless that would be the last one
+	usesAttempt  bool // the error counts as a failed attempt, unless that would be the last one
 }
 
 func (e *retryError) Unwrap() error { return e.error }

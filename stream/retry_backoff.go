@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// The default bounds of a Backoff. With them, three attempts span at least 4.5 s, so that a record outlasts the restart
-// of a service.
+// The default bounds of a Backoff. With them, three attempts span at least 4.5 s, so that a record does not use up its
+// attempts while a service that the role calls is restarting.
 const (
 	defaultMinBackoff = 1500 * time.Millisecond
 	defaultMaxBackoff = 10 * time.Second
@@ -27,7 +27,8 @@ func (b Backoff) OrDefault() Backoff {
 	return b
 }
 
-// Pause returns the delay, with random jitter, after the given attempt. Attempts are numbered from 1.
+// Pause returns how long a record should wait after the given attempt, with random jitter. It does not sleep. Attempts
+// are numbered from 1.
 func (b Backoff) Pause(attempt int) time.Duration {
 	lo, hi := b.delayRange(attempt)
 	return lo + rand.N(hi-lo+1)
@@ -44,6 +45,7 @@ func (b Backoff) Longest(attempts int) (total time.Duration) {
 
 // delayRange returns the range from which the delay after an attempt is sampled.
 func (b Backoff) delayRange(attempt int) (lo, hi time.Duration) {
+	// maxRetryAfter is the longest delay that weir accepts for any retry.
 	floor := min(max(b.Min, 0), maxRetryAfter)
 	ceiling := min(max(b.Max, floor), maxRetryAfter)
 	lo = floor

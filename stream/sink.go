@@ -16,16 +16,19 @@ import (
 
 // Sink is the final destination of records, such as a file or a database. Its methods are called by one goroutine at a
 // time. A Sink may also implement [FileSink] and [BufferedSink].
+//
+// So that duplicates can be dropped after a restart, a Sink stores the IDs of the records that it has written, its dedup
+// set. Each Write passes it an encoded update to that set, a [Seen].
 type Sink interface {
-	// Load returns the stored deduplication state of a source: the concatenated Seen.Bytes of all Writes, starting with
-	// the last one that had Seen.Whole set. It returns nil if there is none.
+	// Load returns the stored dedup set of a source: the concatenated Seen.Bytes of all Writes, starting with the last
+	// snapshot, which is a Seen with Whole set. It returns nil if there is none.
 	Load(ctx context.Context, source uint64) ([]byte, error)
 	// Write stores records of one source, together with seen. A nil error means that both will survive a power failure.
-	// The class of an error determines what happens:
+	// The function that has wrapped an error determines what happens:
 	//
-	//   - [Retry] is about the store, such as a full disk or an unreachable server. The same Write is retried until it
-	//     succeeds, and the role takes no records in the meantime.
-	//   - [Poison], [Defer] and [Doubt] are about one of the records. The caller finds out which by writing fewer
+	//   - [Retry] means that the destination is unavailable, as with a full disk or an unreachable server. The same Write is
+	//     retried until it succeeds, and the role takes no records in the meantime.
+	//   - [Poison], [Defer] and [Doubt] mean that one of the records has failed. The caller finds out which by writing fewer
 	//     records. Poison makes that record a dead letter. Defer retries it later, while the others proceed. Doubt is for an
 	//     uncertain cause: it uses up one of the record's attempts, but never makes it a dead letter.
 	//   - [FailedLines] and [PoisonLines] reject only some lines of a record.
@@ -34,8 +37,8 @@ type Sink interface {
 }
 
 // FileSink may be implemented by a Sink that replaces existing content when a run of its pipeline starts. Path names
-// the file or object that it writes. Begin is called before the first Write of each start of the sink. fresh reports
-// that no sink has called Begin for that Path in this run yet.
+// the file or object that it writes. Each time the sink is started, Begin is called before its first Write. fresh is true
+// only for the first such call for that Path in the run, which is the one that should replace the content.
 type FileSink interface {
 	Path() string
 	Begin(ctx context.Context, fresh bool) error
@@ -56,7 +59,7 @@ const (
 	minSinkRetryDelay = 100 * time.Millisecond
 	maxSinkRetryDelay = time.Second
 	// maxLossyDedupPages is how many pages of IDs (1 MiB) a sink downstream of a lossy edge allocates before it evicts
-	// those below the low-water marks. See TakeLate.
+	// those below the low-water marks. [SinkHandler.TakeLate] explains why it does not evict them immediately.
 	maxLossyDedupPages = 4096
 )
 
@@ -83,8 +86,8 @@ type SinkHandler struct {
 	indices     []int    // indices into the current batch
 	recordBuf   []Record // the new records of a batch, if they are not contiguous
 	encodeBuf   []byte   // the encoded update of the dedup set
-	conflicts   uint64   // how many records of the current Write differ from an earlier result for the same input
-	keyOrderErr error    // set after a failed keyed Write, which the rest of the batch must not overtake
+	conflicts   uint64   // records of the current Write for whose input the sink already has different outputs
+	keyOrderErr error    // set once a Write of keyed records has failed; the rest of the batch then fails too, to keep the order of each key
 
 	mu             sync.Mutex
 	sources        map[uint64]*dedupSet // at most maxTrackedSources
@@ -93,7 +96,7 @@ type SinkHandler struct {
 	afterLossyEdge bool                 // records may arrive after the tap has counted them as acked; see TakeLate
 	stats          SinkStats
 	bytesWritten   uint64
-	stored         sinkTotals // for a BufferedSink: how much of the written data is durable
+	durableTotals  sinkTotals // for a BufferedSink: how much of the written data is durable
 	flushingAll    bool       // a BufferedSink is storing its entire buffer
 }
 
@@ -198,75 +201,78 @@ func (h *SinkHandler) dedupSetFor(source uint64) *dedupSet {
 // the first is written, because acking it earlier could lose the record.
 func (h *SinkHandler) writeRecords(ctx context.Context, b *Batch, indices []int) {
 	for len(indices) > 0 {
-		fresh, repeated, seen := h.deduplicate(b, indices)
+		toWrite, copies, seen := h.deduplicate(b, indices)
 		if h.step != nil {
-			h.prepareStep(b, fresh)
+			h.prepareStep(b, toWrite)
 		}
 		err := h.keyOrderErr
 		if err == nil {
-			err = h.writeWithRetry(ctx, h.selectRecords(b, fresh), seen)
+			err = h.writeWithRetry(ctx, h.selectRecords(b, toWrite), seen)
 		}
-		switch lines, _ := errors.AsType[FailedLines](err); {
+		switch failedLines, _ := errors.AsType[FailedLines](err); {
 		case err == nil:
-			h.commitWritten(b, fresh)
-		case len(fresh) > 1 && (IsPoison(err) || IsDeferred(err)):
+			h.commitWritten(b, toWrite)
+		case len(toWrite) > 1 && (IsPoison(err) || IsDeferred(err)):
 			h.cfg.Hooks.Sometimes("a sink looks for the record that it refuses") // Sometimes reports to the simulator that a rare branch was reached.
 			h.rollback(seen.Source)
-			h.writeRecords(ctx, b, fresh[:len(fresh)/2])
-			h.writeRecords(ctx, b, fresh[len(fresh)/2:])
-		case len(lines) > 0 && IsPoison(err) && len(fresh) == 1:
-			h.rollback(seen.Source) // a redelivered block must be written again, as its dead letters may be lost
-			h.countPartialWrite(&b.Records[fresh[0]], uint64(len(lines)), lines.totalBytes())
-			b.deadLetterLines(ctx, fresh[0], lines)
+			h.writeRecords(ctx, b, toWrite[:len(toWrite)/2])
+			h.writeRecords(ctx, b, toWrite[len(toWrite)/2:])
+		case len(failedLines) > 0 && IsPoison(err) && len(toWrite) == 1:
+			// The sink has stored the block except for the failed lines. Do not mark it as written. If it is redelivered, its dead
+			// letters may have been lost, and only another Write would produce them again.
+			h.rollback(seen.Source)
+			h.countPartialWrite(&b.Records[toWrite[0]], uint64(len(failedLines)), failedLines.totalBytes())
+			b.deadLetterLines(ctx, toWrite[0], failedLines)
 		default:
 			h.rollback(seen.Source)
+			// With PoisonLines, the sink has stored all lines of the record except those in the error.
 			if poison, ok := errors.AsType[*poisonError](err); ok && poison.lines != nil {
-				h.countPartialWrite(&b.Records[fresh[0]], Lines(poison.lines.body), len(poison.lines.body)+1)
+				h.countPartialWrite(&b.Records[toWrite[0]], Lines(poison.lines.body), len(poison.lines.body)+1)
 			}
 			if b.hasKeyed && h.keyOrderErr == nil && !IsPoison(err) {
-				h.keyOrderErr = Retry(0, err) // the later records have not been tried, so they use no attempt
+				h.keyOrderErr = Retry(0, err) // the later records fail without being tried, and a Retry error uses up none of their attempts
 			}
-			for _, i := range fresh {
+			for _, i := range toWrite {
 				b.Nack(i, err)
 			}
 		}
-		indices = repeated
+		indices = copies
 	}
 }
 
-// deduplicate partitions the given records. fresh has the new ones, which it marks as pending in the dedup set, and
-// repeated has further copies of those. Duplicates of records that are already written are only counted. seen is the
-// update for the sink to store. fresh reuses the array of indices.
-func (h *SinkHandler) deduplicate(b *Batch, indices []int) (fresh, repeated []int, seen Seen) {
+// deduplicate partitions the given records. toWrite has the new ones, which it marks as pending in the dedup set, and
+// copies has further copies of those. Duplicates of records that are already written are only counted. seen is the
+// update for the sink to store. toWrite reuses the array of indices.
+func (h *SinkHandler) deduplicate(b *Batch, indices []int) (toWrite, copies []int, seen Seen) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	seen.Source = b.Records[indices[0]].ID.Source
 	s := h.dedupSetFor(seen.Source)
-	fresh = indices[:0]
+	toWrite = indices[:0]
 	h.conflicts = 0
 	for _, i := range indices {
 		id := &b.Records[i].ID
-		switch result := s.checkAndMark(id, b.lineage(i)); {
+		switch outcome := s.checkAndMark(id, b.lineage(i)); {
 		// After a lossy edge, an ID below the low-water mark has been evicted, and may or may not have been written.
-		case result == resultDuplicate && h.afterLossyEdge && id.Seq < s.lastGen.lowWater:
-			fresh = append(fresh, i)
-		case result == resultDuplicate:
+		case outcome == lookupDuplicate && h.afterLossyEdge && id.Seq < s.lastGen.lowWater:
+			toWrite = append(toWrite, i)
+		case outcome == lookupDuplicate:
 			h.stats.Duplicates++
 			h.cfg.Hooks.Sometimes("a sink drops what it had")
-		case result == resultPending:
-			repeated = append(repeated, i)
-		case result == resultConflict:
+		case outcome == lookupPending:
+			copies = append(copies, i)
+		case outcome == lookupConflict:
 			h.conflicts++
 			fallthrough
 		default:
-			fresh = append(fresh, i)
+			toWrite = append(toWrite, i)
 		}
 	}
-	if len(fresh) > 0 {
+	if len(toWrite) > 0 {
 		h.encodeBuf, seen.Whole = s.encode(h.encodeBuf[:0])
 		seen.Bytes = h.encodeBuf
 	}
-	return fresh, repeated, seen
+	return toWrite, copies, seen
 }
 
 // selectRecords returns the records of b with the given indices, which must be ascending.
@@ -315,12 +321,12 @@ func (h *SinkHandler) commitWritten(b *Batch, indices []int) {
 
 // countPartialWrite counts the part of a record that the sink has written, given the number and size of its rejected
 // lines.
-func (h *SinkHandler) countPartialWrite(r *Record, lines uint64, bytes int) {
+func (h *SinkHandler) countPartialWrite(r *Record, rejectedLines uint64, rejectedBytes int) {
 	total := r.lineCount()
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.stats.Lines += total - min(lines, total)
-	h.bytesWritten += uint64(max(len(r.Body)+1-bytes, 0))
+	h.stats.Lines += total - min(rejectedLines, total)
+	h.bytesWritten += uint64(max(len(r.Body)+1-rejectedBytes, 0))
 }
 
 // rollback removes the pending IDs from the dedup set of a source.
@@ -342,27 +348,29 @@ func (h *SinkHandler) writeWithRetry(ctx context.Context, records []Record, seen
 		}
 		return err
 	}
+	// The context of writeTimer is cancelled with health.ErrAbandoned if a write hangs and this node is ejected from its role.
+	// The records are then sent to other nodes.
 	ctx = h.writeTimer.ctx
 	err := context.Cause(ctx)
-	if !errors.Is(err, health.ErrAbandoned) { // abandoned: the write hung, and its records went to another node
-		err = h.retryStore(ctx, func() error { return h.cfg.Sink.Write(ctx, records, seen) })
+	if !errors.Is(err, health.ErrAbandoned) {
+		err = h.retryWhileUnavailable(ctx, func() error { return h.cfg.Sink.Write(ctx, records, seen) })
 		h.writeTimer.finish(err == nil)
 	}
 	if err != nil && errors.Is(context.Cause(ctx), health.ErrAbandoned) {
-		return Retry(0, health.ErrAbandoned) // uses no attempt, because the records may be another sender's
+		return Retry(0, health.ErrAbandoned) // a Retry error uses up no attempt; the records may come from a sender that has not ejected this node
 	}
 	return err
 }
 
-// Insist retries do, with backoff, until it returns something other than a Retry error about the store, or ctx is done.
-// In the meantime, Stats reports why the sink is waiting.
+// Insist calls do, and retries it with backoff for as long as it reports with a [Retry] error that the sink's destination
+// is unavailable, or until ctx is done. In the meantime, Stats reports why the sink is waiting.
 func (h *SinkHandler) Insist(ctx context.Context, do func() error) error {
 	defer h.writeTimer.finish(false) // false: the call has stored no records
-	return h.retryStore(ctx, do)
+	return h.retryWhileUnavailable(ctx, do)
 }
 
-// retryStore is like Insist, but leaves it to the caller to call writeTimer.finish.
-func (h *SinkHandler) retryStore(ctx context.Context, do func() error) error {
+// retryWhileUnavailable is like Insist, but leaves it to the caller to stop the timing with writeTimer.finish.
+func (h *SinkHandler) retryWhileUnavailable(ctx context.Context, do func() error) error {
 	h.writeTimer.start()
 	for backoff, tries := (wait.Backoff{Min: minSinkRetryDelay, Max: maxSinkRetryDelay}), 0; ; tries++ {
 		err := do()
@@ -445,7 +453,7 @@ func (h *SinkHandler) Stats() SinkStats {
 	defer h.mu.Unlock()
 	st := h.stats
 	if h.buffer != nil {
-		st.Records, st.Lines = h.stored.records, h.stored.lines
+		st.Records, st.Lines = h.durableTotals.records, h.durableTotals.lines
 	}
 	for _, s := range h.sources {
 		st.Held += s.idCount()
@@ -459,16 +467,17 @@ func (h *SinkHandler) BytesWritten() uint64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.buffer != nil {
-		return h.stored.bytes
+		return h.durableTotals.bytes
 	}
 	return h.bytesWritten
 }
 
-// traceDedupSize reports the size of a generation's dedup set to the hooks. The caller must hold h.mu.
+// traceDedupSize reports the size of a generation's dedup set to the simulator. The caller must hold h.mu.
 func (h *SinkHandler) traceDedupSize(g *dedupGeneration, source uint64) {
 	if hooks := h.cfg.Hooks; hooks != nil {
 		count, end := g.largestSet()
-		// The set has count source records, all with sequence numbers below end.
+		// Event has generic fields. Here, Lo is the source, and Held is a number of source records in the set, all of which have
+		// sequence numbers below Hi.
 		hooks.Watch(Event{Kind: EventSeen, Hello: Hello{Generation: g.gen}, Lo: source, Hi: end, Held: int64(count)})
 	}
 }

@@ -23,8 +23,8 @@ type BufferedSink interface {
 	// may store nothing. It returns how many of the most recent Writes are not completely stored. After a Retry error it is
 	// called again. Any other error stops the run.
 	//
-	// If Flush hangs, other nodes may store the same records and later ones before it returns. It must therefore only
-	// add to the store, and never overwrite.
+	// If Flush hangs, other nodes may store the same records and later ones before it returns. Flush must only add to the
+	// store, because it could otherwise overwrite that newer data.
 	Flush(ctx context.Context, all bool) (unstoredWrites int, err error)
 }
 
@@ -39,10 +39,10 @@ const (
 // sinkBuffer tracks the batches that a BufferedSink has received but not stored. These batches count as handled, and
 // their acks are withheld until they are stored.
 type sinkBuffer struct {
-	sink         BufferedSink
-	changed      chan struct{} // wakes SinkHandler.Run
-	batchCount   atomic.Uint64 // batches received
-	flushThrough atomic.Uint64 // something is waiting for the acks of the batches up to this number
+	sink               BufferedSink
+	changed            chan struct{} // wakes SinkHandler.Run
+	batchCount         atomic.Uint64 // batches received
+	flushRequestedUpTo atomic.Uint64 // an upstream role is waiting for the acks of the batches up to this number
 
 	mu           sync.Mutex // held during all calls of the sink, so a Write waits for a Flush
 	budget       *Budget
@@ -52,8 +52,8 @@ type sinkBuffer struct {
 	err          error // the permanent error with which the sink has stopped
 }
 
-// bufferedBatch is a batch whose acks are withheld. That includes the acks of its duplicates, because their originals
-// may still be in the buffer.
+// bufferedBatch is a batch whose acks are withheld. That includes the acks of records that were dropped as duplicates,
+// because the first copy of such a record may still be in the buffer.
 type bufferedBatch struct {
 	number         uint64
 	requiredWrites int           // the batch is stored once the first requiredWrites Writes have been stored
@@ -67,7 +67,8 @@ type sinkTotals struct{ records, lines, bytes uint64 }
 // OnFlush returns the callback by which an upstream role makes the sink store its buffer early, for use as
 // [InletConfig.OnFlush]. It returns nil if the sink does not withhold acks.
 func (h *SinkHandler) OnFlush() func() {
-	// A built-in step with state may withhold acks too, until its own output is acked.
+	// A stateful step stores its input as a sink does, so it also runs in a SinkHandler. It may withhold acks until its own
+	// output is acked. AskFlush tells it that an upstream role is waiting for them.
 	if h.step != nil && h.step.HoldsAcks() {
 		return h.step.AskFlush
 	}
@@ -76,7 +77,7 @@ func (h *SinkHandler) OnFlush() func() {
 		return nil
 	}
 	return func() {
-		buf.flushThrough.Store(buf.batchCount.Load())
+		buf.flushRequestedUpTo.Store(buf.batchCount.Load())
 		wait.Notify(buf.changed)
 	}
 }
@@ -110,8 +111,8 @@ func (h *SinkHandler) handleBuffered(ctx context.Context, b *Batch) error {
 	return h.flushBuffer(ctx, int64(bytes) >= buf.budget.limit/sinkBufferDivisor) // store everything if the buffer is full
 }
 
-// rejectedLines returns the lines of a record that the sink leaves out, if the sink has a Refused method. buf may be
-// nil.
+// rejectedLines returns the lines of a record that the sink has rejected, and will not store. A sink reports them through
+// the optional method Refused. buf may be nil.
 func (buf *sinkBuffer) rejectedLines(r *Record) FailedLines {
 	if buf == nil {
 		return nil
@@ -122,10 +123,12 @@ func (buf *sinkBuffer) rejectedLines(r *Record) FailedLines {
 	return nil
 }
 
-// deadLetterRejected creates dead letters for the lines of a batch that the sink leaves out. If dead letters have no
-// destination, the sink stops and stores nothing more. If it stored the other lines, the record would enter the dedup
-// set, and its rejected lines would be lost as duplicates when the user reruns the fixed pipeline. The caller must hold
+// deadLetterRejected creates dead letters for the lines of a batch that the sink has rejected. The caller must hold
 // sinkBuffer.mu.
+//
+// If dead letters have no destination, the sink stops, and does not store the record's other lines either. Storing them
+// would add the record to the dedup set. When the user then reran the fixed pipeline, the entire record would be dropped
+// as a duplicate, and the rejected lines would be lost.
 func (h *SinkHandler) deadLetterRejected(ctx context.Context, b *Batch) error {
 	for i := range b.Records {
 		lines := h.buffer.rejectedLines(&b.Records[i])
@@ -135,8 +138,8 @@ func (h *SinkHandler) deadLetterRejected(ctx context.Context, b *Batch) error {
 		}
 		b.deadLetterLines(ctx, i, lines)
 	}
-	// Store the dead letters before the other lines. Otherwise a crash could lose them: the record may be redelivered with
-	// a different body, and be dropped as a duplicate.
+	// Store the dead letters before the other lines, because a crash in between could otherwise lose them. The upstream retry
+	// may produce a body without those lines, and a sink drops a retry's output once it has stored the complete first result.
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	// b.bundle holds the batch's dead letters that are not stored yet. It is unrelated to a bundle of shipped files.
@@ -182,7 +185,7 @@ func (h *SinkHandler) flushIfDue(ctx context.Context) error {
 	if buf.err != nil || len(buf.unstored) == 0 {
 		return buf.err
 	}
-	if _, due := buf.sink.Buffered(); buf.unstored[0].number > buf.flushThrough.Load() && time.Now().Before(due) {
+	if _, due := buf.sink.Buffered(); buf.unstored[0].number > buf.flushRequestedUpTo.Load() && time.Now().Before(due) {
 		return nil
 	}
 	return h.flushBuffer(ctx, true)
@@ -196,22 +199,23 @@ func (h *SinkHandler) flushBuffer(ctx context.Context, all bool) error {
 		h.setFlushingAll(true)
 		defer h.setFlushingAll(false)
 	}
-	buf.err = h.retryStore(ctx, func() (err error) {
+	buf.err = h.retryWhileUnavailable(ctx, func() (err error) {
 		unstoredWrites, err = buf.sink.Flush(ctx, all)
 		return err
 	})
-	// The call counts as a successful write if it has stored at least the oldest batch.
+	// writeTimer feeds the node's health statistics. The call counts as a success there if it has stored at least the oldest
+	// batch.
 	h.writeTimer.finish(buf.err == nil && len(buf.unstored) > 0 && buf.unstored[0].requiredWrites <= buf.writeCount-unstoredWrites)
 	if buf.updateCharge(); buf.err != nil {
 		return buf.err
 	}
-	// Collect the acks, to send them together. The slabs are the pool to which finished trackers return.
+	// Collect the acks, to send them together. budget.slabs is the pool to which the trackers of acked records return.
 	acks := ackBatch{slabs: &buf.budget.slabs}
 	defer acks.flush()
 	n := 0
 	for ; n < len(buf.unstored) && buf.unstored[n].requiredWrites <= buf.writeCount-unstoredWrites; n++ {
 		h.mu.Lock()
-		h.stored = buf.unstored[n].totals
+		h.durableTotals = buf.unstored[n].totals
 		h.mu.Unlock()
 		for _, t := range buf.unstored[n].trackers {
 			acks.release(t)
@@ -235,7 +239,7 @@ func (h *SinkHandler) RecordsBuffered() uint64 {
 	if h.buffer == nil || h.flushingAll || h.stats.Waits != "" { // Waits is the reason for a retry in progress
 		return 0
 	}
-	return h.stats.Records - h.stored.records
+	return h.stats.Records - h.durableTotals.records
 }
 
 // updateCharge charges the current size of the sink's buffer to the node's memory budget.

@@ -10,10 +10,10 @@ const (
 	// maxLingerRecordGap is the mean time between records up to which a flow counts as fast. A slower flow is never
 	// delayed.
 	maxLingerRecordGap = 250 * time.Microsecond
-	// minLingerRecords is the fewest records that a batch must have for the flow to count as fast.
+	// minLingerRecords is the fewest records that a Write must have for the flow to count as fast.
 	minLingerRecords = 4
-	// maxLingerRecords and maxLingerBytes end the delay early, because they are enough for a Write. They are a small
-	// fraction of a sender's window.
+	// The delay ends early once maxLingerRecords or maxLingerBytes are queued, because that is enough for an efficient
+	// Write. Both are a small fraction of a sender's window.
 	maxLingerRecords = maxWindowRecords / 4
 	maxLingerBytes   = maxWindowBytes / 8
 )
@@ -27,15 +27,16 @@ type lingerState struct {
 	bytes       int // capacity of the buffers in the inlet's queue
 }
 
-// startLinger is called when the sink gets a batch. If the flow is fast, it starts the delay for the next batch. The
-// caller must hold in.mu.
+// startLinger is called with the records b that are about to go to the sink's Write. If the flow is fast, it starts
+// the delay for the next Write. The caller must hold in.mu.
 func (in *Inlet) startLinger(b *Batch, now time.Time) {
 	if in.cfg.Linger == 0 {
 		return
 	}
 	l := &in.linger
 	isFast := b.Len() >= minLingerRecords && now.Sub(l.lastWriteAt) <= time.Duration(b.Len())*maxLingerRecordGap
-	// Do not delay while records of a keyed edge are already waiting for the sink.
+	// The records of a keyed edge do not wait in in.queue, but in a queue for each slot. There is no delay if any of those
+	// are ready for the sink.
 	*l = lingerState{active: isFast && len(in.keyed.ready) == 0, lastWriteAt: now, timer: l.timer}
 	for _, rb := range in.queue {
 		l.addQueued(rb)
@@ -47,13 +48,15 @@ func (in *Inlet) startLinger(b *Batch, now time.Time) {
 	default:
 		l.timer = in.afterFuncLocked(in.cfg.Linger, func() {
 			l.active = false
-			in.workCond.Signal() // wake an idle handler loop, or else Inlet.Run, which starts one
+			// Wake an idle goroutine of the inlet to call the sink. In case there is none, also wake Inlet.Run, which
+			// starts one.
+			in.workCond.Signal()
 			in.dispatchCond.Signal()
 		})
 	}
 }
 
-// addQueued counts a newly queued batch, and ends the delay if enough has accumulated.
+// addQueued counts a batch that has arrived on a link and was queued. It ends the delay if enough has accumulated.
 func (l *lingerState) addQueued(rb *receivedBatch) {
 	l.records += rb.remaining // the records of the batch that the sink has not been given yet
 	l.bytes += cap(rb.buffer.data)

@@ -1,26 +1,26 @@
 package stream
 
 // trackHighestSeqs is called with each batch that is about to go to a sink. For each generation of a source, it records
-// the highest sequence number that the sink has been given. Inlet.Ahead compares these numbers with the low-water
-// marks, from which a tap resumes after a restart. The caller must hold in.mu.
+// the highest sequence number that the sink has been given. Inlet.Ahead needs these numbers after a run has been halted,
+// so they are stored with the inlet's state for halting. The caller must hold in.mu.
 func (in *Inlet) trackHighestSeqs(b *Batch) {
-	h := &in.halt // the state for halting a run; the numbers are needed after a halt, so they are stored there
-	if h.highestSeqs == nil || len(h.highestSeqs) >= maxTrackedSources {
-		h.highestSeqs = make(map[generationID]uint64)
+	haltState := &in.halt
+	if haltState.highestSeqs == nil || len(haltState.highestSeqs) >= maxTrackedSources { // start afresh at the limit, to bound the map's size
+		haltState.highestSeqs = make(map[generationID]uint64)
 	}
 	for i := 0; i < b.Len(); {
 		first := &b.Records[i].ID
 		gen := generationID{first.Source, first.Gen}
-		seq := h.highestSeqs[gen]
+		seq := haltState.highestSeqs[gen]
 		for ; i < b.Len() && b.Records[i].ID.Gen == first.Gen; i++ {
 			seq = max(seq, b.Records[i].ID.Seq)
 		}
-		h.highestSeqs[gen] = seq
+		haltState.highestSeqs[gen] = seq
 	}
 }
 
-// Ahead reports whether the role's sink is ahead of its tap's checkpoint: it may have stored a result for a record that
-// the tap would read again after a restart.
+// Ahead reports whether the role's sink may have stored a result for a record that the tap would read again after a
+// restart. A tap resumes from its low-water mark, so that is any record at or above the mark.
 func (in *Inlet) Ahead() bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()

@@ -8,11 +8,12 @@ import (
 )
 
 // stepSink is the Sink through which a built-in stateful step, such as an aggregate, receives its input
-// (internal/state/operator). Unlike other sinks, it cannot reject lines through the error of Write, because the other
-// lines of the record have already changed its state and must not be written again.
+// (internal/state/operator). Other sinks reject bad lines through the error of Write, after which the record may be
+// written again. A step cannot do that, because the record's other lines have already changed its state, and must not
+// be applied twice. It reports bad lines through Failed instead.
 type stepSink interface {
-	// Prepare is called before each Write. locations says where each record starts in the tap's input, as given by the
-	// header HeaderAt. hasDeadLetterStore says whether dead letters can be stored anywhere.
+	// Prepare is called before each Write. locations says where each record starts in the tap's input. hasDeadLetterStore
+	// says whether dead letters can be stored anywhere.
 	Prepare(locations []string, hasDeadLetterStore bool)
 	// Failed returns the lines of a written record that must become dead letters.
 	Failed(ID) (FailedLines, error)
@@ -20,7 +21,7 @@ type stepSink interface {
 	HoldsAcks() bool
 	// AfterOutput calls ack once all output so far is acked.
 	AfterOutput(ack func())
-	// AskFlush reports that an upstream role is waiting for the withheld acks.
+	// AskFlush asks the step to have its output acked soon, because an upstream role is waiting for the withheld acks.
 	AskFlush()
 }
 
@@ -28,8 +29,9 @@ type stepSink interface {
 func (h *SinkHandler) prepareStep(b *Batch, indices []int) {
 	locations := make([]string, len(indices))
 	for k, i := range indices {
-		// Read the location directly. The accessor Batch.At returns "" on every keyed edge, because routing by key can split a
-		// block and so invalidate its location. But the edge into an ordered role is keyed without splitting any block.
+		// Routing by key can split a block, which invalidates its location, so the accessor Batch.At returns "" on every keyed
+		// edge. A step, however, receives its input in order, over an edge that counts as keyed but splits no block. The location
+		// is therefore valid, and is read directly.
 		locations[k] = b.emitters[i].inputLocation
 	}
 	h.step.Prepare(locations, b.inlet.deadLetters.hasDestination())
@@ -71,8 +73,8 @@ func (h *SinkHandler) finishStep(ctx context.Context, b *Batch) error {
 	return nil
 }
 
-// countNonBlankLines counts the lines that are not blank. A step skips blank lines, so they must not count as its
-// successes.
+// countNonBlankLines counts the lines that are not blank. A step skips blank lines, so its statistics must not count
+// them as written.
 func countNonBlankLines(body []byte) (n uint64) {
 	for line := range bytes.Lines(body) {
 		if len(bytes.TrimSpace(line)) > 0 {

@@ -15,21 +15,22 @@ const (
 	slowestWriteTTL = 10 * time.Second
 )
 
-// writeTimer measures the calls of a sink, including their retries. The results go into the node's health stats, from
-// which senders detect a node whose writes hang. writeTimer can also cancel such a write. It is safe for concurrent
-// use.
+// writeTimer watches the calls of a sink on this node, and has two jobs. It measures the calls, including their retries,
+// for the node's health stats, from which senders detect a node whose writes hang. It also holds the context of the calls,
+// so that a hanging one can be canceled. It is safe for concurrent use.
 type writeTimer struct {
 	mu          sync.Mutex
-	startedAt   time.Time // zero while no call is running
-	retryErr    error     // why the current call is being retried, or nil
-	storedCount uint64    // calls that have made records durable
-	slowest     time.Duration
-	slowestAt   time.Time
+	startedAt   time.Time     // zero while no call is running
+	retryErr    error         // why the current call is being retried, or nil
+	storedCount uint64        // calls that have made records durable
+	slowest     time.Duration // the longest duration of a recent call that stored records
+	slowestAt   time.Time     // when that call ended
 
-	// ctx is the cancelable context for the Writes of a sink that does not buffer. It is derived from parent. Only the
-	// goroutine in SinkHandler.Handle sets it, and that goroutine may therefore read it without mu.
-	parent, ctx context.Context
-	cancel      context.CancelCauseFunc
+	// ctx is the context for the calls of Sink.Write, unless the sink buffers its records. It is derived from parentCtx, and
+	// abandon cancels it. Only the goroutine in SinkHandler.Handle sets it, and that goroutine may therefore read it without
+	// mu.
+	parentCtx, ctx context.Context
+	cancel         context.CancelCauseFunc
 }
 
 func (w *writeTimer) start() {
@@ -49,6 +50,8 @@ func (w *writeTimer) finish(stored bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	now := time.Now()
+	// A faster call replaces the slowest one only if that has expired. It expires after slowestWriteTTL, or after its own
+	// duration if that is longer.
 	if took := now.Sub(w.startedAt); stored && (took > w.slowest || w.startedAt.Sub(w.slowestAt) > max(slowestWriteTTL, w.slowest)) {
 		w.slowest = took
 		w.slowestAt = now
@@ -74,7 +77,8 @@ func (w *writeTimer) fillStats(stats *health.Vitals) bool {
 	}
 	if stats.Hung > 0 && w.retryErr != nil {
 		stats.Reason = shortErrorText(w.retryErr)
-		stats.Refused = !health.IsLocal(w.retryErr) // the destination may be rejecting the writes, so this node need not be at fault
+		// Unless the sink has marked the error as local to this node, the destination may be at fault. Refused reports that.
+		stats.Refused = !health.IsLocal(w.retryErr)
 	}
 	return true
 }
@@ -84,14 +88,14 @@ func (w *writeTimer) fillStats(stats *health.Vitals) bool {
 func (w *writeTimer) prepareContext(parent context.Context) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if parent != w.parent || w.ctx.Err() != nil {
-		w.parent = parent
+	if parent != w.parentCtx || w.ctx.Err() != nil {
+		w.parentCtx = parent
 		w.ctx, w.cancel = context.WithCancelCause(parent)
 	}
 }
 
-// abandon cancels the Writes of the current batch. Another node has been given its records, so a late success could
-// overwrite newer data.
+// abandon cancels the running Write, and any further ones of its batch. It is called when another node has been given the
+// batch's records, because a late success here could overwrite newer data.
 func (w *writeTimer) abandon() {
 	w.mu.Lock()
 	defer w.mu.Unlock()

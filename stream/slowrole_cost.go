@@ -13,9 +13,9 @@ import (
 // role obeys Inlet.Halt, which stops new calls and finishes those in flight.
 
 const (
-	// maxSlowThresholdFactor caps the time per line above which a role is slow, as a multiple of the base threshold,
-	// responsecache.SlowLineThreshold. The threshold rises with the duration of a journal lookup, which can be long on
-	// a busy cluster, because the journal must not cost more than the calls that it saves.
+	// A role is slow if its time per line reaches a threshold, normally responsecache.SlowLineThreshold. If a lookup in the
+	// journal takes longer than that, as it may on a busy cluster, the threshold rises to match, because the journal must
+	// not cost more than the calls that it saves. maxSlowThresholdFactor limits that rise, as a multiple of the normal value.
 	maxSlowThresholdFactor = 10
 	// maxMeasuredConcurrency is the maximum number of calls that are assumed to run concurrently. Any further calls are
 	// assumed to spend their time in a queue.
@@ -28,17 +28,17 @@ const (
 
 // callCost measures the time per line that a role's handler takes. Protected by Inlet.mu.
 type callCost struct {
-	enabled        bool                  // WatchCalls was called; constant once the inlet runs
-	alwaysSlow     bool                  // treat the role as slow regardless of measurements
-	remainingCalls func() int64          // how many more records may get a call; nil if unlimited
-	journal        responsecache.Journal // nil if the role has no output journal
-	totalTime      time.Duration         // time that the handler took for the last totalLines lines
-	totalLines     int
-	longestCall    time.Duration // longest time for one batch
-	lookupTime     time.Duration // smoothed journal lookup time per line; see maxSlowThresholdFactor
+	enabled          bool                  // WatchCalls was called; constant once the inlet runs
+	alwaysSlow       bool                  // treat the role as slow regardless of measurements
+	remainingRecords func() int64          // how many more records may be passed to the handler; nil if unlimited
+	journal          responsecache.Journal // nil if the role has no output journal
+	totalTime        time.Duration         // time that the handler took for the last totalLines lines
+	totalLines       int
+	longestCall      time.Duration // longest time for one batch
+	lookupTime       time.Duration // smoothed journal lookup time per line; see maxSlowThresholdFactor
 
 	journaledBatches int    // batches that a handler is processing now, and whose outputs will go to the journal
-	savedCalls       uint64 // journal hits, in records, or in lines if the rate limit counts lines
+	savedCalls       uint64 // calls that the journal has made unnecessary; counts lines if the rate limit does
 	replayedRecords  uint64 // records that were replayed entirely from the journal
 
 	lastBlockedTime time.Duration // the role's total time blocked on credit or memory, at the last check
@@ -51,7 +51,7 @@ type callCost struct {
 func (in *Inlet) WatchCalls(j responsecache.Journal, always bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if !in.callCost.enabled {
+	if !in.callCost.enabled { // write it only once, because it is read without the lock
 		in.callCost.enabled = true
 	}
 	in.callCost.journal = j
@@ -64,16 +64,16 @@ func (in *Inlet) WatchCalls(j responsecache.Journal, always bool) {
 func (in *Inlet) LimitCalls(remaining func() int64) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.callCost.remainingCalls = remaining
+	in.callCost.remainingRecords = remaining
 }
 
 // remainingCallQuota returns how many more records the inlet may take under LimitCalls. Records that are already in a
 // handler count against the limit, because each may still need a call. The caller must hold in.mu.
 func (in *Inlet) remainingCallQuota() int {
-	if in.callCost.remainingCalls == nil || in.halt.isActive() {
+	if in.callCost.remainingRecords == nil || in.halt.isActive() { // during a halt, the records that the inlet takes get no call
 		return maxBatchRecords
 	}
-	return int(min(in.callCost.remainingCalls()-int64(in.pool.busyRecords), maxBatchRecords))
+	return int(min(in.callCost.remainingRecords()-int64(in.pool.busyRecords), maxBatchRecords))
 }
 
 // Recalled returns the number of journal hits, which are calls that the output journal has saved. It is unrelated to
@@ -129,15 +129,17 @@ func (b *Batch) linesSentToHandler(took time.Duration) (lines int) {
 // hold in.mu.
 func (in *Inlet) recordCallCost(b *Batch, lines int, took time.Duration) {
 	c := &in.callCost
+	// Ignore a long call if it may have waited for downstream credit, which says nothing about the handler's own cost.
 	if !c.enabled || lines == 0 || took >= responsecache.SlowLineThreshold && in.mayHaveBlockedOnCredit(b) {
 		return
 	}
 	c.longestCall = max(c.longestCall, took)
 	if b.call.journal != nil { // adapt slowly, because a few lookups stall whenever a node dies
+		// Update a moving average, in which the new sample has the weight 1/256.
 		c.lookupTime += (min(b.call.lookupTime/time.Duration(lines), maxSlowThresholdFactor*responsecache.SlowLineThreshold) - c.lookupTime) / 256
 	}
 	// If more records are in the handler than can run concurrently, exclude the time that they spend queued. The work
-	// stealer knows the handler's concurrency.
+	// stealer knows how many calls the handler runs concurrently, and each is assumed to have as many records as b.
 	if maxConcurrent := min(in.stealer.concurrency(), maxMeasuredConcurrency) * b.Len(); in.pool.busyRecords > maxConcurrent {
 		took = took * time.Duration(maxConcurrent) / time.Duration(in.pool.busyRecords)
 	}
@@ -150,7 +152,7 @@ func (in *Inlet) recordCallCost(b *Batch, lines int, took time.Duration) {
 // to stderr. It is never possible upstream of a merge or an ordered role, where all outputs are sent after the handler
 // returns (b.defersOutputs).
 func (in *Inlet) mayHaveBlockedOnCredit(b *Batch) bool {
-	// ordinal is the index of a record's latest output, from 0.
+	// ordinal is the index of a record's latest regular output, from 0, and stderrCount is the number of its stderr lines.
 	if b.defersOutputs || !slices.ContainsFunc(b.emitters[:b.Len()], func(e *recordEmitter) bool { return e.ordinal+e.stderrCount > 0 }) {
 		return false
 	}
@@ -163,8 +165,8 @@ func (in *Inlet) mayHaveBlockedOnCredit(b *Batch) bool {
 }
 
 // recordJournalHit records that the journal has supplied the outputs for some lines in place of one call. The lines
-// count as a slow call. Otherwise the role would look cheap and stop consulting the journal. The caller must hold
-// in.mu.
+// count as a slow call, of four times the threshold. Otherwise the role would look cheap and stop consulting the journal.
+// The caller must hold in.mu.
 func (in *Inlet) recordJournalHit(lines int) {
 	in.callCost.addSample(lines, 4*in.callCost.slowThreshold()*time.Duration(lines))
 	if !in.rate.Lines {

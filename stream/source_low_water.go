@@ -9,13 +9,15 @@ import (
 const (
 	// maxTrackedSources limits the number of sources whose low-water marks are remembered.
 	maxTrackedSources = 4096
-	// maxMarksPerSource limits the generations of one source whose marks are remembered. A sink's dedup set tracks only
-	// maxGenerations of them. A new link receives all remembered marks, which must not push a needed generation out of it.
+	// maxMarksPerSource limits the generations of one source whose marks are remembered. A new link receives all of these
+	// marks, and each takes one of the maxGenerations places that a sink's dedup set has for the source. The limit leaves
+	// half of them free, so that old marks do not evict a generation whose records are still arriving.
 	maxMarksPerSource = maxGenerations / 2
 )
 
 // generationID identifies a generation of a source, which is one numbering of a tap partition's records. Generations
-// are random numbers, so only the claim, the fencing token of the partition's reader, can show which of two is newer.
+// are random numbers, and so have no order. Of two generations, the newer one is that whose mark has the higher claim
+// number, because that number grows whenever a node claims the partition.
 type generationID struct{ source, gen uint64 }
 
 // lowWaterMarks holds the highest known low-water mark of each generation, by source ID. A low-water mark is the
@@ -25,9 +27,9 @@ type generationID struct{ source, gen uint64 }
 // For each source, the most recently raised mark comes last. The caller provides locking.
 type lowWaterMarks map[uint64][]wire.LowWater
 
-// raise stores m, and reports whether it is new. A mark is new if it is higher than the known mark of its generation,
-// and no newer claim has started another generation. If there are too many sources, an arbitrary one is evicted, whose
-// next mark will then count as new.
+// raise stores m if it is an advance, and reports whether it is. It is not if its generation already has a mark that is
+// at least as high, or if a newer claim has started another generation. If there are too many sources, an arbitrary one
+// is evicted, whose next mark will then count as an advance.
 func (lw lowWaterMarks) raise(m wire.LowWater) bool {
 	marks, known := lw[m.Source]
 	for _, old := range marks {
@@ -90,9 +92,10 @@ func (lw lowWaterMarks) latest() (latest []wire.LowWater) {
 	return latest
 }
 
-// SendLowWater sends a low-water mark downstream. Each link sends only the highest mark of each generation.
+// SendLowWater queues a low-water mark on all links of the outlet. If several marks of one generation are waiting on a
+// link, only the highest is sent.
 func (o *Outlet) SendLowWater(m wire.LowWater) {
-	if o.cfg.NoLowWater {
+	if o.cfg.NoLowWater { // the source skips records that a later source will send, so a mark would be wrong
 		return
 	}
 	o.mu.Lock()
@@ -106,8 +109,9 @@ func (o *Outlet) SendLowWater(m wire.LowWater) {
 	}
 }
 
-// Known returns the highest low-water mark of a generation that receivers reported when links to them were opened. A
-// restarting source resumes from that mark if it is higher than the checkpoint in the cluster's log.
+// Known returns the highest low-water mark of a generation that downstream nodes know of. Receivers report their marks
+// when links to them are opened. A restarting source resumes from that mark if it is higher than the checkpoint in the
+// cluster's log.
 func (o *Outlet) Known(source, gen uint64) (wire.LowWater, bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

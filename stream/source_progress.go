@@ -2,9 +2,9 @@ package stream
 
 import "weir/stream/wire"
 
-// Head returns the source's read position and ack position. next is the ID that its next record will have, and acked is
-// the low-water mark, the Seq below which all records are acked. blocked reports that the source has unacked records
-// while its outlet is waiting for credit or memory.
+// Head reports how far the source has read, and how far its records are acked. next is the ID that its next record will
+// have, and acked is the low-water mark, the sequence number below which all records are acked. blocked reports that the
+// source has more to read and has unacked records, while its outlet is waiting for credit or memory.
 func (s *Source) Head() (next ID, acked uint64, blocked bool) {
 	outletBlocked := s.cfg.Outlet.meter.hasBlocked()
 	s.mu.Lock()
@@ -18,13 +18,14 @@ func (s *Source) Head() (next ID, acked uint64, blocked bool) {
 func (s *Source) Progress() wire.LowWater {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// cfg.Next is the sequence number at which the source started, and s.acked counts the records acked since then.
-	// s.window holds the records from the real low-water mark (low) on, and its position is the one at that mark.
-	m := wire.LowWater{Source: s.cfg.ID, Gen: s.cfg.Gen, Claim: s.cfg.Claim, Next: s.cfg.Next + s.acked, Position: s.window.position}
-	if m.Next > s.window.low {
-		m.Position = s.window.entryAt(m.Next - 1).position
+	// s.cfg.Next is the sequence number at which the source started, and s.acked counts the records acked since then.
+	// s.window holds the records from the real low-water mark, s.window.low, on. s.window.position is the position in the
+	// input at that mark, and each entry has the position after its record.
+	mark := wire.LowWater{Source: s.cfg.ID, Gen: s.cfg.Gen, Claim: s.cfg.Claim, Next: s.cfg.Next + s.acked, Position: s.window.position}
+	if mark.Next > s.window.low {
+		mark.Position = s.window.entryAt(mark.Next - 1).position
 	}
-	return m
+	return mark
 }
 
 // Span returns the position at which the source started, the position after its newest record, and the number of lines

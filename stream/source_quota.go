@@ -6,25 +6,30 @@ import (
 	"weir/internal/linelimit"
 )
 
-// nextWithinQuota reads the next record, and charges its lines to the tap's quota, which limits how many lines a run
-// reads. If the quota is exhausted, it returns errStopped, and the record gets no sequence number.
+// nextWithinQuota reads the next record, and counts its lines against the tap's quota. The quota is the number of lines
+// that the flag --limit allows the tap to read in this run, over all its partitions. If the record does not fit,
+// nextWithinQuota returns errStopped, and the record gets no sequence number.
 func (s *Source) nextWithinQuota(readCtx context.Context) (Out, Position, error) {
 	if s.quota == nil {
 		return s.cfg.Reader.Next(readCtx)
 	}
 	seq := s.window.next // no lock needed: only this goroutine changes it
-	// The context tells the reader how many lines the record may have at most.
+	// quota.Reading returns a context that tells the reader how many lines the record may have at most.
 	out, position, err := s.cfg.Reader.Next(s.quota.Reading(readCtx, seq))
 	switch {
-	case ExitCode(err) == 65 && s.quota.Full(): // bad input (exit code 65) comes after the quota is used up: leave the error to the next run
-	case err != nil, s.hasReceipt(seq, out.Body): // a record that an earlier run has acked is not sent, and uses no quota
+	// The reader found bad input (exit code 65), but only beyond the limit. Ignore the error: Take below finds the quota
+	// used up and stops the reading, and the next run gets the error when it reads that input.
+	case ExitCode(err) == 65 && s.quota.Full():
+	// Return any other error. Also return a record for which an earlier run left an ack receipt, without counting its
+	// lines, because it will not be sent again.
+	case err != nil, s.hasReceipt(seq, out.Body):
 		return out, position, err
 	}
 	decision, err := s.quota.Take(int64(out.lineCount())) // reserve the record's lines
 	switch decision {
 	case linelimit.Send:
 		return out, position, err
-	case linelimit.Stop: // the limit is reached, and the caller will end the reading
+	case linelimit.Stop: // the limit is reached; wait until the tap is stopped, which cancels readCtx
 		<-readCtx.Done()
 	}
 	// The limit is reached, or another partition has used part of the quota so that the block no longer fits. In the second

@@ -15,27 +15,28 @@ import (
 )
 
 const (
-	// receiptBytes is the size of one receipt. It makes the file at most 8 MiB.
+	// receiptBytes is the size of one ack receipt. A receiptFile holds about a million of them, so it takes at most 8 MiB.
 	receiptBytes = 8
 	// receiptWriteInterval is the minimum time between two writes. A crash loses the receipts of that interval.
 	receiptWriteInterval = time.Millisecond
 )
 
-// receiptFile records on disk which records of a source, the reader of one tap partition, are acked. One slow record
-// holds back the checkpoint, so after a crash the tap rereads all later records. Those that have an ack receipt are not
-// sent again, and so no role produces a second result for them.
+// receiptFile records on disk which records of a source, the reader of one tap partition, are acked. One slow record holds
+// back the checkpoint, so after a crash the tap rereads all later records. Those that have an ack receipt are not sent
+// again, so the roles downstream do not process them twice.
 //
 // The file is a ring, indexed by sequence number. It has maxSourceSpan entries, which is the furthest that a source reads
 // beyond its oldest unacked record. A receipt is a hash of the generation, the sequence number and the body. A stale or
-// corrupt receipt therefore never matches, and neither does one for input that has changed. A missing receipt only causes
-// the record to be sent again, as it would be on another node. For that reason the file is never synced, and errors are
-// ignored.
+// corrupt receipt therefore never matches, and neither does one for input that has changed.
+//
+// A missing receipt is harmless: the record is just sent again, as it also is when another node takes over the partition.
+// For that reason the file is never synced, and errors are ignored.
 type receiptFile struct {
-	path               string
-	gen                uint64
-	previous           []byte        // the file as the previous run left it; used only by the reading goroutine
-	previousValidBelow uint64        // previous is discarded at this sequence number
-	hasUnwritten       chan struct{} // signaled when unwritten gets receipts
+	path              string
+	gen               uint64
+	previous          []byte        // the file as the previous run left it; used only by the reading goroutine
+	discardPreviousAt uint64        // previous is freed at this sequence number, which is well beyond what the previous run can have read
+	hasUnwritten      chan struct{} // signaled when unwritten gets receipts
 
 	mu        sync.Mutex
 	unwritten receiptRanges
@@ -47,6 +48,7 @@ type receiptRanges struct {
 	bytes  []byte
 }
 
+// receiptRange is count adjacent entries of the ring, starting at index.
 type receiptRange struct{ index, count int }
 
 // openReceipts reads the receipts that a previous run left for a source. It returns nil if the source does not use
@@ -55,8 +57,9 @@ func openReceipts(cfg *SourceConfig) *receiptFile {
 	if cfg.ReceiptsDir == "" {
 		return nil
 	}
+	// cfg.Next is the first sequence number that this run reads.
 	r := &receiptFile{
-		path: filepath.Join(cfg.ReceiptsDir, fmt.Sprintf("%016x", cfg.ID)), gen: cfg.Gen, previousValidBelow: cfg.Next + 2*maxSourceSpan,
+		path: filepath.Join(cfg.ReceiptsDir, fmt.Sprintf("%016x", cfg.ID)), gen: cfg.Gen, discardPreviousAt: cfg.Next + 2*maxSourceSpan,
 		hasUnwritten: make(chan struct{}, 1),
 	}
 	if info, err := os.Stat(r.path); err == nil && info.Size() <= maxSourceSpan*receiptBytes {
@@ -65,12 +68,12 @@ func openReceipts(cfg *SourceConfig) *receiptFile {
 	return r
 }
 
-// lookup computes the receipt for a record whose body has the hash sum, and reports whether the previous run stored
-// that receipt. A receipt is never 0.
-func (r *receiptFile) lookup(seq, sum uint64) (receipt uint64, acked bool) {
-	const golden = 0x9e3779b97f4a7c15 // spreads seq over all bits (Knuth, TAOCP 6.4)
-	receipt = (sum ^ r.gen ^ seq*golden) | 1
-	if seq >= r.previousValidBelow {
+// lookup computes the receipt for a record, and reports whether the previous run stored that receipt. A receipt is never 0,
+// so an unwritten entry matches none.
+func (r *receiptFile) lookup(seq, bodyHash uint64) (receipt uint64, acked bool) {
+	const goldenRatio = 0x9e3779b97f4a7c15 // spreads seq over all bits (Knuth, TAOCP 6.4)
+	receipt = (bodyHash ^ r.gen ^ seq*goldenRatio) | 1
+	if seq >= r.discardPreviousAt {
 		r.previous = nil
 	}
 	offset := int(seq%maxSourceSpan) * receiptBytes
@@ -81,18 +84,18 @@ func (r *receiptFile) lookup(seq, sum uint64) (receipt uint64, acked bool) {
 func (r *receiptFile) add(lo uint64, receipts []uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	u := &r.unwritten
-	if len(u.bytes) >= maxSourceSpan*receiptBytes { // the disk is hanging, so drop them
+	queue := &r.unwritten
+	if len(queue.bytes) >= maxSourceSpan*receiptBytes { // A full ring of receipts is waiting, so the disk must be hanging. Drop the new ones.
 		return
 	}
 	for i, receipt := range receipts {
-		index, last := int((lo+uint64(i))%maxSourceSpan), len(u.ranges)-1
-		if last >= 0 && u.ranges[last].index+u.ranges[last].count == index {
-			u.ranges[last].count++
+		index, last := int((lo+uint64(i))%maxSourceSpan), len(queue.ranges)-1
+		if last >= 0 && queue.ranges[last].index+queue.ranges[last].count == index {
+			queue.ranges[last].count++
 		} else {
-			u.ranges = append(u.ranges, receiptRange{index, 1})
+			queue.ranges = append(queue.ranges, receiptRange{index, 1})
 		}
-		u.bytes = binary.LittleEndian.AppendUint64(u.bytes, receipt)
+		queue.bytes = binary.LittleEndian.AppendUint64(queue.bytes, receipt)
 	}
 	wait.Notify(r.hasUnwritten)
 }

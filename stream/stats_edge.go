@@ -13,7 +13,7 @@ type EdgeStats struct {
 	Edge             topology.Edge
 	Links            int
 	Inflight         int    // unacked records, whether on a link or waiting for one
-	Waiting          int    // emitters that are blocked on a link or on its capacity
+	Waiting          int    // emitters that are blocked because the edge has no link, or no link has capacity
 	CreditUsed       uint64 // records sent that no handler has taken yet
 	CreditLimit      uint64 // CreditUsed plus the remaining credit
 	Records          uint64 // distinct records, not counting redeliveries
@@ -31,7 +31,7 @@ type EdgeStats struct {
 	NoKey            uint64                 // on a keyed edge: lines without a key
 	KeyLines         uint64                 // on a keyed edge: all lines
 	NearKey          string                 // spelling suggestion: a similar field name in a line that lacked the key
-	WaitingSlots     int                    // slots whose records are waiting for their owner
+	WaitingSlots     int                    // on a keyed edge: slots whose records are queued, because they cannot be sent to the slot's owner yet
 	BatchBytes       uint64                 // uncompressed size of the batches written to other nodes
 	WireBytes        uint64                 // their size after compression
 	Cramped          *Cramped               // a long-distance link that could carry more with a larger memory budget; nil if there is none
@@ -45,7 +45,7 @@ type EdgeStats struct {
 func (o *Outlet) Stats() []EdgeStats {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	var all []EdgeStats
+	var stats []EdgeStats
 	for _, e := range o.edges {
 		st := EdgeStats{
 			Edge: e.spec, Links: len(e.senders), Inflight: e.unackedCount(), Waiting: e.blockedEmitters,
@@ -63,17 +63,19 @@ func (o *Outlet) Stats() []EdgeStats {
 		}
 		for _, s := range e.senders {
 			st.CreditUsed += s.untakenCount()
+			// untakenCount is the number of sent records that no handler has taken yet. The peer has granted credit for the sequence
+			// numbers below creditLimit, so the remaining credit is the distance from window.next to there.
 			st.CreditLimit += s.untakenCount() + max(s.creditLimit, s.window.next) - s.window.next
 			st.Pinned += s.bufferBytes
 			st.Cramped = cmp.Or(st.Cramped, s.memoryLimitReport())
-			// The peer has acked something, or its handlers have taken every record that was sent.
+			// The link evidently works if the peer has acked something, or if its handlers have taken every record that was sent.
 			if s.gotAck || s.sentBelow() == s.takenBelow {
 				st.Carrying = append(st.Carrying, s.peer)
 			}
 		}
-		all = append(all, st)
+		stats = append(stats, st)
 	}
-	return all
+	return stats
 }
 
 // LacksMemory reports whether the memory budget was exhausted the last time an emitter blocked.

@@ -25,8 +25,9 @@ func latencyBucket(d time.Duration) int {
 	if us < 4 {
 		return int(us)
 	}
-	log := bits.Len64(us) - 1
-	return min(4*(log-1)+int(us>>(log-2)&3), LatencyBuckets-1)
+	exponent := bits.Len64(us) - 1
+	// The highest set bit selects a group of four buckets, and the two bits below it select one of the four.
+	return min(4*(exponent-1)+int(us>>(exponent-2)&3), LatencyBuckets-1)
 }
 
 // BucketMax returns the largest duration, in microseconds, that falls into bucket i.
@@ -34,8 +35,9 @@ func BucketMax(i int) uint64 {
 	if i < 4 {
 		return uint64(i)
 	}
-	log := i/4 + 1
-	return uint64(4+i%4+1)<<(log-2) - 1
+	exponent := i/4 + 1
+	// Invert latencyBucket: compute the lower bound of the next bucket, and subtract 1.
+	return uint64(4+i%4+1)<<(exponent-2) - 1
 }
 
 // Quantile returns the q-quantile of a latency histogram in microseconds, rounded up to the upper bound of its bucket.

@@ -10,11 +10,15 @@ const rateLookahead = 50 * time.Millisecond
 
 // Occupancy describes the current load of an inlet, and how many more records it could start.
 type Occupancy struct {
-	Busy    int           // records that are in handlers
-	Free    int           // records that could start now; a value of -n means that n of the Busy records still wait inside a program
-	Lined   int           // records that are lined up: taken from their link, but waiting for earlier ones of their key or order
+	Busy int // records that are in handlers
+	// Free is the number of records that could start now. It is negative if the role is overloaded: -n means that n of the
+	// Busy records were passed to a program that has not started on them yet.
+	Free int
+	// Lined is the number of queued records that must wait for earlier ones, because they have the same key or the role
+	// is ordered.
+	Lined   int
 	Handled uint64        // records handled so far
-	Service time.Duration // recent handler time per record
+	Service time.Duration // service time: how long a handler has recently needed for each record
 	Rate    float64       // rate limit in records per second; 0 if there is none
 }
 
@@ -25,8 +29,9 @@ func (in *Inlet) Occupancy(wantsInput bool) Occupancy {
 	defer in.mu.Unlock()
 	p := &in.pool
 	o := Occupancy{Busy: p.busyRecords, Handled: p.handled, Service: p.serviceTime, Rate: in.rate.PerSecond}
-	// p.meter.handlers is the number of handlers, such as processes of a program, that work in parallel. The inlet can pass
-	// them at most one record for each of its goroutines (maxLoops), and at most the role's Capacity.
+	// p.meter.handlers is the number of handlers, such as processes of a program, that work in parallel. Two limits apply
+	// to the records that they can have in total: the number of goroutines that may call them (maxLoops), and the role's
+	// configured Capacity.
 	o.Free = estimateFreeCapacity(p.busyRecords, p.meter.handlers, min(p.maxLoops(), in.cfg.Capacity), wantsInput)
 	if o.Rate > 0 {
 		o.Free = int(min(float64(o.Free), math.Ceil(o.Rate*rateLookahead.Seconds())))
@@ -42,9 +47,13 @@ func (in *Inlet) Occupancy(wantsInput bool) Occupancy {
 // records concurrently, and assumes so only if it keeps reading more input (wantsInput).
 func estimateFreeCapacity(busyRecords, handlers, maxRecords int, wantsInput bool) int {
 	if wantsInput && busyRecords >= handlers && handlers < maxRecords {
+		// All handlers are busy, yet they read more. Allow at least one more record, and more than that once the
+		// handlers have over two records each.
 		return min(max(busyRecords-2*handlers, 1), maxRecords-busyRecords)
 	}
-	return max(handlers-busyRecords, -max(handlers, busyRecords/4)) // How many records the processes have not read yet is a guess.
+	// If there are more records than handlers, the excess is either being processed concurrently or still unread. Guess
+	// that the unread ones are at most one for each handler, or a quarter of all records if that is more.
+	return max(handlers-busyRecords, -max(handlers, busyRecords/4))
 }
 
 // Queued returns, for each downstream role, the number of records that are waiting for a handler. Records that wait for

@@ -6,15 +6,16 @@ import (
 	"time"
 )
 
-// Times is the utilization of a role on one node: how long its handlers have been busy, blocked and idle. While the
-// role has n handlers, the sum of the three grows by n seconds per second. The Times of a role's nodes can be added up.
+// Times is the utilization of a role on one node: how long its handlers have been busy, blocked and idle. Here each of
+// the role's concurrent workers counts as one handler. While the role has n handlers, the sum of the three times grows
+// by n seconds per second. The Times of a role's nodes can be added up.
 type Times struct {
 	Handlers int           `json:"handlers"` // current number; for a tap, the partitions being read
 	Busy     time.Duration `json:"busy"`     // handling records, or reading in a tap
 	Blocked  time.Duration `json:"blocked"`  // waiting for credit or memory
 	Idle     time.Duration `json:"idle"`     // waiting for input
 
-	// Paced is the throttled time: the portion of the above during which the role's rate limit allowed no further record.
+	// Paced is the time during which the role's rate limit allowed no further record. It is included in the other times.
 	Paced time.Duration `json:"paced,omitempty"`
 }
 
@@ -47,14 +48,16 @@ func (m *utilizationMeter) advance(now time.Time) {
 		return
 	}
 	m.updatedAt = now
+	// Divide the elapsed time of all handlers into working and idle time. Of the working time, count as blocked the share
+	// that corresponds to the number of blocked emitters.
 	total := elapsed * time.Duration(m.handlers)
-	used, blocked := time.Duration(float64(total)*m.busyFraction), time.Duration(0)
+	workingTime, blocked := time.Duration(float64(total)*m.busyFraction), time.Duration(0)
 	if m.blocked > 0 {
-		blocked = time.Duration(float64(used) * min(float64(m.blocked)/float64(max(m.working, 1)), 1))
+		blocked = time.Duration(float64(workingTime) * min(float64(m.blocked)/float64(max(m.working, 1)), 1))
 	}
-	m.times.Busy += used - blocked
+	m.times.Busy += workingTime - blocked
 	m.times.Blocked += blocked
-	m.times.Idle += total - used
+	m.times.Idle += total - workingTime
 }
 
 // setWorking sets the number of handlers that have work, and the fraction of the role's capacity that is in use.
@@ -73,14 +76,14 @@ func (m *utilizationMeter) addBlocked(n int) {
 	m.blocked += n
 }
 
-// addSources adjusts the number of a tap's sources, each of which reads one partition, and the number of those that
-// have input to read.
-func (m *utilizationMeter) addSources(sources, reading int) {
+// addSources adjusts two counts of a tap: its sources, each of which reads one partition and counts as a handler, and
+// those of them that have input to read.
+func (m *utilizationMeter) addSources(sourcesDelta, readingDelta int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.advance(time.Now())
-	m.handlers += sources
-	m.working += reading
+	m.handlers += sourcesDelta
+	m.working += readingDelta
 	m.busyFraction = float64(m.working) / float64(max(m.handlers, 1))
 }
 

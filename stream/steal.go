@@ -14,15 +14,15 @@ import (
 // file is the side of the inlet, which receives a role's records on one node. The inlet:
 //
 //   - grants little credit, so that few records are committed to it in advance;
-//   - reports to its senders, in SHARE frames (wire.Share), when it is backlogged or idle, and how fast it is. A report
-//     of a backlog is called an offer, because it invites the sender to move that work to another node;
+//   - reports to its senders when it is backlogged or idle, and how fast it is. A report of a backlog is called an offer,
+//     because it invites the sender to move that work to another node;
 //   - returns queued records when a sender recalls them.
 //
-// The senders make all decisions. A record that a handler has already taken cannot be returned, but other processes and
-// other nodes can help with chunks of its lines.
+// All messages of work stealing travel in SHARE frames (wire.Share). The senders make all decisions. A record that a
+// handler has already taken cannot be returned, but other processes and other nodes can help with chunks of its lines.
 //
 // A handler loop is a goroutine that takes batches from the inlet's queue and calls the handler. The handler may pass
-// them to processes of the role's program.
+// them to processes of the role's program. The role's capacity is the most records that its handlers may hold at a time.
 
 const (
 	// backlogCheckInterval is how often a busy inlet checks whether it is backlogged.
@@ -31,12 +31,12 @@ const (
 	// work in one batch.
 	backlogThreshold = 50 * time.Millisecond
 	// minCreditPerProcess is the minimum credit for each process of a program that receives its records in batches, in a
-	// role with a single node. It is half of the default capacity of such a process.
+	// role with a single node. It is half of the records that such a process may hold by default.
 	minCreditPerProcess = 128
 	// speedReportInterval is the minimum time between two speed reports on a link.
 	speedReportInterval = 100 * time.Millisecond
-	// warmupPeriod is how long a program that has not responded yet gets only one record per process. By then, a sender
-	// will have recalled the other records if the peers are much faster.
+	// warmupPeriod is how long a program that has not responded yet gets only one record per process. The other records stay in
+	// the inlet's queue meanwhile, from which a sender can recall them if the role's other nodes are much faster.
 	warmupPeriod = 500 * time.Millisecond
 )
 
@@ -60,20 +60,20 @@ type Sharing struct {
 	Speculate bool
 }
 
-// pipelinedHandler is implemented by a Handler whose processes may be given more records than they are working on, so
-// that records queue up inside it. Hungry reports whether some process wants input, because it has read all it has.
-type pipelinedHandler interface{ Hungry() bool }
+// queueingHandler is implemented by a Handler whose processes may be given more records than they are working on, so that
+// records queue up inside it. Hungry reports whether some process has read all its input and wants more.
+type queueingHandler interface{ Hungry() bool }
 
 // workStealer is the work stealing state of an inlet. Protected by Inlet.mu.
 type workStealer struct {
 	inlet           *Inlet
-	ctx             context.Context  // the context of Inlet.Run; nil until that is called
-	enabled         bool             // the role has other nodes; see Inlet.Share
-	pipelined       pipelinedHandler // nil unless records can queue inside the handler
+	ctx             context.Context // the context of Inlet.Run; nil until that is called
+	enabled         bool            // the role has other nodes; see Inlet.Share
+	queueing        queueingHandler // nil unless records can queue inside the handler
 	timer           *time.Timer
 	checkScheduled  bool      // the timer is running
 	firstBatchAt    time.Time // when a handler got the first record
-	responsePending bool      // some link's sender may be waiting for a report; see linkStealState
+	responsePending bool      // some link's sender may be waiting for a report; see idleRequested and recalled in linkStealState
 
 	batches          []*chunkedBatch // batches that others may help with, oldest first
 	stolenChunks     int             // chunks of those batches that are at helper nodes
@@ -87,7 +87,7 @@ type workStealer struct {
 	handledHistory [2]uint64 // the total of records handled, as of the last two backlog checks, older first
 	wantsInput     bool      // some process had read all its input at the last check
 	inputLimitStep int       // how much inputLimit grows; doubles at each check at which the handler wants input
-	inputLimit     int       // how many records a pipelinedHandler may hold while its processes want input
+	inputLimit     int       // how many records a queueingHandler may hold while its processes want input
 }
 
 // linkStealState is the work stealing state of one inbound link. Inlet.mu protects all fields except reader.
@@ -118,10 +118,10 @@ func (in *Inlet) Share(on bool) {
 		return
 	}
 	ws.enabled = on
-	// Records can queue inside the handler if the number of its calls is not fixed, and it may hold more records than it
-	// works on.
+	// Records can queue inside the handler if the number of handler loops is not fixed (HandlerLoops is 0), and if the role's
+	// capacity exceeds what it can work on at a time.
 	if in.cfg.HandlerLoops == 0 && ws.concurrency() < in.cfg.Capacity {
-		ws.pipelined, _ = in.cfg.Handler.(pipelinedHandler)
+		ws.queueing, _ = in.cfg.Handler.(queueingHandler)
 	}
 	ws.adjustMinCredit()
 	in.credit.total = in.credit.minTotal
@@ -132,12 +132,10 @@ func (in *Inlet) Share(on bool) {
 // concurrency returns the number of batches that the role can work on at a time.
 func (ws *workStealer) concurrency() int { return ws.inlet.pool.meter.handlers }
 
-// adjustMinCredit lowers the least credit that the inlet grants. The new minimum is a quarter of usefulCredit, which is
-// about what the handlers can finish in maxCreditDuration, but at least two records per handler. A role with a rate
-// limit is left alone, because Inlet.SetRate sets its minimum.
-//
-// If the role has a single node, the minimum is lowered only if its processes receive batches, which is the case if both
-// HandlerLoops and Procs are set. Their capacity is sized for fast records, and as many slow ones would queue for minutes.
+// adjustMinCredit lowers the least credit that the inlet grants, so that slow records do not pile up on this node. The
+// minimum becomes a quarter of usefulCredit, which is about what the handlers can finish in maxCreditDuration. It never
+// rises above its default, and it has a floor that keeps the handlers busy. A role with a rate limit is left alone, because
+// Inlet.SetRate sets its minimum.
 func (ws *workStealer) adjustMinCredit() {
 	in := ws.inlet
 	if in.rate.PerSecond > 0 {
@@ -147,6 +145,8 @@ func (ws *workStealer) adjustMinCredit() {
 	if ws.enabled {
 		in.credit.minTotal = min(in.credit.minTotal, max(in.pool.usefulCredit()/4, uint64(2*ws.concurrency())))
 	} else if in.cfg.HandlerLoops > 0 && in.cfg.Procs > 0 {
+		// The role has a single node, and its processes receive records in batches. Its capacity, from which the default minimum
+		// follows, is large enough for fast records. That many slow records would queue for minutes.
 		in.credit.minTotal = min(in.credit.minTotal, max(in.pool.usefulCredit()/4, uint64(max(minCreditPerProcess*in.cfg.Procs, in.cfg.Capacity/2))))
 	}
 	in.credit.total = max(in.credit.total, in.credit.minTotal)
@@ -155,18 +155,18 @@ func (ws *workStealer) adjustMinCredit() {
 // maxBatchSize returns how many records the next batch may have. Batches are kept short, because no other node can take
 // over some of a batch's records.
 func (ws *workStealer) maxBatchSize() int {
-	if service := ws.inlet.pool.serviceTime; ws.enabled && service > 0 {
-		return max(int(backlogThreshold/service), 1)
+	if timePerRecord := ws.inlet.pool.serviceTime; ws.enabled && timePerRecord > 0 {
+		return max(int(backlogThreshold/timePerRecord), 1)
 	}
 	return maxBatchRecords
 }
 
-// isSaturated reports whether a pipelinedHandler holds enough records. It may hold three times as many as it has
-// completed since the second to last backlog check. The factor must exceed two, or a program that reads all available
-// input before it responds would never get a larger amount.
+// isSaturated reports whether a queueingHandler holds enough records. It may hold three times as many as it has completed
+// since the second to last backlog check, so that the amount grows while it keeps up. With a factor of two or less, the
+// amount would never grow for a program that reads all available input before it responds.
 func (ws *workStealer) isSaturated() bool {
 	p := &ws.inlet.pool
-	return ws.enabled && ws.pipelined != nil && p.busyRecords >= max(ws.concurrency(), ws.inputLimit, 3*int(p.handled-ws.handledHistory[0]))
+	return ws.enabled && ws.queueing != nil && p.busyRecords >= max(ws.concurrency(), ws.inputLimit, 3*int(p.handled-ws.handledHistory[0]))
 }
 
 // onBatchTaken is called when a handler loop has taken a batch. It sets b.receiver if the batch takes part in work
@@ -177,7 +177,7 @@ func (ws *workStealer) onBatchTaken(b *Batch, now time.Time) {
 		return
 	}
 	b.receiver, _ = b.trackers[0].inboundLink() // the link on which the batch arrived
-	b.timedUnits = b.Len()                      // the records over which the call's duration is averaged
+	b.timedUnits = b.Len()                      // The call's duration is later divided by this number, to get the time per record.
 	if !ws.enabled {
 		return
 	}
@@ -204,14 +204,14 @@ func (ws *workStealer) scheduleCheck() {
 func (ws *workStealer) checkBacklog() {
 	in := ws.inlet
 	in.mu.Lock()
-	pipelined := ws.pipelined
+	queueing := ws.queueing
 	in.mu.Unlock()
-	wantsInput := pipelined != nil && pipelined.Hungry()
+	wantsInput := queueing != nil && queueing.Hungry()
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	ws.checkScheduled = false
 	now := time.Now()
-	if pipelined != nil {
+	if queueing != nil {
 		ws.adjustInputLimit(wantsInput && (in.pool.handled > 0 || now.Sub(ws.firstBatchAt) >= warmupPeriod))
 	}
 	if in.closed || in.pool.busyRecords == 0 || !ws.enabled && ws.stolenChunks == 0 {
@@ -227,7 +227,7 @@ func (ws *workStealer) checkBacklog() {
 	}
 }
 
-// adjustInputLimit lets a pipelinedHandler that wants input have more records.
+// adjustInputLimit lets a queueingHandler that wants input have more records.
 func (ws *workStealer) adjustInputLimit(wantsInput bool) {
 	in := ws.inlet
 	ws.handledHistory = [2]uint64{ws.handledHistory[1], in.pool.handled}
@@ -251,7 +251,7 @@ func (ws *workStealer) offerWork(r *Receiver, since, now time.Time) {
 		return
 	}
 	r.steal.offeredAt = now
-	wait.Notify(r.capacityFreed) // wake the link's reader, since shouldReadAhead may be true now
+	wait.Notify(r.capacityFreed) // Wake the goroutine that reads the link, because shouldReadAhead may be true now.
 	var kinds uint64
 	if r.takenBelow < r.nextSeq { // some of the link's records were read, but no handler has taken them
 		kinds = offerQueued
@@ -302,6 +302,8 @@ func (ws *workStealer) onBatchFinished(b *Batch, handled int, took time.Duration
 // With Sharing.Lines, each line counts as a record.
 func (ws *workStealer) recordSpeed(r *Receiver, records, bytes int, startedAt time.Time, took time.Duration) {
 	perRecord := took / time.Duration(records)
+	// Size the chunks to take targetChunkTime. A measurement of a few records is unreliable, so it cannot raise the size beyond
+	// four times their number.
 	ws.chunkLines = min(int(targetChunkTime/max(perRecord, 1)), max(ws.chunkLines, 4*records))
 	if !ws.enabled {
 		return
@@ -333,9 +335,10 @@ func (ws *workStealer) reportIdle(handlerReturned bool) {
 		return
 	}
 	in := ws.inlet
-	// Subtract the handler loops that are busy or have missed their deadline, and the chunks that run here for other nodes.
+	// Count the calls of the handler that could start now. A call is occupied by a busy handler loop, by one that has missed its
+	// deadline (stuck), or by a chunk that runs here for another node. freeWorkers also accounts for this node's own chunks.
 	free := min(ws.freeWorkers(), ws.concurrency()-(in.pool.loops-in.pool.idle)-in.pool.stuck-ws.remoteExecutions)
-	if ws.hasPipelineCapacity() {
+	if ws.handlerHasSpareCapacity() {
 		free = 1
 	}
 	idle := free > 0 && len(in.queue) == 0 && !in.paused && !in.rate.throttled
@@ -353,9 +356,10 @@ func (ws *workStealer) reportIdle(handlerReturned bool) {
 	}
 }
 
-// hasPipelineCapacity reports whether the processes of a pipelinedHandler each work on several records concurrently, and
-// could take another.
-func (ws *workStealer) hasPipelineCapacity() bool {
+// handlerHasSpareCapacity reports whether a queueingHandler could start another record although all its processes are busy.
+// That is assumed if a process wants input while they hold more than three records each, which suggests that they work on
+// several records concurrently.
+func (ws *workStealer) handlerHasSpareCapacity() bool {
 	busy := ws.inlet.pool.busyRecords
 	return ws.wantsInput && busy > 3*ws.concurrency() && busy < ws.inlet.cfg.Capacity
 }
@@ -393,7 +397,7 @@ func (r *Receiver) handleShareFrame(body []byte) error {
 func (ws *workStealer) returnQueued(r *Receiver) {
 	in := ws.inlet
 	count := r.nextSeq - r.takenBelow // records that were read from the link, but that no handler has taken
-	if count == 0 || in.paused || in.pool.busyRecords == 0 || ws.hasPipelineCapacity() && !in.isIntakeBlocked() {
+	if count == 0 || in.paused || in.pool.busyRecords == 0 || ws.handlerHasSpareCapacity() && !in.isIntakeBlocked() {
 		return
 	}
 	in.dropQueued(r)

@@ -23,7 +23,8 @@ import (
 //  1. It recalls records that no handler has taken yet, and sends them to other links.
 //  2. It creates a stolen task for work that a handler has already taken. The node that has the record remains its
 //     owner. The sender relays the input to a helper node, and relays the outputs back.
-//  3. It stops sending to a lagging node, one that is much slower than its peers, for a cool-down period.
+//  3. It throttles a node, which means that it sends the node no new records for a while. That happens after a recall,
+//     and during the cool-down period of a lagging node, one that is much slower than its peers.
 //
 // The sender acts only on messages from its receivers, so it needs no timer of its own, and older nodes simply do not
 // participate. All state is protected by Outlet.mu.
@@ -32,13 +33,13 @@ const (
 	// recallAfterRecordsPerHandler is how many records each handler of the role must finish, while one node takes none,
 	// before that node's queued records are recalled.
 	recallAfterRecordsPerHandler = 4
-	// maxStallTime is how long a node gets no new records after a recall, unless one of its handlers returns earlier.
-	maxStallTime = time.Minute
+	// maxRecallThrottle is how long a node gets no new records after a recall, unless one of its handlers returns earlier.
+	maxRecallThrottle = time.Minute
 	// burstIdleGap is how long an edge must be idle for its next work to count as a new burst, a period of continuous work.
-	// The age of the burst goes into the length of a cool-down.
+	// Cool-downs get shorter as a burst goes on, because one slow record at its end adds relatively little to a long burst.
 	burstIdleGap = time.Second
-	// helperFailurePenalty is how long a node gets no stolen task after it has failed one. On top of that, it waits a
-	// multiple (probeBackoffFactor) of the time that it spent on the failed task.
+	// helperFailurePenalty is how long a node gets no stolen task after it has failed one. On top of that, it waits
+	// probeBackoffFactor times as long as it spent on the failed task, as it would after a failed health probe.
 	helperFailurePenalty = time.Second
 	// maxStolenTasks limits the concurrent stolen tasks of an edge.
 	maxStolenTasks = 64
@@ -71,25 +72,26 @@ type linkBalancer struct {
 	sender    *Sender
 	edgeState *edgeBalancer
 
-	reader          wire.ShareReader // used only by the link's ack reader, without the lock
-	pendingFrames   []byte           // encoded SHARE frames that the writer has yet to send
+	reader          wire.ShareReader // used without the lock, but only by the goroutine that reads the link
+	pendingFrames   []byte           // encoded SHARE frames that the goroutine which writes the link has yet to send
 	speed           health.SpeedTracker
 	idleRequestedAt time.Time // zero unless the node was asked to report when it is idle, and has not yet
 	offerKinds      uint64    // work on offer: offerQueued, offerLines, offerSpeculative
 	offeredAt       time.Time // when the node last offered work
 	helpingCount    int       // stolen tasks that the node is working on
-	penaltyStartsAt time.Time // helperFailurePenalty counts from this time
+	penaltyBaseTime time.Time // no stolen task until helperFailurePenalty after this time, which may be in the future
 
-	// takenAtOffer and handledAtOffer are snapshots from the node's first offer since it last took a record: the number
-	// of records that it had taken, and the number that all nodes had handled.
+	// takenAtOffer and handledAtOffer show how far the node falls behind. They are set when it offers queued records, and
+	// stay unchanged until it takes another record. takenAtOffer is how many records the node had taken by then, and
+	// handledAtOffer is how many all nodes together had handled.
 	takenAtOffer, handledAtOffer uint64
 
 	recallTarget      *linkBalancer // gets the first of the recalled records; may be nil
 	recallTargetLimit uint64        // maximum number of records for recallTarget
 
-	maybeThrottled bool      // stalledUntil or coolDownUntil may be in the future
-	stalledUntil   time.Time // after a recall, the node gets no new records until this time
-	coolDownUntil  time.Time // a lagging node gets no new records until this time
+	maybeThrottled      bool      // recallThrottleUntil or coolDownUntil may be in the future
+	recallThrottleUntil time.Time // after a recall, the node gets no new records until this time
+	coolDownUntil       time.Time // a lagging node gets no new records until this time
 }
 
 // queueMessage queues a SHARE message for the link's writer.
@@ -135,7 +137,7 @@ func (b *linkBalancer) handleShareFrame(body []byte) error {
 
 // isThrottled reports whether the node should currently get no new records.
 func (b *linkBalancer) isThrottled(now time.Time) bool {
-	b.maybeThrottled = now.Before(b.stalledUntil) || now.Before(b.coolDownUntil)
+	b.maybeThrottled = now.Before(b.recallThrottleUntil) || now.Before(b.coolDownUntil)
 	return b.maybeThrottled
 }
 
@@ -150,14 +152,15 @@ func (b *linkBalancer) hasAvailablePeer(now time.Time) bool {
 }
 
 // shouldSkip reports whether a record should wait for another node instead of going to this one. That is the case if
-// this node is throttled, and another is available that the record's filter allows. The filter can exclude the node
-// that had the record before, nodes that are less likely to succeed with it, and nodes that are testing a record which
-// is suspected of causing crashes.
+// this node is throttled, and another is available that the record's filter does not exclude. During a cool-down,
+// shouldSkip also sets the outlet's timer, so that sending resumes when the cool-down ends.
 func (b *linkBalancer) shouldSkip(exclude linkFilter) bool {
 	now := time.Now()
 	if now.Before(b.coolDownUntil) {
 		b.sender.outlet.timer.schedule(b.coolDownUntil, now)
 	}
+	// The filter can exclude the node that had the record before (avoidNode), nodes that are less likely to succeed with it
+	// (lowerRanked), and nodes that are testing a record which is suspected of causing crashes (withIsolated).
 	return b.isThrottled(now) && slices.ContainsFunc(b.sender.edge.senders, func(other *Sender) bool {
 		return other.balancer.canHelp(now) && other.peer != exclude.avoidNode &&
 			!exclude.lowerRanked.excludes(other) && !(exclude.withIsolated && other.suspects.count > 0)
@@ -170,6 +173,7 @@ func (b *linkBalancer) shouldSkip(exclude linkFilter) bool {
 func (b *linkBalancer) handleBacklogged(m wire.Share, now time.Time) {
 	e := b.sender.edge
 	var handled uint64
+	// The edge's latency histogram has one sample for each handled record.
 	for _, n := range e.latency.counts {
 		handled += n
 	}
@@ -189,8 +193,8 @@ func (b *linkBalancer) handleBacklogged(m wire.Share, now time.Time) {
 	}
 }
 
-// requestIdleReport asks the node to report when it is idle. The request is repeated periodically, because the node may
-// have been paused.
+// requestIdleReport asks the node to report when it is idle. The request is repeated after keepaliveInterval if there is
+// no report, because the node's role may have been paused, and a paused role does not report itself as idle.
 func (b *linkBalancer) requestIdleReport(now time.Time) {
 	if now.Sub(b.idleRequestedAt) >= keepaliveInterval && b.canHelp(now) {
 		b.idleRequestedAt = now
@@ -234,6 +238,7 @@ func (b *linkBalancer) findWork(freeHandlers uint64, now time.Time) {
 	freeHandlers -= min(freeHandlers, uint64(b.helpingCount))
 	for _, kind := range [...]uint64{offerLines, offerSpeculative} {
 		for k := range s.edge.senders {
+			// Start at an index that changes with each task, so that the same owner is not always asked first.
 			owner := &s.edge.senders[(k+int(b.edgeState.lastTaskID%maxStolenTasks))%len(s.edge.senders)].balancer
 			for freeHandlers > 0 && (owner != b || kind == offerLines) && b.stealFrom(owner, kind, now) {
 				freeHandlers--
@@ -258,7 +263,7 @@ func (b *linkBalancer) handleReturned(m wire.Share, now time.Time) error {
 	if m.ID > s.sentBelow() || m.Count > s.sentBelow()-m.ID {
 		return fmt.Errorf("return of records that were never sent: %w", wire.ErrBad)
 	}
-	b.stalledUntil = now.Add(maxStallTime)
+	b.recallThrottleUntil = now.Add(maxRecallThrottle)
 	b.maybeThrottled = true
 	var target *Sender
 	if b.recallTarget != nil && slices.Contains(s.edge.senders, b.recallTarget.sender) && b.recallTarget.canHelp(now) && !s.outlet.failed {
@@ -273,7 +278,7 @@ func (b *linkBalancer) handleReturned(m wire.Share, now time.Time) error {
 // compares the node with its peers, and updates the node's cool-down. In a sample, m.Width handlers took m.Mean on
 // average, and m.Least at best, for a record of m.Count bytes. Without one, m.Width is 0.
 func (b *linkBalancer) handleSpeedReport(m wire.Share, now time.Time) {
-	b.stalledUntil = time.Time{}
+	b.recallThrottleUntil = time.Time{}
 	if m.Width > 0 {
 		if startedAt := now.Add(-m.Mean); startedAt.Sub(b.edgeState.lastWorkAt) > burstIdleGap {
 			b.edgeState.burstStartedAt = startedAt
@@ -300,7 +305,7 @@ func (b *linkBalancer) handleSpeedReport(m wire.Share, now time.Time) {
 // stealFrom asks owner for work of the given kind on behalf of this node. It reports whether it sent the request.
 func (b *linkBalancer) stealFrom(owner *linkBalancer, kind uint64, now time.Time) bool {
 	edgeState := b.edgeState
-	if owner.offerKinds&kind == 0 || len(edgeState.tasks) == maxStolenTasks || b.speed.IsLagging() || now.Sub(b.penaltyStartsAt) < helperFailurePenalty {
+	if owner.offerKinds&kind == 0 || len(edgeState.tasks) == maxStolenTasks || b.speed.IsLagging() || now.Sub(b.penaltyBaseTime) < helperFailurePenalty {
 		return false
 	}
 	if edgeState.tasks == nil {
@@ -316,8 +321,10 @@ func (b *linkBalancer) stealFrom(owner *linkBalancer, kind uint64, now time.Time
 
 // relayTaskMessage forwards a message about a stolen task from the owner to the helper, or the reverse. The message has
 // the task's input (wire.ShareLoan) or its result (wire.ShareResult), or cancels it (wire.ShareOver). Unless the message
-// has delivered the input, the task ends. m.Width is the number of calls that the result took, and is passed on if the
-// result is dropped, so that those calls are counted as repeated.
+// has delivered the input, the task ends.
+//
+// In a result, m.Width is the number of calls that the helper made to a program or an endpoint. If the result is
+// dropped, the cancellation carries that number, so that the statistics count those calls as repeated work.
 func (b *linkBalancer) relayTaskMessage(m wire.Share, now time.Time) {
 	task, known := b.edgeState.tasks[m.ID]
 	budget, size := b.sender.outlet.cfg.Budget, int64(len(m.Data))
@@ -336,13 +343,13 @@ func (b *linkBalancer) relayTaskMessage(m wire.Share, now time.Time) {
 		task.owner.queueMessage(m)
 	case m.Kind != wire.ShareOver: // no memory to relay it, so the owner does the work itself
 		task.owner.queueMessage(wire.Share{Kind: wire.ShareOver, ID: m.ID, Width: m.Width})
-		task.helper.penaltyStartsAt = now
+		task.helper.penaltyBaseTime = now
 	case b == task.owner: // the owner has no work to offload, or no longer needs the result
 		task.helper.queueMessage(m)
-		b.offerKinds &= offerQueued
+		b.offerKinds &= offerQueued // forget all its offers except that of queued records
 	default: // the helper has rejected or failed the task
 		task.owner.queueMessage(m)
-		b.penaltyStartsAt = now.Add(probeBackoffFactor * now.Sub(task.startedAt))
+		b.penaltyBaseTime = now.Add(probeBackoffFactor * now.Sub(task.startedAt))
 	}
 	budget.stolenBytes.Add(-task.reservedBytes)
 	delete(b.edgeState.tasks, m.ID)

@@ -25,8 +25,8 @@ import (
 // maxCapturedRecords limits the number of records in the input or in the result of a stolen task.
 const maxCapturedRecords = 1 << 17
 
-// errCapturedFailure means that a handler produced a dead letter while its outputs were being captured. Only the owner
-// of a record may decide that it is a dead letter.
+// errCapturedFailure means that a handler produced a dead letter while its outputs were being captured for another
+// node. Only the owner of a record may decide that it is a dead letter.
 var errCapturedFailure = errors.New("a part of the work has failed")
 
 // encodeTaskMessage returns a work stealing message (wire.Share) of the given kind that contains records, and has their
@@ -66,7 +66,7 @@ func (ws *workStealer) startRemoteExecution(r *Receiver, m wire.Share) error {
 		return err
 	}
 	in, response := ws.inlet, wire.Share{Kind: wire.ShareOver, ID: m.ID} // ShareOver rejects the task
-	// The role must be running, and its configuration must allow some form of help (Sharing).
+	// The role must be running, and have work stealing enabled. The zero Sharing disables it.
 	canHelp := ws.ctx != nil && !in.paused && !in.halt.isActive() && in.cfg.Sharing != Sharing{} && in.cfg.Outlet != nil
 	atCapacity := ws.remoteExecutions >= ws.concurrency() || in.pool.busyRecords+len(records) > in.cfg.Capacity
 	if !canHelp || len(records) == 0 || atCapacity || !in.cfg.Budget.reserveForStolenTask(int64(len(m.Data))) {
@@ -80,7 +80,7 @@ func (ws *workStealer) startRemoteExecution(r *Receiver, m wire.Share) error {
 	r.steal.executions[m.ID] = cancel
 	ws.remoteExecutions++
 	in.pool.busyRecords += len(records)
-	ws.scheduleCheck()
+	ws.scheduleCheck() // starts the timer that checks whether this node has a backlog of its own
 	in.wg.Add(1)
 	go func() { // cancelled by the owner, or when the link or the role stops
 		defer in.wg.Done()
@@ -91,9 +91,9 @@ func (ws *workStealer) startRemoteExecution(r *Receiver, m wire.Share) error {
 		if w, ok := in.cfg.Handler.(HandlerWaiter); !ok || w.Waits() == "" {
 			if outputs, calls, err := ws.runCaptured(ctx, r, records); err == nil {
 				response = encodeTaskMessage(wire.ShareResult, m.ID, outputs)
-				response.Width = calls // in a result, Width carries the number of calls
+				response.Width = calls // a result message uses the field Width for the number of calls
 			} else {
-				in.repeats.AddDiscarded(calls) // these calls will be repeated, which the role's statistics count
+				in.repeats.AddDiscarded(calls) // the owner will make these calls again, so the role's statistics count them as repeated
 			}
 		}
 		in.mu.Lock()
@@ -110,31 +110,33 @@ func (ws *workStealer) startRemoteExecution(r *Receiver, m wire.Share) error {
 }
 
 // runCaptured calls the handler with records as if they had arrived on link r, and returns their outputs instead of
-// emitting them. It fails unless all records were handled. The outputs may include dead letters only if the records are
-// a chunk of one of this node's own blocks.
+// emitting them. It fails unless all records were handled. A node also uses runCaptured for chunks of its own blocks.
+// Only then may the outputs include dead letters.
 //
-// calls is the number of calls to a program or an endpoint whose results are stored nowhere else. The caller must count
-// them as repeated if it drops the outputs.
+// calls is the number of calls to a program or an endpoint that would have to be made again if the outputs were lost. If
+// the caller drops the outputs, it must add that number to the role's count of repeated calls.
 func (ws *workStealer) runCaptured(ctx context.Context, r *Receiver, records []wire.Record) (outputs []wire.Record, calls uint64, err error) {
-	dummyTrackers := []*ackTracker{{slab: &trackerSlab{owner: r}}} // a dummy tracker, because only the owner acks
+	// Every record in a batch needs an ack tracker, which names the record's link. These are dummies, because only the node
+	// that owns the records acks them.
+	dummyTrackers := []*ackTracker{{slab: &trackerSlab{owner: r}}}
 	// The argument true makes the batch hold back all outputs until the handler has returned.
 	b := ws.inlet.newStandaloneBatch(records, slices.Repeat(dummyTrackers, len(records)), true)
 	b.captureOnly = true
 	defer b.closeEmitters(nil)
 	ws.inlet.trackCalls(b)
-	// A node also runs chunks of its own blocks through this function. Only then does ctx carry the chunk's first line.
+	// Only for a chunk of this node's own block does ctx carry the number of the chunk's first line.
 	isOwnChunk := ctx.Value(firstLineContextKey{}) != nil
-	discardIfSuperseded := func() {
+	countCallsIfUnneeded := func() {
 		if cause := context.Cause(ctx); cause == errHelperFinishedFirst || cause != nil && !isOwnChunk {
 			ws.inlet.repeats.AddDiscarded(b.takePendingCalls())
 		}
 	}
 	// Count the calls as discarded as soon as ctx is cancelled, because the run may end before the handler returns.
-	defer context.AfterFunc(ctx, discardIfSuperseded)()
+	defer context.AfterFunc(ctx, countCallsIfUnneeded)()
 	if err = cmp.Or(b.callHandler(ctx), context.Cause(ctx)); err == nil {
 		outputs, err = b.capturedOutputs(isOwnChunk)
 	}
-	discardIfSuperseded()
+	countCallsIfUnneeded()
 	if calls = b.takePendingCalls(); err != nil {
 		return nil, calls, err
 	}
@@ -149,12 +151,13 @@ func (ws *workStealer) runCaptured(ctx context.Context, r *Receiver, records []w
 // newStandaloneBatch builds a batch outside of the goroutines that normally take records from the queue. If
 // deferOutputs is set, the batch holds back all outputs until the handler has returned.
 func (in *Inlet) newStandaloneBatch(records []wire.Record, trackers []*ackTracker, deferOutputs bool) *Batch {
+	// plainIntake is the default policy for taking and retrying records, which ignores their keys.
 	b := &Batch{inlet: in, outlet: in.cfg.Outlet, intake: plainIntake{}, defersOutputs: deferOutputs, startedAt: time.Now()}
 	for i := range records {
 		b.add(&records[i], trackers[i])
 		b.Records[i].ID.Sum = xxh3.Hash(records[i].Body)
-		// In a stolen task, the field Suspect carries the redelivery flag; see inputRecords. Restore that flag in the record's
-		// lineage, which b.weights tracks.
+		// inputRecords has stored in the field Suspect whether the record is a redelivery. Move that flag back to its usual
+		// place, the record's lineage, which the batch keeps in weights[i].parent.
 		b.weights[i].parent.Redelivered = records[i].Suspect
 	}
 	return b

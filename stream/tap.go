@@ -19,25 +19,26 @@ type Tap interface {
 	//
 	//   - ErrReset means that the input up to the position no longer exists. The caller then opens the partition from
 	//     the start, as a new generation, whose records are numbered anew.
-	//   - A Retry error means that the position is out of date: later records have already been read and acked. The caller
-	//     opens the partition again when it has a newer position.
+	//   - An error made by Retry means that the position is out of date: later records have already been read and acked.
+	//     The caller waits, looks up the stored position again, and calls Open once more.
 	Open(ctx context.Context, partition string, after Position) (Reader, error)
 }
 
 // Reader reads one partition. A single goroutine calls Next and Close. Done is called once for each record, in any
 // order and from any goroutine.
 type Reader interface {
-	// Next returns the content of the next record (an Out), and the position after it. Both must stay valid until the next
-	// call of Next. While it waits for input, Next should call [Starved], so that the time counts as idle in statistics. An
-	// error should say what could not be read. Some errors are special:
+	// Next returns the content of the next record, and the position after it. Both must stay valid until the next call of
+	// Next. While it waits for input, Next should call [Starved], which counts that time as idle in statistics. An error
+	// should say what could not be read. Some errors are special:
 	//
 	//   - io.EOF means that the partition is finished.
 	//   - ErrReset means that the partition has started over, as with Tap.Open.
-	//   - ErrGone comes with a position, and skips the record that ends there. No other record gets that record's sequence
-	//     number.
+	//   - ErrGone, together with a position, tells the caller to skip the record that ends there. That record still uses up
+	//     a sequence number.
 	//   - An error with exit code 65 (bad input) fails the run once all earlier records are finished.
 	Next(context.Context) (Out, Position, error)
-	// Done reports that the record that ends at the position is acked end to end, or has become a dead letter.
+	// Done reports that the record that ends at the position is acked end to end, or has become a dead letter. The error is
+	// nil in both cases.
 	Done(Position, error)
 	Close() error
 }
@@ -61,15 +62,15 @@ type ReplayableTap interface {
 	Replayable() bool
 }
 
-// PartitionKeeper may be implemented by a Tap whose partitions depend on the state of the input at the time they are
-// listed. Keep receives the partitions that the cluster already knows, and returns those that remain valid. They
-// replace the result of Partitions.
+// PartitionKeeper may be implemented by a Tap that would divide its input differently at each start, such as one that
+// splits a file into ranges according to its size. Such a tap reuses its earlier partitions. Keep receives the partitions
+// that the cluster has stored, and returns those that remain valid. They replace the result of Partitions.
 type PartitionKeeper interface {
 	Keep(known []string) []string
 }
 
-// Comparer may be implemented by a Tap, to check cheaply whether its input has been replaced. For other taps, the
-// caller opens the partition twice to compare.
+// Comparer may be implemented by a Tap that can tell, while it reopens a partition, whether the input has been replaced
+// since an earlier read. For any other tap, the caller finds that out with an extra Open, at a position from that read.
 type Comparer interface {
 	// Again reopens a partition from the start, like Open. first is the position after the first record of an earlier
 	// read. Again returns ErrReset if the partition no longer starts with that record.
@@ -82,22 +83,22 @@ type WholeTap interface {
 	Tap
 	// End signals the end of input: the sink has received all of it.
 	End()
-	// Forget releases the data before the given position, which will not be opened again.
+	// Forget lets the tap delete the data before the given position. The caller promises not to open it at an earlier one.
 	Forget(Position)
 	// Kept reports whether the collected input is durable, that is, survives a restart of the node.
 	Kept() bool
-	// Waits returns the backlog: how much input is waiting for the program, a description of when the program will run,
-	// and the reason for a pending retry, if any.
-	Waits() (bytes int64, when, retryReason string)
+	// Waits describes the pending work. It returns how much input is waiting for the program, a phrase that tells the user when
+	// the program will run next, and the reason for a pending retry, if any.
+	Waits() (bytes int64, nextRun, retryReason string)
 }
 
-// WholeRuns is the description that WholeTap.Waits returns while the program is running.
+// WholeRuns is the phrase that WholeTap.Waits returns as nextRun while the program is running.
 const WholeRuns = "runs now"
 
 // RereadTap may be implemented by a Tap whose input can change after it was read. Each generation of a partition then
 // reads only what earlier generations have not. Between generations, the cluster stores a ledger, which is the
-// partition's read history in a format that only the tap interprets. A nil ledger means that nothing has been read. If
-// the cluster is short of space, it stores only a prefix of the ledger.
+// partition's read history in a format that only the tap interprets. A nil ledger means that nothing has been read. The
+// tap must also accept a truncated ledger, because the cluster stores only the first bytes if it is short of space.
 type RereadTap interface {
 	// Beyond returns a tap that skips the input in the read history. Its readers are [LedgerReader]s.
 	Beyond(ledger []byte) Tap
@@ -111,15 +112,15 @@ type RereadTap interface {
 
 // LedgerReader is the Reader of a [RereadTap].
 type LedgerReader interface {
-	// Ledger returns the partition's read history, and is called after Close. If done is set, all records are acked,
-	// and the history covers the entire input. Otherwise it covers as much of the input before at as the reader knows
-	// without extra work, and the same generation may continue with it.
+	// Ledger returns the partition's read history, and is called after Close. If done is set, all records are acked, and the
+	// history covers the entire input. Otherwise it reaches at most up to the position at, and may omit what the reader could
+	// only find out with extra work. The same generation may later continue with such a partial history.
 	Ledger(ctx context.Context, at Position, done bool) ([]byte, error)
 }
 
 // Input describes the files of a partition, and what this process has done with them.
 type Input struct {
-	Several bool // there may be several files, and some may be removed once they are read
+	Several bool // the partition may consist of several files, and some may be removed once they are read
 	Watched bool // the partition is unbounded, and waits for more files
 
 	Files    int // number of files at the last scan
@@ -133,14 +134,15 @@ type Input struct {
 // be called from any goroutine.
 type SpoolTap interface {
 	WholeTap
-	// Ending prepares an End that must not overlook newly arrived records. Calling the returned function has the effect of
-	// End, unless the sink has received records since Ending was called.
+	// Ending returns a function that calls End, unless the sink has received records since Ending was called. A caller first
+	// calls Ending, then checks that no more input is on its way, and then calls the function. A record that arrives during
+	// that check is thus not overlooked.
 	Ending() func()
-	// Late is signaled when the sink receives records after End. The tap then has more to read, and End must be called
-	// again.
+	// Late returns a channel that is signaled when the sink receives records after End. The tap then has more to read, and End
+	// must be called again.
 	Late() <-chan struct{}
-	// Holds reports the unfinished work. hasOpenInput means that records have been collected for the next run of the
-	// program. hasUnreadResults means that the input of an earlier run, or its result, has yet to be read.
+	// Holds reports the unfinished work. hasOpenInput means that records have been collected for the next invocation of the
+	// program. hasUnreadResults means that the input of an earlier invocation, or its result, has yet to be read.
 	Holds() (hasOpenInput, hasUnreadResults bool)
 	// Periodic reports whether the program runs once for the records of each period.
 	Periodic() bool

@@ -2,15 +2,15 @@ package stream
 
 import "fmt"
 
-// GrowingTap may be implemented by a [SharedTap], whose partitions all nodes see, if it can gain partitions while it is
-// being read. Its Partitions method is then called again every few seconds, and may return up to [GrowingPartitionsMax]
-// names.
+// GrowingTap may be implemented by a tap that can gain partitions while it is being read, such as that of a Kafka topic.
+// The tap's Partitions method is then called again every few seconds, and may return up to [GrowingPartitionsMax] names.
+// The tap must also be a [SharedTap], which means that all nodes see the same partitions.
 type GrowingTap interface {
 	// Grows reports whether partitions that appear later should be read.
 	Grows() bool
-	// Beside tells the tap the stored position of one of its partitions. Before a partition without a stored position is
-	// opened, Beside is called once for each other partition. From their positions, the tap can tell whether the new
-	// partition appeared after reading began.
+	// Beside passes the tap the checkpoint of a sibling partition. Before a partition without a checkpoint is opened, Beside
+	// is called once for each partition that has one. A tap that stores its initial number of partitions in each position,
+	// for example, can thus tell whether the partition to be opened was added after reading began.
 	Beside(Position)
 }
 
@@ -26,6 +26,6 @@ type AckedReader interface {
 }
 
 // ErrGap is returned by a Reader to skip a sequence number that never had a record, or no longer has one. It wraps
-// [ErrGone], the general error for skipping a record without renumbering the later ones. A gap does not count as a
-// record read.
+// [ErrGone], by which a Reader skips a record while the later ones keep their sequence numbers. A gap does not count as
+// a record read.
 var ErrGap = fmt.Errorf("the input has a gap: %w", ErrGone)

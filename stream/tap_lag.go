@@ -4,26 +4,28 @@ import "context"
 
 // LagTap may be implemented by a Tap that can measure its lag, the amount of input that is not acked yet.
 //
-// Lag may be called from any goroutine, with a deadline, and for several partitions concurrently. While a user is
-// watching the pipeline's status, it is called about once a second for each partition that the node reads or that no node
-// has claimed yet, and five times a second if it returns quickly. It is also called occasionally with a position that was
-// acked a few seconds ago, to estimate the rate of progress.
+// Lag may be called from any goroutine, with a deadline, and for several partitions concurrently. The calls cover the
+// partitions that this node reads, and those that no node has claimed yet. While a user is watching the pipeline's status,
+// each is measured about once a second, or five times a second if Lag returns quickly. Lag is also called occasionally
+// with a position that was acked a few seconds ago, to estimate the rate of progress.
 //
-// A [RereadTap] keeps a read history, and its method Beyond returns a second tap that skips what earlier runs have read.
-// Lag is called on that second tap.
+// A tap with a read history ([RereadTap]) derives a second tap from itself, which skips what earlier runs have read. Lag
+// is called on that second tap.
 type LagTap interface {
-	// Lag measures the input of a partition that follows the position acked, which is nil if nothing has been acked. An
-	// error means that the lag is unknown at the moment, and the zero Lag means that this input has none.
+	// Lag measures how much of a partition's input comes after acked. That is the position up to which records are acked,
+	// or nil if none are. An error means that the lag is unknown at the moment, and the zero Lag means that this input has
+	// none.
 	//
 	// If acks arrive out of order, acked is only an estimate: the position that they would have reached in order (see
-	// [Source.Progress]). Records before it may still be unacked, so Lag must not let the tap discard that input.
+	// [Source.Progress]). Records before it may still be unacked, so the tap must not treat it as a checkpoint and discard
+	// the input before it.
 	Lag(ctx context.Context, partition string, acked Position) (Lag, error)
 }
 
 // Lag is the amount of a tap's input that has not been acked yet.
 type Lag struct {
 	Unit   LagUnit
-	Behind int64 // input that is not acked, in Unit
+	Behind int64 // the lag itself: the input that is not acked, in Unit
 	Total  int64 // the entire input, including the acked part; 0 if unbounded or unknown
 	Files  int64 // number of files or objects that Behind spans; 0 if the input has none
 }

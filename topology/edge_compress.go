@@ -13,11 +13,11 @@ type Compression string
 const (
 	CompressAuto Compression = "auto" // compress if it saves time at the link's current speed
 	CompressOff  Compression = "off"
-	CompressS2   Compression = "s2"
+	CompressS2   Compression = "s2" // S2 is a faster extension of Snappy
 	CompressZstd Compression = "zstd"
 )
 
-// EdgeCompress sets the compression of one edge. Only edges with a mode other than CompressAuto have an entry.
+// EdgeCompress sets the compression of one edge. Pipeline.Compress has one for each edge whose mode is not CompressAuto.
 type EdgeCompress struct {
 	Edge
 	With Compression `json:"with"` // the compression mode
@@ -33,8 +33,10 @@ func (p Pipeline) CompressOf(e Edge) Compression {
 }
 
 // CompressInto returns the compression mode for records that are sent to a role directly, and not over an edge, such
-// as replayed dead letters. Such a record may originally have arrived over any inbound edge, so CompressOff on one of
-// them takes precedence. Otherwise the first configured mode applies. A result of "" means CompressAuto.
+// as replayed dead letters. A result of "" means CompressAuto.
+//
+// Users turn compression off where compressed lengths could reveal a secret. Such a record may originally have arrived
+// over any inbound edge, so if one of them has CompressOff, that applies. Otherwise the first configured mode does.
 func (p Pipeline) CompressInto(role string) (mode Compression) {
 	for _, c := range p.Compress {
 		if c.To == role && c.With == CompressOff {

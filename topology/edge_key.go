@@ -12,9 +12,13 @@ import (
 // A keyed edge sends all records with the same key to the same node of its target role, much like a Kafka
 // partitioner. The hash of a record's key selects one of 256 slots (hash buckets), and each slot is owned by one of
 // the role's nodes.
+//
+// Two kinds of role need related records on one node, so the edges into them are keyed implicitly. A merge joins the
+// outputs that the branches of a fork have made from one record. An ordered role handles records in their source order.
 
-// Slots is the number of hash buckets for keys. A block of lines is split by slot, so more slots would make the
-// resulting blocks too small. With fewer, some nodes of a large role would own twice as many slots as others.
+// Slots is the number of hash buckets for keys. A block of lines is split into one block for each slot, so more slots
+// would make those blocks too small. With fewer slots, a role with many nodes would have only a few for each node, and
+// some nodes would own twice as many as others.
 const Slots = 256
 
 // FieldMax is the highest field number that can be used as a key.
@@ -30,7 +34,7 @@ const (
 	KeyHeader KeyKind = "header" // a header of the record
 	KeyLine   KeyKind = "line"   // the entire line
 	KeyRecord KeyKind = "record" // the record's ID
-	KeyFork   KeyKind = "fork"   // the ID of the forked record, so that its parts meet; implicit on edges into a merge
+	KeyFork   KeyKind = "fork"   // the ID that the record had at the fork; implicit on edges into a merge
 	KeyAll    KeyKind = "order"  // one key for all records, so that they reach one node; implicit on edges into an ordered role
 )
 
@@ -40,7 +44,7 @@ type Key struct {
 	Name  string  `json:"name,omitempty"`  // a header name, or the path of a JSON member such as user.id
 	Field int     `json:"field,omitempty"` // field number, starting at 1
 	Sep   string  `json:"sep,omitempty"`   // field separator; "" splits at whitespace, like awk
-	Whole bool    `json:"whole,omitempty"` // one key per record and not per line, because each record is a file
+	Whole bool    `json:"whole,omitempty"` // each record is a file, so the key applies to the entire record and not to each line
 }
 
 // OfLines reports whether the key is per line, so that each line of a record is routed separately.
@@ -106,7 +110,7 @@ type EdgeKey struct {
 // role has an implicit key, which brings the records that belong together to one node.
 func (p Pipeline) Key(e Edge) (Key, bool) {
 	to, _ := p.Role(e.To)
-	// The target's assembly mode (Gather) says whether it is a merge or an ordered role.
+	// to.Gather says whether the target is a merge, an ordered role or neither.
 	if key, ok := to.Gather.implicitKey(); ok {
 		return key, true
 	}
@@ -163,11 +167,11 @@ type Route struct {
 
 	Compress Compression
 
-	// Pinned is set if slots must stay with their owner, even if that node is unhealthy.
+	// Pinned is set if slots must stay with their owner even if that node is unhealthy, as those of a whole-input role do.
 	Pinned bool
 
-	// ByID is set if the upstream role has "send: split", so that each record takes only one of its edges, and the
-	// record's ID must select that edge. A redelivered record then takes the same edge again.
+	// ByID applies if the upstream role has "send: split", which sends each record over just one of its edges. If ByID is
+	// set, a hash of the record's ID chooses that edge, so that a redelivered record takes the same edge again.
 	ByID bool
 }
 

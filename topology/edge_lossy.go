@@ -45,7 +45,7 @@ func (p Pipeline) LossyRoles() map[string]bool {
 	for _, l := range p.Lossy {
 		targets = append(targets, l.To)
 	}
-	roles := p.Index().Downstream(nil, targets...)
+	roles := p.Index().Downstream(nil, targets...) // nil: the search does not stop at any role
 	for _, role := range targets {
 		roles[role] = true
 	}
@@ -65,21 +65,22 @@ func (p Pipeline) validateLossy(problems *Problems, index *Index) {
 			hasLosslessEdge[outputPort{e.From, e.Port}] = true
 		}
 	}
-	// needsAllRecords maps a role to a role that requires complete input, and is either the same role or downstream of it.
-	// Assembling roles (those with Gather set) and whole-input roles require complete input.
-	needsAllRecords := make(map[string]string)
+	// Whole-input roles and assembling roles require complete input. An assembling role is a merge, or any role whose field
+	// Gather says how it assembles its input. completeInputRole maps each of these roles to itself, and each role upstream of
+	// one to the name of that role.
+	completeInputRole := make(map[string]string)
 	for _, r := range p.Roles {
 		if r.Gather != "" || r.Kind == KindWhole || r.Kind == KindMerge {
-			needsAllRecords[r.Name] = r.Name
+			completeInputRole[r.Name] = r.Name
 			// Mark the upstream roles too. The search stops at roles that are already marked.
-			for role := range index.Upstream(func(role string) bool { return needsAllRecords[role] != "" }, r.Name) {
-				needsAllRecords[role] = cmp.Or(needsAllRecords[role], r.Name)
+			for role := range index.Upstream(func(role string) bool { return completeInputRole[role] != "" }, r.Name) {
+				completeInputRole[role] = cmp.Or(completeInputRole[role], r.Name)
 			}
 		}
 	}
 	for _, l := range p.Lossy {
 		from, _ := p.Role(l.From)
-		_, keyed := index.keys[l.Edge]
+		_, keyed := index.routingKeys[l.Edge]
 		switch {
 		case !index.Has(l.Edge):
 			problems.add(l.From, "the graph has no edge %s, which is lossy", l.Edge)
@@ -87,12 +88,12 @@ func (p Pipeline) validateLossy(problems *Problems, index *Index) {
 			problems.add(l.From, "the edge %s drops %q: it can be newest or oldest", l.Edge, l.Drops)
 		case keyed:
 			problems.add(l.From, "the edge %s is lossy and has a key: it can have one of both", l.Edge)
-		case from.Send == SendSplit: // each record takes only one of the role's edges
+		case from.Send == SendSplit: // With "send: split", each record takes only one of the role's edges, so a dropped record reaches no role.
 			problems.add(l.From, "role %s has send: split, and the edge %s is lossy: it would get records that then go nowhere", l.From, l.Edge)
 		case l.Port != PortErr && !hasLosslessEdge[outputPort{l.From, l.Port}]:
 			problems.add(l.From, "the edge %s is lossy, and its records go nowhere else: all of them could be lost: take lossy away", l.Edge)
 		}
-		if name := needsAllRecords[l.To]; name != "" {
+		if name := completeInputRole[l.To]; name != "" {
 			problems.add(name, "the edge %s is lossy and leads to role %s, which needs all records: take lossy away", l.Edge, name)
 		}
 	}

@@ -30,7 +30,7 @@ func (g Graph) Roles() []string {
 	return roles
 }
 
-// Starters returns the graph's roots, the roles without inbound edges, in the order of Roles.
+// Starters returns the roles without inbound edges, in the order of Roles.
 func (g Graph) Starters() []string {
 	hasInput := make(map[string]bool)
 	for _, e := range g.Edges {
@@ -39,7 +39,7 @@ func (g Graph) Starters() []string {
 	return slices.DeleteFunc(g.Roles(), func(r string) bool { return hasInput[r] })
 }
 
-// Ends returns the graph's leaves, the roles without outbound edges, in the order of Roles.
+// Ends returns the roles without outbound edges, in the order of Roles.
 func (g Graph) Ends() []string {
 	hasOutput := make(map[string]bool)
 	for _, e := range g.Edges {
@@ -107,17 +107,17 @@ func leadingFanOut(edges []Edge) (targets []string, n int) {
 	return targets, n
 }
 
-// continueChain finds the next element of a chain such as "a -> b, c -> d", whose last element so far is the list
-// sources. It returns targets such that edges begins with an edge from each source to each target, and the number n of
-// those edges. It returns nil if the chain cannot continue.
-func continueChain(edges []Edge, sources []string) (targets []string, n int) {
-	if len(edges) == 0 || edges[0].Source() != sources[0] {
+// continueChain tries to extend a chain such as "a -> b, c" to "a -> b, c -> d". chainEnd lists the roles after the
+// chain's last arrow, here b and c. The chain can be extended if edges begins with an edge from each of these roles to
+// each of the same targets. continueChain returns those targets and the number n of those edges, or else nil.
+func continueChain(edges []Edge, chainEnd []string) (targets []string, n int) {
+	if len(edges) == 0 || edges[0].Source() != chainEnd[0] {
 		return nil, 0
 	}
 	targets, _ = leadingFanOut(edges)
-	for _, f := range sources {
-		for _, t := range targets {
-			if n == len(edges) || edges[n].Source() != f || edges[n].To != t {
+	for _, from := range chainEnd {
+		for _, to := range targets {
+			if n == len(edges) || edges[n].Source() != from || edges[n].To != to {
 				return nil, 0
 			}
 			n++

@@ -14,35 +14,36 @@ import (
 // A name passed to From may include a port, which is a named output of a role: From("parser.err"). Errors are
 // deferred until Graph is called, so that calls can be chained.
 type Builder struct {
-	graph   Graph
-	seen    map[Edge]bool // edges added so far, to detect duplicates
-	sources []outputPort  // where the edges of the next To call start
-	err     error         // the first error, which Graph returns
+	graph          Graph
+	addedEdges     map[Edge]bool // to detect duplicates
+	nextEdgeStarts []outputPort  // where the edges of the next To call start
+	err            error         // the first error, which Graph returns
 }
 
 // outputPort identifies one output of a role. An empty port is the role's default output.
 type outputPort struct{ role, port string }
 
 // New returns a Builder for an empty graph.
-func New() *Builder { return &Builder{seen: make(map[Edge]bool)} }
+func New() *Builder { return &Builder{addedEdges: make(map[Edge]bool)} }
 
 // From sets the roles or ports at which the edges of the next To call start.
 func (b *Builder) From(names ...string) *Builder {
-	b.sources = nil
+	b.nextEdgeStarts = nil
 	if len(names) == 0 {
 		b.recordError(errors.New("From needs a role"))
 	}
 	for _, n := range names {
 		s, err := parseOutputPort(n)
 		b.recordError(err)
-		b.sources = append(b.sources, s)
+		b.nextEdgeStarts = append(b.nextEdgeStarts, s)
 	}
 	return b
 }
 
-// To adds an edge from each role of the preceding From or To call to each of the named roles.
+// To adds edges to the named roles. Each of them gets one edge from every role or port that the preceding call, of From
+// or To, has named.
 func (b *Builder) To(names ...string) *Builder {
-	if len(b.sources) == 0 || len(names) == 0 {
+	if len(b.nextEdgeStarts) == 0 || len(names) == 0 {
 		b.recordError(errors.New("To needs a From before it and a role"))
 	}
 	var targets []outputPort
@@ -50,12 +51,12 @@ func (b *Builder) To(names ...string) *Builder {
 		b.recordError(CheckName(n))
 		targets = append(targets, outputPort{role: n})
 	}
-	for _, f := range b.sources {
+	for _, from := range b.nextEdgeStarts {
 		for _, t := range targets {
-			b.recordError(b.addEdge(f, t.role))
+			b.recordError(b.addEdge(from, t.role))
 		}
 	}
-	b.sources = targets
+	b.nextEdgeStarts = targets
 	return b
 }
 
@@ -79,13 +80,13 @@ func (b *Builder) recordError(err error) { b.err = cmp.Or(b.err, err) }
 // addEdge appends one edge. It rejects a duplicate, and any edge beyond maxEdges.
 func (b *Builder) addEdge(from outputPort, to string) error {
 	e := Edge{From: from.role, Port: from.port, To: to}
-	if b.seen[e] {
+	if b.addedEdges[e] {
 		return fmt.Errorf("the edge %s is there twice", e)
 	}
 	if len(b.graph.Edges) == maxEdges {
 		return fmt.Errorf("the graph has more than %d edges", maxEdges)
 	}
-	b.seen[e] = true
+	b.addedEdges[e] = true
 	b.graph.Edges = append(b.graph.Edges, e)
 	return nil
 }

@@ -46,6 +46,7 @@ type parser struct {
 func (p *parser) advance() error {
 	previous := p.tok
 	tok, err := p.lex.nextToken()
+	// A chain can end only after a name, so skip a newline that follows any other token.
 	for err == nil && tok.kind == newlineToken && previous.kind != nameToken {
 		tok, err = p.lex.nextToken()
 	}
@@ -56,8 +57,8 @@ func (p *parser) advance() error {
 	return err
 }
 
-// skipLineContinuation replaces tok, which is a newline, with the next arrow or comma if only newlines precede that
-// token.
+// skipLineContinuation looks past the newline in tok, and past any further newlines. If an arrow or a comma comes next,
+// the chain continues, and tok is replaced with that token. Otherwise nothing changes.
 func (p *parser) skipLineContinuation(tok *token) error {
 	lookahead := p.lex
 	for {
@@ -74,8 +75,8 @@ func (p *parser) skipLineContinuation(tok *token) error {
 	}
 }
 
-// parseGraph parses all chains and validates the resulting graph. A cycle is reported at the edge that closes it,
-// and an exceeded limit at the last edge.
+// parseGraph parses all chains and validates the resulting graph. A cycle is reported at the edge that closes it. Any
+// other error about the graph as a whole, such as that it is too large, is reported at the last edge.
 func (p *parser) parseGraph() error {
 	if err := p.advance(); err != nil {
 		return err
@@ -167,12 +168,12 @@ func (p *parser) addEdges(from, to []token) error {
 		}
 	}
 	for _, f := range from {
-		s, err := parseOutputPort(f.text)
+		source, err := parseOutputPort(f.text)
 		if err != nil {
 			return f.wrapError(err)
 		}
 		for _, t := range to {
-			if err := p.builder.addEdge(s, t.text); err != nil {
+			if err := p.builder.addEdge(source, t.text); err != nil {
 				return t.wrapError(err)
 			}
 			p.edgeTokens = append(p.edgeTokens, t)
@@ -196,12 +197,12 @@ func (p *parser) lastEdgeOfCycle(cycle []string) token {
 	return last
 }
 
-// syntaxError returns an error at the current token. missing is a message that describes what was expected there.
-func (p *parser) syntaxError(missing string) error {
+// syntaxError returns an error at the current token. message says what is missing there.
+func (p *parser) syntaxError(message string) error {
 	if p.tok.text == "" {
-		return p.tok.wrapError(errors.New(missing))
+		return p.tok.wrapError(errors.New(message))
 	}
-	return p.tok.wrapError(fmt.Errorf("%s before %q", missing, p.tok.text))
+	return p.tok.wrapError(fmt.Errorf("%s before %q", message, p.tok.text))
 }
 
 type tokenKind int
@@ -253,7 +254,8 @@ func (l *lexer) nextToken() (token, error) {
 			r, _ := utf8.DecodeRuneInString(l.input)
 			return t, t.wrapError(fmt.Errorf("%q is not part of a graph: write a -> b, c -> d", r))
 		}
-		if n > len("..")+2*maxNameBytes { // longer than any role with its port, and too long to quote in an error
+		// The text is longer than any valid ROLE.PORT. Reject it here, so that later errors need not quote all of it.
+		if n > len("..")+2*maxNameBytes {
 			return t, t.wrapError(CheckName(l.input[:n]))
 		}
 		t.kind, t.text = nameToken, l.consume(n)

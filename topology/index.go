@@ -6,33 +6,34 @@ package topology
 // An Index is a snapshot, and does not reflect later changes to the pipeline. Callers must not modify the slices
 // that it returns.
 type Index struct {
-	in, out       map[string][]Edge // inbound and outbound edges, by role name
-	edges         map[Edge]bool
-	keys          map[Edge]Key
-	lossy         map[Edge]Lossy // the drop policy of each lossy edge
-	compress      map[Edge]Compression
-	assemblyModes map[string]Gather // by role name: whether the role merges or orders its input
-	kinds         map[string]Kind   // by role name: tap, sink, or a type of handler
+	in, out     map[string][]Edge // inbound and outbound edges, by role name
+	edges       map[Edge]bool
+	routingKeys map[Edge]Key
+	lossy       map[Edge]Lossy // the drop policy of each lossy edge
+	compression map[Edge]Compression
+	// assemblyModes says, by role name, whether a role is a merge, an ordered role, or neither.
+	assemblyModes map[string]Gather
+	kinds         map[string]Kind // by role name: tap, sink, or a type of handler
 }
 
 // Index builds an Index of the pipeline, which need not be valid.
 func (p Pipeline) Index() *Index {
 	x := &Index{
 		in: make(map[string][]Edge), out: make(map[string][]Edge), edges: make(map[Edge]bool, len(p.Graph.Edges)),
-		keys: make(map[Edge]Key), lossy: make(map[Edge]Lossy), assemblyModes: make(map[string]Gather), kinds: make(map[string]Kind),
-		compress: make(map[Edge]Compression),
+		routingKeys: make(map[Edge]Key), lossy: make(map[Edge]Lossy), assemblyModes: make(map[string]Gather), kinds: make(map[string]Kind),
+		compression: make(map[Edge]Compression),
 	}
 	for _, e := range p.Graph.Edges {
 		x.in[e.To], x.out[e.From], x.edges[e] = append(x.in[e.To], e), append(x.out[e.From], e), true
 	}
 	for _, k := range p.Keys {
-		x.keys[k.Edge] = k.Key
+		x.routingKeys[k.Edge] = k.Key
 	}
 	for _, l := range p.Lossy {
-		x.lossy[l.Edge] = l.Drops
+		x.lossy[l.Edge] = l.Drops // Drops is the edge's drop policy.
 	}
 	for _, c := range p.Compress {
-		x.compress[c.Edge] = c.With
+		x.compression[c.Edge] = c.With // With is the edge's compression mode.
 	}
 	for _, r := range p.Roles {
 		x.assemblyModes[r.Name], x.kinds[r.Name] = r.Gather, r.Kind
@@ -53,7 +54,7 @@ func (x *Index) Has(e Edge) bool { return x.edges[e] }
 func (x *Index) LossyOf(e Edge) Lossy { return x.lossy[e] }
 
 // CompressOf returns the compression mode of an edge, or "" for CompressAuto.
-func (x *Index) CompressOf(e Edge) Compression { return x.compress[e] }
+func (x *Index) CompressOf(e Edge) Compression { return x.compression[e] }
 
 // Key returns the routing key of an edge, and whether it has one. If the receiving role merges or orders its input, all
 // its inbound edges have an implicit key, which sends records that belong together to the same node.
@@ -61,7 +62,7 @@ func (x *Index) Key(e Edge) (Key, bool) {
 	if key, ok := x.assemblyModes[e.To].implicitKey(); ok {
 		return key, true
 	}
-	key, ok := x.keys[e]
+	key, ok := x.routingKeys[e]
 	return key, ok
 }
 

@@ -15,10 +15,10 @@ const (
 	peersPerNode = 8
 )
 
-// ComputeFor returns the links of the node self. A link is a stream that carries the records of one graph edge from
-// a node of the source role to a node of the target role. The pipelines must be valid, and the roster must not list
-// a node twice. Each node computes its own links without coordination, so all nodes of a cluster must use the same
-// algorithm.
+// ComputeFor returns the part of the cluster's layout that concerns the node self: the links on which it sends or
+// receives. A link is a stream that carries the records of one graph edge from a node of the upstream role to a node of
+// the downstream role. The pipelines must be valid, and the roster must not list a node twice. Each node computes its
+// own links without coordination, so all nodes of a cluster must use the same algorithm.
 //
 // An edge with at most 256 pairs of nodes is a full mesh. On a larger edge, every node selects 8 nodes of the other
 // role by rendezvous hashing, and a link exists if either end selected the other. When a node leaves, each node
@@ -85,7 +85,7 @@ type hashedNode struct {
 // linkBuilder computes the local node's links for one pipeline.
 type linkBuilder struct {
 	pipeline    Pipeline
-	index       *Index
+	index       *Index                  // looks up whether an edge of pipeline is keyed
 	nodes       []hashedNode            // the entire roster
 	nodesByRole map[string][]hashedNode // cache for nodesServing
 	localRoles  map[string]bool         // the roles that the local node serves
@@ -116,13 +116,13 @@ func (b linkBuilder) appendLinks(links []Link, e Edge, self hashedNode) []Link {
 	_, keyed := b.index.Key(e)
 	fullMesh := keyed || len(senders)*len(receivers) <= maxMeshLinks
 	if sends {
-		for _, t := range linkedPeers(edgeHash, fullMesh, self, senders, receivers) {
-			links = append(links, Link{b.pipeline.Name, e, self.ID, t})
+		for _, receiver := range linkedPeers(edgeHash, fullMesh, self, senders, receivers) {
+			links = append(links, Link{b.pipeline.Name, e, self.ID, receiver})
 		}
 	}
 	if receives {
-		for _, f := range linkedPeers(edgeHash, fullMesh, self, receivers, senders) {
-			links = append(links, Link{b.pipeline.Name, e, f, self.ID})
+		for _, sender := range linkedPeers(edgeHash, fullMesh, self, receivers, senders) {
+			links = append(links, Link{b.pipeline.Name, e, sender, self.ID})
 		}
 	}
 	return links
@@ -140,14 +140,14 @@ func linkedPeers(edgeHash uint64, fullMesh bool, self hashedNode, ownRoleNodes, 
 	return ids
 }
 
-// selectsPeer reports whether a selects b, that is, whether b is among the peersPerNode candidates with the highest
-// rendezvous scores for a. Ties go to the lower node ID.
-func selectsPeer(edgeHash uint64, a, b hashedNode, candidates []hashedNode) bool {
-	score := mix64(edgeHash + a.hash + b.hash)
+// selectsPeer reports whether selector selects peer. Each candidate gets a rendezvous score, a hash of the edge, the
+// selector and the candidate, and the peersPerNode highest scores are selected. Ties go to the lower node ID.
+func selectsPeer(edgeHash uint64, selector, peer hashedNode, candidates []hashedNode) bool {
+	score := mix64(edgeHash + selector.hash + peer.hash)
 	rank := 0
 	for _, n := range candidates {
-		s := mix64(edgeHash + a.hash + n.hash)
-		if s > score || s == score && n.ID < b.ID {
+		s := mix64(edgeHash + selector.hash + n.hash)
+		if s > score || s == score && n.ID < peer.ID {
 			rank++
 		}
 		if rank == peersPerNode {

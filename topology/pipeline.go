@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// RecordBytesCeiling is the upper bound for Pipeline.RecordMax, in bytes.
+// RecordBytesCeiling is the highest value, in bytes, that a pipeline may set as its maximum record size (RecordMax).
 const RecordBytesCeiling = 64 << 20
 
 // TagsMax is the maximum number of tags that a node may have, or that a role may require. A node's tags and roles
@@ -16,15 +16,15 @@ const RecordBytesCeiling = 64 << 20
 const TagsMax = 16
 
 // TagExec marks nodes that agree to run what the cluster ships to them: a role's shell command (Role.Sh) or its
-// definition (Role.Spec). No other node may have this tag.
+// definition (Role.Spec). A node gets this tag only from --allow-exec, and cannot be given it with --tag.
 const TagExec = "allow-exec"
 
-// TagCaller marks a caller: the node embedded in a CLI command that runs a pipeline on a cluster. A caller never
-// becomes a voter, because it is short-lived.
+// TagCaller marks the temporary node inside a CLI command that runs a pipeline on a cluster. Such a node is called a
+// caller. It never becomes a voter, because it is short-lived.
 const TagCaller = "weir-caller"
 
-// TagKeeps marks a caller that stores dead letters, because it has a data directory. All nodes send it the dead letters
-// of its pipeline. Such a node has TagCaller too.
+// TagKeeps marks a caller that has a data directory, and keeps the dead letters of its pipeline there. All nodes send it
+// those dead letters. Such a node has TagCaller too.
 const TagKeeps = "weir-keeps"
 
 // TagEphemeral marks a node that may disappear permanently.
@@ -85,7 +85,7 @@ func (p Pipeline) ServedBy(n Node, role string) bool {
 	// name do not take part. The exception is a whole-input role, which may run on any node that lists it.
 	servesByName := n.Serves(p.Name, role) && (p.Owner == "" || n.ID == p.Owner || r.Kind == KindWhole)
 	acceptsShipped := (r.Sh != "" || r.Spec != "") && slices.Contains(n.Tags, TagExec)
-	// Lacks returns "" if the node has all the tags that the role requires.
+	// r.Lacks returns a tag that the role requires and the node does not have, or "".
 	return (servesByName || acceptsShipped) && r.Lacks(n) == "" && !slices.Contains(p.Unfit, Unfit{role, n.ID})
 }
 
@@ -94,8 +94,8 @@ func (p Pipeline) Ships() bool {
 	return slices.ContainsFunc(p.Roles, func(r Role) bool { return r.Spec != "" })
 }
 
-// BundleOf returns the hash of the bundle in which a shipped role runs, or "" if it has none. A role that a newer
-// version of the pipeline has dropped keeps its own, earlier bundle.
+// BundleOf returns the hash of the bundle in which a shipped role runs, or "" if it has none. That is normally the
+// pipeline's bundle. A role that an edit has removed, and that is still draining, keeps the bundle of its own version.
 func (p Pipeline) BundleOf(r Role) string { return cmp.Or(r.Bundle, p.Bundle) }
 
 // Validate checks the pipeline's name, limits, graph and roles. It returns nil, or a Problems error that lists
@@ -235,7 +235,8 @@ const (
 func (p Pipeline) allowedPorts(role string, index *Index) []string {
 	switch index.kinds[role] {
 	case KindWhole:
-		// An ordered whole-input role may be a stateful step, whose ports only the pipeline file defines.
+		// A stateful step, such as dedupe, appears here as a whole-input role that gets its records in order (GatherOrder). Only
+		// the pipeline file knows its ports, so allow any.
 		if r, _ := p.Role(role); r.Gather == GatherOrder {
 			return nil
 		}
@@ -253,16 +254,16 @@ func (p Pipeline) allowedPorts(role string, index *Index) []string {
 // validateTapsAndSinks checks that every path through the graph starts at a tap and ends at a sink.
 func (p Pipeline) validateTapsAndSinks(problems *Problems, index *Index) {
 	var taps, sinks int
-	in, out := make(map[string]string), make(map[string]string)
+	upstreamOf, downstreamOf := make(map[string]string), make(map[string]string)
 	for _, e := range p.Graph.Edges {
-		in[e.To] = e.From
+		upstreamOf[e.To] = e.From
 		if e.Port == "" || p.allowedPorts(e.From, index) == nil { // the dead and err ports do not count as the role's output
-			out[e.From] = e.To
+			downstreamOf[e.From] = e.To
 		}
 	}
 	for _, r := range p.Roles {
-		from, hasInput := in[r.Name]
-		to, hasOutput := out[r.Name]
+		from, hasInput := upstreamOf[r.Name]
+		to, hasOutput := downstreamOf[r.Name]
 		switch {
 		case r.Kind == KindTap:
 			taps++

@@ -5,16 +5,17 @@ import (
 	"strings"
 )
 
-// passSeparator separates a pipeline's base name from the number of a run (see PassName). No other name contains it.
+// passSeparator separates a pipeline's base name from the number of a pass, as in "etl~7". A pass is here one of several
+// runs of the same pipeline by a CLI command with a data directory. No other name contains the separator.
 const passSeparator = "~"
 
-// PassName returns the name under which one run of a pipeline is known to the cluster, such as "etl~7". The number
-// distinguishes the runs, and is at least 2.
+// PassName returns the name under which one pass of a pipeline is known to the cluster, such as "etl~7". The number
+// distinguishes the passes. It is at least 2, because the base name stands for the first pass. Release 0.3.0 gives its
+// repeated runs names of the same form.
 //
-// In this file, a pass is not a scan over files, but one run of a pipeline by a CLI command that has a data directory.
-// Release 0.3.0 uses the same names when it runs a pipeline again. The cluster treats each pass as a separate pipeline,
-// so that no link of one pass leads into another. However, every pass has the roles of the first pass, and its records
-// have the same IDs.
+// The cluster treats each pass as a separate pipeline, so that no link of one pass leads into another. Roles and record
+// IDs use the base name, however. A node that serves a role therefore serves it in every pass, and a record has the same
+// ID in every pass.
 func PassName(pipeline string, number int) string {
 	return FirstPass(pipeline) + passSeparator + strconv.Itoa(number)
 }
@@ -27,7 +28,7 @@ func FirstPass(pipeline string) string {
 }
 
 // validateName checks that the pipeline's name is valid. The suffix of PassName is allowed only if a CLI command runs
-// the pipeline, in which case Owner is that command's node.
+// the pipeline. p.Owner is then the node that the command has started, and is otherwise empty.
 func (p Pipeline) validateName() error {
 	first, number, _ := strings.Cut(p.Name, passSeparator)
 	if _, err := strconv.ParseUint(number, 10, 8); err != nil || p.Owner == "" || len(p.Name) > maxNameBytes {

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// maxASCIIWidth is the maximum width of an ASCII diagram, in characters. It equals two terminals side by side.
+// maxASCIIWidth is the maximum width of an ASCII diagram, in characters: twice that of an 80-column terminal.
 const maxASCIIWidth = 160
 
 // ASCII renders the graph as a text diagram for terminals. The graph must be acyclic.
@@ -20,34 +20,35 @@ func (g Graph) ASCII() string {
 	if len(g.Edges) == 0 {
 		return ""
 	}
-	// Assign each role to a column and a row, so that all edges point to the right.
+	// Assign each role to a cell of a grid, so that all edges point to the right. An edge leads from a cell to one of its
+	// next cells, which are in the following column.
 	grid := newLayeredGraph(g)
-	a := &asciiCanvas{lines: make([][]byte, grid.numRows)}
+	a := &asciiCanvas{rows: make([][]byte, grid.numRows)}
 	for i, column := range grid.columns {
 		a.drawNames(column)
-		if i < len(grid.columns)-1 && !a.drawConnectors(column) || a.width > maxASCIIWidth {
+		if i < len(grid.columns)-1 && !a.drawEdges(column) || a.width > maxASCIIWidth {
 			return g.String() + "\n"
 		}
 	}
 	var b strings.Builder
-	for _, line := range a.lines {
-		b.WriteString(strings.TrimRight(string(line), " ") + "\n")
+	for _, row := range a.rows {
+		b.WriteString(strings.TrimRight(string(row), " ") + "\n")
 	}
 	return b.String()
 }
 
 // asciiCanvas is a grid of characters that is filled from left to right. Each column of role names is followed by
-// the connectors that lead to the next column.
+// the lines of the edges that lead to the next column.
 type asciiCanvas struct {
-	lines [][]byte // one slice per row, extended on demand
+	rows  [][]byte // each is extended on demand
 	width int      // characters used so far; the next column starts here
 }
 
 func (a *asciiCanvas) set(x, row int, c byte) {
-	for len(a.lines[row]) <= x {
-		a.lines[row] = append(a.lines[row], ' ')
+	for len(a.rows[row]) <= x {
+		a.rows[row] = append(a.rows[row], ' ')
 	}
-	a.lines[row][x] = c
+	a.rows[row][x] = c
 	a.width = max(a.width, x+1)
 }
 
@@ -59,7 +60,7 @@ func (a *asciiCanvas) drawHorizontal(from, to, row int) {
 }
 
 func (a *asciiCanvas) hasHorizontalLine(x, row int) bool {
-	return x < len(a.lines[row]) && a.lines[row][x] == '-'
+	return x < len(a.rows[row]) && a.rows[row][x] == '-'
 }
 
 // drawNames writes the names of a column, and extends each cell that has outgoing edges with a line to the column's
@@ -85,47 +86,46 @@ func (a *asciiCanvas) drawNames(column []*gridCell) {
 	a.width = end
 }
 
-// connector is a set of joined lines between two adjacent columns. It represents an edge from each of its source rows
-// to each of its target rows.
-type connector struct {
+// edgeGroup is a set of edges between two adjacent columns that are drawn as joined lines. It has an edge from each of
+// its source rows to each of its target rows.
+type edgeGroup struct {
 	sourceRows, targetRows []int
-	verticalX              int // x position of the vertical segment, or -1 if the connector has none
+	verticalX              int // x position of the vertical segment that joins the rows, or -1 if the group has none
 }
 
-// isStraight reports whether the connector is a single horizontal line, which needs no vertical segment.
-func (conn *connector) isStraight() bool {
-	return len(conn.sourceRows) == 1 && slices.Equal(conn.sourceRows, conn.targetRows)
+// isStraight reports whether the group is a single horizontal line, which needs no vertical segment.
+func (group *edgeGroup) isStraight() bool {
+	return len(group.sourceRows) == 1 && slices.Equal(group.sourceRows, group.targetRows)
 }
 
-// drawConnectors draws the lines and arrowheads from a column to the next one. It returns false if lines would
-// overlap.
-func (a *asciiCanvas) drawConnectors(column []*gridCell) bool {
-	connectors, ok := sortConnectors(groupConnectors(column))
+// drawEdges draws the lines and arrowheads from a column to the next one. It returns false if lines would overlap.
+func (a *asciiCanvas) drawEdges(column []*gridCell) bool {
+	groups, ok := sortEdgeGroups(groupEdges(column))
 	if !ok {
 		return false
 	}
 	left, x := a.width, a.width+1
-	for _, conn := range connectors {
-		if conn.verticalX = -1; !conn.isStraight() {
-			conn.verticalX = x
+	for _, group := range groups {
+		if group.verticalX = -1; !group.isStraight() {
+			group.verticalX = x
 			x += 2
 		}
 	}
 	arrowX := x
-	for _, conn := range connectors {
-		from, to := conn.verticalX, conn.verticalX+1
-		if conn.isStraight() {
-			from, to = arrowX, arrowX
+	for _, group := range groups {
+		sourceEndX, targetStartX := group.verticalX, group.verticalX+1
+		if group.isStraight() {
+			sourceEndX, targetStartX = arrowX, arrowX
 		}
-		for _, row := range conn.sourceRows {
-			a.drawHorizontal(left, from, row)
+		for _, row := range group.sourceRows {
+			a.drawHorizontal(left, sourceEndX, row)
 		}
-		for _, row := range conn.targetRows {
-			a.drawHorizontal(to, arrowX, row)
+		for _, row := range group.targetRows {
+			a.drawHorizontal(targetStartX, arrowX, row)
 		}
 	}
-	for _, conn := range connectors {
-		if conn.verticalX >= 0 && !a.drawVertical(conn) {
+	for _, group := range groups {
+		if group.verticalX >= 0 && !a.drawVertical(group) {
 			return false
 		}
 	}
@@ -143,15 +143,15 @@ func (a *asciiCanvas) drawConnectors(column []*gridCell) bool {
 	return true
 }
 
-// drawVertical draws the vertical segment of a connector, with its corners and junctions. It returns false if the
+// drawVertical draws the vertical segment of an edge group, with its corners and junctions. It returns false if the
 // segment would appear to be connected to an unrelated line.
-func (a *asciiCanvas) drawVertical(conn *connector) bool {
-	rows := slices.Concat(conn.sourceRows, conn.targetRows)
+func (a *asciiCanvas) drawVertical(group *edgeGroup) bool {
+	rows := slices.Concat(group.sourceRows, group.targetRows)
 	top, bottom := slices.Min(rows), slices.Max(rows)
 	for row := top; row <= bottom; row++ {
-		isSource, isTarget := slices.Contains(conn.sourceRows, row), slices.Contains(conn.targetRows, row)
+		isSource, isTarget := slices.Contains(group.sourceRows, row), slices.Contains(group.targetRows, row)
 		char := byte('+')
-		switch meetsOtherLine := a.hasHorizontalLine(conn.verticalX, row); {
+		switch meetsOtherLine := a.hasHorizontalLine(group.verticalX, row); {
 		case !isSource && !isTarget:
 			char = '|'
 		case meetsOtherLine && (isSource || row != top && row != bottom):
@@ -166,53 +166,53 @@ func (a *asciiCanvas) drawVertical(conn *connector) bool {
 		default:
 			char = '\''
 		}
-		a.set(conn.verticalX, row, char)
+		a.set(group.verticalX, row, char)
 	}
 	return true
 }
 
-// groupConnectors groups the edges from a column to the next one into connectors. Sources with identical targets share
-// a connector.
-func groupConnectors(column []*gridCell) (connectors []*connector) {
+// groupEdges groups the edges from a column to the next one. Sources with identical targets share a group.
+func groupEdges(column []*gridCell) (groups []*edgeGroup) {
 	for _, c := range column {
 		var targetRows []int
 		for _, next := range c.next {
 			targetRows = append(targetRows, next.row)
 		}
 		slices.Sort(targetRows)
-		i := slices.IndexFunc(connectors, func(conn *connector) bool { return slices.Equal(conn.targetRows, targetRows) })
+		i := slices.IndexFunc(groups, func(group *edgeGroup) bool { return slices.Equal(group.targetRows, targetRows) })
 		switch {
 		case len(targetRows) == 0:
 		case i >= 0:
-			connectors[i].sourceRows = append(connectors[i].sourceRows, c.row)
+			groups[i].sourceRows = append(groups[i].sourceRows, c.row)
 		default:
-			connectors = append(connectors, &connector{sourceRows: []int{c.row}, targetRows: targetRows})
+			groups = append(groups, &edgeGroup{sourceRows: []int{c.row}, targetRows: targetRows})
 		}
 	}
-	return connectors
+	return groups
 }
 
-// mustPrecede reports whether conn must be drawn to the left of other, because conn starts in a row in which other ends.
-func (conn *connector) mustPrecede(other *connector) bool {
-	return conn != other && !conn.isStraight() &&
-		slices.ContainsFunc(conn.sourceRows, func(row int) bool { return slices.Contains(other.targetRows, row) })
+// mustPrecede reports whether the vertical segment of group must be to the left of that of other. That is so if group
+// starts in a row in which other ends, because their horizontal lines in that row would otherwise overlap.
+func (group *edgeGroup) mustPrecede(other *edgeGroup) bool {
+	return group != other && !group.isStraight() &&
+		slices.ContainsFunc(group.sourceRows, func(row int) bool { return slices.Contains(other.targetRows, row) })
 }
 
-// sortConnectors orders connectors from left to right so that their horizontal lines do not overlap. ok is false if
-// there is no such order, or if there are more connectors than could fit into a diagram.
-func sortConnectors(connectors []*connector) (sorted []*connector, ok bool) {
-	if len(connectors) > maxASCIIWidth {
+// sortEdgeGroups orders groups from left to right so that their horizontal lines do not overlap. ok is false if there
+// is no such order, or if there are more groups than could fit into a diagram.
+func sortEdgeGroups(groups []*edgeGroup) (sorted []*edgeGroup, ok bool) {
+	if len(groups) > maxASCIIWidth {
 		return nil, false
 	}
-	for len(connectors) > 0 {
-		i := slices.IndexFunc(connectors, func(conn *connector) bool {
-			return conn.isStraight() || !slices.ContainsFunc(connectors, func(other *connector) bool { return other.mustPrecede(conn) })
+	for len(groups) > 0 {
+		i := slices.IndexFunc(groups, func(group *edgeGroup) bool {
+			return group.isStraight() || !slices.ContainsFunc(groups, func(other *edgeGroup) bool { return other.mustPrecede(group) })
 		})
 		if i < 0 {
 			return nil, false
 		}
-		sorted = append(sorted, connectors[i])
-		connectors = slices.Delete(connectors, i, i+1)
+		sorted = append(sorted, groups[i])
+		groups = slices.Delete(groups, i, i+1)
 	}
 	return sorted, true
 }

@@ -7,11 +7,12 @@ import (
 )
 
 const (
-	// layoutIterations is how many times the columns are traversed, alternately from left to right and back. More change
-	// little (Sugiyama, Tagawa, Toda: Methods for visual understanding of hierarchical system structures, 1981).
+	// layoutIterations is how many times the columns are traversed, alternately from left to right and back. Further
+	// iterations would hardly improve the result (Sugiyama, Tagawa, Toda: Methods for visual understanding of hierarchical
+	// system structures, 1981).
 	layoutIterations = 4
-	// rowSpacing is the distance in rows between consecutive cells of a column. It leaves space for a line between
-	// them.
+	// rowSpacing is the distance in rows between consecutive cells of a column. It leaves a free row in which an edge can
+	// be drawn.
 	rowSpacing = 2
 )
 
@@ -151,7 +152,7 @@ func (lg *layeredGraph) alignRows() {
 			for i, c := range column {
 				idealRow[i] = meanNeighborRow(c, neighbors)
 				if c.parentRole != nil {
-					idealRow[i]++
+					idealRow[i]++ // A port belongs one row below its role.
 				}
 			}
 			fitRows(column, idealRow)
@@ -215,7 +216,7 @@ func fitRows(column []*gridCell, idealRow []float64) {
 	}
 	type pool struct {
 		from, to int     // range of indexes into column
-		baseRow  float64 // the row of the pool's first cell, minus that cell's offset
+		baseRow  float64 // cell i of the pool is placed in row baseRow + offset[i]
 	}
 	var pools []pool
 	for i := range column {

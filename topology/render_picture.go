@@ -24,25 +24,29 @@ type Box struct {
 	Height int    `json:"height"`
 }
 
-// Line is the curve that represents an edge.
+// Line is the drawing of an edge. It consists of straight segments and curves.
 type Line struct {
 	From string `json:"from"` // "role" or "role.port"
 	To   string `json:"to"`
 	Path string `json:"path"` // SVG path data
-	X    int    `json:"x"`    // X and Y are the midpoint of the last curve, where a label fits
-	Y    int    `json:"y"`
+	// X and Y give a point where a label fits: the middle of the curve that is nearest to To.
+	X int `json:"x"`
+	Y int `json:"y"`
 }
 
-// Measures holds the dimensions with which a Picture is laid out, in pixels.
+// Measures holds the dimensions with which a Picture is laid out, in pixels. The boxes sit on a grid, and edges run from
+// one column to a later one. If Down is set, the grid is transposed, so that each column appears as a horizontal band.
 type Measures struct {
-	Down    bool    // vertical orientation: edges run top to bottom, for narrow screens
-	Row     int     // distance between rows; a port is one row below its role, and the next role two rows; 0 if Down is set
+	Down bool // vertical orientation: edges run top to bottom, for narrow screens
+	// Row is the distance between two rows of the grid. The roles of a column are at least two rows apart, which leaves a row
+	// for a port. Row is ignored if Down is set.
+	Row     int
 	Box     int     // height of a role's box
 	Port    int     // height of a port's box
 	Char    float64 // width of a character
 	Padding int     // on each side of a name
 	Least   int     // minimum width of a role's box
-	Gutter  int     // gap between two columns, or between two levels if Down is set
+	Gutter  int     // gap between two columns of the grid
 	Margin  int     // blank space around the diagram
 }
 
@@ -51,17 +55,18 @@ func (g Graph) Picture(m Measures) Picture {
 	if len(g.Edges) == 0 {
 		return Picture{}
 	}
-	// A layeredGraph assigns each role and port to a cell of a grid, so that all edges point to a later column.
+	// newLayeredGraph assigns each role and port to a cell of the grid. An edge that spans several columns also gets an
+	// unnamed dummy cell in each column that it crosses.
 	grid := newLayeredGraph(g)
 	l := m.newPixelLayout(grid)
-	size := (grid.numRows-1)*l.rowPitch + l.maxCrossSize + 2*m.Margin
-	p := Picture{Width: l.columnEnd[len(l.columnEnd)-1] + m.Margin, Height: size}
+	totalCrossSize := (grid.numRows-1)*l.rowPitch + l.maxCrossSize + 2*m.Margin
+	p := Picture{Width: l.columnEnd[len(l.columnEnd)-1] + m.Margin, Height: totalCrossSize}
 	if m.Down {
 		p.Width, p.Height = p.Height, p.Width
 	}
 	for _, column := range grid.columns {
 		for _, c := range column {
-			if c.name != "" { // a cell without a name only carries a longer edge through its column
+			if c.name != "" { // a dummy cell has no box
 				p.Boxes = append(p.Boxes, l.cellBox(c))
 			}
 		}
@@ -95,7 +100,8 @@ func (m Measures) newPixelLayout(grid *layeredGraph) pixelLayout {
 		start = end + m.Gutter
 	}
 	if m.Down {
-		l.rowPitch = (l.maxCrossSize + m.Padding) / rowSpacing // rowSpacing is the number of rows from one role to the next
+		// Boxes are now side by side, so neighboring roles, which are rowSpacing rows apart, need space for the widest box.
+		l.rowPitch = (l.maxCrossSize + m.Padding) / rowSpacing
 	}
 	return l
 }

@@ -6,8 +6,9 @@ import (
 	"strings"
 )
 
-// svgMeasures holds dimensions in pixels that suit a 14-pixel monospace font: the distance between rows, the heights of
-// a role's and a port's box, the width of a character, and the spacing.
+// svgMeasures holds dimensions in pixels that suit a 14-pixel monospace font. Row is the distance between rows, Box and
+// Port are the heights of a role's and a port's box, and Char is the width of a character. Padding is the space on each
+// side of a name, Gutter that between two columns, and Margin that around the diagram.
 var svgMeasures = Measures{Row: 26, Box: 30, Port: 20, Char: 8.4, Padding: 12, Gutter: 56, Margin: 12}
 
 // svgHeader is the format string for the start of the document. It defines colors for both light and dark pages,
@@ -41,15 +42,15 @@ func (g Graph) SVG(title string) string {
 	if len(g.Edges) == 0 {
 		return ""
 	}
-	p := g.Picture(svgMeasures) // computes the positions of all boxes and lines
+	diagram := g.Picture(svgMeasures) // computes the positions of all boxes and lines
 	var b strings.Builder
-	fmt.Fprintf(&b, svgHeader, p.Width, p.Height, p.Width, p.Height, escapeXML(title))
-	for _, line := range p.Lines {
+	fmt.Fprintf(&b, svgHeader, diagram.Width, diagram.Height, diagram.Width, diagram.Height, escapeXML(title))
+	for _, line := range diagram.Lines {
 		fmt.Fprintf(&b, "<path d=\"%s\" marker-end=\"url(#arrow)\"/>\n", line.Path)
 	}
-	for _, box := range p.Boxes {
+	for _, box := range diagram.Boxes {
 		class := ""
-		if box.Kind != "" {
+		if box.Kind != "" { // Kind is one of the CSS classes "start", "end" and "port" of svgHeader.
 			class = fmt.Sprintf(" class=%q", box.Kind)
 		}
 		// The text's baseline is 5 pixels below the middle of the box, which centers it vertically.

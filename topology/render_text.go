@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// Keys maps each keyed edge, in the form of Edge.String, to a description of its routing key. Dot and Mermaid use
-// it for edge labels.
+// Keys holds the routing keys to show when a graph is drawn. For each keyed edge e, it maps e.String() to a description
+// of what the edge routes by, such as ".user".
 type Keys map[string]string
 
 // edgeLabel returns the label for an edge, which consists of its port and its key.
@@ -38,9 +38,9 @@ func (g Graph) Dot(keys Keys) string {
 func (g Graph) Mermaid(keys Keys) string {
 	var b strings.Builder
 	b.WriteString("flowchart LR\n")
-	nodeNumber := make(map[string]int)
+	roleNumber := make(map[string]int)
 	for i, role := range g.Roles() {
-		nodeNumber[role] = i
+		roleNumber[role] = i
 		fmt.Fprintf(&b, "    r%d[\"%s\"]\n", i, escapeMermaid(role))
 	}
 	for _, e := range g.Edges {
@@ -48,7 +48,7 @@ func (g Graph) Mermaid(keys Keys) string {
 		if label != "" {
 			label = "|\"" + escapeMermaid(label) + "\"|"
 		}
-		fmt.Fprintf(&b, "    r%d -->%s r%d\n", nodeNumber[e.From], label, nodeNumber[e.To])
+		fmt.Fprintf(&b, "    r%d -->%s r%d\n", roleNumber[e.From], label, roleNumber[e.To])
 	}
 	return b.String()
 }

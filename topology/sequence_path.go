@@ -6,9 +6,10 @@ import (
 	"strings"
 )
 
-// An assembling role waits for related records before it processes them. There are two kinds. A merge joins the
-// copies that an upstream role, its fork, sent down several branches. An ordered role restores the order in which a
-// tap read its records.
+// An assembling role waits for related records before it processes them. There are two kinds of such roles:
+//
+//   - A merge joins the copies of a record that an upstream role, its fork, sent down several branches.
+//   - An ordered role restores the order in which a tap read its records.
 //
 // On its way to an assembling role, a record may be copied or turned into several outputs. Each resulting record
 // therefore carries a sequence path (a "trail" in exported names), which gives its position among all descendants
@@ -26,18 +27,18 @@ const (
 	GatherOrder Gather = "order" // an ordered role: waits for all records that the tap read earlier
 )
 
-// Trail describes the sequence path that the records of an edge carry for downstream assembling roles. The zero
-// value means that the edge needs no sequence path: either no assembling role is downstream, or all of them are
-// merges whose fork is also still downstream.
+// Trail holds an edge's settings for the sequence paths of its records. The zero value means that the records need no
+// sequence path. That is the case if the edge leads to no assembling role. A merge does not count as long as the records
+// have yet to reach its fork.
 type Trail struct {
-	// Way is the number of the edge's group, starting at 1. The outbound edges of a role that lead to a common assembling
-	// role form one group. The records that leave through any edge of a group share one numbering in their sequence paths.
+	// The outbound edges of a role that lead to a common assembling role form an edge group. The records that leave through
+	// the edges of one group are numbered together in their sequence paths. Way is the number of this edge's group, from 1.
 	Way int `json:"way"`
-	// For lists the assembling roles that wait for this edge's records, separated by spaces. It omits a merge whose fork is
-	// the role at which the edge starts. Unlike Way, For does not depend on the order of the edges.
+	// For names the assembling roles that wait for this edge's records, separated by spaces. It omits a merge whose fork is
+	// the role at which the edge starts. For identifies the group by names, so it stays the same if the pipeline file lists
+	// the edges in another order, whereas Way may change.
 	For string `json:"for,omitempty"`
-	// Fork is set if each record that leaves through this edge group starts a fork, so that its copies are merged
-	// downstream.
+	// Fork is set if the edge starts at the fork of a merge, and is one of the branches that lead to that merge.
 	Fork bool `json:"fork,omitempty"`
 }
 
@@ -126,7 +127,7 @@ func (p Pipeline) findAssemblers(index *Index) (assemblers []assembler) {
 	if !p.hasAssemblers() {
 		return nil
 	}
-	// assignColumns lays the graph out from left to right, so a role's column is its topological rank.
+	// assignColumns numbers the roles as the columns of a left-to-right drawing, so every edge leads to a higher number.
 	column := assignColumns(p.Graph, index)
 	reverseOrder := p.Graph.Roles() // sorted so that each role follows all roles downstream of it
 	slices.SortStableFunc(reverseOrder, func(a, b string) int { return cmp.Compare(column[b], column[a]) })
@@ -135,8 +136,9 @@ func (p Pipeline) findAssemblers(index *Index) (assemblers []assembler) {
 			continue
 		}
 		a := assembler{Role: r, upstreamKinds: make(map[string]Kind)}
-		// frontier counts the roles that have been found, but whose inputs have not been followed. A tap never leaves the
-		// frontier, so all taps that feed a merge must pass through its fork.
+		// frontier counts the roles that have been found, but whose inputs have not been followed. A tap stays in this count
+		// for good. If the search reaches a tap by a path that bypasses some role, the count therefore cannot be 1 at that role,
+		// and it is not taken for the fork.
 		frontier := 0
 		addInputs := func(role string) {
 			for _, e := range index.In(role) {
@@ -168,8 +170,9 @@ func (p Pipeline) findAssemblers(index *Index) (assemblers []assembler) {
 
 // Limits on assembling roles.
 const (
-	maxAssemblers = 31 // per pipeline, because a sequence path has five bits for the nesting depth of forks
-	// maxBranches is the limit per fork, because the copy for each branch may keep a batch of 128 KiB in memory.
+	// maxAssemblers is the limit per pipeline. Forks may be nested, and a sequence path stores the depth in five bits.
+	maxAssemblers = 31
+	// maxBranches is the limit per fork. It bounds memory, since each branch may hold its own copy of 128 KiB of records.
 	maxBranches = 64
 )
 
@@ -190,7 +193,8 @@ func (p Pipeline) validateAssemblers(problems *Problems, index *Index) {
 		case a.Gather == GatherParts:
 			p.validateFork(problems, a)
 		}
-		// Keys lists the keyed edges. An edge into an assembling role is keyed implicitly, and cannot have a key of its own.
+		// Keys lists the keyed edges. weir itself routes the records on an edge into an assembling role, so that related ones
+		// reach the same node. Such an edge therefore cannot have a key from the user.
 		for _, k := range p.Keys {
 			if k.To == a.Name {
 				problems.add(a.Name, "the edge %s has a key, but what role %s waits for comes to one node anyway: take the key away", k.Edge, a.Name)
@@ -356,8 +360,8 @@ func (p Pipeline) ForkOf(role string) string {
 // MergeOf returns the first result of MergesOf, or "" if there is none.
 func (p Pipeline) MergeOf(role string) string { return append(p.MergesOf(role), "")[0] }
 
-// MergesOf returns the merges that a role belongs to: the role itself if it is a merge, and each merge on one of
-// whose branches it lies.
+// MergesOf returns the merges that a role belongs to. A role belongs to a merge if it is that merge, or lies between the
+// merge and its fork.
 func (p Pipeline) MergesOf(role string) (merges []string) {
 	for _, a := range p.findAssemblers(p.Index()) {
 		if a.Gather == GatherParts && (a.Name == role || a.collectsFrom(role)) {

@@ -43,7 +43,7 @@ func (n Node) Ephemeral() bool { return slices.Contains(n.Tags, TagEphemeral) }
 
 // Serves reports whether n.Roles lists the given role of a pipeline. Pipeline.ServedBy also checks the node's tags.
 func (n Node) Serves(pipeline, role string) bool {
-	// A pipeline that a command runs again gets a suffix such as "~2" in its name. FirstPass returns the name without it.
+	// When a CLI command runs a pipeline again, the new run gets a name such as "etl~2". FirstPass strips that suffix.
 	return slices.Contains(n.Roles, role) || slices.Contains(n.Roles, FirstPass(pipeline)+"/"+role)
 }
 
@@ -92,16 +92,16 @@ const (
 type Role struct {
 	Name    string   `json:"name"`
 	Kind    Kind     `json:"kind"`
-	Records string   `json:"records,omitempty"` // framing: line, block or file; if empty, the downstream roles decide
+	Records string   `json:"records,omitempty"` // framing of the output: line, block or file; empty means whichever suits the downstream roles
 	Send    Send     `json:"send,omitempty"`
 	Needs   []string `json:"needs,omitempty"` // tags that a node must have to serve the role
 
-	// AnyRecords is set if the framing is flexible: either lines or blocks are acceptable. A role that has already started
-	// with the other of the two keeps that framing.
+	// AnyRecords is set if the role works equally well with lines and with blocks. If such a role is already running with
+	// one of the two and Records names the other, the role keeps its current framing.
 	AnyRecords bool `json:"any_records,omitempty"`
 
-	// Sh is a command for sh -c. Every node that agrees to run shipped commands, and thus has the tag TagExec, serves the
-	// role by running it. If Sh is empty, only nodes that list the role in Node.Roles serve it.
+	// Sh is a command for sh -c. A node with the tag TagExec has agreed to run whatever the cluster sends it, and serves the
+	// role by running this command. If Sh is empty, only nodes that list the role in Node.Roles serve it.
 	Sh string `json:"sh,omitempty"`
 
 	// Spec is the role's definition from the pipeline file, which every node with TagExec uses to serve the role. If it
@@ -118,17 +118,17 @@ type Role struct {
 	// cluster. If it is empty, nodes execute the role.
 	Processor string `json:"processor,omitempty"`
 
-	// Nodes is the number of nodes of a whole-input role. The first nodes to claim the role get it, and each handles a
-	// subset of the keys.
+	// Nodes is the number of nodes that run a whole-input role. Each handles a subset of the keys. If more nodes could run
+	// the role, those that ask for it first get it.
 	Nodes int `json:"nodes,omitempty"`
 
 	// Gather is the assembly mode: whether the role waits for related records in order to merge or order them. It is
 	// empty for a role that does neither.
 	Gather Gather `json:"gather,omitempty"`
 
-	// Settings holds the remaining configuration keys that affect the role's behavior, such as output and attempts.
-	// Each value is one line of YAML. If Settings is nil, the settings are unknown, and each node uses those of its own
-	// file.
+	// Settings holds the remaining keys of the pipeline file that affect the role's behavior, such as "output" and
+	// "attempts". Each value is one line of YAML. If Settings is nil, the settings are unknown, and each node uses those of
+	// its own file.
 	Settings map[string]string `json:"settings,omitzero"`
 
 	// The remaining fields apply only to taps.
@@ -200,16 +200,17 @@ type Pipeline struct {
 	Version   uint64      `json:"version"` // starts at 1 and increases with each apply
 	Graph     Graph       `json:"graph"`
 	Keys      []EdgeKey   `json:"keys,omitempty"`       // routing keys of the keyed edges, sorted by Edge.String
-	Lossy     []EdgeLossy `json:"lossy,omitempty"`      // sorted by Edge.String
+	Lossy     []EdgeLossy `json:"lossy,omitempty"`      // the edges that drop records, sorted by Edge.String
 	Roles     []Role      `json:"roles"`                // sorted by name
 	RecordMax int         `json:"record_max,omitempty"` // maximum size of a record's body, in bytes; 0 means 1 MiB
 
-	Compress []EdgeCompress `json:"compress,omitempty"` // sorted by Edge.String
+	Compress []EdgeCompress `json:"compress,omitempty"` // the edges with an explicit compression mode, sorted by Edge.String
 
-	Schedule Schedule `json:"schedule,omitzero"`
+	Schedule Schedule `json:"schedule,omitzero"` // when to start a run or to submit a job, as in cron; zero means never
 
 	// Home is the only node that serves the pipeline's roles. It is set if the pipeline uses processors (Role.Processor).
-	// If it is empty, each node serves the roles that it lists.
+	// Those do the work outside the cluster, so more nodes would only add network hops. If Home is empty, each node serves
+	// the roles that it lists.
 	Home NodeID `json:"home,omitempty"`
 
 	// Bundle is the hash of the shipped files, which form the working directory of the roles that have a Spec. It is empty if
@@ -221,8 +222,11 @@ type Pipeline struct {
 	Owner NodeID `json:"owner,omitempty"`
 
 	// Basis is the stored plan of a long-running pipeline: an opaque description of the settings that its positions, state
-	// and output depend on. It is empty if unknown. Nodes of releases before 0.5.0 discard this field, so replicas may
-	// disagree on it. It is therefore not part of a pipeline version, and a log entry's effect must never depend on it.
+	// and output depend on. It is empty if unknown.
+	//
+	// Nodes of releases before 0.5.0 discard this field, so the replicas of the cluster state may disagree on it. To keep
+	// them identical in all else, a change to Basis alone does not increase Version, and the effect of a Raft log entry must
+	// never depend on Basis.
 	Basis string `json:"basis,omitempty"`
 
 	// Unfit lists the nodes that failed to start a role with a Spec, and that therefore do not serve that role. Only

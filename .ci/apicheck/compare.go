@@ -19,8 +19,9 @@ type breakingChange struct {
 // names, as long as an alias preserves the released name, so named types cannot be matched by name.
 //
 // Instead, the comparer pairs each named type of the release with a counterpart in the current code, and compares
-// everything else by structure. A type's counterpart is whatever its public name refers to today. For a type without a
-// public name, it is the first type found in the same position, for example as the type of the same field.
+// everything else by structure. If a public package exports the type under some name, its counterpart is whatever that
+// name refers to today. Other types, such as those of internal packages, are reachable only through a field or a
+// signature. Their counterpart is the first type that is found in the same position, for example in the same field.
 type apiComparer struct {
 	counterparts map[*types.Named]*types.Named // from the released type to the current one
 	pairedTypes  []*types.Named                // the keys of counterparts, in order of discovery
@@ -31,7 +32,8 @@ type apiComparer struct {
 func findBreakingChanges(old, cur exportedAPI) []breakingChange {
 	c := apiComparer{counterparts: map[*types.Named]*types.Named{}}
 	names := slices.Sorted(maps.Keys(old))
-	// Pair the types that have public names first, so that those pairs take precedence.
+	// First pair the types that public packages export, so that those pairs take precedence. sameType is called here only
+	// because it records the pair.
 	for _, name := range names {
 		_, named := types.Unalias(old[name].Type()).(*types.Named)
 		if named && kindOf(old[name]) == "type" && kindOf(cur[name]) == "type" {
@@ -70,9 +72,9 @@ func kindOf(o types.Object) string {
 	return ""
 }
 
-// isFuncTurnedVar reports whether a function has become a variable. That is compatible, because programs can use the
+// funcBecameVar reports whether a function has become a variable. That is compatible, because programs can use the
 // variable in all the same ways.
-func isFuncTurnedVar(old, cur types.Object) bool {
+func funcBecameVar(old, cur types.Object) bool {
 	f, ok := old.(*types.Func)
 	return ok && f.Signature().Recv() == nil && kindOf(cur) == "var"
 }
@@ -82,7 +84,7 @@ func (c *apiComparer) compareObject(name string, old, cur types.Object) {
 	switch {
 	case cur == nil:
 		c.report(name, "removed")
-	case kindOf(old) != kindOf(cur) && !isFuncTurnedVar(old, cur) || !c.sameType(old.Type(), cur.Type()):
+	case kindOf(old) != kindOf(cur) && !funcBecameVar(old, cur) || !c.sameType(old.Type(), cur.Type()):
 		c.reportChanged(name, "changed", old, cur)
 	case kindOf(old) == "const":
 		if oldValue, curValue := old.(*types.Const).Val(), cur.(*types.Const).Val(); oldValue.ExactString() != curValue.ExactString() {

@@ -37,9 +37,9 @@ type sourceTree struct {
 // loadAPIs type-checks the current sources and those of the releases. It returns the current API, and that of each
 // release.
 //
-// All versions are checked against today's dependencies, so types from outside the module are identical in all of them.
-// A release may import a dependency that has since been removed, so type errors in releases are ignored. A type that
-// such an error leaves invalid counts as changed.
+// All versions are checked against the dependencies of the current sources, so types from outside the module are identical
+// in all of them. A release may import a dependency that has since been removed, so type errors in releases are ignored.
+// If such an error makes a type in a release's API invalid, that type is reported as changed.
 func loadAPIs(current fs.FS, releases ...fs.FS) (exportedAPI, []exportedAPI, error) {
 	fset := token.NewFileSet()
 	imports := map[string]bool{}
@@ -66,7 +66,7 @@ func loadAPIs(current fs.FS, releases ...fs.FS) (exportedAPI, []exportedAPI, err
 // newExportDataImporter returns an importer that reads the compiled export data of the given packages from the build
 // cache.
 func newExportDataImporter(fset *token.FileSet, imports []string) (types.Importer, error) {
-	files := map[string]string{}
+	exportFiles := map[string]string{}
 	if len(imports) > 0 {
 		out, err := commandOutput("go", append([]string{"list", "-e", "-export", "-f", "{{.ImportPath}} {{.Export}}"}, imports...)...)
 		if err != nil {
@@ -74,18 +74,18 @@ func newExportDataImporter(fset *token.FileSet, imports []string) (types.Importe
 		}
 		for line := range strings.SplitSeq(string(out), "\n") {
 			name, file, _ := strings.Cut(line, " ")
-			files[name] = file
+			exportFiles[name] = file
 		}
 	}
-	return importer.ForCompiler(fset, "gc", func(name string) (io.ReadCloser, error) { return os.Open(files[name]) }), nil
+	return importer.ForCompiler(fset, "gc", func(name string) (io.ReadCloser, error) { return os.Open(exportFiles[name]) }), nil
 }
 
 // parseFiles parses the module's library packages, skipping tests, commands and nested modules. It adds their imports
 // from outside the module to imports.
 func (t *sourceTree) parseFiles(files fs.FS, imports map[string]bool) error {
-	platform := build.Default
-	platform.CgoEnabled = false // Releases are built without cgo.
-	platform.OpenFile = func(name string) (io.ReadCloser, error) { return files.Open(name) }
+	buildContext := build.Default
+	buildContext.CgoEnabled = false // Releases are built without cgo.
+	buildContext.OpenFile = func(name string) (io.ReadCloser, error) { return files.Open(name) }
 	return fs.WalkDir(files, ".", func(name string, d fs.DirEntry, err error) error {
 		if err != nil || name == "." {
 			return err
@@ -99,7 +99,7 @@ func (t *sourceTree) parseFiles(files fs.FS, imports map[string]bool) error {
 		if path.Ext(name) != ".go" || strings.HasSuffix(name, "_test.go") {
 			return nil
 		}
-		if ok, err := platform.MatchFile(path.Split(name)); !ok {
+		if ok, err := buildContext.MatchFile(path.Split(name)); !ok {
 			return err
 		}
 		text, err := fs.ReadFile(files, name)

@@ -3,10 +3,12 @@
 //
 //	apicheck EXCEPTIONS NUMBER=COMMIT...
 //
-// EXCEPTIONS is a file that lists accepted changes. Each further argument gives a release's version and its commit.
+// Each NUMBER=COMMIT gives the version number of a release and its Git commit. EXCEPTIONS is a file that lists accepted
+// changes, one per line, as a version number, a space, and the summary that apicheck prints for the change.
 //
-// A type may move to any package and take any name, as long as an alias preserves its released name. The apidiff tool
-// would report that as a change. Only declarations are type-checked, and no release is compiled.
+// A type may move to any package and take any name, as long as an alias preserves its released name. Go's apidiff tool is
+// not used because it would report that as a change. Apicheck type-checks only the declarations in a release's source, so
+// the release need not compile.
 package main
 
 import (

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// tool names one of the transports that the benchmark compares. For weir, the second word is the compression setting,
-// except in weirPrevious, which is an earlier release.
+// tool names one of the transports that the benchmark compares. weir takes part several times: with each of the
+// compression settings auto, off, s2 and zstd, and as an earlier release (weirPrevious).
 type tool string
 
 const (
@@ -71,15 +71,17 @@ func allCases() []benchCase {
 		{name: "16MiB-random", dataKind: dataRandom, recordBytes: 16 * MiB, tools: largeRecordTools},
 		// Raw QUIC, the last of allTools, has no records whose latency could be measured.
 		{name: "light", dataKind: dataText, recordBytes: 128, isLightLoad: true, tools: allTools[:len(allTools)-1]},
-		// The "beside" cases measure the latency of small records while large ones saturate a second edge. They run only
-		// weir, which is the first two of largeRecordTools.
+		// The cases named "beside-..." measure the latency of small records while large ones saturate a second edge. They run
+		// only weirAuto and weirOff, the first two elements of largeRecordTools.
 		{name: "beside-16MiB-text", dataKind: dataText, recordBytes: 128, isLightLoad: true, bulkRecordBytes: 16 * MiB, tools: largeRecordTools[:2]},
 		{name: "beside-16MiB-random", dataKind: dataRandom, recordBytes: 128, isLightLoad: true, bulkRecordBytes: 16 * MiB, tools: largeRecordTools[:2]},
+		// The remaining cases emulate a network with a long delay, with packet loss as well, or with little bandwidth.
 		{name: "far-text", network: distantNetwork, dataKind: dataText, recordBytes: KiB, tools: wanTools, minBytesPerSecond: 40e6},
 		{name: "far-random", network: distantNetwork, dataKind: dataRandom, recordBytes: KiB, tools: wanTools, minRatios: map[tool]float64{rawQUIC: 0.8}},
 		{name: "far-light", network: distantNetwork, dataKind: dataText, recordBytes: 128, isLightLoad: true, tools: []tool{weirAuto, grpcTLS}},
 		{name: "lossy-text", network: lossyNetwork, dataKind: dataText, recordBytes: KiB, tools: wanTools},
 		{name: "lossy-random", network: lossyNetwork, dataKind: dataRandom, recordBytes: KiB, tools: wanTools},
+		// The target exceeds the network's bandwidth, because weir should compress text by a factor of at least 2.5.
 		{name: "slow-text", network: slowNetwork, dataKind: dataText, recordBytes: KiB,
 			tools: slices.Insert(slices.Clone(wanTools), 2, weirS2, weirZstd), minBytesPerSecond: 2.5 * slowNetwork.bitsPerSecond / 8},
 		{name: "slow-random", network: slowNetwork, dataKind: dataRandom, recordBytes: KiB, tools: wanTools},

@@ -16,18 +16,22 @@ import (
 	"weir/internal/benchharness"
 )
 
-// childConfig is the first message to a child process. It extends the configuration that `weir bench-node` reads with
-// fields that only this program's own children read.
+// childConfig is the first message to a child process. The embedded ChildConfig is understood by the subcommand
+// `weir bench-node`, which runs one weir node for a benchmark. The other fields are for children that run this benchmark
+// program itself.
 type childConfig struct {
 	benchharness.ChildConfig
-	Tool  tool         // the transport that is being measured
-	Dir   string       // the scratch directory
-	Light bool         // light load: each record starts with its send time, so that the receiver can measure latency
-	Relay *packetRelay // if not nil, the child forwards packets instead of sending or receiving records
+	Tool tool   // the transport that is being measured
+	Dir  string // the scratch directory
+	// Light selects the latency test, which runs under a light load. Each record then starts with its send time.
+	Light bool
+	// Relay is set if the child emulates a network, by forwarding packets with delay and loss. It then sends and receives no
+	// records.
+	Relay *packetRelay
 }
 
-// childProcess is a sender, receiver, broker or packet relay that the benchmark has started. All but brokers are
-// controlled by JSON requests on their stdin.
+// childProcess is a process that the benchmark has started: a sender, a receiver, a packet relay, or a message broker
+// such as NATS with which weir is compared. All but brokers are controlled by JSON requests on their stdin.
 type childProcess struct {
 	benchharness.Child
 	cmd    *exec.Cmd

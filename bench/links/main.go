@@ -1,12 +1,14 @@
 //go:build linux
 
-// Links measures how fast records travel from one process to another with weir, NATS, gRPC and raw QUIC. It runs on
-// loopback, and on emulated networks with delay, packet loss or limited bandwidth. docs/figures.md describes the method
-// and lists the results.
+// Command links measures how fast records travel from one process to another with weir, NATS, gRPC and raw QUIC. It runs
+// on loopback, and on emulated networks with delay, packet loss or limited bandwidth. docs/figures.md describes the
+// method and lists the results.
 //
-// weir's two nodes are `weir bench-node` processes. For the other tools, the sender and the receiver are child
-// processes of this program that speak the same control protocol. This program therefore links none of weir's node
-// code, and measures the weir binary exactly as it is built for users.
+// Each measurement has two child processes, a sender and a receiver, which this program controls through their stdin and
+// stdout. For weir, they run `weir bench-node`. For the other tools, they are copies of this program that obey the same
+// requests. This program therefore contains none of weir's node code, and measures the binary that users get.
+//
+// Package driver provides the flags, run order and result tables that all benchmark programs share.
 package main
 
 import (
@@ -30,7 +32,7 @@ import (
 type benchRunner struct {
 	caseFilter, toolFilter     driver.NameFilter
 	runs                       int
-	runDuration                time.Duration // of one run on loopback
+	runDuration                time.Duration // how long one measurement lasts on loopback
 	weirPath, previousWeirPath string        // the binary to measure, and an optional earlier release to compare it with
 	profileDir                 string        // receives CPU profiles; empty for none
 	scratchDir                 string
@@ -39,6 +41,7 @@ type benchRunner struct {
 func main() {
 	runtime.LockOSThread() // The children are killed when the thread that started them exits.
 	if len(os.Args) == 2 && os.Args[1] == benchharness.ChildSubcommand {
+		// This process was started as the sender or the receiver for a tool other than weir.
 		if err := servePeer(os.Stdin, os.Stdout); err != nil {
 			log.Fatal(err)
 		}
@@ -95,8 +98,8 @@ func (b benchRunner) selectCases() (selected []benchCase) {
 	return selected
 }
 
-// runCases runs those of the cases that this machine supports. A missed performance target is only printed, but a
-// failed run is an error.
+// runCases runs those of the cases that this machine supports. If weir is slower than a case's target, that only shows
+// in the result table. A run that fails is an error.
 func (b benchRunner) runCases(ctx context.Context, cases []benchCase) error {
 	if err := writeCertificate(b.scratchDir); err != nil {
 		return err
@@ -111,6 +114,7 @@ func (b benchRunner) runCases(ctx context.Context, cases []benchCase) error {
 		fmt.Println("Only loopback is measured, because the other paths need root to make network namespaces.")
 		cases = slices.DeleteFunc(cases, needsNamespaces)
 	}
+	// Show how well each kind of sample data compresses, because weir may compress the records that it sends.
 	for _, data := range []string{dataText, dataRandom} {
 		if err := b.printCompressibility(ctx, data); err != nil {
 			return err
@@ -131,7 +135,8 @@ func (b benchRunner) runCases(ctx context.Context, cases []benchCase) error {
 
 // runCase sets up the network of a case, measures each of its tools, and prints their table rows.
 func (b benchRunner) runCase(ctx context.Context, c benchCase, table driver.Table) (err error) {
-	// fetchCorpus writes the sample data into the scratch directory. The senders slice their records from that file.
+	// fetchCorpus obtains the sample data from the weir binary, and saves it in the scratch directory. The other tools'
+	// senders cut their records from that file, so that all tools send the same data.
 	if _, err := b.fetchCorpus(ctx, c.dataKind, c.recordBytes); err != nil {
 		return err
 	}
@@ -155,6 +160,7 @@ func (b benchRunner) runCase(ctx context.Context, c benchCase, table driver.Tabl
 		byTool[t] = results[i]
 	}
 	c.printRows(table, byTool)
-	// Where a user-space packet relay emulates the network, any packet that it missed invalidates the results.
+	// Some networks are emulated by a relay that forwards packets in user space. If it was too slow to read them all, the
+	// network lost more packets than intended, and the results are invalid.
 	return errors.Join(err, endpoints.checkRelayDrops(ctx))
 }

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// lightLoadInterval is the time between two records in a light-load case.
+	// lightLoadInterval is the time between two records in a benchmark case that measures latency under a light load.
 	lightLoadInterval = time.Millisecond
 	// wanDurationFactor is how many times longer a run lasts on an emulated network than on loopback. Congestion and
 	// flow-control windows need many round trips to grow there.
@@ -54,8 +54,8 @@ func (b benchRunner) measureRun(ctx context.Context, c benchCase, t tool, endpoi
 	defer cancel()
 	procs := &toolProcesses{tool: t}
 	defer procs.stop()
-	// The pipeline has one edge (hop), from the sender to the receiver. Bulk is the record size on an optional second
-	// edge, which carries background traffic.
+	// Hops is the number of edges that a record passes, here only the one from the sender to the receiver. Bulk is the
+	// record size on an optional second edge, which carries background traffic.
 	cfg := childConfig{ChildConfig: benchharness.ChildConfig{Hops: 1, Size: size, Bulk: c.bulkRecordBytes, Data: c.dataKind},
 		Tool: t, Dir: b.scratchDir, Light: c.isLightLoad}
 	if err := procs.start(ctx, b, cfg, endpoints); err != nil {
@@ -96,8 +96,8 @@ func (b benchRunner) measureRun(ctx context.Context, c benchCase, t tool, endpoi
 }
 
 // start launches the processes, and sends each its configuration. Index 0 is the sender, and index 1 the receiver. The
-// process that is connected to must start first: weir's receiver joins its sender, whereas the senders of the other
-// tools dial the receiver or the broker.
+// process that listens must start before the one that connects to it. With weir, the receiver connects to the sender to
+// join its cluster. With the other tools, the sender connects to the receiver or to the broker.
 func (tp *toolProcesses) start(ctx context.Context, b benchRunner, cfg childConfig, endpoints networkEndpoints) error {
 	program, err := os.Executable()
 	if err != nil {
@@ -154,7 +154,8 @@ func (tp *toolProcesses) warmUp(req benchharness.Request) error {
 // arrived and the time until the last one did.
 func (tp *toolProcesses) sendRecords(req benchharness.Request) (sent uint64, resp benchharness.Response, err error) {
 	resp, err = tp.sender.roundTrip(req)
-	if err != nil || tp.tool.isWeir() { // weir's tap counts only what the sink has acked.
+	// weir's sender counts only records that the receiver has acked, so its response already says how many arrived.
+	if err != nil || tp.tool.isWeir() {
 		return resp.Records, resp, err
 	}
 	// Ask the receiver to wait for the records that were sent, and to count those that arrive.

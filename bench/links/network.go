@@ -42,7 +42,7 @@ var deviceNames = [2]string{"near", "far"}
 type networkEndpoints struct {
 	namespaces [2]string // empty means the namespace of this process
 	hosts      [2]string
-	relay      *childProcess // emulates delay and loss in user space; nil if the kernel does it
+	relay      *childProcess // a process that forwards the packets with delay and loss; nil if the kernel emulates those
 }
 
 // setUp creates the network. The caller must close the endpoints, even after an error.
@@ -70,7 +70,8 @@ func (p networkProfile) setUp(ctx context.Context) (e networkEndpoints, err erro
 	switch {
 	case err != nil && p.delay > 0: // The kernel has no netem.
 		err = e.startRelay(ctx, p)
-	case err == nil && p.lossRate > 0: // netem would drop all packets of an offloaded batch together.
+	// With segmentation offload, netem would see many packets as one and drop them together, so turn that off.
+	case err == nil && p.lossRate > 0:
 		err = e.runOnBothEnds("ip -n NAMESPACE link set DEVICE gso_max_segs 1")
 	}
 	if err != nil {
@@ -92,9 +93,11 @@ func (e *networkEndpoints) startRelay(ctx context.Context, p networkProfile) err
 		return err
 	}
 	e.relay = r
+	// Send the child its configuration, and wait for its response.
 	if _, err := r.roundTrip(childConfig{Relay: &packetRelay{Delay: p.delay, Loss: p.lossRate}}); err != nil {
 		return err
 	}
+	// The child has created both devices in the sender's namespace. Move one of them to the receiver's.
 	if err := runCommands(ipInSenderNS + " link set far netns " + e.namespaces[1]); err != nil {
 		return err
 	}

@@ -17,8 +17,8 @@ const (
 	// maxPacketBytes exceeds the largest read from a TUN device: a batch of packets that segmentation offload has left
 	// unsplit, including its virtio header.
 	maxPacketBytes = 65 << 10
-	// relayPollInterval is how long the relay sleeps while it has packets queued. It adds up to twice this time to the
-	// delay.
+	// relayPollInterval is how long the relay sleeps while it has packets queued. A packet may wait this long to be read,
+	// and again to be delivered, in addition to the configured delay.
 	relayPollInterval = 200 * time.Microsecond
 )
 
@@ -29,7 +29,8 @@ type packetRelay struct {
 	Loss  float64       // fraction of packets dropped, in each direction
 }
 
-// start creates the devices, and forwards packets between them in the background until the process exits.
+// start creates two TUN devices, one for the benchmark's sender and one for its receiver. It forwards packets between
+// them in the background until the process exits.
 func (r packetRelay) start() error {
 	senderFD, senderErr := r.openTUN(deviceNames[0])
 	receiverFD, receiverErr := r.openTUN(deviceNames[1])
@@ -55,14 +56,14 @@ func (r packetRelay) openTUN(name string) (fd int, err error) {
 	if err := unix.IoctlIfreq(fd, unix.TUNSETIFF, request); err != nil {
 		return 0, err
 	}
-	const tcp, udp = unix.TUN_F_CSUM | unix.TUN_F_TSO4 | unix.TUN_F_TSO6, unix.TUN_F_USO4 | unix.TUN_F_USO6
+	const tcpOffload, udpOffload = unix.TUN_F_CSUM | unix.TUN_F_TSO4 | unix.TUN_F_TSO6, unix.TUN_F_USO4 | unix.TUN_F_USO6
 	if r.Loss > 0 {
 		return fd, unix.IoctlSetInt(fd, unix.TUNSETOFFLOAD, unix.TUN_F_CSUM)
 	}
-	if unix.IoctlSetInt(fd, unix.TUNSETOFFLOAD, tcp|udp) == nil {
+	if unix.IoctlSetInt(fd, unix.TUNSETOFFLOAD, tcpOffload|udpOffload) == nil {
 		return fd, nil
 	}
-	return fd, unix.IoctlSetInt(fd, unix.TUNSETOFFLOAD, tcp) // Older kernels cannot offload UDP.
+	return fd, unix.IoctlSetInt(fd, unix.TUNSETOFFLOAD, tcpOffload) // Older kernels cannot offload UDP.
 }
 
 // forward moves packets in one direction until a read fails. Packets wait in a ring buffer until their delay has
@@ -80,8 +81,10 @@ func (r packetRelay) forward(srcFD, dstFD int) error {
 			_, _ = unix.Write(dstFD, ring[queue[0].offset:][:queue[0].size]) // The write fails only while the other device is down.
 		}
 		now = time.Now()
-		// Read while the ring has free space. When it is full, packets wait in the device's queue.
+		// Read while the ring has free space. queue[0] is the oldest packet. If it lies before writeOffset, the rest of the ring
+		// is free, and otherwise only the gap up to it. When the ring is full, packets wait in the device's queue.
 		for len(queue) == 0 || queue[0].offset < writeOffset || queue[0].offset-writeOffset > maxPacketBytes {
+			// If a packet might not fit at the end of the ring, wrap around, unless the start is still occupied.
 			if writeOffset+maxPacketBytes > ringBytes {
 				if len(queue) > 0 && queue[0].offset == 0 {
 					break
@@ -99,7 +102,8 @@ func (r packetRelay) forward(srcFD, dstFD int) error {
 				queue, writeOffset = append(queue, packet{writeOffset, n, now.Add(r.Delay)}), writeOffset+n
 			}
 		}
-		// A signal may end either wait early, which is harmless. The poll also returns immediately while the device is down.
+		// Wait for the next packet or, if some are queued, for relayPollInterval. A signal may end either wait early, which is
+		// harmless. Poll also returns immediately while the device is down.
 		if len(queue) == 0 {
 			writeOffset = 0
 			_, _ = unix.Poll([]unix.PollFd{{Fd: int32(srcFD), Events: unix.POLLIN}}, -1)

@@ -21,26 +21,27 @@ import (
 // receiveIdleTimeout is how long a receiver waits for another record before it considers the remaining ones lost.
 const receiveIdleTimeout = 3 * time.Second
 
-// recordSender is the sending end of a tool other than weir.
+// recordSender is the sending end of one of the tools with which this benchmark compares weir's links: NATS, gRPC or raw
+// QUIC.
 type recordSender struct {
 	send  func(body []byte) error // may retain body, which is never modified
 	flush func(sent uint64) error // waits until all records sent so far are confirmed, if the tool confirms any
 }
 
-// peer is a child process of the benchmark that acts as the sender or the receiver for NATS, gRPC or raw QUIC. It
-// speaks the same control protocol as `weir bench-node`, so the parent measures all tools in the same way. Its
-// goroutines end with the process.
+// A peer is a child process of the benchmark that acts as the sender or the receiver for one of those tools. The
+// children that measure weir itself run "weir bench-node". Both kinds take the same requests on stdin, so the parent
+// measures all tools in the same way. The goroutines of a peer end with the process.
 type peer struct {
 	childConfig
 	tls *tls.Config
 
-	// These fields are used by a sending peer. Record bodies are consecutive slices of corpus, the sample data, wrapping
-	// around at its end.
+	// These fields are used by a sender. Record bodies are consecutive slices of corpus, the sample data, wrapping around at
+	// its end.
 	recordSender
 	corpus, unsentCorpus []byte
 	sentRecords          uint64
 
-	// These fields are used by a receiving peer.
+	// These fields are used by a receiver.
 	arrivedRecords  atomic.Uint64
 	reportedRecords uint64 // the part of arrivedRecords that awaitArrivals has already returned
 
@@ -48,8 +49,8 @@ type peer struct {
 	latencies []time.Duration // since the parent last fetched them; protected by mu
 }
 
-// servePeer is the main loop of a child process. It reads its configuration from stdin, and then responds to requests
-// until stdin is closed.
+// servePeer is the main loop of a child process. It reads its configuration from stdin, and then responds to
+// requests until stdin is closed.
 func servePeer(stdin io.Reader, stdout io.Writer) error {
 	in, out := json.NewDecoder(stdin), json.NewEncoder(stdout)
 	p := new(peer)
@@ -115,7 +116,7 @@ func (p *peer) handleRequest(req benchharness.Request) (resp benchharness.Respon
 }
 
 // sendRecords sends records for the duration req.For, and always at least one. If req.Every is set, it sends one per
-// such interval. It slices them from the corpus in the same way as weir's benchmark tap.
+// such interval. Each record is the next p.Size bytes of the corpus, just as when weir itself is measured.
 func (p *peer) sendRecords(req benchharness.Request) (resp benchharness.Response, err error) {
 	var timeUp atomic.Bool
 	startedAt := time.Now()
@@ -129,7 +130,7 @@ func (p *peer) sendRecords(req benchharness.Request) (resp benchharness.Response
 		if req.Every > 0 {
 			time.Sleep(time.Until(startedAt.Add(time.Duration(resp.Records) * req.Every)))
 		}
-		// At light load, each record starts with its send time, so that the receiver can measure its latency.
+		// Light is set when the benchmark measures latency under light load. Each record then starts with its send time.
 		if p.Light {
 			body = slices.Clone(body)
 			binary.BigEndian.PutUint64(body, uint64(time.Now().UnixNano()))

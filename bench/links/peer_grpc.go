@@ -14,16 +14,18 @@ import (
 	"google.golang.org/grpc/mem"
 )
 
+// This file measures how fast gRPC carries records between two processes, for comparison with weir's own links. Each of
+// the two processes is a peer: one sends, and the other receives.
 const (
-	// grpcWindowBytes is the flow-control window. It is the largest value that gRPC's own estimator would reach.
+	// grpcWindowBytes is the flow-control window. By default gRPC grows its window to suit the connection, up to this size.
 	grpcWindowBytes = 16 << 20
 	// grpcBufferBytes is the size of gRPC's socket read and write buffers. The default is 32 KiB.
 	grpcBufferBytes = 256 << 10
-	// maxGRPCRecordBytes is the limit on a message's size. It exceeds the largest record of any case.
+	// maxGRPCRecordBytes is the limit on a message's size. It exceeds the largest record that the benchmark sends.
 	maxGRPCRecordBytes = 32 << 20
 )
 
-// rawCodec is a gRPC codec that passes bytes through, so that serialization does not count against gRPC. Marshal takes
+// rawCodec is a gRPC codec that passes bytes through, so that the measured time includes no serialization. Marshal takes
 // a *[]byte, and does not copy it. Unmarshal takes a func([]byte), and calls it with the message in one contiguous
 // buffer from gRPC's pool, which is also how the protobuf codec reads a message.
 type rawCodec struct{}
@@ -41,7 +43,7 @@ func (rawCodec) Unmarshal(data mem.BufferSlice, v any) error {
 	return nil
 }
 
-// dialGRPC opens the sending end of the gRPC benchmark, a single bidirectional stream to the receiver's address, p.Join.
+// dialGRPC opens the sending end of the gRPC benchmark, a single bidirectional stream. p.Join is the receiver's address.
 // Each record is one message. Each message from the receiver is a cumulative ack: the number of records that have
 // arrived.
 func (p *peer) dialGRPC() (recordSender, error) {

@@ -29,9 +29,10 @@ const (
 	maxNATSBufferedBytes = 1 << 30
 )
 
-// startNATS starts the broker for a run of NATS or JetStream, which weir's links are compared with. It returns the
-// broker's loopback address once the broker is listening.
-func (tp *toolProcesses) startNATS(ctx context.Context, dir string) (addr string, err error) {
+// startNATS starts the broker for a benchmark run, and adds it to procs, the child processes of that run. The benchmark
+// compares weir's links with other transports, called tools. Three of them need this broker: core NATS without TLS
+// (natsPlain), core NATS with TLS, and JetStream. startNATS returns the broker's loopback address once it is listening.
+func (procs *toolProcesses) startNATS(ctx context.Context, dir string) (addr string, err error) {
 	portProbe, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return "", err
@@ -39,10 +40,10 @@ func (tp *toolProcesses) startNATS(ctx context.Context, dir string) (addr string
 	addr = portProbe.Addr().String()
 	_ = portProbe.Close()
 	conf := fmt.Sprintf("listen: %q\nmax_pending: %d\n", addr, maxNATSBufferedBytes)
-	if tp.tool != natsPlain {
+	if procs.tool != natsPlain {
 		conf += fmt.Sprintf("tls {cert_file: %q, key_file: %[1]q}\n", filepath.Join(dir, certificateFile))
 	}
-	if tp.tool == jetStream {
+	if procs.tool == jetStream {
 		conf += fmt.Sprintf("jetstream {store_dir: %q, max_memory_store: %d}\n", dir, 2*maxNATSBufferedBytes)
 	}
 	file := filepath.Join(dir, "nats.conf")
@@ -53,7 +54,7 @@ func (tp *toolProcesses) startNATS(ctx context.Context, dir string) (addr string
 	if err != nil {
 		return "", err
 	}
-	tp.all = append(tp.all, server)
+	procs.all = append(procs.all, server)
 	for startedAt := time.Now(); time.Since(startedAt) < 10*time.Second && ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
 		if c, err := net.Dial("tcp", addr); err == nil {
 			return addr, c.Close()
@@ -63,8 +64,8 @@ func (tp *toolProcesses) startNATS(ctx context.Context, dir string) (addr string
 	return "", fmt.Errorf("%s does not listen: %s", natsServerProgram, &server.stderr)
 }
 
-// connectNATS connects p, the sending or receiving process of a benchmark run, to the broker. p.Join is the broker's
-// address.
+// connectNATS connects p to the broker, whose address is p.Join. A peer is the sending or the receiving process of a
+// benchmark run.
 func (p *peer) connectNATS() (*nats.Conn, error) {
 	if p.Tool == natsPlain {
 		return nats.Connect(p.Join)
@@ -81,8 +82,9 @@ func (p *peer) dialNATS() (recordSender, error) {
 	}, err
 }
 
-// subscribeNATS opens the receiving end for core NATS. The subscription has no pending limits, so that the client drops
-// nothing. The returned address is empty, because senders connect to the broker.
+// subscribeNATS opens the receiving end for core NATS. It removes the client's limits on buffered messages, so that the
+// client drops nothing. The result is the address at which the receiver listens for senders. It is empty for NATS,
+// because senders connect to the broker.
 func (p *peer) subscribeNATS() (string, error) {
 	c, err := p.connectNATS()
 	if err != nil {
@@ -98,7 +100,7 @@ func (p *peer) subscribeNATS() (string, error) {
 	return "", c.Flush()
 }
 
-// connectJetStream connects to the broker, and returns how many records of the configured size may be in flight.
+// connectJetStream connects to the broker, and returns how many records may be in flight. Each has p.Size bytes.
 func (p *peer) connectJetStream() (js jetstream.JetStream, maxInflight int, err error) {
 	c, err := p.connectNATS()
 	if err != nil {
@@ -127,7 +129,7 @@ func (p *peer) dialJetStream() (recordSender, error) {
 }
 
 // consumeJetStream opens the receiving end for JetStream. It creates a stream, and pulls from it with cumulative acks.
-// The stream is in memory, because weir's links do not write to disk either. The returned address is empty.
+// The stream is in memory, because weir's links do not write to disk either. Like subscribeNATS, it returns no address.
 func (p *peer) consumeJetStream() (string, error) {
 	js, maxInflight, err := p.connectJetStream()
 	if err != nil {
@@ -143,7 +145,7 @@ func (p *peer) consumeJetStream() (string, error) {
 		return "", err
 	}
 	_, err = c.Consume(func(m jetstream.Msg) {
-		if p.countRecord(m.Data())%jetStreamRecordsPerAck == 0 {
+		if p.countRecord(m.Data())%jetStreamRecordsPerAck == 0 { // countRecord returns the number of records received so far.
 			exitOnError(m.Ack())
 		}
 	}, jetstream.PullMaxMessages(maxInflight))

@@ -14,8 +14,9 @@ import (
 // 1.3 GB/s at a round-trip time of 50 ms.
 const quicWindowBytes = 64 << 20
 
-// quicConfig returns the QUIC settings of a peer, which is a child process of the benchmark that sends or receives.
-func (p *peer) quicConfig() *quic.Config {
+// configureQUIC sets the ALPN protocol in p.tls, which QUIC requires, and returns the QUIC settings. A peer is a child
+// process of the benchmark that sends or receives.
+func (p *peer) configureQUIC() *quic.Config {
 	p.tls.NextProtos = []string{serverName}
 	return &quic.Config{
 		InitialStreamReceiveWindow: quicWindowBytes, MaxStreamReceiveWindow: quicWindowBytes,
@@ -24,9 +25,9 @@ func (p *peer) quicConfig() *quic.Config {
 }
 
 // dialQUIC opens the sending end of the raw QUIC benchmark, which shows the throughput of the transport below weir's
-// links. It writes to a single stream to the receiver's address, p.Join, and adds no framing or acks.
+// links. p.Join is the receiver's address. The sender writes to a single stream, and adds no framing or acks.
 func (p *peer) dialQUIC() (recordSender, error) {
-	c, err := quic.DialAddr(context.Background(), p.Join, p.tls, p.quicConfig())
+	c, err := quic.DialAddr(context.Background(), p.Join, p.tls, p.configureQUIC())
 	if err != nil {
 		return recordSender{}, err
 	}
@@ -36,13 +37,13 @@ func (p *peer) dialQUIC() (recordSender, error) {
 			_, err := s.Write(body)
 			return err
 		},
-		flush: func(uint64) error { return nil },
+		flush: func(uint64) error { return nil }, // There are no acks to wait for.
 	}, err
 }
 
 // listenQUIC starts the receiving end, and returns its address. Every p.Size bytes of the stream count as one record.
 func (p *peer) listenQUIC() (string, error) {
-	l, err := quic.ListenAddr(net.JoinHostPort(p.Host, "0"), p.tls, p.quicConfig())
+	l, err := quic.ListenAddr(net.JoinHostPort(p.Host, "0"), p.tls, p.configureQUIC())
 	if err != nil {
 		return "", err
 	}

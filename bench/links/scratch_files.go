@@ -41,7 +41,8 @@ const chunkBytes = 128 << 10
 // fetchCorpus obtains from the weir binary the corpus that "weir bench" uses for records of the given size. It also
 // writes the corpus to corpusFile, so that the tools with which weir is compared send exactly the same data.
 func (b benchRunner) fetchCorpus(ctx context.Context, dataKind string, recordBytes int) ([]byte, error) {
-	// With Corpus set, the child only prints its sample data and exits. This struct always encodes.
+	// weir runs as a child process that reads this request from stdin. With Corpus set, it only prints the corpus and exits.
+	// Marshal cannot fail for this struct.
 	request, _ := json.Marshal(benchharness.ChildConfig{Corpus: true, Data: dataKind, Size: recordBytes})
 	cmd := exec.CommandContext(ctx, b.weirPath, benchharness.ChildSubcommand)
 	cmd.Stdin, cmd.Stderr = bytes.NewReader(request), os.Stderr

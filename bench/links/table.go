@@ -15,7 +15,8 @@ var tableColumns = []string{"case", "tool", "records/s", "MB/s (least to most)",
 // and a case is the workload that it gives them. A light-load case sends at a fixed rate and measures latency, possibly
 // beside bulk traffic in the background. All other cases measure throughput.
 type runResult struct {
-	bytesPerSecond     float64 // of the records that arrived; of the background traffic, if the case has any
+	// bytesPerSecond is the rate at which records arrived. If the case has background traffic, it is the rate of that traffic.
+	bytesPerSecond     float64
 	cpuMicrosPerRecord float64 // summed over all processes
 	lostPercent        float64 // percentage of the sent records that did not arrive
 	p50, p99           float64 // latency percentiles, in µs
@@ -34,6 +35,9 @@ func medianResult(results []runResult) runResult {
 
 // printRows prints a table row for each tool of the case. Each tool is compared with weirAuto, which is weir with
 // automatic compression. A tool without results is shown as failed.
+//
+// The column "target" shows the minimum that weirAuto should reach, and whether it has missed it. In its own row, that
+// is a throughput (minBytesPerSecond). In another tool's row, it is a multiple of that tool's throughput (minRatios).
 func (c benchCase) printRows(table driver.Table, results map[tool][]runResult) {
 	for _, t := range c.tools {
 		if len(results[t]) == 0 {
@@ -50,7 +54,8 @@ func (c benchCase) printRows(table driver.Table, results map[tool][]runResult) {
 		if median.lostPercent > 0 {
 			records += fmt.Sprintf(" (%.2g %% lost)", median.lostPercent)
 		}
-		// At light load the rate is fixed, so show a throughput only if there is background (bulk) traffic.
+		// At light load the rate is fixed, so show a throughput only if there is background traffic, whose records have the size
+		// bulkRecordBytes.
 		if rates := benchharness.Sorted(results[t], func(r runResult) float64 { return r.bytesPerSecond / 1e6 }); !c.isLightLoad || c.bulkRecordBytes > 0 {
 			rate = fmt.Sprintf("%.1f (%.1f to %.1f)", median.bytesPerSecond/1e6, rates[0], rates[len(rates)-1])
 		}

@@ -18,12 +18,12 @@ const concurrency = 50
 
 func main() {
 	client := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: concurrency}}
-	lines, rows := make(chan []byte, concurrency), make(chan []byte, concurrency)
+	lines, results := make(chan []byte, concurrency), make(chan []byte, concurrency)
 	var callers sync.WaitGroup
 	for range concurrency {
 		callers.Go(func() {
 			for line := range lines {
-				rows <- enrich(client, line, os.Args[1:])
+				results <- enrich(client, line, os.Args[1:])
 			}
 		})
 	}
@@ -35,11 +35,11 @@ func main() {
 		exitOnError(in.Err())
 		close(lines)
 		callers.Wait()
-		close(rows)
+		close(results)
 	}()
 	out := bufio.NewWriter(os.Stdout)
-	for row := range rows {
-		_, _ = out.Write(row) // Flush reports any write error.
+	for result := range results {
+		_, _ = out.Write(result) // Flush reports any write error.
 	}
 	exitOnError(out.Flush())
 }
@@ -47,7 +47,7 @@ func main() {
 // enrich posts line to each URL, and returns the line merged with the responses. It merges the JSON objects by
 // concatenating their text, without parsing them.
 func enrich(client *http.Client, line []byte, urls []string) []byte {
-	row := bytes.Clone(line)
+	merged := bytes.Clone(line)
 	for _, url := range urls {
 		response, err := client.Post(url, "application/json", bytes.NewReader(line))
 		exitOnError(err)
@@ -57,10 +57,11 @@ func enrich(client *http.Client, line []byte, urls []string) []byte {
 		if response.StatusCode != http.StatusOK || !bytes.HasPrefix(body, []byte("{")) {
 			exitOnError(fmt.Errorf("%s: %s: %.80q", url, response.Status, body))
 		}
-		row[len(row)-1] = ','
-		row = append(row, bytes.TrimSpace(body[1:])...)
+		// Replace the closing brace with a comma, and append the response without its opening brace.
+		merged[len(merged)-1] = ','
+		merged = append(merged, bytes.TrimSpace(body[1:])...)
 	}
-	return append(row, '\n')
+	return append(merged, '\n')
 }
 
 func exitOnError(err error) {

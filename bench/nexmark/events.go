@@ -18,12 +18,16 @@ const (
 	auctionsPerRound = 3
 	openAuctions     = 100  // bids go to this many of the newest auctions
 	activePeople     = 1000 // sellers and bidders are among this many of the newest people
-	hotIDStride      = 100  // distance between the IDs of successive hot (very popular) auctions, sellers or bidders
-	idLookahead      = 10   // events may refer to this many IDs that do not exist yet
-	firstID          = 1000
-	channelCount     = 10_000          // distinct sites or apps through which bids arrive
-	sideInputRows    = 10_000          // rows of the lookup table in side.csv
-	maxEventDelay    = 3 * time.Second // every tenth event is late by up to this much; the pipelines allow 4 s
+	// A large share of events refers to one hot, that is, very popular, auction or person. The hot ID advances by
+	// hotIDStride whenever that many new IDs have been generated.
+	hotIDStride   = 100
+	idLookahead   = 10 // an event may refer to an ID up to this far beyond the newest one
+	firstID       = 1000
+	channelCount  = 10_000 // distinct sites or apps through which bids arrive
+	sideInputRows = 10_000 // rows of side.csv, a static table that one query joins with the bids
+	// maxEventDelay is the most by which a timestamp is moved back, as one in ten is. The benchmark's pipelines accept events
+	// that are up to 4 s late, so they drop none.
+	maxEventDelay = 3 * time.Second
 )
 
 const (
@@ -33,7 +37,7 @@ const (
 	timeLayout    = "2006-01-02T15:04:05.000Z"
 )
 
-// firstEventAt is just before midnight, so that the daily reports cover two days.
+// firstEventAt is just before midnight, so that the queries that group by day see two days.
 var firstEventAt = time.Date(2026, 3, 1, 23, 59, 15, 0, time.UTC)
 
 // eventGenerator produces the input of the Nexmark benchmark: the people, auctions and bids of an auction site, as JSON
@@ -86,9 +90,10 @@ func generateInputs(dir string, events int) error {
 	return errors.Join(w.Flush(), f.Sync(), f.Close(), os.WriteFile(filepath.Join(dir, "side.csv"), side, 0o644))
 }
 
-// writeWindowClosingEvents writes events that lie so far in the future that they advance the watermark past all earlier
-// windows. Their own windows stay open, so they add no output rows. Each kind of event is repeated consecutively, once
-// per Kafka partition, so that every partition gets one.
+// writeWindowClosingEvents writes the last events for runs with unbounded input, a followed file or a Kafka topic. They
+// lie so far in the future that they advance the watermark past all earlier windows. Their own windows stay open, so they
+// add no output rows. Each kind of event is repeated consecutively, once per Kafka partition, so that every partition
+// gets one.
 func writeWindowClosingEvents(w io.Writer) {
 	g := newEventGenerator(1)
 	for _, event := range []func(io.Writer, time.Time){g.writePerson, g.writeAuction, g.writeBid} {
@@ -107,7 +112,7 @@ func (g *eventGenerator) writePerson(w io.Writer, eventTime time.Time) {
 }
 
 func (g *eventGenerator) writeAuction(w io.Writer, eventTime time.Time) {
-	// On average, an auction stays open until it is no longer among the newest ones.
+	// The mean duration is the time in which openAuctions further auctions are created, after which this one gets no bids.
 	duration := time.Duration(g.random.Int64N(int64(2 * g.eventInterval * openAuctions * eventsPerRound / auctionsPerRound)))
 	initial := g.randomPrice()
 	fmt.Fprintf(w, `{"type":"auction","id":%d,"item":"%s","description":"%s","initial":%d,"reserve":%d,"expires":"%s","seller":%d,"category":%d`,

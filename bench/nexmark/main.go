@@ -24,16 +24,16 @@ const targetMeanRatio = 1.5
 
 // benchRunner holds the flags of one invocation of the benchmark.
 type benchRunner struct {
-	workspace        // the scratch directory and the weir program to measure
-	events, runs     int
-	queryPattern     string
-	includeUnbounded bool
+	workspace                // the scratch directory, and the path of the weir executable to measure
+	eventCount, runsPerQuery int
+	queryPattern             string
+	includeUnbounded         bool
 }
 
 func main() {
 	var b benchRunner
-	driver.CountFlag(&b.events, "events", 1_000_000, 1_000_000_000, "events")
-	driver.RunsFlag(&b.runs, 3)
+	driver.CountFlag(&b.eventCount, "events", 1_000_000, 1_000_000_000, "events")
+	driver.RunsFlag(&b.runsPerQuery, 3)
 	flag.StringVar(&b.queryPattern, "queries", ".*", "run only the queries whose whole names match this regular expression")
 	flag.BoolVar(&b.includeUnbounded, "live", true, "also run the queries with windows over endless inputs")
 	flag.StringVar(&b.weirPath, "weir", "weir", "the program to measure: a name on PATH, or an absolute path")
@@ -54,7 +54,7 @@ func (b benchRunner) run(ctx context.Context, w io.Writer) error {
 	if len(selected) == 0 {
 		return errors.New("-queries must match one of q0 to q22")
 	}
-	if err := generateInputs(b.dir, b.events); err != nil {
+	if err := generateInputs(b.dir, b.eventCount); err != nil {
 		return err
 	}
 	wantRows, err := b.benchBounded(ctx, w, selected)
@@ -65,8 +65,8 @@ func (b benchRunner) run(ctx context.Context, w io.Writer) error {
 	return b.benchUnbounded(ctx, w, selected, wantRows)
 }
 
-// benchBounded measures the queries over the file of events, and prints their table. It returns the digest of DuckDB's
-// rows for each query name.
+// benchBounded measures the queries over the file of events, and prints their table. For each query name, it returns a
+// hash of the rows that DuckDB produced, against which the runs over unbounded input are checked.
 func (b benchRunner) benchBounded(ctx context.Context, w io.Writer, selected []query) (map[string]rowDigest, error) {
 	table := driver.NewTable(w, "query", "rows", "weir (s)", "DuckDB (s)", "ratio", "CPU ratio")
 	wantRows := map[string]rowDigest{}
@@ -103,7 +103,8 @@ func formatCell(value float64) string { return fmt.Sprintf("%.2f", value) }
 // measureQuery runs a query several times in both tools, and returns the median result of each. The rows of the two
 // tools are compared in every run.
 func (b benchRunner) measureQuery(ctx context.Context, q query) (weir, duckdb runResult, err error) {
-	runs, err := driver.RunInterleaved(ctx, b.runs, []query{q}, func(q query, _ int) (both [2]runResult, err error) {
+	// RunInterleaved repeats a measurement for each element of a list. This list has only q, so runs[0] holds all results.
+	runs, err := driver.RunInterleaved(ctx, b.runsPerQuery, []query{q}, func(q query, _ int) (both [2]runResult, err error) {
 		both[0], both[1], err = b.runInBothTools(q)
 		return both, err
 	})

@@ -17,7 +17,7 @@ func TestAllQueriesMatchDuckDB(t *testing.T) {
 		t.Fatalf("build weir: %v: %s", err, out)
 	}
 	var tables strings.Builder
-	c := benchRunner{workspace: workspace{weirPath: weir, dir: t.TempDir()}, events: 20_000, runs: 1, queryPattern: ".*", includeUnbounded: true}
+	c := benchRunner{workspace: workspace{weirPath: weir, dir: t.TempDir()}, eventCount: 20_000, runsPerQuery: 1, queryPattern: ".*", includeUnbounded: true}
 	if err := c.run(t.Context(), &tables); err != nil {
 		t.Fatal(err)
 	}

@@ -15,7 +15,8 @@ import (
 //go:embed queries
 var queryFiles embed.FS
 
-// query is one Nexmark query, written both as a weir pipeline file and as SQL for DuckDB.
+// query is one query of Nexmark, a benchmark for stream processing. It is written both as a weir pipeline file and as
+// SQL for DuckDB, whose result serves as the reference.
 type query struct {
 	name, title   string
 	pipeline, sql string
@@ -40,6 +41,7 @@ func loadQueries() (all []query) {
 		if q.name == "q10" {
 			destination = "'out' (format csv, partition_by (day, minute), write_partition_columns, overwrite_or_ignore)"
 		}
+		// views.sql has the statements that present the file of events to DuckDB as SQL views.
 		q.sql = fmt.Sprintf("%scopy (%s) to %s;", read("views.sql"), read(q.name+".sql"), destination)
 		all = append(all, q)
 	}
@@ -57,7 +59,7 @@ type workspace struct {
 
 // runResult is the output and the cost of one run of a query.
 type runResult struct {
-	rows      rowDigest
+	rows      rowDigest // the number of output rows, and a hash of them that ignores their order
 	wall, cpu time.Duration
 }
 

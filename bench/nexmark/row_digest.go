@@ -11,8 +11,9 @@ import (
 	"strings"
 )
 
-// rowDigest is an order-independent hash of a query's output, by which weir's result is compared with DuckDB's. Two
-// results have equal digests if they have the same lines in the same partition directories.
+// rowDigest is an order-independent hash of the output of one Nexmark query, by which weir's result is compared with
+// DuckDB's. A query may divide its rows among subdirectories, called partitions. Two results have equal digests if they
+// have the same lines in the same subdirectories.
 type rowDigest struct {
 	count int
 	sum   uint64
@@ -20,12 +21,12 @@ type rowDigest struct {
 
 var hashSeed = maphash.MakeSeed()
 
-// add includes a line from the partition directory dir in the digest. Lines must match byte for byte, except that a
-// number that DuckDB prints as 1.0 matches weir's 1.
+// add includes a line from the subdirectory dir in the digest. Lines must match byte for byte, except that a number that
+// DuckDB prints as 1.0 matches weir's 1.
 func (d *rowDigest) add(dir string, line []byte) {
-	for _, end := range []string{".0,", ".0}"} {
-		if bytes.Contains(line, []byte(end)) {
-			line = bytes.ReplaceAll(line, []byte(end), []byte(end[2:]))
+	for _, numberSuffix := range []string{".0,", ".0}"} {
+		if bytes.Contains(line, []byte(numberSuffix)) {
+			line = bytes.ReplaceAll(line, []byte(numberSuffix), []byte(numberSuffix[2:])) // Drop the ".0", and keep the JSON delimiter.
 		}
 	}
 	d.count++

@@ -27,12 +27,13 @@ const (
 	fileTap = "{file: events.jsonl}"
 )
 
-// unboundedInput is a streaming input for the windowed Nexmark queries. It holds the generated events, followed by
-// events that close all their windows. The field tap is the YAML of the tap that reads it.
+// unboundedInput is a never-ending input for those queries of the Nexmark benchmark that aggregate over time windows. It
+// holds the generated events. A few events far in the future follow, which advance the watermark and so close all
+// earlier windows. The field tap is the YAML of the tap that reads the input.
 type unboundedInput struct{ name, tap string }
 
-// openUnboundedInputs prepares two inputs: a file to follow, and a topic on a fake Kafka broker on loopback. The broker
-// runs until stop is called.
+// openUnboundedInputs prepares two inputs from the generated events in w.dir: a file to follow, and a topic on a fake
+// Kafka broker on loopback. The broker runs until stop is called.
 func (w workspace) openUnboundedInputs(ctx context.Context) (inputs []unboundedInput, stop func(), err error) {
 	generated, err := os.ReadFile(filepath.Join(w.dir, "events.jsonl"))
 	if err != nil {
@@ -58,8 +59,8 @@ func (w workspace) openUnboundedInputs(ctx context.Context) (inputs []unboundedI
 	}, broker.Close, nil
 }
 
-// produceRoundRobin distributes lines evenly over the topic's partitions, so that every group of a query has lines in
-// all partitions.
+// produceRoundRobin distributes lines evenly over the topic's partitions. The lines that a query groups under one key
+// therefore come from all partitions.
 func produceRoundRobin(ctx context.Context, address string, lines []byte) error {
 	client, err := kgo.NewClient(kgo.SeedBrokers(address), kgo.DefaultProduceTopic("events"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	if err != nil {
@@ -103,7 +104,8 @@ func (w workspace) runUnbounded(ctx context.Context, q query, input unboundedInp
 	var got rowDigest
 	lines := bufio.NewScanner(stdout)
 	for lines.Scan() {
-		// The first argument is the output directory that holds the row. Rows from stdout all count as being in ".".
+		// Some queries write their rows to several directories, so the digest hashes each row with its directory. Rows that are
+		// printed to stdout use ".".
 		got.add(".", lines.Bytes())
 		if got.count == want.count {
 			elapsed = time.Since(startedAt)

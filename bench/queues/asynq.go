@@ -12,9 +12,11 @@ import (
 	"github.com/hibiken/asynq"
 )
 
-// asynqQueue is the jobQueue for asynq, one of the queues that weir is compared with. It runs a Redis and one or more
-// asynq servers, which is asynq's term for workers. Each asynq server fetches one job at a time, so fetches can share
-// an fsync in Redis only if there are several of them.
+// asynqQueue drives asynq, one of the job queues that this benchmark compares weir with. It runs a Redis and one or more
+// asynq servers, which is asynq's term for workers.
+//
+// Each fetch of a job is a write to Redis and waits for an fsync, which concurrent writes can share. An asynq server
+// fetches only one job at a time, so it takes several servers to benefit from that.
 type asynqQueue struct {
 	options     // the benchmark's flags
 	serverCount int
@@ -24,6 +26,7 @@ type asynqQueue struct {
 	handledJobs atomic.Int64
 }
 
+// start launches Redis and the asynq servers.
 func (q *asynqQueue) start(ctx context.Context, env *runEnv) error {
 	socket := filepath.Join(env.dir, "redis.sock")
 	err := env.startServer(exec.Command("redis-server", "--port", "0", "--unixsocket", socket, "--dir", env.dir,
@@ -71,6 +74,7 @@ func (q *asynqQueue) ProcessTask(context.Context, *asynq.Task) error {
 	return nil
 }
 
+// submit enqueues one batch of jobs, one job at a time.
 func (q *asynqQueue) submit(ctx context.Context, _ int) error {
 	for range q.batchSize {
 		if _, err := q.client.EnqueueContext(ctx, asynq.NewTask("empty", []byte("{}"))); err != nil {
@@ -80,6 +84,7 @@ func (q *asynqQueue) submit(ctx context.Context, _ int) error {
 	return nil
 }
 
+// wait returns when the workers have handled all jobs of the run and Redis has none left.
 func (q *asynqQueue) wait(ctx context.Context) error {
 	return pollUntil(ctx, func() (bool, error) {
 		if int(q.handledJobs.Load()) < q.jobs {
@@ -90,6 +95,7 @@ func (q *asynqQueue) wait(ctx context.Context) error {
 	})
 }
 
+// verify checks the number of executed jobs, as counted both by the workers and by asynq.
 func (q *asynqQueue) verify(context.Context) error {
 	info, err := q.inspector.GetQueueInfo("default")
 	if err != nil {

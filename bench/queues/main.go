@@ -1,6 +1,6 @@
-// Queues measures how many no-op jobs per second weir, asynq and River complete. Each run starts fresh servers on
-// loopback, configured to sync a job to disk before they accept it. docs/figures.md describes the method and lists the
-// results.
+// Queues measures how many no-op jobs per second weir completes, compared with two job queues for Go: asynq, which uses
+// Redis, and River, which uses Postgres. Each run starts fresh servers on loopback, configured to sync a job to disk before
+// they accept it. docs/figures.md describes the method and lists the results.
 package main
 
 import (
@@ -26,11 +26,14 @@ type options struct {
 // tool is one queue configuration to measure, and one row of the result table.
 type tool struct {
 	name            string
-	requiredProgram string  // the tool is skipped if this is not on PATH
-	minRatio        float64 // target for weir's rate, relative to the fastest competitor; 0 marks a competitor
-	newQueue        func() jobQueue
+	requiredProgram string // the tool is skipped if this is not on PATH
+	// minRatio is set for a configuration of weir, and is 0 for a competitor. It is the target for the ratio of weir's jobs
+	// per second to those of the fastest competitor.
+	minRatio float64
+	newQueue func() jobQueue
 }
 
+// tools returns all configurations. The number in a name counts weir's nodes, or asynq's worker servers.
 func (o options) tools() []tool {
 	return []tool{
 		{name: "weir-1", minRatio: 1.11, newQueue: func() jobQueue { return &weirQueue{options: o, nodeCount: 1} }},
@@ -80,7 +83,7 @@ func (o options) run(ctx context.Context) error {
 // printed, but a job that does not complete is an error.
 func (o options) compareTools(ctx context.Context, tools []tool) error {
 	rates, err := driver.RunInterleaved(ctx, o.runs, tools, func(t tool, _ int) (float64, error) {
-		times, err := o.measureRun(ctx, t.newQueue())
+		times, err := o.measureRun(ctx, t.newQueue()) // the times until all jobs were accepted, and until all were done
 		if err != nil {
 			return 0, fmt.Errorf("%s: %w", t.name, err)
 		}

@@ -14,6 +14,8 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
+// This file times one run of the benchmark that compares weir with other job queues. A run starts one queue system with
+// fresh servers, submits a fixed number of jobs that do nothing, and waits until all are done.
 const (
 	// The timeout of a run is baseRunTimeout, plus perJobTimeout for each job.
 	baseRunTimeout = time.Minute
@@ -26,7 +28,8 @@ const (
 type jobQueue interface {
 	// start launches the servers and workers, and returns when the workers are waiting for jobs.
 	start(ctx context.Context, env *runEnv) error
-	// submit enqueues batch number n, and returns when its jobs are on disk.
+	// submit enqueues the batch of jobs with index n, and returns when they are on disk. The command line sets the size of a
+	// batch.
 	submit(ctx context.Context, n int) error
 	// wait returns when the queue has stored the completion of all jobs.
 	wait(ctx context.Context) error
@@ -37,7 +40,8 @@ type jobQueue interface {
 // runTimes holds the time until all jobs were accepted and until all were done, counted from the first submit.
 type runTimes struct{ accepted, done time.Duration }
 
-// measureRun starts q, submits all jobs from concurrent clients, and waits until they are done.
+// measureRun starts q, submits all jobs from concurrent clients, and waits until they are done. o holds the benchmark's
+// command-line flags, such as the numbers of jobs and clients.
 func (o options) measureRun(ctx context.Context, q jobQueue) (times runTimes, err error) {
 	ctx, cancel := context.WithTimeout(ctx, baseRunTimeout+time.Duration(o.jobs)*perJobTimeout)
 	defer cancel()
@@ -95,7 +99,7 @@ func (e *runEnv) startServer(cmd *exec.Cmd) error {
 	e.addCleanup(func() {
 		_ = cmd.Process.Kill() // The server may have exited already.
 		_ = cmd.Wait()
-		if cmd.ProcessState.Exited() {
+		if cmd.ProcessState.Exited() { // false if a signal, such as the Kill above, has ended the process
 			fmt.Fprintf(os.Stderr, "%s ended early:\n%s", cmd.Path, &output)
 		}
 	})

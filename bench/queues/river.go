@@ -21,11 +21,12 @@ import (
 	"github.com/riverqueue/river/rivermigrate"
 )
 
-// spareConns is how many connections Postgres allows beyond the pool, for example for River's listener.
-const spareConns = 8
+// extraPostgresConns is how many connections Postgres allows beyond the pool, for example for the one on which River
+// runs LISTEN.
+const extraPostgresConns = 8
 
 // riverQueue is the jobQueue for River, one of the queues that weir is compared with. It runs a Postgres and one River
-// client.
+// client. The benchmark calls start, submits batches of jobs, waits until all are completed, and then calls verify.
 type riverQueue struct {
 	options // the benchmark's flags
 
@@ -34,17 +35,19 @@ type riverQueue struct {
 	handledJobs atomic.Int64
 }
 
+// emptyJob has no arguments and does no work, so that only the queue is measured.
 type emptyJob struct{}
 
 func (emptyJob) Kind() string { return "empty" }
 
-// startPostgres starts a throwaway Postgres with Debian's pg_virtualenv, and returns the connection string. The server
-// is removed when the command's stdin is closed.
+// startPostgres starts a throwaway Postgres with Debian's pg_virtualenv, and returns the connection string.
+// pg_virtualenv removes the server when script exits. The final cat keeps script running until the cleanup closes its
+// stdin.
 func startPostgres(env *runEnv, conns int) (string, error) {
 	const script = `[ "$(id -u)" != 0 ] || createuser --superuser root
 		echo "host=$(psql -Atc 'show unix_socket_directories') port=$PGPORT user=$(id -un) dbname=postgres"
 		cat`
-	cmd := exec.Command("pg_virtualenv", "-t", "-o", "fsync=on", "-o", fmt.Sprint("max_connections=", conns+spareConns), "sh", "-c", script)
+	cmd := exec.Command("pg_virtualenv", "-t", "-o", "fsync=on", "-o", fmt.Sprint("max_connections=", conns+extraPostgresConns), "sh", "-c", script)
 	cmd.Stderr = os.Stderr
 	stdin, inErr := cmd.StdinPipe()
 	stdout, outErr := cmd.StdoutPipe()
@@ -65,11 +68,11 @@ func startPostgres(env *runEnv, conns int) (string, error) {
 }
 
 func (q *riverQueue) start(ctx context.Context, env *runEnv) error {
-	address, err := startPostgres(env, q.poolSize)
+	connString, err := startPostgres(env, q.poolSize)
 	if err != nil {
 		return err
 	}
-	if q.pool, err = pgxpool.New(ctx, address); err != nil {
+	if q.pool, err = pgxpool.New(ctx, connString); err != nil {
 		return err
 	}
 	env.addCleanup(q.pool.Close)
@@ -102,6 +105,7 @@ func (q *riverQueue) start(ctx context.Context, env *runEnv) error {
 		return err
 	}
 	env.addCleanup(func() { _ = q.client.Stop(ctx) }) // Stop fails only if ctx is done, which also stops the client.
+	// Wait until the pool has opened all its connections.
 	return pollUntil(ctx, func() (bool, error) { return q.pool.Stat().ConstructingConns() == 0, nil })
 }
 
@@ -110,6 +114,7 @@ func (q *riverQueue) submit(ctx context.Context, _ int) error {
 	return err
 }
 
+// wait returns when Postgres has stored the completion of all jobs, whose number is q.jobs.
 func (q *riverQueue) wait(ctx context.Context) error {
 	return pollUntil(ctx, func() (bool, error) {
 		if int(q.handledJobs.Load()) < q.jobs {
@@ -121,6 +126,7 @@ func (q *riverQueue) wait(ctx context.Context) error {
 	})
 }
 
+// verify checks that commits were durable, and that the workers have handled as many jobs as were submitted.
 func (q *riverQueue) verify(ctx context.Context) error {
 	var durable bool
 	err := q.pool.QueryRow(ctx, "select current_setting('fsync') = 'on' and current_setting('synchronous_commit') = 'on'").Scan(&durable)

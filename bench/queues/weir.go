@@ -31,8 +31,9 @@ const linkSetupDelay = time.Second
 
 var errQueueFull = errors.New("the queue is full")
 
-// weirQueue is the jobQueue for weir: a cluster in which every node is a Raft voter with a data directory. Each node
-// runs all roles of the pipeline, and accepts an equal share of the jobs.
+// weirQueue runs weir as one of the job queues that the benchmark compares, and implements jobQueue. It starts a cluster
+// in which every node is a Raft voter with a data directory. Each node runs all roles of the pipeline, and accepts an
+// equal share of the jobs.
 type weirQueue struct {
 	options   // the benchmark's flags
 	nodeCount int
@@ -52,6 +53,8 @@ type clusterStatus struct {
 	}
 }
 
+// start launches the nodes, and returns once the pipeline is running. The role that does the jobs is defined by
+// q.workerRole, a YAML mapping from the command line.
 func (q *weirQueue) start(ctx context.Context, env *runEnv) error {
 	secret, err := exec.CommandContext(ctx, q.weirPath, "cluster", "secret").Output()
 	if err != nil {
@@ -61,15 +64,15 @@ func (q *weirQueue) start(ctx context.Context, env *runEnv) error {
 	if err != nil {
 		return err
 	}
-	seed := portProbe.LocalAddr().String()
+	firstNodeAddr := portProbe.LocalAddr().String()
 	errs := []error{
 		portProbe.Close(),
 		os.WriteFile(filepath.Join(env.dir, "secret"), secret, 0o600),
 		os.WriteFile(filepath.Join(env.dir, "weir.yaml"), fmt.Appendf(nil, pipelineTemplate, q.workerRole), 0o600),
-		q.startNode(env, "--listen", seed),
+		q.startNode(env, "--listen", firstNodeAddr),
 	}
 	for range q.nodeCount - 1 {
-		errs = append(errs, q.startNode(env, "--listen", "127.0.0.1:0", "--join", seed))
+		errs = append(errs, q.startNode(env, "--listen", "127.0.0.1:0", "--join", firstNodeAddr))
 	}
 	if err := errors.Join(errs...); err != nil {
 		return err
@@ -124,12 +127,13 @@ func (q *weirQueue) saveProfiles(ctx context.Context, node int) error {
 	return nil
 }
 
-func (q *weirQueue) submit(ctx context.Context, n int) error {
+// submit sends a batch of jobs to one of the nodes, which take turns. It retries while the queue is full.
+func (q *weirQueue) submit(ctx context.Context, batchNum int) error {
 	if q.batchSize > 1 {
-		return q.submitBatch(ctx, q.nodes[n%q.nodeCount])
+		return q.submitBatch(ctx, q.nodes[batchNum%q.nodeCount])
 	}
 	for {
-		job, err := doRequest(ctx, q.nodes[n%q.nodeCount], "POST", "/v1/pipelines/bench/jobs", "{}")
+		job, err := doRequest(ctx, q.nodes[batchNum%q.nodeCount], "POST", "/v1/pipelines/bench/jobs", "{}")
 		if !errors.Is(err, errQueueFull) {
 			q.lastSubmitted.Store(&job)
 			return err
@@ -161,15 +165,16 @@ func (q *weirQueue) submitBatch(ctx context.Context, node *http.Client) error {
 	}
 }
 
-// wait first blocks on the job that was submitted last, and only then polls the job counts, because polling them during
-// the run would slow the node down.
+// wait returns when all jobs are done. It first blocks on the job that was submitted last, and only then polls the job
+// counts, because polling them during the run would slow the node down.
 func (q *weirQueue) wait(ctx context.Context) error {
 	defer q.finished.Store(true)
 	var last struct{ ID string }
 	if err := json.Unmarshal(*q.lastSubmitted.Load(), &last); err != nil {
 		return err
 	}
-	err := pollUntil(ctx, func() (bool, error) { // Retry, since this node may not know the job yet.
+	// The request fails if this node does not know the job yet. pollUntil retries after any error.
+	err := pollUntil(ctx, func() (bool, error) {
 		_, err := doRequest(ctx, q.nodes[0], "GET", "/v1/jobs/"+last.ID+"?wait=10m", "")
 		return true, err
 	})
@@ -177,7 +182,8 @@ func (q *weirQueue) wait(ctx context.Context) error {
 		return err
 	}
 	return pollUntil(ctx, func() (bool, error) {
-		// Only the counts by job state are needed, so the query keeps the list of jobs itself short.
+		// The response has the counts of all jobs by state, and a list of the jobs that match the query. Only the counts are
+		// needed, so the query is chosen to keep the list short.
 		list, err := getJSON[struct{ Counts map[string]int }](ctx, q.nodes[0], "/v1/jobs?limit=1&state=failed")
 		for state, count := range list.Counts {
 			if state != "done" && count > 0 {
@@ -188,8 +194,8 @@ func (q *weirQueue) wait(ctx context.Context) error {
 	})
 }
 
-// verify checks that every job has a result. It counts the lines that the pipeline has output, since the job history
-// retains only the latest jobs.
+// verify checks that every job has a result. It counts the lines that the pipeline has output, since the cluster
+// remembers only the jobs that ended most recently.
 func (q *weirQueue) verify(ctx context.Context) error {
 	st, err := getJSON[clusterStatus](ctx, q.nodes[0], "/v1/status")
 	if err := errors.Join(err, q.profiling.Wait()); err != nil {

@@ -30,17 +30,18 @@ const (
 	linkSetupDelay = 2 * time.Second
 )
 
-// localCluster is the set of weir processes, on loopback, that one scenario of the benchmark runs on. The first node
-// accepts the input and runs the sink. Every other node runs one worker program.
+// localCluster is a set of weir processes on loopback, for the benchmark that measures how much an unhealthy worker
+// delays a pipeline. The first node accepts the input and runs the sink. Every other node runs one worker program.
 type localCluster struct {
 	weirPath, dir string
 	nodes         []*exec.Cmd
 }
 
-// measureBatch starts a cluster with the given workers, and returns how long `weir put` takes to process a batch of
-// lines. It checks that each line reaches the output exactly once. It times out when a single healthy worker would have
-// been faster.
-func measureBatch(ctx context.Context, weirPath string, workers []workerBehavior, lines int) (time.Duration, error) {
+// measureBatch starts a cluster, and returns how long `weir put` takes to send the given number of lines through it. The
+// cluster has one worker for each element of behaviors, which says how slow or faulty that worker is. measureBatch checks
+// that each line reaches the output exactly once. It gives up after about the time that one healthy worker alone would
+// need for all lines.
+func measureBatch(ctx context.Context, weirPath string, behaviors []workerBehavior, lines int) (time.Duration, error) {
 	dir, err := os.MkdirTemp("", "weir-sick-")
 	if err != nil {
 		return 0, err
@@ -48,7 +49,7 @@ func measureBatch(ctx context.Context, weirPath string, workers []workerBehavior
 	defer os.RemoveAll(dir)
 	c := &localCluster{weirPath: weirPath, dir: dir}
 	defer c.killNodes()
-	if err := c.bootstrap(ctx, workers); err != nil {
+	if err := c.bootstrap(ctx, behaviors); err != nil {
 		return 0, err
 	}
 	want := make([]string, lines)
@@ -80,8 +81,9 @@ func (c *localCluster) weirCommand(ctx context.Context, args ...string) *exec.Cm
 	return cmd
 }
 
-// bootstrap starts the nodes, and waits until all have joined. The worker program is a symlink to this executable.
-func (c *localCluster) bootstrap(ctx context.Context, workers []workerBehavior) error {
+// bootstrap starts the nodes, and waits until all have joined. The benchmark's executable also acts as the worker program
+// if workerEnvVar is set, so ./worker is a symlink to it.
+func (c *localCluster) bootstrap(ctx context.Context, behaviors []workerBehavior) error {
 	self, selfErr := os.Executable()
 	secret, secretErr := c.weirCommand(ctx, "cluster", "secret").Output()
 	if err := errors.Join(selfErr, secretErr,
@@ -91,15 +93,16 @@ func (c *localCluster) bootstrap(ctx context.Context, workers []workerBehavior) 
 	); err != nil {
 		return err
 	}
-	portProbe, err := net.ListenPacket("udp", "127.0.0.1:0")
+	// Find a free port for the first node, whose address the others need in order to join.
+	freePort, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {
 		return err
 	}
-	seed := portProbe.LocalAddr().String()
+	firstAddr := freePort.LocalAddr().String()
 	// The first node runs no worker, so the behavior passed for it has no effect.
-	errs := []error{portProbe.Close(), c.startNode(ctx, healthyWorker, "--role", "out", "--listen", seed)}
-	for _, w := range workers {
-		errs = append(errs, c.startNode(ctx, w, "--role", "work", "--listen", "127.0.0.1:0", "--join", seed))
+	errs := []error{freePort.Close(), c.startNode(ctx, healthyWorker, "--role", "out", "--listen", firstAddr)}
+	for _, w := range behaviors {
+		errs = append(errs, c.startNode(ctx, w, "--role", "work", "--listen", "127.0.0.1:0", "--join", firstAddr))
 	}
 	if err := errors.Join(errs...); err != nil {
 		return err

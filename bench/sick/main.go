@@ -1,6 +1,7 @@
-// Sick measures how much an unhealthy (slow, broken or flapping) worker delays a batch of lines. The nodes are real
-// weir processes on loopback. Their workers only sleep, so they do not compete for CPU cores. docs/figures.md describes
-// the method and lists the results.
+// Command sick is a benchmark. It measures how much an unhealthy worker delays a batch of lines. Such a worker is slow,
+// always fails, or is flapping, that is, alternates between failing and working. The nodes are real weir processes on
+// loopback. Their workers only sleep, so they do not compete for CPU cores. docs/figures.md describes the method and
+// lists the results.
 package main
 
 import (
@@ -27,10 +28,10 @@ var healthyWorker = workerBehavior{Takes: healthyLineTime}
 type scenario struct {
 	name    string
 	workers []workerBehavior
-	// compareWithIdeal compares the batch's time with that of a perfect distribution of the lines over the workers. By
-	// default it is compared with the first scenario.
+	// compareWithIdeal selects the time by which the batch's time is divided. If it is set, that is the time for a perfect
+	// distribution of the lines over the workers. Otherwise it is the time of the first scenario.
 	compareWithIdeal bool
-	maxRatio         float64 // target for that comparison; 0 for none
+	maxRatio         float64 // the highest quotient that meets the performance target; 0 if there is no target
 }
 
 // withFourthWorker returns a scenario that adds w to three healthy workers.
@@ -43,7 +44,7 @@ var scenarios = []scenario{
 	withFourthWorker("a fourth is 3 times slower", workerBehavior{Takes: 3 * healthyLineTime}),
 	withFourthWorker("a fourth is 30 times slower", workerBehavior{Takes: 30 * healthyLineTime}),
 	withFourthWorker("a fourth is 300 times slower", workerBehavior{Takes: 300 * healthyLineTime}),
-	// Broken is how long a worker fails in each cycle of length flapPeriod: always here, and half of the time below.
+	// A worker's time is divided into cycles of length flapPeriod, and Broken is how long it fails in each cycle.
 	withFourthWorker("a fourth is broken", workerBehavior{Broken: flapPeriod}),
 	withFourthWorker("a fourth is flapping", workerBehavior{Takes: healthyLineTime, Broken: flapPeriod / 2}),
 	{name: "speeds 1, 2 and 4", workers: []workerBehavior{{Takes: 2 * healthyLineTime}, healthyWorker, {Takes: healthyLineTime / 2}},
@@ -53,9 +54,9 @@ var scenarios = []scenario{
 func main() {
 	program := flag.String("weir", "weir", "the `program` to measure")
 	var lines int
-	driver.CountFlag(&lines, "lines", 6000, 1_000_000, "lines of a batch")
-	var cases driver.NameFilter
-	cases.RegisterFlag("cases")
+	driver.CountFlag(&lines, "lines", 6000, 1_000_000, "lines of a batch") // the default and the maximum
+	var scenarioFilter driver.NameFilter
+	scenarioFilter.RegisterFlag("cases")
 	// The nodes start this same executable as their worker program.
 	if text := os.Getenv(workerEnvVar); text != "" {
 		if err := runWorker(text); err != nil {
@@ -69,18 +70,18 @@ func main() {
 		if err := errors.Join(findErr, pathErr); err != nil {
 			return err
 		}
-		return runScenarios(ctx, weirPath, lines, cases)
+		return runScenarios(ctx, weirPath, lines, scenarioFilter)
 	})
 }
 
-// runScenarios runs the first scenario, which is the baseline, and then those that cases selects. A missed performance
-// target is only printed, but a wrong or missing result is an error.
-func runScenarios(ctx context.Context, weirPath string, lines int, cases driver.NameFilter) error {
+// runScenarios runs the first scenario, which is the baseline, and then those that scenarioFilter selects. A missed
+// performance target is only printed, but a wrong or missing result is an error.
+func runScenarios(ctx context.Context, weirPath string, lines int, scenarioFilter driver.NameFilter) error {
 	table := driver.NewTable(os.Stdout, "workers", "batch", "relative to", "target")
 	var baseline time.Duration
 	var errs []error
 	for i, s := range scenarios {
-		if i > 0 && !cases.Matches(s.name) {
+		if i > 0 && !scenarioFilter.Matches(s.name) {
 			continue
 		}
 		elapsed, err := measureBatch(ctx, weirPath, s.workers, lines)

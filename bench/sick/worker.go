@@ -13,15 +13,15 @@ const (
 	// workerEnvVar, if set, makes this executable act as a worker program. It holds a workerBehavior as JSON. Each node has
 	// its own value, which its worker inherits.
 	workerEnvVar = "SICK_WORKER"
-	// flapPeriod is the cycle in which a flapping worker alternates between failing and working. It is short enough for
-	// five cycles during a batch.
+	// flapPeriod is the cycle in which a flapping worker alternates between failing and working. It is short enough that
+	// one measurement of the benchmark spans five cycles.
 	flapPeriod = 4 * time.Second
 )
 
 // workerBehavior describes how slow or faulty the benchmark's worker program is on one node.
 type workerBehavior struct {
 	Takes  time.Duration // how long the worker sleeps for each line, to simulate processing
-	Broken time.Duration // for this long in each flapPeriod, the worker exits with an error on any line
+	Broken time.Duration // how much of each flapPeriod the worker is broken: it exits with an error if it reads a line then
 }
 
 // runWorker copies lines from stdin to stdout, with the delays and failures of the given behavior.

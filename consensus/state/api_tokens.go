@@ -9,10 +9,12 @@ import (
 // This file stores the tokens that grant access to the HTTP API over TCP. They are part of the replicated State, so
 // every node can authenticate a request by itself.
 
-// maxTokens is the maximum number of tokens in a cluster. Each request over TCP is compared with all of them.
+// maxTokens is the maximum number of tokens in a cluster. It is small because a node compares the token of each request
+// over TCP with all stored tokens.
 const maxTokens = 256
 
-// Token describes what the bearer of a secret is allowed to do. The log holds only a hash of the secret.
+// Token describes what a client may do if it presents the token's secret, a string that is unrelated to the cluster's
+// secret. The Raft log holds only a hash of that string.
 type Token struct {
 	Name      string `json:"name"`
 	Hash      []byte `json:"hash"`                 // SHA-256 of the secret
@@ -22,7 +24,7 @@ type Token struct {
 	ExpiresMS int64  `json:"expires_ms,omitempty"` // 0 means that it never expires
 }
 
-// Grant returns a command that adds a token. It is rejected if a different token has the same name.
+// Grant returns the Raft command that adds a token. The command is rejected if a different token has the same name.
 func Grant(t Token) Command { return Command{Version: commandVersion, Kind: kindGrantToken, Token: &t} }
 
 // Revoke returns a command that removes a token. It matches by hash, so a newer token of the same name is unaffected.
@@ -54,7 +56,7 @@ func (s *State) applyGrant(t *Token) error {
 	case len(s.Tokens) >= maxTokens:
 		return fmt.Errorf("the cluster has %d tokens, the most it holds: revoke one", maxTokens)
 	}
-	s.Tokens = append(slices.Clip(s.Tokens), *t)
+	s.Tokens = append(slices.Clip(s.Tokens), *t) // Clip forces a copy, because earlier States share the slice.
 	return nil
 }
 

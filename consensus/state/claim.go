@@ -12,14 +12,17 @@ import (
 // A claim records which node reads a partition of a tap, and how far that partition has been acked.
 //
 //  1. A Claims command assigns the partition to a node. The claim's Number is the index of that log entry.
-//  2. The reader proposes Begin before it sends the first record, and Checkpoints as acks arrive.
-//  3. If the input has to be read from its start again, Reset begins a new generation of the partition.
+//  2. Before the reader sends the first record, it proposes a Begin command with the position at which that record
+//     ends. Positions identify the input, so a later reader can tell whether it has been replaced.
+//  3. As acks arrive, the reader proposes Checkpoints commands.
+//  4. If the input has to be read from its start again, Reset begins a new generation of the partition.
 //
 // The claim number always increases, and serves as a fencing token. Every command names the claim that it expects, so
 // a delayed command from a previous holder has no effect.
 //
-// Observers, the non-voting nodes that follow the log, do not receive routine checkpoints. The outcome of other
-// commands therefore must not depend on them.
+// Observers, the non-voting nodes that follow the log, do not receive the checkpoints that merely advance a position.
+// The outcome of other commands therefore must not depend on those. An observer catches up on a partition's checkpoint
+// when the partition is claimed, when it becomes done, and when it gets a new read history.
 
 const (
 	// maxClaims is the maximum number of partitions across all taps of a cluster, for example 64 roles with 64 each.
@@ -33,34 +36,34 @@ const (
 	CheckpointsMax = 64
 )
 
-// Claim records the current reader of a partition, and its checkpoint. On observers, Next and Position are only as
-// recent as the claim itself.
+// Claim records the current reader of a partition, and its checkpoint. On observers, Next and Position may be as old as
+// the last assignment of the partition.
 type Claim struct {
 	Role      string `json:"role"`
 	Partition string `json:"partition"`        // includes the node name if the partition is local to one node
 	Shared    bool   `json:"shared,omitempty"` // all nodes of the role can read the partition, so the leader picks one
 
 	Number uint64          `json:"number"`           // fencing token: the index of the assigning entry
-	Before uint64          `json:"before,omitempty"` // previous claim's Number; 0 if there was none
+	Before uint64          `json:"before,omitempty"` // the Number that the claim had under its previous holder; 0 if there was none
 	Holder topology.NodeID `json:"holder,omitempty"` // the reader; "" if unassigned
 	Boot   uint64          `json:"boot,omitempty"`   // incarnation of Holder
 
 	Gen      uint64 `json:"gen"`                // generation that Next belongs to
 	Next     uint64 `json:"next,omitempty"`     // all records with lower sequence numbers are acked
-	Position []byte `json:"position,omitempty"` // where record Next starts; if Next is 0, where the first record ends
+	Position []byte `json:"position,omitempty"` // where record Next starts; while Next is 0, the position that Begin stored
 	Done     bool   `json:"done,omitempty"`     // the partition was read to its end and is fully acked
 
 	// Delivered applies to a pipeline that runs on a cron schedule. It means that a run has finished since the partition
-	// became Done, so all whole-input roles have emitted their results for this generation.
+	// became Done. Whole-input roles emit their results before a run finishes, so none still holds this generation's input.
 	Delivered bool `json:"delivered,omitempty"`
 
 	// Ledger is the read history of the partition: what earlier generations have read. It may also cover part of the
 	// current generation, and covers all of it if Done is set. Only the tap interprets it.
 	Ledger []byte `json:"ledger,omitempty"`
 
-	// Heir is the successor: the node that took over this node-local partition after the cluster was restored from a
-	// backup. It is the node's name as it appears in Partition for that node's own partitions. Until a node takes over,
-	// Heir is the placeholder Vacant.
+	// Heir names the node that took over this partition after the cluster was restored from a backup. A partition that is
+	// local to one node is called NODE:NAME, and the nodes of a restored cluster may have other names. Heir is the NODE
+	// prefix of the new reader. Until a node takes over, Heir is the placeholder Vacant.
 	Heir string `json:"heir,omitempty"`
 
 	// All is used only in a Claims command, and means that the command lists all partitions of the role. The claim is
@@ -108,8 +111,9 @@ func (p Pipeline) findClaim(role, partition string) (int, bool) {
 	})
 }
 
-// Claims returns a command that assigns partitions to the Holder of each claim. A claim is skipped unless its Number
-// is that of the current claim. Number 0 creates the claim, and only then are Gen and Shared used.
+// Claims returns a command that assigns each listed partition to the Holder given for it. An element of claims is
+// skipped unless its Number equals the one that the State has for the partition. Number 0 adds a partition that has no
+// claim yet, and only then are Gen and Shared used.
 //
 // A node claims its local partitions itself. The leader assigns the shared ones, which a node reports by a claim
 // without a Holder.
@@ -154,8 +158,8 @@ func (s *State) applyClaims(name string, claims []Claim) error {
 		if !p.allowsClaim(c) {
 			continue
 		}
-		// When a partition's input disappears, its claim is retired: set aside, but remembered. Bring such a claim back.
-		// mayClaim is false for a node that was declared lost and has not restarted since.
+		// If the partition's input had disappeared, its claim was moved to a list of retired claims, with its checkpoint.
+		// reviveForClaim moves it back. A node that was declared lost may not do that until it restarts, and gets false.
 		mayClaim, err := s.reviveForClaim(&p, c)
 		if err != nil {
 			return err
@@ -165,7 +169,8 @@ func (s *State) applyClaims(name string, claims []Claim) error {
 		}
 		i, exists := p.findClaim(c.Role, c.Partition)
 		if role, _ := p.Role(c.Role); !exists {
-			// A role that is pinned to a fixed number of nodes accepts no claim from a further node.
+			// Some roles, such as whole-input roles, are tied to a fixed number of nodes. Once such a role has all of them, no
+			// other node may add a partition to it.
 			if err := p.MayServe(role, c.Holder); err != nil {
 				return err
 			}
@@ -180,7 +185,7 @@ func (s *State) applyClaims(name string, claims []Claim) error {
 			}
 			current.Number, current.Holder, current.Boot, current.Heir = s.Index, c.Holder, c.Boot, c.Heir
 		case c.Number != 0:
-			continue // the claim was dropped: the pipeline failed and was applied again
+			continue // the claim no longer exists, because the pipeline failed and the user deployed it again
 		case c.All && slices.ContainsFunc(p.Claims, func(o Claim) bool { return o.Role == c.Role && !hasPartition(claims, o) }):
 			continue // another node has already reported a different set of partitions
 		default:
@@ -250,6 +255,7 @@ func (s *State) applyReset(name string, claims []Claim, gen uint64) error {
 	}
 	c.Gen, c.Next, c.Position, c.Done = gen, 0, nil, false
 	c.Delivered = false
+	// Reset leaves Ledger empty, which keeps the stored read history. Continue, a variant of Reset, supplies a new one.
 	s.setReadHistory(c, claims[0].Ledger)
 	return nil
 }
@@ -301,7 +307,7 @@ func (s *State) mutableClaim(pipeline, role, partition string, number, gen uint6
 }
 
 // currentCheckpoints returns the stored checkpoints of the partitions in claims. A voter attaches them to a log entry
-// for its observers.
+// that changes these claims, so that its observers catch up on the checkpoints that they have missed.
 func (s *State) currentCheckpoints(name string, claims []Claim) (cps []Checkpoint) {
 	p, _ := s.Pipeline(name)
 	for _, c := range claims {
@@ -320,8 +326,8 @@ func pruneClaims(p topology.Pipeline, claims []Claim) []Claim {
 	})
 }
 
-// Agreed returns the part of the State on which all nodes agree. It omits the checkpoints, because observers do not
-// receive them.
+// Agreed returns the part of the State on which all nodes agree. It omits Next and Position of each claim, because
+// observers miss most updates of them.
 func (s *State) Agreed() *State {
 	agreed := *s
 	agreed.Pipelines = slices.Clone(s.Pipelines)

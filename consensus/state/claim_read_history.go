@@ -2,15 +2,15 @@ package state
 
 import "slices"
 
-// A partition starts a new generation whenever its record numbering restarts. Its read history (Claim.Ledger, and
-// "ledger" in other exported names) is an opaque value in which the tap records what earlier generations have read, so
-// that it need not read that input again. This file stores read histories and bounds their size.
+// A partition starts a new generation whenever its record numbering restarts. Its read history is an opaque value in
+// which the tap records what earlier generations have read, so that it need not read that input again. This file stores
+// read histories in claims, and bounds their size. Exported names call a read history a ledger.
 
 const (
-	// LedgerBytesMax is the size at which one read history is truncated. In base64, that much fits into a log entry. A
-	// file tap needs about 29 bytes for each file.
+	// LedgerBytesMax is the size at which one read history is truncated. A log entry encodes the history in base64, and has
+	// space for this much. A file tap needs about 29 bytes for each file.
 	LedgerBytesMax = 704 << 10
-	// maxTotalHistoryBytes limits all read histories together, so that a State fits into one consensus message. Each
+	// maxTotalHistoryBytes limits all read histories together, so that a State fits into one message between nodes. Each
 	// history may keep minHistoryBytes even when that limit is exhausted.
 	maxTotalHistoryBytes = 3 << 20
 	minHistoryBytes      = 64
@@ -19,8 +19,9 @@ const (
 // KeepsLedgers reports whether claims store read histories. They do from feature version 1 (State.Rules) on.
 func (s *State) KeepsLedgers() bool { return s.Rules >= 1 }
 
-// Continue returns a Raft command that restarts the record numbering of the partition claimed by c, in generation gen.
-// The command also stores the partition's read history. If history is empty, the claim keeps its current one.
+// Continue returns a Raft command that starts generation gen of the partition claimed by c. Like the command from
+// Reset, it restarts the record numbering. It also stores the partition's read history, so that the tap continues after
+// what it has already read. If history is empty, the claim keeps its current one.
 func Continue(pipeline string, c Claim, gen uint64, history []byte) Command {
 	cmd := Reset(pipeline, c, gen)
 	cmd.Claims[0].Ledger = history[:min(len(history), LedgerBytesMax)]

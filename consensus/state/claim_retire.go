@@ -10,18 +10,19 @@ import (
 // node. A shared partition (Claim.Shared) can be read by any node of the tap. A claim's holder is the node that reads
 // the partition.
 //
-// A retired partition's claim is removed from Pipeline.Claims, so nothing waits for it and it counts against no claim
-// limit. The most recently retired claims are kept in Pipeline.Retired with their positions. If the input comes back
-// after all, the claim is revived: it moves back to Pipeline.Claims, and reading resumes where it stopped.
+// A retired partition's claim is removed from Pipeline.Claims, so nothing waits for it, and it no longer counts toward
+// the limits on the number and size of a cluster's claims. The most recently retired claims are kept in Pipeline.Retired
+// with their positions. If the input comes back after all, the claim is revived: it moves back to Pipeline.Claims, and
+// reading resumes where it stopped.
 
 const (
 	kindRetirePartitions Kind = "retire"
 
-	// featureRetirement is the feature version (State.Rules) that introduced Pipeline.Retired.
+	// featureRetirement is the feature version that introduced Pipeline.Retired.
 	featureRetirement = 5
 
 	// maxRetiredBytes limits the retired claims of all pipelines together. It is enough for about 3,000 followed files, or
-	// for one claim with the largest read history (Claim.Ledger).
+	// for one claim whose read history, the field Ledger, has the maximum size.
 	maxRetiredBytes = 1 << 20
 	// claimOverhead is the number of bytes that JSON field names and numbers add to a claim.
 	claimOverhead = 200
@@ -29,16 +30,19 @@ const (
 
 // Retired holds what a pipeline remembers about its retired partitions.
 type Retired struct {
-	Claims    []Claim `json:"claims,omitempty"`    // oldest first; the positions are identical on all nodes
-	Forgotten int     `json:"forgotten,omitempty"` // number of older claims that were evicted for lack of space
+	Claims    []Claim `json:"claims,omitempty"`    // oldest first; unlike those of active claims, their checkpoints are current on observers too
+	Forgotten int     `json:"forgotten,omitempty"` // number of older claims that were discarded for lack of space
 }
 
 // IsZero reports whether no partition is retired.
 func (r Retired) IsZero() bool { return len(r.Claims) == 0 && r.Forgotten == 0 }
 
-// Retire returns a command that retires the partitions of the given claims, of which there may be at most
-// CheckpointsMax. It skips a partition whose claim has changed, and a node-local partition whose holder has not been
-// declared lost. The command raises the feature version, so all nodes must support the newest one (NewestRules).
+// Retire returns a command that retires the partitions of the given claims. There may be at most CheckpointsMax of them,
+// because the log entry will carry a checkpoint for each. The command skips a partition that has been claimed anew in
+// the meantime, and a node-local partition whose holder has not been declared lost.
+//
+// The command also raises the cluster's feature version to featureRetirement. The caller must first check that all
+// nodes support this release's newest feature version.
 func Retire(pipeline string, claims ...Claim) Command {
 	c := Command{Version: commandVersion, Kind: kindRetirePartitions, Name: pipeline}
 	for _, claim := range claims {
@@ -47,9 +51,11 @@ func Retire(pipeline string, claims ...Claim) Command {
 	return c
 }
 
-// applyRetire applies Retire. The size of a claim depends on its checkpoint, but non-voting nodes do not receive
-// routine checkpoints. So applyRetire adds the latest checkpoints of the claims to e, the entry that those nodes get.
-// All nodes then compute the same sizes, and evict the same retired claims.
+// applyRetire applies Retire. All nodes must discard the same retired claims, so they must compute the same size for
+// each. That size depends on the claim's checkpoint, which observers may lack: they are not sent routine checkpoints.
+//
+// On a voter, applyRetire therefore adds the current checkpoints of the claims to e, the entry that is passed on to the
+// observers. On an observer, it first applies those checkpoints.
 func (s *State) applyRetire(e *Entry, cmd Command) error {
 	s.applyCheckpoints(e.Checkpoints)
 	e.Checkpoints = s.currentCheckpoints(cmd.Name, cmd.Claims)
@@ -68,16 +74,16 @@ func (s *State) applyRetire(e *Entry, cmd Command) error {
 	return s.raiseFeatureVersion(featureRetirement)
 }
 
-// Orphaned reports whether the node incarnation that holds c was declared lost. GaveUp says that the node was declared
-// lost, and HasLeft that the incarnation c.Boot is gone. The incarnation matters, because a restarted node may claim a
-// partition before it is admitted to the roster.
+// Orphaned reports whether c has lost its holder for good. That requires two things: the node was declared lost (GaveUp),
+// and the incarnation that made the claim, c.Boot, has left the cluster. The first alone is not enough, because such a
+// node may restart, and claim a partition before it is admitted to the roster again.
 func (s *State) Orphaned(c Claim) bool { return s.GaveUp(c.Holder) && s.HasLeft(c.Holder, c.Boot) }
 
 // retireClaim moves p.Claims[i] to p.Retired. The caller must have cloned p.Claims.
 func (p *Pipeline) retireClaim(i int) {
 	c := p.Claims[i]
-	if c.Shared && c.Holder != "" { // the leader reassigns a shared partition if it comes back
-		c.Before = c.Number // Before is the number of the previous claim
+	if c.Shared && c.Holder != "" { // Unassign a shared partition. The leader assigns it anew if it comes back.
+		c.Before = c.Number // For the next holder, this claim is the one that came before.
 		c.Holder = ""
 		c.Boot = 0
 	}
@@ -85,19 +91,19 @@ func (p *Pipeline) retireClaim(i int) {
 	p.Retired.Claims = append(slices.Clip(p.Retired.Claims), c)
 }
 
-// trimRetired evicts retired claims until they fit into maxRetiredBytes. It always evicts the oldest claim of the
+// trimRetired discards retired claims until they fit into maxRetiredBytes. It always discards the oldest claim of the
 // pipeline that uses the most space. The caller must have cloned s.Pipelines.
 func (s *State) trimRetired() {
-	total, bytes := 0, make([]int, len(s.Pipelines))
+	total, pipelineBytes := 0, make([]int, len(s.Pipelines))
 	for i := range s.Pipelines {
-		bytes[i] = claimsSize(s.Pipelines[i].Retired.Claims)
-		total += bytes[i]
+		pipelineBytes[i] = claimsSize(s.Pipelines[i].Retired.Claims)
+		total += pipelineBytes[i]
 	}
 	for total > maxRetiredBytes {
-		largest := slices.Index(bytes, slices.Max(bytes))
+		largest := slices.Index(pipelineBytes, slices.Max(pipelineBytes))
 		r := &s.Pipelines[largest].Retired
 		oldestBytes := claimsSize(r.Claims[:1])
-		bytes[largest] -= oldestBytes
+		pipelineBytes[largest] -= oldestBytes
 		total -= oldestBytes
 		r.Claims = r.Claims[1:]
 		r.Forgotten++
@@ -112,8 +118,8 @@ func claimsSize(claims []Claim) (bytes int) {
 }
 
 // reviveForClaim revives the retired partition that c claims. It also revives the holder's other retired partitions in
-// that role, which may cover the same files under another name. It reports whether the claim may proceed: a node that
-// was declared lost cannot revive anything until it restarts.
+// that role, because an edit of the tap may have renamed a partition, and what was read is then recorded under the old
+// name. It reports whether the claim may proceed: a node that was declared lost cannot revive anything until it restarts.
 func (s *State) reviveForClaim(p *Pipeline, c Claim) (bool, error) {
 	if _, exists := p.findClaim(c.Role, c.Partition); exists {
 		return true, nil
@@ -158,9 +164,10 @@ func (s *State) reconcileRetired() {
 			continue
 		}
 		p := s.mutablePipeline(pipeline.Name)
-		// Drop the claims of deleted taps. Whole returns the graph including the removed taps that are still draining.
+		// Drop the claims of deleted taps. A removed tap that is still draining counts as present, and p.Whole includes it.
 		p.Retired.Claims = pruneClaims(p.Whole(), p.Retired.Claims)
-		// The error can be ignored: if there is no capacity, the holder's own claim is rejected with the reason.
+		// An error means that a claim stays retired because the limits on claims are reached. It can be ignored here, since the
+		// holder gets the same error when it tries to claim the partition.
 		_ = s.reviveClaims(p, func(c Claim) bool {
 			holder, admitted := s.Node(c.Holder)
 			return admitted && p.ServedBy(holder, c.Role)
@@ -169,7 +176,8 @@ func (s *State) reconcileRetired() {
 }
 
 // forRestore returns the retired claims for a cluster that is restored from a backup. Each moves to a new generation,
-// or a sink could mistake new records for duplicates of those that it wrote after the backup was taken.
+// which gives its records new IDs. In the old one, the tap would reuse the IDs of the records that it sent after the
+// backup was taken, and a sink could drop new records as duplicates.
 func (r Retired) forRestore(randomGenOffset uint64) Retired {
 	r.Claims = slices.Clone(r.Claims)
 	for i := range r.Claims {

@@ -6,44 +6,51 @@ import (
 	"weir/topology"
 )
 
-// Command is a proposed change to the State, and is stored as JSON in a Raft log entry. Constructors such as Admit,
-// Apply and Claims build commands, and State.applyCommand dispatches each Kind to the method that applies it.
+// Command is a proposed change to the State, and is stored as JSON in a Raft log entry. Each kind of command has a
+// constructor, such as Admit or Apply, either in this file or next to the code that applies it. State.applyCommand
+// dispatches on Kind.
 //
-// All kinds share this struct. The comment on a field lists the kinds that use it, by the names of their constructors.
+// All kinds share this struct. The comment on a field names the constructors that set it.
 type Command struct {
 	Version  int                `json:"version"`
 	Kind     Kind               `json:"kind"`
-	Nodes    []topology.Node    `json:"nodes,omitempty"`    // Admit, GiveUp (declare a node lost)
-	IDs      []topology.NodeID  `json:"ids,omitempty"`      // Evict; Lead (one ID)
+	Nodes    []topology.Node    `json:"nodes,omitempty"`    // Admit: the nodes to add; GiveUp: the node to declare lost
+	IDs      []topology.NodeID  `json:"ids,omitempty"`      // Evict: the nodes to remove; Lead: the new leader
 	Left     bool               `json:"left,omitempty"`     // Evict: the nodes left at their own request
 	Pipeline *topology.Pipeline `json:"pipeline,omitempty"` // Create, Apply
-	// At is not a time, but the version of the state on which the proposer based the command, so that a stale command
-	// can be detected. It is the pipeline's version for Apply, Remove and Settle, and State.Index for Pause and Submit.
-	At          uint64       `json:"at,omitempty"`
-	Name        string       `json:"name,omitempty"`    // pipeline name, for all commands on an existing pipeline
-	Role        string       `json:"role,omitempty"`    // Pause; "" means all taps of the pipeline
-	Paused      bool         `json:"paused,omitempty"`  // Pause; false means resume
-	Failure     *Failure     `json:"failure,omitempty"` // Fail
-	Opening     *Opening     `json:"opening,omitempty"` // Open: an output file that a sink has opened and truncated
-	Claims      []Claim      `json:"claims,omitempty"`  // Claims; Begin, Reset (one claim)
-	Checkpoints []Checkpoint `json:"marks,omitempty"`
+	// At is the version of the state on which the proposer based the command, so that a stale command can be detected. It
+	// is the pipeline's version for Apply, Remove and Settle, and State.Index for Pause and for Submit, which adds jobs.
+	At      uint64   `json:"at,omitempty"`
+	Name    string   `json:"name,omitempty"`    // pipeline name, for all commands on an existing pipeline
+	Role    string   `json:"role,omitempty"`    // Pause; "" means all taps of the pipeline
+	Paused  bool     `json:"paused,omitempty"`  // Pause; false means resume
+	Failure *Failure `json:"failure,omitempty"` // Fail
+	Opening *Opening `json:"opening,omitempty"` // Open: an output file that a sink has opened and truncated
+	// Claims holds the claims on partitions that the constructor Claims makes. It holds one existing claim for Begin, which
+	// stores the first position of a generation, and for Reset, which restarts the partition in a new generation.
+	Claims      []Claim      `json:"claims,omitempty"`
+	Checkpoints []Checkpoint `json:"marks,omitempty"`     // Checkpoints: how far partitions are acked
 	Gen         uint64       `json:"gen,omitempty"`       // Reset: the new generation
-	Jobs        []Job        `json:"jobs,omitempty"`      // Submit; Retry (one job)
-	News        []News       `json:"news,omitempty"`      // Tell: job updates, such as results and failures
-	Processor   *Processor   `json:"processor,omitempty"` // an HTTP worker that registers itself
+	Jobs        []Job        `json:"jobs,omitempty"`      // Submit: the jobs to add; Retry: the one job to run again
+	News        []News       `json:"news,omitempty"`      // Tell: updates to jobs, such as results and failures
+	Processor   *Processor   `json:"processor,omitempty"` // Register: an HTTP worker that registers itself
 	Token       *Token       `json:"token,omitempty"`     // Grant, Revoke: an access token for the API
-	Rotation    *Rotation    `json:"rotation,omitempty"`  // a phase of a change of the cluster's secret
+	Rotation    *Rotation    `json:"rotation,omitempty"`  // Rotate: the next phase of a change of the cluster's secret
 	LogID       uint64       `json:"log_id,omitempty"`    // Lead: the identifier to give the Raft log, if it is new
-	Rules       int          `json:"rules,omitempty"`     // feature version: the one to Raise to, or that of a new log in Lead
+	// Rules is a feature version. Raise sets it to upgrade the cluster. In a Lead command, it is the version with which a
+	// new log starts.
+	Rules int `json:"rules,omitempty"`
 
 	Changes []ShardChange `json:"changes,omitempty"` // Regroup: changes to the replica sets of shards
 
 	// Run holds the arguments of the commands for pipelines that run on a cron schedule. Those commands set the first
-	// due time, start a run, record a failure of the run for later, and end the run.
+	// due time, start a run, mark a run to count as failed when it ends, and end a run.
 	Run *RunChange `json:"run,omitempty"`
 
-	NowMS  int64 `json:"now_ms,omitempty"` // Requeue, Cancel, Release: the proposer's clock, in Unix ms
-	Window int   `json:"window,omitempty"` // Release, which starts waiting jobs: how many jobs may be started and unfinished at a time
+	// NowMS is the proposer's clock, in Unix milliseconds. It is set by the commands that change waiting jobs: Requeue
+	// queues jobs again, Cancel cancels them, and Release starts those that are due.
+	NowMS  int64 `json:"now_ms,omitempty"`
+	Window int   `json:"window,omitempty"` // Release: how many jobs may be started and unfinished at a time
 
 	Seen JobVersion `json:"seen,omitzero"` // Replace: the version of the job that the proposer has seen and wants to replace
 }
@@ -124,7 +131,8 @@ func Fail(name, reason string, exitCode int) Command {
 }
 
 // IsFrequent reports whether c is a job command. Job commands can arrive many times a second, each with a waiting
-// caller. They therefore do not wake ordinary watchers of the State, but only those that subscribe to every change.
+// caller. Most goroutines that wait for changes of the State have no interest in jobs, so these commands wake only the
+// ones that have asked for changes to jobs too.
 func IsFrequent(c Command) bool {
 	switch c.Kind {
 	case kindSubmitJobs, kindRetryJob, kindJobUpdates, kindEnqueueJobs, kindRequeueJobs, kindCancelJobs, kindReleaseJobs, kindReplaceJob:

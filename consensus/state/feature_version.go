@@ -8,7 +8,8 @@ import (
 	"weir/topology"
 )
 
-// The feature version (State.Rules, and "rules" in other exported names) makes rolling upgrades safe.
+// The feature version makes rolling upgrades safe. It is stored in State.Rules, and the word "Rules" in other exported
+// names also means a feature version.
 //
 // A log entry must mean the same to every release that ever applies it, or the nodes' States would diverge. A new kind
 // of command, a new meaning of a command or a new field of the State therefore takes effect only from a certain
@@ -16,7 +17,8 @@ import (
 // each version.
 
 const (
-	// RulesNow is the baseline feature version, which a cluster adopts as soon as all its nodes support it.
+	// RulesNow is the feature version that a cluster adopts as soon as all its nodes support it. Higher versions are adopted
+	// only on demand; see NewestRules.
 	RulesNow = 1
 	// RulesKnown is the newest feature version that release 0.4.0 supports.
 	//
@@ -61,8 +63,9 @@ func (s *State) stripUnsupported(p topology.Pipeline) topology.Pipeline {
 	return p
 }
 
-// CheckRules returns a Refusal if the current feature version would silently drop an important setting of p. That
-// applies to compression, because `compress: off` may be there to protect secrets.
+// CheckRules returns an error of type Refusal if the current feature version would silently drop an important setting
+// of p. That applies to compression, which a user may have turned off with `compress: off` because the lengths of
+// compressed data can reveal secrets.
 func (s *State) CheckRules(p topology.Pipeline) error {
 	if s.Rules < 1 && len(p.Compress) > 0 {
 		return Refusal(fmt.Sprintf("pipeline %s: the edge %s has compress, which older releases lack: upgrade all nodes first",
@@ -72,18 +75,20 @@ func (s *State) CheckRules(p topology.Pipeline) error {
 }
 
 // NeedsBacklog reports whether a tap's job limits are too high for releases before 0.4.0, which have no backlog. Those
-// releases allow JobsMaxUnset (10,000) jobs, which they stored as the default, and maxAcceptBytes (4 MiB) in total.
+// releases allow 10,000 jobs and maxAcceptBytes (4 MiB) in total. The constant for 10,000 is named JobsMaxUnset, because
+// they stored that number if the user had set no limit.
 //
-// A pipeline file that sets only `max: 10000` gets BacklogBytesDefault as its byte limit. The user has not asked for
-// that many bytes, so these limits do not count as too high.
+// A pipeline file that sets only `max: 10000` gets BacklogBytesDefault as its byte limit, which exceeds maxAcceptBytes.
+// The user has not asked for that many bytes, so these limits do not count as too high.
 func NeedsBacklog(limits topology.Jobs) bool {
 	hasDefaultLimits := limits.Max == JobsMaxUnset && limits.Bytes == BacklogBytesDefault
 	return limits.Max > JobsMaxUnset || limits.Bytes > maxAcceptBytes && !hasDefaultLimits
 }
 
 // StopEntry returns the entry to send to an observer (a non-voting node that follows the log) whose release does not
-// support the feature version of s. The entry makes the observer exit with a message that it needs an upgrade. The
-// alternatives are worse: it would retry an error forever, and would store a snapshot that it could not open again.
+// support the feature version of s. The entry makes the observer exit with a message that it needs an upgrade. If the
+// observer were sent an error instead, it would retry forever. If it were sent a snapshot, it would store a State that
+// it could not open again.
 func StopEntry(s *State, observerIndex uint64) *Entry {
 	command, _ := json.Marshal(Raise(s.Rules)) // cannot fail: the command has only numbers and strings
 	return &Entry{Index: max(s.Index, observerIndex+1), Term: s.Term, Command: command}

@@ -8,7 +8,8 @@ import (
 )
 
 // Backlog is the priority queue of a pipeline's waiting jobs: those that are scheduled for later, and those that are
-// ready but have no worker yet. A job gets its Number only when it leaves the backlog to be read by the tap.
+// ready but have no worker yet. A job leaves the backlog when it is handed to the tap, and only then gets its sequence
+// number, Job.Number.
 //
 // A backlog is part of the replicated State and may hold millions of jobs, so it is too large to copy for each log
 // entry. It therefore consists of copy-on-write B-trees. A published Backlog is immutable, and shares most of its
@@ -19,16 +20,16 @@ type Backlog struct {
 	ready  jobIndex // jobs that are due, in the order in which they will start
 	timers jobIndex // jobs that are scheduled or have a timeout, by deadlineMS
 
-	totalBytes   int64  // size counted against the byte limits; see Job.accountedBytes
-	encodedBytes int64  // size of the jobs as WriteTo writes them
+	totalBytes   int64  // the jobs' total size, as it counts against the pipeline's byte limits
+	encodedBytes int64  // the jobs' total size when the backlog is serialized
 	checksumSum  uint64 // order-independent checksum: the sum of the jobs' checksums
 }
 
 // jobIndex is one ordering of the jobs in a Backlog.
 type jobIndex = sortedSet[*waitingJob]
 
-// waitingJob is the compact, immutable form of a Job in the backlog. It needs a third of the memory, and two
-// allocations.
+// waitingJob is the compact, immutable form of a Job in the backlog. It needs a third of the memory of a Job, and only
+// two allocations: the struct and its string.
 type waitingJob struct {
 	data string // the ID, callback URL and document, concatenated
 
@@ -38,8 +39,10 @@ type waitingJob struct {
 	acceptedMS, notBeforeMS, timeoutMS int64
 	priority, attempt                  int32
 	idEnd, callbackEnd                 uint32 // offsets into data
-	nonce                              uint32 // random ID of the submission; 0 unless the client chose the job's ID
-	allowPartial                       bool   // the job counts as done if it has a result, even if a branch of a fork failed
+	// nonce is a random number that identifies the submission, to tell its retries from a new submission with the same ID.
+	// It is 0 unless the client chose the job's ID.
+	nonce        uint32
+	allowPartial bool // the job counts as done if it has a result, even if a branch of a fork failed
 }
 
 func newWaitingJob(j *Job) *waitingJob {
@@ -56,8 +59,9 @@ func (w *waitingJob) doc() string       { return w.data[w.callbackEnd:] }
 func (w *waitingJob) isScheduled() bool { return w.readySeq == 0 }
 func (w *waitingJob) hasTimer() bool    { return w.isScheduled() || w.timeoutMS > 0 }
 
-// accountedBytes returns the size at which the job counts against its pipeline's byte limits. The result must equal
-// Job.accountedBytes. That also counts the outcome of the job's callback, which is still an empty string here.
+// accountedBytes returns the size at which the job counts against its pipeline's byte limits. The size must not change
+// when the job leaves the backlog, so this must agree with Job.accountedBytes. A Job also has a text for the outcome of
+// its callback. That text is empty while the job waits, which explains the last term.
 func (w *waitingJob) accountedBytes() int {
 	return submissionBytes(w.id(), w.callback(), len(w.doc())) + jsonStringBytes("")
 }
@@ -84,8 +88,8 @@ func (w *waitingJob) metadata() Job {
 	return j
 }
 
-// toJob returns the complete Job. The strings are cloned, because an ID that pointed into w.data would keep a second
-// copy of the document alive.
+// toJob returns the complete Job, which gets its own copy of the document. The ID and the callback are cloned too. As
+// substrings of w.data, they would keep all of it in memory, including the original document.
 func (w *waitingJob) toJob() *Job {
 	j := w.metadata()
 	j.ID = strings.Clone(j.ID)
@@ -196,8 +200,9 @@ func (b *Backlog) WakeMS() int64 {
 	return first.deadlineMS()
 }
 
-// NewestIn yields the jobs in the given state, without their documents, newest first: in descending order of acceptance
-// time and then of arrival order (Job.Ticket). It skips the jobs that are newer than acceptedMS and enqueueSeq.
+// NewestIn yields the jobs in the given state, without their documents, newest first. Jobs are ordered by acceptance
+// time, and then by arrival order (Job.Ticket). acceptedMS and enqueueSeq give the position in that order at which to
+// start, and newer jobs are skipped.
 func (b *Backlog) NewestIn(state JobState, acceptedMS int64, enqueueSeq uint64) iter.Seq[Job] {
 	pivot := &waitingJob{acceptedMS: acceptedMS, enqueueSeq: enqueueSeq}
 	if state != JobScheduled {
@@ -214,7 +219,8 @@ func (b *Backlog) NewestIn(state JobState, acceptedMS int64, enqueueSeq uint64) 
 	}
 }
 
-// InTurn yields the ready jobs in start order, without their documents. It skips jobs whose priority exceeds maxPriority.
+// InTurn yields the ready jobs in the order in which they will get their turn to start, without their documents. It
+// skips jobs whose priority exceeds maxPriority.
 func (b *Backlog) InTurn(maxPriority int32) iter.Seq[Job] {
 	return func(yield func(Job) bool) {
 		if b != nil {

@@ -13,23 +13,26 @@ import (
 )
 
 // This file encodes a Backlog, the queue of waiting jobs, for snapshots and state transfers. The format exists from
-// feature version 4 (State.Rules) on. Integers are little-endian, and sizes are in bytes.
+// feature version 4 on. Integers are little-endian, and sizes are in bytes.
 //
 //	backlog: job count (8), sum of the job checksums (8), jobs
 //	job:     enqueueSeq, readySeq, acceptedMS, notBeforeMS, timeoutMS (8 each),
 //	         priority, attempt, end offsets of the ID, callback and document (4 each),
 //	         flags (1), data
 //
-// The data is the job's ID, its callback URL and its document, concatenated. From feature version 5 on, a job with
-// flagNonce has its nonce (4) between the flags and the data.
+// enqueueSeq numbers the jobs in order of arrival. readySeq numbers them in the order in which they became due, and is 0
+// while a job is scheduled for later. The data is the job's ID, its callback URL and its document, concatenated.
+//
+// From feature version 5 on, a job may have a nonce, a random number that identifies its submission. The job then has
+// flagNonce, and the nonce (4) comes between the flags and the data.
 
 const (
 	backlogHeaderBytes = 2 * 8
 	jobHeaderBytes     = 5*8 + 5*4 + 1
 	nonceBytes         = 4
 
-	flagAllowPartial = 1 // Job.AllowPartial is set
-	flagNonce        = 2 // a nonce, the random ID of the submission, follows the flags
+	flagAllowPartial = 1 // the job counts as done if it has a result, even if a branch of a fork has failed
+	flagNonce        = 2 // a nonce follows the flags
 )
 
 var (
@@ -131,7 +134,8 @@ func readBacklog(r io.Reader, previous *Backlog) (*Backlog, error) {
 			return nil, err
 		}
 		w, dataLen, hasNonce := parseJobHeader(buf)
-		// Check the lengths before allocating. No job is larger than the log entry that submitted it.
+		// Check the lengths before allocating. No job is larger than the log entry that submitted it, and no backlog is larger
+		// than the limit for all pipelines together.
 		if w.idEnd > w.callbackEnd || w.callbackEnd > dataLen || dataLen > EntryBytesMax || b.totalBytes > maxTotalBacklogBytes {
 			return nil, errBacklogCorrupt
 		}
@@ -151,6 +155,7 @@ func readBacklog(r io.Reader, previous *Backlog) (*Backlog, error) {
 		}
 		b.add(w)
 	}
+	// b indexes the jobs twice, by ID and by age. If either index has fewer jobs than were read, some were duplicates.
 	if b.checksumSum != sum || uint64(b.Len()) != count || b.byAge.Len() != b.Len() {
 		return nil, errBacklogCorrupt
 	}

@@ -8,18 +8,21 @@ import (
 // A job can have a callback: a URL to which the leader posts the job after it has ended. The State must keep the job
 // until that delivery succeeds or is abandoned.
 //
-// Jobs.Ended is a bounded history of the jobs that have ended. If a job with a pending callback is pushed out of that
-// history, or is replaced by a retry, it moves to Jobs.Calling, the list of jobs that are retained only for their
-// callbacks. There its size counts against the byte limit for open jobs, which are the jobs that the pipeline is still
+// Jobs.Ended is a bounded history of the jobs that have ended. A job leaves it when newer ones push it out, or when it is
+// retried, which starts a new attempt. If its callback is still pending then, it moves to Jobs.Calling, the list of jobs
+// that are retained only for their callbacks.
+//
+// The jobs in that list count against the byte limit for open jobs, which are the jobs that the pipeline is still
 // processing. Slow callbacks thus apply backpressure to new jobs and results, and the State stays within its limits.
 
 // retainsForCallbacks reports whether the cluster's feature version (State.Rules) supports Jobs.Calling.
 func (s *State) retainsForCallbacks() bool { return s.Rules >= 1 }
 
-// callbackPending reports whether the job has a callback whose outcome (Job.Called) is not recorded yet.
+// callbackPending reports whether the job has a callback that is neither delivered nor abandoned. j.Called holds that
+// outcome, and is empty until then.
 func (j *Job) callbackPending() bool { return j.Callback != "" && j.Called == "" }
 
-// Uncalled yields the ended jobs whose callbacks are pending, oldest first.
+// Uncalled yields the ended jobs whose callback URL has yet to be called, oldest first.
 func (j *Jobs) Uncalled() iter.Seq[*Job] {
 	return func(yield func(*Job) bool) {
 		if j == nil {
@@ -43,22 +46,23 @@ func (j *Jobs) AwaitsCallbacks() bool {
 	return false
 }
 
-// CallbacksTakeRoom reports whether any job is retained only for its callback, and so uses up part of the byte limit
-// for open jobs. Those bytes become free when the callbacks are delivered or abandoned.
+// CallbacksTakeRoom reports whether pending callbacks reduce the capacity for new jobs. That is so if any job is retained
+// only for its callback, and so uses up part of the byte limit for open jobs. Those bytes become free when the callbacks
+// are delivered or abandoned.
 func (s *State) CallbacksTakeRoom() bool {
 	return slices.ContainsFunc(s.Pipelines, func(p Pipeline) bool { return p.Jobs != nil && len(p.Jobs.Calling) > 0 })
 }
 
-// retainForCallback adds a job that has left the history to j.Calling, if its callback is pending. It does not write
-// to an array that an earlier State shares.
+// retainForCallback adds a job that has left the history to j.Calling, if its callback is pending. Earlier States are
+// immutable and may share the slice's array, so Clip makes append copy it.
 func (j *Jobs) retainForCallback(job *Job) {
 	if job.callbackPending() {
 		j.Calling, j.openBytes = append(slices.Clip(j.Calling), job), j.openBytes+job.accountedBytes()
 	}
 }
 
-// recordCallbackOutcome stores the outcome that a job update reports for an ended job's callback. A job that was
-// retained only for its callback is removed.
+// recordCallbackOutcome stores the outcome of an ended job's callback, which the leader has reported in update. A job
+// that was retained only for its callback is removed.
 func (j *Jobs) recordCallbackOutcome(update News) {
 	matches := func(job *Job) bool { return job.Number == update.Number }
 	if i := slices.IndexFunc(j.Calling, matches); i >= 0 {
@@ -71,7 +75,8 @@ func (j *Jobs) recordCallbackOutcome(update News) {
 	}
 }
 
-// removeRetained removes the job at index i of j.Calling. The caller must have cloned the slice.
+// removeRetained removes the job at index i of j.Calling. The caller must have cloned the slice, because earlier States
+// may share it.
 func (j *Jobs) removeRetained(i int) {
 	j.openBytes -= j.Calling[i].accountedBytes()
 	if j.Calling = slices.Delete(j.Calling, i, i+1); len(j.Calling) == 0 {

@@ -16,18 +16,19 @@ type idHash uint16
 
 func hashID(id string) idHash { return idHash(xxh3.HashString(id)) }
 
-// cloneHistory clones the history, and j.Calling, the jobs that have left the history but whose HTTP callbacks are still
-// pending. The previous State shares the original slices, so only the clones may be modified. It reserves capacity for
-// extra more ended jobs.
-func (j *Jobs) cloneHistory(extra int) {
-	j.Ended = cloneWithCapacity(j.Ended, extra)
-	j.endedHashes = cloneWithCapacity(j.endedHashes, extra)
+// cloneHistory prepares the history for modification, by cloning the slices that it shares with the previous State. It
+// reserves capacity for extraJobs further jobs. It also clones j.Calling, which holds the jobs that were dropped from the
+// history before the HTTP callback that reports their result was made.
+func (j *Jobs) cloneHistory(extraJobs int) {
+	j.Ended = cloneWithCapacity(j.Ended, extraJobs)
+	j.endedHashes = cloneWithCapacity(j.endedHashes, extraJobs)
 	j.Calling = slices.Clone(j.Calling)
-	j.evictedBytes = 0 // the size of the jobs that were dropped from the history, but that the old backing array kept in memory
+	// evictedBytes is the size of the dropped jobs that the backing array of j.Ended still refers to. The clone has none.
+	j.evictedBytes = 0
 }
 
-// cloneWithCapacity clones list, with capacity for extra more elements. It preserves nil, because JSON, and therefore
-// the State's hashes, distinguish nil from an empty list.
+// cloneWithCapacity clones list, with capacity for extra more elements. It preserves nil, because nodes compare their
+// States by a hash of the JSON encoding, in which nil differs from an empty list.
 func cloneWithCapacity[T any](list []T, extra int) []T {
 	if list == nil {
 		return nil
@@ -39,7 +40,7 @@ func cloneWithCapacity[T any](list []T, extra int) []T {
 func (j *Jobs) appendToHistory(job *Job) {
 	j.Ended = append(j.Ended, job)
 	j.endedHashes = append(j.endedHashes, hashID(job.ID))
-	j.endedBytes += job.accountedBytes()
+	j.endedBytes += job.accountedBytes() // the total counts against the history's size limit
 	j.EndedMS = job.EndedMS
 }
 
@@ -54,7 +55,8 @@ func (j *Jobs) rehashHistory() {
 // historyCandidates yields, oldest first, the ended jobs that may have the ID of one of the wanted jobs. It can yield
 // false positives, so the caller must compare the IDs.
 func (j *Jobs) historyCandidates(wanted []Job) iter.Seq[*Job] {
-	if len(j.endedHashes) != len(j.Ended) { // j was built by another package, and has no hashes
+	// Another package that builds a Jobs cannot set the unexported endedHashes. Every job is then a candidate.
+	if len(j.endedHashes) != len(j.Ended) {
 		return slices.Values(j.Ended)
 	}
 	return func(yield func(*Job) bool) {

@@ -11,14 +11,16 @@ import (
 // most recently ended jobs, which are called its history here. When a job is evicted from the history, a small record
 // of it stays in JobIDs for a day, so a late repeat of its submission does not run it again.
 //
-// Only IDs that the submitter chose are remembered. Such a job has a non-zero Nonce, a random number that identifies
-// its submission. All times come from the commands in the Raft log, so that all nodes expire the same IDs.
+// Only IDs that the submitter chose are remembered, as opposed to randomly generated ones. Job.Nonce tells them apart: it
+// is 0 for a generated ID, and otherwise a random number that identifies the submission. All times come from the
+// commands in the Raft log, so that all nodes expire the same IDs.
 
 const (
 	// featureJobIDs is the feature version (State.Rules) that introduced remembered IDs, and the command Replace, which
 	// submits a job in place of an existing one with the same ID.
 	featureJobIDs = 5
 
+	// kindRememberIDs is the kind of the command that raises the feature version to featureJobIDs.
 	kindRememberIDs Kind = "remember_ids"
 
 	// idRetentionMS is how long an ID is remembered after its job has ended: one day.
@@ -29,8 +31,8 @@ const (
 	maxExpiriesPerEntry = 2048
 )
 
-// RememberIDs returns a command that raises the feature version to enable remembered IDs and Replace. All nodes must
-// support the newest feature version (NewestRules).
+// RememberIDs returns the command that switches on the remembering of IDs, and the command Replace, by raising the
+// cluster's feature version. All nodes must support the newest feature version (NewestRules).
 func RememberIDs() Command { return Command{Version: commandVersion, Kind: kindRememberIDs} }
 
 // RemembersIDs reports whether the cluster has the feature version that RememberIDs enables.
@@ -57,7 +59,9 @@ func (p *pastJob) isExpired(nowMS int64) bool { return p.endedMS+idRetentionMS <
 // immutable, and shares most of its memory with earlier versions. A nil JobIDs is empty.
 type JobIDs struct {
 	byHash, byAge sortedSet[*pastJob]
-	checksumSum   uint64 // sum of the jobs' checksums, updated as jobs are added and removed
+	// checksumSum is a checksum of the entire set, which is part of the State's hash and encoding. It is the sum of the
+	// jobs' checksums, so that it can be updated as jobs are added and removed.
+	checksumSum uint64
 }
 
 // mutableCopy returns a copy of ids that may be modified. It takes constant time.
@@ -133,8 +137,8 @@ func (ids *JobIDs) withoutOldest(count int) *JobIDs {
 	return next
 }
 
-// Holder returns the existing job that has the same ID as a submitted one, or nil. If that job has been evicted from
-// the history, the result is a stub built from its pastJob, with neither Doc nor Results.
+// Holder returns the job that already holds the ID of a newly submitted job, or nil if the ID is free. If that job has
+// been evicted from the history, the result is a stub built from its pastJob, with neither Doc nor Results.
 func (j *Jobs) Holder(submitted *Job) *Job {
 	job := j.Find(submitted.ID)
 	if job != nil || j == nil {
@@ -149,8 +153,8 @@ func (j *Jobs) Holder(submitted *Job) *Job {
 	}
 }
 
-// rememberID records a job that is being evicted from the history, if its submitter chose the ID.
-func (j *Jobs) rememberID(job *Job) {
+// addPastJob remembers a job that is being evicted from the history, if its submitter chose the ID.
+func (j *Jobs) addPastJob(job *Job) {
 	if job.Nonce == 0 {
 		return
 	}
@@ -161,9 +165,9 @@ func (j *Jobs) rememberID(job *Job) {
 	})
 }
 
-// trimIDs evicts expired IDs, and then enforces limit across all pipelines. It always evicts the oldest ID of the
-// pipeline that has the most, so that a busy pipeline cannot push out the few IDs of another. The caller must have
-// cloned s.Pipelines.
+// trimIDs evicts expired IDs, and then further ones until all pipelines together have at most limit. For that, it always
+// evicts the oldest ID of the pipeline that has the most, so that a busy pipeline cannot push out the few IDs of another.
+// The caller must have cloned s.Pipelines.
 func (s *State) trimIDs(nowMS int64, limit int) {
 	total := 0
 	for i := range s.Pipelines {

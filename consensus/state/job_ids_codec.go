@@ -17,8 +17,9 @@ import (
 //	ids: job count (8), sum of the job checksums (8), jobs
 //	job: idHash, acceptedMS, endedMS (8 each), docHash, nonce, attempt (4 each), state (1)
 //
-// idHash and docHash are hashes of the job's ID and document, and nonce is the random ID of its submission. state says
-// how the job ended, as an index into finalStates.
+// idHash and docHash are hashes of the job's ID and document. nonce is a random number that identifies its submission, and
+// attempt is the number of its last attempt. A job's state says whether it succeeded, failed, timed out or was canceled.
+// It is an index into finalStates, the list of those four outcomes.
 
 const (
 	idsHeaderBytes = 2 * 8
@@ -87,7 +88,8 @@ func readJobIDs(r io.Reader) (*JobIDs, error) {
 	if count > maxPastJobs {
 		return nil, errIDsCorrupt
 	}
-	ids := (*JobIDs)(nil).mutableCopy() // a copy of the nil set is a new, empty one
+	// Start with an empty set that can be modified. A nil *JobIDs is empty too, but read-only.
+	ids := (*JobIDs)(nil).mutableCopy()
 	for range count {
 		_, err := io.ReadFull(r, buf)
 		if err != nil {

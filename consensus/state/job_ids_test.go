@@ -84,7 +84,7 @@ func TestOnlyChosenIDsAreRememberedAfterUpgrade(t *testing.T) {
 func TestPipelineWithTheMostIDsLosesItsOldest(t *testing.T) {
 	s := &State{Pipelines: []Pipeline{{Jobs: new(Jobs)}, {}, {Jobs: new(Jobs)}}}
 	for i := range 8 {
-		s.Pipelines[min(i/2, 1)*2].Jobs.rememberID(&Job{ID: fmt.Sprint(i), Nonce: 1, State: JobDone, EndedMS: int64(i)})
+		s.Pipelines[min(i/2, 1)*2].Jobs.addPastJob(&Job{ID: fmt.Sprint(i), Nonce: 1, State: JobDone, EndedMS: int64(i)})
 	}
 	next := &State{Pipelines: slices.Clone(s.Pipelines)}
 	next.trimIDs(9, 5)
@@ -144,7 +144,7 @@ func TestReplaceSucceedsInFullPipeline(t *testing.T) {
 
 func FuzzReadJobIDs(f *testing.F) {
 	jobs := new(Jobs)
-	jobs.rememberID(&Job{ID: "a", Nonce: 1, State: JobFailed})
+	jobs.addPastJob(&Job{ID: "a", Nonce: 1, State: JobFailed})
 	var stored bytes.Buffer
 	_, _ = jobs.IDs.WriteTo(&stored) // writing to a bytes.Buffer cannot fail
 	f.Add(stored.Bytes())

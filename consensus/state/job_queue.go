@@ -9,18 +9,19 @@ import (
 )
 
 // This file applies the commands of the job queue. From feature version 4 on, a submitted job waits in its pipeline's
-// Backlog. It is opened, that is, handed to the tap, only when the pipeline can take it:
+// Backlog. The job is opened, that is, handed to the tap, only when the pipeline can take it:
 //
 //	Enqueue ──> scheduled ──(1)──> ready ──(2)──> Jobs.Open ──(3)──> Jobs.Ended
 //
 //  1. A Release command, which carries the current time, finds the job due. A job without a delay starts out ready.
 //  2. Fewer jobs are open than the limit Jobs.Window allows. The job gets its Number, and the tap reads it.
-//  3. A job update, whose type is named News, reports that the job has ended. It moves to the history, Jobs.Ended.
+//  3. A job update, whose type is named News, reports that the job has ended. The job moves to Jobs.Ended, a list of
+//     limited size that is called the job history.
 //
 // A job may have a callback: a URL to which it is posted once it has ended. Until that has happened, the job is
 // retained, and counts against the same size limit as the open jobs.
 //
-// Each command in this file raises the feature version, so all nodes must support version 4.
+// Applying any command of this file raises the cluster's feature version to at least 4, so all nodes must support it.
 
 const (
 	// featureBacklog is the feature version that introduced backlogs and schedules.
@@ -31,8 +32,8 @@ const (
 	kindCancelJobs  Kind = "cancel"
 	kindReleaseJobs Kind = "release"
 
-	// JobsMaxUnset is the stored limit on the number of jobs (topology.Jobs.Max) if the pipeline file sets no limits.
-	// Releases before 0.4.0 stored this number as their default. It is interpreted as JobsMaxDefault.
+	// JobsMaxUnset is stored as the limit on the number of jobs (topology.Jobs.Max) if the pipeline file sets no limits. It
+	// was the default before release 0.4.0. The limit that actually applies in that case is JobsMaxDefault.
 	JobsMaxUnset   = 10_000
 	JobsMaxDefault = 100_000
 	// BacklogBytesDefault is the default limit on the total size of a pipeline's unfinished jobs.
@@ -48,7 +49,8 @@ func Enqueue(pipeline string, jobs ...Job) Command {
 }
 
 // Requeue returns a command that makes scheduled jobs ready immediately, and enqueues ended jobs as new attempts. It
-// skips a job whose Attempt or State has changed. If any job does not fit, the command changes nothing.
+// skips a job whose Attempt or State is no longer the one given here. If any new attempt would exceed the limits of the
+// backlog, the command changes nothing.
 func Requeue(pipeline string, nowMS int64, jobs ...Job) Command {
 	return Command{Version: commandVersion, Kind: kindRequeueJobs, Name: pipeline, Jobs: jobRefs(jobs), NowMS: nowMS}
 }
@@ -80,7 +82,7 @@ type queueEditor struct {
 // editQueue returns an editor for the named pipeline. It copies the pipeline, its Jobs and its Backlog on write, so
 // that the previous State is not modified.
 func (s *State) editQueue(name string) (*queueEditor, error) {
-	p, err := s.mutableOpenJobs(name)
+	p, err := s.mutableOpenJobs(name) // copies everything except the job history and the backlog
 	if err != nil {
 		return nil, err
 	}
@@ -126,7 +128,8 @@ func (q *queueEditor) dropEmptyBacklog() {
 	}
 }
 
-// Enqueues is a dry run of Enqueue. It returns for each job why it would be rejected, or nil.
+// Enqueues checks whether Enqueue would accept the jobs, without changing s. It returns for each job why it would be
+// rejected, or nil.
 func (s *State) Enqueues(pipeline string, submitted []Job) ([]error, error) {
 	next := *s
 	q, err := next.editQueue(pipeline)
@@ -136,9 +139,10 @@ func (s *State) Enqueues(pipeline string, submitted []Job) ([]error, error) {
 	return q.enqueue(submitted)
 }
 
-// applyEnqueue applies Enqueue. The entire command is rejected if any of its jobs is. It is also rejected if it is
-// fenced off: one of its jobs may have been rejected since the command was created, and a delayed copy of the command
-// must not add that job after all.
+// applyEnqueue applies Enqueue. The entire command is rejected if any of its jobs is.
+//
+// A command may also be delayed. Meanwhile its client may have submitted the same job through another node, and been told
+// that the queue is busy. The job must not run after that, so isFencedOff detects such a command, and it is rejected too.
 func (q *queueEditor) applyEnqueue(c Command) error {
 	if q.state.isFencedOff(c, q.Jobs) {
 		return ErrBusy
@@ -158,11 +162,11 @@ func (q *queueEditor) enqueue(submitted []Job) ([]error, error) {
 	rejections := make([]error, len(submitted))
 	for i := range submitted {
 		job := &submitted[i]
-		// A held job is still in the State in full. Of a job that has left the history, IDs has only a summary.
-		held, summary := existing[job.ID], q.IDs.find(job)
+		// The State has a job in full until it is dropped from the job history. After that, q.IDs has only a summary of it.
+		stored, summary := existing[job.ID], q.IDs.find(job)
 		switch {
-		case held != nil:
-			rejections[i] = checkSameDoc(held, job)
+		case stored != nil:
+			rejections[i] = checkSameDoc(stored, job)
 		case summary == nil:
 			rejections[i] = q.addAttempt(*job, limits)
 			if rejections[i] == nil {
@@ -209,7 +213,8 @@ func (q *queueEditor) addAttempt(job Job, limits topology.Jobs) error {
 	// limits.Partial is the pipeline's setting for all of its jobs.
 	job.AllowPartial = job.AllowPartial || limits.Partial
 	if !q.state.RemembersIDs() {
-		job.Nonce = 0 // Nonce is the random ID of a submission, which older feature versions do not store
+		// The Nonce is a random ID of the submission. Older feature versions, which keep no summaries of jobs, do not store it.
+		job.Nonce = 0
 	}
 	w := newWaitingJob(&job)
 	if q.Backlog.Len()+len(q.Open) >= limits.Max || q.Backlog.totalBytes+int64(q.openBytes+w.accountedBytes()) > int64(limits.Bytes) {
@@ -236,6 +241,7 @@ func (q *queueEditor) applyRequeue(refs []Job, nowMS int64) error {
 		job := existing[ref.ID]
 		delete(existing, ref.ID) // the command may list a job twice
 		switch {
+		// Skip a job that has changed, or that is ready or open already (JobAccepted).
 		case job == nil || job.Attempt != ref.Attempt || job.State != ref.State || job.State == JobAccepted:
 		case job.State == JobScheduled:
 			q.makeReady(q.Backlog.find(job.ID), nowMS)
@@ -278,7 +284,7 @@ func (q *queueEditor) removeEnded(remove map[*Job]bool) {
 		}
 		return remove[job]
 	})
-	// Rebuild the lookup hashes of the remaining jobs.
+	// The job history is searched through a parallel slice of hashes of the job IDs, which must be rebuilt.
 	q.rehashHistory()
 	for i := len(q.Calling) - 1; i >= 0; i-- {
 		if remove[q.Calling[i]] {
@@ -319,7 +325,8 @@ func (q *queueEditor) endWaitingJob(w *waitingJob, state JobState, nowMS int64) 
 		q.endedInBacklog = append(q.endedInBacklog, job)
 		return true
 	}
-	// The open jobs may exceed the size up to which new jobs are accepted by the maximum size of one log entry.
+	// New jobs are opened only until the open jobs take maxAcceptBytes. For ending a job, the limit is higher by the maximum
+	// size of one log entry.
 	if q.openBytes+w.accountedBytes() > q.state.openCapacity(q.Jobs, maxAcceptBytes+EntryBytesMax) {
 		return false
 	}

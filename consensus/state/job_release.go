@@ -1,10 +1,13 @@
 package state
 
-// This file moves jobs out of the backlog. A waiting job is "scheduled" until its start time, and then "ready". It is
-// "open" from the time when the tap may read it until it ends.
+// This file moves jobs out of the backlog. A waiting job is "scheduled" until its start time, and then "ready". It becomes
+// "open" when it is released to the pipeline's job tap, which emits each job as a record. It stays open until it ends.
 //
-// The tap uses Release commands to set the limit on open jobs, Jobs.Window. Every log entry that ends an open job also
-// opens the next ready one, so starting a job takes no entry of its own.
+// The tap proposes Release commands to set the limit on open jobs, Jobs.Window. When a log entry ends an open job, that
+// same entry opens the next ready one, so opening a job needs no further entry.
+//
+// A waiting job may have a timer, which fires at its start time or, once it is ready, at its timeout. The state machine
+// cannot read a clock, so Release commands also carry the current time, and applying one fires the timers that are due.
 
 const (
 	// WindowMax is the maximum number of open jobs in a pipeline.
@@ -14,14 +17,15 @@ const (
 	maxBytesPerRelease  = 16 << 20
 )
 
-// Release returns a command that sets the limit on open jobs, and advances the backlog's clock to nowMS. Scheduled jobs
-// that are due become ready, and jobs that have waited too long time out. One command may not handle all of them, in
-// which case the next timer deadline (Backlog.WakeMS) stays in the past.
+// Release returns a command that sets the limit on open jobs, and fires the timers that are due at nowMS, in Unix
+// milliseconds. Scheduled jobs then become ready, and jobs that have waited too long time out. One command fires only a
+// limited number of timers. If some remain, Backlog.WakeMS, the time of the next timer, stays in the past, and another
+// Release is needed.
 func Release(pipeline string, maxOpen int, nowMS int64) Command {
 	return Command{Version: commandVersion, Kind: kindReleaseJobs, Name: pipeline, Window: maxOpen, NowMS: nowMS}
 }
 
-// applyRelease applies a Release command to q, a writable copy of one pipeline's jobs.
+// applyRelease applies a Release command to the jobs of one pipeline.
 func (q *queueEditor) applyRelease(maxOpen int, nowMS int64) {
 	q.Window = min(max(maxOpen, 0), WindowMax)
 	for fired, bytes := 0, 0; fired < maxTimersPerRelease && bytes < maxBytesPerRelease; fired++ {
@@ -33,8 +37,8 @@ func (q *queueEditor) applyRelease(maxOpen int, nowMS int64) {
 		if w.isScheduled() {
 			q.makeReady(w, nowMS)
 		} else if !q.endWaitingJob(w, JobTimedOut, nowMS) {
-			// A job with a callback (a notification of its result) must be retained until that is sent, and there is no
-			// space for it yet.
+			// The job has timed out, but cannot end yet. It has a callback, a notification of its result, and must be among the open
+			// jobs until that is sent. The open jobs are at their byte limit, so a later Release has to try again.
 			return
 		}
 	}
@@ -47,14 +51,14 @@ func (q *queueEditor) makeReady(w *waitingJob, nowMS int64) {
 	q.Turns++
 	ready := *w
 	ready.readySeq = q.Turns
-	ready.notBeforeMS = min(w.notBeforeMS, nowMS)
+	ready.notBeforeMS = min(w.notBeforeMS, nowMS) // the job's timeout counts from this time
 	q.Backlog.add(&ready)
 }
 
-// openJob assigns a Number to a job, and moves it from the backlog to Jobs.Open, where the tap reads it.
+// openJob gives a job the next sequence number, and moves it from the backlog to Jobs.Open, where the tap reads it.
 func (q *queueEditor) openJob(w *waitingJob) {
 	q.Backlog.remove(w)
-	q.Last++ // the most recently assigned job number
+	q.Last++ // Last is the most recently assigned sequence number.
 	job := w.toJob()
 	job.Number, job.State = q.Last, JobAccepted
 	q.Open = append(q.Open, job)
@@ -79,6 +83,7 @@ func (s *State) openReadyJobs() {
 // Otherwise it returns nil.
 func (s *State) nextToOpen(p *Pipeline) *waitingJob {
 	w := p.nextReady()
+	// accountedBytes estimates the size of the job, and admissionCapacity is the pipeline's byte limit for open jobs.
 	if w == nil || p.Jobs.openBytes+w.accountedBytes() > s.admissionCapacity(p.Jobs) {
 		return nil
 	}

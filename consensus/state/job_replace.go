@@ -7,8 +7,10 @@ import (
 
 const kindReplaceJob Kind = "replace"
 
-// JobVersion identifies a state of a job for the compare-and-swap in Replace. A job first waits in the backlog. It is
-// open from when the pipeline's tap may read it until it ends, and only then does it have a Number.
+// JobVersion identifies a state of a job for the compare-and-swap in Replace.
+//
+// A job first waits in the backlog. It is then opened, which gives it a Number and lets the pipeline's tap read it. The
+// job stays open until it ends, for example by succeeding or failing.
 //
 // The version changes whenever the job is replaced, is retried, reaches its scheduled time, is opened or ends. The zero
 // value stands for a job that does not exist.
@@ -16,7 +18,7 @@ type JobVersion struct {
 	Nonce   uint32   `json:"nonce,omitempty"` // random ID of the submission that created the job
 	Attempt int      `json:"attempt,omitempty"`
 	State   JobState `json:"state,omitempty"`
-	Open    bool     `json:"open,omitempty"` // the job has left the backlog for the tap, and has not ended
+	Open    bool     `json:"open,omitempty"` // the job has been opened, and has not ended
 }
 
 // Version returns the job's current version. The receiver may be nil.
@@ -31,12 +33,15 @@ func (j *Job) Version() JobVersion {
 // and an ended job gets a new attempt. job must have a Nonce, the random number that identifies its submission.
 //
 // The command is a compare-and-swap: it is rejected if the existing job is open, or is not at the expected version.
-// The proposer therefore knows what it has replaced, and a delayed duplicate of the command has no effect. The command
-// raises the feature version, so all nodes must support NewestRules.
+// The proposer therefore knows what it has replaced, and a delayed duplicate of the command has no effect.
+//
+// Older releases do not know the command, and applying it raises the cluster's feature version. The caller must therefore
+// make sure that all nodes support the newest one, NewestRules.
 func Replace(pipeline string, job Job, expected JobVersion) Command {
 	return Command{Version: commandVersion, Kind: kindReplaceJob, Name: pipeline, Jobs: []Job{job}, Seen: expected}
 }
 
+// applyReplace applies a Replace command to q, a writable copy of the pipeline's jobs.
 func (q *queueEditor) applyReplace(c Command) error {
 	if len(c.Jobs) != 1 || c.Jobs[0].Nonce == 0 {
 		return errors.New("replace a job: none is named")
@@ -53,8 +58,8 @@ func (q *queueEditor) applyReplace(c Command) error {
 		return nil // duplicate of a command that was already applied
 	case version != c.Seen || version.Open: // Seen is the version that the proposer expects
 		return fmt.Errorf("job %s has changed meanwhile: try again", job.ID)
-	// The command was delayed, and its client may have been told meanwhile that the queue is busy. The job must then not
-	// be added after all.
+	// Since this command was created, another submission of the job may have been rejected with ErrBusy. The client then
+	// believes that the job was not added, so this delayed command must not add it after all.
 	case q.state.isFencedOff(c, q.Jobs):
 		return ErrBusy
 	case old == nil:
@@ -64,6 +69,7 @@ func (q *queueEditor) applyReplace(c Command) error {
 		return q.addRetry(*old, job, limits)
 	}
 	q.Backlog.remove(q.Backlog.find(job.ID))
-	job.Attempt = old.Attempt - 1 // reuse the attempt number, since that attempt never started
+	// The old job was still waiting, so its attempt never started. Reuse that attempt's number, which addAttempt increments.
+	job.Attempt = old.Attempt - 1
 	return q.addAttempt(job, limits)
 }

@@ -3,8 +3,9 @@ package state
 // All pipelines share the limited space for jobs in the State. Without isolation, stalled pipelines could fill that
 // space and stop a healthy one.
 //
-// From the feature version featureReserves on, each pipeline therefore has private reserves, and only its bytes beyond
-// them count against the shared limits. Stalled pipelines can then slow a healthy one down, but cannot stop it.
+// From the feature version featureReserves on, each pipeline therefore has reserves, which are amounts of space that no
+// other pipeline can use. Only its bytes beyond them count against the shared limits. Stalled pipelines can then slow a
+// healthy one down, but cannot stop it.
 //
 // A job first waits in the backlog. It is then opened, which means that it is released to the pipeline's tap, and stays
 // open until it ends. A pipeline has one reserve for its waiting jobs, and one for its open jobs. In this file, a *Jobs
@@ -16,7 +17,8 @@ const (
 	// openReserveBytes is the reserve for open jobs. One half is for the submitted documents, and fits one of the maximum
 	// size. The other half is for the results that are stored for those jobs.
 	openReserveBytes = 256 << 10
-	// backlogReserveBytes is the reserve for waiting jobs. These reserves are carved out of maxTotalBacklogBytes.
+	// backlogReserveBytes is the reserve for waiting jobs. Unlike the reserve for open jobs, it is not extra space, but is
+	// deducted from maxTotalBacklogBytes, the limit for the backlogs of all pipelines together.
 	backlogReserveBytes = 1 << 20
 )
 
@@ -31,7 +33,8 @@ func (s *State) openReserve() int {
 // sharedBytesUsed returns how many bytes of a pipeline's open jobs count against the shared limits.
 func (s *State) sharedBytesUsed(jobs *Jobs) int { return max(jobs.openBytes-s.openReserve(), 0) }
 
-// sharedBytesAvailable returns how much of a shared limit remains after subtracting what the other pipelines use.
+// sharedBytesAvailable returns how much of a shared limit on open jobs is left for the pipeline that has jobs, after
+// subtracting what the other pipelines use.
 func (s *State) sharedBytesAvailable(jobs *Jobs, limit int) int {
 	open, _ := s.totalJobBytes()
 	return max(limit-(open-s.sharedBytesUsed(jobs)), 0)
@@ -42,14 +45,15 @@ func (s *State) openCapacity(jobs *Jobs, limit int) int {
 	return s.openReserve() + s.sharedBytesAvailable(jobs, limit)
 }
 
-// admissionCapacity returns the total size of open jobs, in bytes, up to which a pipeline may open more. It is half of
-// the reserve, plus three quarters of what the other pipelines leave of maxAcceptBytes, the shared limit that applies
-// to new jobs.
+// admissionCapacity returns the total size of open jobs, in bytes, up to which a pipeline may open more. It has two
+// parts. The first is the half of the reserve that is meant for documents. The second is three quarters of what the other
+// pipelines leave of maxAcceptBytes, the shared limit for opening jobs, so that one pipeline never takes all of that.
 func (s *State) admissionCapacity(jobs *Jobs) int {
 	return s.openReserve()/2 + s.sharedBytesAvailable(jobs, maxAcceptBytes)/4*3
 }
 
-// backlogCapacity returns the size that a pipeline's unfinished jobs may reach, given the other pipelines' backlogs.
+// backlogCapacity returns the size in bytes that a pipeline's unfinished jobs may reach. It is what the backlogs and
+// reserves of the other pipelines leave of maxTotalBacklogBytes.
 func (s *State) backlogCapacity(jobs *Jobs) int64 {
 	free := int64(maxTotalBacklogBytes)
 	for i := range s.Pipelines {
@@ -60,8 +64,9 @@ func (s *State) backlogCapacity(jobs *Jobs) int64 {
 	if s.Rules < featureReserves {
 		return free
 	}
-	// Set aside a reserve for every pipeline that may exist, but leave this one its own reserve if that much is free.
-	// Pipelines that call registered HTTP workers (processors) have a separate limit on their number.
+	// Set aside a reserve for as many pipelines as a cluster can have. That is the sum of two limits, because pipelines that
+	// call registered HTTP workers (processors) are counted separately. If less than one reserve remains after that, this
+	// pipeline still gets its own, as far as space is free.
 	return max(free-(maxPipelines+maxProcessorPipelines)*backlogReserveBytes, min(free, backlogReserveBytes))
 }
 
@@ -73,11 +78,12 @@ func (s *State) NeedsReserves() bool {
 	}
 	for i := range s.Pipelines {
 		p := &s.Pipelines[i]
-		// nextReady returns a waiting job that may start, and that the limit on the number of open jobs allows. Only a lack
-		// of space keeps such a job in the backlog, so check whether it would fit into a reserve.
+		// nextReady returns the waiting job that is next to be opened, if nothing but a lack of space holds it back. Reserves
+		// would help if that job fits into the half of a reserve that is meant for documents.
 		if job := p.nextReady(); job != nil && p.Jobs.openBytes+job.accountedBytes() <= openReserveBytes/2 {
 			return true
 		}
 	}
+	// Reserves are also needed once the backlogs together are close to their limit.
 	return s.BacklogBytes() > maxTotalBacklogBytes/4*3
 }

@@ -7,35 +7,37 @@ import (
 	"slices"
 )
 
-// This file accounts for the space that jobs take in the State's JSON encoding. That covers open jobs, which the
-// pipeline's tap may read and which have not ended, and the history of ended jobs. Jobs that still wait in a Backlog
-// are stored and limited separately.
+// This file accounts for the space that jobs take in the State's JSON encoding. A job first waits in a Backlog, which is
+// stored and limited separately. It becomes open when the pipeline's tap is allowed to read it. When it ends, it moves to
+// the history of ended jobs. The limits here cover the open jobs and the history.
 //
-// The limits apply to all pipelines together, because this part of the State must fit into one consensus message.
-// On top of these shared limits, each pipeline has a private reserve: space for open jobs that no other can use.
+// They apply to all pipelines together, because a node must be able to send this part of the State to another in one
+// message. In addition to the shared space, each pipeline has a private reserve for open jobs that no other can use.
 
 const (
-	// maxAcceptBytes is the size that the open jobs may reach by accepting a new job.
+	// maxAcceptBytes is the limit on the total size of the open jobs that applies when a new job is accepted.
 	maxAcceptBytes = 4 << 20
-	// maxOpenBytes is the size that the open jobs may reach by storing a result. The headroom above maxAcceptBytes holds
-	// two Raft log entries of the maximum size, filled with results.
+	// maxOpenBytes is the higher limit up to which jobs that are already open may grow as their results are stored. The
+	// headroom above maxAcceptBytes holds two Raft log entries of the maximum size, filled with results.
 	maxOpenBytes = maxAcceptBytes + 2*EntryBytesMax
 	// maxHistoryBytes is the maximum size of the ended jobs.
 	maxHistoryBytes = 4 << 20
 
-	// The overheads are the bytes that JSON field names and numbers add to each kind of object.
+	// The overheads are the bytes that JSON field names and numbers add to a job, and to each of its results, trace steps
+	// and failures.
 	jobOverhead, resultOverhead, stepOverhead, failureOverhead = 200, 50, 64, 80
 )
 
-// UnmarshalJSON decodes the jobs, and rebuilds the derived fields: the byte counts and the ID hashes of the history.
+// UnmarshalJSON decodes the jobs, and rebuilds the fields that are not encoded: the byte counts, and the hashes of the
+// ended jobs' IDs.
 func (j *Jobs) UnmarshalJSON(b []byte) error {
 	type plain Jobs
 	*j = Jobs{}
 	if err := json.Unmarshal(b, (*plain)(j)); err != nil {
 		return err
 	}
-	// A job may have a callback, a URL to notify when the job ends. Calling holds the jobs that have left the history
-	// while their callback is still pending. They count as open.
+	// A job may have a callback, a URL to notify when the job ends. If the job is evicted from the history before that
+	// URL has been called, it moves to the list j.Calling. Such jobs count as open.
 	for _, job := range slices.Concat(j.Open, j.Calling) {
 		j.openBytes += job.accountedBytes()
 	}
@@ -85,13 +87,13 @@ func (s *State) trimHistory() {
 // evictOldest removes the oldest job from the history. If keepForCallback is set, a job whose callback is still
 // pending moves to j.Calling.
 //
-// An earlier State may share the backing array of j.Ended, so the slice is only resliced. It is cloned once the
-// evicted jobs that the array keeps alive outweigh the remaining ones.
+// An earlier State may share the backing array of j.Ended, so the job cannot be cleared from it, and stays in memory. To
+// bound that waste, the slice is cloned once such jobs take more bytes than the remaining ones.
 func (j *Jobs) evictOldest(keepForCallback bool) {
 	if keepForCallback {
 		j.retainForCallback(j.Ended[0])
 	}
-	j.rememberID(j.Ended[0]) // so that a late repeat of the submission is still deduplicated
+	j.addPastJob(j.Ended[0]) // so that a late repeat of the submission is still deduplicated
 	n := j.Ended[0].accountedBytes()
 	j.Ended, j.endedBytes, j.evictedBytes = j.Ended[1:], j.endedBytes-n, j.evictedBytes+n
 	if len(j.endedHashes) > 1 {
@@ -106,7 +108,7 @@ func (j *Jobs) evictOldest(keepForCallback bool) {
 
 // accountedBytes returns the size at which the job counts against the limits. It estimates the job's JSON encoding.
 func (j *Job) accountedBytes() int {
-	// Called is the outcome of the callback.
+	// j.Called is a text that describes the outcome of the callback.
 	n := submissionBytes(j.ID, j.Callback, len(j.Doc)) + jsonStringBytes(j.Called) + j.Failure.accountedBytes()
 	for i := range j.Results {
 		n += j.Results[i].accountedBytes()
@@ -122,7 +124,8 @@ func submissionBytes(id, callback string, docBytes int) int {
 	return jobOverhead + len(id) + base64.StdEncoding.EncodedLen(docBytes) + jsonStringBytes(callback)
 }
 
-// Bytes returns an upper bound on the size that a job update (News) adds to its job.
+// Bytes returns an upper bound on the size that n adds to its job. A News is an update to one job, such as a result or
+// a failure.
 func (n News) Bytes() int {
 	return n.Result.accountedBytes() + n.Failure.accountedBytes() + stepsBytes(n.Steps)
 }

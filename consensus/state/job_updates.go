@@ -7,12 +7,15 @@ import (
 	"weir/topology"
 )
 
-// This file applies job updates, which have the type News. The nodes that process a job report its results, its
-// failure and finally its end, in Raft commands of the kind Tell. A job is open while it is being processed. Results
-// and failures accumulate on the open job, and the end moves the job to Jobs.Ended, the history of ended jobs.
+// This file applies job updates, which have the type News. The nodes that process a job send updates in Raft commands of
+// the kind Tell, to report the job's results, its failure and finally its end. A job is open while it is being processed.
+// Results and failures accumulate on the open job, and the end moves the job to Jobs.Ended, the history of ended jobs.
 //
-// An update may also carry steps, each of which records that one role has forwarded a record of the job, or the outcome
-// of the job's callback, which notifies the submitter that the job has ended.
+// A job's Steps list the roles that have processed and forwarded one of its records. They have nothing to do with built-in
+// steps such as jq. An update may add to that list.
+//
+// A job may have a callback, an HTTP request that notifies the submitter of its end. An update reports the outcome of that
+// request in the field Called.
 
 // maxResultsPerJob is the maximum number of results of a job. Each new result is compared with all earlier ones to
 // detect duplicates.
@@ -21,15 +24,16 @@ const maxResultsPerJob = 1000
 // applyJobUpdates applies the updates of one Tell command to the named pipeline, and returns the jobs that they have
 // ended. Apart from callback outcomes, it ignores updates for jobs that are not open.
 //
-// If the State has no space for a result, the command is rejected with ErrBusy. Other updates are never rejected for
-// lack of space, because only the end of a job frees any. A failure that does not fit is shortened instead.
-func (s *State) applyJobUpdates(name string, updates []News) (ended endedJobBatch, err error) {
-	p, err := s.mutableOpenJobs(name)
+// The total size of open jobs is limited. If a result does not fit, the command is rejected with ErrBusy. Other updates
+// are accepted regardless: only the end of a job frees space, so rejecting them could leave the State full forever. If a
+// failure does not fit, its reason is replaced by the short text NoRoom, and the update's Steps are dropped.
+func (s *State) applyJobUpdates(pipeline string, updates []News) (ended endedJobBatch, err error) {
+	p, err := s.mutableOpenJobs(pipeline)
 	if err != nil {
 		return ended, err
 	}
-	jobs, topo := p.Jobs, p.Whole() // Whole returns the pipeline's complete definition, including draining roles
-	// Only the end of a job and the outcome of a callback (Called) modify the history.
+	jobs, definition := p.Jobs, p.Whole() // Whole returns the pipeline's complete definition, including draining roles
+	// Only the end of a job and the outcome of a callback modify the history. Clone it first, since the previous State shares it.
 	if slices.ContainsFunc(updates, func(u News) bool { return u.Ended != "" || u.Called != "" }) {
 		jobs.cloneHistory(len(updates))
 	}
@@ -54,17 +58,19 @@ func (s *State) applyJobUpdates(name string, updates []News) (ended endedJobBatc
 			jobs.Open[i], jobs.openBytes = &job, jobs.openBytes+job.accountedBytes()
 			continue
 		}
-		job.Skipped = job.skippedRoles(topo)
+		job.Skipped = job.skippedRoles(definition)
 		jobs.Open = slices.Delete(jobs.Open, i, i+1)
 		jobs.appendToHistory(&job)
-		ended = endedJobBatch{name, append(ended.jobs, &job)}
+		ended = endedJobBatch{pipeline, append(ended.jobs, &job)}
 	}
-	for limits := jobLimits(topo); limits != nil && len(jobs.Ended) > limits.History; {
-		// If the cluster's feature version supports it, an evicted job is retained elsewhere while its callback is pending.
+	for limits := jobLimits(definition); limits != nil && len(jobs.Ended) > limits.History; {
+		// Remove the oldest job from the history. If its callback is still pending, the job moves to Jobs.Calling, provided that
+		// the cluster's feature version supports this.
 		jobs.evictOldest(s.retainsForCallbacks())
 	}
-	s.trimHistory()
-	// The IDs of evicted jobs are remembered for a while. Drop those that have expired or exceed the limit.
+	s.trimHistory() // enforces the limit in bytes on the histories of all pipelines together
+	// To detect a repeated submission, the ID of a job is remembered for a while after the job has left the history. Forget
+	// the IDs that have expired, and keep at most maxPastJobs.
 	s.trimIDs(jobs.EndedMS, maxPastJobs)
 	return ended, nil
 }
@@ -111,8 +117,8 @@ func (j *Job) wasForwardedBy(role string) bool {
 }
 
 // skippedRoles returns the roles that received nothing of the job because of its failure, nearest to the failed role
-// first. A role is skipped if all its inputs come from failed or skipped roles. A merge is skipped if any input does,
-// unless the merge continued without that input.
+// first. A role is skipped if all its incoming edges come from failed or skipped roles. For a merge, one such edge is
+// enough. A role that has forwarded a record of the job, such as a merge that went on without a part, is never skipped.
 func (j *Job) skippedRoles(p topology.Pipeline) []string {
 	if j.Failure == nil || j.wasForwardedBy(j.Failure.Role) {
 		return nil
@@ -122,7 +128,7 @@ func (j *Job) skippedRoles(p topology.Pipeline) []string {
 	for i := 0; i < len(unreached); i++ {
 		for _, e := range p.Graph.Out(unreached[i]) {
 			switch r, _ := p.Role(e.To); {
-			// Not skipped: the target of the failed role's error port, a role already listed, and one that forwarded a record.
+			// Not skipped: a role on the failed role's port "err", a role already listed, and one that has forwarded a record.
 			case i == 0 && e.Port == "err", slices.Contains(unreached, e.To), j.wasForwardedBy(e.To):
 			// Skipped: a merge (GatherParts), and a role that has no reachable input left.
 			case r.Gather == topology.GatherParts, !slices.ContainsFunc(p.Graph.In(e.To), isReachable):

@@ -16,11 +16,14 @@ type awaitedJob struct {
 	ended   *Job // nil until the job ends
 }
 
-// Awaited is the set of jobs that callers on this node are waiting for. It captures the outcome of each one.
+// Awaited is the set of jobs that callers on this node are waiting for. When such a job ends, Awaited retains its outcome.
 //
-// Polling the State is not enough. It keeps a bounded history of ended jobs, and a single log entry can both end a job
-// and push it out of that history. A caller therefore registers with Await, the node passes each applied entry to
-// Take, which moves the ended jobs out of the entry, and the caller reads the outcome with Ended.
+// A caller that only polled the State could miss the outcome. The State keeps a bounded history of ended jobs, and a single
+// log entry can both end a job and push it out of that history. Instead:
+//
+//  1. The caller registers the job with Await, which does not block.
+//  2. The node passes each log entry that it has applied to Take, which saves the registered jobs that the entry has ended.
+//  3. The caller reads the outcome with Ended.
 //
 // The zero value is ready to use, and safe for concurrent use.
 type Awaited struct {
@@ -60,8 +63,8 @@ func (aw *Awaited) Ended(pipeline, id string) *Job {
 	return nil
 }
 
-// Take records the awaited jobs that an applied entry has ended. It also clears the ended jobs from the entry to free
-// their memory, because a node retains recent entries for the non-voting nodes that follow its log.
+// Take saves the awaited jobs that an applied entry has ended, and then clears the entry's list of ended jobs. A node keeps
+// recent entries in memory to send them to observers, and the list would keep those jobs from being garbage collected.
 func (aw *Awaited) Take(e *Entry) {
 	aw.mu.Lock()
 	defer aw.mu.Unlock()

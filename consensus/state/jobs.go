@@ -14,15 +14,15 @@ import (
 //
 // A job moves through three collections of Jobs:
 //
-//  1. Backlog: it waits for its due time or for a worker (see job_queue.go).
+//  1. Backlog: it waits until its start time has come and the pipeline has capacity for it.
 //  2. Open: it is in progress. Opening a job gives it a Number, and makes it available to the tap.
 //  3. Ended: it is in the history, a bounded list of finished jobs.
 //
 // A job may have a callback, an HTTP POST that announces its end. If the job is dropped from the history before that
 // POST is made, it waits in a fourth collection, Calling.
 //
-// Submit and Retry, which this file implements, open jobs directly. They are used in clusters in which some node's
-// release does not support the backlog.
+// The commands Submit and Retry, which this file implements, skip the Backlog and open jobs immediately. They are used
+// while some node of the cluster runs an older release that has no Backlog. job_queue.go has the commands that use it.
 
 const (
 	// JobBytesMax is the maximum size of a job's document, and also of all its results together.
@@ -56,20 +56,20 @@ type Job struct {
 	State      JobState    `json:"state"`
 	Results    []JobResult `json:"results,omitempty"`
 	Failure    *JobFailure `json:"failure,omitempty"`  // only the first failure is kept
-	Steps      []JobStep   `json:"steps,omitempty"`    // timings of the roles, of any kind, that have processed the job
+	Steps      []JobStep   `json:"steps,omitempty"`    // when, where and for how long each role has processed the job
 	Callback   string      `json:"callback,omitempty"` // URL that the job is posted to when it ends; optional
 	Called     string      `json:"called,omitempty"`   // outcome of the callback; "" while it is pending
 
-	AllowPartial bool     `json:"allow_partial,omitempty"` // a job with a result counts as done even if a part failed
+	AllowPartial bool     `json:"allow_partial,omitempty"` // a job with a result counts as done even if some of its records failed
 	Skipped      []string `json:"skipped,omitempty"`       // roles that Failure kept the job from reaching; set at the end
 	Retried      bool     `json:"retried,omitempty"`       // superseded by a later attempt, and kept only for its callback
 
 	AtMS     int64  `json:"at_ms,omitempty"`    // earliest start, from which the timeout counts; 0 means immediately
 	Priority int32  `json:"priority,omitempty"` // higher priorities start first
-	Ticket   uint64 `json:"ticket,omitempty"`   // arrival order of the attempt in the Backlog; 0 if it bypassed that
+	Ticket   uint64 `json:"ticket,omitempty"`   // arrival number of the attempt in the Backlog; 0 if it was never there
 
-	// Nonce is a random number that identifies the submission, if the submitter chose the ID. If it is 0, the ID is not
-	// remembered after the job leaves the history.
+	// Nonce is a random number that identifies the submission. It is set only if the submitter chose the ID. After such a
+	// job has left the history, its ID is still kept in Jobs.IDs, so that submitting it again does not run it twice.
 	Nonce uint32 `json:"nonce,omitempty"`
 }
 
@@ -125,7 +125,7 @@ type Jobs struct {
 	EndedMS int64 `json:"ended_ms,omitempty"` // when the most recent job ended
 
 	Backlog *Backlog `json:"backlog,omitempty"` // nil if no job is waiting
-	Window  int      `json:"window,omitempty"`  // limit on the length of Open, set by the tap
+	Window  int      `json:"window,omitempty"`  // how many jobs may be open at a time; set by the tap
 	Tickets uint64   `json:"tickets,omitempty"` // most recently assigned Job.Ticket, the arrival number in the Backlog
 	// Turns counts the jobs in the Backlog that have become ready to start. Jobs of equal priority start in that order.
 	Turns uint64 `json:"turns,omitempty"`
@@ -146,9 +146,12 @@ func Submit(pipeline string, jobs ...Job) Command {
 	return Command{Version: commandVersion, Kind: kindSubmitJobs, Name: pipeline, Jobs: jobs}
 }
 
-// Probe returns a command that checks whether any of the jobs exists, for a node whose own State may be stale. It is
-// unrelated to health probes. The command is encoded as a Submit without documents, and adds no job. If none of the
-// jobs exists, it is rejected with ErrBusy, which here means "not found". An empty pipeline name matches all pipelines.
+// Probe returns a command that checks whether any of the jobs exists. A node's own copy of the State may lag, whereas a
+// command is applied to the newest State, so a node proposes a Probe before it reports a job as unknown. The command is
+// unrelated to health probes.
+//
+// A Probe is encoded as a Submit without documents, and adds no job. If none of the jobs exists, it is rejected with
+// ErrBusy, which here means "not found". An empty pipeline name matches all pipelines.
 func Probe(pipeline string, ids ...string) Command {
 	c := Submit(pipeline)
 	for _, id := range ids {
@@ -173,8 +176,8 @@ func (j *Jobs) Find(id string) *Job {
 	if j == nil {
 		return nil
 	}
-	if w := j.Backlog.find(id); w != nil {
-		return w.toJob()
+	if waiting := j.Backlog.find(id); waiting != nil {
+		return waiting.toJob()
 	}
 	for _, job := range slices.Backward(j.Open) {
 		if job.ID == id {
@@ -197,8 +200,8 @@ func (j *Jobs) FindAll(jobs []Job) map[string]*Job {
 	found := make(map[string]*Job, len(jobs))
 	for _, job := range jobs {
 		found[job.ID] = nil
-		if w := j.Backlog.find(job.ID); w != nil {
-			found[job.ID] = w.toJob()
+		if waiting := j.Backlog.find(job.ID); waiting != nil {
+			found[job.ID] = waiting.toJob()
 		}
 	}
 	for _, list := range [3][]*Job{j.Calling, slices.Collect(j.historyCandidates(jobs)), j.Open} {
@@ -371,6 +374,7 @@ func (s *State) applyRetry(name string, refs []Job) error {
 	if current != nil && (current.Number > refs[0].Number || current.Number == 0) {
 		return nil // duplicate command: a later attempt exists
 	}
+	// Remove the ended attempt from the collection that holds it, which is either Ended or Calling.
 	if i := slices.Index(jobs.Ended, current); i >= 0 {
 		jobs.Ended, jobs.endedBytes = slices.Delete(jobs.Ended, i, i+1), jobs.endedBytes-current.accountedBytes()
 		jobs.rehashHistory()

@@ -14,7 +14,8 @@ import (
 // This file defines the replicated state of a pipeline, and applies the commands that create, update and remove one.
 //
 // A pipeline can change while records flow. The roles and edges that a change removes are not deleted immediately.
-// They drain first ("leaving" in exported names), and a Settle command deletes them once they have no records in flight.
+// They are moved to Pipeline.Leaving, where they drain. Once they have no records in flight, a command named Settle
+// deletes them.
 
 // Pipeline is a pipeline's definition together with its runtime state in the cluster.
 type Pipeline struct {
@@ -28,7 +29,7 @@ type Pipeline struct {
 
 	Paused      bool     `json:"paused,omitempty"`       // all taps are paused
 	PausedRoles []string `json:"paused_roles,omitempty"` // sorted
-	PausedAt    uint64   `json:"paused_at,omitempty"`    // index of the last pause or resume entry
+	PausedAt    uint64   `json:"paused_at,omitempty"`    // not a time, but the log index of the last pause or resume
 
 	// Leaving holds the draining roles and edges of earlier versions.
 	Leaving Leaving `json:"leaving,omitzero"`
@@ -82,16 +83,17 @@ func (p Pipeline) Whole() topology.Pipeline {
 	return full
 }
 
-// Ends reports whether the pipeline or any part of it is draining.
+// Ends reports whether the pipeline or any part of it has been removed, and is still draining.
 func (p Pipeline) Ends() bool { return p.Removed || !p.Leaving.IsZero() }
 
-// Leaves reports whether a role is draining.
+// Leaves reports whether a role has been removed, alone or with its pipeline, and is still draining.
 func (p Pipeline) Leaves(role string) bool {
 	return p.Removed || slices.ContainsFunc(p.Leaving.Roles, func(r topology.Role) bool { return r.Name == role })
 }
 
-// Closed reports whether an edge accepts no new records. That is the case if the edge started to drain while its source
-// role remained in the pipeline.
+// Closed reports whether a removed edge accepts no new records. An edge that is removed together with its upstream role
+// stays open, so that the role can drain. Any other removed edge is closed. Leaving.Closed lists the edges that an
+// earlier update has closed, which stay closed even if their upstream role is removed later.
 func (p Pipeline) Closed(e topology.Edge) bool {
 	return !p.Leaves(e.From) && slices.Contains(p.Leaving.Edges, e) || slices.Contains(p.Leaving.Closed, e)
 }
@@ -141,7 +143,8 @@ func (s *State) mutablePipeline(name string) *Pipeline {
 // Unfinished returns the roles with `mode: whole` that have not emitted all their results yet. Their input is already
 // acked, so it would be lost if they were removed.
 func (p Pipeline) Unfinished() (roles []string) {
-	// Such a role reads its own results like a tap, so it has a claim, which is Done once all of them are acked.
+	// Such a role reads its stored results like a tap reads a partition, so it has a claim. The claim is marked Done once
+	// all results are acked.
 	for _, c := range p.Claims {
 		r, _ := p.Role(c.Role)
 		if p.Failed == nil && !c.Done && r.Kind == topology.KindWhole && !slices.Contains(roles, r.Name) {
@@ -151,10 +154,10 @@ func (p Pipeline) Unfinished() (roles []string) {
 	return roles
 }
 
-// hasServingNode reports whether any node serves a role of p, in which case records may be in flight. A pipeline that a
-// command such as `weir run --join` has started for itself names that command's node in p.Owner. It is served exactly as
-// long as that node is in the roster.
+// hasServingNode reports whether any node serves a role of p, in which case records may be in flight.
 func (s *State) hasServingNode(p topology.Pipeline) bool {
+	// A command such as `weir run --join` starts a temporary node, and a pipeline that belongs to that node, its Owner.
+	// Such a pipeline is served exactly as long as that node is in the roster.
 	if p.Owner != "" {
 		_, inRoster := s.Node(p.Owner)
 		return inRoster
@@ -164,26 +167,29 @@ func (s *State) hasServingNode(p topology.Pipeline) bool {
 	})
 }
 
-// applyCreate applies Create. If the pipeline exists, its definition is left unchanged.
+// applyCreate applies the Create command. If the pipeline exists, its definition is left unchanged.
 func (s *State) applyCreate(p *topology.Pipeline) error {
 	if p == nil || p.Name == "" {
 		return errors.New("create pipeline: it has no name")
 	}
 	old, exists := s.Pipeline(p.Name)
 	if !exists {
-		return s.applyRevision(p, 0)
+		return s.applyCreateOrUpdate(p, 0)
 	}
-	// Basis is an opaque description of the settings that the pipeline's positions, state and output depend on. If the
-	// existing pipeline has none, it adopts that of p, provided that p is equivalent. Revise computes the result of updating
-	// to p without storing it, and keeps the version number if nothing would change.
+	// Basis is the stored plan: it describes the settings that the pipeline's positions, state and output depend on. If the
+	// existing pipeline has none, it adopts that of p, provided that the two definitions are equivalent.
+	//
+	// To find that out, call Revise, which returns the pipeline as it would be after an update to p. Its version number is
+	// the old one only if nothing would change.
 	if next, err := s.Revise(*p); old.Basis == "" && err == nil && next.Version == old.Version {
 		s.mutablePipeline(p.Name).Basis = p.Basis
 	}
 	return nil
 }
 
-// applyRevision applies the Apply command, which creates or updates a pipeline if its version is still baseVersion.
-func (s *State) applyRevision(p *topology.Pipeline, baseVersion uint64) error {
+// applyCreateOrUpdate applies the command named Apply. It creates a pipeline, or updates one whose version is still
+// baseVersion, the version that the proposer has seen.
+func (s *State) applyCreateOrUpdate(p *topology.Pipeline, baseVersion uint64) error {
 	if p == nil || p.Name == "" {
 		return errors.New("apply pipeline: it has no name")
 	}
@@ -194,7 +200,7 @@ func (s *State) applyRevision(p *topology.Pipeline, baseVersion uint64) error {
 	i, exists := slices.BinarySearchFunc(s.Pipelines, p.Name, comparePipeline)
 	switch {
 	case exists && s.Pipelines[i].Version == next.Version: // the definition is unchanged, perhaps a duplicate proposal
-		if s.Pipelines[i].Basis != next.Basis {
+		if s.Pipelines[i].Basis != next.Basis { // The stored plan can change without a new version.
 			s.mutablePipeline(p.Name).Basis = next.Basis
 		}
 		return nil
@@ -273,8 +279,8 @@ func (s *State) applyFail(name string, f *Failure) error {
 func comparePipeline(p Pipeline, name string) int { return strings.Compare(p.Name, name) }
 
 // GoesOn reports whether the next version of a pipeline resumes, which means that it keeps the positions of its taps
-// and the files of its sinks. A failed pipeline starts over instead if a role with `mode: whole` may have lost its
-// stored input, because the taps would not deliver that input again.
+// and the files of its sinks. Only a failed pipeline may have to start over instead. That happens if a role with
+// `mode: whole` may have lost its stored input: the input is already acked, so resumed taps would not deliver it again.
 func (s *State) GoesOn(p Pipeline) bool {
 	if p.Failed == nil {
 		return true
@@ -282,10 +288,11 @@ func (s *State) GoesOn(p Pipeline) bool {
 	if slices.ContainsFunc(p.Shards, func(sh Shard) bool { return sh.Lost }) {
 		return false
 	}
-	// Without shards, a role's input survives only if its node has a data directory. Unfinished is called on a copy
-	// without Failed, because it lists nothing for a failed pipeline. At feature version 0, no failed pipeline resumes.
+	// Find the roles that still need their stored input. Unfinished lists none for a failed pipeline, so it is called on a
+	// copy that is not marked as failed.
 	unfinished := Pipeline{Pipeline: p.Pipeline, Claims: p.Claims}.Unfinished()
-	// Rules is the feature version, and Disk is set for a node that has a data directory.
+	// No failed pipeline resumes while the feature version, s.Rules, is 0. Otherwise it resumes if the input of all those
+	// roles has survived. Without shards, that requires a data directory on the role's node, which Disk reports.
 	return s.Rules >= 1 && !slices.ContainsFunc(p.Claims, func(c Claim) bool {
 		holder, _ := s.Node(c.Holder)
 		return slices.Contains(unfinished, c.Role) && !holder.Disk

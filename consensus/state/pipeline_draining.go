@@ -14,15 +14,17 @@ type Leaving struct {
 
 	Compress []topology.EdgeCompress `json:"compress,omitempty"` // compression codecs of the draining edges
 
-	// Closed lists the draining edges that had stopped accepting records before the latest update. They remain closed even
-	// if their source role has since started to drain too.
+	// Closed lists the draining edges that had already stopped accepting records before the latest update. Normally a
+	// draining edge accepts records only if its upstream role is draining too. Without this list, a closed edge would
+	// therefore reopen when a later update removes that role.
 	Closed []topology.Edge `json:"closed,omitempty"`
-	// Trails holds the sequence path settings that the draining edges had. A sequence path is the ordering information
-	// that a record carries for a downstream merge or ordered role.
+	// Trails holds the sequence path settings that the draining edges had. A sequence path is the ordering information that
+	// a record carries for a downstream merge or ordered role. An edge's settings say how its records are numbered, and which
+	// of those roles wait for them.
 	Trails []edgeSequencePath `json:"trails,omitempty"`
 }
 
-// edgeSequencePath pairs an edge with its sequence path settings.
+// edgeSequencePath pairs an edge with its sequence path settings, whose type is topology.Trail.
 type edgeSequencePath struct {
 	topology.Edge
 	topology.Trail

@@ -20,28 +20,32 @@ import (
 //  3. It puts the removed roles and edges into Pipeline.Leaving, where they drain.
 func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 	old, exists := s.Pipeline(p.Name)
-	// Check that the cluster supports shipped files, and that p does not take over another node's one-off run.
+	// Check that the cluster supports shipped files, if p has any. Also, if a command such as `weir run --join` has started
+	// old for itself, check that p does not come from another node.
 	if err := s.checkShipping(old, p); err != nil {
 		return Pipeline{}, err
 	}
 	if old.Removed {
 		return Pipeline{}, fmt.Errorf("pipeline %s is being removed: apply again when weir status no longer shows it", p.Name)
 	}
-	oldWithDraining := old.Whole() // the old definition, including its draining roles and edges
-	mayHaveRecords := s.hasServingNode(oldWithDraining)
-	// GoesOn reports whether the new version resumes from the stored positions, instead of starting over.
+	oldWithDraining := old.Whole()                      // the old definition, including its draining roles and edges
+	mayHaveRecords := s.hasServingNode(oldWithDraining) // records can be in flight only while some node serves a role
+	// Where a role's framing cannot safely change, keep the old one or fail. s.GoesOn reports whether the new version resumes
+	// from the stored positions, instead of starting over.
 	roles, err := preserveFraming(old, p, mayHaveRecords, s.GoesOn(old))
 	if err != nil {
 		return Pipeline{}, err
 	}
-	// Unfit lists the nodes that cannot start a shipped role.
+	// Unfit lists the nodes that have failed to start a role from shipped files. Keep the entries that still apply to p.
 	p.Version, p.Roles, p.Unfit = 1, roles, filterUnfit(old.Unfit, p)
 	// Drop the fields that the cluster's feature version does not include.
 	if p = s.stripUnsupported(p); !exists {
-		return Pipeline{Pipeline: p, Created: s.Index}, nil
+		return Pipeline{Pipeline: p, Created: s.Index}, nil // Created is the index of this log entry
 	}
 	if old.Failed == nil && samePipeline(old.Pipeline, p) {
-		old.Basis = cmp.Or(p.Basis, old.Basis) // Basis is the stored plan, which can change without a new version
+		// Basis describes the settings that the stored positions, state and output depend on. It is not part of a version, so it
+		// is updated in place.
+		old.Basis = cmp.Or(p.Basis, old.Basis)
 		return old, nil
 	}
 	p.Version = old.Version + 1
@@ -52,7 +56,7 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 		next.Ejected = old.Ejected
 	}
 	if s.GoesOn(old) {
-		next.Opened, next.Claims = old.Opened, old.Claims // the sinks' output files, and the taps' positions
+		next.Opened, next.Claims = old.Opened, old.Claims // the output files that sinks have already truncated, and the taps' positions
 		next.Retired = old.Retired                        // the claims on partitions whose input has disappeared
 		next.Shards, next.Hosts = old.Shards, old.Hosts   // Hosts are the nodes that can hold shards
 	}
@@ -85,7 +89,8 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 		return Pipeline{}, unsafeErrorf("pipeline %s: %v, or %s", p.Name, err, restartHint)
 	}
 	for _, r := range p.Roles {
-		// A role that emits source records (Reads) cannot be added again while it is still draining (Leaves).
+		// If a role in which records originate, such as a tap (Kind.Reads), was removed and is still draining (Leaves), it cannot
+		// be added again yet.
 		if r.Kind.Reads() && old.Leaves(r.Name) {
 			return Pipeline{}, fmt.Errorf("pipeline %s: role %s is still ending: apply again when weir status no longer shows it",
 				p.Name, r.Name)
@@ -93,7 +98,7 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 	}
 	next.Leaving = removedParts(oldWithDraining, p)
 	pinOldBundles(next.Leaving.Roles, oldWithDraining)
-	next.Leaving.Trails = removedSequencePaths(old, p)
+	next.Leaving.Trails = removedSequencePaths(old, p) // the sequence path settings of the removed edges
 	for _, e := range next.Leaving.Edges {
 		if old.Closed(e) { // the edge had already stopped accepting records
 			next.Leaving.Closed = append(next.Leaving.Closed, e)
@@ -110,20 +115,21 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 // bundle may lack their programs.
 func pinOldBundles(draining []topology.Role, before topology.Pipeline) {
 	for i, r := range draining {
-		if r.Spec != "" { // the role is shipped: its definition is in the log
+		if r.Spec != "" { // only a shipped role has a Spec, its definition from the pipeline file
 			draining[i].Bundle = before.BundleOf(r)
 		}
 	}
 }
 
 // checkAssemblers returns an error if a role that remains in the pipeline would feed a different set of assembling
-// roles (merges and ordered roles) than before. The records that the role holds are already numbered for the old set.
-// An old merge would wait for them forever, and a new one would receive them without their other parts.
+// roles (merges and ordered roles) than before. The records that the role holds already have sequence paths, which were
+// computed for the old set. A merge that the role no longer feeds would wait for those records forever, and one that it
+// newly feeds would receive them without their other parts.
 func checkAssemblers(old Pipeline, p topology.Pipeline) error {
 	oldWithDraining, before, after := old.Whole(), assemblersByRole(old.allSequencePaths()), assemblersByRole(p.AllTrails())
 	for _, r := range p.Roles {
-		// Skip new roles, which hold no records. Also skip the roles that emit source records (Reads), because they number a
-		// record only when they send it.
+		// Skip new roles, which hold no records. Also skip the roles in which records originate (Kind.Reads), because they give a
+		// record its sequence path only when they send it.
 		if _, existed := oldWithDraining.Role(r.Name); !existed || r.Kind.Reads() {
 			continue
 		}
@@ -153,8 +159,9 @@ func assemblersByRole(paths map[topology.Edge]topology.Trail) map[string][]strin
 	return roles
 }
 
-// allSequencePaths returns the sequence path settings of all edges. A sequence path is the ordering information that a
-// record carries for a downstream merge or ordered role. Draining edges keep the settings that they had.
+// allSequencePaths returns the sequence path settings of all edges, which package topology calls trails. A sequence path
+// is the ordering information that a record carries for a downstream merge or ordered role. Draining edges keep the
+// settings that they had.
 func (p Pipeline) allSequencePaths() map[topology.Edge]topology.Trail {
 	paths := p.AllTrails()
 	for _, t := range p.Leaving.Trails {
@@ -195,7 +202,7 @@ func checkLiveUpdate(old, p topology.Pipeline) error {
 				"since records in flight would miss their places: give it another name, or %s", p.Name, r.Name, restartHint)
 		}
 	}
-	before, after := old.Index(), p.Index()
+	before, after := old.Index(), p.Index() // tables for looking up edges and their settings
 	for _, e := range p.Graph.Edges {
 		if !before.Has(e) {
 			continue
@@ -240,7 +247,8 @@ func samePipeline(a, b topology.Pipeline) bool {
 // sortedEdges returns p's edges in a canonical order. Branches to a merge or an ordered role keep their relative order.
 func sortedEdges(p topology.Pipeline) []topology.Edge {
 	paths := p.AllTrails()
-	// Way is positive for an edge that leads to an assembling role. Such edges compare as equal, so they keep their order.
+	// Edges that leave the same port are sorted by targetKey. It is the same for all edges that lead to an assembling role, so
+	// the stable sort keeps their order. Such an edge has a group number, Way, of at least 1.
 	targetKey := func(e topology.Edge) string {
 		if paths[e].Way > 0 {
 			return ""

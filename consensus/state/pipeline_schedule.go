@@ -76,8 +76,9 @@ func (r Runs) Running() bool { return r.Newest().State == RunRunning }
 // lets the taps read (Schedule.Reads), as opposed to one that submits jobs.
 func (p Pipeline) BetweenRuns() bool { return p.Schedule.Reads() && !p.Runs.Running() }
 
-// Round returns a restart counter, which changes whenever all roles must restart: with each run, and when a schedule is
-// added or removed. It is 0 unless the taps read on a schedule.
+// Round returns a number that changes with each run, and when a schedule is added or removed. Nodes restart the
+// pipeline's roles whenever it changes, so that each run opens its taps and sinks anew. It is 0 unless the taps read on
+// a schedule.
 func (p Pipeline) Round() uint64 {
 	if !p.Schedule.Reads() {
 		return 0
@@ -90,13 +91,14 @@ type RunChange struct {
 	Created  uint64 `json:"created"`           // log index at which the proposer's pipeline was created
 	Number   uint64 `json:"number,omitempty"`  // the newest run that the proposer has seen
 	SeenMS   int64  `json:"seen_ms,omitempty"` // the Runs.NextMS that the proposer has seen
-	DueMS    int64  `json:"due_ms,omitempty"`
-	NextMS   int64  `json:"next_ms,omitempty"`
+	DueMS    int64  `json:"due_ms,omitempty"`  // the due time of the run to start
+	NextMS   int64  `json:"next_ms,omitempty"` // the new value of Runs.NextMS
 	Reason   string `json:"reason,omitempty"`
 	ExitCode int    `json:"exit_code,omitempty"`
 }
 
-// runCommand returns a command that is conditional on the state of p that the proposer has seen.
+// runCommand returns a command that is conditional on the state of p that the proposer has seen. Command.At holds the
+// version of that pipeline.
 func runCommand(kind Kind, p Pipeline, nowMS int64, c RunChange) Command {
 	c.Created = p.Created
 	c.Number = p.Runs.Newest().Number
@@ -174,8 +176,8 @@ func (s *State) applyRunCommand(c Command) error {
 	return nil
 }
 
-// applyEndRun applies EndRun. Unless the pipeline has failed, it marks the fully read partitions as Delivered, which
-// means that all whole-input roles have emitted their results for that input.
+// applyEndRun applies EndRun. Unless the pipeline has failed, it sets Delivered in the claim of each partition that was
+// read to its end. That records that all whole-input roles have emitted their results for the partition's input.
 func (p *Pipeline) applyEndRun(nowMS int64, failure Failure) {
 	if p.Failed != nil {
 		p.Runs.finishNewest(nowMS, Failure{cmp.Or(p.Failed.Reason, "the pipeline has failed"), p.Failed.ExitCode})
@@ -208,8 +210,8 @@ func (s *State) startRun(p *Pipeline, run Run) error {
 	return nil
 }
 
-// prepareRun prepares a pipeline for a run in which its taps read. A failed pipeline resumes if it can. It never starts
-// over automatically, because its sinks would receive all earlier input again.
+// prepareRun prepares a pipeline for a run in which its taps read. A failed pipeline resumes from its checkpoints if it
+// can. It never returns to the start of its input automatically, because its sinks would receive all of that again.
 func (s *State) prepareRun(p *Pipeline) error {
 	if p.Failed != nil {
 		if s.hasLostInput(*p) {
@@ -218,6 +220,7 @@ func (s *State) prepareRun(p *Pipeline) error {
 		// Clear the failure, and readmit the nodes that were ejected as unhealthy.
 		p.Failed, p.Ejected = nil, nil
 	}
+	// A new epoch lets a node tell that its own State is too old for a link from a sender that is already in the new run.
 	s.Epoch++
 	return nil
 }
@@ -225,8 +228,11 @@ func (s *State) prepareRun(p *Pipeline) error {
 // hasLostInput reports whether input that a role with `mode: whole` had stored is permanently lost. A node that is
 // merely unreachable does not count, because the run can wait for it.
 func (s *State) hasLostInput(p Pipeline) bool {
-	// The input is lost in two cases. Either a shard has lost its last replica. Or GoesOn reports that the pipeline cannot
-	// resume, and a partition that only one node can read is unfinished, although that node was declared lost (GaveUp).
+	// The input is lost in two cases:
+	//
+	//   - A shard has lost its last replica.
+	//   - The pipeline cannot resume from its checkpoints, which GoesOn decides, and it has an unfinished partition that
+	//     only a node that was declared lost could read.
 	return slices.ContainsFunc(p.Shards, func(sh Shard) bool { return sh.Lost }) ||
 		!s.GoesOn(p) && slices.ContainsFunc(p.Claims, func(c Claim) bool { return !c.Done && !c.Shared && s.GaveUp(c.Holder) })
 }
@@ -238,6 +244,7 @@ func (s *State) enqueueRunJob(p *Pipeline, nowMS int64) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	// editQueue creates a backlog if there is none, which must not stay in the State if it remains empty.
 	defer q.dropEmptyBacklog()
 	if q.FindAll([]Job{job})[job.ID] != nil {
 		return "", fmt.Errorf("another job has the ID %s", job.ID)
@@ -295,8 +302,8 @@ func (p Pipeline) runsForSchedule(next topology.Schedule) Runs {
 	return p.Runs
 }
 
-// Schedules reports whether a command involves a schedule. Such a command raises the feature version to 4, the constant
-// RulesQueue, so all nodes must support that version.
+// Schedules reports whether a command involves a schedule. Such a command raises the feature version to 4, so all nodes
+// must support that version.
 func (c Command) Schedules() bool {
 	return c.Run != nil || c.Pipeline != nil && c.Pipeline.Schedule.Cron != ""
 }

@@ -7,11 +7,12 @@ import (
 	"weir/topology"
 )
 
-// A role is shipped if the Raft log holds its definition (topology.Role.Spec). Any node that accepts programs from
-// other nodes can then run it without a pipeline file. A node is unfit for such a role if it cannot start it. This file
-// tracks the unfit nodes, and validates updates of pipelines that have shipped roles.
+// A role is shipped if its definition (topology.Role.Spec) travels to the nodes in the Raft log. Any node that accepts
+// programs from other nodes can then run it without having the pipeline file. A node is unfit for such a role if it cannot
+// start it. This file tracks the unfit nodes, and validates updates of pipelines that have shipped roles.
 
-// kindSetNodeUnfit uses Command.Name (the pipeline), Role and IDs (the node). It reuses the field Paused as its flag:
+// kindSetNodeUnfit is the kind of the command that Unfit returns. All kinds share the fields of Command. This one stores
+// the pipeline in Name, the role in Role, and the node in IDs. It borrows the boolean Paused, although nothing is paused:
 // true means that the node cannot start the role.
 const kindSetNodeUnfit Kind = "unfit"
 
@@ -29,7 +30,8 @@ func (s *State) applyUnfit(c Command) {
 		return
 	}
 	entry := topology.Unfit{Role: c.Role, Node: c.IDs[0]}
-	if slices.Contains(p.Unfit, entry) == c.Paused { // already in the requested state
+	// c.Paused says whether the node should be unfit. Do nothing if it is already in that state.
+	if slices.Contains(p.Unfit, entry) == c.Paused {
 		return
 	}
 	others := slices.DeleteFunc(slices.Clone(p.Unfit), func(u topology.Unfit) bool {
@@ -39,7 +41,7 @@ func (s *State) applyUnfit(c Command) {
 	if c.Paused {
 		others = append(others, entry)
 	}
-	p.Unfit = filterUnfit(others, p.Whole()) // p.Whole() is the complete pipeline, including the roles that are draining
+	p.Unfit = filterUnfit(others, p.Whole()) // Whole returns the pipeline including the removed roles that are still draining.
 	s.Epoch++
 }
 
@@ -54,16 +56,18 @@ func filterUnfit(all []topology.Unfit, p topology.Pipeline) (kept []topology.Unf
 	return kept
 }
 
-// checkShipping returns an error if p cannot replace old, either because the cluster's feature version (s.Rules) does
-// not support shipping, or because their owners differ. Only a pipeline that a command runs once, as weir run --join
-// does, has an Owner: the node of that command.
+// checkShipping returns an error if p cannot replace old, the pipeline of the same name. There are two possible reasons.
+//
+// The cluster's feature version (s.Rules) may be too old for shipped roles. Or the two pipelines may have different
+// owners. A pipeline that a command runs once, as "weir run --join" does, has that command's node as its Owner, and
+// a long-running pipeline has none.
 func (s *State) checkShipping(old Pipeline, p topology.Pipeline) error {
 	switch {
 	case s.Rules < 1 && (p.Ships() || p.Bundle != "" || p.Owner != ""): // feature version 1 introduced shipping and one-off runs
 		return fmt.Errorf("pipeline %s: older releases cannot run programs that are shipped: upgrade all nodes first", p.Name)
 	case old.Owner != "" && old.Owner != p.Owner:
 		return fmt.Errorf("pipeline %s is a run of node %s: choose another name, or wait for its end", p.Name, old.Owner)
-	case old.Version > 0 && old.Owner == "" && p.Owner != "":
+	case old.Version > 0 && old.Owner == "" && p.Owner != "": // A Version above 0 means that old exists.
 		return fmt.Errorf("the cluster has a pipeline %s already: choose another name", p.Name)
 	}
 	return nil

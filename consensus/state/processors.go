@@ -13,7 +13,7 @@ import (
 
 // A processor is an external HTTP worker that registers itself with the cluster. A client can submit a job together with
 // the list of processors that it must pass through, and weir creates one small pipeline for each distinct list. This
-// file holds the registry of processors, assigns processors and their pipelines to nodes, and evicts unused pipelines.
+// file holds the registry of processors, assigns processors and their pipelines to nodes, and deletes unused pipelines.
 
 const (
 	// maxProcessors is the maximum number of registered processors in a cluster.
@@ -32,7 +32,7 @@ type Processor struct {
 	URL  string `json:"url"`
 
 	Node    topology.NodeID `json:"node"`              // the node that runs its health checks
-	Index   uint64          `json:"index"`             // entry that last changed it; 0 in a new registration
+	Index   uint64          `json:"index"`             // index of the Raft log entry that last changed it; 0 in a new registration
 	SinceMS int64           `json:"since_ms"`          // Unix ms at which it became reachable
 	AwayMS  int64           `json:"away_ms,omitempty"` // Unix ms at which it became unreachable; 0 if reachable
 }
@@ -51,7 +51,7 @@ func (p Processor) Compare(other Processor) int {
 	return cmp.Or(cmp.Compare(p.Name, other.Name), cmp.Compare(p.ID, other.ID))
 }
 
-// applyRegister applies Register and Unregister. A new registration also evicts the processors that have been
+// applyRegister applies Register and Unregister. A new registration also removes the processors that have been
 // unreachable for longer than processorRetention, or all unreachable ones if the registry is full.
 func (s *State) applyRegister(p *Processor) error {
 	if p == nil {
@@ -62,7 +62,8 @@ func (s *State) applyRegister(p *Processor) error {
 		return nil
 	}
 	full := !exists && len(s.Processors) >= maxProcessors
-	// Drop the processor's old entry. A new registration also drops unreachable processors; its SinceMS is the current time.
+	// Drop the old registration of p and, if p is newly registered, the unreachable processors. In that case p.SinceMS is the
+	// time of the registration, and serves as the current time.
 	next := slices.DeleteFunc(slices.Clone(s.Processors), func(old Processor) bool {
 		return old.Compare(*p) == 0 || p.Index == 0 && old.AwayMS > 0 && (full || old.AwayMS < p.SinceMS-processorRetention.Milliseconds())
 	})
@@ -116,7 +117,8 @@ func (s *State) assignProcessorNodes() {
 }
 
 // ensurePipelineCapacity returns an error if the cluster cannot hold the new pipeline p. If p calls processors and
-// their limit is reached, it evicts the least recently used processor pipeline without unfinished jobs or callbacks.
+// there are already maxProcessorPipelines such pipelines, it makes room by deleting the least recently used one that has
+// no unfinished jobs or callbacks.
 func (s *State) ensurePipelineCapacity(p *topology.Pipeline) error {
 	n, victimLastUsed, victim := 0, int64(math.MaxInt64), ""
 	for _, other := range s.Pipelines {
@@ -124,8 +126,8 @@ func (s *State) ensurePipelineCapacity(p *topology.Pipeline) error {
 			continue
 		}
 		n++
-		// A job's callback is the HTTP request that announces its end. A pipeline with pending callbacks must stay, provided
-		// that the cluster's feature version tracks them.
+		// A job's callback is the HTTP request that announces its end. A pipeline with pending callbacks must not be deleted.
+		// That rule applies only from the feature version that tracks pending callbacks in the State.
 		if lastUsed := other.Jobs.lastUsedMS(); lastUsed < victimLastUsed && !(s.retainsForCallbacks() && other.Jobs.AwaitsCallbacks()) {
 			victimLastUsed, victim = lastUsed, other.Name
 		}
@@ -142,9 +144,10 @@ func (s *State) ensurePipelineCapacity(p *topology.Pipeline) error {
 	return nil
 }
 
-// lastUsedMS returns the eviction rank of a pipeline, which is normally the time at which its last job ended, in Unix
-// milliseconds. It is math.MaxInt64, for "never evict", while any job is unfinished. A pipeline that has never had a
-// job is evicted last, because its first one may be about to arrive.
+// lastUsedMS returns the time, in Unix milliseconds, at which a pipeline's last job ended. The pipeline with the lowest
+// value is deleted first, so two special values protect a pipeline. While any job is unfinished, the result is
+// math.MaxInt64, and the pipeline is never deleted. For a pipeline that has never had a job, the result is one less. It
+// is deleted last, because its first job may be about to arrive.
 func (j *Jobs) lastUsedMS() int64 {
 	switch {
 	case j == nil:

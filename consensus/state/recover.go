@@ -6,12 +6,16 @@ import (
 	"slices"
 )
 
-// minIndexGap is the minimum number of indexes that a recovered log skips. Unreachable nodes cannot have written that
-// many entries. A random number below 2^32 is added, so that one of two concurrent recoveries is the newer. After a
+// minIndexGap is the minimum number of log indexes that a recovery skips. A recovery starts a new Raft log from the
+// States of the surviving nodes, after a cluster has permanently lost its quorum. State.Began is the new log's first
+// index.
+//
+// Unreachable nodes cannot have written minIndexGap further entries to the old log. Nodes follow the log with the
+// higher index, so a random number below 2^32 is added to break the tie between two concurrent recoveries. After a
 // million recoveries, the index is still below 2^53, the limit for exact JSON numbers in all parsers.
 const minIndexGap = 1 << 32
 
-// maxGaps is the number of recoveries that a State remembers.
+// maxGaps is how many of the most recent Gaps a State retains.
 const maxGaps = 16
 
 // Gap is the range of indexes that a recovery skipped. Both bounds are exclusive: After is the index of the State that
@@ -26,12 +30,12 @@ func (s *State) Lacks(index uint64) bool {
 	return slices.ContainsFunc(s.Gaps, func(g Gap) bool { return g.After < index && index < g.Before })
 }
 
-// Recovered returns the first State of a new log, for a cluster that has permanently lost its quorum. server is the Raft
-// server ID of its only voter. states are the States of the reachable nodes.
+// Recovered returns the first State of a new log. states are the States of the reachable nodes, server is the Raft
+// server ID of the new log's only voter, and random is the number that is added to minIndexGap.
 //
-// The result combines the newest of the states with the highest checkpoints of all. The old log may have committed
-// further entries, which some nodes have acted on. The new log therefore jumps ahead in the index, in shard epochs and
-// in job numbers, so that it never reuses a value from those lost entries.
+// The result is based on the newest of the states. For each partition, it has the furthest checkpoint that any of them
+// has. The old log may have committed further entries, which some nodes have acted on. The new log therefore jumps
+// ahead in the index, in shard epochs and in job numbers, so that it never reuses a value from those lost entries.
 func Recovered(states []*State, server Server, random uint32) *State {
 	newest := slices.MaxFunc(states, func(a, b *State) int { return cmp.Compare(a.Index, b.Index) })
 	next := *newest
@@ -56,7 +60,7 @@ func Recovered(states []*State, server Server, random uint32) *State {
 // also raises the shard's Term, which counts changes of owner, so that the shard's role restarts.
 func (s *State) advanceShardEpochs() {
 	for _, old := range s.Sharded() { // everything that has shards: the pipelines, and the response cache
-		p := s.mutableSharded(old.Name)
+		p := s.mutableShardedPipeline(old.Name)
 		p.Shards = slices.Clone(p.Shards)
 		for i := range p.Shards {
 			p.Shards[i].Epoch = s.Began
@@ -70,7 +74,9 @@ func WithCheckpointsOf(s, other *State) *State {
 	merged := *s
 	for _, p := range other.Pipelines {
 		for _, cp := range other.currentCheckpoints(p.Name, p.Claims) {
-			cp.Done = false // Done marks a finished partition. If that was committed, s has it; otherwise the tap reaches the end again.
+			// Do not adopt Done, which marks a partition that was read to its end. A committed end is sent to all nodes, so s
+			// should have it already. If it does not, the tap simply reaches the end again.
+			cp.Done = false
 			merged.applyCheckpoints([]Checkpoint{cp})
 		}
 	}
@@ -88,8 +94,9 @@ func WithCheckpointsOf(s, other *State) *State {
 const (
 	// seriesBits is the number of low bits that count the jobs within a series: enough for 1,000 a second for 35 years.
 	seriesBits = 40
-	// maxSeriesSkip is the maximum number of series that a recovery skips. The number is random, because a recovery can
-	// itself be lost, like any other entry.
+	// maxSeriesSkip is the maximum number of series that a recovery skips. The entries of a recovery can themselves be
+	// lost, and the next recovery then starts from the same series. Each one skips a pseudo-random number of series, so
+	// that the two are unlikely to choose the same one.
 	maxSeriesSkip = 1024
 )
 
@@ -117,26 +124,29 @@ func (s *State) restartJobs() {
 func (s *State) restartPipelineJobs(pipeline, tap string) {
 	p, _ := s.mutableJobs(pipeline) // cannot fail: the pipeline exists
 	jobs := p.Jobs
-	// Last is the highest job number in use. The first number of the series is left unused, so that the claim's Next, the
-	// sequence number of its next record, is 1. With a Next of 0, the taps of some releases would not resume after the
-	// claim's Position.
+	// jobs.Last is the most recently assigned job number. Move it into a new series, chosen by the random part of s.Began.
+	//
+	// The final +1 skips the first number of the series, so that the tap continues with record 1 instead of record 0. If
+	// the next record were 0, the taps of some weir releases would not resume from the position that is stored below.
 	jobs.Last = jobs.Base() + (1+s.Began%maxSeriesSkip)<<seriesBits + 1
 	p.Claims = slices.Clone(p.Claims)
 	for i, c := range p.Claims {
 		if c.Role != tap {
 			continue
 		}
+		// If a node holds the claim, record its number as that of the previous claim.
 		if c.Holder != "" {
-			c.Before = c.Number // Before is the number of the previous claim
+			c.Before = c.Number
 		}
-		// Begin a new claim and a new generation, with a checkpoint just after the unused number.
+		// Begin a new claim and a new generation, both numbered above any that the lost entries may have used. The checkpoint
+		// says that the next record is number 1, and that the tap's position is the skipped job number.
 		c.Number, c.Gen, c.Next, c.Position = s.Began, c.Gen+s.Began, 1, binary.BigEndian.AppendUint64(nil, jobs.Last)
 		p.Claims[i] = c
 	}
 	for i, old := range jobs.Open {
 		job := *old
 		jobs.Last++
-		job.Number, job.Results, job.Failure, job.Steps = jobs.Last, nil, nil, nil
+		job.Number, job.Results, job.Failure, job.Steps = jobs.Last, nil, nil, nil // Steps are the job's timings in each role.
 		jobs.Open[i], jobs.openBytes = &job, jobs.openBytes-old.accountedBytes()+job.accountedBytes()
 	}
 }

@@ -9,9 +9,10 @@ import (
 // Long-running pipelines share one response cache, in which roles with `remember` store their responses ("answers" in
 // exported names). This file tracks which nodes hold that cache.
 //
-// The cache is a single shard, a replicated unit of role state. To reuse the shard machinery, it belongs to a
-// pseudo-pipeline, State.Answers, which is not in State.Pipelines. That pipeline has no graph, cannot be removed and
-// never fails. Every node with a data directory is a Host, which means that it may be given a replica.
+// The cache is a single shard, a replicated unit of role state. Shards always belong to a role of a pipeline, so the
+// cache has a pseudo-pipeline, State.Answers, which is not in State.Pipelines. That pipeline has no graph, cannot be
+// removed and never fails. A role's hosts are the nodes that may be given a replica of its shards. The hosts of the
+// cache are all nodes that have a data directory.
 
 const (
 	// AnswersName is the name of the pseudo-pipeline and of its only role. A pipeline file cannot use this name.
@@ -24,7 +25,7 @@ const (
 )
 
 // KeepAnswers returns a command that creates the response cache, State.Answers, if it does not exist. The command
-// raises the feature version, so all nodes must support the newest one (NewestRules).
+// raises the cluster's feature version to featureResponseCache, so all nodes must support that version.
 func KeepAnswers() Command { return Command{Version: commandVersion, Kind: kindCreateResponseCache} }
 
 // Sharded returns all pipelines that can have shards: the regular ones, and the response cache if it exists.
@@ -35,9 +36,9 @@ func (s *State) Sharded() []Pipeline {
 	return append(slices.Clip(s.Pipelines), *s.Answers)
 }
 
-// mutableSharded returns a private, writable copy of one of the pipelines in Sharded, or nil. The copy replaces the
-// original in s.
-func (s *State) mutableSharded(name string) *Pipeline {
+// mutableShardedPipeline returns a private, writable copy of the named pipeline, which may be that of the response
+// cache. The copy replaces the original in s. The result is nil if there is no such pipeline.
+func (s *State) mutableShardedPipeline(name string) *Pipeline {
 	if name != AnswersName || s.Answers == nil {
 		return s.mutablePipeline(name)
 	}
@@ -47,7 +48,7 @@ func (s *State) mutableSharded(name string) *Pipeline {
 
 func (s *State) createResponseCache() error {
 	if s.Answers == nil {
-		// Only whole-input roles can have shards, so the cache's role is declared as one.
+		// In the log, any role that has shards is of the kind KindWhole, whether or not it is a whole-input role.
 		role := topology.Role{Name: AnswersName, Kind: topology.KindWhole}
 		s.Answers = &Pipeline{Pipeline: topology.Pipeline{Name: AnswersName, Roles: []topology.Role{role}}}
 		s.syncCacheHosts()
@@ -60,7 +61,7 @@ func (s *State) syncCacheHosts() {
 	if s.Answers == nil {
 		return
 	}
-	p := s.mutableSharded(AnswersName)
+	p := s.mutableShardedPipeline(AnswersName)
 	p.Hosts = slices.DeleteFunc(slices.Clone(p.Hosts), func(h Host) bool {
 		n, _ := s.Node(h.Node)
 		return n.Boot != h.Boot || !n.Disk // the node has restarted or left, or has no data directory
@@ -68,7 +69,7 @@ func (s *State) syncCacheHosts() {
 	for _, n := range s.Roster {
 		_, isHost := p.Host(AnswersName, n.ID)
 		if n.Disk && !isHost {
-			p.addHost(Host{Role: AnswersName, Node: n.ID, Boot: n.Boot}, s.Index)
+			p.addHost(Host{Role: AnswersName, Node: n.ID, Boot: n.Boot}, s.Index) // s.Index is the index of the current log entry
 		}
 	}
 }

@@ -11,13 +11,15 @@ import (
 	"weir/topology"
 )
 
-// This file defines which part of a State goes into a backup, and how a cluster of new nodes continues from it.
+// This file defines which part of a State goes into a backup of the cluster, and how a cluster of new nodes continues
+// from it.
 //
 // A backup has the pipelines, their positions and their jobs. It lacks everything that is stored on the nodes
 // themselves, notably the state of whole-input roles (`mode: whole`), which store their input before they emit results.
 // A restore must therefore decide for each pipeline whether it can resume, must start over, or has to fail.
 
-// Vacant is the Claim.Heir (successor) of a restored claim that no node has taken over yet. It is not a valid node name.
+// Vacant is a value for Claim.Heir, which names the node that is to take over a claim. It marks a restored claim that any
+// node may take over, and that none has yet. It is not a valid node name.
 const Vacant = "*"
 
 // Lasting returns the content of a backup: the part of the State that is independent of its nodes. It excludes
@@ -39,9 +41,9 @@ func (s *State) Empty() bool { return len(s.Pipelines)+len(s.Tokens)+len(s.Proce
 // records with the same sequence numbers as duplicates.
 func Restored(backup *State, generationOffset uint64) (s *State, warnings []string) {
 	s = backup.Lasting()
-	// Lower the feature version (Rules) to the baseline, RulesNow, if the backup needs no more. Only two features lie
-	// between the baseline and featureBacklog. Node ejections are not restored, and if there are shards, the loop below
-	// raises the version again.
+	// Use the lowest feature version (Rules) that the backup needs, starting from the baseline, RulesNow. The versions
+	// between the baseline and featureBacklog add only node ejections and shards. Ejections are not restored, and if there are
+	// shards, the loop below raises the version again.
 	if s.Rules < featureBacklog {
 		s.Rules = RulesNow
 	}
@@ -50,11 +52,11 @@ func Restored(backup *State, generationOffset uint64) (s *State, warnings []stri
 		warn := func(format string, args ...any) {
 			warnings = append(warnings, "pipeline "+p.Name+": "+fmt.Sprintf(format, args...))
 		}
-		// Forget what refers to the old nodes: draining roles (Leaving), owners of ordered roles (Keepers), ejections and
-		// shard hosts.
+		// Forget what refers to the old nodes: the removed roles that were still draining (Leaving), the nodes that ran ordered
+		// roles (Keepers), ejections, and the hosts of shards. Keep only the claims of roles that the pipeline still has.
 		p.Leaving, p.Keepers, p.Claims = Leaving{}, nil, pruneClaims(p.Pipeline, p.Claims)
 		p.Ejected, p.Hosts = nil, nil
-		p.Retired = p.Retired.forRestore(generationOffset) // the claims on partitions whose input has disappeared
+		p.Retired = p.Retired.forRestore(generationOffset) // Retired holds the positions of partitions whose input has disappeared.
 		if p.Bundle != "" {
 			warn("its shipped files are not in the backup: run weir apply --ship again")
 		}
@@ -65,12 +67,13 @@ func Restored(backup *State, generationOffset uint64) (s *State, warnings []stri
 			s.Rules = max(s.Rules, featureShards)
 		}
 		for _, r := range p.Roles {
-			if owners := p.unassignClaims(r, generationOffset); len(owners) > 1 {
+			if nodes := p.unassignClaims(r, generationOffset); len(nodes) > 1 {
 				warn("nodes %s each read their own input of role %s: a node of another name reads it from the start",
-					strings.Join(owners, ", "), r.Name)
+					strings.Join(nodes, ", "), r.Name)
 			}
 		}
 	}
+	// The version of the storage format follows from the feature version.
 	s.Version = VersionFirst + s.Rules
 	return s, warnings
 }
@@ -84,17 +87,20 @@ const invalidStoreID = 2
 func (p *Pipeline) dropRoleState() (warning string) {
 	pendingRole, statefulRole := p.roleWithPendingInput(), p.roleWithRetainedState()
 	switch {
-	// Schedule.Reads means that the taps read only during scheduled runs. Later runs need the lost state, and the input of
-	// earlier runs may no longer exist.
+	// Schedule.Reads means that the taps read only during scheduled runs. The next run needs the lost state, and it cannot be
+	// rebuilt, because the input of earlier runs may no longer exist. The exception is a pipeline whose first run is still
+	// under way: it has pending input and no successful run (SucceededMS is 0), so the next case lets it start over.
 	case p.Schedule.Reads() && statefulRole != "" && (pendingRole == "" || p.Runs.SucceededMS > 0):
 		warning = fmt.Sprintf("the next run needs the state of role %s, which is not in the backup: read all input again with weir apply --from-start",
 			statefulRole)
 		p.Failed = &Failure{Reason: warning, ExitCode: 1}
-		p.Shards = []Shard{{Role: statefulRole, Lost: true}} // keeps any run from continuing without the state
+		p.Shards = []Shard{{Role: statefulRole, Lost: true}} // A lost shard keeps any run from continuing without the state.
 		return warning
 	case pendingRole != "":
 		warning = fmt.Sprintf("the lines that role %s held are not in the backup, so the pipeline starts over", pendingRole)
-		p.Opened, p.Retired = nil, Retired{} // Sinks truncate their files again, because Opened no longer lists them, and old positions are dropped.
+		// Opened lists the files that sinks append to. Clearing it makes them truncate their files again. All positions are
+		// dropped too, except that of the tap of jobs, since the backup has the jobs themselves.
+		p.Opened, p.Retired = nil, Retired{}
 		p.Claims = slices.DeleteFunc(p.Claims, func(c Claim) bool { r, _ := p.Role(c.Role); return r.Jobs == nil })
 	case p.Schedule.Reads(): // between scheduled runs: forget the spool files and the output of the whole-input roles
 		for _, c := range p.Claims {
@@ -102,11 +108,12 @@ func (p *Pipeline) dropRoleState() (warning string) {
 		}
 		p.Claims = slices.DeleteFunc(p.Claims, p.isWholeRoleOutput)
 	}
-	// Keep the shards of a finished run, so that further input cannot be processed against an empty state.
+	// Keep the shards of a role that still has claims, which means that its run has finished. They get a store that no node
+	// has, so that further input cannot be processed against an empty state.
 	p.Shards = slices.DeleteFunc(slices.Clone(p.Shards), func(sh Shard) bool { return len(p.Partitions(sh.Role)) == 0 })
 	for i := range p.Shards {
 		p.Shards[i].Owner.Store = invalidStoreID
-		p.Shards[i].Backup = Replica{}
+		p.Shards[i].Backup = Replica{} // the shard's second replica
 	}
 	if len(p.Shards) > 0 {
 		return fmt.Sprintf("the state of role %s is not in the backup: for further input, use weir apply --from-start", p.Shards[0].Role)
@@ -114,8 +121,8 @@ func (p *Pipeline) dropRoleState() (warning string) {
 	return warning
 }
 
-// spoolFileHash returns the ID under which the holder of a claim would have recorded its spool files in Pipeline.Opened,
-// the list of files that sinks append to instead of truncating them.
+// spoolFileHash returns the hash by which Pipeline.Opened would list the spool files of the node that holds a claim. A
+// whole-input role writes its spool through a file sink, which appends to the files in that list instead of truncating them.
 func spoolFileHash(c Claim) uint64 { return xxh3.HashString(c.Role + " /input of/" + string(c.Holder)) }
 
 // isWholeRoleOutput reports whether a claim is on the output of a whole-input role, as opposed to a tap's partition.
@@ -127,7 +134,8 @@ func (p Pipeline) isWholeRoleOutput(c Claim) bool {
 // roleWithPendingInput returns a whole-input role that may hold input whose results it has not emitted, or "".
 func (p Pipeline) roleWithPendingInput() string {
 	i := slices.IndexFunc(p.Claims, p.isWholeRoleOutput)
-	// On a schedule, a fully read partition stays unfinished until the run has ended, which sets Delivered.
+	// In a pipeline with a schedule, a tap's partition is Done once it is read. The results for it have been emitted only when
+	// the run has ended, which sets Delivered.
 	unfinished := func(c Claim) bool { return !c.Done || p.Schedule.Reads() && !c.Delivered && !p.isWholeRoleOutput(c) }
 	if i < 0 || !slices.ContainsFunc(p.Claims, unfinished) {
 		return ""
@@ -141,7 +149,7 @@ func (p Pipeline) roleWithRetainedState() string {
 	var storedPlan struct { // a subset of plan.Fingerprint, the stored plan
 		Roles map[string]struct{ Keeps string }
 	}
-	// Basis holds the stored plan. If there is none, the graph decides below.
+	// Basis holds the stored plan. If there is none, Keeps is empty below, and the role's place in the graph decides instead.
 	_ = json.Unmarshal([]byte(p.Basis), &storedPlan)
 	for _, c := range p.Claims {
 		if !p.isWholeRoleOutput(c) {
@@ -156,7 +164,8 @@ func (p Pipeline) roleWithRetainedState() string {
 	return ""
 }
 
-// feedsOrderedRole reports whether a role, or any role downstream of it, is ordered. Stateful steps and upsert sinks are.
+// feedsOrderedRole reports whether a role, or any role downstream of it, must get its records in order (GatherOrder).
+// Stateful steps and sinks with "upsert" are such roles, so this is a sign of state that outlasts a run.
 func (p Pipeline) feedsOrderedRole(role string) bool {
 	downstream := p.Index().Downstream(nil, role)
 	return slices.ContainsFunc(p.Roles, func(r topology.Role) bool {
@@ -164,17 +173,19 @@ func (p Pipeline) feedsOrderedRole(role string) bool {
 	})
 }
 
-// unassignClaims unassigns the partitions of a tap, and moves them to a new generation. It returns the owners of the
-// node-local partitions, whose names begin with "OWNER:". If there is just one owner, any node may take these over.
-// With several owners, there is no way to know which new node has whose input.
-func (p *Pipeline) unassignClaims(r topology.Role, generationOffset uint64) (owners []string) {
+// unassignClaims unassigns the partitions of a tap, and moves them to a new generation.
+//
+// A node-local partition is input that only one node can read, and its name begins with that node's name and a colon.
+// unassignClaims returns the nodes that had such partitions. If there is just one, any new node may take its partitions
+// over. With several, there is no way to know which new node has whose input.
+func (p *Pipeline) unassignClaims(r topology.Role, generationOffset uint64) (nodes []string) {
 	if r.Kind == topology.KindWhole {
 		return nil
 	}
 	for _, c := range p.Claims {
 		// Shared marks a partition that all nodes of the role can read. Any other is node-local.
-		if owner, _, _ := strings.Cut(c.Partition, ":"); c.Role == r.Name && !c.Shared && !slices.Contains(owners, owner) {
-			owners = append(owners, owner)
+		if node, _, _ := strings.Cut(c.Partition, ":"); c.Role == r.Name && !c.Shared && !slices.Contains(nodes, node) {
+			nodes = append(nodes, node)
 		}
 	}
 	for i := range p.Claims {
@@ -183,10 +194,10 @@ func (p *Pipeline) unassignClaims(r topology.Role, generationOffset uint64) (own
 			continue
 		}
 		// Clear the holder, its boot number, the number of the previous claim (Before) and the successor (Heir).
-		if c.Holder, c.Boot, c.Before, c.Heir = "", 0, 0, ""; !c.Shared && len(owners) == 1 {
+		if c.Holder, c.Boot, c.Before, c.Heir = "", 0, 0, ""; !c.Shared && len(nodes) == 1 {
 			c.Heir = Vacant
 		}
 		c.Gen += generationOffset
 	}
-	return owners
+	return nodes
 }

@@ -13,13 +13,14 @@ import (
 // chosen to run an ordered role. The last eligible node of a role is never ejected.
 
 const (
-	// kindEjectNode uses the fields Name (the pipeline), Role and Nodes of a Command. It also reuses the field Left, which
-	// here means that the node cannot run the role at all, and is stored as Ejection.Withdrawn.
+	// kindEjectNode uses the fields Name (the pipeline), Role and Nodes of a Command. It also borrows the flag Left, which
+	// in an eviction says that a node left voluntarily. Here the flag marks a withdrawal: the node cannot run the role at
+	// all.
 	kindEjectNode Kind = "eject"
-	// kindReinstateNode uses Command.Name (the pipeline) and At (the Index of the ejection).
+	// kindReinstateNode uses Command.Name for the pipeline, and Command.At for the log index of the ejection to end.
 	kindReinstateNode Kind = "reinstate"
 
-	// featureEjections is the feature version (State.Rules) that introduced ejections.
+	// featureEjections is the feature version that introduced ejections.
 	featureEjections = 2
 )
 
@@ -35,8 +36,8 @@ type Ejection struct {
 	Withdrawn bool `json:"withdrawn,omitempty"`
 }
 
-// Eject returns a command that ejects a node from a role, if State.MayEject allows it. The command raises the cluster's
-// feature version, so it may be proposed only if all nodes support ejections.
+// Eject returns a command that ejects a node from a role, if State.MayEject allows it. Propose it only if all nodes
+// support ejections, because applying it raises the cluster's feature version, which older releases then reject.
 func Eject(pipeline, role string, n topology.Node) Command {
 	return Command{Version: commandVersion, Kind: kindEjectNode, Name: pipeline, Role: role, Nodes: []topology.Node{{ID: n.ID, Boot: n.Boot}}}
 }
@@ -44,7 +45,7 @@ func Eject(pipeline, role string, n topology.Node) Command {
 // Withdraw is like Eject, for a node that cannot run the role at all.
 func Withdraw(pipeline, role string, n topology.Node) Command {
 	c := Eject(pipeline, role, n)
-	c.Left = true
+	c.Left = true // becomes Ejection.Withdrawn
 	return c
 }
 
@@ -68,11 +69,13 @@ func (s *State) MayEject(pipeline, role string, id topology.NodeID) bool {
 	p, _ := s.Pipeline(pipeline)
 	// Pipeline.Whole returns the complete pipeline, including the roles that an edit has removed and that still drain.
 	r, exists := p.Whole().Role(role)
-	// In a role with shards, the eligible nodes are those that can accept a replica of a shard. Takers lists them.
+	// A role with shards can be owned only by nodes that can accept a replica, because they are neither draining nor
+	// ejected. Takers lists those nodes. If there are at least two, any one of them can be spared.
 	if hosts := p.Takers(role); len(hosts) > 1 {
 		return slices.Contains(hosts, id)
 	}
-	// Kind.Reads is true of taps and whole-input roles. They have no slots: their nodes get work by claiming partitions.
+	// Taps and whole-input roles read their own input (Kind.Reads). They have no slots to move, since their nodes get
+	// work by claiming partitions.
 	if _, ejected := p.Ejection(role, id); ejected || !exists || r.Kind.Reads() {
 		return false
 	}
@@ -83,7 +86,7 @@ func (s *State) MayEject(pipeline, role string, id topology.NodeID) bool {
 // eligibleNodes returns the nodes that may own slots of a role: those that serve it and are not ejected. If all of
 // them are ejected, it returns the ejected ones.
 func (p Pipeline) eligibleNodes(role string, roster []topology.Node) []topology.Node {
-	full := p.Whole()
+	full := p.Whole() // includes the removed roles that still drain
 	var healthy, ejected []topology.Node
 	for _, n := range roster {
 		if !full.ServedBy(n, role) {
@@ -109,7 +112,8 @@ func (s *State) applyEject(c Command) error {
 			s.Epoch++
 		}
 	}
-	// Raise the version even if nothing was ejected, because an older release could not apply this entry.
+	// Raise the feature version even if nothing was ejected. The log contains this entry in either case, so nodes of
+	// older releases, which could not apply it, must be kept out of the cluster.
 	return s.raiseFeatureVersion(featureEjections)
 }
 

@@ -9,15 +9,16 @@ import (
 	"weir/topology"
 )
 
-// Most roles run on every node that offers them. This file handles the two kinds that are pinned to particular nodes,
+// Most roles run on every node that serves them. This file handles the two kinds that are pinned to particular nodes,
 // and derives the routing of keyed records from that placement.
 //
 // A whole-input role (`mode: whole`) keeps the same nodes for the entire run, because a program that counts keys must
-// see all lines of a key. It belongs to the first Role.Nodes nodes that claim it, even if they die, and records wait
-// until there are that many. If the role has shards, it belongs to their owners instead.
+// see all lines of a key. If the role keeps its state in shards, it is pinned to their owners. Otherwise nodes obtain
+// claims on the role, as they do on the partitions of a tap. The role is pinned to the first Role.Nodes nodes that do
+// so, even if they die, and records wait until there are that many.
 //
-// An ordered role, which processes records in the order of their tap, has a single owner (Pipeline.Keepers). Another
-// node takes over when the owner is ejected as unhealthy or leaves the roster.
+// An ordered role, which processes records in the order of their tap, has a single owner. Pipeline.Keepers maps each
+// such role to its owner. Another node takes over when the owner is ejected as unhealthy or leaves the roster.
 
 // assignOrderedRoles chooses an owner for each ordered role. The current owner keeps the role while it is eligible.
 func (s *State) assignOrderedRoles() {
@@ -25,8 +26,8 @@ func (s *State) assignOrderedRoles() {
 		// Whole returns the pipeline's definition, including the roles and edges that were removed but are still draining.
 		withDraining, owners := p.Whole(), make(map[string]topology.NodeID)
 		for _, r := range withDraining.Roles {
-			// Gather says how a role assembles its input, and GatherOrder marks an ordered role. Skip all other roles, and also
-			// whole-input roles (KindWhole), which are placed by their claims or shards.
+			// An ordered role is one whose field Gather is GatherOrder. A whole-input role (KindWhole) may have that value too, but
+			// it is placed by its claims or shards.
 			if r.Gather != topology.GatherOrder || r.Kind == topology.KindWhole {
 				continue
 			}
@@ -41,8 +42,9 @@ func (s *State) assignOrderedRoles() {
 	}
 }
 
-// chooseOwner picks the owner of an ordered role from its eligible nodes, which must be sorted. An ejected owner is
-// succeeded by the next node in that order, so that two unhealthy nodes cannot pass the role back and forth.
+// chooseOwner picks the owner of an ordered role from its eligible nodes, which must be sorted by ID. An ejected owner
+// is succeeded by the next node in that order. If the first node were always chosen, two unhealthy nodes at the start of
+// the list could pass the role back and forth, since an ejection is only temporary.
 func (p Pipeline) chooseOwner(role string, nodes []topology.Node) topology.NodeID {
 	i, isEligible := slices.BinarySearchFunc(nodes, p.Keepers[role], compareNode)
 	if _, ejected := p.Ejection(role, p.Keepers[role]); isEligible || ejected {
@@ -54,7 +56,8 @@ func (p Pipeline) chooseOwner(role string, nodes []topology.Node) topology.NodeI
 // pinnedNodes returns the nodes that a role is pinned to, and the maximum number of them. The limit is 0 if the role is
 // not pinned.
 func (p Pipeline) pinnedNodes(role topology.Role) (nodes []topology.Node, limit int) {
-	// add appends a synthetic roster entry for the node, which offers the role and has the tags that the role requires.
+	// add appends a node. A pinned node may have left the roster, so add makes up a roster entry for it, with the role and
+	// the tags that the role requires (Needs).
 	add := func(id topology.NodeID) {
 		nodes = append(nodes, topology.Node{ID: id, Roles: []string{role.Name}, Tags: role.Needs})
 	}
@@ -129,7 +132,8 @@ func (p Pipeline) Routes(role string, roster []topology.Node) map[topology.Edge]
 	}
 	routes := make(map[topology.Edge]topology.Route)
 	for _, e := range withDraining.Graph.Out(role) {
-		// Lossy is the edge's drop policy. ByID means that a record's ID selects among the edges of the port.
+		// Lossy is the edge's drop policy. ByID applies to a role with `send: split`, which sends each record over only one of
+		// several edges. It makes the record's ID select that edge, so that a redelivered record takes the same one.
 		route := topology.Route{Trail: paths[e], Lossy: withDraining.LossyOf(e), Compress: withDraining.CompressOf(e), ByID: sendsplit.MustRouteByID(p.Pipeline, e)}
 		if key, keyed := withDraining.Key(e); keyed {
 			route.Key, route.Owners = key, p.OwnersOf(e.To, roster)
@@ -141,9 +145,11 @@ func (p Pipeline) Routes(role string, roster []topology.Node) map[topology.Edge]
 	return routes
 }
 
-// Spare reports whether a link is a standby link, which must stay unused: one of its ends is a node that the role is not
-// pinned to, or the receiver has reported that it cannot run the role (Ejection.Withdrawn). For a whole-input role this
-// matters even before any claim: another node may claim the role first, and the records sent to this one would be lost.
+// Spare reports whether a link is a standby link, which must stay unused. That is so if the role at either end is
+// pinned, but not to the node at that end, or if the receiver has withdrawn from its role.
+//
+// All links of a whole-input role that no node has claimed yet are standby links. Records sent over one would be lost if
+// other nodes than its receiver then claimed the role.
 func (s *State) Spare(l topology.Link) bool {
 	p, _ := s.Pipeline(l.Pipeline)
 	withDraining := p.Whole()

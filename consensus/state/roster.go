@@ -8,15 +8,16 @@ import (
 	"weir/topology"
 )
 
-// Departure identifies a node that has left the roster, the list of the cluster's nodes in State.Roster. Boot is the
-// node's incarnation number, which increases with each restart.
+// Departure identifies an incarnation of a node that has left the roster. Boot is its number, which increases with each
+// restart of the node.
 //
 // The leader keeps the roster in line with gossip by proposing three commands: Admit adds nodes, Evict removes them, and
-// GiveUp declares a dead node lost. Gossip can be stale, so State.Departed remembers recent departures, and an
-// incarnation that has left or was declared lost is never admitted again.
+// GiveUp declares a dead node lost. The state keeps two lists of recent departures:
 //
-// A second list, State.Vanished, has the ephemeral nodes that were evicted and have neither returned nor been declared
-// lost.
+//   - State.Departed has the incarnations that asked to leave or were declared lost. They are never admitted again, even
+//     if stale gossip still reports them as alive.
+//   - State.Vanished has the ephemeral nodes that were evicted, and have neither returned nor been declared lost. It lets
+//     the leader declare them lost later, even if gossip has forgotten them by then.
 type Departure struct {
 	ID     topology.NodeID `json:"id"`
 	Boot   uint64          `json:"boot"`
@@ -32,7 +33,7 @@ func (s *State) Node(id topology.NodeID) (topology.Node, bool) {
 	return s.Roster[i], true
 }
 
-// HasLeft reports whether the node left the cluster in the incarnation boot or a later one.
+// HasLeft reports whether the incarnation boot of a node, or a later one, has asked to leave or was declared lost.
 func (s *State) HasLeft(id topology.NodeID, boot uint64) bool {
 	return slices.ContainsFunc(s.Departed, func(d Departure) bool { return d.ID == id && d.Boot >= boot })
 }
@@ -75,7 +76,7 @@ func (s *State) applyAdmit(nodes []topology.Node) error {
 func (s *State) applyEvict(ids []topology.NodeID, graceful bool) {
 	var roster []topology.Node
 	departed := slices.Clone(s.Departed)
-	ephemeral := slices.Clone(s.Vanished)
+	vanished := slices.Clone(s.Vanished)
 	for _, n := range s.Roster {
 		if !slices.Contains(ids, n.ID) {
 			roster = append(roster, n)
@@ -85,14 +86,14 @@ func (s *State) applyEvict(ids []topology.NodeID, graceful bool) {
 			departed = append(departed, Departure{ID: n.ID, Boot: n.Boot})
 		}
 		if n.Ephemeral() {
-			ephemeral = append(ephemeral, Departure{ID: n.ID, Boot: n.Boot})
+			vanished = append(vanished, Departure{ID: n.ID, Boot: n.Boot})
 		}
 	}
 	if len(roster) == len(s.Roster) {
 		return
 	}
 	s.Roster, s.Departed = roster, departed[max(0, len(departed)-maxDepartures):]
-	s.Vanished = ephemeral[max(0, len(ephemeral)-maxDepartures):]
+	s.Vanished = vanished[max(0, len(vanished)-maxDepartures):]
 	s.Epoch++
 }
 
@@ -112,8 +113,9 @@ func (s *State) GaveUp(id topology.NodeID) bool {
 	return !rejoined && slices.ContainsFunc(s.Departed, func(d Departure) bool { return d.ID == id && d.GaveUp })
 }
 
-// applyDeclareLost applies GiveUp. It evicts each node and records it in Departed, so that it cannot be admitted again.
-// The record has the node's highest boot number that appears in the command, the roster or any claim.
+// applyDeclareLost applies GiveUp. It evicts each node and adds it to Departed, so that it cannot be admitted again.
+// That must cover every incarnation that the state knows of, so the entry gets the highest boot number that appears for
+// the node in the command, the roster or any claim.
 func (s *State) applyDeclareLost(nodes []topology.Node) {
 	for _, n := range nodes {
 		current, _ := s.Node(n.ID)

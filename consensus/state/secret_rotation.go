@@ -7,7 +7,9 @@ import (
 
 // This file tracks the rotation of the cluster secret, from which all certificates derive. A rotation has phases, so
 // that nodes can always reach each other: first all nodes learn the new secret, and only then do they drop the old one.
-// The log holds only the names of secrets, never the secrets themselves.
+//
+// The log never holds a secret itself, only two identifiers that derive from it. Nodes refer to a secret by its name,
+// and recognize it in a handshake by its fingerprint.
 
 // Phase is a stage of a Rotation. The leader enters the next phase once all live nodes have confirmed the current one.
 type Phase string
@@ -15,20 +17,21 @@ type Phase string
 // The phases, in order.
 const (
 	PhaseSpread Phase = "spread" // nodes receive and store the new secret, and accept both
-	PhaseDrop   Phase = "drop"   // nodes drop the old secret, and disconnect peers that cannot prove the new one
+	PhaseDrop   Phase = "drop"   // nodes drop the old secret, and disconnect peers that do not have the new one
 	PhaseDone   Phase = "done"
 )
 
-// maxRetiredSecrets is the number of old secrets that a cluster still recognizes. Each adds 25 bytes to a handshake.
+// maxRetiredSecrets is the number of dropped secrets whose fingerprints a cluster keeps. They let it tell a node that has
+// missed a rotation that its secret is out of date. Each adds 25 bytes to a handshake.
 const maxRetiredSecrets = 16
 
 // Rotation is the state of the most recent rotation. The zero value means that there has been none.
 type Rotation struct {
-	Step    uint64   `json:"step"` // increases with every phase of every rotation
+	Step    uint64   `json:"step"` // sequence number of this phase, counted across all rotations
 	Phase   Phase    `json:"phase"`
 	From    string   `json:"from"`              // name of the old secret
 	To      string   `json:"to"`                // name of the new secret
-	Mark    string   `json:"mark"`              // fingerprint of the old secret, which identifies it in a handshake
+	Mark    string   `json:"mark"`              // fingerprint of the old secret
 	Retired []string `json:"retired,omitempty"` // fingerprints of the dropped secrets, oldest first
 }
 
@@ -61,8 +64,8 @@ func (r Rotation) Advance() Rotation {
 	return r
 }
 
-// Rotate returns a command that enters a phase returned by Begin or Advance. It is rejected if the rotation has changed
-// in the meantime.
+// Rotate returns the log command that makes r, a result of Begin or Advance, the current Rotation. The command is rejected
+// if the rotation has changed in the meantime.
 func Rotate(r Rotation) Command {
 	return Command{Version: commandVersion, Kind: kindRotateSecret, Rotation: &r}
 }

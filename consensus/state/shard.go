@@ -12,8 +12,8 @@ import (
 // each shard. The Raft log acts as the configuration manager of PacificA (Lin, Yang, Zhang, Zhou, 2008).
 //
 // A shard has an owner (the primary), at most one backup, and at most one candidate, which is catching up in order to
-// become the backup. A shard is bound once the log has the ID of its first owner's key-value store. Until then it holds
-// no data. The invariants are:
+// become the backup. Each node keeps its shards in a key-value store that has an ID. Before a shard's first owner commits
+// any data, it records that ID in the log. From then on, the shard is called bound. The invariants are:
 //
 //   - Each change names the shard epoch that its proposer has seen, and has no effect in any other epoch.
 //   - Once a shard is bound, only its backup can become its owner.
@@ -35,13 +35,12 @@ type Replica struct {
 }
 
 // Shard is a subset of a role's slots (the hash buckets of record keys), together with the nodes that hold its state.
-// Born, Epoch and Term are indexes of log entries.
 type Shard struct {
 	Role   string `json:"role"`
 	Number int    `json:"number"`         // counts from 0
-	Born   uint64 `json:"born"`           // log index at creation; changes if the pipeline is restarted from scratch
-	Epoch  uint64 `json:"epoch"`          // increases with each change
-	Term   uint64 `json:"term,omitempty"` // increases with each new owner
+	Born   uint64 `json:"born"`           // log index at which the shard was created; changes if the pipeline is restarted from scratch
+	Epoch  uint64 `json:"epoch"`          // log index of the last change
+	Term   uint64 `json:"term,omitempty"` // log index of the last change of owner; not a Raft term
 
 	Owner     Replica         `json:"owner,omitzero"`      // its Store is 0 until ShardBind
 	Backup    Replica         `json:"backup,omitzero"`     // has everything that the owner has committed
@@ -80,13 +79,13 @@ func (p Pipeline) ShardsOf(role string) []Shard {
 	return p.Shards[first:end:end]
 }
 
-// Spooled reports whether a whole-input role has begun to use local spool files instead of shards, as shown by its
-// having claims but no shards. Such a role never gets shards.
+// Spooled reports whether a whole-input role has begun to use local spool files instead of shards. A role that has started
+// has claims on its output, so claims without shards imply spool files. Such a role never gets shards.
 func (p Pipeline) Spooled(role string) bool {
 	return len(p.ShardsOf(role)) == 0 && slices.ContainsFunc(p.Claims, func(c Claim) bool { return c.Role == role })
 }
 
-// Copies returns the desired number of replicas of each shard of a role. It applies if the role has enough nodes.
+// Copies returns the desired number of replicas of each shard of a role. A role with too few nodes has fewer.
 func (p Pipeline) Copies(role string) int {
 	// Whole returns the complete pipeline, including removed roles that are still draining.
 	r, _ := p.Whole().Role(role)
@@ -96,7 +95,7 @@ func (p Pipeline) Copies(role string) int {
 	return 2
 }
 
-// Emitted reports whether a shard's input has ended and all of its output is acked.
+// Emitted reports whether a shard has emitted all its results: its input has ended, and all of its output is acked.
 func (p Pipeline) Emitted(sh Shard) bool {
 	c, _ := p.Claim(sh.Role, sh.Partition())
 	return c.Done
@@ -113,7 +112,7 @@ func (p Pipeline) allowsClaim(c Claim) bool {
 // ShardChangeKind determines what a ShardChange does with the replica that it names.
 type ShardChangeKind string
 
-// The kinds of ShardChange.
+// The kinds of ShardChange. In their comments, "it" is the replica that the change names.
 const (
 	ShardPlace  ShardChangeKind = "place"  // make it the owner of a shard that has no store yet
 	ShardBind   ShardChangeKind = "bind"   // record the first owner's store, before the owner commits anything
@@ -136,7 +135,7 @@ type ShardChange struct {
 }
 
 // Regroup returns a command that changes the replica sets of a role's shards. A change has no effect if its epoch is
-// outdated, or if its replica does not have the part (owner, backup or candidate) that the change requires.
+// outdated, or if it does not apply to its replica, such as a ShardSwap of a node that is not the backup.
 func Regroup(pipeline, role string, changes ...ShardChange) Command {
 	return Command{Version: commandVersion, Kind: kindChangeReplicas, Name: pipeline, Role: role, Changes: changes}
 }
@@ -186,7 +185,7 @@ func (sh Shard) withChange(c ShardChange) Shard {
 // applyReplicaChanges applies Regroup. Each effective change starts a new epoch, and a change of owner also starts a new
 // term.
 func (s *State) applyReplicaChanges(cmd Command) {
-	p := s.mutableSharded(cmd.Name) // a writable copy of the pipeline, or of the response cache, which is stored like one
+	p := s.mutableShardedPipeline(cmd.Name) // a writable copy of the pipeline, or of the response cache, which is stored like one
 	if p == nil {
 		return
 	}
@@ -201,7 +200,8 @@ func (s *State) applyReplicaChanges(cmd Command) {
 		if sh == old {
 			continue
 		}
-		// The response cache (State.Answers) is replaced by an empty shard when it is lost, since roles can repeat their requests.
+		// The response cache (State.Answers) has shards too. Losing one fails no pipeline, since roles can repeat their requests,
+		// so an empty shard replaces it.
 		if sh.Lost && p == s.Answers {
 			sh = Shard{Role: sh.Role, Born: s.Index}
 		}
@@ -209,7 +209,7 @@ func (s *State) applyReplicaChanges(cmd Command) {
 		if sh.Owner.Node != old.Owner.Node {
 			sh.Term = s.Index
 			s.transferClaim(p, sh)
-			s.Epoch++
+			s.Epoch++ // This is the cluster's epoch, not the shard's: the links must follow the new owner.
 		}
 		if sh.Lost && p.Failed == nil {
 			p.Failed = p.shardLossFailure(sh)
@@ -221,14 +221,15 @@ func (s *State) applyReplicaChanges(cmd Command) {
 // shardLossFailure returns the Failure of a pipeline that has lost the last replica of sh.
 func (p Pipeline) shardLossFailure(sh Shard) *Failure {
 	hint := "weir apply starts the run again"
-	if p.Owner != "" { // The pipeline belongs to a command that runs it once.
+	if p.Owner != "" { // A pipeline's Owner, unlike a shard's, is the node of a command that runs the pipeline once.
 		hint = "run this again"
 	}
+	// The 1 is the exit code.
 	return &Failure{fmt.Sprintf("role %s: the last copy of its state is lost with the disk of node %s: %s", sh.Role, sh.Owner.Node, hint), 1}
 }
 
-// transferClaim gives the claim on a shard's output to its new owner, which fences the previous owner. It clears Done,
-// and the new owner determines for itself whether the output is complete.
+// transferClaim gives the claim on a shard's output to its new owner, which fences the previous owner. It clears the
+// claim's flag Done, which says that the output is complete, because the new owner determines that for itself.
 func (s *State) transferClaim(p *Pipeline, sh Shard) {
 	i, claimed := p.findClaim(sh.Role, sh.Partition())
 	if !claimed {

@@ -6,15 +6,17 @@ import (
 	"weir/topology"
 )
 
-// A role with `mode: whole` keeps its state in shards, which are replicated between nodes. This file tracks the hosts
-// of such a role: the nodes that can be given a shard replica. The roster alone cannot show this, because a node may
-// lack the role's program or may be draining. Each node therefore announces itself with an Offer command.
+// A whole-input role (`mode: whole`) keeps its state either in spool files on one node, or in shards, which are
+// replicated between nodes. This file tracks the hosts of a role with shards: the nodes that can be given a replica. The
+// roster alone cannot show this, because a node may lack the role's program or may be draining. Each node therefore
+// announces itself with an Offer command.
 
-// kindOfferShardHost is the kind of an Offer command. It uses the Command fields Name (the pipeline), Role, Nodes and
-// Left, which here means that the node is draining.
+// kindOfferShardHost is the kind of an Offer command. It uses the Command fields Name (the pipeline), Role, Nodes (the
+// offering node) and Left, which carries the value of Host.Leaving.
 const kindOfferShardHost Kind = "offer"
 
-// Host is a node that can run a role on top of a shard store. It is removed when the node restarts or leaves the roster.
+// Host is a node that can run a role and store replicas of its shards. The entry is removed when the node restarts or
+// leaves the roster.
 type Host struct {
 	Role    string          `json:"role"`
 	Node    topology.NodeID `json:"node"`
@@ -24,8 +26,10 @@ type Host struct {
 
 // Offer returns the command by which a node announces that it can be a Host of a role. The command has no effect if the
 // role already keeps its input in spool files instead of shards, or if this incarnation of the node is not in the
-// roster. The first offer creates the role's shards. The command raises the feature version, so all nodes must support
-// version 4.
+// roster. The first offer creates the role's shards.
+//
+// The command raises the cluster's feature version to one that has shards. It may be proposed only if all nodes support
+// feature version 4.
 func Offer(pipeline, role string, n topology.Node, leaving bool) Command {
 	return Command{
 		Version: commandVersion, Kind: kindOfferShardHost, Name: pipeline, Role: role, Nodes: []topology.Node{{ID: n.ID, Boot: n.Boot}}, Left: leaving,
@@ -57,15 +61,16 @@ func (p Pipeline) Takers(role string) (ids []topology.NodeID) {
 // Obsolete reports whether a shard's state will never be needed again, because its role will not run again and all its
 // output is acked.
 func (p Pipeline) Obsolete(sh Shard) bool {
-	// A pipeline has an Owner node only if it is a one-off run. Leaves reports that the role is being removed, and Emitted
-	// that all output of the shard is acked.
+	// p.Owner has nothing to do with the owner of a shard. It is set only if the pipeline runs once, for a CLI command, and
+	// is that command's node. Leaves reports that the role is being removed from the pipeline, and Emitted that the shard's
+	// input has ended and all its output is acked.
 	return (p.Owner != "" || p.Leaves(sh.Role)) && p.Emitted(sh)
 }
 
-// HandsOver reports whether a node holds a replica that could move to another node. A draining node waits until this
-// is false.
+// HandsOver reports whether a node still has a replica to hand over, which is one that another node could take. A
+// draining node does not exit until this is false. The shards of a failed pipeline and obsolete shards do not count.
 func (s *State) HandsOver(id topology.NodeID) bool {
-	// Sharded lists the pipelines that can have shards.
+	// Sharded returns all pipelines, and also the response cache, whose shard is listed like that of a pipeline.
 	for _, p := range s.Sharded() {
 		for _, sh := range p.Shards {
 			if sh.Owner.Node != id && sh.Backup.Node != id || p.Failed != nil || p.Obsolete(sh) {
@@ -80,8 +85,8 @@ func (s *State) HandsOver(id topology.NodeID) bool {
 }
 
 func (s *State) applyHostOffer(c Command) error {
-	// p is a writable copy of the pipeline, or nil if there is no such pipeline.
-	p := s.mutableSharded(c.Name)
+	// p is a writable copy of the named pipeline or of the response cache, or nil if it does not exist.
+	p := s.mutableShardedPipeline(c.Name)
 	for _, n := range c.Nodes {
 		if current, inRoster := s.Node(n.ID); p != nil && inRoster && current.Boot == n.Boot {
 			p.addHost(Host{c.Role, n.ID, n.Boot, c.Left}, s.Index)
@@ -94,8 +99,9 @@ func (s *State) applyHostOffer(c Command) error {
 // addHost adds or replaces a host, and creates the shards of its role if there are none yet. index is that of the
 // current log entry.
 func (p *Pipeline) addHost(h Host, index uint64) {
-	role, _ := p.Whole().Role(h.Role) // Whole returns the complete pipeline, including its draining roles
-	// KindWhole is the kind of a role with `mode: whole`.
+	// Whole returns the pipeline including the roles that an edit has removed, but that still have records in flight.
+	role, _ := p.Whole().Role(h.Role)
+	// Only a whole-input role (KindWhole) gets shards, and only if it has not begun to use spool files.
 	if role.Kind != topology.KindWhole || p.Spooled(h.Role) {
 		return
 	}
@@ -104,7 +110,8 @@ func (p *Pipeline) addHost(h Host, index uint64) {
 	p.Shards = slices.Clone(p.Shards)
 	shards := p.ShardsOf(h.Role)
 	for i := range shards {
-		// Dropped names a node whose replica has failed, so that the shard is not placed there again. A new offer clears it.
+		// Dropped names the node whose replica was last removed for failing, and which placement therefore avoids. A new offer
+		// from that node clears it.
 		if shards[i].Dropped == h.Node {
 			shards[i].Dropped = ""
 		}
@@ -123,16 +130,16 @@ func (s *State) pruneShards() {
 		if len(p.Shards) == 0 {
 			continue
 		}
-		withDraining := p.Whole()
+		withRemovedRoles := p.Whole() // includes removed roles as long as they have records in flight
 		isRemoved := func(role string) bool {
-			r, _ := withDraining.Role(role)
+			r, _ := withRemovedRoles.Role(role)
 			return r.Kind != topology.KindWhole
 		}
 		next := s.mutablePipeline(p.Name)
 		next.Shards = slices.DeleteFunc(slices.Clone(p.Shards), func(sh Shard) bool { return isRemoved(sh.Role) })
 		next.Hosts = slices.DeleteFunc(slices.Clone(p.Hosts), func(h Host) bool {
 			n, _ := s.Node(h.Node)
-			return n.Boot != h.Boot || isRemoved(h.Role) || !withDraining.ServedBy(n, h.Role)
+			return n.Boot != h.Boot || isRemoved(h.Role) || !withRemovedRoles.ServedBy(n, h.Role)
 		})
 	}
 }

@@ -8,22 +8,24 @@ import (
 // A file sink truncates its output file the first time that it opens it, but must append to the file after a restart.
 // To distinguish the two cases, the State records which files the sinks of each pipeline have opened.
 
-// maxOpenedFiles is the number of files that the sinks of a pipeline may open: one for each node of the largest
-// cluster. A node without a data directory counts as a new node after each restart.
+// maxOpenedFiles is the number of files that the sinks of a pipeline may open. A path can contain the placeholder {node},
+// which gives each node its own file, so the limit is the number of nodes in the largest cluster. A node without a data
+// directory has a new name after each restart, and then opens another file.
 const maxOpenedFiles = maxRosterSize
 
-// Opening records that a sink has opened and truncated a file.
+// Opening records that a sink has opened and truncated a file. It identifies the file by two hashes: File covers the
+// absolute path, and By the relative path.
 type Opening struct {
 	File uint64 `json:"file"` // hash of the role and the absolute path
-	// By is the hash of the role and the relative path. It is a second ID of the file, which stays the same if the
+	// By is the hash of the role and the path relative to the directory of the pipeline file. It stays the same if that
 	// directory is moved. Releases up to 0.4.0 stored a random number here.
 	By uint64 `json:"by"`
 }
 
-// OpenedBy looks up a file by the hash of its absolute path. If a sink has opened the file, it returns the hash of the
-// relative path (Opening.By) and true.
-func (p Pipeline) OpenedBy(file uint64) (relativeHash uint64, ok bool) {
-	i := slices.IndexFunc(p.Opened, func(o Opening) bool { return o.File == file })
+// OpenedBy reports whether a sink has opened the file whose Opening.File is absoluteHash. If so, it also returns that
+// entry's field By, which gives the method its name.
+func (p Pipeline) OpenedBy(absoluteHash uint64) (relativeHash uint64, ok bool) {
+	i := slices.IndexFunc(p.Opened, func(o Opening) bool { return o.File == absoluteHash })
 	if i < 0 {
 		return 0, false
 	}

@@ -2,10 +2,12 @@ package state
 
 import "github.com/google/btree"
 
-// treeDegree keeps the B-tree nodes small, because each log entry copies the paths that it modifies.
+// treeDegree keeps the nodes of the B-tree small. The tree is copy-on-write, so each Raft log entry that changes an item
+// copies all tree nodes from the root to that item.
 const treeDegree = 16
 
-// sortedSet is the subset of a copy-on-write B-tree's methods that Backlog and JobIDs use.
+// sortedSet lists those methods of a copy-on-write B-tree that the State needs for its waiting jobs (Backlog) and for the
+// IDs of past jobs (JobIDs).
 //
 // It is an interface only to keep builds fast. Go compiles the methods of a generic type again in every package that
 // can reach the type through fields and signatures, and most packages can reach State.
@@ -32,6 +34,6 @@ func newSortedSet[T any](less func(a, b T) bool) sortedSet[T] {
 }
 
 func (s btreeSet[T]) clone() sortedSet[T] {
-	header := *s.BTreeG // Clone writes to its receiver, so call it on a copy
-	return btreeSet[T]{header.Clone()}
+	shallowCopy := *s.BTreeG // Clone writes to its receiver, so call it on a copy
+	return btreeSet[T]{shallowCopy.Clone()}
 }

@@ -30,11 +30,13 @@ import (
 )
 
 const (
-	// VersionFirst and VersionNow are values of State.Version, the version of the stored format. VersionFirst goes with
-	// feature version 0. VersionNow goes with RulesNow, the feature version at which a new cluster starts.
+	// VersionFirst and VersionNow are values of State.Version, the version of the stored format. That version is always
+	// VersionFirst plus the cluster's feature version. VersionNow is the format of a new cluster, which starts at the
+	// feature version RulesNow.
 	VersionFirst = 1
 	VersionNow   = VersionFirst + RulesNow
-	// VersionKnown is the highest State.Version that release 0.4.0 can read.
+	// VersionKnown is the highest State.Version that release 0.4.0 can read. That release supports feature versions up to
+	// featureBacklog, which introduced the job backlog.
 	//
 	// Deprecated: Use NewestVersion.
 	VersionKnown = VersionFirst + featureBacklog
@@ -50,25 +52,25 @@ const (
 	// State.
 	maxPipelines = 64
 	// maxDepartures is the number of departed nodes that the State remembers. It exceeds the number that can leave between
-	// two checks by the orchestrator.
+	// two comparisons of the roster with gossip, which the orchestrator makes periodically.
 	maxDepartures = 256
 )
 
 // State is the cluster's replicated state: the result of applying all log entries up to Index. Each node derives its
 // roles and links from its own copy. A State is immutable once it is published, so readers need no lock.
 type State struct {
-	Version int    `json:"version"`         // stored format: VersionFirst + Rules
+	Version int    `json:"version"`         // version of the stored format: VersionFirst plus the feature version
 	Index   uint64 `json:"index"`           // index of the last applied entry
 	Epoch   uint64 `json:"epoch"`           // increases when the roster or a graph changes
 	LogID   uint64 `json:"log_id"`          // identifies the log; 0 if there is none yet
-	Began   uint64 `json:"began,omitempty"` // first log index after the last recovery; 0 if none
+	Began   uint64 `json:"began,omitempty"` // the index at which the log began after the last recovery; 0 if none
 
-	// Gaps are the ranges of entries that recoveries may have lost, oldest first. No command depends on them, so older
-	// releases may drop the field.
+	// Gaps are the ranges of log indexes whose entries may have been lost in recoveries, oldest first. The field does not
+	// affect how commands are applied, so it does no harm if an older release drops it when it decodes a State.
 	Gaps []Gap `json:"gaps,omitempty"`
 
-	// Rules is the cluster's feature version, which determines how entries are applied. It is raised to the baseline,
-	// RulesNow, once all nodes support that version, and further when a newer feature is needed.
+	// Rules is the cluster's feature version, which determines how entries are applied. It is raised to RulesNow as soon as
+	// all nodes support that version. It is raised further only when a newer feature is used.
 	Rules int `json:"rules,omitempty"`
 
 	Leader    topology.NodeID `json:"leader"` // the leader of Term, which may have died since
@@ -79,7 +81,8 @@ type State struct {
 	Roster    []topology.Node   `json:"roster"`    // the cluster's nodes, sorted by ID
 	Voters    []topology.NodeID `json:"voters"`    // sorted
 
-	// Answers is a pseudo-pipeline that holds the shard of the response cache (`remember`). It is nil until a role needs it.
+	// Answers records which nodes store the response cache, for roles with the key "remember". The cache is a shard, and
+	// shards belong to pipelines, so it has a Pipeline of its own that no user has defined. It is nil until a role needs it.
 	Answers *Pipeline `json:"answers,omitempty"`
 
 	// Processors are the HTTP workers that have registered themselves to process jobs, sorted by name and ID.
@@ -91,7 +94,9 @@ type State struct {
 	// Rotation is the most recent rotation of the cluster secret.
 	Rotation Rotation `json:"rotation,omitzero"`
 
-	// Fences record the most recently rejected job submissions, oldest first, so that delayed copies are rejected too.
+	// Fences lists the jobs that were most recently rejected because the queue was full, oldest first. A slow node may
+	// still propose an earlier submission of such a job. That is rejected too, since the client was told that the job will
+	// not run.
 	Fences []JobFence `json:"fences,omitempty"`
 
 	// Departed lists the nodes that left most recently, oldest first. Gossip may still report them, but they are not
@@ -151,9 +156,10 @@ type Entry struct {
 	// its observers, the non-voting nodes that follow its log, because they do not receive checkpoint-only entries.
 	Checkpoints []Checkpoint `json:"marks,omitempty"`
 
-	// Next sets the remaining fields.
+	// The remaining fields are results of applying the entry, and are set by the function Next.
 	//
-	// CheckpointsOnly means that the entry triggers no notification and is not sent to observers.
+	// CheckpointsOnly means that the entry only advances checkpoints. It wakes no goroutine that watches the State, and is
+	// not sent to observers.
 	CheckpointsOnly bool `json:"-"`
 	// Frequent marks a command about jobs. These are so common that most goroutines that watch the State are not woken
 	// for them. Only those that have asked for every change are.
@@ -189,7 +195,8 @@ func Next(s *State, e *Entry) (next *State, rejection, err error) {
 		return nil, nil, err
 	}
 	e.Frequent = IsFrequent(c) && updated.Rules == s.Rules
-	// A pipeline with a cron schedule runs as one job each time. The end of such a job must wake all watchers of the State.
+	// A cron schedule may submit one job for each scheduled run of a pipeline. The end of that job ends the run, which must
+	// wake all watchers of the State.
 	if updated.finishRunIfJobEnded(e.endedJobs) {
 		e.Frequent = false
 	}
@@ -202,17 +209,19 @@ func Next(s *State, e *Entry) (next *State, rejection, err error) {
 		updated.Version = VersionFirst + featureVersion
 		updated.recordFences(c, rejection)
 	} else if !e.CheckpointsOnly {
-		updated.openReadyJobs()
+		updated.openReadyJobs() // hands jobs from the backlog to the tap, as far as the pipeline's limits allow
 	}
 	// If the roster or a graph has changed, update the assignments that are derived from them.
 	if updated.Epoch != s.Epoch {
+		// Choose the nodes that run the pipelines of State.Processors, and those that check the processors' health.
 		updated.assignProcessorNodes()
 		updated.pruneEjections()
 		updated.pruneShards()
 		// Choose the nodes that may store the response cache.
 		updated.syncCacheHosts()
 		updated.assignOrderedRoles()
-		// Drop or revive retired claims, which are kept for partitions that are no longer read.
+		// The claim on a partition whose input has disappeared is "retired": it is set aside with its position. Drop such
+		// claims if their tap was deleted, and reactivate them if their node serves the tap again.
 		updated.reconcileRetired()
 	}
 	return &updated, rejection, nil
@@ -221,12 +230,14 @@ func Next(s *State, e *Entry) (next *State, rejection, err error) {
 // applyCommand applies c, the decoded command of e. The receiver must be an unpublished copy. The caller discards the
 // changes if the command is rejected.
 func (s *State) applyCommand(e *Entry, c Command) (rejection, err error) {
-	if c.Schedules() { // the command involves a cron schedule, which needs the same feature version as the backlog
+	// Schedules reports whether the command involves a cron schedule. Schedules were introduced in the same feature version
+	// as the job backlog.
+	if c.Schedules() {
 		err = s.raiseFeatureVersion(featureBacklog)
 	}
 	switch c.Kind {
 	case kindNewLeader:
-		if s.LogID == 0 {
+		if s.LogID == 0 { // The first leader of a new log sets the initial feature version.
 			err = s.raiseFeatureVersion(c.Rules)
 		}
 		s.applyNewLeader(e.Term, c)
@@ -241,7 +252,7 @@ func (s *State) applyCommand(e *Entry, c Command) (rejection, err error) {
 	case kindCreate:
 		rejection = s.applyCreate(c.Pipeline)
 	case kindApply:
-		rejection = s.applyRevision(c.Pipeline, c.At) // At: the pipeline version that the proposer has seen
+		rejection = s.applyCreateOrUpdate(c.Pipeline, c.At) // At: the pipeline version that the proposer has seen
 	case kindRemove:
 		rejection = s.applyRemove(c.Name, c.At)
 	case kindFinishDrain:
@@ -276,6 +287,8 @@ func (s *State) applyCommand(e *Entry, c Command) (rejection, err error) {
 	case kindBeginGeneration:
 		rejection = s.applyBegin(c.Name, c.Claims)
 	case kindCheckpoints:
+		// applyCheckpoints returns true if a partition has finished or has a new read history, which all nodes must learn
+		// immediately.
 		e.CheckpointsOnly = !s.applyCheckpoints(c.Checkpoints)
 	case kindResetPartition:
 		rejection = s.applyReset(c.Name, c.Claims, c.Gen)
@@ -290,14 +303,14 @@ func (s *State) applyCommand(e *Entry, c Command) (rejection, err error) {
 	case kindEnqueueJobs, kindRequeueJobs, kindCancelJobs, kindReleaseJobs:
 		e.endedJobs, rejection = s.applyQueueCommand(c)
 		err = s.raiseFeatureVersion(featureBacklog)
-	case kindRememberIDs: // enables remembering job IDs, and has no other effect
+	case kindRememberIDs: // From this version on, the IDs of ended jobs are retained to detect resubmissions.
 		err = s.raiseFeatureVersion(featureJobIDs)
 	case kindReplaceJob:
 		err = s.raiseFeatureVersion(featureJobIDs)
 		e.endedJobs, rejection = s.applyQueueCommand(c)
 	case kindSetFirstDueTime, kindStartDueRun, kindStartRunNow,
 		kindDeferRunFailure, kindEndRun:
-		rejection = s.applyRunCommand(c)
+		rejection = s.applyRunCommand(c) // starts, ends or updates a run of a pipeline with a cron schedule
 	case kindRegisterProcessor:
 		rejection = s.applyRegister(c.Processor)
 	case kindGrantToken:

@@ -15,14 +15,16 @@ import (
 //
 //  1. a header: one line of JSON with the rest of the State, and a list of the sections that follow;
 //  2. one binary section for each pipeline's Backlog of waiting jobs;
-//  3. one binary section for each pipeline's JobIDs, the IDs that deduplicate submissions.
+//  3. one binary section for each pipeline's JobIDs: the IDs of past jobs, by which a repeated submission is detected.
 //
-// A State without sections is plain JSON, which is the format of all releases. In exported names, "backlogs" covers
-// both kinds of section.
+// A State without sections is encoded as plain JSON, which even the releases that predate sections can read.
+//
+// Despite their names, StreamBacklogs, BacklogsHash and BacklogBytes cover both kinds of section.
 
 const (
-	// maxHeaderBytes is the maximum size of the JSON header. Below feature version 5, the header fits into one consensus
-	// message. From then on, it also holds some jobs in space that is set aside for each pipeline, up to 80 MiB in total.
+	// maxHeaderBytes is the maximum size of the JSON header, which includes the jobs that are being processed. Below
+	// feature version 5, the header fits into one message between nodes. From that version on, each pipeline has
+	// additional space that is reserved for such jobs, and all pipelines together can add up to 80 MiB.
 	maxHeaderBytes = 128 << 20
 	// EncodedBytesMax is the maximum size of a State encoded by release 0.4.0.
 	//
@@ -34,7 +36,7 @@ const (
 
 // EncodedBytesLimit returns the maximum size of an encoded State. Later releases may raise it.
 func EncodedBytesLimit() int64 {
-	// The last term is for the JobIDs sections, which hold the remembered IDs of jobs that have ended.
+	// The terms are for the header, the Backlog sections and the JobIDs sections.
 	return maxHeaderBytes + maxTotalBacklogBytes + maxPastJobs*pastJobBytes
 }
 
@@ -48,7 +50,7 @@ type stateHeader struct {
 // sectionRef announces a binary section, by its pipeline and its checksum.
 type sectionRef struct {
 	Pipeline string `json:"pipeline"`
-	Sum      uint64 `json:"sum"` // the section's checksumSum, which is the sum of the checksums of its jobs
+	Sum      uint64 `json:"sum"` // the section's checksum, named checksumSum there because it adds up those of its jobs
 }
 
 // Encoded is a State that is ready to be written. It refers to the State's backlogs, and does not copy them.

@@ -9,20 +9,23 @@ import (
 // Hash returns a digest that is the same on all nodes that have applied the same log entries. Nodes compare it with the
 // leader's to detect a diverged State. It excludes the parts that change constantly: the index, checkpoints and jobs.
 func (s *State) Hash() string {
-	hashed := s.Agreed()                 // Agreed returns a copy without the checkpoints, which observers do not receive
-	hashed.Index, hashed.Fences = 0, nil // Fences lists the rejected job submissions, which JobsHash covers
-	// Older releases do not store Gaps, the ranges of log entries that recoveries may have lost. Nor do they store
-	// Vanished, the ephemeral nodes that recently left the roster.
+	hashed := s.Agreed() // a copy of s without the checkpoints, which observers do not receive
+	// JobsHash covers Fences, the list of rejected job submissions that serves to reject their delayed copies too.
+	hashed.Index, hashed.Fences = 0, nil
+	// A node of an older release drops the fields that it does not know, and must still compute the same hash. That rules
+	// out Gaps, the ranges of log entries that recoveries may have lost, and Vanished, the ephemeral nodes that recently
+	// left the roster.
 	hashed.Gaps, hashed.Vanished = nil, nil
 	for i := range hashed.Pipelines {
 		hashed.Pipelines[i].Jobs = nil
-		hashed.Pipelines[i].Basis = "" // Basis is the fingerprint of the pipeline's plan, which older releases do not store either
+		hashed.Pipelines[i].Basis = "" // the pipeline's stored plan, which older releases drop too
 	}
 	return hashJSON(hashed)
 }
 
-// JobsHash returns a digest of the jobs, which Hash excludes. Two collections are large: the backlog of waiting jobs,
-// and the IDs of past jobs. Each contributes only the sum of its jobs' checksums, which it keeps up to date.
+// JobsHash returns a digest of the jobs, which Hash excludes. Two collections are too large to encode each time: the
+// backlog of waiting jobs, and the IDs of past jobs, which are kept to detect repeated submissions. Each maintains a
+// running sum of the checksums of its entries (checksumSum), and that sum is hashed in its place.
 func JobsHash(s *State) string {
 	var parts []any
 	for _, f := range s.Fences {
@@ -32,7 +35,7 @@ func JobsHash(s *State) string {
 		jobs := p.Jobs
 		if jobs != nil && jobs.Backlog != nil {
 			parts = append(parts, jobs.Backlog.checksumSum)
-			jobs = new(*jobs)
+			jobs = new(*jobs) // copy, so that s is not modified
 			jobs.Backlog = nil
 		}
 		if jobs != nil && jobs.IDs != nil {

@@ -13,8 +13,8 @@ import (
 )
 
 // BuildAdoptingRole builds a role from p, the plan of this node's pipeline file, for a node of a cluster. The cluster's
-// Raft log has its own version of the pipeline, called logged below. Wherever the two differ, the role adopts the
-// logged settings: its Adopt hook rebuilds the role with them. This is how weir apply takes effect on a running node.
+// Raft log has its own version of the pipeline. Wherever the two differ, the role adopts the cluster's settings: its
+// Adopt hook rebuilds the role with them. This is how `weir apply` takes effect on a running node.
 //
 // The node also rebuilds such a role for each run of a cron schedule. Changes that the caller makes to the returned
 // Role are lost in a rebuild.
@@ -28,44 +28,46 @@ func BuildAdoptingRole(p *plan.Plan, role string, env Env) (runner.Role, error) 
 		return runner.Role{}, err
 	}
 	fromFile.Digests = fileDigestsFunc(p.File(), name)
-	// Premises summarizes what the role reads from the log only at startup. The node restarts the role when that changes.
+	// The hook Premises lists the role's startup dependencies: what it reads from the Raft log only at startup.
 	fromFile.Premises = StartupDependencies(p, name)
-	log := cmp.Or(env.Log, slog.New(slog.DiscardHandler))
-	_, inFile := p.File().Pipeline.Role(name)
+	logger := cmp.Or(env.Log, slog.New(slog.DiscardHandler))
+	_, declaredInFile := p.File().Pipeline.Role(name)
 	result := fromFile
-	result.With = nil // With lists the roles that the node serves together with this one. They must adopt settings too.
+	// With lists the companion roles, which the node serves together with this one. They must adopt settings too.
+	result.With = nil
 	for _, companion := range fromFile.With {
 		if companion, err = BuildAdoptingRole(p, companion.Name, env); err != nil {
 			return runner.Role{}, err
 		}
 		result.With = append(result.With, companion)
 	}
-	result.Adopt = func(logged topology.Pipeline, r topology.Role) (runner.Role, error) {
-		// The log has only a hash of the settings of a tap or sink, so those cannot be adopted. They can only be checked.
-		if err := p.CheckLocalFile(logged, r.Name); err != nil {
+	result.Adopt = func(clusterPipeline topology.Pipeline, r topology.Role) (runner.Role, error) {
+		// The Raft log has only a hash of the settings of a tap or sink, so those cannot be adopted. They can only be checked.
+		if err := p.CheckLocalFile(clusterPipeline, r.Name); err != nil {
 			return fromFile, err
 		}
 		// Adopt and WithLoggedStatefulSteps return their receiver itself if nothing has to change.
-		adopted, err := p.Adopt(logged, r.Name)
+		adopted, err := p.Adopt(clusterPipeline, r.Name)
 		settingsChanged := adopted != p
 		if err == nil {
-			// A tap of several files may have to add the headers about each file that the logged stateful steps need.
-			adopted = adopted.WithLoggedStatefulSteps(logged, r.Name)
+			// The cluster's pipeline may have stateful steps that need to know which file a record came from. A tap of several files
+			// must then add record headers that say so.
+			adopted = adopted.WithLoggedStatefulSteps(clusterPipeline, r.Name)
 			err = adopted.CheckResponseCache(r.Name)
 		}
 		switch {
-		// Reads means that a cron schedule starts the pipeline's runs. Rebuild although nothing has changed, so that each run
-		// lists its files and loads its lookup tables again.
-		case adopted == p && logged.Schedule.Reads():
+		// Schedule.Reads reports that the taps read only in runs that a cron schedule starts. Rebuild although nothing has
+		// changed, so that each run lists its files and loads its lookup tables again.
+		case adopted == p && clusterPipeline.Schedule.Reads():
 		case err != nil || adopted == p:
 			return fromFile, err
-		case !settingsChanged:
-		case inFile:
-			log.Warn("role has other settings in the cluster than in this node's file, and uses the cluster's: weir plan shows them",
-				"pipeline", logged.Name, "role", r.Name)
+		case !settingsChanged: // only the tap's headers have changed, which needs no warning
+		case declaredInFile:
+			logger.Warn("role has other settings in the cluster than in this node's file, and uses the cluster's: weir plan shows them",
+				"pipeline", clusterPipeline.Name, "role", r.Name)
 		case r.Settings == nil && r.Kind != topology.KindGo:
-			log.Warn("the cluster knows only the mode of this role: if its file has output or other settings, weir apply that file",
-				"pipeline", logged.Name, "role", r.Name)
+			logger.Warn("the cluster knows only the mode of this role: if its file has output or other settings, weir apply that file",
+				"pipeline", clusterPipeline.Name, "role", r.Name)
 		}
 		rebuilt, err := rebuildRole(adopted, r.Name, fromFile, env)
 		rebuilt.Premises = fromFile.Premises
@@ -80,12 +82,12 @@ func BuildAdoptingRole(p *plan.Plan, role string, env Env) (runner.Role, error) 
 // StartupDependencies returns the hook runner.Role.Premises for a role that the node rebuilds at each start. The hook
 // encodes what the role reads from the Raft log only at startup, and the node restarts the role when that changes.
 func StartupDependencies(p *plan.Plan, name string) func(topology.Pipeline) string {
-	return func(logged topology.Pipeline) string { return p.StartupDependencies(logged, name) }
+	return func(clusterPipeline topology.Pipeline) string { return p.StartupDependencies(clusterPipeline, name) }
 }
 
-// fileDigestsFunc returns the hook runner.Role.Digests, which hashes the files of a role's program. A long-running
-// program reads its files once at startup, so its hashes are computed once. Any other program reads them on each
-// invocation.
+// fileDigestsFunc returns the hook runner.Role.Digests, which hashes the files of a role's program. A program with
+// `mode: line` or `mode: frame` keeps running and reads its files only at startup, so its hashes are computed once. Any
+// other program reads its files on each invocation.
 func fileDigestsFunc(f *pipefile.File, name string) func() map[string]string {
 	if mode := f.Roles[name].Mode; mode == topology.KindLine || mode == topology.KindFrame {
 		atStart := f.FileDigests(name)

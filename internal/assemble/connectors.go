@@ -39,22 +39,23 @@ func (b *roleBuilder) buildTap() error {
 		return usageError("no node serves it: weir put brings its records")
 	}
 	planned := b.plan.TapConfig(b.name, r.Records)
-	// Counted lists the downstream roles, such as aggregates, whose results would be wrong if the tap reread or skipped
-	// input.
+	// Pass on which downstream roles, such as aggregates, accumulate the tap's lines (Counted). Their results would be
+	// wrong if the tap reread or skipped input.
 	b.result.Counted = planned.Env.Counted
-	// Pruning is an optimization: if the chain of steps after the tap reads only some fields, the tap may omit the others.
-	// Pruned describes that chain for text input, and Columns for Parquet. Last names the chain's final step, and is empty
-	// if there is no chain. The Gate is a switch that turns pruning off once something needs complete lines.
+	// If the chain of steps after the tap reads only some fields, the tap may omit the others, which is called pruning.
+	// The plan has one such chain for text input (Pruned) and one for Parquet files (Columns). A chain exists if Last, the
+	// name of its final step, is set.
 	if planned.Pruned.Last != "" || planned.Columns.Last != "" {
-		b.result.Pruning = fieldprune.NewGate()
+		b.result.Pruning = fieldprune.NewGate() // a switch that turns pruning off once something needs complete lines
 	}
-	// The function may be called again with another framing, if the cluster's Raft log requires that.
+	// The callback opens the tap. It is called again if the cluster's Raft log later requires another framing than
+	// r.Records, the one in the file.
 	return b.openWithFraming(func(framing string) (stream.Tap, stream.Sink, error) {
 		cfg := planned
 		if framing != r.Records {
 			cfg = b.plan.TapConfig(b.name, framing)
 		}
-		// cfg.Env holds the tap's options. It embeds another Env, which all connectors have.
+		// cfg.Env is the environment of a tap. The Env within it is the part that taps have in common with sinks.
 		cfg.Env.Env = b.connectorEnv()
 		cfg.Env.Stdin = cmp.Or[io.Reader](b.Stdin, os.Stdin)
 		cfg.Env.Text = b.textConfig(cfg)
@@ -62,8 +63,8 @@ func (b *roleBuilder) buildTap() error {
 		if err != nil {
 			return nil, nil, err
 		}
-		// If the pipeline upserts totals, the wrapper stores a sample of the lines. The sample is used to verify that each
-		// run delivers the entire input again.
+		// If this tap starts over in each run, and a sink upserts results that are computed from its entire input, each run
+		// must deliver that entire input again. The wrapper then stores a sample of the lines in order to verify that.
 		return b.withInputSampling(opened), nil, nil
 	})
 }
@@ -78,14 +79,15 @@ func (b *roleBuilder) textConfig(tapConfig plan.TapConfig) text.Config {
 		cfg = text.WithPruning(cfg, b.result.Pruning, tapConfig.Pruned.Fields)
 	}
 	if tapConfig.Columns.Last != "" {
-		// Merges is set if a step may merge objects, so that the order of fields in its result depends on the entire line.
+		// Merges is set if a step may merge JSON objects. The order of the members in its result depends on the entire
+		// line, so the reader then prunes only if the needed fields hold no objects.
 		cfg = text.WithReadColumns(cfg, fieldprune.Columns{Gate: b.result.Pruning, Fields: tapConfig.Columns.Fields, Merges: tapConfig.Columns.Merges})
 	}
 	if b.DataDir != "" {
 		cfg.LedgerDir = filepath.Join(b.DataDir, "ledgers", f.Pipeline.Name, b.name) // the directory of the read history
 	}
 	if cfg.Block {
-		cfg.Spread = b.Spread // sizes blocks for the workers of a cluster
+		cfg.Spread = b.Spread // limits the size of blocks, so that the input can be distributed over a cluster
 	}
 	if f.Roles[b.name].Origin { // Each record gets headers that say where it came from.
 		host, _ := os.Hostname() // cannot fail on Linux
@@ -94,7 +96,7 @@ func (b *roleBuilder) textConfig(tapConfig plan.TapConfig) text.Config {
 	if tapConfig.NamesFiles { // Records carry the name of their file.
 		cfg.Origin = text.WithFileNames(cfg.Origin, f.Dir)
 	}
-	if tapConfig.ListsFiles {
+	if tapConfig.ListsFiles { // The tap also reports all its files, because a downstream window has a watermark for each.
 		cfg.Origin = text.WithFileListing(cfg.Origin, f.Dir)
 	}
 	for _, other := range f.Roles {
@@ -112,7 +114,8 @@ func (b *roleBuilder) openSink() (stream.Sink, error) {
 	if err != nil {
 		return nil, err
 	}
-	// If the sink upserts totals, the wrapper records the keys of its rows, so that stale rows can be found after the run.
+	// If the sink upserts results that are computed from the entire input, the wrapper records the keys of its rows. Rows
+	// that an earlier run wrote, and that this run did not, can then be found after the run.
 	return b.withRowTracking(sink), nil
 }
 
@@ -132,15 +135,15 @@ func outputPaths(r pipefile.Role) []string {
 }
 
 // checkInputIsNotOutput returns an error if a tap reads a file that a sink of the pipeline writes, even under another
-// name, because the sink would truncate the file while the tap reads it. It checks only the files that role reads or
-// writes.
-func checkInputIsNotOutput(f *pipefile.File, role pipefile.Role) error {
-	if role.Tap == nil && role.Sink == nil {
+// name, because the sink would truncate the file while the tap reads it. It considers only the pairs of a tap and a sink
+// that include the role checked.
+func checkInputIsNotOutput(f *pipefile.File, checked pipefile.Role) error {
+	if checked.Tap == nil && checked.Sink == nil {
 		return nil
 	}
 	for _, name := range slices.Sorted(maps.Keys(f.Roles)) {
 		t := kinds.TapTraits(f.Roles[name].Tap)
-		if t.File == "" || role.Tap != nil && f.Roles[name].Tap != role.Tap {
+		if t.File == "" || checked.Tap != nil && f.Roles[name].Tap != checked.Tap {
 			continue
 		}
 		input, err := os.Stat(t.File)
@@ -148,7 +151,7 @@ func checkInputIsNotOutput(f *pipefile.File, role pipefile.Role) error {
 			continue // The tap itself reports this problem.
 		}
 		for writer, r := range f.Roles {
-			if r.Sink == nil || role.Sink != nil && r.Sink != role.Sink {
+			if r.Sink == nil || checked.Sink != nil && r.Sink != checked.Sink {
 				continue
 			}
 			for _, path := range outputPaths(r) {

@@ -31,9 +31,10 @@ type resettableConnector struct {
 	sink stream.Sink // nil for a tap
 }
 
-// OpenExternalState opens the taps that commit offsets, and locks the output files of the sinks. nodeIDs returns the
-// nodes of a role, because a sink with {node} in its file name has a file for each. OpenExternalState deletes nothing,
-// and returns an error for anything that would prevent a run from starting.
+// OpenExternalState opens the taps that commit their offsets outside weir, as to Kafka. It also opens the sinks that
+// write files, which locks those files. nodeIDs returns the nodes of a role, because a sink whose file name contains the
+// placeholder `{node}` has a file for each. OpenExternalState deletes nothing, and returns an error for anything that
+// would prevent a run from starting.
 func OpenExternalState(p *plan.Plan, nodeIDs func(role string) []string) (_ *ExternalState, err error) {
 	state, f := new(ExternalState), p.File()
 	defer func() {
@@ -53,7 +54,9 @@ func OpenExternalState(p *plan.Plan, nodeIDs func(role string) []string) (_ *Ext
 		if !tapTraits.Commits && sinkTraits.File == "" {
 			continue
 		}
-		if info, err := os.Stat(sinkTraits.File); err == nil && !info.Mode().IsRegular() { // Closing a named pipe would end its reader.
+		// Leave special files alone. If the sink opened and closed a named pipe, the pipe's reader would see the end of its
+		// input.
+		if info, err := os.Stat(sinkTraits.File); err == nil && !info.Mode().IsRegular() {
 			continue
 		}
 		ids := nodeIDs(name)
@@ -61,11 +64,11 @@ func OpenExternalState(p *plan.Plan, nodeIDs func(role string) []string) (_ *Ext
 			ids = []string{""}
 		}
 		for _, id := range ids {
-			built, err := BuildRole(p, name, Env{Node: topology.NodeID(id)})
+			builtRole, err := BuildRole(p, name, Env{Node: topology.NodeID(id)})
 			if err != nil {
 				return nil, err
 			}
-			state.add(name, built)
+			state.add(name, builtRole)
 		}
 	}
 	return state, nil
@@ -93,11 +96,12 @@ func (e *ExternalState) add(name string, built runner.Role) {
 	}
 }
 
-// ClaimPreviousOutput makes the sinks treat as their own the output that the pipeline wrote under a previous name.
+// ClaimPreviousOutput tells the sinks the previous name of a renamed pipeline, so that ResetFiles also removes the files
+// that were written under that name.
 func (e *ExternalState) ClaimPreviousOutput(previousName string) {
 	for _, s := range e.sinks {
-		if migrator, ok := s.sink.(interface{ ClaimPreviousOutput(pipeline string) }); ok {
-			migrator.ClaimPreviousOutput(previousName)
+		if sink, ok := s.sink.(interface{ ClaimPreviousOutput(pipeline string) }); ok {
+			sink.ClaimPreviousOutput(previousName)
 		}
 	}
 }

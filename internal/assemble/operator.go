@@ -25,13 +25,16 @@ import (
 func (b *roleBuilder) openOperator(stateStore store.Store, shard shardhost.Shard) (stream.SpoolTap, stream.Sink, error) {
 	r := b.plan.File().Roles[b.name]
 	// The tracker lists the tap partitions that feed the step, which a window needs in order to compute its watermark.
+	// Its last argument says that all input is bounded: stdin is the only tap that might not end, and it is a regular file.
 	inputTracker := newWindowInputTracker(shard, b.plan, b.plan.EndsWithStdin() && isRegularFile(cmp.Or[io.Reader](b.Stdin, os.Stdin)))
 	raftPipeline, _ := shard.State().Pipeline(shard.Pipeline)
 	cfg := b.plan.StepConfig(b.name)
 	cfg.Log = b.Log
-	cfg.OneToOne = shard.Records == plan.Lines // one record for each output line
-	// Endless means that the input is unbounded, which is also when the keys of a dedupe expire while input arrives.
-	// raftPipeline.Whole() is the complete pipeline, including the roles and edges that are still draining after an edit.
+	// If the role's framing (Records) is lines, the step must emit each output line as a record of its own.
+	cfg.OneToOne = shard.Records == plan.Lines
+	// Endless tells the step that its input is unbounded. The keys of a dedupe expire only over unbounded input, so
+	// LoggedKeysExpire answers that question for the graph in the Raft log. raftPipeline.Whole() is that graph, including
+	// the roles and edges that are still draining after an edit.
 	cfg.Endless = b.plan.LoggedKeysExpire(raftPipeline.Whole(), b.name) && !inputTracker.stdinIsFile
 	cfg.Inputs = inputTracker.currentInputs
 	cfg.Flow = shard.Flow // reports which records are in flight to the step
@@ -50,8 +53,9 @@ func (b *roleBuilder) openOperator(stateStore store.Store, shard shardhost.Shard
 			return known && slices.ContainsFunc(p.Graph.Edges, func(e topology.Edge) bool { return e.From == b.name && e.Port == port })
 		},
 	}
-	// The headers of a job are valid only until their record is acked, because that ack may finish the job, and downstream
-	// roles drop the records of a finished job. UntilAck makes the operator remove them from outputs that outlive the ack.
+	// Records that belong to a job name it in their headers. The step's ack of such a record may finish the job, and
+	// downstream roles drop the records of a finished job. UntilAck is therefore set to the prefix of those headers, which
+	// makes the operator remove them from any output that it may emit after the ack.
 	if plan.ReceivesJobsIn(raftPipeline.Whole(), b.name) {
 		opConfig.UntilAck = jobs.HeaderJob
 	}
@@ -76,7 +80,8 @@ func deadRowHandler(shard shardhost.Shard) func(context.Context, []byte, error) 
 	}
 	return func(ctx context.Context, row []byte, cause error) error {
 		sum := xxh3.Hash(row)
-		// Such a row has no single source record, so its hash serves both as the ID's path and as the hash of the body (Sum).
+		// A record's ID normally has a hash of how it descends from its source record (Path), and a hash of its body (Sum).
+		// A row has no single source record, so the hash of the row serves as both.
 		id := stream.ID{Source: stream.SourceID(shard.Pipeline, shard.Role, ""), Path: sum, Sum: sum}
 		record := stream.Record{ID: id, From: shard.Role, Attempt: 1, Out: stream.Out{Body: row}}
 		return shard.Dead(ctx, stream.Letter{Pipeline: shard.Pipeline, Role: shard.Role, Record: record, Reason: cause.Error()})

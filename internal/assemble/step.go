@@ -19,8 +19,8 @@ import (
 // plan.Lines. Package node exports it, and documents its contract.
 type Lines func(ctx context.Context, line []byte, emit func(out []byte)) error
 
-// Handle exists so that a Lines can be stored in a map of handlers. It always fails, because BuildRole creates the real
-// handler, which calls the function for each line.
+// Handle makes Lines a stream.Handler, so that a user can register it in the same map as other Go functions. It is not
+// meant to be called, and always fails: buildStep creates the real handler, which calls the function for each line.
 func (Lines) Handle(context.Context, *stream.Batch) error {
 	return &stream.ConfigError{Err: errors.New("a Lines is no Handler by itself: put it into Funcs, or use stream.Each")}
 }
@@ -33,7 +33,9 @@ func (b *roleBuilder) buildStep() (err error) {
 	if b.plan.StepTraits(b.name).Func != "" {
 		handler, err := findFunc(b.plan, b.name, b.Funcs)
 		lines, isPerLine := handler.(Lines)
-		if !isPerLine { // A Go handler receives records as they arrive, so the defaults of a per-line step do not apply.
+		// A function that is no Lines is a complete stream.Handler, and runs without a step around it. It gets the settings as
+		// the file has them, and not the defaults of a step. The key "procs" sets the number of its concurrent calls.
+		if !isPerLine {
 			r := b.plan.File().Roles[b.name]
 			result.Handler = handler
 			result.HandlerLoops = r.Procs
@@ -44,8 +46,9 @@ func (b *roleBuilder) buildStep() (err error) {
 		cfg.Func = lines
 	}
 	result.Handler, err = step.New(cfg)
-	// Under weir up (LocalProcesses), a step that may emit either lines or blocks (AnyRecords) uses the framing that the
-	// Raft log has. The node calls Adopt with the log's settings for the role, and runs the role that it returns.
+	// Under "weir up" (LocalProcesses), the Raft log may override the framing of a step. That applies if the plan has chosen
+	// lines (Records), but blocks would work too (AnyRecords). Adopt is the callback through which the node passes the log's
+	// settings for the role. The node then runs the role that Adopt returns.
 	if r := b.plan.File().Roles[b.name]; b.plan.RunMode().Place == plan.LocalProcesses && r.Records == plan.Lines && r.AnyRecords {
 		result.Adopt = b.adoptFraming
 	}
@@ -53,8 +56,9 @@ func (b *roleBuilder) buildStep() (err error) {
 	if err != nil || total == "" {
 		return err
 	}
+	// result.Name may have the form "pipeline/role". The second role gets the same prefix.
 	totalRole, err := BuildRole(b.plan, strings.TrimSuffix(result.Name, b.name)+total, b.Env)
-	result.With = []runner.Role{totalRole} // Every node of this role also serves the second one.
+	result.With = []runner.Role{totalRole} // With lists further roles that every node of this role serves.
 	return err
 }
 

@@ -9,8 +9,9 @@ import (
 	"weir/stream"
 )
 
-// runDir returns the data directory of weir run or weir up, which all nodes of the run share, or "" if there is none.
-// Under weir up (LocalProcesses), it is the parent of each node's own DataDir.
+// runDir returns the data directory that all nodes of a `weir run` or `weir up` share, or "" if there is none. `weir run`
+// passes it in b.RunDir. The nodes of `weir up` (LocalProcesses) know only their own DataDir, which is a subdirectory of
+// it.
 func (b *roleBuilder) runDir() string {
 	if b.plan.RunMode().Place == plan.LocalProcesses && b.DataDir != "" {
 		return filepath.Dir(b.DataDir)
@@ -22,7 +23,7 @@ func (b *roleBuilder) runDir() string {
 //
 // A sink with `upsert` overwrites the totals (the result rows of an aggregate) that an earlier run has written. If the
 // tap starts over in every run, as stdin does, the new totals are correct only if it delivers the entire input again.
-// Package upsertcheck uses the sample to verify that.
+// Package upsertcheck verifies that by checking that the lines sampled in earlier runs arrive again.
 func (b *roleBuilder) withInputSampling(tap stream.Tap) stream.Tap {
 	if b.runDir() == "" || !b.plan.NeedsInputSample(b.name) {
 		return tap
@@ -31,11 +32,12 @@ func (b *roleBuilder) withInputSampling(tap stream.Tap) stream.Tap {
 }
 
 // withRowTracking wraps a sink that upserts totals so that it records the keys of its rows. An upsert never deletes a
-// row, and only at the end of a run can weir check for rows that the new result no longer contains.
+// row, so a row that a later result lacks stays in the table and looks current. At the end of a run, weir finds such rows
+// by comparing the keys with those of earlier runs.
 func (b *roleBuilder) withRowTracking(sink stream.Sink) stream.Sink {
 	inputs := b.plan.UpsertInputs(b.name)
-	// MayLose means that a later result may lack a row of an earlier one. Runs that a schedule starts (Schedule.Reads) are
-	// not checked for such rows, so warn instead.
+	// That comparison is not made for runs that a schedule starts, which Schedule.Reads reports. Warn instead, if a later
+	// result may lack a row of an earlier one (MayLose).
 	if inputs.MayLose && b.plan.File().Pipeline.Schedule.Reads() {
 		b.connectorEnv().Log.Warn("upsert deletes no row: if the totals of a later run lack one, as when a filter drops it, the old row stays",
 			"role", b.name, "remedy", "let all rows through, and filter in the query")
@@ -43,8 +45,9 @@ func (b *roleBuilder) withRowTracking(sink stream.Sink) stream.Sink {
 	if b.runDir() == "" || inputs.Totals == nil { // Totals is nil if the sink upserts no totals.
 		return sink
 	}
-	rows, keyOf := UpsertedRows(b.plan, b.name, b.runDir())
-	return rows.WrapSink(sink, keyOf, inputs.Repeaters) // Repeaters are the taps that must deliver their entire input in each run.
+	rowLog, keyOf := UpsertedRows(b.plan, b.name, b.runDir())
+	// Repeaters names the taps that start over in every run, and whose input withInputSampling therefore samples.
+	return rowLog.WrapSink(sink, keyOf, inputs.Repeaters)
 }
 
 // UpsertedRows returns the location in the run's data directory where an upsert sink records its rows, and the function

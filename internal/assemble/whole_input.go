@@ -24,15 +24,17 @@ import (
 )
 
 // buildWholeInputRole builds a role that stores its entire input before it computes a result. That is either a program
-// in mode: whole, or the total of an aggregate. An aggregate runs as two roles: the first computes partial sums, and
+// in `mode: whole`, or the total of an aggregate. An aggregate runs as two roles: the first computes partial sums, and
 // the second, the total, adds them up.
 //
-// The role consists of a sink that collects the input and a tap that emits the result. A role that stores its input in
-// shards also gets spool files, because it may have started without shards.
+// The role consists of a sink that collects the input in spool files, and a tap that emits the result. If the plan stores
+// the input in shards, the role also gets a function that opens such a pair for a shard. It still needs the pair with
+// spool files, because the running pipeline may have been started without shards.
 func (b *roleBuilder) buildWholeInputRole() error {
 	if b.plan.Storage(b.name) == plan.StorageShards {
 		b.result.Shard = b.openWholeShard
 	}
+	// The function may be called again later, if the Raft log requires another framing than the plan.
 	return b.openWithFraming(func(framing string) (stream.Tap, stream.Sink, error) {
 		cfg, err := b.wholeConfig(b.name, framing)
 		if err != nil {
@@ -44,6 +46,7 @@ func (b *roleBuilder) buildWholeInputRole() error {
 
 // openWholeShard opens a whole-input role on the state store of one of its shards.
 func (b *roleBuilder) openWholeShard(stateStore store.Store, shard shardhost.Shard) (stream.SpoolTap, stream.Sink, error) {
+	// Records is a framing. The shard's comes from the Raft log, and takes precedence over the file's.
 	cfg, err := b.wholeConfig(fmt.Sprint(b.name, "@", shard.Index), cmp.Or(shard.Records, b.plan.File().Roles[b.name].Records))
 	if err != nil {
 		return nil, nil, err
@@ -65,11 +68,13 @@ func (b *roleBuilder) wholeConfig(dir, framing string) (whole.Config, error) {
 	cfg := whole.Config{
 		Node: string(b.Node), Every: r.Every, Zone: zone, Attempts: r.Attempts, Backoff: stream.Backoff(r.Backoff).OrDefault(), Log: b.Log,
 		Tap: tap.Config{Block: framing == plan.Blocks, RecordMax: f.Pipeline.RecordMax, Log: b.Log},
-		// If more input arrives after a result, the next result either stands alone or replaces the previous one in an
-		// upsert table (Replaces). The role may also retain all earlier input, to compute it again (Accumulates).
+		// More input may arrive after a result. The next result then either covers only the new input, or replaces the previous
+		// result in the table of a sink with `upsert` (Replaces). For the latter, the role may retain all earlier input, and
+		// include it in each result (Accumulates).
 		Replaces: latePolicy != plan.RerunSeparateResult, Accumulates: latePolicy == plan.RerunCumulativeResult,
 	}
-	// cfg.Exact is set if sinks write the results byte for byte, and cfg.Beside if those sinks also receive other results.
+	// Exact lets the sinks write the program's output byte for byte, without adding a final newline. Beside means that other
+	// output goes to the same sinks, so a text result must end with a newline after all.
 	cfg.Exact, cfg.Beside = b.plan.ByteExactOutput(b.name)
 	if b.DataDir != "" {
 		cfg.Dir = filepath.Join(b.DataDir, "whole", f.Pipeline.Name, dir)
@@ -80,12 +85,13 @@ func (b *roleBuilder) wholeConfig(dir, framing string) (whole.Config, error) {
 	case b.WholeRun != nil: // The caller has supplied a function in place of the program.
 		cfg.Run = b.WholeRun
 	default:
-		cfg.Run, err = worker.Reads(b.programConfig()) // returns a function that runs the program once, with the entire input on stdin
+		// worker.Reads returns a function that runs the program once, with the entire input on stdin.
+		cfg.Run, err = worker.Reads(b.programConfig())
 	}
 	if err != nil {
 		return whole.Config{}, err
 	}
-	if b.Whole != nil { // The simulator uses this hook to modify the configuration.
+	if b.Whole != nil { // b.Whole is a hook with which the simulator modifies the configuration.
 		b.Whole.Adapt(&cfg)
 	}
 	return cfg, nil
@@ -107,10 +113,10 @@ func (b *roleBuilder) configureTotal(cfg *whole.Config, settings *step.Settings)
 		total.AddUp = b.warnOnSplitWindows(total)
 	}
 	dir := cfg.Dir
-	// Format identifies the encoding of the partial sums, and Reads reports which other formats are compatible. Pure
-	// means that adding them up has no side effects. Print takes the place of a program.
+	// Format identifies the encoding of the partial sums. Pure declares that adding them up has no side effects.
 	cfg.Format, cfg.Pure = total.Format, true
-	cfg.Reads = total.Reads
+	cfg.Reads = total.Reads // reports whether stored partial sums of another format can be read too
+	// Print is a function that runs in place of a program. Its reader and writer stand for stdin and stdout.
 	cfg.Print = func(ctx context.Context, partials io.Reader, rows io.Writer) error {
 		err := total.AddUp(ctx, partials, rows, dir)
 		if spillErr, ok := errors.AsType[*fs.PathError](err); ok {
@@ -121,8 +127,9 @@ func (b *roleBuilder) configureTotal(cfg *whole.Config, settings *step.Settings)
 	return nil
 }
 
-// warnOnSplitWindows returns a replacement for total.AddUp that warns if a time window is split across results, because
-// an earlier result already had a row for it. It records the emitted windows in a file next to the role's directory.
+// warnOnSplitWindows returns a replacement for total.AddUp that warns if an earlier run has already emitted a row for a time
+// window. The window's lines are then split between two rows. To detect that, it records the emitted windows in a file
+// next to the role's directory.
 func (b *roleBuilder) warnOnSplitWindows(total step.Total) func(context.Context, io.Reader, io.Writer, string) error {
 	log := b.connectorEnv().Log.With("role", b.plan.File().DeclaredName(b.name))
 	return func(ctx context.Context, partials io.Reader, rows io.Writer, dir string) error {

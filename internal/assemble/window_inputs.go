@@ -31,7 +31,7 @@ type windowInputTracker struct {
 
 	cachedState *consensus.State // the state from which inputs was computed
 	inputs      *window.Inputs
-	feeds       map[string]window.Feed    // how event time advances in each upstream role
+	feeds       map[string]window.Feed    // by upstream role: the kind of its input, which determines how its event time advances
 	cachedGraph graphVersion              // the graph from which feeds was computed
 	fileLists   map[uint64]cachedFileList // keyed by source ID
 }
@@ -65,7 +65,8 @@ func (w *windowInputTracker) currentInputs() *window.Inputs {
 	pipeline := p.Whole() // includes the roles and edges that are still draining
 	index := pipeline.Index()
 	upstream := index.Upstream(nil, w.shard.Role)
-	if graph := (graphVersion{p.Version, p.Basis, len(pipeline.Graph.Edges)}); graph != w.cachedGraph { // Basis is the plan's fingerprint.
+	// Basis is a fingerprint of the plan from which the pipeline was applied.
+	if graph := (graphVersion{p.Version, p.Basis, len(pipeline.Graph.Edges)}); graph != w.cachedGraph {
 		w.cachedGraph = graph
 		w.feeds = w.plan.LoggedFeeds(pipeline, w.shard.Role) // derived from the graph that is in the Raft log
 	}
@@ -77,8 +78,9 @@ func (w *windowInputTracker) currentInputs() *window.Inputs {
 	}
 	w.inputs.Partitions = w.upstreamPartitions(p, index, w.shard.Role)
 	isActive := func(part window.Partition) bool { return !part.Done && !part.Retired }
-	// A partition is retired if its input no longer exists. Drop the retired partitions only while another input is active,
-	// which a tap without claims (Unclaimed) always is. Otherwise all windows would close permanently.
+	// A partition is retired if its input no longer exists, and should not hold back the watermark. However, if only
+	// ended partitions remained, the input would count as complete, and all windows would close permanently. The retired
+	// partitions are therefore dropped only while another input is active. A tap without claims (Unclaimed) always is.
 	if len(w.inputs.Unclaimed) > 0 || slices.ContainsFunc(w.inputs.Partitions, isActive) {
 		w.inputs.Partitions = slices.DeleteFunc(w.inputs.Partitions, func(part window.Partition) bool { return part.Retired })
 	}
@@ -95,29 +97,33 @@ func (w *windowInputTracker) upstreamPartitions(p consensus.Pipeline, index *top
 	pipeline := p.Whole()
 	isRecordSource := func(name string) bool {
 		r, _ := pipeline.Role(name)
-		return r.Kind.Reads() // true for a tap, and for a role in mode: whole
+		return r.Kind.Reads() // true for a tap, a role in mode: whole, and a stateful step
 	}
 	for _, name := range slices.Sorted(maps.Keys(index.Upstream(isRecordSource, to))) {
 		role, _ := pipeline.Role(name)
 		switch feed := w.feeds[name]; {
 		case !role.Kind.Reads():
 		case feed.Dedupes:
-			dedupe := w.claimedPartitions(p, role)[0]
-			leg := window.Leg{From: name, To: to} // one hop of the lines' path, from a record source to the next stateful role
+			dedupeOutput := w.claimedPartitions(p, role)[0] // the partition from which the dedupe step emits its output
+			leg := window.Leg{From: name, To: to}           // one hop of the lines' path, from a record source to the next stateful role
 			unclaimedBefore := len(w.inputs.Unclaimed)
 			for _, part := range w.upstreamPartitions(p, index, name) {
 				part.Legs = append(part.Legs, leg)
-				part.Source = window.SourceViaDedupe(dedupe.Source, part.Source)
-				for i, previous := range part.Formers { // the sources that read the same files before the tap was moved or edited
-					part.Formers[i] = window.SourceViaDedupe(dedupe.Source, previous)
+				// A line that has passed through the dedupe step is attributed to a source ID that combines the IDs of
+				// both partitions. The same applies to Formers, the IDs under which the same files were read before the
+				// tap was moved or edited.
+				part.Source = window.SourceViaDedupe(dedupeOutput.Source, part.Source)
+				for i, previous := range part.Formers {
+					part.Formers[i] = window.SourceViaDedupe(dedupeOutput.Source, previous)
 				}
-				part.Awaited = part.Awaited || dedupe.Awaited // Awaited marks a placeholder for partitions that have no claim yet.
+				part.Awaited = part.Awaited || dedupeOutput.Awaited // Awaited marks a placeholder for partitions that have no claim yet.
 				// KindStream is one unbounded sequence of lines. The dedupe step acks such lines before it has forwarded them, so the
 				// partition is done only when the step is done too.
 				if part.Kind == window.KindStream {
-					part.Done = part.Done && dedupe.Done
+					part.Done = part.Done && dedupeOutput.Done
 				}
-				// KindWindowRows is the output of an upstream window, whose watermark does not pass through a dedupe step.
+				// KindWindowRows is the output of an upstream window, which carries that window's watermark. A dedupe step
+				// does not forward the watermark, so after it the rows are an ordinary stream.
 				if part.Kind == window.KindWindowRows {
 					part.Kind = window.KindStream
 				}
@@ -146,8 +152,8 @@ func (w *windowInputTracker) upstreamPartitions(p consensus.Pipeline, index *top
 // it adds a placeholder for those that are still awaited, so the result is never empty.
 func (w *windowInputTracker) claimedPartitions(p consensus.Pipeline, role topology.Role) (partitions []window.Partition) {
 	kind, name := w.feeds[role.Name].Kind, "role "+role.Name
-	// A tap with `until: end` suspends: the end of its input is only a pause until the next run. MayRunOn means that the
-	// tap may never stop after all, because this node's pipeline file and the Raft log disagree about that setting.
+	// A tap with `until: end` suspends: the end of its input is only a pause until the next run. If this node's pipeline
+	// file and the Raft log disagree about that setting, the tap might not stop at all, and MayRunOn is set.
 	suspends := w.plan.PersistsOpenWindows() && w.feeds[role.Name].Suspends
 	w.inputs.Suspends = w.inputs.Suspends || suspends
 	w.inputs.MayRunOn = w.inputs.MayRunOn || w.feeds[role.Name].MayRunOn
@@ -158,9 +164,11 @@ func (w *windowInputTracker) claimedPartitions(p consensus.Pipeline, role topolo
 		if c.Done && slices.ContainsFunc(p.Claims, func(later consensus.Claim) bool { return supersedes(kind, later, c) }) {
 			continue
 		}
+		// Gen is the partition's generation.
 		part := window.Partition{Source: stream.SourceID(p.Name, c.Role, c.Partition), Name: name, Kind: kind, Gen: c.Gen, Done: c.Done && !suspends}
 		if kind == window.KindWindowRows && suspends {
-			part.Stamp = operator.AnnotationOf(c.Position) // the upstream window's watermark at its stored position
+			// The upstream window stores its watermark as part of its position. Stamp is that watermark, still encoded.
+			part.Stamp = operator.AnnotationOf(c.Position)
 		}
 		if role.Kind == topology.KindTap {
 			part.Name = "partition " + c.Partition + " of " + name
@@ -181,7 +189,7 @@ func (w *windowInputTracker) claimedPartitions(p consensus.Pipeline, role topolo
 	}
 	if len(partitions) < max(role.Nodes, 1) {
 		placeholder := window.Partition{Source: stream.SourceID(p.Name, role.Name, ""), Name: name, Kind: kind, Awaited: true}
-		for _, c := range p.Retired.Claims {
+		for _, c := range p.Retired.Claims { // the claims of partitions whose input no longer exists
 			if c.Role == role.Name {
 				placeholder.Retired = true
 				placeholder.Done = c.Done && !suspends // The newest retired claim determines whether the input has ended.
@@ -199,8 +207,9 @@ func isAbandoned(s *consensus.State, p consensus.Pipeline, c consensus.Claim) bo
 	if c.Shared { // Every node of the role can read the partition.
 		return false
 	}
-	// Holder is the claim's node, and Boot its incarnation. Heir is set if another node is to continue the partition
-	// after a restore. Number is the index of the log entry that made the claim.
+	// Holder is the claim's node, and Boot its incarnation. GaveUp reports whether that node was declared lost. Heir is
+	// set if the cluster was restored from a backup, and another node is to continue the partition. Number is the index
+	// of the log entry that made the claim.
 	return s.GaveUp(c.Holder) && c.Heir == "" || slices.ContainsFunc(p.Claims, func(other consensus.Claim) bool {
 		return other.Role == c.Role && other.Holder == c.Holder && other.Boot != c.Boot && other.Number > c.Number
 	})
@@ -211,7 +220,8 @@ func isAbandoned(s *consensus.State, p consensus.Pipeline, c consensus.Claim) bo
 func supersedes(kind window.Kind, c, previous consensus.Claim) bool {
 	// KindWatched is a tap that waits for new, complete files. If it is Shared, several nodes divide those files.
 	hasSinglePartition := kind == window.KindStream || kind == window.KindFollowed || kind == window.KindWatched && !c.Shared
-	// The name of a partition that only one node can see starts with that node's name and a colon.
+	// A partition that is named after a path looks like "/path" if all nodes can see it, and like "NODE:/path" if only
+	// one can. nodePrefix is then "" or "NODE:".
 	nodePrefix, _, _ := strings.Cut(c.Partition, "/")
 	isPath := strings.Contains(c.Partition, "/") && (c.Shared && nodePrefix == "" || !c.Shared && strings.HasSuffix(nodePrefix, ":") && strings.Count(nodePrefix, ":") == 1)
 	return hasSinglePartition && isPath && c.Role == previous.Role && c.Number > previous.Number && strings.HasPrefix(previous.Partition, nodePrefix+"/")

@@ -32,13 +32,14 @@ type Counter struct {
 
 type contextKey struct{}
 
-// NewContext returns a context for a reader. Items that the reader passes to Report are counted in c and logged to log.
+// NewContext returns a context for the stream.Reader that reads a tap's partition. Items that this reader passes to
+// Report are counted in c and logged to log.
 func (c *Counter) NewContext(ctx context.Context, log *slog.Logger) context.Context {
 	return context.WithValue(ctx, contextKey{}, func(reason error) {
-		switch recent := c.add(reason.Error(), time.Now()); {
-		case recent <= maxLoggedPerMinute:
+		switch inMinute := c.add(reason.Error(), time.Now()); {
+		case inMinute <= maxLoggedPerMinute:
 			log.Warn("a tap sets an item aside, and continues", "err", reason)
-		case recent == maxLoggedPerMinute+1:
+		case inMinute == maxLoggedPerMinute+1:
 			log.Warn("a tap sets many items aside: for a minute, only weir status counts them")
 		}
 	})
@@ -47,8 +48,9 @@ func (c *Counter) NewContext(ctx context.Context, log *slog.Logger) context.Cont
 // Report counts and logs an item that a reader skips. ctx is the context passed to the reader's Next method. reason
 // should state where the item is, what is wrong with it, and how to fix it.
 //
-// Next should then return the position after the item with stream.ErrGap, which uses up a sequence number without
-// producing a record. That way later records keep their IDs, and a restart does not encounter the item again.
+// Next should then return the position after the item, so that a restart does not encounter the item again. It should
+// return stream.ErrGap with it, which uses up a sequence number without producing a record. Record IDs derive from
+// sequence numbers, so later records get the same IDs as if the item had been valid.
 func Report(ctx context.Context, reason error) {
 	if report, ok := ctx.Value(contextKey{}).(func(error)); ok {
 		report(reason)
@@ -63,7 +65,7 @@ func (c *Counter) Stats() (n uint64, lastReason string) {
 }
 
 // add counts an item, and returns the number of items in the current minute.
-func (c *Counter) add(reason string, now time.Time) (recent int) {
+func (c *Counter) add(reason string, now time.Time) (inMinute int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if now.Sub(c.minuteStartedAt) >= time.Minute {

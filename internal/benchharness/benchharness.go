@@ -1,8 +1,10 @@
 // Package benchharness holds the code that `weir bench` shares with the programs in bench/: the protocol between a
-// benchmark and its child processes, and some statistics.
+// benchmark and its child processes, and some statistics. A child usually runs one weir node. When weir is compared with
+// another messaging tool, a child runs a client of that tool instead.
 //
-// A child reads one ChildConfig and then a series of Requests from stdin, as JSON, and writes a Response to stdout for
-// each. Earlier releases are benchmarked through the same protocol, so the JSON field names must not change.
+// A child reads one ChildConfig and then a series of Requests from stdin, as JSON. It answers each of these messages with
+// a Response on stdout. Earlier releases are benchmarked through the same protocol, so the JSON field names must not
+// change.
 package benchharness
 
 import (
@@ -20,32 +22,33 @@ const ChildSubcommand = "bench-node"
 
 // ChildConfig assigns a child its part in the benchmark pipeline, which is a chain from a tap to a sink.
 type ChildConfig struct {
-	Index  int    // index in the chain: 0 is the tap, Hops is the sink, and the others copy records
+	Index  int    // position in the chain, from 0 for the tap to Hops for the sink; those in between forward records
 	Hops   int    // number of edges in the chain
 	Size   int    // record size in bytes
 	Secret []byte // the cluster's secret
 	Join   string // address of the first child; empty for the first child itself
 	HTTP   string // HTTP address of the first child; empty for none
 
-	Data     string // the kind of sample data that records are taken from
+	Data     string // names the kind of generated sample data from which the bodies of records are taken
 	Compress string // the compression of all edges; empty for automatic
 	Host     string // host to listen on; empty for loopback
 	// Bulk is the record size in bytes on an optional second edge, from the first node to the last, which carries bulk
 	// traffic at full speed during the measurement. 0 means no such edge.
 	Bulk int
-	// Corpus makes the child write the sample data that Data selects to stdout, instead of running a node.
+	// Corpus makes the child print that sample data, the corpus, and exit instead of running a node. Other tools can then be
+	// benchmarked with the same data.
 	Corpus bool
 }
 
 // Operations, the values of Request.Do.
 const (
 	OpCPU       = "cpu"     // Report the CPU time used.
-	OpRecords   = "records" // Send records for the duration For, and wait for their acks.
-	OpArrived   = "arrived" // Wait for Records records, and report how many arrived. For tools other than weir.
+	OpRecords   = "records" // Send records for as long as Request.For says, and wait for their acks.
+	OpArrived   = "arrived" // Wait until Request.Records records have arrived, and report how many did. Only other tools' children support it.
 	OpLatencies = "lags"    // Report the latencies since the previous such request.
-	OpQUIC      = "quic"    // Write a raw QUIC stream to Addr.
-	OpTLS       = "tls"     // Write a raw TLS stream to Addr.
-	OpProfile   = "profile" // Start a CPU profile in File, or stop it if File is empty.
+	OpQUIC      = "quic"    // Measure the throughput of a plain QUIC stream to Request.Addr, without weir's protocol.
+	OpTLS       = "tls"     // Do the same with a TLS connection.
+	OpProfile   = "profile" // Start a CPU profile in Request.File, or stop it if that is empty.
 )
 
 // Request tells a child what to do next.
@@ -65,7 +68,7 @@ type Response struct {
 	Addr, QUIC, TLS string        `json:",omitempty"` // listen addresses: of the node, and for OpQUIC and OpTLS
 	CPU             time.Duration `json:",omitempty"`
 	Records, Bulk   uint64        `json:",omitempty"` // records sent along the chain, and on the bulk edge (see ChildConfig.Bulk)
-	Took, BulkTook  time.Duration `json:",omitempty"` // how long each of those transfers took
+	Took, BulkTook  time.Duration `json:",omitempty"` // how long it took to send Records and Bulk, respectively
 	BytesPerSecond  float64       `json:",omitempty"`
 	P50, P99        time.Duration `json:",omitempty"` // latency percentiles
 }

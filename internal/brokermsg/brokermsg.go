@@ -9,12 +9,12 @@ import (
 )
 
 const (
-	// HeaderValue gives the form of a message's value that was not a plain line: ValueNull, ValueMultiline or
-	// ValueFinalNewline. It lets a sink reconstruct the original value.
+	// HeaderValue is set if a message's value was not a single line without a newline. The header is ValueNull,
+	// ValueMultiline or ValueFinalNewline, and lets a sink reconstruct the original value.
 	HeaderValue = "weir-value"
-	// HeaderSingle marks a value that is logically one item although it contains newlines: a line with its final newline,
-	// or one multi-line JSON document. If a program turns that value into several lines or documents, a sink writes each
-	// of them as its own message.
+	// HeaderSingle marks a value that contains newlines, but is still only one line with its final newline, or one JSON
+	// document. A sink normally writes a value with newlines back as one message. But if a program has turned a marked value
+	// into several lines or documents, the sink writes each of them as a message of its own.
 	HeaderSingle = "weir-single"
 	// HeaderFile holds the name of the file that a record came from. Taps set it only if a downstream jq filter uses it.
 	HeaderFile = "weir-file"
@@ -23,16 +23,19 @@ const (
 	HeaderMessages = "weir-messages"
 )
 
-// Records carry these headers only on their way to a window step, which aggregates unbounded input by event time. The
-// step closes a window only when every partition and followed file has passed its end, so it must know their sources.
+// Records carry these headers only on their way to a windowed step, which aggregates unbounded input by event time. That
+// step may close a window only when every partition, and every log file that a tap follows, has advanced past the
+// window's end. The headers tell the step where each record came from.
 const (
-	// HeaderFiles holds the version of the tap's list of followed files when the record was read. The window step waits for
-	// every file on that list, and can tell from the version that its copy of the list is out of date.
+	// HeaderFiles is set by a tap that follows log files. The tap publishes a versioned list of those files in the Raft log,
+	// from which the windowed step learns which files to wait for. The header holds the version that was current when the
+	// record was read, so the step can tell when its node has not yet received that version.
 	HeaderFiles = "weir-files"
-	// HeaderSource holds the source ID and generation of the record from which a dedupe step made this one. The step's
-	// outputs have new IDs, but the window step still has to know which partition they came from.
+	// HeaderSource is set on the outputs of a dedupe step, and identifies the partition and generation of the input record.
+	// A record's ID normally shows these, but the outputs of a dedupe step have new IDs.
 	HeaderSource = "weir-source"
-	// HeaderWindow holds the start and the end of the window whose result rows are in the record.
+	// HeaderWindow is set on the results of one windowed step that go on to another. It holds the start and the end of the
+	// window that they belong to.
 	HeaderWindow = "weir-window"
 )
 
@@ -69,9 +72,12 @@ func FlattenDocuments(value []byte) []byte {
 		return value
 	}
 	docs, ok := jsonl.Values(value)
-	// Invalid JSON counts as a malformed document if its first line leaves an object open, or is a lone [.
+	// If the value is not valid JSON, it is either a malformed document or plain text. It counts as a document if its first
+	// line starts with { and does not end with }, or consists of a single [.
 	if first, _, _ := bytes.Cut(jsonl.Trim(value), newline); !ok && jsonl.IsDocumentStart(first) && (first[0] == '{' || jsonl.IsBlank(first[1:])) {
-		return bytes.ReplaceAll(value, newline, []byte{'\t'}) // Use tabs: spaces would make a string with a raw newline valid.
+		// Replace the newlines with tabs, not spaces. JSON forbids both newlines and tabs inside a string, so a document that is
+		// malformed for that reason stays malformed.
+		return bytes.ReplaceAll(value, newline, []byte{'\t'})
 	} else if !ok {
 		return value
 	}

@@ -1,7 +1,7 @@
 package brokermsg
 
 // This file encodes and decodes HeaderMessages. A tap may batch many broker messages into one record, and this header
-// lets a downstream filter still see the offset, time, key and headers of the message behind each line.
+// lets a downstream jq filter still see the offset, time, key and headers of the message behind each line.
 //
 // The value is text. Its first line is TOPIC/PARTITION. Each further line is an entry that describes one message, in
 // tab-separated fields:
@@ -10,7 +10,7 @@ package brokermsg
 //
 // LINES is how many lines of the record come from the message, where 0 means all of them. TIME is in Unix milliseconds.
 // KEY is a JSON string. HEADERS is a sequence of JSON object members, each preceded by a comma. KEY and HEADERS are
-// empty if the record itself carries them.
+// empty if the message's key and headers have become the record's own key and headers.
 
 import (
 	"maps"
@@ -22,8 +22,8 @@ import (
 	"weir/internal/base/jsonl"
 )
 
-// MaxMessagesHeaderBytes is the most that a tap puts in HeaderMessages. All headers of a record together are limited to
-// 4 KiB, and steps may add digits to LINES.
+// MaxMessagesHeaderBytes is the most that a tap puts in HeaderMessages. It stays below the limit of 4 KiB for all
+// headers of a record together. The value can also grow downstream: a step that turns one line into many raises LINES.
 const MaxMessagesHeaderBytes = 3 << 10
 
 // Metadata is what a filter can see of a broker message besides its value.
@@ -52,7 +52,8 @@ func appendJSONString(dst, text []byte) []byte {
 }
 
 // appendHeaders appends a comma and a JSON object member for each header, sorted by name. It omits the headers that
-// describe a record's origin or the form of its value.
+// weir itself adds: those that say where a record came from, and HeaderValue and HeaderSingle, which tell a sink how to
+// turn lines back into the value of a message.
 func appendHeaders(dst []byte, header map[string]string) []byte {
 	if len(header) == 0 {
 		return dst
@@ -159,7 +160,9 @@ func (m *LineIndex) AppendMeta(dst []byte, index int, key []byte, header map[str
 	dst = append(dst, `,"headers":`...)
 	start := len(dst)
 	dst = append(dst, entryHeaders...)
-	if len(header) > 1 || !hasEntry { // One header is HeaderMessages itself.
+	// Add the record's own headers. If the line has an entry and the record has only one header, that header is
+	// HeaderMessages, so there is nothing to add.
+	if len(header) > 1 || !hasEntry {
 		dst = appendHeaders(dst, header)
 	}
 	if len(dst) == start {

@@ -4,9 +4,10 @@
 // A block of lines can be split into chunks that several processes work on in parallel. The package models the duration
 // of one run as a startup cost plus a cost per line, and estimates both from earlier runs:
 //
-//   - Slow lines are handed out one at a time, so that every process has work and little is repeated after a stop.
+//   - Slow lines are handed out one at a time. Every process then has work, and if the pipeline is stopped, only a few
+//     unfinished lines have to be processed again.
 //   - A program that is slow to start gets enough lines to amortize its startup.
-//   - A cheap program gets all the remaining lines in one run.
+//   - A cheap program, which takes little time per line, gets all the remaining lines in one run.
 package chunksize
 
 import (
@@ -40,7 +41,7 @@ const (
 	resetFactor = 4
 )
 
-// Sizer chooses chunk sizes for one program. It fits the line "seconds = startup + lines * perLine" to the measured
+// Sizer chooses chunk sizes for one program. It fits the model "seconds = startup + lines * perLine" to the measured
 // runs by exponentially weighted least squares. The zero value has no measurements and is ready to use.
 type Sizer struct {
 	// Weighted sums over the measured runs, where X is a run's number of lines and Y its duration in seconds.
@@ -79,17 +80,20 @@ func (s *Sizer) NextSize(remaining, procs int) int {
 		return remaining
 	}
 	startup, perLine := s.fit()
-	// Aim for enough lines to amortize the startup. Take at least TargetDuration's worth, within the growth limit.
+	// Aim for enough lines to amortize the startup. Take at least the lines that last TargetDuration, unless those are more
+	// than maxGrowthFactor times the lines measured so far.
 	chunkLines := workToStartupRatio * startup / perLine
 	minLines := max(min(TargetDuration.Seconds()/perLine, maxGrowthFactor*s.sumX), 1)
 	meanLines := s.sumX / s.weight
-	// The fit can only separate the startup cost from the cost per line if the runs differ in size, so vary the size.
+	// The fit can only separate the startup cost from the cost per line if the runs differ in size. If they have not, try a
+	// chunk that is larger by half, unless TargetDuration calls for much smaller chunks anyway.
 	if s.sizeVariation() < 1 && minLines > meanLines/2 {
 		chunkLines = max(chunkLines, math.Ceil(1.5*meanLines))
 	}
-	// Shrink the last chunks, so that all processes finish at about the same time.
-	fairShare := float64(remaining) / float64(2*procs)
-	chunkLines = min(chunkLines, max(fairShare, startup/perLine))
+	// Shrink the last chunks, so that all processes finish at about the same time: take at most half of one process's share
+	// of the remaining lines. Do not go below the size at which the lines take as long as the startup.
+	halfShare := float64(remaining) / float64(2*procs)
+	chunkLines = min(chunkLines, max(halfShare, startup/perLine))
 	return int(min(max(chunkLines, minLines), float64(remaining)))
 }
 
@@ -105,8 +109,9 @@ func (s *Sizer) IsCheap() bool {
 // sizeVariation returns the weighted sum of the squared deviations of the run sizes from their mean.
 func (s *Sizer) sizeVariation() float64 { return s.sumXX - s.sumX*s.sumX/s.weight }
 
-// fit estimates the startup cost and the cost per line, both in seconds. It errs towards slow lines by adding two
-// standard errors to the slope. If all runs had the same size, it attributes all the time to the lines.
+// fit estimates the startup cost and the cost per line, both in seconds. Underestimating the cost per line would give
+// chunks that take too long, so fit adds two standard errors to that estimate. If all runs had the same size, it
+// attributes all the time to the lines.
 func (s *Sizer) fit() (startup, perLine float64) {
 	perLine = s.sumY / s.sumX
 	if variation := s.sizeVariation(); variation > 0.1 { // Below 0.1, the runs count as having the same size.

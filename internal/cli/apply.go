@@ -15,12 +15,11 @@ import (
 )
 
 // newApplyCommand returns "weir apply", which creates or updates a pipeline in a running cluster. A revision is the
-// pipeline as the file defines it. In this file, a plan (api.Plan) is the result of a dry run: the difference between
-// the revision and the cluster's version of the pipeline. The command:
+// pipeline as the file defines it. The command:
 //
-//  1. Requests a plan.
-//  2. Uploads the files that the programs need (--ship), and deletes cached responses (--forget).
-//  3. Submits the new revision together with the version that the plan was based on, so that the cluster rejects it if
+//  1. Asks the cluster for a dry run. The response, an api.Plan, describes how the revision would change the pipeline.
+//  2. Uploads the files that the programs need (--ship), and clears the response caches of the roles in --forget.
+//  3. Submits the revision together with the pipeline version that the dry run saw, so that the cluster rejects it if
 //     someone else has changed the pipeline in the meantime.
 func newApplyCommand() *cobra.Command {
 	cmd := &cobra.Command{
@@ -44,8 +43,6 @@ travel to those nodes. Apply again to roll out a changed script; no record is lo
 	addFromStartFlag(cmd.Flags(), new(bool))
 	var forget []string
 	addForgetFlag(cmd.Flags(), &forget)
-	// The cluster's plan has the pipeline's current version (Version), its version after the apply (Next), the reason
-	// for a rejection (Refused), and messages about what the nodes are missing (Lacks).
 	return setUpRevisionCommand(cmd, func(cmd *cobra.Command, addr string, f *pipefile.File, rev api.Revision, files *ship.Bundle) (plan api.Plan, err error) {
 		if err = callNode(cmd.Context(), addr, api.Path("POST /v1/pipelines/%s/plan", rev.Pipeline.Name), rev, &plan); err != nil || plan.Refused != "" {
 			return plan, err
@@ -54,14 +51,15 @@ travel to those nodes. Apply again to roll out a changed script; no record is lo
 			if err := uploadBundle(cmd, addr, rev.Pipeline.Name, files); err != nil {
 				return api.Plan{}, err
 			}
-			// Drop the messages that say that the shipped files are unavailable, which uploadBundle has already reported.
+			// plan.Lacks has a message for each thing that the nodes are missing. Drop those about the shipped files, because
+			// uploadBundle has already reported on them.
 			plan.Lacks = slices.DeleteFunc(plan.Lacks, files.IsUnavailableMessage)
 		}
 		if err := clearResponseCaches(cmd, addr, f, forget); err != nil {
 			return api.Plan{}, err
 		}
-		// Basis is a fingerprint of the file's settings, with which later edits are compared. Changing it creates no new
-		// version, so a pipeline that has one is submitted even if its version stays the same.
+		// If the version after the apply (Next) is the current one, the pipeline is unchanged. The revision must still be
+		// submitted if it carries a fingerprint (Basis), because that may have changed without causing a new version.
 		if plan.Version == plan.Next && rev.Pipeline.Basis == "" {
 			return plan, nil
 		}
@@ -82,6 +80,7 @@ func setUpRevisionCommand(cmd *cobra.Command, send func(*cobra.Command, string, 
 	client := newNodeClient(cmd, "print the changes as JSON")
 	shipFiles := cmd.Flags().Bool("ship", false, "send the programs and their files to the nodes that have --allow-exec")
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
+		// The pipeline will not run in this process, so the file is loaded without requiring values for its variables.
 		f, err := loadForInspection(args[0], cmd.ErrOrStderr())
 		if err != nil {
 			return err
@@ -102,25 +101,29 @@ func setUpRevisionCommand(cmd *cobra.Command, send func(*cobra.Command, string, 
 			}
 		}
 		rev := session.NewRevision(f)
+		// Send a hash of each file that the programs need, so that the cluster can report nodes whose copy differs.
 		for name := range f.Roles {
 			for file, digest := range f.FileDigests(name) {
 				rev.Programs[name+"/"+file] = digest
 			}
 		}
+		// Basis is a fingerprint of the settings that the pipeline's positions, state and output depend on. The cluster
+		// stores it, and compares later edits with it.
 		rev.Pipeline.Basis = plan.EncodedFingerprint(f)
-		plan, sendErr := send(cmd, client.addr, f, rev, files)
+		response, sendErr := send(cmd, client.addr, f, rev, files)
 		if sendErr != nil && strings.Contains(sendErr.Error(), "basis: unexpected property") { // The node's release stores no fingerprints.
 			if usesResponseCache(f) {
 				return exitcode.Errorf(exitcode.Config, "the node runs a release that lacks remember: upgrade all nodes first")
 			}
 			rev.Pipeline.Basis = ""
-			plan, sendErr = send(cmd, client.addr, f, rev, files)
+			response, sendErr = send(cmd, client.addr, f, rev, files)
 		}
-		if sendErr != nil && strings.Contains(sendErr.Error(), "settings: unexpected property") { // The node's release stores no settings.
+		// The node's release does not store the settings of roles, such as "attempts". Each node then uses its own file.
+		if sendErr != nil && strings.Contains(sendErr.Error(), "settings: unexpected property") {
 			for i := range rev.Pipeline.Roles {
 				rev.Pipeline.Roles[i].Settings = nil
 			}
-			plan, sendErr = send(cmd, client.addr, f, rev, files)
+			response, sendErr = send(cmd, client.addr, f, rev, files)
 		}
 		if sendErr != nil && strings.Contains(sendErr.Error(), "compress: unexpected property") {
 			return exitcode.Errorf(exitcode.Failed, "the node runs a release that lacks compress: upgrade all nodes first")
@@ -131,16 +134,17 @@ func setUpRevisionCommand(cmd *cobra.Command, send func(*cobra.Command, string, 
 		if sendErr != nil && *shipFiles && strings.Contains(sendErr.Error(), ": unexpected property") {
 			return exitcode.Errorf(exitcode.Failed, "the node runs a release that lacks --ship: upgrade all nodes first")
 		}
-		if plan.Pipeline == "" {
+		// A plan from the cluster always names its pipeline. If no plan has arrived, there is nothing to print.
+		if response.Pipeline == "" {
 			return sendErr
 		}
-		switch err := client.printResponse(plan, formatPlan(plan)); {
+		switch err := client.printResponse(response, formatPlan(response)); {
 		case err != nil:
 			return err
-		case plan.Unsafe: // Records or state would not survive the edit.
-			return exitcode.Errorf(exitcode.Config, "%s", plan.Refused)
-		case plan.Refused != "":
-			return exitcode.Errorf(exitcode.Failed, "%s", plan.Refused)
+		case response.Unsafe: // Records or state would not survive the edit.
+			return exitcode.Errorf(exitcode.Config, "%s", response.Refused)
+		case response.Refused != "":
+			return exitcode.Errorf(exitcode.Failed, "%s", response.Refused)
 		}
 		return sendErr
 	})

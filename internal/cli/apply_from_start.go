@@ -29,21 +29,22 @@ func resetPipeline(cmd *cobra.Command, addr string, f *pipefile.File) error {
 		return err
 	}
 	var resetResp struct{ Said []string } // the nodes' messages for the user
-	// resetConnectors asks the nodes to reset the taps and sinks, through the route that the API calls "forget". Programs
-	// has a hash of each role's definition, by which the check detects a node that runs a different tap or sink.
+	// resetConnectors asks the nodes to reset the taps and sinks, or only to check that they can. The API calls this
+	// operation "forget".
 	resetConnectors := func(checkOnly bool) error {
 		connectorRoles := slices.DeleteFunc(p.Roles(), func(role string) bool { return p.Kind(role) != plan.KindTap && p.Kind(role) != plan.KindSink })
 		body := struct {
 			Roles    []string          `json:"roles"`
 			Check    bool              `json:"check"`
-			Programs map[string]string `json:"programs"`
+			Programs map[string]string `json:"programs"` // a hash of each role's definition, to detect a node that runs a different tap or sink
 		}{connectorRoles, checkOnly, session.NewRevision(f).Programs}
 		return api.Do(ctx, nodeAddr, api.Path("POST /v1/pipelines/%s/forget", name), body, &resetResp)
 	}
 	// Step 1: only check.
 	if err := resetConnectors(true); err != nil {
-		return explainUnknownRoute(err, "start over")
+		return explainUnknownRoute(err, "start over") // A 404 means that the node's release is too old for this operation.
 	}
+	// Step 2: remove the pipeline.
 	st, err := api.Get(ctx, nodeAddr)
 	if err == nil && findPipeline(st, name).State != "" { // An empty state means that the pipeline does not exist.
 		_, err = removePipeline(cmd, nodeAddr, api.Remove{Name: name, Abandon: true})
@@ -56,11 +57,12 @@ func resetPipeline(cmd *cobra.Command, addr string, f *pipefile.File) error {
 	if err = resetConnectors(false); err == nil && !p.RetainsDeadLetters() {
 		// api.Pick is a filter for dead letters. This one selects all those of the pipeline.
 		err = api.Do(ctx, nodeAddr, "DELETE /v1/dead"+encodeFilterQuery(api.Pick{Name: name}), nil, &dropped)
-		if httpStatusOf(err) == http.StatusNotFound { // The pipeline is removed, so its name is unknown if it has no dead letters.
+		// The cluster knows the name of a removed pipeline only from its dead letters, so a 404 means that there are none.
+		if httpStatusOf(err) == http.StatusNotFound {
 			err = nil
 		}
 	}
-	// Also name the output that a reset cannot undo, such as rows in a table.
+	// Print what the nodes have reset, and a message for each sink whose output cannot be undone, such as rows in a table.
 	for _, msg := range slices.Concat(resetResp.Said, p.IrreversibleOutputs()) {
 		report(msg)
 	}
@@ -70,7 +72,7 @@ func resetPipeline(cmd *cobra.Command, addr string, f *pipefile.File) error {
 	if dropped.Letters > 0 || p.RetainsDeadLetters() {
 		report(p.DeadLetterNotice(dropped.Letters))
 	}
-	// Silent lists the nodes that did not respond.
+	// The nodes in dropped.Silent did not respond, so they may still have dead letters.
 	warnUnresponsiveNodes(cmd.ErrOrStderr(), dropped.Silent, "dead letters that are kept there are not dropped, and must not be replayed")
 	return nil
 }

@@ -19,11 +19,13 @@ import (
 // of the largest allowed request body.
 const maxHashesPerRequest = 4096
 
-// packBundle prepares f for "weir apply --ship", which runs the pipeline on nodes that have --allow-exec but no copy of
-// the pipeline file. It collects the programs and files that the roles need in a content-addressed bundle, and stores
-// the bundle's hash in f. The bundle is nil if the roles need no files.
+// packBundle prepares f for "weir apply --ship". That command runs the pipeline on nodes that have no copy of the
+// pipeline file, but were started with --allow-exec and so agree to run what they are sent. packBundle collects the
+// programs and files that the roles need in a content-addressed bundle, and stores the bundle's hash in f. The bundle is
+// nil if the roles need no files.
 func packBundle(f *pipefile.File) (*ship.Bundle, error) {
-	// Embed the role definitions in f.Pipeline, and get the glob patterns of the files that they need.
+	// Ship sends nothing yet. It embeds the role definitions in f.Pipeline, and returns the glob patterns of the files that
+	// the roles need.
 	patterns, err := (*spec.File)(f).Ship()
 	if err != nil || len(patterns) == 0 {
 		return nil, err
@@ -71,6 +73,7 @@ func streamBundle(ctx context.Context, addr, pipeline string, b *ship.Bundle, st
 		_, err := b.WriteUpload(w, storedHashes)
 		w.CloseWithError(err)
 	}()
+	// The node streams its responses to the upload, and the last one is the result.
 	uploaded, err = lastStreamedValue[api.Uploaded](ctx, addr, api.Path("POST /v1/pipelines/%s/files", pipeline), body)
 	body.Close()
 	<-written

@@ -37,6 +37,7 @@ CPU is that of all processes together while records went as fast as they could. 
 	flags.StringVar(&cfg.HTTP, "http", "", "serve the page and metrics on loopback `HOST:PORT`, to measure what watching costs")
 	flags.BoolVar(&cfg.JSON, "json", false, "print the figures as one JSON object")
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, _ []string) error {
+		// The benchmark's nodes form a cluster of their own, with a random secret.
 		return benchmark.Run(cfg, newSecret(), cmd.OutOrStdout(), cmd.ErrOrStderr())
 	})
 	return cmd

@@ -8,9 +8,9 @@ import (
 	"weir/node/api"
 )
 
-// formatCallStats returns the lines of a run's summary about expensive roles. For such a role, weir counts the calls to
-// its program or endpoint: those that were made, those that were repeated after a failure, and those that were avoided
-// because the response was cached ("remembered").
+// formatCallStats returns the lines of a run's summary about the roles whose calls are expensive: slow roles, and roles
+// with a response cache. For such a role, weir counts the calls to its program or endpoint: those that were made, those
+// that were repeated after a failure, and those that were avoided because the response was stored ("remembered").
 func formatCallStats(roles []api.RoleCalls) string {
 	var b strings.Builder
 	for _, c := range roles {
@@ -19,14 +19,15 @@ func formatCallStats(roles []api.RoleCalls) string {
 	return b.String()
 }
 
-// writeWhatIfCallStats writes a table of the call counts under each failure that "weir sim --what-if" has simulated.
+// writeWhatIfCallStats writes a table of call counts for "weir sim --what-if", which simulates the pipeline under
+// various failures. Each of rows is the result for one failure.
 func writeWhatIfCallStats(b *strings.Builder, rows []whatIfRow) {
 	t := terminal.NewTable("WHAT IF", "ROLE", ">CALLS", ">REPEATED", ">REMEMBERED") // ">" right-aligns a column.
 	for _, row := range rows {
 		label := row.label()
 		for _, c := range row.Calls {
 			t.AddRow(label, c.Role, formatCount(c.Made), formatCount(c.Repeated), formatCount(c.Remembered))
-			label = ""
+			label = "" // Name the failure only beside its first role.
 		}
 	}
 	writeTable(b, t)

@@ -43,15 +43,17 @@ func Main() { MainWith(nil) }
 // MainWith is like Main, for a program that implements roles as Go functions. The subcommands run, up, start, test and
 // sim look those roles up in funcs.
 func MainWith(funcs node.Funcs) {
-	// Linux sends a child its Pdeathsig when the thread that started it exits, not the process (see prctl(2)). The main
-	// goroutine starts all children, so it is pinned to the main thread, which lives as long as the process.
+	// Child processes ask Linux for a signal when their parent dies (PR_SET_PDEATHSIG in prctl(2)). Linux sends it when the
+	// thread that started them exits, even if the process lives on. The main goroutine starts all children, so it is pinned
+	// to the main thread, which lives as long as the process.
 	runtime.LockOSThread()
-	gctune.DelayFirstCycle() // Postpone the first garbage collection.
+	gctune.DelayFirstCycle() // Postpone the first garbage collection, which speeds up short runs.
 	// Remove the cluster's secret from the environment, where child programs could read it.
 	if err := reexecWithoutSecret(); err != nil {
 		fmt.Fprintf(os.Stderr, "weir: %v\n", err)
 		os.Exit(exitcode.Failed)
 	}
+	// As process 1 of a container, act as its init process, and run weir as a child.
 	if os.Getpid() == 1 {
 		os.Exit(runAsPID1(os.Stderr))
 	}
@@ -67,8 +69,9 @@ func MainWith(funcs node.Funcs) {
 // arguments and streams as parameters, so that tests can call it.
 func execute(funcs node.Funcs, args []string, stdout, stderr io.Writer) (code int) {
 	root := newRootCommand(funcs)
-	// Wrap the streams, so that control characters do not reach a terminal. Depending on the command line, stderr may
-	// also log as JSON, or go through stderrQueue, which keeps a slow reader from blocking the process.
+	// Wrap the streams, so that control characters do not reach a terminal. Depending on the command line, wrapStderr also
+	// converts each line to JSON, or passes it through stderrQueue, a buffer that keeps a slow reader of stderr from
+	// blocking the process.
 	stdout, stderr = terminal.WrapIfTerminal(stdout), wrapStderr(root, args, terminal.WrapIfTerminal(stderr))
 	// Libraries write to the standard logger, so it must go through the same JSON writer or queue.
 	if logsJSON(stderr) || terminal.Unwrap(stderr) == stderrQueue {
@@ -91,8 +94,8 @@ func execute(funcs node.Funcs, args []string, stdout, stderr io.Writer) (code in
 		for _, err := range splitJoinedError(failure.Err) {
 			printFailure(stderr, failure.Code, terminal.Sanitize(err.Error()))
 		}
-	// The subcommand has printed the reason, but a log collector still needs an entry with the exit code. A child
-	// process of "weir up" leaves that to its parent.
+	// A failure without an Err means that the subcommand has already printed the reason. If stderr is a JSON log, its reader
+	// still needs an entry with the exit code. A child process of "weir up" leaves that entry to its parent.
 	default:
 		if j, ok := stderr.(*jsonLogWriter); ok && !j.startedByUp {
 			printFailure(j, failure.Code, cmd.CommandPath()+" has failed")
@@ -136,6 +139,7 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 plan found changes, 65 bad data, 69 unr
 		}
 		return cmd.Help()
 	})
+	// The format shows how the message quotes the flag's name and its invalid value.
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return explainFlagError("--%s %s", err) })
 	defaultHelp := root.HelpFunc()
 	root.SetHelpFunc(func(cmd *cobra.Command, args []string) {

@@ -28,7 +28,7 @@ func addAddrFlag(flags *pflag.FlagSet, addr *string) {
 }
 
 // resolveNodeAddr returns the address of the node that should receive a request. That is addr if it is set. Otherwise
-// it is any of the user's nodes on this machine, provided that they all belong to one cluster.
+// it is any of the nodes that the current Unix user runs on this machine, provided that they all belong to one cluster.
 func resolveNodeAddr(ctx context.Context, addr string) (string, error) {
 	if addr != "" {
 		return addr, nil
@@ -51,19 +51,20 @@ func resolveNodeAddr(ctx context.Context, addr string) (string, error) {
 	return cmp.Or(addr, "unix:"+paths[0]), nil
 }
 
-// soleNodeAddr takes the results of api.Sockets and returns the address of the user's only node on this machine. If
-// there is none, it falls back to the node that systemd runs as a service. If there are several, the error lists them.
-func soleNodeAddr(paths []string, err error) (addr string, _ error) {
+// soleNodeAddr returns the address of the user's only node on this machine. socketPaths lists the Unix sockets of the
+// user's nodes, and listErr is the error from listing them. If there is no node, soleNodeAddr falls back to the one that
+// systemd runs as a service. If there are several, the error lists them.
+func soleNodeAddr(socketPaths []string, listErr error) (addr string, _ error) {
 	switch {
-	case err != nil:
-		return "", err
-	case len(paths) == 0:
+	case listErr != nil:
+		return "", listErr
+	case len(socketPaths) == 0:
 		return serviceNodeAddr()
-	case len(paths) > 1:
+	case len(socketPaths) > 1:
 		return "", exitcode.Errorf(exitcode.Usage, "several nodes of yours run here; choose one:\n  --addr unix:%s",
-			strings.Join(paths, "\n  --addr unix:"))
+			strings.Join(socketPaths, "\n  --addr unix:"))
 	}
-	return "unix:" + filepath.Clean(paths[0]), nil
+	return "unix:" + filepath.Clean(socketPaths[0]), nil
 }
 
 // writeJSON writes v as JSON, on one line unless indent is set. HTML escaping is off, so that "->" stays readable.
@@ -208,7 +209,9 @@ func splitQualifiedName(name string) (pipeline, localName string) {
 func followStream[T any](ctx context.Context, addr, route string, handle func(T) error) error {
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	defer context.AfterFunc(ctx, stop)() // If a write to stdout blocks, a second signal kills the process.
+	// After the first signal, stop catching signals. A second one then kills the process, even if it is blocked in a write
+	// to stdout.
+	defer context.AfterFunc(ctx, stop)()
 	err := streamFromNode(ctx, addr, route, nil, handle)
 	if errors.Is(err, errLimitReached) || ctx.Err() != nil {
 		return nil

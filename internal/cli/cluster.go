@@ -9,7 +9,8 @@ import (
 	"weir/node/api"
 )
 
-// newClusterCommand returns "weir cluster", the parent of the subcommands that administer a cluster as a unit.
+// newClusterCommand returns "weir cluster", the parent of the subcommands that administer the cluster itself rather than
+// its pipelines.
 func newClusterCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "cluster",
@@ -49,10 +50,11 @@ create the cluster. init is refused on a node that already belongs to a cluster,
 		Example: "  weir cluster init",
 		Args:    cobra.NoArgs,
 	}
-	// The text is the help for the --json flag, which the client adds to cmd along with --addr.
+	// newNodeClient adds the flags --addr and --json to cmd. Its second argument is the help text of --json.
 	client := newNodeClient(cmd, "print the cluster as JSON")
 	cmd.Flag("addr").Usage = "ask the node at `ADDR`: unix:PATH (default your only node)"
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, _ []string) error {
+		// Without --addr, use the only node that the user runs on this machine. api.Sockets lists the Unix sockets of such nodes.
 		if client.addr == "" {
 			var err error
 			if client.addr, err = soleNodeAddr(api.Sockets()); err != nil {
@@ -63,6 +65,7 @@ create the cluster. init is refused on a node that already belongs to a cluster,
 		if err := client.call("POST /v1/cluster", nil, &created); err != nil {
 			return err
 		}
+		// created.Log is the random ID of the new cluster's Raft log.
 		return client.printResponse(created, fmt.Sprintf("node %s made cluster %s, log %s: the nodes that wait for it join now\n",
 			created.Node, created.Cluster, created.Log))
 	})

@@ -32,11 +32,11 @@ files, the input of taps or the files of sinks.`,
 		Example: "  weir cluster backup weir.backup\n  weir cluster backup - | gzip >weir.backup.gz",
 		Args:    argsBetween(1, 1, "a file, not %d arguments"),
 	}
-	client := newNodeClient(cmd, "")
+	client := newNodeClient(cmd, "") // adds the flag --addr; "" means no flag --json
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
 		b, err := saveBackup(cmd, client.addr, args[0])
 		if err != nil {
-			// A 404 response means that the node's release lacks this API route, so the user is told to upgrade.
+			// If the error is a 404 response, the node's release lacks this API route, and the user is told to upgrade.
 			return explainUnknownRoute(err, "make a backup")
 		}
 		// Stale means that the node could reach no leader, and sent its own copy of the state.
@@ -44,8 +44,10 @@ files, the input of taps or the files of sinks.`,
 			printWarnings(cmd, "no leader answers, so the backup has this node's state, which may be old")
 		}
 		warnAboutOmissions(cmd, client.addr)
+		// Print no confirmation unless the backup went to a regular file. It may have gone to stdout, perhaps under a name such
+		// as /dev/stdout, and the message would then corrupt it.
 		if info, err := os.Stat(args[0]); args[0] == "-" || err != nil || !info.Mode().IsRegular() {
-			return nil // The backup may have gone to stdout under another name, such as /dev/stdout. Do not append to it.
+			return nil
 		}
 		return printf(cmd, "the state of cluster %s is in %s\n", b.Cluster, args[0])
 	})
@@ -92,13 +94,13 @@ func sendBackup(ctx context.Context, addr string, backup api.Backup) (api.Restor
 	defer writer.Wait()
 	defer body.Close()
 	writer.Go(func() { // exits when body is closed
-		// Stream encodes the backup, and calls the function to write the Raft state within it.
+		// Stream writes the backup file format to w. Its callback supplies the section that holds the Raft state.
 		w.CloseWithError(backup.Stream(w, func(state io.Writer) error {
 			_, err := state.Write(backup.State)
 			return err
 		}))
 	})
-	// The response is a stream of values, of which the last is the result.
+	// The node streams its response as a series of values, of which the last is the result.
 	return lastStreamedValue[api.Restored](ctx, addr, "POST /v1/cluster/restore", body)
 }
 

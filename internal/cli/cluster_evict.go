@@ -18,9 +18,9 @@ unreachable exits when it reconnects, and can then be started again like a new n
 If the node holds lines of a role with mode: whole, they are lost, and the pipeline fails with that reason.`,
 		Example:           "  weir cluster evict facebook-2",
 		Args:              argsBetween(1, 1, "a node, not %d arguments"),
-		ValidArgsFunction: completeNames(nodeNamesInState("dead", "suspect")),
+		ValidArgsFunction: newNameCompleter(nodeNamesInState("dead", "suspect")),
 	}
-	client := newNodeClient(cmd, "")
+	client := newNodeClient(cmd, "") // The empty help text means that the command has no --json flag.
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
 		var evicted api.Evicted
 		if err := client.call(api.Path("DELETE /v1/nodes/%s", args[0]), nil, &evicted); err != nil {

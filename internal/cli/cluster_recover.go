@@ -16,10 +16,10 @@ import (
 )
 
 // newClusterRecoverCommand returns "weir cluster recover", which forces a new Raft log on a cluster that has
-// permanently lost its quorum. Changes that only the lost voters knew are lost, so the command first shows the
-// surviving nodes and has the user confirm by typing the cluster's ID.
+// permanently lost its quorum. Log entries that no surviving node has received are lost. The command therefore first
+// shows the surviving nodes, and has the user confirm by typing the cluster's ID.
 func newClusterRecoverCommand() *cobra.Command {
-	var clusterID string
+	var confirmedID string
 	cmd := &cobra.Command{
 		Use:   "recover",
 		Short: "Restore a cluster that has lost most of its voters for good",
@@ -35,8 +35,8 @@ moment, are lost. A pipeline fails if a node that returns shows that a role's st
 		Example: "  weir cluster recover\n  weir cluster recover --yes 8248fd41c0a80001",
 		Args:    cobra.NoArgs,
 	}
-	client := newNodeClient(cmd, "")
-	cmd.Flags().StringVar(&clusterID, "yes", "", "do not ask: `ID` is the cluster's id")
+	client := newNodeClient(cmd, "") // adds the flag --addr; the empty help text means that there is no --json
+	cmd.Flags().StringVar(&confirmedID, "yes", "", "do not ask: `ID` is the cluster's id")
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, _ []string) error {
 		addr, err := resolveNodeAddr(cmd.Context(), client.addr)
 		if err != nil {
@@ -49,7 +49,7 @@ moment, are lost. A pipeline fails if a node that returns shows that a role's st
 		printWarnings(cmd, recovery.Notes...) // Notes holds the node's warnings about the recovery.
 		b := new(strings.Builder)
 		writeRecoveryTable(b, recovery)
-		if clusterID == "" {
+		if confirmedID == "" {
 			fmt.Fprintf(b, "\nThe log of cluster %s begins anew at node %s. Nodes that do not answer must be gone for good.\nType the "+
 				"cluster's id to go on: ",
 				recovery.Cluster, recovery.Node)
@@ -57,13 +57,13 @@ moment, are lost. A pipeline fails if a node that returns shows that a role's st
 		if _, err := io.WriteString(cmd.ErrOrStderr(), b.String()); err != nil {
 			return err
 		}
-		if clusterID == "" {
+		if confirmedID == "" {
 			line, err := bufio.NewReader(cmd.InOrStdin()).ReadString('\n')
-			if clusterID = strings.TrimSpace(line); clusterID == "" {
+			if confirmedID = strings.TrimSpace(line); confirmedID == "" {
 				return exitcode.Errorf(exitcode.Usage, "no id was typed: nothing is changed; in scripts say --yes ID (%w)", cmp.Or(err, io.EOF))
 			}
 		}
-		if err := callNode(cmd.Context(), addr, api.Path("POST /v1/cluster/recovery?cluster=%s", clusterID), nil, &recovery); err != nil {
+		if err := callNode(cmd.Context(), addr, api.Path("POST /v1/cluster/recovery?cluster=%s", confirmedID), nil, &recovery); err != nil {
 			return err
 		}
 		return printf(cmd, "cluster %s has a leader again, node %s: the others follow within seconds\n", recovery.Cluster, recovery.Node)
@@ -82,8 +82,8 @@ func writeRecoveryTable(b *strings.Builder, r api.Recovery) {
 		case n.Voter:
 			vote = "votes"
 		}
-		// Answers means that the node has responded. AgeMS is the time since its last contact with a leader, and is
-		// negative if it has had none since it started.
+		// Answers means that the node has responded. AgeMS is the age of its copy of the state, measured from its last contact
+		// with a leader. It is negative if the node has had no such contact since it started.
 		switch {
 		case n.Answers && n.AgeMS < 0:
 			reachable, age = "yes", "from before its start"

@@ -27,8 +27,8 @@ import (
 const (
 	// rotationPollInterval is how often the progress of a rotation is polled.
 	rotationPollInterval = 200 * time.Millisecond
-	// defaultRotationTimeout is the default of --timeout. The death of a node delays a rotation by about 5 s, and the death
-	// of the leader by at most 20 s.
+	// defaultRotationTimeout is the default of --timeout. It leaves time for failures: the death of a node delays a rotation
+	// by about 5 s, and the death of the leader by at most 20 s.
 	defaultRotationTimeout = time.Minute
 )
 
@@ -49,9 +49,12 @@ start. So does a node that was down meanwhile, which keeps its data directory.`
 // A secretRotator runs "weir cluster rotate", which replaces the shared secret of a running cluster.
 //
 // The cluster performs the rotation itself, in two phases: in "spread" all nodes store the new secret and accept both,
-// and in "drop" they lock the old one out. secretRotator only submits the new secret and polls until the phase is
-// "done". It makes sure that the user has a copy of the new secret before anything changes. A cluster's name is derived
-// from its secret, so the name shows which secret is in use.
+// and in "drop" they stop accepting the old one. After that the phase is "done". A cluster that has never changed its
+// secret reports the phase "none".
+//
+// secretRotator only submits the new secret and polls until the rotation is done. It makes sure that the user has a copy
+// of the new secret before anything changes. A cluster's name is derived from its secret, so the name shows which secret
+// is in use.
 type secretRotator struct {
 	*nodeClient
 	secretFile string // --new-secret-file; empty means that the secret is printed
@@ -107,34 +110,37 @@ func isRemotePlainHTTP(addr string) bool {
 	return err == nil && u.Hostname() != "" && u.Hostname() != "localhost" && !net.ParseIP(u.Hostname()).IsLoopback()
 }
 
-// rotate performs the rotation and prints the result. before is the state of the cluster's previous rotation.
-func (r *secretRotator) rotate(ctx context.Context, before api.Rotation) error {
-	if before.Obstacle != "" { // the reason why this cluster cannot change its secret
-		return exitcode.Errorf(exitcode.Failed, "%s", before.Obstacle)
+// rotate performs the rotation and prints the result. initial is what the cluster reported about its most recent
+// rotation before this command changed anything.
+func (r *secretRotator) rotate(ctx context.Context, initial api.Rotation) error {
+	if initial.Obstacle != "" { // the reason why this cluster cannot change its secret
+		return exitcode.Errorf(exitcode.Failed, "%s", initial.Obstacle)
 	}
 	secret, err := r.obtainSecret()
 	if err != nil {
 		return err
 	}
-	after, err := r.driveRotation(ctx, secret)
+	final, err := r.driveRotation(ctx, secret)
 	if err != nil {
 		return err
 	}
 	stderr := r.cmd.ErrOrStderr()
 	// Volatile lists the nodes that could not store the new secret on disk.
-	for _, id := range after.Volatile {
+	for _, id := range final.Volatile {
 		fmt.Fprintf(stderr, "weir: warning: node %s has the new secret only in memory: give it the new one at its next start\n", id)
 	}
-	for _, id := range after.Down {
+	for _, id := range final.Down {
 		fmt.Fprintf(stderr, "weir: warning: node %s is down: start it with the new secret, and keep its data dir\n", id)
 	}
 	switch {
 	case r.asJSON:
-		return writeJSON(r.cmd.OutOrStdout(), after, true)
-	case before.Cluster == after.Cluster && before.Phase != "drop":
-		fmt.Fprintf(stderr, "cluster %s has this secret already\n", after.Cluster)
+		return writeJSON(r.cmd.OutOrStdout(), final, true)
+	// An unchanged name means that the cluster had this secret already. If it was still dropping the old one, however, this
+	// command has waited for the end of that rotation, and reports it as usual.
+	case initial.Cluster == final.Cluster && initial.Phase != "drop":
+		fmt.Fprintf(stderr, "cluster %s has this secret already\n", final.Cluster)
 	default:
-		fmt.Fprintf(stderr, "the old secret is locked out: the cluster is now %s, with %s\n", after.Cluster, strings.Join(after.Nodes, ", "))
+		fmt.Fprintf(stderr, "the old secret is locked out: the cluster is now %s, with %s\n", final.Cluster, strings.Join(final.Nodes, ", "))
 	}
 	return nil
 }
@@ -161,7 +167,8 @@ func (r *secretRotator) obtainSecret() ([]byte, error) {
 			return nil, exitcode.Errorf(exitcode.Disk, "--new-secret-file: %w", err)
 		}
 	}
-	// If a node uses this file as its --secret-file, it has stored the old and then the new secret in it.
+	// The file may also be the --secret-file of a node. During a rotation that node stores two secrets in it, first the old
+	// one and then the new one. So if the command is being run again and finds two, it must submit the second.
 	if secrets := secretfile.TryLoad(r.secretFile); len(secrets) == 2 {
 		return secrets[1], nil
 	}
@@ -196,10 +203,12 @@ func (r *secretRotator) driveRotation(ctx context.Context, secret []byte) (state
 			return state, err
 		case state.Cluster == newCluster && (state.Phase == "done" || state.Phase == "none"):
 			return state, nil
-		case accepted && state.To != newCluster: // To is the cluster name that the rotation in progress leads to.
+		// state.To is the name that the cluster will have after the rotation in progress.
+		case accepted && state.To != newCluster:
 			return state, exitcode.Errorf(exitcode.Failed, "somebody else changes the secret now: this one is not the cluster's")
-		default: // Nodes lists the nodes that have the new secret. If there are none, submit it again.
-			// Waiting describes what the rotation is still waiting for.
+		default:
+			// The secret counts as accepted only while some node has it (state.Nodes). Otherwise the next iteration submits it
+			// again. state.Waiting has a sentence for each node that the rotation is waiting for.
 			accepted, waitReason = state.To == newCluster && len(state.Nodes) > 0, strings.Join(append(state.Waiting, "the phase is "+state.Phase), "; ")
 		}
 	}

@@ -27,10 +27,10 @@ and nodes of the running cluster.`,
   weir completion bash > ~/.local/share/bash-completion/completions/weir
   weir completion zsh > "${fpath[1]}/_weir"
   weir completion fish > ~/.config/fish/completions/weir.fish`,
-		Args:      argsBetween(1, 1, "a shell, not %d arguments"),
+		Args:      argsBetween(1, 1, "a shell, not %d arguments"), // exactly one argument; the text completes the error message
 		ValidArgs: []string{"bash", "zsh", "fish"},
 	}
-	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
+	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error { // wrapRunE gives each error an exit code.
 		switch root, w := cmd.Root(), cmd.OutOrStdout(); args[0] {
 		case "bash":
 			return root.GenBashCompletionV2(w, true) // with descriptions of the candidates
@@ -44,9 +44,9 @@ and nodes of the running cluster.`,
 	return cmd
 }
 
-// completeNames returns a function that completes a subcommand's only argument. The candidates are what listNames
+// newNameCompleter returns a function that completes a subcommand's only argument. The candidates are what listNames
 // extracts from the cluster's status.
-func completeNames(listNames func(api.Status) []string) cobra.CompletionFunc {
+func newNameCompleter(listNames func(api.Status) []string) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 		if len(args) > 0 {
 			return nil, cobra.ShellCompDirectiveNoFileComp
@@ -61,8 +61,9 @@ func completeNames(listNames func(api.Status) []string) cobra.CompletionFunc {
 	}
 }
 
-// completeFlag registers words as the candidates for a flag's value. If none matches, the shell completes file names.
-func completeFlag(cmd *cobra.Command, flag string, words ...string) {
+// setFlagCompletions registers words as the candidates for a flag's value. If none matches, the shell completes file
+// names.
+func setFlagCompletions(cmd *cobra.Command, flag string, words ...string) {
 	if err := cmd.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(words, cobra.ShellCompDirectiveDefault)); err != nil {
 		panic(fmt.Sprintf("complete --%s: %v", flag, err)) // Our bug: the flag does not exist, or is registered twice.
 	}

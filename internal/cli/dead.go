@@ -58,8 +58,8 @@ func newDeadListCommand() *cobra.Command {
 		Use:               "list [PIPELINE[/ROLE]]",
 		Short:             "List dead letters, the newest first",
 		Example:           "  weir dead list enrich/facebook --limit 10",
-		Args:              optionalTargetArg,
-		ValidArgsFunction: completeNames(pipelineAndRoleNames),
+		Args:              optionalTargetArg, // at most one argument, PIPELINE or PIPELINE/ROLE
+		ValidArgsFunction: newNameCompleter(pipelineAndRoleNames),
 	}
 	client := newNodeClient(cmd, "print JSON")
 	dir := addDataDirFlag(cmd)
@@ -120,35 +120,35 @@ same record IDs, so sinks that deduplicate store them once.
 
 If no node is running, add --replay-dead to the weir run or weir up that left them.`,
 		Example:           "  weir dead replay 3f2a 77c0\n  weir dead replay --all enrich/facebook",
-		ValidArgsFunction: completeNames(pipelineAndRoleNames),
+		ValidArgsFunction: newNameCompleter(pipelineAndRoleNames),
 	}
 	all := addAllFlag(cmd)
 	client := newNodeClient(cmd, "print JSON at the end")
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
-		con := terminal.NewConsole(cmd.ErrOrStderr())
+		console := terminal.NewConsole(cmd.ErrOrStderr())
 		var progress api.Replayed
 		ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGINT, syscall.SIGTERM)
 		defer stop()
 		err := streamFromNode(ctx, client.addr, "POST /v1/dead/replay"+encodeFilterQuery(deadLetterFilter(*all, args)), nil, func(update api.Replayed) error {
 			progress = update
-			// Letters counts the dead letters replayed so far, and Of is the total to replay.
-			con.SetProgress(fmt.Sprintf("%d of %d replayed", progress.Letters, progress.Of))
+			// The update says that progress.Letters dead letters have been replayed, out of a total of progress.Of.
+			console.SetProgress(fmt.Sprintf("%d of %d replayed", progress.Letters, progress.Of))
 			return nil
 		})
-		con.SetProgress("")
+		console.SetProgress("")
 		if ctx.Err() != nil {
 			// The count is a lower bound: more may have been replayed since the node's last progress update.
 			return exitcode.Errorf(exitcode.Interrupted, "interrupted: at least %d replayed; weir dead list shows those "+
 				"that are left", progress.Letters)
 		}
-		return reportReplayResult(cmd.OutOrStdout(), con, progress, client.asJSON, err)
+		return reportReplayResult(cmd.OutOrStdout(), console, progress, client.asJSON, err)
 	})
 	return cmd
 }
 
 // reportReplayResult prints the outcome of a replay, and returns the error that determines the exit code. progress is
 // the node's last update, and err is the error of the request.
-func reportReplayResult(w io.Writer, con *terminal.Console, progress api.Replayed, asJSON bool, err error) error {
+func reportReplayResult(w io.Writer, console *terminal.Console, progress api.Replayed, asJSON bool, err error) error {
 	if asJSON {
 		if err := writeJSON(w, progress, false); err != nil {
 			return err
@@ -160,10 +160,10 @@ func reportReplayResult(w io.Writer, con *terminal.Console, progress api.Replaye
 	}
 	// Notes are messages from the node for the user.
 	for _, msg := range progress.Notes {
-		con.PrintLine("weir: " + msg)
+		console.PrintLine("weir: " + msg)
 	}
 	if err := unresponsiveNodesError(progress.Silent, "are not replayed"); err != nil {
-		con.PrintLine("weir: " + err.Error())
+		console.PrintLine("weir: " + err.Error())
 	}
 	switch {
 	case err != nil:
@@ -171,7 +171,7 @@ func reportReplayResult(w io.Writer, con *terminal.Console, progress api.Replaye
 	case progress.Again > 0: // Some failed again, and became new dead letters.
 		return exitcode.Errorf(exitcode.Data, "%s came of that: weir dead list", formatDeadLetterCount(progress.Again))
 	case progress.Partial || len(progress.Silent) > 0: // A node stopped during the replay, or never responded.
-		return exitcode.Wrap(exitcode.Unreachable, nil)
+		return exitcode.Wrap(exitcode.Unreachable, nil) // With a nil error, the command exits with this code and prints no further message.
 	case progress.Letters < progress.Of:
 		return exitcode.Wrap(exitcode.Failed, nil)
 	}
@@ -183,7 +183,7 @@ func newDeadDropCommand() *cobra.Command {
 		Use:               "drop ID... | --all [PIPELINE[/ROLE]]",
 		Short:             "Delete dead letters",
 		Example:           "  weir dead drop 3f2a\n  weir dead drop --all enrich",
-		ValidArgsFunction: completeNames(pipelineAndRoleNames),
+		ValidArgsFunction: newNameCompleter(pipelineAndRoleNames),
 	}
 	all := addAllFlag(cmd)
 	client := newNodeClient(cmd, "")
@@ -197,6 +197,7 @@ func newDeadDropCommand() *cobra.Command {
 		if _, err := fmt.Fprintf(cmd.OutOrStdout(), "%s dropped\n", formatDeadLetterCount(dropped.Letters)); err != nil {
 			return err
 		}
+		// dropped.Busy counts the dead letters that were kept because a replay is using them.
 		if dropped.Busy > 0 {
 			warnUnresponsiveNodes(cmd.ErrOrStderr(), dropped.Silent, "dead letters that are kept there are not dropped")
 			return exitcode.Errorf(exitcode.Busy, "not dropped, because they are being replayed: %s", formatDeadLetterCount(dropped.Busy))
@@ -264,7 +265,7 @@ func formatDeadLetterCount(n int) string { return formatPlural(uint64(n), "dead 
 func formatDeadLetterList(list api.Letters) string {
 	t := terminal.NewTable("ID", "TIME", "ROLE", ">TRIES", ">BYTES", "KEPT BY", "REASON") // ">" right-aligns a column.
 	for _, l := range list.Letters {
-		// l.Of() is the failed role, as PIPELINE/ROLE. Keeper is the node that stores the dead letter.
+		// l.Of() names the role that the dead letter belongs to, as PIPELINE/ROLE. l.Keeper is the node that stores it.
 		t.AddRow(uniqueIDPrefix(l.ID, list.Letters), formatUnixMilli(l.TimeMS), l.Of(), strconv.Itoa(l.Attempts), formatCount(uint64(l.Bytes)), l.Keeper,
 			truncateToLine(l.Reason, maxReasonWidth))
 	}
@@ -272,6 +273,7 @@ func formatDeadLetterList(list api.Letters) string {
 	if len(list.Silent) > 0 {
 		noun += " on the nodes that answered"
 	}
+	// list.More counts the dead letters that were left out because of --limit.
 	return formatTable(t, noun) + formatOmittedRows(len(list.Letters), list.More, "name a role, or replay or drop the newer ones")
 }
 
@@ -323,7 +325,7 @@ func encodeFilterQuery(filter api.Pick) string {
 	}
 	q := encodeQuery(params)
 	for _, id := range filter.IDs {
-		q += api.Path("&id=%s", id)
+		q += api.Path("&id=%s", id) // api.Path escapes the ID for use in a URL.
 	}
 	return q
 }

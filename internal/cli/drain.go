@@ -39,25 +39,26 @@ or a program cannot be read again: they are abandoned after 10 minutes, and are 
 
 Without a quorum, drain refuses a voter and the last node of a role, unless you give --force.`,
 		Example:           "  weir drain facebook-2",
-		ValidArgsFunction: completeNames(nodeNamesInState("alive")),
+		ValidArgsFunction: newNameCompleter(nodeNamesInState("alive")),
 		Args:              argsBetween(0, 1, "one node, not %d"),
 	}
-	client := newNodeClient(cmd, "")
+	client := newNodeClient(cmd, "") // adds the flag --addr; the empty help text means that there is no --json
 	cmd.Flags().BoolVar(&force, "force", false, "drain without a quorum, even if data stops flowing or a voter is lost")
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
 		node := "" // empty means the node that receives the request
 		addr, err := client.addr, error(nil)
+		// If the user gives neither a name nor an address, do not drain an arbitrary node: exactly one must run on this machine.
 		if len(args) > 0 {
 			node = args[0]
 			addr, err = resolveNodeAddr(cmd.Context(), client.addr)
-		} else if client.addr == "" { // Do not drain an arbitrary node: there must be only one.
-			addr, err = soleNodeAddr(api.Sockets())
+		} else if client.addr == "" {
+			addr, err = soleNodeAddr(api.Sockets()) // api.Sockets lists the Unix sockets of the user's local nodes.
 		}
 		if err != nil {
 			return err
 		}
 		if paths, err := api.Sockets(); err == nil && client.addr == "" && slices.Contains(paths, api.SocketOf(node)) {
-			addr = "unix:" + api.SocketOf(node) // The node is local, so its process can be watched.
+			addr = "unix:" + api.SocketOf(node) // The node is local. Its own socket reveals its process ID, so its exit can be watched.
 		}
 		var exited func() bool
 		if pid, err := api.PID(addr); err == nil {
@@ -66,7 +67,7 @@ Without a quorum, drain refuses a voter and the last node of a role, unless you 
 				exited = hasExited
 			}
 		}
-		// In a route, the name "-" stands for the node that receives the request.
+		// In a URL path of the API, the name "-" stands for the node that receives the request.
 		watchCtx, stop := watchNodeExit(cmd.Context(), addr, cmp.Or(node, "-"))
 		defer stop()
 		var drainResp api.Drained
@@ -94,7 +95,8 @@ func watchNodeExit(ctx context.Context, addr, name string) (watchCtx context.Con
 	group.Go(func() { // exits when stop is called
 		defer wait.Notify(started)
 		defer cancel()
-		// The error is ignored because the drain request that follows reports it too.
+		// The response is a stream of updates, of type api.Ending, that lasts as long as the node runs. An error is ignored,
+		// because the drain request that follows reports it too.
 		_ = streamFromNode(watchCtx, addr, api.Path("GET /v1/nodes/%s/end", name), nil, func(update api.Ending) error {
 			if update.Failure != "" {
 				failure = errors.New(update.Failure)
@@ -114,33 +116,33 @@ func watchNodeExit(ctx context.Context, addr, name string) (watchCtx context.Con
 // waitForDrain polls the node at addr until the draining node has left the cluster and its process has exited. watchCtx
 // comes from watchNodeExit. exited reports whether the process of the node at addr has exited. It is nil if that
 // process cannot be watched, as in another container; the node then counts as exited once it is unreachable.
-func waitForDrain(ctx, watchCtx context.Context, con *terminal.Console, addr string, drainResp api.Drained, exited func() bool) error {
+func waitForDrain(ctx, watchCtx context.Context, console *terminal.Console, addr string, drainResp api.Drained, exited func() bool) error {
 	start := time.Now()
 	for {
-		st, err := api.Get(ctx, addr)
+		status, err := api.Get(ctx, addr) // the status of the whole cluster
 		_, processExited := errors.AsType[*api.UnreachableError](err)
 		if exited != nil {
 			processExited = exited()
 		}
-		i := slices.IndexFunc(st.Nodes, func(n api.Node) bool { return n.ID == drainResp.Node })
-		hasLeft := err == nil && (i < 0 || st.Nodes[i].State == "left")
+		i := slices.IndexFunc(status.Nodes, func(n api.Node) bool { return n.ID == drainResp.Node })
+		hasLeft := err == nil && (i < 0 || status.Nodes[i].State == "left")
 		// Self means that the draining node is the one at addr, whose process is watched directly. For any other node, the
 		// end of watchCtx signals the exit.
 		switch {
 		case drainResp.Self && processExited, hasLeft && !drainResp.Self && watchCtx.Err() != nil:
-			con.SetProgress("")
-			con.PrintLine(drainResp.Node + " has left")
+			console.SetProgress("")
+			console.PrintLine(drainResp.Node + " has left")
 			return nil
 		case err != nil && !drainResp.Self:
 			return fmt.Errorf("%w; %s was told to drain, and may have left by now", err, drainResp.Node)
 		case err != nil, hasLeft:
-			con.SetProgress(drainResp.Node + " has left, and its process is about to end")
-		case st.Nodes[i].State == "dead":
-			con.SetProgress("")
+			console.SetProgress(drainResp.Node + " has left, and its process is about to end")
+		case status.Nodes[i].State == "dead":
+			console.SetProgress("")
 			return fmt.Errorf("node %s died while it drained: what it had in flight is sent again", drainResp.Node)
 		default:
 			// HeldBytes is the memory of the records that the node has sent and that are not yet acked.
-			con.SetProgress(fmt.Sprintf("%s drains, %s held, %.0fs", drainResp.Node, api.Size(st.Nodes[i].HeldBytes), time.Since(start).Seconds()))
+			console.SetProgress(fmt.Sprintf("%s drains, %s held, %.0fs", drainResp.Node, api.Size(status.Nodes[i].HeldBytes), time.Since(start).Seconds()))
 		}
 		if wait.Sleep(ctx, drainPollInterval) != nil {
 			return context.Cause(ctx)

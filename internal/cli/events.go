@@ -26,6 +26,7 @@ instead of a time.`,
 	cmd.Flags().BoolVar(&jobs, "jobs", false, "follow, and also show each job that is accepted or ends")
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, _ []string) error {
 		route := fmt.Sprintf("GET /v1/events?follow=%t&jobs=%t", follow || jobs, jobs)
+		// followStream calls the function for each event, until the node ends the response or the user presses Ctrl-C.
 		return followStream(cmd.Context(), client.addr, route, func(e api.Event) error {
 			if client.asJSON {
 				return writeJSON(cmd.OutOrStdout(), e, false)
@@ -35,10 +36,11 @@ instead of a time.`,
 				name += " " + e.Name
 			}
 			timestamp := "-"
+			// An event has no time if it happened before the node joined the cluster.
 			if !e.Time.IsZero() {
 				timestamp = formatTimeOfDay(e.Time)
 			}
-			// Index is the index of the event's entry in the Raft log.
+			// The second column is the event's index in the Raft log.
 			return printf(cmd, "%-12s %6d  %s %s\n", timestamp, e.Index, name, e.Text)
 		})
 	})

@@ -13,8 +13,8 @@ import (
 	"weir/node/api"
 )
 
-// wrapRunE adapts f as the RunE of a subcommand, and attaches an exit code to every error that f returns. That lets
-// execute recognize an error without an exit code as a usage error from cobra.
+// wrapRunE adapts f as the RunE of a subcommand, and attaches an exit code to every error that f returns. Any error that
+// has no exit code must therefore come from cobra's parsing of the command line, and is reported as a usage error.
 func wrapRunE(f func(cmd *cobra.Command, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		return attachExitCode(f(cmd, args))
@@ -41,11 +41,12 @@ func attachExitCode(err error) error {
 		return exitcode.Wrap(exitcode.BrokenPipe, nil)
 	case errors.As(err, &withCode) && withCode.ExitCode() > 0:
 		return exitcode.Wrap(withCode.ExitCode(), err)
-	case errors.Is(err, syscall.EPIPE) && !errors.As(err, &unreachable): // The reader of stdout has exited, as in `| head`.
+	// A broken pipe means that the reader of stdout has exited, as in `| head`, unless it was the connection to a node.
+	case errors.Is(err, syscall.EPIPE) && !errors.As(err, &unreachable):
 		return exitcode.Wrap(exitcode.BrokenPipe, nil)
 	case errors.As(err, &pathErr) && pathErr.Op == "write": // Typically, stdout is redirected to a full disk.
 		return exitcode.Wrap(exitcode.Disk, err)
-	case errors.Is(err, syscall.EADDRINUSE):
+	case errors.Is(err, syscall.EADDRINUSE): // Another process is listening on the port.
 		return exitcode.Wrap(exitcode.Busy, err)
 	case errors.Is(err, exitcode.ErrInterrupted), errors.Is(err, context.Canceled):
 		return exitcode.Wrap(exitcode.Interrupted, nil)

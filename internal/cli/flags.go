@@ -57,23 +57,23 @@ func rejectEmptyValues(flags *pflag.FlagSet, args []string) error {
 	return errors.Join(errs...)
 }
 
-// explainFlagError rewrites pflag's error about an invalid value as a plain sentence. format receives the flag's name
-// and the value. Other errors are returned unchanged.
+// explainFlagError rewrites pflag's error about an invalid value as a plain sentence. format is the Printf format for
+// the start of that sentence, and its arguments are the flag's name and the value. Other errors are returned unchanged.
 func explainFlagError(format string, err error) error {
 	invalid, ok := errors.AsType[*pflag.InvalidValueError](err)
 	if !ok {
 		return err
 	}
-	want := invalid.Unwrap()
+	reason := invalid.Unwrap()
 	switch invalid.GetFlag().Value.Type() {
 	case "int", "uint64":
-		want = errors.New("want a number")
+		reason = errors.New("want a number")
 	case "duration":
-		want = errors.New("want a time, as 1s or 500ms; the largest unit is h")
+		reason = errors.New("want a time, as 1s or 500ms; the largest unit is h")
 	case "bool":
-		want = errors.New("want true or false")
+		reason = errors.New("want true or false")
 	}
-	return fmt.Errorf(format+": %w", invalid.GetFlag().Name, invalid.GetValue(), want)
+	return fmt.Errorf(format+": %w", invalid.GetFlag().Name, invalid.GetValue(), reason)
 }
 
 // removeFlagEnvVars returns a copy of env without the variables that setFlagsFromEnv would read for flags. A parent's
@@ -92,7 +92,8 @@ func flagEnvName(f *pflag.Flag) string {
 	return "WEIR_" + strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))
 }
 
-// variablesFlag is the pflag.Value of --set NAME=VALUE, which may be repeated. It maps names to values.
+// variablesFlag is the pflag.Value of --set NAME=VALUE, which may be repeated. It holds the values for the variables of
+// a pipeline file, written ${NAME}, by name.
 type variablesFlag map[string]string
 
 func (v variablesFlag) String() string { return "" }
@@ -130,7 +131,7 @@ type formatFlag struct {
 func addFormatFlag(cmd *cobra.Command, name, usage string, formats ...string) *string {
 	f := &formatFlag{formats[0], formats}
 	cmd.Flags().Var(f, name, usage)
-	completeFlag(cmd, name, formats...)
+	setFlagCompletions(cmd, name, formats...)
 	return &f.chosen
 }
 
@@ -151,8 +152,9 @@ func (f *formatFlag) Set(text string) error {
 // addLogFlags adds --log-level and --log-format to cmd.
 func addLogFlags(cmd *cobra.Command, level *slog.Level) {
 	cmd.Flags().Var(logLevelFlag{level}, "log-level", "minimum `LEVEL` of the log on stderr: debug, info, warn or error")
-	completeFlag(cmd, "log-level", "debug", "info", "warn", "error")
-	// The value is not needed here: wrapStderr applies the format before the subcommand runs.
+	setFlagCompletions(cmd, "log-level", "debug", "info", "warn", "error")
+	// The flag is declared here only so that cobra accepts and documents it. Its value is read from the command line
+	// earlier, when stderr is set up, so that errors in other flags already have the requested format.
 	addFormatFlag(cmd, "log-format", "`FORMAT` of stderr: text, or json for one object per line", "text", "json")
 }
 

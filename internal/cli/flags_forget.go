@@ -14,11 +14,13 @@ import (
 	"weir/node/api"
 )
 
-// addForgetFlag adds --forget to run, up or apply. A role with `remember` caches the responses of its program or
-// endpoint, and --forget ROLE deletes that cache before the pipeline starts.
+// addForgetFlag adds --forget to the subcommand "run", "up" or "apply". A role with `remember` caches the responses of its
+// program or endpoint, and --forget ROLE deletes that cache before the pipeline starts. The messages and the API call those
+// responses answers.
 func addForgetFlag(flags *pflag.FlagSet, roles *[]string) {
 	flags.StringSliceVar(roles, "forget", nil, "first drop the answers that `ROLE` has remembered; may be repeated; no environment variable sets this flag")
-	// Most flags can also be set by an environment variable. This one cannot, because each run would then clear the cache.
+	// Most flags can also be set by an environment variable. This annotation prevents that, and its text is the reason: every
+	// run would clear the cache, and repeat calls that may cost money.
 	flags.Lookup("forget").Annotations = map[string][]string{noEnvAnnotation: {"a variable would make every run pay again"}}
 }
 
@@ -38,12 +40,12 @@ func checkForgetFlag(f *pipefile.File, roles []string) error {
 	return nil
 }
 
-// clearResponseCaches has the cluster delete the cached responses of roles. apply calls it before it changes the
+// clearResponseCaches has the cluster delete the cached responses of roles. "weir apply" calls it before it changes the
 // pipeline.
 func clearResponseCaches(cmd *cobra.Command, addr string, f *pipefile.File, roles []string) error {
 	for _, role := range roles {
-		// The parameter "decider" is a hash of what determines the role's responses, such as its program. It lets the nodes
-		// also delete responses that were cached under an earlier name of the role.
+		// The role's fingerprint is a hash of what determines its responses, such as its program. The API calls it "decider". It
+		// lets the nodes also delete responses that were cached under an earlier name of the role.
 		fingerprint := f.RoleFingerprint(role).Digest
 		query := url.Values{"role": {role}, "decider": {hex.EncodeToString(fingerprint[:])}}
 		route := api.Path("DELETE /v1/pipelines/%s/answers", f.Pipeline.Name) + "?" + query.Encode()

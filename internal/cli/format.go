@@ -20,8 +20,9 @@ func formatTable(t *terminal.Table, noun string) string {
 	return b.String()
 }
 
-// formatOmittedRows returns a line that says how many rows a list omits and how to see them, or "" if it omits none.
-// advice says how to narrow the query if even the highest --limit would not show all rows.
+// formatOmittedRows returns a line that says how many rows a list omits and how to see them, or "" if it omits none. The
+// flag --limit raises the number of rows, but only up to maxListLimit. If there are more, the line includes advice, which
+// tells the user how to narrow the query.
 func formatOmittedRows(shown, omitted int, advice string) string {
 	switch {
 	case omitted == 0:
@@ -56,7 +57,8 @@ func indentLines(text string) string {
 // formatTimeOfDay formats t as a local time of day with milliseconds.
 func formatTimeOfDay(t time.Time) string { return t.Local().Format("15:04:05.000") }
 
-// formatPlural and formatCount format numbers in the same way as the nodes' own messages.
+// formatPlural formats a count with its noun, as in "2 lines". formatCount formats a number with thousands separators.
+// Both come from package api, so that the CLI prints numbers in the same way as the messages that it gets from nodes.
 var formatPlural, formatCount = api.Plural[uint64], api.Count
 
 // formatMicros formats a duration in microseconds with a suitable unit. It returns "-" unless us is positive.

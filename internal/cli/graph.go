@@ -35,27 +35,29 @@ func newGraphCommand() *cobra.Command {
 		ValidArgsFunction: completeFile,
 		Args:              argsBetween(0, 1, "one pipeline file, not %d"),
 	}
-	client := newNodeClient(cmd, "")
+	client := newNodeClient(cmd, "") // adds the flag --addr; "" omits the flag --json
 	format := addFormatFlag(cmd, "format", "`FORMAT` of the drawing: "+strings.Join(graphFormats, ", "), graphFormats...)
 	cmd.Flags().StringVar(&pipeline, "pipeline", "", "draw only the pipeline `NAME` of the cluster")
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
 		if len(args) == 1 {
+			// Nothing will run, so the file's variables need no values.
 			f, err := loadForInspection(args[0], cmd.ErrOrStderr())
 			if err != nil {
 				return err
 			}
+			// Draw the graph as the user wrote it, without the roles that planning adds. The run mode does not matter for that.
 			graph, keyedEdges := plan.New(f, plan.RunMode{}).DeclaredGraph()
-			keys := make(topology.Keys)
+			edgeKeys := make(topology.Keys)
 			for _, k := range keyedEdges {
-				keys[k.Edge.String()] = k.Key.String()
+				edgeKeys[k.Edge.String()] = k.Key.String()
 			}
-			return renderGraph(cmd.OutOrStdout(), *format, f.Pipeline.Name, graph, keys)
+			return renderGraph(cmd.OutOrStdout(), *format, f.Pipeline.Name, graph, edgeKeys)
 		}
-		st, err := fetchStatus(cmd.Context(), client.addr)
+		status, err := fetchStatus(cmd.Context(), client.addr)
 		if err != nil {
 			return err
 		}
-		return renderClusterGraphs(cmd.OutOrStdout(), *format, pipeline, st)
+		return renderClusterGraphs(cmd.OutOrStdout(), *format, pipeline, status)
 	})
 	return cmd
 }
@@ -64,23 +66,24 @@ var graphFormats = []string{"ascii", "dot", "mermaid", "svg", "json"}
 
 // renderClusterGraphs renders the graph of the selected pipeline, or those of all pipelines if selected is empty. The
 // ascii format can show several graphs, and the other formats exactly one.
-func renderClusterGraphs(w io.Writer, format, selected string, st api.Status) error {
-	names := pipelineNames(st)
-	st.Pipelines = slices.DeleteFunc(st.Pipelines, func(p api.Pipeline) bool { return p.Name != cmp.Or(selected, p.Name) })
+func renderClusterGraphs(w io.Writer, format, selected string, status api.Status) error {
+	names := pipelineNames(status)
+	// Keep only the selected pipeline, if there is one.
+	status.Pipelines = slices.DeleteFunc(status.Pipelines, func(p api.Pipeline) bool { return p.Name != cmp.Or(selected, p.Name) })
 	switch {
 	case len(names) == 0:
 		return errors.New("the cluster has no pipeline yet: weir apply FILE makes one")
-	case len(st.Pipelines) == 0:
+	case len(status.Pipelines) == 0:
 		return exitcode.Errorf(exitcode.Usage, "the cluster has no pipeline %s: it has %s", selected, strings.Join(names, ", "))
-	case len(st.Pipelines) > 1 && format != "ascii":
+	case len(status.Pipelines) > 1 && format != "ascii":
 		return exitcode.Errorf(exitcode.Usage, "the cluster has several pipelines: choose one with --pipeline: %s", strings.Join(names, ", "))
 	}
-	for i, p := range st.Pipelines {
+	for i, p := range status.Pipelines {
 		g, err := topology.Parse(p.Graph)
 		if err != nil {
 			return fmt.Errorf("graph of pipeline %s: %w", p.Name, err)
 		}
-		if len(st.Pipelines) > 1 {
+		if len(status.Pipelines) > 1 {
 			title := p.Name + "\n\n"
 			if i > 0 {
 				title = "\n" + title
@@ -89,32 +92,32 @@ func renderClusterGraphs(w io.Writer, format, selected string, st api.Status) er
 				return err
 			}
 		}
-		keys := make(topology.Keys)
-		for _, e := range st.Edges {
+		edgeKeys := make(topology.Keys)
+		for _, e := range status.Edges {
 			if e.Pipeline == p.Name && e.Key != "" {
-				keys[e.From+" -> "+e.To] = e.Key
+				edgeKeys[e.From+" -> "+e.To] = e.Key
 			}
 		}
-		if err := renderGraph(w, format, p.Name, g, keys); err != nil {
+		if err := renderGraph(w, format, p.Name, g, edgeKeys); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// renderGraph writes g to w in one of graphFormats. keys has the partitioning key of each keyed edge.
-func renderGraph(w io.Writer, format, name string, g topology.Graph, keys topology.Keys) error {
+// renderGraph writes g to w in one of graphFormats. edgeKeys maps each keyed edge, as in "a -> b", to its routing key.
+func renderGraph(w io.Writer, format, name string, g topology.Graph, edgeKeys topology.Keys) error {
 	var text string
 	switch format {
 	case "ascii":
 		text = g.ASCII()
-		for _, edge := range slices.Sorted(maps.Keys(keys)) {
-			text += fmt.Sprintf("%s: by %s\n", edge, keys[edge])
+		for _, edge := range slices.Sorted(maps.Keys(edgeKeys)) {
+			text += fmt.Sprintf("%s: by %s\n", edge, edgeKeys[edge])
 		}
 	case "dot":
-		text = g.Dot(keys)
+		text = g.Dot(edgeKeys)
 	case "mermaid":
-		text = g.Mermaid(keys)
+		text = g.Mermaid(edgeKeys)
 	case "svg":
 		text = g.SVG(name)
 	case "json":
@@ -123,7 +126,7 @@ func renderGraph(w io.Writer, format, name string, g topology.Graph, keys topolo
 			Roles    []string        `json:"roles"`
 			Edges    []topology.Edge `json:"edges"`
 			Keys     topology.Keys   `json:"keys,omitempty"`
-		}{name, g.Roles(), g.Edges, keys}, true)
+		}{name, g.Roles(), g.Edges, edgeKeys}, true) // true: indent the JSON
 	}
 	_, err := io.WriteString(w, text)
 	return err

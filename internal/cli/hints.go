@@ -110,13 +110,14 @@ var flagHints = []hintRule{
 // electionHint is the hint for a user who tries to choose which node is the orchestrator (the Raft leader).
 const electionHint = "the nodes elect the orchestrator among themselves, so leave this out; weir status leader shows which node it is"
 
-// orchestratorAliases lists the names that users pass to --role in order to make a node the orchestrator. A pipeline
-// may still define a role with one of these names.
-var orchestratorAliases = []string{"orchestrator", "leader", "master", "coordinator", "controller", "manager", "server", "voter"}
+// orchestratorRoleGuesses lists the names that users pass to --role in the mistaken belief that this makes a node the
+// orchestrator. Such a name is rejected with electionHint, unless the pipeline file really defines a role of that name.
+var orchestratorRoleGuesses = []string{"orchestrator", "leader", "master", "coordinator", "controller", "manager", "server", "voter"}
 
-// scenarioHint returns the hint for a flag of "weir sim" whose setting belongs in a scenario, with line as the example.
-func scenarioHint(line string) string {
-	return fmt.Sprintf("that is a line of a scenario, as in %q: save one with weir sim --print >FILE, edit it, and run weir sim --scenario FILE", line)
+// scenarioHint returns the hint for a user who gives "weir sim" a flag for something that must be set in a scenario file.
+// exampleLine shows how it is written there.
+func scenarioHint(exampleLine string) string {
+	return fmt.Sprintf("that is a line of a scenario, as in %q: save one with weir sim --print >FILE, edit it, and run weir sim --scenario FILE", exampleLine)
 }
 
 // findHint returns the text of the first hint for a guess that applies to cmd, or "".
@@ -186,7 +187,8 @@ func flagHint(cmd *cobra.Command, unknown *pflag.NotExistError) string {
 	return ""
 }
 
-// startArgumentHint returns the hint for a positional argument of "weir start", which accepts none before "--".
+// startArgumentHint returns the hint for a user who gives "weir start" a positional argument before "--". The command
+// accepts only flags there.
 func startArgumentHint(arg string) string {
 	if isYAMLPath(arg) {
 		return fmt.Sprintf("for one node of that pipeline, use weir start --file %s --role ROLE; for all its nodes, use weir up %[1]s", arg)

@@ -25,7 +25,7 @@ const (
 // A jobClient sends requests about jobs to a cluster. A job outlives the node that accepted it, so the client fails
 // over to another local node if the current one dies. It is safe for concurrent use.
 type jobClient struct {
-	addr string // --addr; empty means any node on this machine
+	addr string // the node address from the flag --addr; empty means any node on this machine
 
 	mu      sync.Mutex // held during the search for a node, so that one goroutine searches for all
 	current string     // the address in use; empty until a node is found
@@ -42,7 +42,8 @@ func (c *jobClient) pickNode(ctx context.Context, failedAddr string) (addr strin
 	return c.current, err
 }
 
-// call sends a request once, without retries.
+// call sends a request once, without retries. route is an HTTP method and a path, as in "GET /v1/jobs". The response is
+// decoded into out.
 func (c *jobClient) call(ctx context.Context, route string, body, out any) error {
 	addr, err := c.pickNode(ctx, "")
 	if err != nil {
@@ -51,8 +52,8 @@ func (c *jobClient) call(ctx context.Context, route string, body, out any) error
 	return api.Do(ctx, addr, route, body, out)
 }
 
-// callWithRetry sends a request, and retries while the pipeline is full or there is no leader. If the node is
-// unreachable, it tries other nodes for up to jobUnreachableTimeout.
+// callWithRetry is like call, but retries temporary errors, as when the pipeline has too many waiting jobs or the cluster
+// has no leader. If the node is unreachable, it tries other nodes for up to jobUnreachableTimeout.
 func (c *jobClient) callWithRetry(ctx context.Context, route string, body, out any) error {
 	failedAddr := ""
 	for respondedAt := time.Now(); ; {
@@ -61,6 +62,7 @@ func (c *jobClient) callWithRetry(ctx context.Context, route string, body, out a
 			err = api.Do(ctx, addr, route, body, out)
 		}
 		apiErr, _ := errors.AsType[*api.Error](err)
+		// Classify the error by the exit code that weir would report for it. One of those codes means that a node is unreachable.
 		exitErr, _ := errors.AsType[*exitcode.Error](attachExitCode(err))
 		switch {
 		case err == nil:

@@ -35,20 +35,20 @@ func newJobsCommand() *cobra.Command {
 }
 
 // newJobsListCommand returns a command that lists jobs. It serves as both "weir jobs" and "weir jobs list".
-func newJobsListCommand(name, short string) *cobra.Command {
-	var filter api.PickJobs // the query parameters of the list
+func newJobsListCommand(name, summary string) *cobra.Command {
+	var filter api.PickJobs // selects the jobs to list
 	cmd := &cobra.Command{
 		Use:   name + " [PIPELINE]",
-		Short: short,
+		Short: summary,
 		Long: `jobs lists submitted jobs, newest first. The cluster keeps all unfinished jobs and the most recent finished ones.
 Name a job by its id, or as PIPELINE/ID.`,
 		Example:           "  weir jobs pages --state failed\n  weir jobs retry h3xv5",
 		Args:              optionalTargetArg,
-		ValidArgsFunction: completeNames(pipelineNames),
+		ValidArgsFunction: newNameCompleter(pipelineNames),
 	}
-	client := newNodeClient(cmd, "print JSON")
+	client := newNodeClient(cmd, "print JSON") // also adds the flags --addr and --json; the string is the help for --json
 	cmd.Flags().StringVar(&filter.State, "state", "", "only those in this `STATE`: "+strings.Join(jobStates, ", "))
-	completeFlag(cmd, "state", jobStates...)
+	setFlagCompletions(cmd, "state", jobStates...)
 	cmd.Flags().IntVar(&filter.Limit, "limit", defaultJobListLimit, "show at most `NUMBER`")
 	cmd.Flags().StringVar(&filter.After, "after", "", "show the page after this `CURSOR`, which the previous page gave")
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
@@ -58,9 +58,11 @@ Name a job by its id, or as PIPELINE/ID.`,
 		filter.Pipeline = strings.Join(args, "")
 		var list api.Jobs
 		if err := client.call(jobListRoute(filter), nil, &list); err != nil {
+			// If the node's release is too old for this request, the error names the features that it lacks.
 			return explainOlderRelease(err, "pages and scheduled jobs")
 		}
-		// Silent lists the nodes that did not respond.
+		// Silent lists the nodes that did not respond. Only a node knows which jobs it is running, so those cannot be shown as
+		// running.
 		warnUnresponsiveNodes(cmd.ErrOrStderr(), list.Silent, "a job that runs there is listed as accepted")
 		fetchFailureReasons(cmd.Context(), client.addr, list.Jobs)
 		return client.printResponse(list, formatJobList(list))
@@ -70,9 +72,9 @@ Name a job by its id, or as PIPELINE/ID.`,
 
 // A jobAction describes a subcommand of "weir jobs" that sends one request for each job on its command line.
 type jobAction struct {
-	name, short, route string
-	appliesTo          func(api.Job) bool   // selects the jobs that shell completion offers; nil means all
-	format             func(api.Job) string // returns the text to print; nil means wait for the job and print its result
+	name, summary, route string               // route is the API's method and path, with a %s for the job's ID
+	appliesTo            func(api.Job) bool   // selects the jobs that shell completion offers; nil means all
+	format               func(api.Job) string // returns the text to print; nil means wait for the job and print its result
 }
 
 var jobActions = []jobAction{
@@ -105,7 +107,7 @@ func (a jobAction) applyToJob(cmd *cobra.Command, addr, name string, asJSON bool
 func (a jobAction) newCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     a.name + " ID...",
-		Short:   a.short,
+		Short:   a.summary,
 		Example: "  weir jobs " + a.name + " h3xv5",
 		Args:    argsBetween(1, math.MaxInt, "ids of jobs: weir jobs lists them"),
 		ValidArgsFunction: func(cmd *cobra.Command, args []string, _ string) (ids []string, _ cobra.ShellCompDirective) {
@@ -142,8 +144,8 @@ func jobListRoute(filter api.PickJobs) string {
 		"limit": strconv.Itoa(filter.Limit), "after": filter.After})
 }
 
-// fetchFailureReasons fills in the failure reasons of jobs. Lists omit them because anyone may list jobs, so a caller
-// without the right to read jobs gets no reasons.
+// fetchFailureReasons fills in the failure reasons of jobs, with one request for each failed job. A reason may quote the
+// job's data, and anyone may list jobs, so lists omit the reasons. A caller without permission to read data gets none.
 func fetchFailureReasons(ctx context.Context, addr string, jobs []api.Job) {
 	client := &jobClient{addr: addr}
 	for _, j := range jobs {
@@ -152,7 +154,7 @@ func fetchFailureReasons(ctx context.Context, addr string, jobs []api.Job) {
 		}
 		var full api.Job
 		if client.call(ctx, api.Path("GET /v1/jobs/%s?pipeline=%s", j.ID, j.Pipeline), nil, &full) != nil {
-			return // Either access is denied, or the history has dropped this job and therefore all older ones.
+			return // Either access is denied, or the cluster has since discarded this job, and with it all older ones.
 		}
 		if full.Failure != nil {
 			j.Failure.Reason = full.Failure.Reason
@@ -160,7 +162,7 @@ func fetchFailureReasons(ctx context.Context, addr string, jobs []api.Job) {
 	}
 }
 
-// formatJobState returns the job's state, with a remark if the job is done although a part of it failed.
+// formatJobState returns the job's state, with a remark if the job produced a result although a branch of a fork failed.
 func formatJobState(j api.Job) string {
 	if j.Partial {
 		return j.State + " (partial)"
@@ -186,7 +188,7 @@ func formatJobList(list api.Jobs) string {
 			took = formatMicros(max(0, j.EndedMS-max(j.AcceptedMS, j.AtMS)) * 1000)
 		}
 		t.AddRow(j.ID, j.Pipeline, formatJobState(j), strconv.Itoa(j.Attempt), formatUnixMilli(j.AcceptedMS), took,
-			truncateToLine(cmp.Or(jobFailureReason(j), formatWaitingJob(j)), maxReasonWidth))
+			truncateToLine(cmp.Or(jobFailureReason(j), formatDueTimeAndPriority(j)), maxReasonWidth))
 	}
 	if list.Next != "" {
 		return formatTable(t, "jobs") + fmt.Sprintf("and %s more: --after %s shows the next page\n", formatCount(uint64(list.More)), list.Next)
@@ -194,8 +196,8 @@ func formatJobList(list api.Jobs) string {
 	return formatTable(t, "jobs") + formatOmittedRows(len(list.Jobs), list.More, "name a pipeline or a --state")
 }
 
-// formatWaitingJob returns the due time and the priority of an unfinished job, or "" if it has neither.
-func formatWaitingJob(j api.Job) string {
+// formatDueTimeAndPriority returns the due time and the priority of an unfinished job, or "" if it has neither.
+func formatDueTimeAndPriority(j api.Job) string {
 	var parts []string
 	if j.State == "scheduled" {
 		parts = append(parts, "due "+formatUnixMilli(j.AtMS))
@@ -233,7 +235,7 @@ func formatJob(j api.Job) string {
 	if j.Result != nil {
 		row("result", string(j.Result))
 	}
-	if len(j.Steps) > 0 { // the roles that the job's records have passed through
+	if len(j.Steps) > 0 { // Steps lists the roles that have processed the job.
 		b.WriteString("steps\n")
 		t := terminal.NewTable("ROLE", "NODE", "STARTED", ">TOOK")
 		for _, s := range j.Steps {

@@ -14,8 +14,9 @@ import (
 	"weir/node/api"
 )
 
-// A bulkJobAction extends a subcommand of "weir jobs" so that it can act on all of a pipeline's jobs in one state, as
-// in "weir jobs retry pages --state failed". The node iterates over the jobs and streams its progress.
+// A bulkJobAction extends a subcommand of "weir jobs" so that it can act on all of a pipeline's jobs that have a given
+// state, as in "weir jobs retry pages --state failed". The command sends a single request to a node, which iterates
+// over the jobs and streams its progress back.
 type bulkJobAction struct {
 	pastTense string   // the verb for messages, such as "retried"
 	states    []string // the values that --state accepts
@@ -31,7 +32,7 @@ var bulkJobActions = map[string]bulkJobAction{
 func (a bulkJobAction) addStateFlag(cmd *cobra.Command, client *nodeClient) {
 	name, choices := cmd.Name(), strings.Join(a.states, ", ")
 	state := cmd.Flags().String("state", "", name+" all jobs of a pipeline that are in this `STATE` now: "+choices)
-	completeFlag(cmd, "state", a.states...)
+	setFlagCompletions(cmd, "state", a.states...)
 	cmd.Use += " | " + name + " PIPELINE --state STATE"
 	cmd.Example += fmt.Sprintf("\n  weir jobs %s pages --state %s", name, a.states[0])
 	validateIDArgs, runForIDs := cmd.Args, cmd.RunE
@@ -60,23 +61,24 @@ func (a bulkJobAction) run(cmd *cobra.Command, client *nodeClient, pipeline, sta
 	if err != nil {
 		return err
 	}
-	var progress api.JobsChanged // the node's latest update: it has changed Changed jobs out of a total of Of
+	// progress is the node's latest update. Its field Changed counts the jobs that were changed so far, and Of is the total.
+	var progress api.JobsChanged
 	summary := func() string {
 		return fmt.Sprintf("%s %s of %s", a.pastTense, formatCount(uint64(progress.Changed)), formatPlural(uint64(progress.Of), state+" job"))
 	}
-	con := terminal.NewConsole(cmd.ErrOrStderr())
+	console := terminal.NewConsole(cmd.ErrOrStderr())
 	route := api.Path("POST /v1/pipelines/%s/jobs/%s?state=%s", pipeline, cmd.Name(), state)
 	err = api.Stream(cmd.Context(), addr, route, nil, func(line json.RawMessage) error {
 		err := json.Unmarshal(line, &progress)
-		con.SetProgress(summary())
+		console.SetProgress(summary())
 		return err
 	})
-	con.SetProgress("")
+	console.SetProgress("")
 	if err == nil && !progress.Done {
 		err = exitcode.Errorf(exitcode.Unreachable, "the node has left before the end: run the command again")
 	}
 	if err != nil && progress.Changed == 0 {
-		return explainOlderRelease(err, "retry and cancel by state") // adds advice if the node's release lacks this feature
+		return explainOlderRelease(err, "retry and cancel by state") // If the node is too old for this request, tell the user to upgrade.
 	}
 	return cmp.Or(err, client.printResponse(progress, summary()+"\n"))
 }

@@ -19,14 +19,15 @@ import (
 	"weir/internal/plan"
 )
 
-// explainModes maps each value of "weir lint --as" to a run mode, and to the command line that uses that mode. In a
-// run mode, Place says where the roles run, and Keep makes sinks rename an earlier run's file instead of replacing it.
-var explainModes = map[string]struct {
+// runModesByName maps each value of "weir lint --as" to a run mode, and to the command line that uses that mode.
+var runModesByName = map[string]struct {
 	command string
 	mode    plan.RunMode
 }{
-	"run":   {"weir run --data-dir DIR", plan.RunMode{Place: plan.SingleNode, DataDir: true}},
-	"up":    {"weir up --data-dir DIR", plan.RunMode{Place: plan.LocalProcesses, DataDir: true}},
+	// Place says where the roles run.
+	"run": {"weir run --data-dir DIR", plan.RunMode{Place: plan.SingleNode, DataDir: true}},
+	"up":  {"weir up --data-dir DIR", plan.RunMode{Place: plan.LocalProcesses, DataDir: true}},
+	// With Keep, a sink renames the output file of an earlier run instead of replacing it.
 	"start": {"weir start --data-dir DIR", plan.RunMode{Place: plan.LongRunning, DataDir: true, Keep: true}},
 	"join":  {"weir run --join", plan.RunMode{Place: plan.RemoteCluster}},
 }
@@ -56,7 +57,7 @@ With --as join, lint also warns of each role whose state --data-dir cannot resum
 	cmd.Flags().BoolVar(&explain, "explain", false, "print the plan, with a row for each role")
 	cmd.Flags().StringVar(&modeName, "as", "run", "with --explain, the `WAY` to run: run, up, start or join")
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
-		chosen, known := explainModes[modeName]
+		chosen, known := runModesByName[modeName]
 		switch {
 		case !explain && cmd.Flags().Changed("as") && chosen.mode.Place != plan.RemoteCluster:
 			return exitcode.Errorf(exitcode.Usage, "--as chooses the plan to print: add --explain")
@@ -106,6 +107,7 @@ it next to the pipeline file, and begin that file with this line:
 // lintFile loads the pipeline file at path with the variables of --set, and returns it together with its problems. The
 // file is nil if it cannot be loaded or uses a variable that has no value.
 func lintFile(path string, variables map[string]string) (*pipefile.File, []plan.Problem) {
+	// Load parses the file, and then calls plan.Resolve to fill in the roles' defaults and validate the pipeline.
 	f, err := pipefile.Load(path, variables, plan.Resolve)
 	if err == nil {
 		err = f.CheckVariables()
@@ -153,7 +155,7 @@ func problemsFromError(path string, err error) (problems []plan.Problem) {
 		p := plan.Problem{Pos: configkey.Pos{File: path}, Severity: plan.SeverityError, Text: err.Error()}
 		if configErr, ok := errors.AsType[*configkey.Error](err); ok {
 			p.Pos, p.Text = configErr.Pos, configErr.Text
-		} else if unsupported, ok := errors.AsType[*configkey.NotYetError](err); ok { // an unimplemented feature
+		} else if unsupported, ok := errors.AsType[*configkey.NotYetError](err); ok { // The file uses a feature that weir does not implement yet.
 			p.Pos, p.Text = unsupported.Pos, fmt.Sprintf("%q is not there yet", unsupported.What)
 		}
 		problems = append(problems, p)
@@ -206,12 +208,12 @@ func loadForRun(path string, variables map[string]string, w io.Writer) (*pipefil
 	if err := reportProblems(w, problems); err != nil {
 		return nil, err
 	}
-	dropSchedule(f, w) // Remove the cron schedule, which a single run ignores.
+	dropSchedule(f, w) // A single run ignores a cron schedule for the taps. This removes it, and prints a notice to w.
 	return f, nil
 }
 
-// loadForInspection is like loadForRun, but for subcommands that run nothing locally. Variables need no values, and the
-// pipeline keeps its schedule.
+// loadForInspection is like loadForRun, but for subcommands that do not run the pipeline on this machine. Variables need
+// no values, and the pipeline keeps its cron schedule.
 func loadForInspection(path string, w io.Writer) (*pipefile.File, error) {
 	f, err := pipefile.Load(path, nil, plan.Resolve)
 	if err != nil {

@@ -19,9 +19,12 @@ import (
 )
 
 // wrapStderr returns the writer that the subcommand in args should use as stderr. Only the subcommands that run nodes
-// have --log-format, and only their stderr is wrapped. Their output goes through stderrQueue, the process-wide
-// buffer in front of the real stderr, and through a jsonLogWriter if the format is json. wrapStderr parses that flag
-// ahead of cobra, so that errors in other flags have the requested format.
+// have --log-format, and only their stderr is wrapped, in up to two layers:
+//
+//   - The global stderrQueue buffers the output, so that a slow reader of the real stderr does not block the nodes.
+//   - A jsonLogWriter converts the output, if the format is json.
+//
+// wrapStderr parses --log-format ahead of cobra, so that errors in other flags have the requested format.
 func wrapStderr(root *cobra.Command, args []string, stderr io.Writer) io.Writer {
 	cmd, args, err := root.Find(args)
 	if err != nil || cmd.Flags().Lookup("log-format") == nil {
@@ -31,10 +34,13 @@ func wrapStderr(root *cobra.Command, args []string, stderr io.Writer) io.Writer 
 	flags.ParseErrorsAllowlist.UnknownFlags = true
 	flags.SetOutput(io.Discard)
 	format := flags.String("log-format", os.Getenv("WEIR_LOG_FORMAT"), "")
-	helloFD := flags.String("hello-fd", "", "") // Only "weir up" passes this flag, to the nodes that it starts.
-	_ = flags.Parse(args)                       // Cobra reports any error later.
-	// stderrQueue keeps a slow reader of the process's real stderr from blocking the nodes. "weir sim" does without it,
-	// because the queue's timers would disturb a simulation.
+	// "weir up" passes --hello-fd to each node that it starts, as the descriptor on which the node reports its address. Here
+	// the flag only shows that this process is such a node.
+	helloFD := flags.String("hello-fd", "", "")
+	_ = flags.Parse(args) // Cobra reports any error later.
+	// On a terminal, stderr has a filter that replaces control characters. terminal.Unwrap removes that filter, and
+	// WrapIfTerminal adds it. Use the queue only if the writer underneath is the real stderr. "weir sim" does without it,
+	// because the queue's timers would interfere with the simulator's virtual time.
 	if terminal.Unwrap(stderr) == stderrQueue.Out && cmd.Name() != "sim" {
 		stderrQueue.JSON = *format == "json"
 		stderr = terminal.WrapIfTerminal(stderrQueue)
@@ -50,8 +56,8 @@ func wrapStderr(root *cobra.Command, args []string, stderr io.Writer) io.Writer 
 // several lines. It is safe for concurrent use.
 type jsonLogWriter struct {
 	out io.Writer
-	// startedByUp is true in a node that "weir up" has started. Messages are then passed through as text, because the
-	// parent needs a node's final error in that form and does the wrapping itself.
+	// startedByUp is true in a node that "weir up" has started. Messages are then passed through as text. The parent process
+	// reads this node's stderr, recognizes the error of a failed node by its text prefix, and converts to JSON itself.
 	startedByUp bool
 
 	mu      sync.Mutex
@@ -72,7 +78,8 @@ func (w *jsonLogWriter) Write(p []byte) (int, error) {
 		if _, err := io.WriteString(w.out, text+"\n"); err != nil {
 			return 0, err
 		}
-	// A message with this prefix is a warning here. Fatal errors have the same prefix, but printFailure logs them directly.
+	// FatalErrorPrefix is "weir: ", with which warnings begin too. Only warnings arrive here, because printFailure passes a
+	// fatal error straight to writeEntry.
 	case strings.HasPrefix(text, supervisor.FatalErrorPrefix):
 		w.writeEntry(slog.LevelWarn, strings.TrimPrefix(text[len(supervisor.FatalErrorPrefix):], "warning: "))
 	default:
@@ -86,10 +93,11 @@ func (w *jsonLogWriter) writeEntry(level slog.Level, message string, args ...any
 	slog.New(slog.NewJSONHandler(w.out, nil)).Log(context.Background(), level, message, args...)
 }
 
-// logsJSON reports whether stderr, which may be wrapped in a console, uses --log-format json.
+// logsJSON reports whether stderr uses --log-format json. stderr may be wrapped in a terminal.Console, the writer that
+// keeps progress lines below the log.
 func logsJSON(stderr io.Writer) bool {
-	if con, ok := stderr.(*terminal.Console); ok {
-		stderr = con.Out
+	if console, ok := stderr.(*terminal.Console); ok {
+		stderr = console.Out
 	}
 	_, ok := stderr.(*jsonLogWriter)
 	return ok

@@ -18,7 +18,7 @@ import (
 // newLogsCommand returns "weir logs", which prints the recent log lines of a role from all nodes that serve it.
 func newLogsCommand() *cobra.Command {
 	var follow bool
-	last := 100
+	maxLines := 100
 	cmd := &cobra.Command{
 		Use:   "logs [PIPELINE/]ROLE",
 		Short: "Show the log of a role, including the stderr of its programs",
@@ -27,22 +27,22 @@ programs wrote to stderr. Each node keeps its last 2,048 lines in memory, for al
 --log-level.`,
 		Example:           "  weir logs facebook\n  weir logs enrich/facebook --follow",
 		Args:              argsBetween(1, 1, "a role, alone or as PIPELINE/ROLE, not %d arguments"),
-		ValidArgsFunction: completeNames(pipelineAndRoleNames),
+		ValidArgsFunction: newNameCompleter(pipelineAndRoleNames),
 	}
 	client := newNodeClient(cmd, "print a JSON object for each line")
-	cmd.Flags().IntVarP(&last, "last", "n", last, "show the last `NUMBER` lines of each node")
+	cmd.Flags().IntVarP(&maxLines, "last", "n", maxLines, "show the last `NUMBER` lines of each node")
 	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "keep printing new ones until Ctrl-C")
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
-		route := api.Path("GET /v1/logs?role=%s&last=%s&follow=%s", args[0], strconv.Itoa(last), strconv.FormatBool(follow))
-		if last < 0 {
-			return exitcode.Errorf(exitcode.Usage, "--last %d: choose 0 or more", last)
+		route := api.Path("GET /v1/logs?role=%s&last=%s&follow=%s", args[0], strconv.Itoa(maxLines), strconv.FormatBool(follow))
+		if maxLines < 0 {
+			return exitcode.Errorf(exitcode.Usage, "--last %d: choose 0 or more", maxLines)
 		}
-		show := func(l api.LogLine) error { return writeLogLine(cmd.OutOrStdout(), l, client.asJSON) }
+		printLine := func(l api.LogLine) error { return writeLogLine(cmd.OutOrStdout(), l, client.asJSON) }
 		if follow {
-			return followStream(cmd.Context(), client.addr, route, show)
+			return followStream(cmd.Context(), client.addr, route, printLine)
 		}
-		// Without --follow, the response stream ends by itself. Collect and sort its lines, because those of several nodes
-		// arrive out of order.
+		// Without --follow, the node ends the response stream after the recent lines, and followStream returns. Collect and
+		// sort the lines before printing them, because those of several nodes arrive out of order.
 		var lines []api.LogLine
 		err := followStream(cmd.Context(), client.addr, route, func(l api.LogLine) error {
 			lines = append(lines, l)
@@ -50,7 +50,7 @@ programs wrote to stderr. Each node keeps its last 2,048 lines in memory, for al
 		})
 		slices.SortStableFunc(lines, func(a, b api.LogLine) int { return a.Time.Compare(b.Time) })
 		for _, l := range lines {
-			if writeErr := show(l); writeErr != nil {
+			if writeErr := printLine(l); writeErr != nil {
 				return errors.Join(err, writeErr)
 			}
 		}
@@ -59,7 +59,8 @@ programs wrote to stderr. Each node keeps its last 2,048 lines in memory, for al
 	return cmd
 }
 
-// writeLogLine prints a log line, or a notice of how many lines were missed at this point.
+// writeLogLine prints a log line. If l.Missed is set, l instead stands for that many lines that were dropped at this
+// point, and writeLogLine prints a notice about them.
 func writeLogLine(w io.Writer, l api.LogLine, asJSON bool) error {
 	if asJSON {
 		return writeJSON(w, l, false)

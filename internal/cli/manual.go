@@ -51,7 +51,8 @@ func formatManPage(cmd *cobra.Command) string {
 	fmt.Fprintf(b, ".TH %s 1 \"\" \"weir %s\" \"weir manual\"\n.nh\n.ad l\n", escapeRoff(strings.ToUpper(name)), node.Version)
 	fmt.Fprintf(b, ".SH NAME\n%s \\- %s\n.SH SYNOPSIS\n%s\n.SH DESCRIPTION\n", name, escapeRoff(cmd.Short), escapeRoff(cmd.UseLine()))
 	for paragraph := range strings.SplitSeq(cmp.Or(cmd.Long, cmd.Short+"."), "\n\n") {
-		if strings.Contains(paragraph, "  ") { // Preformatted text: a table, a list or a command.
+		// Two spaces in a row indicate indentation or alignment, as in a table, a list or a command. Keep such text as it is.
+		if strings.Contains(paragraph, "  ") {
 			fmt.Fprintf(b, ".PP\n.nf\n%s\n.fi\n", escapeRoff(paragraph))
 		} else {
 			fmt.Fprintf(b, ".PP\n%s\n", escapeRoff(paragraph))
@@ -84,12 +85,14 @@ func formatManFlag(f *pflag.Flag) string {
 	if f.Hidden {
 		return ""
 	}
-	flag, single := *f, pflag.NewFlagSet("", pflag.ContinueOnError)
+	// pflag can only format an entire set of flags, so put a copy of f into a set of its own.
+	flag, flagSet := *f, pflag.NewFlagSet("", pflag.ContinueOnError)
+	// These flags default to the number of CPUs. The page must not show the number of the machine that generates it.
 	if f.Name == "procs" || f.Name == "workers" {
 		flag.DefValue = "one per CPU"
 	}
-	single.AddFlag(&flag)
-	synopsis, usage, _ := strings.Cut(strings.TrimSpace(single.FlagUsages()), "  ")
+	flagSet.AddFlag(&flag)
+	synopsis, usage, _ := strings.Cut(strings.TrimSpace(flagSet.FlagUsages()), "  ")
 	return fmt.Sprintf(".TP\n\\fB%s\\fR\n%s\n", escapeRoff(synopsis), escapeRoff(strings.TrimSpace(usage)))
 }
 

@@ -55,7 +55,7 @@ const (
 
 // mapReduceConfig holds the flags and arguments of "weir mapreduce".
 type mapReduceConfig struct {
-	remoteFlags   // --join and --on, which run the pipeline on other machines, and --file
+	remoteFlags   // --join and --on, which run the pipeline on other machines, and --file, which ships files to them
 	Maps          []string
 	Reduce        string
 	Key           string   // empty means a single reducer
@@ -68,7 +68,7 @@ type mapReduceConfig struct {
 	Memory        bytesize.Bytes
 	LogLevel      slog.Level
 
-	procs int // processes per map command on each node; 0 means one per CPU
+	procs int // processes per map command on each node: Workers, or 0 for one per CPU in a remote run without -j
 }
 
 // isPassThrough reports whether stdin goes straight to a single reducer, so that it need not be split into lines.
@@ -144,21 +144,20 @@ the exit code is 1.`,
 // runMapReduce runs the generated pipeline f, shows a progress line if stderr is a terminal, and finally lists the
 // records that failed.
 func runMapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *pipefile.File) error {
-	con, startedAt := terminal.NewConsole(cmd.ErrOrStderr()), time.Now()
+	console, startedAt := terminal.NewConsole(cmd.ErrOrStderr()), time.Now()
 	var failed failureList
 	output := pipe.NewConcatSink()
 	// Hasty makes Ctrl-C abort without waiting for the records in flight. Their results would be partial, and so useless.
 	runCfg := run.Config{Hasty: true}
-	runCfg.Node = node.Config{Memory: int64(cfg.Memory), Log: slog.New(newLogHandler(con, cfg.LogLevel))}
-	// The run mode tells the planner how the pipeline is run:
-	//
-	//   - Place is where the roles run. A local run has a node for each reducer, so it is planned as LongRunning, the mode
-	//     for a cluster, although all its nodes are in this process.
-	//   - Together declares that the sink keeps each reducer's output contiguous.
-	//   - Spread sizes the input blocks for the workers of the entire cluster.
-	//   - Prune lets roles omit fields that no later step reads.
+	runCfg.Node = node.Config{Memory: int64(cfg.Memory), Log: slog.New(newLogHandler(console, cfg.LogLevel))}
+	// The run mode tells the planner how the pipeline is run. This one is for a remote run. In Place it says where the roles
+	// run. Together declares that the sink keeps each reducer's output contiguous, and Spread asks for input blocks that are
+	// small enough for every worker of the cluster to get some.
 	mode := plan.RunMode{Place: plan.RemoteCluster, Machine: assemble.ThisMachine(), Together: true, Spread: true}
-	if cfg.remoteFlagName() == "" { // Each reducer is a node in this process.
+	// A local run has one node for each reducer, all in this process, and they share the memory limit. With several nodes it
+	// must be planned like a pipeline on a cluster, which Place calls LongRunning. Prune lets roles omit fields that no later
+	// step reads.
+	if cfg.remoteFlagName() == "" {
 		runCfg.Node.Secret, runCfg.Node.Memory = newSecret(), max(runCfg.Node.Memory/int64(f.Roles["reduce"].Nodes), minNodeMemory)
 		mode = plan.RunMode{Place: plan.LongRunning, Machine: mode.Machine, Together: true, Memory: runCfg.Node.Memory, Prune: true}
 	}
@@ -167,7 +166,7 @@ func runMapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *pipefile.File) err
 	runCfg.Adapt = func(name string, role *node.Role) {
 		switch {
 		case name == "input" && cfg.isPassThrough():
-			// Forward raw chunks of stdin, and turn off the framing (Cut).
+			// Forward raw chunks of stdin. Cut would rebuild the role with a tap that splits lines or blocks, so clear it.
 			role.Tap, role.Cut = pipe.NewChunkTap(os.Stdin, cmp.Or(f.Pipeline.RecordMax, int(defaultMaxRecordBytes))), nil
 		case name == "output":
 			role.Sink = output
@@ -176,28 +175,28 @@ func runMapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *pipefile.File) err
 		}
 	}
 	var total int64
-	if con.Live { // Progress is shown, and needs the size of the input.
+	if console.Live { // stderr is a terminal, so progress is shown, which needs the size of the input.
 		total = tap.Size(f.Roles["input"].Tap)
 	}
 	var shownAt time.Time
-	var missing []api.Missing // key fields that most lines lacked
+	var missing []api.Missing // keys that had no value in most lines, which suggests a misspelled --key
 	// Look is the callback for each poll of the run's status. It updates the progress line.
 	runCfg.Look = func(st api.Status) error {
 		p := runProgress{Pipeline: findPipeline(st, f.Pipeline.Name), Status: st, Nodes: len(st.Nodes), Took: time.Since(startedAt), Total: total}
-		if p.State != "" { // A cluster deletes the pipeline when it ends.
+		if p.State != "" { // State is empty once the pipeline has ended and the cluster has deleted it. Keep the last list then.
 			missing = p.Missing
 		}
-		if con.Live && time.Since(shownAt) >= run.MaxPollInterval {
+		if console.Live && time.Since(shownAt) >= run.MaxPollInterval {
 			shownAt = time.Now()
 			p.PerSecond = float64(p.LinesIn) / p.Took.Seconds()
-			con.SetProgress(p.formatLine(con.Columns() - 1))
+			console.SetProgress(p.formatLine(console.Columns() - 1))
 		}
 		return nil
 	}
 	warnUnsuitableMaps(cmd.ErrOrStderr(), cfg.Maps)
 	ctx, stop := drainOnSignal(cmd.Context(), false, func() {}) // false: this process is not a child of "weir up"
 	defer stop()
-	err := cfg.withCluster(ctx, con, func(cluster *run.Cluster) error {
+	err := cfg.withCluster(ctx, console, func(cluster *run.Cluster) error {
 		if cluster == nil {
 			return run.Run(ctx, runCfg, run.InProcess{})
 		}
@@ -205,7 +204,7 @@ func runMapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *pipefile.File) err
 		cluster.Fit = func(p *topology.Pipeline, st api.Status) error { return cfg.adaptToCluster(f, p, st) }
 		return run.Run(ctx, runCfg, *cluster)
 	})
-	con.SetProgress("")
+	console.SetProgress("")
 	if err == nil {
 		err = output.Flush()
 	}
@@ -230,6 +229,7 @@ func (cfg mapReduceConfig) adaptToCluster(f *pipefile.File, p *topology.Pipeline
 		}
 	}
 	reduce, _ := p.Role("reduce")
+	// In a remote run, procs is positive only if -j was given.
 	if available := len(run.EligibleNodes(reduce, st)); cfg.procs > 0 && available < reduce.Nodes {
 		return exitcode.Errorf(exitcode.Failed, "%s of the cluster may run commands, and -j %d with --key needs as many reducers: choose a lower -j",
 			formatPlural(uint64(available), "node"), reduce.Nodes)
@@ -307,6 +307,7 @@ func buildMapReducePipeline(cfg mapReduceConfig) (*pipefile.File, error) {
 	if cfg.remoteFlagName() != "" {
 		f.Pipeline.Name, f.Files = run.UniquePipelineName(mapReduceName), cfg.Ship
 	}
+	// Resolve fills in each role's defaults, and validates the pipeline.
 	if err := plan.Resolve(f); err != nil {
 		return nil, err
 	}

@@ -20,14 +20,14 @@ const idlePollTimeout = 5 * time.Second
 // newPauseCommand returns "weir pause", which stops a pipeline's taps, or a single role, until "weir resume".
 func newPauseCommand() *cobra.Command {
 	var waitFlags idleWaitFlags
-	cmd := setUpPauseCommand(&cobra.Command{
+	cmd := setUpPauseOrResume(&cobra.Command{
 		Use:   "pause PIPELINE[/ROLE]",
 		Short: "Pause a pipeline, or one of its roles",
 		Long: `pause PIPELINE stops the taps; records that were already read still flow to the sinks. pause PIPELINE/ROLE stops one
 role: it finishes its current records and takes no more, and backpressure then stops the upstream roles and the tap.
 The pause lasts until weir resume, even if nodes restart.`,
 		Example:           "  weir pause enrich\n  weir pause enrich/database",
-		ValidArgsFunction: completeNames(pipelineAndRoleNames),
+		ValidArgsFunction: newNameCompleter(pipelineAndRoleNames),
 	}, "paused", &waitFlags)
 	cmd.Flags().BoolVar(&waitFlags.enabled, "wait", false, "return when nothing is in flight")
 	cmd.Flags().DurationVar(&waitFlags.timeout, "timeout", 0, "with --wait, exit 124 after this `TIME`; the pause stays")
@@ -35,18 +35,19 @@ The pause lasts until weir resume, even if nodes restart.`,
 }
 
 func newResumeCommand() *cobra.Command {
-	return setUpPauseCommand(&cobra.Command{
+	return setUpPauseOrResume(&cobra.Command{
 		Use:               "resume PIPELINE[/ROLE]",
 		Short:             "Resume a pipeline, or one of its roles",
 		Long:              `resume PIPELINE ends the pause of its taps and of all its roles. resume PIPELINE/ROLE ends that of one role.`,
 		Example:           "  weir resume enrich",
-		ValidArgsFunction: completeNames(pausedNames),
+		ValidArgsFunction: newNameCompleter(pausedNames),
 	}, "goes on", new(idleWaitFlags))
 }
 
-// setUpPauseCommand adds the arguments and RunE that pause and resume share. RunE posts to the API route that has the
-// subcommand's name, waits as waitFlags specifies, and prints the target followed by doneText.
-func setUpPauseCommand(cmd *cobra.Command, doneText string, waitFlags *idleWaitFlags) *cobra.Command {
+// setUpPauseOrResume adds the argument check and the RunE that "weir pause" and "weir resume" share. RunE posts to the
+// API route that has the subcommand's name, and waits as waitFlags specifies. It then prints its argument, PIPELINE or
+// PIPELINE/ROLE, followed by doneText.
+func setUpPauseOrResume(cmd *cobra.Command, doneText string, waitFlags *idleWaitFlags) *cobra.Command {
 	cmd.Args = argsBetween(1, 1, "a pipeline, or a role of one as PIPELINE/ROLE, not %d arguments")
 	client := newNodeClient(cmd, "")
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
@@ -72,8 +73,8 @@ type idleWaitFlags struct {
 }
 
 func (w idleWaitFlags) validate() error {
-	// The environment variable WEIR_TIMEOUT also sets --timeout. That is no error, since it may be meant for other
-	// subcommands.
+	// --timeout without --wait is an error, unless the environment variable WEIR_TIMEOUT may have set the flag. The user may
+	// have meant that variable for other subcommands.
 	if !w.enabled && w.timeout != 0 && os.Getenv("WEIR_TIMEOUT") == "" {
 		return exitcode.Errorf(exitcode.Usage, "--timeout limits a wait: add --wait")
 	}
@@ -93,7 +94,7 @@ func (w idleWaitFlags) waitUntilIdle(c *nodeClient, target string) error {
 		if w.timeout > 0 {
 			wait = min(wait, time.Until(deadline))
 		}
-		var resp api.Quiescence
+		var resp api.Quiescence // says whether the target is idle, and if not, why
 		err := c.call(api.Path("POST /v1/pipelines/%s/quiesce?role=%s&wait=%s", pipeline, role, wait.String()), nil, &resp)
 		switch {
 		case err != nil || resp.Idle:

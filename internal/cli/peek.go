@@ -25,21 +25,21 @@ redelivered record is shown only once.`,
 		Args:              argsBetween(2, 2, "the two roles of an edge, as peek parser facebook, not %d arguments"),
 		ValidArgsFunction: completeEdge,
 	}
-	// The text is the help for the --json flag, which the client adds to cmd along with --addr.
+	// newNodeClient adds the flags --addr and --json to cmd. Its second argument is the help for --json.
 	client := newNodeClient(cmd, "print a JSON object for each record, a line each, with the body as base64")
 	cmd.Flags().IntVar(&limit, "limit", 0, "stop after `NUMBER` lines (default: at Ctrl-C)")
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
 		if limit < 0 {
 			return exitcode.Errorf(exitcode.Usage, "--limit %d: choose 1 or more", limit)
 		}
-		pipeline, from := splitQualifiedName(args[0])
+		pipeline, from := splitQualifiedName(args[0]) // FROM is ROLE or PIPELINE/ROLE
 		_, to := splitQualifiedName(args[1])
 		var shown, skipped, truncated uint64
 		lines := 0
 		out := cmd.OutOrStdout()
 		err := followStream(cmd.Context(), client.addr, "GET /v1/peek"+encodeQuery(map[string]string{"pipeline": pipeline, "from": from, "to": to}),
 			func(r api.Peeked) error {
-				// Each api.Peeked is one sampled record. Missed counts the records that the nodes have skipped.
+				// Each api.Peeked is one sampled record. Missed is the number of further records that a node has skipped.
 				skipped += r.Missed
 				if r.ID == "" { // This message has no record, only the count of skipped ones.
 					return nil
@@ -49,7 +49,7 @@ redelivered record is shown only once.`,
 				}
 				n, err := printSampledRecord(out, r, client.asJSON, limit-lines)
 				if lines += n; err == nil && lines == limit {
-					return errLimitReached
+					return errLimitReached // This ends followStream, which then returns nil.
 				}
 				return err
 			})
@@ -66,7 +66,7 @@ redelivered record is shown only once.`,
 // which at most maxLines are printed if maxLines is positive. As JSON, a record counts as one line.
 func printSampledRecord(w io.Writer, r api.Peeked, asJSON bool, maxLines int) (lines int, err error) {
 	if asJSON {
-		return 1, writeJSON(w, r, false)
+		return 1, writeJSON(w, r, false) // false selects one line without indentation
 	}
 	body, end := append(bytes.TrimSuffix(r.Body, []byte{'\n'}), '\n'), 0
 	for line := range bytes.Lines(body) {
@@ -80,14 +80,14 @@ func printSampledRecord(w io.Writer, r api.Peeked, asJSON bool, maxLines int) (l
 }
 
 // completeEdge completes each of the two role names that identify an edge.
-func completeEdge(cmd *cobra.Command, args []string, text string) ([]string, cobra.ShellCompDirective) {
+func completeEdge(cmd *cobra.Command, args []string, toComplete string) ([]string, cobra.ShellCompDirective) {
 	if len(args) > 1 {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
-	return completeNames(func(st api.Status) (names []string) {
+	return newNameCompleter(func(st api.Status) (names []string) {
 		for _, p := range st.Pipelines {
 			names = append(names, p.Roles...)
 		}
 		return names
-	})(cmd, nil, text)
+	})(cmd, nil, toComplete)
 }

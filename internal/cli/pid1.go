@@ -14,10 +14,11 @@ import (
 )
 
 // runAsPID1 acts as a minimal init when weir is process 1 of a container. It runs this program again as a child,
-// forwards signals to it, reaps orphans, and returns the child's exit code.
+// forwards signals to it, reaps orphaned processes, and returns the child's exit code.
 //
-// Process 1 inherits every orphan, which remains a zombie until process 1 waits for it. A node cannot do that itself:
-// if it waited for arbitrary processes, os/exec would miss the exits of the node's own programs.
+// Process 1 inherits every process whose parent has exited, and must wait for it, or it remains a zombie. The process
+// that does weir's real work cannot take on that duty: waiting for arbitrary children would also consume the exit
+// statuses of the programs that it has started, and os/exec would miss them.
 func runAsPID1(stderr io.Writer) int {
 	exe, err := os.Executable()
 	if err != nil {
@@ -32,9 +33,10 @@ func runAsPID1(stderr io.Writer) int {
 	}
 	// The child gets its own process group. Otherwise it would receive Ctrl-C twice: from the terminal and from us.
 	sys := &syscall.SysProcAttr{Setpgid: true}
+	// The ioctl succeeds only if stdin is a terminal. The child's group then becomes the terminal's foreground group.
 	if _, err := unix.IoctlGetTermios(0, platform.GetTermios); err == nil {
 		signal.Ignore(syscall.SIGTTOU) // Otherwise the child would be stopped when it takes over the terminal.
-		sys.Foreground = true          // of the terminal on stdin
+		sys.Foreground = true
 	}
 	child, err := syscall.ForkExec(exe, os.Args, &syscall.ProcAttr{Env: os.Environ(), Files: []uintptr{0, 1, 2}, Sys: sys})
 	if err != nil {

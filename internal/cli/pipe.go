@@ -30,13 +30,13 @@ import (
 type pipeConfig struct {
 	remoteFlags
 	pipe.CommandLine
-	Procs     int // concurrent processes per command
+	Procs     int // -j: concurrent processes per command on this machine
 	Explain   bool
-	RecordMax bytesize.Bytes
+	RecordMax bytesize.Bytes // --record-max: the limit on the length of a line
 	Memory    bytesize.Bytes
 	LogLevel  slog.Level
 
-	nodeProcs int // processes per command on each node of a cluster; 0 means one per CPU
+	nodeProcs int // -j for each node of a cluster; 0 if the flag was not given, which means one per CPU
 }
 
 // pipeShutdownTimeout is how long "weir pipe" waits for its commands after an interrupt. The commands are killed after
@@ -51,9 +51,9 @@ const maxProcs = 4096
 
 // newPipeCommand returns "weir pipe", a parallel replacement for a shell pipeline.
 //
-// Each command of the shell pipeline is a stage, and pipe.SplitIntoParts groups adjacent stages into parts, which have
-// nothing to do with the parts of a fork. A part whose commands treat each line independently runs in parallel on
-// blocks of lines. Any other part runs once over the entire stream. A cmdchain.Step is the runnable form of a part.
+// In this file, a stage is one command of the shell pipeline, and a part is a group of adjacent stages that run in the
+// same way. A part whose commands treat each line independently runs in parallel on blocks of lines. Any other part runs
+// once over the entire stream.
 func newPipeCommand() *cobra.Command {
 	cfg := pipeConfig{
 		Procs: platform.AvailableCPUs(), RecordMax: defaultMaxRecordBytes, Memory: defaultNodeMemory, LogLevel: slog.LevelWarn,
@@ -117,7 +117,8 @@ by relative paths are sent along. Commands that run once stay on this machine.`,
 		if flags.Changed("procs") {
 			cfg.nodeProcs = cfg.Procs
 		}
-		// A signal ends ctx. The argument false says that this process is not a child of "weir up".
+		// drainOnSignal returns a context that the first SIGINT or SIGTERM cancels. The other arguments are unused here: false
+		// selects the normal handling of signals, and there is nothing to clean up before a forced exit.
 		ctx, stop := drainOnSignal(cmd.Context(), false, func() {})
 		defer stop()
 		return cfg.withCluster(ctx, cmd.ErrOrStderr(), func(c *run.Cluster) error { return runPipe(ctx, cmd.ErrOrStderr(), cfg, c, parts) })
@@ -129,9 +130,10 @@ by relative paths are sent along. Commands that run once stay on this machine.`,
 func runPipe(ctx context.Context, stderr io.Writer, cfg pipeConfig, cluster *run.Cluster, parts []pipe.Part) error {
 	stepCfg := pipe.Config{Procs: cfg.Procs, RecordMax: int(cfg.RecordMax), Memory: max(int64(cfg.Memory), minNodeMemory)}
 	stepCfg.Log = slog.New(newLogHandler(stderr, cfg.LogLevel))
-	var steps []cmdchain.Step // the elements of the chain from stdin to stdout, one for each part
-	// Commands run in their own process groups, where they cannot read from a terminal. If stdin is one, this process
-	// reads it and copies the data to the first command.
+	var steps []cmdchain.Step // the runnable form of each part, in order from stdin to stdout
+	// Commands run in their own process groups, where they cannot read from a terminal. A first part that runs once would
+	// inherit stdin. If stdin is a terminal, this process therefore reads it, and copies the data to that part.
+	// WrapIfTerminal serves as the test, since it returns a SafeWriter only for a terminal.
 	if _, isTerminal := terminal.WrapIfTerminal(os.Stdin).(terminal.SafeWriter); isTerminal && parts[0].RunsOnce() {
 		steps = append(steps, cmdchain.CopyStep())
 	}
@@ -167,9 +169,9 @@ func explainPipe(w io.Writer, cfg pipeConfig, parts []pipe.Part) error {
 			mode = "parallel, unordered"
 		}
 		for _, stage := range part.Stages {
-			reason := cmp.Or(stage.Why, "it treats each line alone")
-			// Scope is how much input the command needs to see. Warn if that is unknown, unless the user has declared with
-			// --each that single lines suffice.
+			reason := cmp.Or(stage.Why, "it treats each line alone") // stage.Why is the reason for the stage's mode, and may be empty
+			// Scope says how much input the command needs to see. If weir does not know, suggest --whole, unless the user has already
+			// chosen with --each to run the command in parallel.
 			if stage.Scope == shellcmd.Unknown && !slices.Contains(cfg.Each, stage.Number) {
 				reason = fmt.Sprintf("%s; give --whole %d if it needs all lines", cmp.Or(stage.Why, "weir does not know it"), stage.Number)
 			}

@@ -16,7 +16,8 @@ import (
 )
 
 // newPlanCommand returns "weir plan", the dry run of "weir apply". It compares a pipeline file with the pipeline in a
-// running cluster or, with --data-dir, with the earlier runs in a data directory.
+// running cluster or, with --data-dir, with the earlier runs in a data directory. A plan, in this file, is the result of
+// that comparison: the changes that the file would make.
 func newPlanCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "plan FILE",
@@ -34,11 +35,12 @@ file, and exits 0 or 78.`,
 	cmd.Flags().Lookup("data-dir").Annotations = map[string][]string{noEnvAnnotation: {"WEIR_DATA_DIR is that of a node, whose cluster plan asks"}}
 	variables := addSetFlag(cmd.Flags())
 	// setUpRevisionCommand adds the flags and the RunE that plan has in common with apply. That RunE loads the file, and
-	// calls this function with rev, the proposed new definition of the pipeline.
+	// calls this function with the revision rev, which is the proposed new definition of the pipeline.
 	setUpRevisionCommand(cmd, func(cmd *cobra.Command, addr string, _ *pipefile.File, rev api.Revision, _ *ship.Bundle) (plan api.Plan, err error) {
 		err = callNode(cmd.Context(), addr, api.Path("POST /v1/pipelines/%s/plan", rev.Pipeline.Name), rev, &plan)
-		// Refused is the reason for a rejection. Version and Next are the pipeline's versions before and after an apply. Lacks
-		// lists what the nodes are missing, such as a role that no node serves.
+		// Unless the node would reject the file, exit with WouldChange if the cluster differs from it. That is so if an apply
+		// would raise the pipeline's version to Next or make other changes, or if the cluster lacks something, such as a node
+		// that serves a role.
 		if err == nil && plan.Refused == "" && (plan.Version != plan.Next || len(plan.Changes)+len(plan.Lacks) > 0) {
 			err = exitcode.Wrap(exitcode.WouldChange, nil)
 		}
@@ -49,6 +51,7 @@ file, and exits 0 or 78.`,
 		return planAgainstDataDir(cmd, args[0], *dataDir, variables)
 	})
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		// --set without --data-dir also takes the second path, which rejects it.
 		if *dataDir == "" && len(variables) == 0 {
 			return runOnCluster(cmd, args)
 		}
@@ -64,7 +67,7 @@ func planAgainstDataDir(cmd *cobra.Command, path, dataDir string, variables map[
 		return exitcode.Errorf(exitcode.Usage, "--set goes with --data-dir: in a cluster, each node has its own variables")
 	}
 	// variables holds the values of --set, for the ${NAME} placeholders in the file.
-	f, err := loadFileOrPipe(path, variables, cmd.ErrOrStderr())
+	f, err := loadPipelineFromPath(path, variables, cmd.ErrOrStderr())
 	if err != nil {
 		return err
 	}

@@ -15,15 +15,19 @@ import (
 	"weir/node/tap"
 )
 
-// runProgress holds the data of the progress line that run, up and mapreduce keep updating on a terminal.
+// runProgress holds the data of the progress line that "weir run", "weir up" and "weir mapreduce" keep updating on a
+// terminal.
 type runProgress struct {
 	api.Pipeline
 	Status    api.Status
 	Nodes     int           // nodes started so far
 	PerSecond float64       // input lines per second
 	Took      time.Duration // time since the run started
-	Total     int64         // bytes that the taps have to read; 0 if unknown
-	Input     api.Lag       // unacked input of all taps; takes precedence over Total if known
+	// There are two ways to tell how much input is left. Input is the lag that the taps report, summed over all of them, and
+	// is preferred. Otherwise the bytes read so far are compared with Total, the size of the input in bytes as measured
+	// before the run, which is 0 if unknown.
+	Total int64
+	Input api.Lag
 }
 
 // formatLine returns the progress line. It drops the least important fields until the line fits in width characters,
@@ -63,7 +67,7 @@ func (p runProgress) formatRemaining() string {
 		return done
 	case lag.Total > 0:
 		return "  all read"
-	case lag.Far: // The lag amounts to more than 10 seconds of work.
+	case lag.Far: // The taps are far behind: their lag amounts to more than 10 seconds of work.
 		return "  " + lag.Amount() + " behind"
 	case p.Total == 0 || p.BytesIn == 0:
 		return ""
@@ -101,8 +105,8 @@ func totalInputBytes(f *pipefile.File) (sum int64) {
 	return sum
 }
 
-// totalInputLag returns the lag of all of a pipeline's taps, or the zero value if they measure it in different units.
-// Total is zero if an active tap does not report its lag.
+// totalInputLag returns the lag of all of a pipeline's taps, or the zero value if they measure it in different units. If
+// an active tap does not report its lag, the size of the entire input is unknown, so lag.Total is set to zero.
 func totalInputLag(p api.Pipeline) (lag api.Lag) {
 	// p.Lag has one sum for each unit, such as bytes or rows.
 	if len(p.Lag) != 1 {
@@ -130,21 +134,22 @@ type progressMeter struct {
 
 // update records a new status st. p is the run's pipeline in st.
 func (m *progressMeter) update(st api.Status, p api.Pipeline, elapsed time.Duration) {
-	if p.LinesIn < m.LinesIn { // The counters were reset, because another pass over the input has started.
+	if p.LinesIn < m.LinesIn { // The counters were reset, because the run has started to read its input again.
 		m.recent = nil
 	} else if len(m.recent) > 0 {
 		m.PerSecond += rateSmoothing * (float64(p.LinesIn-m.LinesIn)/(elapsed-m.Took).Seconds() - m.PerSecond)
 	}
 	m.Status, m.Pipeline, m.Took = st, p, elapsed
 	m.Input = totalInputLag(p)
+	// A status arrives about once per run.MaxPollInterval, so this keeps those of the last second.
 	m.recent = append(m.recent[max(0, len(m.recent)-int(time.Second/run.MaxPollInterval)):], st)
 }
 
-// render shows the current progress on con.
-func (m *progressMeter) render(con *terminal.Console) {
-	text := m.formatLine(con.Columns() - 1)
-	if con.Live && m.showBars && m.RecordsIn > 0 { // Live means that the console displays progress.
+// render shows the current progress on console.
+func (m *progressMeter) render(console *terminal.Console) {
+	text := m.formatLine(console.Columns() - 1)
+	if console.Live && m.showBars && m.RecordsIn > 0 { // Live is true if the console can redraw lines in place.
 		text += formatRoleBars(m.recent[0], m.Status, m.Pipeline)
 	}
-	con.SetProgress(text)
+	console.SetProgress(text)
 }

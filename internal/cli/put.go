@@ -47,7 +47,7 @@ The first Ctrl-C ends the input and waits for the records in flight. A second on
 		if err != nil {
 			return err
 		}
-		p := putSession{con: terminal.NewConsole(cmd.ErrOrStderr())}
+		p := putSession{console: terminal.NewConsole(cmd.ErrOrStderr())}
 		err = p.run(cmd.Context(), client.addr, args[0], files)
 		return p.reportResult(cmd.OutOrStdout(), client.asJSON, err)
 	})
@@ -82,8 +82,9 @@ func openInputFiles(paths []string) (files []*os.File, err error) {
 // pipeline's backpressure reaches the input. The response is a stream of progress updates, which count the lines that
 // the node has read and those that have been acked by the sinks.
 type putSession struct {
-	con *terminal.Console
-	// progress is the node's latest update. ReadL counts the lines read, Lines those acked, and Letters the dead letters.
+	console *terminal.Console // prints messages and the progress line to stderr
+	// progress is the node's latest update. Its field ReadL is the number of lines read, Lines the number of lines acked,
+	// and Letters the number of dead letters. Name is the receiving tap, as PIPELINE/ROLE.
 	progress    api.Put
 	interrupted atomic.Bool // set by the first Ctrl-C
 	readErr     error       // why the input could not be read completely
@@ -96,7 +97,9 @@ func (p *putSession) run(ctx context.Context, addr, target string, files []*os.F
 	defer cancel(nil)
 	body, bodyWriter := io.Pipe()
 	copied := make(chan error, 1) // buffered, since run may have returned
-	go func() {                   // exits at EOF or when the pipe is closed; if blocked on a terminal, only with the process
+	// This goroutine exits at the end of the input, or when the pipe is closed. run does not wait for it, because a read
+	// from a terminal cannot be interrupted.
+	go func() {
 		err := concatFiles(bodyWriter, files)
 		copied <- err
 		bodyWriter.CloseWithError(err)
@@ -125,13 +128,13 @@ func (p *putSession) run(ctx context.Context, addr, target string, files []*os.F
 	err := streamFromNode(ctx, addr, putRoute(target, files), body, func(update api.Put) error {
 		if p.interrupted.Load() && !notified {
 			notified = true
-			p.con.PrintLine("weir: interrupted: waiting for what is under way; interrupt again to stop at once")
+			p.console.PrintLine("weir: interrupted: waiting for what is under way; interrupt again to stop at once")
 		}
 		p.progress = update
-		p.con.SetProgress(fmt.Sprintf("%s: %s read, %s arrived", p.progress.Name, formatPlural(p.progress.ReadL, "line"), formatCount(p.progress.Lines)))
+		p.console.SetProgress(fmt.Sprintf("%s: %s read, %s arrived", p.progress.Name, formatPlural(p.progress.ReadL, "line"), formatCount(p.progress.Lines)))
 		return nil
 	})
-	p.con.SetProgress("")
+	p.console.SetProgress("")
 	select {
 	case p.readErr = <-copied:
 		if errors.Is(p.readErr, io.ErrClosedPipe) { // The signal handler has closed the pipe.
@@ -223,5 +226,5 @@ func completePut(cmd *cobra.Command, args []string, text string) ([]string, cobr
 	if len(args) > 0 {
 		return nil, cobra.ShellCompDirectiveDefault
 	}
-	return completeNames(pipelineAndRoleNames)(cmd, args, text)
+	return newNameCompleter(pipelineAndRoleNames)(cmd, args, text)
 }

@@ -22,8 +22,8 @@ import (
 	"weir/node/api"
 )
 
-// remoteFlags holds the flags with which run, pipe and mapreduce move their work to other machines. There are two
-// alternatives: --join uses a cluster that is already running, and --on starts a temporary cluster over ssh.
+// remoteFlags holds the flags with which "weir run", "weir pipe" and "weir mapreduce" move their work to other machines.
+// There are two alternatives: --join uses a cluster that is already running, and --on starts a temporary cluster over ssh.
 type remoteFlags struct {
 	flags      *pflag.FlagSet // all flags of the subcommand; --memory and --log-level also apply to the ssh hosts
 	On         []string       // ssh destinations
@@ -34,72 +34,71 @@ type remoteFlags struct {
 }
 
 // addRemoteFlags adds --on, --join and the flags for the cluster's secret.
-func (cfg *remoteFlags) addRemoteFlags(flags *pflag.FlagSet) {
-	cfg.flags = flags
-	flags.StringSliceVar(&cfg.On, "on", nil, "run the work on these `HOSTS`, separated by commas; they need nothing but ssh")
-	flags.StringVar(&cfg.Join, "join", "", "run the work on those nodes of the cluster of `HOST:PORT` that were started with --allow-exec")
-	flags.StringVar(&cfg.SecretFile, "secret-file", "", "read the secret of that cluster from `FILE`")
-	flags.IntVar(&cfg.SecretFD, "secret-fd", 0, "read the cluster's secret from this descriptor")
+func (rf *remoteFlags) addRemoteFlags(flags *pflag.FlagSet) {
+	rf.flags = flags
+	flags.StringSliceVar(&rf.On, "on", nil, "run the work on these `HOSTS`, separated by commas; they need nothing but ssh")
+	flags.StringVar(&rf.Join, "join", "", "run the work on those nodes of the cluster of `HOST:PORT` that were started with --allow-exec")
+	flags.StringVar(&rf.SecretFile, "secret-file", "", "read the secret of that cluster from `FILE`")
+	flags.IntVar(&rf.SecretFD, "secret-fd", 0, "read the cluster's secret from this descriptor")
 	_ = flags.MarkHidden("secret-fd") // fails only for an unknown flag
 }
 
 // addShipFlag adds --file. It is for the subcommands that have no pipeline file, and so cannot list files under the
 // `files` key.
-func (cfg *remoteFlags) addShipFlag(flags *pflag.FlagSet) {
-	flags.StringArrayVar(&cfg.Ship, "file", nil, "also send the files that match `PATTERN` to the other machines; may be given several times")
+func (rf *remoteFlags) addShipFlag(flags *pflag.FlagSet) {
+	flags.StringArrayVar(&rf.Ship, "file", nil, "also send the files that match `PATTERN` to the other machines; may be given several times")
 }
 
 // remoteFlagName returns "--join" or "--on" if that flag is set, and "" if all work runs in this process.
-func (cfg remoteFlags) remoteFlagName() string {
-	if cfg.Join != "" {
+func (rf remoteFlags) remoteFlagName() string {
+	if rf.Join != "" {
 		return "--join"
 	}
-	if len(cfg.On) > 0 {
+	if len(rf.On) > 0 {
 		return "--on"
 	}
 	return ""
 }
 
 // withCluster calls fn with the cluster that the flags select, or with nil if the work runs in this process.
-func (cfg remoteFlags) withCluster(ctx context.Context, stderr io.Writer, fn func(*run.Cluster) error) error {
+func (rf remoteFlags) withCluster(ctx context.Context, stderr io.Writer, fn func(*run.Cluster) error) error {
 	// Consume the secret that was passed in the environment or on a descriptor. Do so even without a cluster, so that no
 	// program inherits it.
-	inherited, err := takeInheritedSecret(cfg.SecretFD)
+	inherited, err := takeInheritedSecret(rf.SecretFD)
 	if err != nil {
 		return err
 	}
-	if cfg.remoteFlagName() == "" {
+	if rf.remoteFlagName() == "" {
 		return fn(nil)
 	}
-	// Set the callbacks of the run. Say prints a message for the user. Sick is called when the run ends, once for each node
-	// that was unhealthy.
+	// The run calls Say to print a message for the user. When it ends, it calls Sick once for each node that was unhealthy.
 	c := &run.Cluster{Say: func(msg string) { fmt.Fprintf(stderr, "weir: %s\n", terminal.Sanitize(msg)) }}
 	c.Sick = func(n api.SickNode) { c.Say(formatUnhealthyNode(n, "")) }
-	if len(cfg.On) > 0 {
-		return cfg.withSSHCluster(ctx, stderr, c, fn)
+	if len(rf.On) > 0 {
+		return rf.withSSHCluster(ctx, stderr, c, fn)
 	}
-	secret, err := loadSecret(inherited, cfg.SecretFile, stderr)
+	secret, err := loadSecret(inherited, rf.SecretFile, stderr)
 	if err != nil {
 		return err
 	}
 	if secret == nil {
 		return exitcode.Errorf(exitcode.Usage, "--join needs the secret of the cluster, in %s or with --secret-file", secretEnv)
 	}
-	c.Seeds, c.Secret = strings.Split(cfg.Join, ","), secret
+	c.Seeds, c.Secret = strings.Split(rf.Join, ","), secret // Seeds are the addresses through which to join.
 	return fn(c)
 }
 
 // withSSHCluster starts a node on each host of --on, calls fn with the resulting cluster, and then stops the nodes.
-func (cfg remoteFlags) withSSHCluster(ctx context.Context, stderr io.Writer, c *run.Cluster, fn func(*run.Cluster) error) error {
-	if cfg.Join != "" {
+func (rf remoteFlags) withSSHCluster(ctx context.Context, stderr io.Writer, c *run.Cluster, fn func(*run.Cluster) error) error {
+	if rf.Join != "" {
 		return exitcode.Errorf(exitcode.Usage, "--on makes a cluster, and --join uses one that runs: leave one of both out")
 	}
 	c.Secret = newSecret()
 	var err error
 	c.Hosts, err = ssh.Start(ctx, ssh.Config{
-		Hosts: cfg.On, Secret: c.Secret, Warn: c.Say, Log: func(text string) { fmt.Fprintln(stderr, terminal.Sanitize(text)) },
-		Memory:   int64(*cfg.flags.Lookup("memory").Value.(*bytesize.Bytes)),
-		LogLevel: *cfg.flags.Lookup("log-level").Value.(logLevelFlag).Level,
+		Hosts: rf.On, Secret: c.Secret, Warn: c.Say, Log: func(text string) { fmt.Fprintln(stderr, terminal.Sanitize(text)) },
+		Memory:   int64(*rf.flags.Lookup("memory").Value.(*bytesize.Bytes)),
+		LogLevel: *rf.flags.Lookup("log-level").Value.(logLevelFlag).Level,
 	})
 	if err != nil {
 		return err
@@ -109,8 +108,9 @@ func (cfg remoteFlags) withSSHCluster(ctx context.Context, stderr io.Writer, c *
 	return cmp.Or(err, c.Hosts.Close(ctx))
 }
 
-// newSSHNodeCommand returns the hidden subcommand that --on runs on each host. With an argument it prints the hash of
-// this binary. Otherwise it runs a node that is controlled through stdin and stdout.
+// newSSHNodeCommand returns the hidden subcommand that --on runs on each host. It runs a node that is controlled through
+// stdin and stdout. With an argument, it instead prints the hash of this binary, by which a host's cached copy of weir is
+// identified.
 func newSSHNodeCommand() *cobra.Command {
 	return &cobra.Command{Use: ssh.Subcommand + " [hash]", Hidden: true, RunE: wrapRunE(func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 {

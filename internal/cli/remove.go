@@ -25,8 +25,9 @@ The read positions of the taps are deleted too, so the pipeline starts from the 
 Starting a node with the pipeline's file creates the pipeline again. To replace its files too, use weir apply --from-start.`,
 		Example:           "  weir remove enrich",
 		Args:              argsBetween(1, 1, "a pipeline, not %d arguments"),
-		ValidArgsFunction: completeNames(pipelineNames),
+		ValidArgsFunction: newNameCompleter(pipelineNames),
 	}
+	// newNodeClient adds the flag --addr to cmd. Its second argument is the help for --json, and "" omits that flag.
 	client := newNodeClient(cmd, "")
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
 		addr, err := resolveNodeAddr(cmd.Context(), client.addr)
@@ -60,17 +61,17 @@ func removePipeline(cmd *cobra.Command, addr string, req api.Remove) (api.Remove
 	if err := callNode(cmd.Context(), addr, route, nil, &removed); err != nil {
 		return removed, err
 	}
-	con := terminal.NewConsole(cmd.ErrOrStderr())
-	if removed.Partitions > 0 {
-		con.PrintLine(fmt.Sprintf("weir: how far %s is read will be forgotten", formatPlural(uint64(removed.Partitions), "input")))
+	console := terminal.NewConsole(cmd.ErrOrStderr())
+	if removed.Partitions > 0 { // the number of tap partitions whose checkpoints are deleted
+		console.PrintLine(fmt.Sprintf("weir: how far %s is read will be forgotten", formatPlural(uint64(removed.Partitions), "input")))
 	}
 	if removed.Jobs > 0 {
-		con.PrintLine(fmt.Sprintf("weir: %s will be dropped", formatPlural(uint64(removed.Jobs), "waiting job")))
+		console.PrintLine(fmt.Sprintf("weir: %s will be dropped", formatPlural(uint64(removed.Jobs), "waiting job")))
 	}
-	for _, role := range removed.Lose { // the whole-input roles that have not processed all their input
-		con.PrintLine(fmt.Sprintf("weir: role %s loses the lines and state that it has stored", role))
+	for _, role := range removed.Lose { // Lose lists the whole-input roles that will lose input that they have not processed
+		console.PrintLine(fmt.Sprintf("weir: role %s loses the lines and state that it has stored", role))
 	}
-	return removed, waitForRemoval(cmd.Context(), con, getStatus, removed.Name)
+	return removed, waitForRemoval(cmd.Context(), console, getStatus, removed.Name)
 }
 
 // newStatusFetcher returns a function that fetches the status from the node at addr. The nodes of "weir run" and
@@ -79,10 +80,11 @@ func removePipeline(cmd *cobra.Command, addr string, req api.Remove) (api.Remove
 // first fetch that fails returns that status instead. The caller must cancel ctx.
 func newStatusFetcher(ctx context.Context, addr string) func() (api.Status, error) {
 	finalCtx, cancel := context.WithCancel(ctx)
-	timer := time.AfterFunc(finalStatusTimeout, cancel)
-	// AtEnd opens the subscription. If that fails, awaitFinal is nil, and the node's exit is reported as an error.
+	subscribeTimer := time.AfterFunc(finalStatusTimeout, cancel)
+	// api.AtEnd subscribes to the final status, and returns a function that waits for it. If that fails, awaitFinal is nil,
+	// and the node's exit is reported as an error.
 	awaitFinal, _ := api.AtEnd(finalCtx, addr)
-	timer.Stop()
+	subscribeTimer.Stop()
 	return func() (api.Status, error) {
 		st, err := api.Get(ctx, addr)
 		if err == nil || awaitFinal == nil {
@@ -91,7 +93,7 @@ func newStatusFetcher(ctx context.Context, addr string) func() (api.Status, erro
 		defer time.AfterFunc(finalStatusTimeout, cancel).Stop()
 		final, finalErr := awaitFinal()
 		awaitFinal = nil
-		if finalErr != nil || final.Cluster == "" {
+		if finalErr != nil || final.Cluster == "" { // An empty cluster name means that no status was sent.
 			return st, err
 		}
 		return final, nil
@@ -103,8 +105,8 @@ func newStatusFetcher(ctx context.Context, addr string) func() (api.Status, erro
 const finalStatusTimeout = 5 * time.Second
 
 // waitForRemoval polls the status, and shows the progress, until the named pipeline no longer exists.
-func waitForRemoval(ctx context.Context, con *terminal.Console, getStatus func() (api.Status, error), name string) error {
-	defer con.SetProgress("")
+func waitForRemoval(ctx context.Context, console *terminal.Console, getStatus func() (api.Status, error), name string) error {
+	defer console.SetProgress("")
 	for start := time.Now(); ; {
 		st, err := getStatus()
 		if err != nil {
@@ -114,7 +116,7 @@ func waitForRemoval(ctx context.Context, con *terminal.Console, getStatus func()
 		if p.State == "" { // The pipeline no longer exists.
 			return nil
 		}
-		con.SetProgress(fmt.Sprintf("%s ends, %.0fs: %s", name, time.Since(start).Seconds(), p.Reason))
+		console.SetProgress(fmt.Sprintf("%s ends, %.0fs: %s", name, time.Since(start).Seconds(), p.Reason))
 		if wait.Sleep(ctx, drainPollInterval) != nil {
 			return context.Cause(ctx)
 		}

@@ -22,8 +22,9 @@ import (
 )
 
 // newRunCommand returns "weir run", which runs an entire pipeline until its input ends. By default a single node in
-// this process serves all roles. With --join or --on, that node keeps the taps, sinks and Go roles, and other machines
-// serve the rest.
+// this process serves all roles. A remote run uses other machines too: those of an existing cluster with --join, or
+// hosts that are reached over SSH with --on. The node in this process then serves only the taps, the sinks, and the
+// roles that are Go functions compiled into this program.
 func newRunCommand(funcs node.Funcs) *cobra.Command {
 	r := newPipelineRunner(funcs)
 	cmd := &cobra.Command{
@@ -75,8 +76,8 @@ can resume on any cluster.`,
 			if remote.remoteFlagName() != "" {
 				return r.run(ctx, remote)
 			}
-			// A parent process may have passed a cluster secret on this file descriptor. A local run does not need it, but
-			// consumes it so that no program inherits it.
+			// A parent process may have passed a cluster secret on an inherited file descriptor. A local run does not need the
+			// secret, but reads it and closes the descriptor, so that the pipeline's programs do not inherit it.
 			if _, err := takeInheritedSecret(remote.SecretFD); err != nil {
 				return err
 			}
@@ -102,11 +103,13 @@ func isRegularFile(w io.Writer) bool {
 // run runs the pipeline file to completion, in this process or on the machines that remote names.
 func (r *pipelineRunner) run(ctx context.Context, remote remoteFlags) error {
 	startedAt := time.Now()
-	f, err := loadFileOrPipe(r.File, r.Set, r.con.Out)
+	// The pipeline file may be a Unix pipe. r.Set has the variables from --set, and r.con is the console for messages.
+	f, err := loadPipelineFromPath(r.File, r.Set, r.con.Out)
 	if err != nil {
 		return err
 	}
-	// Place says where the roles run. Prune lets roles omit fields that no later step reads, which needs a single node.
+	// Start with the mode of a local run. Because a single node serves all roles, they may prune records, which means to
+	// omit the fields that no later step reads.
 	mode := plan.RunMode{Place: plan.SingleNode, Machine: assemble.ThisMachine(), DataDir: r.DataDir != "", Memory: int64(r.Memory), Prune: true}
 	local := plan.LocalNode{ID: datadir.RunNodeID}
 	if flag := remote.remoteFlagName(); flag != "" {
@@ -115,8 +118,9 @@ func (r *pipelineRunner) run(ctx context.Context, remote remoteFlags) error {
 		}
 		mode = plan.RunMode{Place: plan.RemoteCluster, Machine: mode.Machine, DataDir: mode.DataDir}
 		local.ID = callerdir.NodeName // the temporary node with which this process joins the cluster
-		// A run without a data directory cannot be resumed, so it gets a unique name. It also sets Spread, which sizes the
-		// input blocks so that they are spread over all workers of the cluster.
+		// A run without a data directory is never resumed, so nothing has to find it again by name. It gets a unique name,
+		// which lets several runs of one file share a cluster. Spread makes its taps choose a block size that gives work to all
+		// nodes of the cluster.
 		if !mode.DataDir {
 			mode.RunName, mode.Spread = run.UniquePipelineName(f.Pipeline.Name), true
 			local.ID = mode.RunName
@@ -127,12 +131,15 @@ func (r *pipelineRunner) run(ctx context.Context, remote remoteFlags) error {
 		return err
 	}
 	return r.withSession(cfg, func(s *session.Session) error {
-		// Progress and summary must not get mixed up with records on the terminal.
+		// Progress and summary must not get mixed up with records on the terminal. If a sink writes to stdout, r.quiet
+		// suppresses the summary unless there are dead letters.
 		usesStdout, readsTerminal := stdioUsage(s.Plan.File())
 		r.quiet, r.meter.showBars = usesStdout, true
-		// r.con is the console, and its field Live turns the progress display on.
+		// Live enables the progress display. Turn it off if records are typed on the terminal or may appear there.
 		r.con.Live = r.con.Live && !readsTerminal && (!usesStdout || isRegularFile(r.stdout))
-		ctx, stop := drainOnSignal(ctx, false, r.cleanUpForExit) // false: this process is not a child of "weir up"
+		// The first Ctrl-C cancels ctx, which makes the run drain. The false says that "weir up" has not started this process,
+		// in which case it would have to ignore Ctrl-C.
+		ctx, stop := drainOnSignal(ctx, false, r.cleanUpForExit)
 		defer stop()
 		if mode.Place == plan.SingleNode {
 			return s.RunInProcess(ctx, r.localNodeConfig())
@@ -157,8 +164,9 @@ func (r *pipelineRunner) localNodeConfig() run.Config {
 	return run.Config{Node: cfg, Env: assemble.Env{Funcs: r.Funcs}}
 }
 
-// checkRemoteRun rejects the flags and taps that need a pipeline with a permanent name in its cluster, which a remote
-// run does not have. flag is "--join" or "--on", for the message.
+// checkRemoteRun rejects a remote run that would get its input from "weir submit", --submit or "weir put". Those address
+// a pipeline by its name in the cluster, but the pipeline of a remote run is temporary, and has no permanent name
+// there. flag is "--join" or "--on", for the message.
 func (r *pipelineRunner) checkRemoteRun(f *pipefile.File, flag string) error {
 	if r.Submit != "" {
 		return exitcode.Errorf(exitcode.Usage, "--submit does not go with %s: use weir apply --ship, and then weir submit", flag)

@@ -46,22 +46,28 @@ func (d *dryRunFlags) validate(cmd *cobra.Command) error {
 	return nil
 }
 
-// run performs the dry run and prints its report.
-func (d *dryRunFlags) run(ctx context.Context, runner *pipelineRunner) error {
-	f, err := loadFileOrPipe(runner.File, runner.Set, runner.con.Out)
+// run performs the dry run and prints its report. r holds the other flags of "weir run" and its output streams. The
+// report goes to r.stdout, and all other messages go to the console, r.con, which writes to stderr.
+func (d *dryRunFlags) run(ctx context.Context, r *pipelineRunner) error {
+	// Load the pipeline file, with the variables from --set. Its path may be a Unix pipe, as in "weir run <(COMMAND)".
+	f, err := loadPipelineFromPath(r.File, r.Set, r.con.Out)
 	if err != nil {
 		return err
 	}
-	ctx, stop := drainOnSignal(ctx, false, func() {}) // The first signal cancels ctx. false means that this process is not a child of "weir up".
+	// Install the signal handling of a normal run, in which the first SIGINT or SIGTERM cancels ctx. The arguments say that
+	// this process is not a child of "weir up", and has nothing to clean up.
+	ctx, stop := drainOnSignal(ctx, false, func() {})
 	defer stop()
-	log := slog.New(newLogHandler(runner.con, runner.LogLevel))
-	report, err := dryrun.Run(ctx, f, dryrun.Config{Limit: d.limit, Memory: int64(runner.Memory), Funcs: runner.Funcs, Log: log})
+	log := slog.New(newLogHandler(r.con, r.LogLevel))
+	report, err := dryrun.Run(ctx, f, dryrun.Config{Limit: d.limit, Memory: int64(r.Memory), Funcs: r.Funcs, Log: log})
 	if report == nil {
 		return err
 	}
-	_, writeErr := io.WriteString(runner.stdout, report.String())
-	if runner.DataDir != "" {
-		fmt.Fprintf(runner.con.Out, "weir: a dry run does not open --data-dir %s, so it may show records that earlier runs have read\n", runner.DataDir)
+	_, writeErr := io.WriteString(r.stdout, report.String())
+	// With a data directory, a real run would store failed records as dead letters and go on. Without one it would stop, so
+	// only then does the dry run fail.
+	if r.DataDir != "" {
+		fmt.Fprintf(r.con.Out, "weir: a dry run does not open --data-dir %s, so it may show records that earlier runs have read\n", r.DataDir)
 	} else if failed := report.FailedRoles(); err == nil && len(failed) > 0 {
 		err = exitcode.Errorf(exitcode.Data, "role %s cannot process some records, which would stop a run without --data-dir", failed[0])
 	}

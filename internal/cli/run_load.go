@@ -17,9 +17,12 @@ import (
 // so an oversized file is rejected rather than truncated.
 const maxPipedFileBytes = 1 << 20
 
-// loadFileOrPipe parses and checks the pipeline file at path, and prints its problems to w. The path may be a pipe, as in
-// "weir run <(COMMAND)". A pipe has no directory, so the paths in it are relative to the working directory.
-func loadFileOrPipe(path string, variables map[string]string, w io.Writer) (*pipefile.File, error) {
+// loadPipelineFromPath parses and checks the pipeline file at path for a single run, and prints its problems to w.
+// variables gives the values of the variables that the file uses.
+//
+// The path may be a Unix pipe, as in "weir run <(COMMAND)". A pipe has no directory, so paths in the pipeline file are
+// then relative to the working directory. loadForRun does the same work for an ordinary file.
+func loadPipelineFromPath(path string, variables map[string]string, w io.Writer) (*pipefile.File, error) {
 	if !isReadOnce(path) {
 		return loadForRun(path, variables, w)
 	}
@@ -32,10 +35,11 @@ func loadFileOrPipe(path string, variables map[string]string, w io.Writer) (*pip
 	return f, reportProblems(w, plan.CheckFile(f))
 }
 
-// dropSchedule removes the cron schedule from a pipeline that is about to run just once, and prints a notice to w. A
-// schedule either starts the taps or submits jobs, and only the first kind is removed.
+// dropSchedule removes the cron schedule from a pipeline that is about to run just once, and prints a notice to w. That
+// applies to a schedule which sets the times at which the taps read (Schedule.Reads). The other kind of schedule, which
+// submits a job each time, is kept.
 func dropSchedule(f *pipefile.File, w io.Writer) {
-	if f.Pipeline.Schedule.Reads() { // Reads is true if the schedule starts the taps.
+	if f.Pipeline.Schedule.Reads() {
 		f.Pipeline.Schedule = topology.Schedule{}
 		fmt.Fprintln(w, "weir: this runs once, now; weir start and weir apply keep the schedule")
 	}
@@ -70,6 +74,6 @@ func parseFromPipe(path, name string, variables map[string]string) (*pipefile.Fi
 // isReadOnce reports whether path is something that can be read only once, such as a pipe.
 func isReadOnce(path string) bool {
 	fi, err := os.Stat(path)
-	// OwnStream matches paths such as /dev/stdin, which mean a different stream in each process.
+	// A path such as /dev/stdin also counts, because it names each process's own stream, whatever kind of file that is.
 	return err == nil && (spec.OwnStream(path) || fi.Mode()&(fs.ModeNamedPipe|fs.ModeSocket) != 0)
 }

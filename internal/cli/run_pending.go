@@ -8,9 +8,9 @@ import (
 	"weir/node/api"
 )
 
-// writePendingWork adds to a run's summary what the run leaves for the next one. A tap with `until: end` stops at the
-// current end of input that is still growing. An unfinished line or multi-line log event, and windows that are still
-// open, must then wait for more input.
+// writePendingWork adds to a run's summary the input that cannot be processed until a later run. A tap with `until: end`
+// reads input that is still growing, and stops at its current end. An unfinished line or multi-line log event, and time
+// windows that are still open, must then wait for more input.
 func writePendingWork(w io.Writer, p *plan.Plan, status api.Pipeline) {
 	writeLine := func(format string, args ...any) { fmt.Fprintf(w, "  waits  %s\n", fmt.Sprintf(format, args...)) }
 	for _, t := range status.Taps {
@@ -19,12 +19,13 @@ func writePendingWork(w io.Writer, p *plan.Plan, status api.Pipeline) {
 		}
 	}
 	for _, watermark := range status.Watermarks {
-		// SuspendsAtEnd is true for a role downstream of an `until: end` tap. Only such a role leaves its windows open for the
-		// next run. HeldBy names the partition or file that holds the watermark back, and is empty if none does. Time is empty
-		// if no window has closed yet.
+		// Report a role's open windows only if both of these hold:
+		//
+		//   - The role is downstream of an `until: end` tap, so that it leaves windows open for the next run (SuspendsAtEnd).
+		//   - Some partition or file, which HeldBy names, is furthest behind and keeps the watermark from advancing.
 		switch {
 		case !p.SuspendsAtEnd(watermark.Role), watermark.HeldBy == "":
-		case watermark.Time == "":
+		case watermark.Time == "": // No window has closed yet.
 			writeLine("all windows of role %s, for later lines of %s", watermark.Role, watermark.HeldBy)
 		default:
 			writeLine("the windows of role %s that end after %s, for later lines of %s", watermark.Role, watermark.Time, watermark.HeldBy)

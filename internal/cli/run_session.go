@@ -35,9 +35,9 @@ import (
 // timeoutReportGrace is how long a run that hangs past its --timeout may take to print the report before it exits.
 const timeoutReportGrace = time.Second
 
-// A pipelineRunner is the part that "weir run" and "weir up" share. Both run one pipeline file to completion inside a
-// session.Session, which manages the data directory and monitors the run. The pipelineRunner holds the flags, opens the
-// session, and displays what the session reports: its messages, its progress and its summary.
+// A pipelineRunner is the code that "weir run" and "weir up" share. Both run one pipeline file to completion. They do so
+// through a session.Session, which manages the data directory and monitors the run. The pipelineRunner holds the flags,
+// opens the session, and displays what the session reports: its messages, its progress and its summary.
 type pipelineRunner struct {
 	File      string            // the path of the pipeline file
 	Set       map[string]string // the variables of --set
@@ -50,10 +50,10 @@ type pipelineRunner struct {
 	JSON      bool
 	Submit    string // the document of a single job to run; empty means run until the taps end
 
-	ReplayDead bool
-	FromStart  bool
+	ReplayDead bool       // --replay-dead: also replay the dead letters of earlier runs
+	FromStart  bool       // --from-start: discard what earlier runs have stored
 	Limit      int64      // lines to read from each tap; 0 means all
-	Forget     []string   // the roles whose cached responses are deleted first
+	Forget     []string   // --forget: the roles whose cached responses are deleted first
 	Funcs      node.Funcs // the roles that are implemented as Go functions
 
 	resumed         bool // DataDir contains an earlier run
@@ -61,9 +61,9 @@ type pipelineRunner struct {
 	quiet           bool // print the summary only if it concerns dead letters
 
 	stdout   io.Writer
-	con      *terminal.Console
-	watchdog session.Watchdog // enforces --timeout, and holds the open session
-	meter    progressMeter
+	con      *terminal.Console // the console, which displays messages and the progress line; con.Out is stderr
+	watchdog session.Watchdog  // enforces --timeout, and holds the open session
+	meter    progressMeter     // computes the progress line
 }
 
 func newPipelineRunner(funcs node.Funcs) *pipelineRunner {
@@ -154,7 +154,8 @@ func (r *pipelineRunner) withSession(cfg session.Config, fn func(*session.Sessio
 	if err := cmp.Or(assemble.CheckFuncs(cfg.Plan, r.Funcs), checkForgetFlag(cfg.Plan.File(), r.Forget)); err != nil {
 		return err
 	}
-	// The session reports to cfg.Verb, the running subcommand, by calling its Notify, Progress and Summary methods.
+	// cfg.Verb is the subcommand to which the session reports. It is r, whose Notify, Progress and Summary methods the
+	// session calls.
 	cfg.DataDir, cfg.ReplayDead, cfg.Watchdog, cfg.Verb, cfg.FindSecret = r.DataDir, r.ReplayDead, &r.watchdog, r, r.clusterSecret
 	cfg.FromStart, cfg.Forget = r.FromStart, r.Forget
 	cfg.Limit = r.Limit
@@ -178,7 +179,8 @@ func (r *pipelineRunner) clusterSecret(dir *datadir.Dir) ([]byte, error) {
 	if dir.Path == "" {
 		return newSecret(), nil
 	}
-	// The directory is new, or --from-start has reset it. In the latter case, createSecretFile keeps the existing secret.
+	// Create the secret unless this run continues an earlier one. After --from-start the file exists already, and
+	// createSecretFile keeps it.
 	if !dir.Again {
 		if err := createSecretFile(dir.SecretFile()); err != nil {
 			return nil, exitcode.Errorf(exitcode.Disk, "--data-dir: %w", err)
@@ -225,7 +227,8 @@ func (r *pipelineRunner) runSubmittedJob(ctx context.Context) error {
 		failure = fmt.Errorf("%w\n%w", failure, err)
 	}
 	if err = cmp.Or(failure, err); err != nil && ctx.Err() != nil {
-		r.Notify(err.Error()) // The run was interrupted or timed out, and reports only that.
+		// After an interrupt or a timeout, the command reports only that and ignores the returned error, so print it here.
+		r.Notify(err.Error())
 	}
 	return err
 }
@@ -249,8 +252,8 @@ func (r *pipelineRunner) Progress(st api.Status, p api.Pipeline, nodes int, elap
 	r.meter.render(r.con)
 }
 
-// Summary prints the statistics of a run that has ended, followed by any warnings. kill describes the effect of
-// --kill-orchestrator, if any.
+// Summary prints the statistics of a run that has ended, followed by any warnings. kill records which Raft leader
+// --kill-orchestrator has killed, if any.
 func (r *pipelineRunner) Summary(stats session.RunStats, st api.Status, kill supervisor.LeaderKill) error {
 	r.con.SetProgress("")
 	switch s := r.watchdog.Session(); {

@@ -15,14 +15,15 @@ import (
 // maxListedJobs is the most job IDs that the error of awaitOtherJobs lists for each state.
 const maxListedJobs = 20
 
-// awaitOtherJobs keeps "weir run --submit" alive after ownJob, the job of --submit, has finished. That job may have
-// submitted further jobs, which would be abandoned if the run exited.
+// awaitOtherJobs implements the end of "weir run --submit JSON", which starts a pipeline and submits one job to it, the
+// initial job. That job has finished, but it may have submitted further jobs, which would be abandoned if the run
+// exited.
 //
 // awaitOtherJobs polls until no job of the pipeline is running or ready to run. It returns an error that lists the
 // other jobs that failed or timed out, and those that are scheduled for later. If ctx is canceled first, the error also
 // counts those that had not finished.
-func awaitOtherJobs(ctx context.Context, client *jobClient, ownJob api.Job) error {
-	others := otherJobs{client: client, own: ownJob, ids: make(map[string][]string)}
+func awaitOtherJobs(ctx context.Context, client *jobClient, initialJob api.Job) error {
+	others := otherJobs{client: client, initialJob: initialJob, ids: make(map[string][]string)}
 	for {
 		done, err := others.poll(ctx)
 		if err == nil && !done {
@@ -37,20 +38,20 @@ func awaitOtherJobs(ctx context.Context, client *jobClient, ownJob api.Job) erro
 	}
 }
 
-// otherJobs tracks the jobs of a run that have not succeeded, except for the job of --submit.
+// otherJobs tracks the jobs of a run that have not succeeded, except for the initial job.
 type otherJobs struct {
-	client *jobClient
-	own    api.Job
+	client     *jobClient
+	initialJob api.Job
 
 	ids        map[string][]string // by state, sorted
 	unfinished int                 // the number of jobs that were running or ready to run at the last poll
 }
 
-// poll updates the lists, and reports whether no job is left to wait for. Failures accumulate over all polls, because
-// later jobs push them out of the pipeline's history.
+// poll updates o.ids and o.unfinished, and reports whether no job is left to wait for. It accumulates the IDs of failed
+// jobs over all polls, because the cluster remembers only a limited number of finished jobs.
 func (o *otherJobs) poll(ctx context.Context) (done bool, err error) {
 	var list api.Jobs
-	if err := o.client.callWithRetry(ctx, api.Path("GET /v1/jobs?pipeline=%s&limit=1", o.own.Pipeline), nil, &list); err != nil {
+	if err := o.client.callWithRetry(ctx, api.Path("GET /v1/jobs?pipeline=%s&limit=1", o.initialJob.Pipeline), nil, &list); err != nil {
 		return false, err
 	}
 	// A job in the state "accepted" is ready to run. Counts covers all jobs, regardless of the limit in the request.
@@ -59,7 +60,7 @@ func (o *otherJobs) poll(ctx context.Context) (done bool, err error) {
 		if list.Counts[state] == 0 {
 			continue
 		}
-		ids, err := otherJobIDs(ctx, o.client, o.own, state)
+		ids, err := otherJobIDs(ctx, o.client, o.initialJob, state)
 		if err != nil {
 			return false, err
 		}
@@ -68,8 +69,10 @@ func (o *otherJobs) poll(ctx context.Context) (done bool, err error) {
 	if o.unfinished > 0 || list.Counts["scheduled"] == 0 {
 		return o.unfinished == 0, nil
 	}
-	o.ids["scheduled"], err = otherJobIDs(ctx, o.client, o.own, "scheduled")
-	return len(o.ids["scheduled"]) > 0, err // An empty list means that the scheduled jobs have just become due.
+	o.ids["scheduled"], err = otherJobIDs(ctx, o.client, o.initialJob, "scheduled")
+	// The run does not wait for jobs that are scheduled for later. But if the list is empty, the jobs that were counted
+	// above have become due in the meantime, and the run must wait for them after all.
+	return len(o.ids["scheduled"]) > 0, err
 }
 
 // summary returns an error that describes the jobs that have not succeeded, or nil if there are none.
@@ -88,17 +91,17 @@ func (o *otherJobs) summary() error {
 		strings.Join(lines, "\n"))
 }
 
-// otherJobIDs returns the IDs of the jobs in the given state, except for ownJob and for jobs that ended in an earlier
-// run.
-func otherJobIDs(ctx context.Context, client *jobClient, ownJob api.Job, state string) (ids []string, err error) {
+// otherJobIDs returns the IDs of the jobs in the given state, except for initialJob and for jobs that ended in an
+// earlier run.
+func otherJobIDs(ctx context.Context, client *jobClient, initialJob api.Job, state string) (ids []string, err error) {
 	for after := ""; ; {
 		var list api.Jobs
-		params := encodeQuery(map[string]string{"pipeline": ownJob.Pipeline, "state": state, "limit": "1000", "after": after})
+		params := encodeQuery(map[string]string{"pipeline": initialJob.Pipeline, "state": state, "limit": "1000", "after": after})
 		if err := client.callWithRetry(ctx, "GET /v1/jobs"+params, nil, &list); err != nil {
 			return nil, err
 		}
 		for _, job := range list.Jobs {
-			if job.ID != ownJob.ID && (!job.Ended() || job.EndedMS >= ownJob.AcceptedMS) {
+			if job.ID != initialJob.ID && (!job.Ended() || job.EndedMS >= initialJob.AcceptedMS) {
 				ids = append(ids, job.ID)
 			}
 		}

@@ -19,7 +19,7 @@ import (
 // allTapsEmitFiles reports whether every tap of f emits each file as one record.
 func allTapsEmitFiles(f *pipefile.File) bool {
 	for _, r := range f.Roles {
-		if r.Tap != nil && r.Records != "file" {
+		if r.Tap != nil && r.Records != "file" { // Records is the role's framing: "line", "block" or "file".
 			return false
 		}
 	}
@@ -27,36 +27,36 @@ func allTapsEmitFiles(f *pipefile.File) bool {
 }
 
 // writeRunSummary writes the summary that "weir run" and "weir up" print at the end: how much was read and written,
-// dead letters, peak memory, and a table of the edges. If --kill-orchestrator killed the leader to show a failover,
-// kill names that node.
-func writeRunSummary(w io.Writer, stats session.RunStats, st api.Status, kill supervisor.LeaderKill, runner *pipelineRunner) {
+// dead letters, peak memory, and a table of the edges. command holds the flags and the state of the subcommand. If
+// --kill-orchestrator killed the leader to show a failover, leaderKill names that node.
+func writeRunSummary(w io.Writer, stats session.RunStats, status api.Status, leaderKill supervisor.LeaderKill, command *pipelineRunner) {
 	b := new(strings.Builder)
 	atLeast := ""
 	if stats.AtLeast { // The final poll failed, so the counts are lower bounds.
 		atLeast = "at least "
 	}
 	amount := func(lines, records uint64) string {
-		if runner.recordsAreFiles {
+		if command.recordsAreFiles {
 			return formatPlural(records, "record")
 		}
 		return formatPlural(lines, "line") + " in " + formatPlural(records, "record")
 	}
 	fmt.Fprintf(b, "%s %s after %.1f s on %s\n", stats.Pipeline, stats.State, stats.Seconds, formatPlural(uint64(stats.Nodes), "node"))
-	if stats.RecordsIn == 0 && stats.State == "finished" && runner.resumed {
+	if stats.RecordsIn == 0 && stats.State == "finished" && command.resumed {
 		b.WriteString("  read   0 lines: all of it was read by an earlier run")
-		if !runner.ReplayDead && stats.DeadLetters == 0 { // --from-start would also delete the dead letters.
+		if !command.ReplayDead && stats.DeadLetters == 0 { // --from-start would also delete the dead letters.
 			b.WriteString("; --from-start reads it again")
 		}
 		b.WriteByte('\n')
 	} else {
 		fmt.Fprintf(b, "  read   %s%s\n", atLeast, amount(stats.LinesIn, stats.RecordsIn))
 	}
-	if runner.resumed && stats.Files != (api.Files{}) {
+	if command.resumed && stats.Files != (api.Files{}) {
 		fmt.Fprintf(b, "  files  %s\n", formatFileCounts(stats))
 	}
 	fmt.Fprintf(b, "  wrote  %s%s", atLeast, amount(stats.LinesOut, stats.RecordsOut))
-	// Duplicates counts the redelivered records that sinks dropped, and Deduped the lines that dedupe steps dropped.
-	// "0 duplicates" is omitted next to the latter, which it would seem to contradict.
+	// Duplicates counts the redelivered records that sinks dropped, and Deduped the lines that dedupe steps dropped. If a
+	// dedupe step has dropped lines, "0 duplicates dropped" would look wrong to the user, so it is omitted.
 	if stats.Duplicates > 0 || stats.Deduped == 0 {
 		fmt.Fprintf(b, ", %s dropped", formatPlural(stats.Duplicates, "duplicate"))
 	}
@@ -66,10 +66,10 @@ func writeRunSummary(w io.Writer, stats session.RunStats, st api.Status, kill su
 	}
 	// Calls counts the calls that slow roles made to their programs and endpoints.
 	b.WriteString(formatCallStats(stats.Calls))
-	b.WriteString(formatDeadLetterSummary(stats, runner))
+	b.WriteString(formatDeadLetterSummary(stats, command))
 	fmt.Fprintf(b, "  held   at most %s on one node\n", api.Size(stats.HeldBytesMax)) // the peak memory for records
-	if kill.Node != "" {
-		fmt.Fprintf(b, "  killed %s, which led\n", kill.Node)
+	if leaderKill.Node != "" {
+		fmt.Fprintf(b, "  killed %s, which led\n", leaderKill.Node)
 	}
 	if stats.LeaderGapMS != nil {
 		fmt.Fprintf(b, "         the next leader committed after %s ms\n", formatCount(uint64(*stats.LeaderGapMS)))
@@ -78,13 +78,13 @@ func writeRunSummary(w io.Writer, stats session.RunStats, st api.Status, kill su
 		fmt.Fprintf(b, "         the first record sent again was done after %s ms\n", formatCount(uint64(*stats.FirstRedeliveryMS)))
 	}
 	t := terminal.NewTable("edge", ">records", ">redelivered", ">p99") // ">" right-aligns a column.
-	for _, e := range st.Edges {
+	for _, e := range status.Edges {
 		if e.Pipeline == stats.Pipeline {
 			t.AddRow(e.From+" -> "+e.To, formatCount(e.RecordsTotal), formatCount(e.RedeliveredTotal), formatMicros(e.P99US))
 		}
 	}
 	t.Render(b, "  ")
-	for _, e := range st.Edges {
+	for _, e := range status.Edges {
 		if e.Pipeline == stats.Pipeline && e.Lossy {
 			fmt.Fprintf(b, "  %s -> %s is lossy, and has dropped %s", e.From, e.To, formatPlural(e.DroppedTotal, "record"))
 			if e.InflightRecords > 0 {
@@ -115,7 +115,7 @@ func formatFileCounts(stats session.RunStats) string {
 // writeOutputPaths prints the output path of each sink that writes files.
 func writeOutputPaths(w io.Writer, f *pipefile.File, nodes []plan.LocalNode) {
 	for _, name := range f.Pipeline.Graph.Roles() {
-		path := kinds.SinkTraits(f.Roles[name].Sink).Shown // the destination in display form; empty if there is none
+		path := kinds.SinkTraits(f.Roles[name].Sink).Shown // the sink's output path as users see it; empty if it has none
 		if path == "" {
 			continue
 		}
@@ -132,9 +132,9 @@ func writeOutputPaths(w io.Writer, f *pipefile.File, nodes []plan.LocalNode) {
 }
 
 // formatDeadLetterSummary returns the lines of the summary about dead letters.
-func formatDeadLetterSummary(stats session.RunStats, runner *pipelineRunner) (text string) {
-	// These counts describe a run with --replay-dead. Of is the number of dead letters that there were to replay, Letters
-	// is how many of those were replayed, and Again is how many failed again.
+func formatDeadLetterSummary(stats session.RunStats, command *pipelineRunner) (text string) {
+	// stats.Replayed is set after a run with --replay-dead. Such a run has found r.Of dead letters and replayed r.Letters of
+	// them, of which r.Again have failed again.
 	switch r := stats.Replayed; {
 	case r == nil:
 	case r.Of == 0:
@@ -142,20 +142,23 @@ func formatDeadLetterSummary(stats session.RunStats, runner *pipelineRunner) (te
 	default:
 		text = fmt.Sprintf("  replay %s of %s, %s failed again\n", formatCount(uint64(r.Letters)), formatDeadLetterCount(r.Of), formatCount(uint64(r.Again)))
 	}
-	if stats.FailedLines > 0 && stats.FailedLines != uint64(stats.DeadLetters) { // A dead letter may have many lines, or be from an earlier run.
+	// Print the failed lines only if their number differs from that of the dead letters. It can differ because a dead
+	// letter may have many lines, or be from an earlier run.
+	if stats.FailedLines > 0 && stats.FailedLines != uint64(stats.DeadLetters) {
 		text += fmt.Sprintf("  failed %s\n", formatPlural(stats.FailedLines, "line"))
 	}
 	if stats.DeadLetters > 0 {
-		text += fmt.Sprintf("  kept   %s: weir dead list --data-dir %s\n", formatDeadLetterCount(stats.DeadLetters), runner.DataDir)
-		text += formatReplayAdvice(stats.DeadLetters, runner.unreplayableCount(stats))
+		text += fmt.Sprintf("  kept   %s: weir dead list --data-dir %s\n", formatDeadLetterCount(stats.DeadLetters), command.DataDir)
+		text += formatReplayAdvice(stats.DeadLetters, command.unreplayableCount(stats))
 	}
 	return text
 }
 
-// unreplayableCount counts the dead letters that cannot be replayed, because a downstream merge no longer has the other
-// parts of their records. It returns 0 unless the run has finished, since those parts may still be in flight.
+// unreplayableCount counts the dead letters that cannot be replayed. Such a record has failed on one branch of a fork,
+// and the merge has not kept the results of the other branches. The count is 0 unless the run has finished, because
+// until then those results may still be on their way to the merge.
 func (r *pipelineRunner) unreplayableCount(stats session.RunStats) int {
-	if s := r.watchdog.Session(); s != nil && stats.State == "finished" {
+	if s := r.watchdog.Session(); s != nil && stats.State == "finished" { // The session manages the run's data directory.
 		return s.CountUnmergeable()
 	}
 	return 0

@@ -24,12 +24,13 @@ const (
 	// secretEnv is the environment variable that holds the cluster's secret in hex. Nodes that share the secret form a
 	// cluster. There is no flag for it, because every user of a machine can read the arguments of a process.
 	secretEnv = "WEIR_SECRET"
-	// secretFDEnv is the environment variable for --secret-fd.
+	// secretFDEnv is the environment variable that names an inherited file descriptor from which to read the secret. It sets
+	// the hidden flag --secret-fd.
 	secretFDEnv = secretEnv + "_FD"
 	// secretBytes is the length of a secret before hex encoding.
 	secretBytes = 32
-	// minTruncatedSecretLen is the number of hex digits from which a value of the wrong length is taken for a badly
-	// copied secret, and not for a password such as 123456.
+	// minTruncatedSecretLen selects the hint for a secret of the wrong length. A value with at least this many hex digits is
+	// taken for a badly copied secret, and a shorter one for a password such as 123456.
 	minTruncatedSecretLen = 16
 	// maxSecretFileBytes bounds how much is read in search of a secret. Anything longer is not one.
 	maxSecretFileBytes = 4 << 10
@@ -62,7 +63,7 @@ func reexecWithoutSecret() error {
 	}
 	env := slices.DeleteFunc(os.Environ(), func(kv string) bool { return strings.HasPrefix(kv, secretEnv+"=") })
 	if len(os.Args) > 1 && slices.Contains([]string{"start", "run", "pipe", "mapreduce"}, os.Args[1]) { // No other subcommand needs the secret.
-		r, err := supervisor.SecretPipe(secret)
+		r, err := supervisor.SecretPipe(secret) // the read end of a pipe that already holds the secret
 		if err != nil {
 			return err
 		}
@@ -80,7 +81,7 @@ func reexecWithoutSecret() error {
 }
 
 // takeInheritedSecret returns the secret that this process was started with: from descriptor fd, or from the
-// environment if fd is 0. It closes the descriptor and unsets its variable, so that child processes inherit neither.
+// environment if fd is 0. It closes the descriptor and unsets secretFDEnv, so that child processes inherit neither.
 func takeInheritedSecret(fd int) (string, error) {
 	os.Unsetenv(secretFDEnv)
 	if fd == 0 {
@@ -122,8 +123,9 @@ func loadSecret(inherited, file string, stderr io.Writer) ([]byte, error) {
 	return parseSecret("secret file "+file, text)
 }
 
-// parseSecret decodes a secret. source describes its origin for error messages, which never contain the text. During a
-// rotation a node's file holds two secrets, and parseSecret returns the old one.
+// parseSecret decodes a secret. source says where the text came from, for error messages, which never contain the text
+// itself. While a cluster is changing its secret, a secret file holds both the old and the new one, and parseSecret
+// returns the old one.
 func parseSecret(source, text string) ([]byte, error) {
 	if secrets := secretfile.Parse(text); secrets != nil {
 		return secrets[0], nil

@@ -12,17 +12,17 @@ import (
 	"weir/internal/run/supervisor"
 )
 
-// drainOnSignal installs the signal handling of the subcommands that run pipelines. It returns a context, and a
-// function that uninstalls the handler.
+// drainOnSignal installs the signal handling of the subcommands that run pipelines. It returns a context, whose
+// cancellation tells the subcommand to drain and exit, and a function that uninstalls the handler.
 //
-//   - The first SIGINT or SIGTERM cancels the context with the cause exitcode.ErrInterrupted, which starts a graceful
-//     shutdown.
-//   - A second one calls cleanUp, and terminates the process and its programs immediately.
+//   - The first SIGINT or SIGTERM cancels the context with the cause exitcode.ErrInterrupted.
+//   - A second one calls cleanUp, and immediately terminates this process and all processes that it has started.
 //   - SIGHUP and SIGQUIT terminate in the same way, unless they were ignored at startup, as under nohup. SIGQUIT first
-//     prints all goroutines.
+//     prints the stacks of all goroutines.
 //
-// startedByUp is true in a node that "weir up" has started. Such a node ignores SIGINT, because its parent sends SIGTERM
-// at the right time, and it terminates immediately on supervisor.ParentDeathSignal.
+// startedByUp is true in a node that is a child process of "weir up". Such a node ignores SIGINT, because its parent
+// decides when the node should drain, and then sends it SIGTERM. If the parent dies, the node receives
+// supervisor.ParentDeathSignal, and terminates immediately.
 func drainOnSignal(ctx context.Context, startedByUp bool, cleanUp func()) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	signals := make(chan os.Signal, 2) // signal.Notify does not block, and the second signal must not be lost.

@@ -40,10 +40,11 @@ const (
 	scenarioReadLimit = 64<<10 + 1
 )
 
-// simConfig holds the flags and arguments of "weir sim".
+// simConfig holds the flags and arguments of "weir sim", which runs a scenario, a script of faults, on a simulated
+// cluster.
 type simConfig struct {
-	File     string // the pipeline file; empty means the scenario's own pipeline
-	Scenario string
+	File     string // the pipeline file; if empty, the pipeline that the scenario declares is used
+	Scenario string // the name of a built-in scenario, or the path of a scenario file
 	Chaos    string // the level of random faults: low, medium or high
 	Seeds    seedRange
 	Nodes    int
@@ -56,8 +57,8 @@ type simConfig struct {
 	LogLevel slog.Level
 
 	HTML, History string        // files to write; empty means none
-	Inputs        []string      // each has the form [TAP=]FILE
-	AnyInput      bool          // model the traits of the real taps and sinks, even without sample input
+	Inputs        []string      // files of sample input for the taps, each in the form [TAP=]FILE
+	AnyInput      bool          // imitate the file's taps and sinks even if there is no sample input; set by --what-if
 	Programs      bool          // also run the pipeline's real programs
 	Set           variablesFlag // the values of the pipeline file's variables
 	Funcs         node.Funcs    // the Go functions that a pipeline file may name
@@ -65,8 +66,11 @@ type simConfig struct {
 }
 
 // newSimCommand returns "weir sim", the front end of package sim. A simulation runs real nodes in virtual time, injects
-// faults, and checks weir's guarantees. It has three inputs: a shape, which is the pipeline and the number of nodes; a
-// scenario, which is a script of faults; and a seed for all random choices.
+// faults, and checks weir's guarantees. It has three inputs:
+//
+//   - A sim.Shape says what to simulate: the pipeline and the number of nodes.
+//   - A scenario says which faults happen.
+//   - A seed determines all random choices.
 func newSimCommand(funcs node.Funcs) *cobra.Command {
 	cfg := simConfig{Funcs: funcs, Seeds: seedRange{1, 1}, LogLevel: slog.LevelError + 1}
 	var seed uint64
@@ -102,8 +106,8 @@ the faults and the fate of each packet, but not Go's scheduler, so a failing see
 	addSimInputFlags(cmd, &cfg)
 	addWhatIfFlag(cmd, &cfg)
 	addLogFlags(cmd, &cfg.LogLevel)
-	completeFlag(cmd, "scenario", scenarioNames()...)
-	completeFlag(cmd, "chaos", string(sim.LevelLow), string(sim.LevelMedium), string(sim.LevelHigh))
+	setFlagCompletions(cmd, "scenario", scenarioNames()...)
+	setFlagCompletions(cmd, "chaos", string(sim.LevelLow), string(sim.LevelMedium), string(sim.LevelHigh))
 	cmd.MarkFlagsMutuallyExclusive("scenario", "chaos")
 	cmd.MarkFlagsMutuallyExclusive("stateful", "what-if")
 	cmd.MarkFlagsMutuallyExclusive("seed", "seeds")
@@ -154,9 +158,9 @@ func runSimulation(cfg simConfig, stdout, stderr io.Writer) error {
 		// second one (measured: 2.0 s, against 3.1 s with two).
 		runtime.GOMAXPROCS(1)
 	}
-	// shape.Real is set if the pipeline file's real steps run. Otherwise the roles are modeled: they do synthetic work on
-	// numbered records. shape.About holds the report's lines about which roles are real and which are modeled.
-	report := &simReporter{cfg: cfg, w: stdout, con: terminal.NewConsole(stderr), realRoles: shape.Real != nil}
+	// The roles either run the pipeline file's real steps, in which case shape.Real is set, or are stubs that pass on
+	// numbered records. shape.About describes that for the user, and the report shows it.
+	report := &simReporter{cfg: cfg, w: stdout, console: terminal.NewConsole(stderr), realRoles: shape.Real != nil}
 	report.summary.Model = shape.About
 	for seed := cfg.Seeds.first; ; seed++ {
 		s, err := loadScenario(cfg, seed, shape)
@@ -167,17 +171,18 @@ func runSimulation(cfg simConfig, stdout, stderr io.Writer) error {
 		if cfg.Check {
 			first, second := run(), run()
 			report.saveRun(s, first)
-			// Held reports that no guarantee was violated. In that case, save the second run too, since it may have a violation.
+			// Held is true if the run violated no guarantee. A violation is always saved, so if the first run has none, give the
+			// second one a chance to be saved too.
 			if first.Held() {
 				report.saveRun(s, second)
 			}
-			return report.files.combineError(report.compareRuns(first, second)) // an error in saving a run takes precedence
+			return report.files.finalError(report.compareRuns(first, second)) // an error in saving a run takes precedence
 		}
 		if err := report.addSeed(s, run); err != nil {
 			return err
 		}
 		if seed == cfg.Seeds.last {
-			return report.files.combineError(report.writeFinalReport())
+			return report.files.finalError(report.writeFinalReport())
 		}
 		if cfg.Stateful {
 			if shape, err = statefulShape(cfg, seed+1); err != nil {
@@ -215,13 +220,14 @@ func clusterShape(cfg simConfig) (sim.Shape, error) {
 	return shape, nil
 }
 
-// shapeForScenario returns the shape that simulates the pipeline file f. If the scenario starts runs on a cron schedule,
-// all roles do synthetic work. Otherwise the file's real steps run where there is sample input for them.
+// shapeForScenario returns the shape that simulates the pipeline file f. The file's real steps run if there is sample
+// input for them. The exception is a scenario with a "schedule" statement, which starts the pipeline repeatedly, as
+// cron would. It needs stubs for all roles.
 func shapeForScenario(cfg simConfig, f *spec.File) (sim.Shape, error) {
 	_, text, _ := loadScenarioText(cfg, cfg.Seeds.first, sim.Shape{}) // loadScenario reports any error later.
-	if !sim.Schedules(text) {                                         // The scenario has no cron schedule.
+	if !sim.Schedules(text) {                                         // The scenario has no "schedule" statement.
 		shape, err := shapeFromFile(cfg, f)
-		if f.Pipeline.Schedule.Reads() { // The file's schedule triggers its taps.
+		if f.Pipeline.Schedule.Reads() { // The pipeline file has its own cron schedule for reading new input, which is ignored.
 			shape.About = append(shape.About, "not modelled: the schedule, since this is one run; --scenario schedule makes many")
 		}
 		return shape, err
@@ -243,7 +249,7 @@ func loadScenario(cfg simConfig, seed uint64, shape sim.Shape) (sim.Scenario, er
 	s, err := sim.ParseScenario(name, text, shape)
 	if err != nil {
 		code := exitcode.Config
-		if !strings.Contains(name, "/") && cfg.Nodes > 0 { // Built-in scenarios are valid, so --nodes is at fault.
+		if !strings.Contains(name, "/") && cfg.Nodes > 0 { // A name without a slash is taken for a built-in scenario. Those are valid, so blame --nodes.
 			code = exitcode.Usage
 		}
 		return s, exitcode.Wrap(code, err)
@@ -264,7 +270,7 @@ func loadScenarioText(cfg simConfig, seed uint64, shape sim.Shape) (name, text s
 	name = cmp.Or(cfg.Scenario, sim.DefaultScenario)
 	text, err = sim.FindBuiltin(name)
 	if err == nil {
-		return name, sim.Fit(text, shape), nil // Fit rewrites the scenario's roles to those of shape.
+		return name, sim.Fit(text, shape), nil // Fit replaces the role names in the text with the roles of shape.
 	}
 	f, openErr := os.Open(name)
 	switch {

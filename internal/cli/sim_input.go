@@ -27,10 +27,11 @@ func addSimInputFlags(cmd *cobra.Command, cfg *simConfig) {
 	cfg.Set = addSetFlag(flags)
 }
 
-// shapeFromFile returns the sim.Shape for a pipeline file: the graph and roles that the simulator runs. If there is
-// sample input, from --input or from the file's tests, the real steps run on it, and their output is compared with that
-// of a run without faults. Otherwise the roles are stand-ins that pass on generated records. With cfg.AnyInput, the
-// simulator models the behavior of the file's own taps and sinks even without sample input.
+// shapeFromFile returns the sim.Shape for a pipeline file: the graph and roles that the simulator runs.
+//
+// If there is sample input, from --input or from the file's tests, the real steps run on it, and their output is compared
+// with that of a run without faults. Without sample input, the roles are normally stand-ins that pass on generated
+// records. A caller that needs the behavior of the file's own taps and sinks even then sets cfg.AnyInput.
 func shapeFromFile(cfg simConfig, f *spec.File) (sim.Shape, error) {
 	opt := simmodel.Options{Programs: cfg.Programs, Funcs: cfg.Funcs}
 	tests, err := testcases.Load(cfg.File, (*pipefile.File)(f))
@@ -61,7 +62,8 @@ func shapeFromFile(cfg simConfig, f *spec.File) (sim.Shape, error) {
 	return sim.RealShape(p), nil
 }
 
-// statefulShape returns the shape of the random stateful pipeline that seed generates.
+// statefulShape implements the flag --stateful, which simulates a generated pipeline instead of the user's. The pipeline
+// has roles with state, such as aggregates, and seed determines both it and its input.
 func statefulShape(cfg simConfig, seed uint64) (sim.Shape, error) {
 	if cfg.File != "" || len(cfg.inputArgs()) > 0 {
 		return sim.Shape{}, exitcode.Errorf(exitcode.Usage, "--stateful draws its own pipeline and input: leave it out to simulate yours")
@@ -97,14 +99,14 @@ func parseInputFlags(f *spec.File, inputs []string) (map[string][]simmodel.Sampl
 	return samples, nil
 }
 
-// addOutcome adds one seed's result to the summary. The seed ran the file's real steps, and res.Outcome compares their
-// output with that of the reference run, which has no faults. All counts are in lines. Each of the Findings explains
-// one cause of differences, and those with the same cause are merged.
+// addOutcome adds the result of one run to the summary of all runs, each of which has its own seed. The run has executed
+// the file's real steps, and res.Outcome compares their output with that of the reference run, which has no faults. All
+// counts are in lines. Each of the Findings explains one cause of differences, and those with the same cause are merged.
 func (s *simSummary) addOutcome(res *sim.Result) {
 	s.Compared += res.Outcome.Compared           // output of the reference run
-	s.Unused = max(s.Unused, res.Outcome.Unused) // sample input that the run did not reach
+	s.Unused = max(s.Unused, res.Outcome.Unused) // sample input that the run was too short to read
 	s.Changed += res.Outcome.Changed             // present, but with different content
-	s.Waiting += res.Outcome.Waiting             // missing, but would arrive after a node's return or a replay
+	s.Waiting += res.Outcome.Waiting             // missing, but would arrive once a dead node returns or dead letters are replayed
 	if res.Verdict() == sim.VerdictAllowed {     // The output differs, but only as the pipeline's settings allow.
 		s.AllowedSeeds = append(s.AllowedSeeds, res.Seed)
 	}
@@ -117,8 +119,9 @@ func (s *simSummary) addOutcome(res *sim.Result) {
 	}
 }
 
-// writeComparison writes how the output of the sinks compares with that of a run without faults. It sets s.Outcome to
-// the worst outcome of any seed, and returns how many seeds had that outcome.
+// writeComparison writes how the output of the sinks compares with that of a run without faults. It also stores the worst
+// verdict of any run in s.Outcome: a guarantee was violated, the output differed only in allowed ways, or it was exact. It
+// returns how many seeds led to that verdict.
 func (s *simSummary) writeComparison(w io.Writer) (seeds int) {
 	fmt.Fprintf(w, "%s lines read, %s acked, %s dead letters; %s of leader\n",
 		formatCount(s.RecordsRead), formatCount(s.RecordsAcked), formatCount(s.DeadLetters), formatPlural(uint64(s.LeaderChanges), "change"))

@@ -11,17 +11,18 @@ import (
 // runSeed runs a scenario once for "weir sim". A simulation can take minutes, so if stderr is a terminal, a status line
 // there shows the progress until the run ends.
 func (r *simReporter) runSeed(s sim.Scenario, seed uint64) *sim.Result {
-	cfg := sim.Config{Scenario: s, Seed: seed, Realtime: r.cfg.Realtime, Log: slog.New(newLogHandler(r.con.Out, r.cfg.LogLevel))}
-	if !r.con.Live { // The console displays no progress.
+	// r.con is the console, which manages stderr, and r.con.Out is stderr itself.
+	cfg := sim.Config{Scenario: s, Seed: seed, Realtime: r.cfg.Realtime, Log: slog.New(newLogHandler(r.console.Out, r.cfg.LogLevel))}
+	if !r.console.Live { // Live is set only if the console can display a status line.
 		return sim.Run(cfg)
 	}
 	start := time.Now()
-	cfg.Log = slog.New(newLogHandler(r.con, r.cfg.LogLevel)) // the console prints log lines above the status line
+	cfg.Log = slog.New(newLogHandler(r.console, r.cfg.LogLevel)) // the console prints log lines above the status line
 	cfg.Progress = func(simulated time.Duration, isReference bool) {
-		r.con.SetProgress(fmt.Sprintf("%s: %s, %.0f s elapsed", r.seedLabel(seed),
+		r.console.SetProgress(fmt.Sprintf("%s: %s, %.0f s elapsed", r.seedLabel(seed),
 			formatSimPhase(simulated, s.Length, isReference), time.Since(start).Seconds()))
 	}
-	defer r.con.SetProgress("")
+	defer r.console.SetProgress("")
 	return sim.Run(cfg)
 }
 
@@ -31,11 +32,13 @@ func (r *simReporter) seedLabel(seed uint64) string {
 	if r.cfg.Seeds.first == r.cfg.Seeds.last {
 		return fmt.Sprintf("seed %d", seed)
 	}
+	// summary.Seeds is the number of seeds that have finished.
 	return fmt.Sprintf("seed %d of %s (%d run, %d failed)", seed, r.cfg.Seeds.String(), r.summary.Seeds, len(r.summary.FailedSeeds))
 }
 
-// formatSimPhase describes how far a run has progressed. It shows hundredths of a second, because one simulated second
-// can take minutes while hundreds of nodes join. isReference is true during the reference run, which has no faults.
+// formatSimPhase describes how far a run has progressed in virtual time. While hundreds of nodes join, one simulated
+// second can take minutes, so the time is shown in hundredths of a second to keep the display moving. isReference is true
+// during the reference run, which has no faults.
 func formatSimPhase(simulated, length time.Duration, isReference bool) string {
 	phase := fmt.Sprintf("simulated %.2f of %.0f s", simulated.Seconds(), length.Seconds())
 	if simulated >= length {

@@ -24,8 +24,8 @@ import (
 type simReporter struct {
 	cfg       simConfig
 	w         io.Writer
-	con       *terminal.Console
-	realRoles bool // the pipeline file's real steps run, not synthetic ones
+	console   *terminal.Console // shows progress on stderr
+	realRoles bool              // the roles run the code that the pipeline file specifies, instead of synthetic work
 
 	summary  simSummary
 	coverage []map[string]uint64 // for each run, how often it took each rare code path
@@ -39,7 +39,7 @@ type simSummary struct {
 	Seed           uint64   `json:"seed"` // the first seed that failed, or else the first seed
 	Seeds          int      `json:"seeds"`
 	FailedSeeds    []uint64 `json:"failed_seeds"`
-	Fails          string   `json:"fails,omitempty"` // how often Seed failed, as "k of K"
+	Fails          string   `json:"fails,omitempty"` // how many of the repeated runs of Seed failed, such as "3 of 5"
 	Violations     int      `json:"violations"`
 	Violated       []string `json:"violated"` // the first violation of each failed seed
 	Lost           uint64   `json:"lost"`
@@ -54,20 +54,20 @@ type simSummary struct {
 	NeverReached   []string `json:"never_reached"` // rare code paths of weir that no seed took
 
 	Runs  int      `json:"runs,omitempty"`  // pipeline runs that a cron schedule started within the simulation
-	Model []string `json:"model,omitempty"` // says which roles of the file ran their real code, and which a stand-in
+	Model []string `json:"model,omitempty"` // lines of text that say which roles ran their real code, and which were simulated
 
 	// The remaining fields are set only if the roles were real. All counts are then in lines.
 	Outcome      string             `json:"outcome,omitempty"`       // "exact", "allowed" or "violated"
 	AllowedSeeds []uint64           `json:"allowed_seeds,omitempty"` // seeds whose output differed, but only as the pipeline's settings allow
 	Compared     uint64             `json:"compared,omitempty"`      // output lines of the reference run
-	Unused       uint64             `json:"unused,omitempty"`        // lines of sample input that were never read
+	Unused       uint64             `json:"unused,omitempty"`        // lines of the user's sample input that the simulation never reached
 	Changed      uint64             `json:"changed,omitempty"`       // lines that differ from the reference run
-	Waiting      uint64             `json:"waiting,omitempty"`       // missing until a node returns or dead letters are replayed
+	Waiting      uint64             `json:"waiting,omitempty"`       // lines that are missing, but would arrive once a node returns or dead letters are replayed
 	Findings     []simmodel.Finding `json:"findings,omitempty"`      // the causes of the differences, with remedies
 }
 
-// addSeed calls run for one seed, and records and reports the result. If the seed fails, addSeed reruns it to find out
-// how reliably it does.
+// addSeed calls run for one seed, and records and reports the result. A seed does not control Go's scheduler, so a
+// failure may be intermittent. For the first few seeds that fail, addSeed therefore repeats the run and counts the failures.
 func (r *simReporter) addSeed(s sim.Scenario, run func() *sim.Result) error {
 	res := run()
 	// ErrUndisturbed means that the reference run, which has no faults, has itself failed.
@@ -154,9 +154,9 @@ func (r *simReporter) writeTimeline(s sim.Scenario, res *sim.Result) error {
 }
 
 // reportViolation prints the guarantees that a failed seed violated, and the command that reproduces the run. failRate
-// is "k of K", or "" if the seed was not rerun.
+// is a text such as "3 of 5", or "" if the seed was not rerun.
 func (r *simReporter) reportViolation(res *sim.Result, failRate string) error {
-	r.con.SetProgress("")
+	r.console.SetProgress("")
 	b := new(strings.Builder)
 	fmt.Fprintf(b, "VIOLATED by seed %d", res.Seed)
 	if failRate != "" {
@@ -170,7 +170,7 @@ func (r *simReporter) reportViolation(res *sim.Result, failRate string) error {
 	for i := range res.Violations {
 		v := &res.Violations[i]
 		if reported[v.Rule] {
-			continue // The first violation of each rule is the most informative.
+			continue // Rule identifies the violated guarantee. Its first violation is the most informative.
 		}
 		reported[v.Rule] = true
 		// Story formats the violation followed by the events that led to it. Keep only the events.
@@ -212,13 +212,14 @@ func (r *simReporter) reproCommand(seed uint64) string {
 
 // writeFinalReport prints the summary of all seeds. It returns an error if any of them violated a guarantee.
 func (r *simReporter) writeFinalReport() error {
-	r.con.SetProgress("")
+	r.console.SetProgress("")
 	s := &r.summary
-	seeds := s.Seeds
+	seedsWithVerdict := s.Seeds
 	s.Verdict = "held"
 	if n := len(s.FailedSeeds); n > 0 {
-		s.Verdict, seeds = "violated", n
+		s.Verdict, seedsWithVerdict = "violated", n
 	}
+	// Replace nil slices with empty ones, so that the JSON has [] instead of null.
 	s.NeverReached = append([]string{}, check.Unreached(r.coverage...)...)
 	s.FailedSeeds = append([]uint64{}, s.FailedSeeds...)
 	s.Violated = append([]string{}, s.Violated...)
@@ -230,12 +231,12 @@ func (r *simReporter) writeFinalReport() error {
 		fmt.Fprintln(b, line)
 	}
 	if r.realRoles {
-		seeds = s.writeComparison(b)
+		seedsWithVerdict = s.writeComparison(b)
 	} else {
 		s.writeRecordCounts(b)
 	}
 	speed := s.VirtualSeconds / max(s.RealSeconds, time.Millisecond.Seconds())
-	fmt.Fprintf(b, "%s: %d of %d seeds, %.1f s in %.1f s (%.0fx)\n", cmp.Or(s.Outcome, s.Verdict), seeds, s.Seeds, s.VirtualSeconds, s.RealSeconds, speed)
+	fmt.Fprintf(b, "%s: %d of %d seeds, %.1f s in %.1f s (%.0fx)\n", cmp.Or(s.Outcome, s.Verdict), seedsWithVerdict, s.Seeds, s.VirtualSeconds, s.RealSeconds, speed)
 	if r.cfg.JSON {
 		if err := writeJSON(b, s, false); err != nil {
 			return fmt.Errorf("encode the figures: %w", err)

@@ -31,6 +31,7 @@ func addSimOutputFlags(cmd *cobra.Command, cfg *simConfig) {
 // the simulation, which may take a long time.
 func checkSimOutputPaths(cfg simConfig) error {
 	inputs := []string{cfg.File, cfg.Scenario}
+	// An input is a path, or has the form TAP=PATH.
 	for _, input := range cfg.Inputs {
 		_, path, _ := strings.Cut(input, "=")
 		inputs = append(inputs, input, path)
@@ -40,7 +41,7 @@ func checkSimOutputPaths(cfg simConfig) error {
 		switch ext := filepath.Ext(out.path); {
 		case out.path == "":
 			continue
-		case cfg.Print:
+		case cfg.Print: // --print only prints the scenario, and runs nothing
 			problem = "it saves one run, so leave out --print"
 		case out.path == "-" || isDirectory(out.path):
 			problem = "name a file"
@@ -77,13 +78,15 @@ func isSameFileAsAny(path string, others []string) bool {
 // savedRunFiles tracks which files "weir sim" has saved so far, while it reports on the runs of one or more seeds.
 type savedRunFiles struct {
 	sawRun, sawViolation bool   // whether any run, and any violating run, has been seen
-	tempDir              string // holds violations that have no requested path; empty until needed
-	err                  error  // the first failure to save; it does not suppress the report
+	tempDir              string // for runs with a violation that cannot go to --html or --history; empty until needed
+	err                  error  // the first failure to save; the results of the runs are printed regardless
 }
 
 // saveRun writes the history and the HTML page of a run. The paths from --history and --html receive the first run that
-// violates a guarantee, or else the first run. Every violating run is saved, since its seed may not fail again: it goes
-// to a temporary directory if no requested path is available or writable.
+// violates a guarantee, or else the first run.
+//
+// Every violating run is saved, because runs are not fully reproducible, and the same seed may pass the next time. Such
+// a run goes to a temporary directory if those paths were not given, are taken or cannot be written.
 func (r *simReporter) saveRun(s sim.Scenario, res *sim.Result) {
 	if errors.Is(res.Err, sim.ErrUndisturbed) { // The pipeline fails even without faults.
 		return
@@ -98,27 +101,27 @@ func (r *simReporter) saveRun(s sim.Scenario, res *sim.Result) {
 	r.files.sawViolation = r.files.sawViolation || !res.Held()
 	page := simpage.Run{Scenario: s.Name, About: s.About, Command: r.reproCommand(res.Seed), Notes: r.summary.Model, Placement: s.Placement(), Result: res}
 	for _, file := range []struct {
-		what, path, ext string
-		write           func(io.Writer) error
+		label, path, ext string
+		write            func(io.Writer) error
 	}{
 		{"history", r.cfg.History, ext, func(w io.Writer) error { return writeHistory(w, res) }},
 		{"page", r.cfg.HTML, ".html", func(w io.Writer) error { return simpage.Write(w, page) }},
 	} {
 		path := file.path
-		saved := useFlagPaths && path != "" && r.files.succeeded(saveFile(path, file.write))
+		saved := useFlagPaths && path != "" && r.files.recordOutcome(saveFile(path, file.write))
 		if !saved && !res.Held() && r.files.ensureTempDir() {
 			path = filepath.Join(r.files.tempDir, fmt.Sprintf("seed-%d%s", res.Seed, file.ext))
-			saved = r.files.succeeded(saveFile(path, file.write))
+			saved = r.files.recordOutcome(saveFile(path, file.write))
 		}
 		if saved {
-			r.con.SetProgress("")
-			fmt.Fprintf(r.w, "%s of seed %d: %s\n", file.what, res.Seed, path)
+			r.console.SetProgress("") // Clear the progress line on the console.
+			fmt.Fprintf(r.w, "%s of seed %d: %s\n", file.label, res.Seed, path)
 		}
 	}
 }
 
-// succeeded reports whether err is nil. Otherwise it stores err in s.err, unless that already holds an error.
-func (s *savedRunFiles) succeeded(err error) bool {
+// recordOutcome stores err in s.err if it is the first failure, and reports whether err is nil.
+func (s *savedRunFiles) recordOutcome(err error) bool {
 	if err != nil && s.err == nil {
 		s.err = exitcode.Errorf(exitcode.Disk, "save the run: %w", err)
 	}
@@ -131,12 +134,12 @@ func (s *savedRunFiles) ensureTempDir() bool {
 	if s.tempDir == "" {
 		s.tempDir, err = os.MkdirTemp("", "weir-violation-")
 	}
-	return s.succeeded(err)
+	return s.recordOutcome(err)
 }
 
-// combineError returns the command's final error, given the error of the report. A failure to save takes precedence,
-// but a violation keeps its exit code.
-func (s *savedRunFiles) combineError(reportErr error) error {
+// finalError returns the error with which the command exits. reportErr is the error that results from the runs
+// themselves. A failure to save takes precedence over it, but gets the exit code for a violation if there was one.
+func (s *savedRunFiles) finalError(reportErr error) error {
 	if s.err != nil && s.sawViolation {
 		return exitcode.Errorf(exitcode.Failed, "%v", s.err)
 	}

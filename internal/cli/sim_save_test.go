@@ -37,7 +37,7 @@ func newViolatedRun(seed uint64) *sim.Result {
 // reportRuns passes runs to a new simReporter. Any rerun of a failed seed succeeds.
 func reportRuns(t *testing.T, cfg simConfig, runs ...*sim.Result) *simReporter {
 	t.Helper()
-	r := &simReporter{cfg: cfg, w: io.Discard, con: terminal.NewConsole(io.Discard)}
+	r := &simReporter{cfg: cfg, w: io.Discard, console: terminal.NewConsole(io.Discard)}
 	t.Cleanup(func() { _ = os.RemoveAll(r.files.tempDir) })
 	for _, next := range runs {
 		err := r.addSeed(sim.Scenario{Name: hostileMarkup, About: hostileMarkup}, func() *sim.Result {
@@ -75,7 +75,7 @@ func TestSimSavesEachViolation(t *testing.T) {
 
 	r = reportRuns(t, simConfig{History: filepath.Join(dir, "gone", "run.jsonl")}, newViolatedRun(1))
 	checkFile(r.files.tempDir, "seed-1.jsonl", violation)
-	if err := r.files.combineError(nil); err == nil {
+	if err := r.files.finalError(nil); err == nil {
 		t.Error("a file that cannot be written is not reported")
 	}
 	if r = reportRuns(t, simConfig{}, new(sim.Result)); r.files.tempDir != "" {

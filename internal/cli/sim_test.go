@@ -18,7 +18,7 @@ import (
 func TestSimReportExplainsDuplicates(t *testing.T) {
 	for _, duplicates := range []uint64{0, 181} {
 		b := new(strings.Builder)
-		r := &simReporter{cfg: simConfig{Seeds: seedRange{1, 1}}, w: b, con: terminal.NewConsole(b)}
+		r := &simReporter{cfg: simConfig{Seeds: seedRange{1, 1}}, w: b, console: terminal.NewConsole(b)}
 		r.recordResult(sim.Scenario{}, &sim.Result{Seed: 1, Tally: check.Tally{Duplicates: duplicates}})
 		if err := r.writeFinalReport(); err != nil {
 			t.Fatal(err)
@@ -42,7 +42,7 @@ func TestSimReportStartsWithResult(t *testing.T) {
 	} {
 		t.Setenv("TMPDIR", t.TempDir())
 		out := new(strings.Builder)
-		r := &simReporter{cfg: simConfig{Seeds: seedRange{1, uint64(len(runs))}}, w: out, con: terminal.NewConsole(io.Discard)}
+		r := &simReporter{cfg: simConfig{Seeds: seedRange{1, uint64(len(runs))}}, w: out, console: terminal.NewConsole(io.Discard)}
 		for _, res := range runs {
 			if err := r.addSeed(sim.Scenario{}, func() *sim.Result { return res }); err != nil {
 				t.Fatal(err)
@@ -78,7 +78,7 @@ func TestSimShowsProgressOnlyOnTerminal(t *testing.T) {
 	}
 	for _, live := range []bool{false, true} {
 		stderr := new(strings.Builder)
-		r := &simReporter{cfg: simConfig{LogLevel: slog.LevelError + 1}, con: &terminal.Console{Out: stderr, Live: live}}
+		r := &simReporter{cfg: simConfig{LogLevel: slog.LevelError + 1}, console: &terminal.Console{Out: stderr, Live: live}}
 		r.runSeed(s, 7)
 		got := stderr.String()
 		if shownAndErased := strings.HasPrefix(got, "seed 7: ") && strings.HasSuffix(got, "\r\x1b[K"); live && !shownAndErased || !live && got != "" {

@@ -32,19 +32,20 @@ type whatIfSummary struct {
 	Failures []whatIfRow `json:"failures"`
 }
 
-// A whatIfRow holds the cost of one simulated failure.
+// A whatIfRow holds the cost of one simulated failure, such as the loss of a node. The cost is measured against the
+// reference run, which has no faults.
 type whatIfRow struct {
-	Failure      string   `json:"failure"`
-	Killed       []string `json:"killed"`
-	Outcome      string   `json:"outcome"`       // compared with the reference run: "exact", "allowed" (by the settings) or "violated"
-	PauseSeconds *float64 `json:"pause_seconds"` // how long the taps stalled; null if the pipeline did not finish
-	simmodel.Counts
-	MayRepeat bool               `json:"may_repeat"` // duplicates are possible, even if this run had none
-	Findings  []simmodel.Finding `json:"findings"`   // the settings that cause repeats or loss, with remedies
-	Calls     []api.RoleCalls    `json:"calls,omitempty"`
+	Failure         string             `json:"failure"`
+	Killed          []string           `json:"killed"`        // the nodes that the failure has killed
+	Outcome         string             `json:"outcome"`       // "exact", "allowed" if the pipeline's settings permit the differences, or "violated"
+	PauseSeconds    *float64           `json:"pause_seconds"` // how long the taps stalled; null if the pipeline did not finish
+	simmodel.Counts                    // how many output lines were repeated, lost, delayed or changed
+	MayRepeat       bool               `json:"may_repeat"`      // duplicates are possible, even if this run had none
+	Findings        []simmodel.Finding `json:"findings"`        // the settings that cause repeats or loss, with remedies
+	Calls           []api.RoleCalls    `json:"calls,omitempty"` // how often slow roles called their programs or endpoints, and how many calls were repeats
 
-	referenceLines uint64      // output lines of the reference run, which has no faults
-	violation      *sim.Result // the run, if it violated a guarantee
+	referenceLines uint64      // how many lines the reference run wrote
+	violatingRun   *sim.Result // the run's result if it violated a guarantee or was aborted; otherwise nil
 }
 
 // addWhatIfFlag adds --what-if. It must be called after the flags that conflict with it have been added.
@@ -63,7 +64,7 @@ func runWhatIf(cfg simConfig, stdout, stderr io.Writer) error {
 	if err != nil {
 		return err
 	}
-	if cfg.Print {
+	if cfg.Print { // With --print, only show the scenario of each failure.
 		b := new(strings.Builder)
 		for _, f := range failures {
 			fmt.Fprintln(b, f.Text)
@@ -77,8 +78,9 @@ func runWhatIf(cfg simConfig, stdout, stderr io.Writer) error {
 // reportWhatIf prints the table of costs, and then explains and saves each run that violated a guarantee.
 func reportWhatIf(cfg simConfig, failures []sim.Failure, rows []whatIfRow, stdout, stderr io.Writer) error {
 	for _, row := range rows {
-		// ErrUndisturbed means that the reference run, which has no faults, has failed, so there is nothing to compare with.
-		if res := row.violation; res != nil && errors.Is(res.Err, sim.ErrUndisturbed) {
+		// ErrUndisturbed means that the pipeline has ended with an error even in the reference run, so there is nothing to
+		// compare with.
+		if res := row.violatingRun; res != nil && errors.Is(res.Err, sim.ErrUndisturbed) {
 			return res.Err
 		}
 	}
@@ -87,24 +89,26 @@ func reportWhatIf(cfg simConfig, failures []sim.Failure, rows []whatIfRow, stdou
 	writeWhatIfTable(b, &failures[0].Scenario, rows)
 	var result error
 	for i, row := range rows {
-		if row.violation == nil {
+		if row.violatingRun == nil {
 			continue
 		}
-		r := &simReporter{cfg: cfg, w: b, con: terminal.NewConsole(stderr)}
-		// Scenario.Real is the user's pipeline, as opposed to a synthetic workload. Describe lists which of its roles run their
-		// real code, and which are replaced with models.
+		r := &simReporter{cfg: cfg, w: b, console: terminal.NewConsole(stderr)}
+		// A failure embeds its scenario, whose field Real is the user's pipeline. Describe lists which of its roles run their
+		// real code, and which are replaced with models. The report shows that list.
 		r.summary.Model = failures[i].Real.Describe()
 		fmt.Fprintf(b, "\nWhat if %s:\n", row.label())
 		// Show how to repeat this failure alone. That needs sample input from the user: without it, a scenario file would be
-		// run with synthetic roles instead of the user's.
+		// run with synthetic roles instead of the user's. The reporter builds the command to repeat the run from r.cfg, so
+		// change those flags to run the saved scenario.
 		if failures[i].Real.HasInput() {
 			r.cfg.WhatIf = false
 			r.cfg.Scenario = "failure.txt"
 			r.cfg.Nodes = 0
 			fmt.Fprintf(b, "To run this failure alone, save it as %s:\n%s\n", r.cfg.Scenario, failures[i].Text)
 		}
-		r.saveRun(failures[i].Scenario, row.violation)
-		result = cmp.Or(r.reportViolation(row.violation, ""), r.files.combineError(result), exitcode.Wrap(exitcode.Failed, nil))
+		r.saveRun(failures[i].Scenario, row.violatingRun)
+		// The command fails in any case. If there is no error in printing or saving, it exits without a further message.
+		result = cmp.Or(r.reportViolation(row.violatingRun, ""), r.files.finalError(result), exitcode.Wrap(exitcode.Failed, nil))
 	}
 	if cfg.JSON {
 		if err := writeJSON(b, whatIfSummary{rows}, false); err != nil {
@@ -121,7 +125,7 @@ func reportWhatIf(cfg simConfig, failures []sim.Failure, rows []whatIfRow, stdou
 func whatIfHeadline(rows []whatIfRow) string {
 	var violating, losing, stopping int
 	for _, row := range rows {
-		if row.violation != nil {
+		if row.violatingRun != nil {
 			violating++
 		}
 		if slices.ContainsFunc(row.Findings, causesLoss) {
@@ -143,7 +147,8 @@ func enumerateFailures(cfg simConfig) ([]sim.Failure, error) {
 	if cfg.File == "" {
 		return nil, exitcode.Errorf(exitcode.Usage, "--what-if needs a pipeline file, as in: weir sim weir.yaml --what-if")
 	}
-	// Simulate the user's own taps and sinks, even if there is no sample input.
+	// Without sample input, the simulator would normally replace all roles with generic stubs. AnyInput makes it imitate
+	// the file's own taps and sinks even then, because their behavior determines what a failure costs.
 	cfg.AnyInput = true
 	shape, err := clusterShape(cfg) // the nodes and the pipeline to simulate
 	if err != nil {
@@ -168,8 +173,8 @@ func enumerateFailures(cfg simConfig) ([]sim.Failure, error) {
 func simulateFailures(cfg simConfig, failures []sim.Failure, stderr io.Writer) []whatIfRow {
 	debug.SetGCPercent(simGCPercent)
 	useHugePages()
-	con := terminal.NewConsole(stderr)
-	defer con.SetProgress("")
+	console := terminal.NewConsole(stderr)
+	defer console.SetProgress("")
 	log := slog.New(newLogHandler(stderr, cfg.LogLevel))
 	rows := make([]whatIfRow, len(failures))
 	semaphore := make(chan struct{}, min(runtime.GOMAXPROCS(0), maxConcurrentWhatIfs))
@@ -180,7 +185,7 @@ func simulateFailures(cfg simConfig, failures []sim.Failure, stderr io.Writer) [
 		if referenceFailed.Load() {
 			break
 		}
-		con.SetProgress(fmt.Sprintf("failure %d of %d: %s", i+1, len(failures), f.About)) // About is the failure's description.
+		console.SetProgress(fmt.Sprintf("failure %d of %d: %s", i+1, len(failures), f.About)) // About is the failure's description.
 		runs.Go(func() {
 			res := sim.Run(sim.Config{Scenario: f.Scenario, Seed: cfg.Seeds.first, Realtime: cfg.Realtime, Log: log})
 			rows[i] = newWhatIfRow(&f, res)
@@ -210,7 +215,7 @@ func newWhatIfRow(f *sim.Failure, res *sim.Result) whatIfRow {
 		row.PauseSeconds = new(cost.Pause.Round(100 * time.Millisecond).Seconds())
 	}
 	if !res.Held() { // A guarantee was violated, or the run was aborted.
-		row.violation = res
+		row.violatingRun = res
 	}
 	return row
 }
@@ -231,7 +236,7 @@ func writeWhatIfTable(b *strings.Builder, s *sim.Scenario, rows []whatIfRow) {
 		if row.PauseSeconds != nil {
 			cells[1] = fmt.Sprintf("%.1f s", *row.PauseSeconds)
 		}
-		if row.violation != nil {
+		if row.violatingRun != nil {
 			t.AddRow(row.label(), "?", "?", "?", "VIOLATED: see below")
 			continue
 		}
@@ -256,7 +261,7 @@ func writeWhatIfTable(b *strings.Builder, s *sim.Scenario, rows []whatIfRow) {
 				"results that are due then wait for as long as the failure lasts.\n", role.Name)
 		}
 	}
-	if rows[0].referenceLines == 0 && rows[0].violation == nil {
+	if rows[0].referenceLines == 0 && rows[0].violatingRun == nil {
 		b.WriteString("\nwarning: no line of this input reaches a sink, so the table shows little: try --input or --programs\n")
 	}
 	if len(causes) > 0 {

@@ -40,7 +40,8 @@ const (
 	maxCapacity = 4096
 )
 
-// startConfig holds the flags and arguments of "weir start".
+// startConfig holds the flags and arguments of "weir start". Some are only for "weir up", which runs a cluster on one
+// machine, and executes "weir start" as a child process for each node. Any other node is called standalone.
 type startConfig struct {
 	ID         string
 	File       string
@@ -52,7 +53,7 @@ type startConfig struct {
 	Zone       string
 	Ephemeral  bool
 	AllowExec  bool
-	AwaitApply bool // keep running if the file is incompatible with the cluster's pipeline
+	AwaitApply bool // if the file is incompatible with the cluster's pipeline, keep running and wait for "weir apply"
 	Join       []string
 	Expect     int // form a cluster once this many nodes have found each other
 	Listen     string
@@ -60,17 +61,19 @@ type startConfig struct {
 	HTTP       api.TCP
 	Socket     string
 	DataDir    string
-	AnswersDir string // the response cache directory that all nodes of "weir up" share
-	Letters    bool   // records that cannot be processed become dead letters
+	AnswersDir string // the directory of the response cache, which all nodes of "weir up" share
+	Letters    bool   // --dead-letters: store the records that cannot be processed as dead letters
 	SecretFile string
 	Memory     bytesize.Bytes
 	ShipCache  bytesize.Bytes // the disk space for cached shipped files
 	Voters     int
 	Funcs      node.Funcs // the Go functions that roles with the key `go` can run, by name
 	LogLevel   slog.Level
-	HelloFD    int // the descriptor on which a child of "weir up" reports its address or startup error; 0 in a standalone node
-	SecretFD   int // 0 means that the secret comes from the environment or from SecretFile
-	Together   int // how many nodes "weir up" starts; 0 in a standalone node
+	// HelloFD is the descriptor to which a child of "weir up" writes its hello, a line that gives the parent the child's
+	// address or its startup error. HelloFD is 0 in a standalone node, so the code tests it to tell the two apart.
+	HelloFD  int
+	SecretFD int // 0 means that the secret comes from the environment or from SecretFile
+	Together int // how many nodes "weir up" starts together; 0 in a standalone node
 
 	// serviceManager is the notification socket of the service manager, such as systemd. It is empty if there is none.
 	serviceManager platform.ServiceManager
@@ -79,10 +82,8 @@ type startConfig struct {
 	stopForIncompatibleFile func(reason error)
 }
 
-// newStartCommand returns "weir start", which runs one node until it is stopped.
-//
-// The command has two kinds of callers. Users and service managers start standalone, long-running nodes. "weir up"
-// starts its child processes with it too, and passes hidden flags. A nonzero HelloFD identifies such a child.
+// newStartCommand returns "weir start", which runs one node until it is stopped. Users and service managers start
+// standalone, long-running nodes with it. "weir up" starts its children with it too, and passes hidden flags.
 func newStartCommand(funcs node.Funcs) *cobra.Command {
 	cfg := startConfig{Funcs: funcs, Memory: defaultNodeMemory, ShipCache: ship.DefaultCacheBytes, LogLevel: slog.LevelInfo}
 	cmd := &cobra.Command{
@@ -127,8 +128,8 @@ systemd with Type=notify, the node reports that it is ready as soon as its API a
 			return exitcode.Wrap(exitcode.Usage, err)
 		}
 		var running atomic.Pointer[node.Node]
-		// The second argument marks a child of "weir up". The function runs if the process must exit without draining, and
-		// calls Abandon to remove the node's Unix socket.
+		// The first signal cancels ctx, which makes the node drain. A child of "weir up" leaves Ctrl-C to its parent. The
+		// callback runs if the process must exit without draining, as on a second signal: Abandon removes the node's Unix socket.
 		ctx, stop := drainOnSignal(cmd.Context(), cfg.HelloFD != 0, func() { running.Load().Abandon() })
 		defer stop()
 		return runNode(ctx, cfg, cmd.ErrOrStderr(), &running)
@@ -221,7 +222,7 @@ func (cfg *startConfig) validate() error {
 // orchestrator. The name is allowed if it is in defined, the roles of the pipeline file.
 func (cfg *startConfig) rejectOrchestratorRole(defined map[string]pipefile.Role) error {
 	for _, role := range cfg.Roles {
-		if _, ok := defined[role]; !ok && slices.Contains(orchestratorAliases, role) {
+		if _, ok := defined[role]; !ok && slices.Contains(orchestratorRoleGuesses, role) {
 			return exitcode.Errorf(exitcode.Usage, "--role %s is no role of a pipeline: %s", role, electionHint)
 		}
 	}
@@ -243,20 +244,22 @@ func runNode(ctx context.Context, cfg startConfig, stderr io.Writer, running *at
 				stopServing(exitcode.Errorf(exitcode.Config, "%w; for weir apply, start this node with --await-apply", reason))
 			}
 		}
-		// Read the node ID that an earlier start stored in the data directory. buildNode reports any error.
+		// KeptID reads the node ID that an earlier start stored in the data directory. An error can be ignored here, because
+		// buildNode reads the ID again.
 		storedID, _ := node.KeptID(cfg.DataDir)
 		n, generatedSecret, err := buildNode(cfg, stderr, logBuffer, running)
 		if err != nil {
 			return err
 		}
 		if storedID != "" && cfg.File != "" {
+			// The node is restarting. In the background, handle a pipeline that had failed before. The deferred call stops that.
 			defer cfg.resumeFailedPipeline(ctx, n, log)()
 		}
 		if cfg.DataDir != "" {
-			platform.AddSpareProcs() // Raise GOMAXPROCS, since threads will block on the disk.
+			platform.AddSpareProcs() // Raise GOMAXPROCS, so that goroutines that block in fsync leave no core idle.
 		}
 		printStartupBanner(stderr, n, cfg, generatedSecret)
-		defer cfg.notifyServiceManager(ctx, n, log)()
+		defer cfg.notifyServiceManager(ctx, n, log)() // reports the node's state in the background, until runNode returns
 		logDraining := sync.OnceFunc(func() { log.Info("draining: a second signal stops at once") })
 		defer context.AfterFunc(ctx, logDraining)()
 		err = n.Run(serveCtx)
@@ -340,7 +343,8 @@ func buildNode(
 	}
 	if cfg.Together > 0 {
 		nc.Together = cfg.Together
-		// At shutdown, wait at a barrier until all nodes of "weir up" have drained.
+		// The whole cluster shuts down together. The node calls Drained when it has drained, and then waits at this barrier
+		// until all nodes have, because the others may still need it.
 		nc.Drained = supervisor.InheritBarrier().Arrive
 	}
 	storedID, err := node.KeptID(cfg.DataDir)
@@ -364,8 +368,8 @@ func buildNode(
 	if cfg.HelloFD != 0 {
 		dropSchedule(f, io.Discard) // Ignore any cron schedule in the file. The parent has told the user so.
 	}
-	// Basis is a fingerprint of the file's settings, with which the cluster compares later edits. Under "weir up", the
-	// data directory stores it instead.
+	// Basis is the baseline with which the cluster compares later edits of the file: a fingerprint of its settings. Under
+	// "weir up", the data directory stores that fingerprint instead.
 	if cfg.File != "" && cfg.HelloFD == 0 {
 		f.Pipeline.Basis = plan.EncodedFingerprint(f)
 	}
@@ -374,10 +378,11 @@ func buildNode(
 	}
 	if cfg.File != "" && cfg.stopForIncompatibleFile != nil {
 		// Admitted is called with the cluster's pipelines once the Raft log lists this node.
-		nc.Admitted = func(clusterPipelines []topology.Pipeline) { cfg.checkFileCompatible(f, clusterPipelines) }
+		nc.Admitted = func(clusterPipelines []topology.Pipeline) { cfg.stopIfFileIncompatible(f, clusterPipelines) }
 	}
 	if cfg.File != "" && cfg.HelloFD != 0 {
-		nc.Expected = make(map[string]int) // how many nodes of each role the taps wait for
+		// Expected gives the number of nodes of each role that the taps wait for before they read. It is unrelated to --expect.
+		nc.Expected = make(map[string]int)
 		for name, role := range f.Roles {
 			nc.Expected[name] = role.Nodes
 		}
@@ -395,8 +400,9 @@ func buildNode(
 	return n, generated, err
 }
 
-// buildRole assembles the role that a --role flag names. A standalone node adopts the role's settings from the cluster.
-// A child of "weir up" uses those in the file, which is newer than the state in its data directory.
+// buildRole assembles the role that a --role flag names. On a standalone node, the role adopts the settings that the
+// Raft log has for it, wherever they differ from the file. A child of "weir up" always uses the file, because the user
+// may have edited it since the earlier run that left a log in the data directory.
 func (cfg *startConfig) buildRole(f *pipefile.File, name string, env assemble.Env) (node.Role, error) {
 	name = cfg.qualifiedRoleName(f, name)
 	nameInFile := strings.TrimPrefix(name, f.Pipeline.Name+"/")
@@ -441,9 +447,11 @@ func (cfg *startConfig) resolveSecret(isMember bool, stderr io.Writer) (secret, 
 	return nil, nil, exitcode.Wrap(exitcode.Usage, err)
 }
 
-// machineName returns the hostname, which identifies the local files of a node whose ID changes with each start. It
-// returns "" if the node has a fixed --id, or if the hostname is localhost. Many machines have that name, and two
-// machines with the same name would mistake each other's files for their own.
+// machineName returns the name under which taps store their positions in this machine's local files. That is the
+// hostname, so that a node whose ID changes with each start still finds them.
+//
+// It returns "", which selects the node's ID instead, if the node has a fixed --id or if the hostname is localhost. Many
+// machines have that name, and would use each other's positions.
 func (cfg *startConfig) machineName(hostname func() (string, error)) string {
 	name, _ := hostname()
 	if first, _, _ := strings.Cut(name, "."); cfg.ID != "" || first == "localhost" {

@@ -20,13 +20,15 @@ import (
 	"weir/topology"
 )
 
-// checkFileCompatible compares the node's pipeline file with the pipelines in the cluster's Raft log. It stops the node
-// if the file changes a tap or sink of this node in such a way that the pipeline could not continue.
-func (cfg *startConfig) checkFileCompatible(f *pipefile.File, pipelines []topology.Pipeline) {
+// stopIfFileIncompatible compares f, the pipeline file that "weir start" was given with --file, with the pipelines in the
+// cluster's Raft log. It stops the node if f changes a tap or sink of this node in such a way that the pipeline could not
+// continue.
+func (cfg *startConfig) stopIfFileIncompatible(f *pipefile.File, pipelines []topology.Pipeline) {
 	// Plan the file in the run mode of `weir start`.
 	p := plan.New(f, cfg.longRunningMode())
 	for _, current := range pipelines {
 		for _, role := range cfg.Roles {
+			// The qualified name has the form PIPELINE/ROLE. Remove the prefix to get the name that the file uses.
 			name := strings.TrimPrefix(cfg.qualifiedRoleName(f, role), current.Name+"/")
 			if _, inFile := f.Roles[name]; !inFile || current.Name != f.Pipeline.Name {
 				continue
@@ -48,11 +50,11 @@ func (cfg *startConfig) checkFileCompatible(f *pipefile.File, pipelines []topolo
 // The returned function stops the polling and waits for it.
 func (cfg *startConfig) resumeFailedPipeline(ctx context.Context, n *node.Node, log *slog.Logger) (stop func()) {
 	if isReadOnce(cfg.File) {
-		return func() {} // The file cannot be read a second time.
+		return func() {} // The file is a pipe or stdin, and was consumed when the node started.
 	}
 	f, err := cfg.loadPipelineFile()
 	if err != nil {
-		return func() {} // The file has changed since the roles were built.
+		return func() {} // The file loaded when the node started, so it must have been edited or removed since.
 	}
 	ctx, cancel := context.WithTimeout(ctx, session.ResumeTimeout)
 	var wg sync.WaitGroup
@@ -61,18 +63,19 @@ func (cfg *startConfig) resumeFailedPipeline(ctx context.Context, n *node.Node, 
 			st, err := n.Status(ctx)
 			p := findPipeline(st, f.Pipeline.Name)
 			switch {
-			// Poll again if there is no status or quorum yet. Also wait while the cluster's feature version is too old to store
-			// the edge settings of f. A data directory from an older release needs a moment to raise that version.
+			// Poll again if there is no status or quorum yet. A single node also waits until the cluster's feature version supports
+			// the settings on the edges of f, since it could not apply f before. That takes a moment after an upgrade.
 			case err != nil || !st.Quorum || len(st.Nodes) == 1 && !session.CanStoreEdges(st, f):
-			// No record has been read, so the failure predates the restart. p.GoesOn is true if applying the file would resume
-			// the pipeline instead of starting it over.
+			// The pipeline has failed although this process has read no record, so the failure predates the restart. p.GoesOn is true
+			// if applying the file would resume the pipeline instead of starting it over.
 			case p.State == "failed" && len(st.Nodes) == 1 && p.RecordsIn == 0 && p.GoesOn:
-				// A revision is a request to apply the file, as `weir apply` does. Its Basis is a fingerprint of the file's settings,
-				// with which later edits are compared.
+				// A revision is a request to apply the file, as `weir apply` does. Version makes it fail if the pipeline has changed in
+				// the meantime. Basis is a fingerprint of the file's settings, with which later edits are compared.
 				rev := session.NewRevision(f)
 				rev.Version = p.Version
 				rev.Pipeline.Basis = plan.EncodedFingerprint(f)
 				switch change, err := n.Apply(ctx, rev); {
+				// The file was edited in such a way that the pipeline would have to start over, so the revision was rejected.
 				case change.NeedsFromStart && cfg.stopForIncompatibleFile != nil:
 					cfg.stopForIncompatibleFile(errors.New(change.Refused)) // Refused is the reason for the rejection.
 				case err != nil:

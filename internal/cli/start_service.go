@@ -25,9 +25,9 @@ const (
 	serviceStatusInterval = time.Second
 )
 
-// serviceNodeAddr returns the address of the node that runs as this machine's system service. It is the fallback for a
-// user who runs no node. It does not apply if the user has set a nonstandard XDG_RUNTIME_DIR, which selects only the
-// nodes in that directory.
+// serviceNodeAddr returns the address of the node that runs as this machine's system service. Subcommands turn to that
+// node when they find no socket of a node that the user has started, which they look for under XDG_RUNTIME_DIR. A user
+// who has set that variable to a nonstandard directory means only the nodes there, so the service is then ignored.
 func serviceNodeAddr() (addr string, _ error) {
 	if dir := os.Getenv("XDG_RUNTIME_DIR"); dir == "" || dir == fmt.Sprintf("/run/user/%d", os.Getuid()) {
 		switch _, err := os.Stat(serviceSocket); {
@@ -84,7 +84,7 @@ func isServingAt(ctx context.Context, addr string) bool {
 	return err == nil && pid == os.Getpid() && api.Do(ctx, addr, "GET /livez", nil, nil) == nil
 }
 
-// serviceStatusLine returns the line that "systemctl status" shows.
+// serviceStatusLine returns the line that "systemctl status" shows. v is what the node currently knows of its cluster.
 func serviceStatusLine(v node.View) string {
 	switch {
 	case !v.Quorum && len(v.Voters) == 0:

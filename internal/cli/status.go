@@ -85,13 +85,13 @@ func (cfg *statusConfig) setUpCommand(cmd *cobra.Command) {
 	flags.BoolVar(&cfg.JSON, "json", false, "print JSON; with --watch, a line each time")
 	flags.BoolVarP(&cfg.Watch, "watch", "w", false, "show it every second until Ctrl-C")
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, _ []string) error {
-		v := liveView{cfg.fetchAndFormat, cfg.JSON}
+		view := liveView{cfg.fetchAndFormat, cfg.JSON} // prints the text once, or refreshes it every second
 		if cfg.Watch {
 			ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGINT, syscall.SIGTERM)
 			defer stop()
-			return v.watch(ctx, cmd.OutOrStdout(), cmd.ErrOrStderr())
+			return view.watch(ctx, cmd.OutOrStdout(), cmd.ErrOrStderr())
 		}
-		return v.printOnce(cmd.Context(), cmd.OutOrStdout())
+		return view.printOnce(cmd.Context(), cmd.OutOrStdout())
 	})
 }
 
@@ -108,9 +108,9 @@ func (cfg *statusConfig) fetchAndFormat(ctx context.Context) (string, error) {
 		if cfg.Nodes {
 			value = st.Nodes
 		}
-		err = writeJSON(b, value, !cfg.Watch)
+		err = writeJSON(b, value, !cfg.Watch) // indented, unless --watch needs each status on one line
 	case cfg.Nodes:
-		writeNodes(b, st, true)
+		writeNodes(b, st, true) // true adds the HASH column
 		return strings.TrimPrefix(b.String(), "\n"), nil
 	default:
 		err = writeStatus(b, st)
@@ -123,14 +123,14 @@ func writeStatus(w io.Writer, st api.Status) error {
 	b := new(strings.Builder)
 	fmt.Fprintf(b, "cluster %.8s, %s\n", st.Cluster, formatLeadership(st))
 	writeStepDownReason(b, st.Elections)
-	writeFailureRisks(b, st.Risks)
+	writeFailureRisks(b, st.Risks) // machines or zones that are a single point of failure
 	writeUnhealthyDisks(b, st.SickDisks)
 	writePipelines(b, st.Pipelines)
 	for _, p := range st.Pipelines {
 		writeSchedule(b, p)
 	}
 	writePartitions(b, st.Pipelines)
-	writeCallStats(b, st.Pipelines)
+	writeCallStats(b, st.Pipelines) // the columns CALLS, REPEATED and REMEMBERED of statusHelp
 	writeShards(b, st.Pipelines)
 	writeEdges(b, st.Edges)
 	writeNodes(b, st, false)
@@ -186,8 +186,8 @@ func writePipelines(b *strings.Builder, pipelines []api.Pipeline) {
 	t := terminal.NewTable(columns...)
 	for _, p := range pipelines {
 		state := p.State
-		// A tap lags if its unacked input (Behind) is more than 10 seconds of work, which sets Far. Total is the size of
-		// bounded input, and 0 for unbounded input. Only unbounded input marks the pipeline as behind.
+		// Lag.Far is set if a tap's unacked input is more than 10 seconds of work. Lag.Total is the size of bounded input, and 0
+		// for unbounded input. Only a lag in unbounded input marks the pipeline as behind.
 		isLagging := func(r api.RoleLag) bool { return r.Lag.Far && r.Lag.Total == 0 }
 		if state == "running" && slices.ContainsFunc(p.RoleLags, isLagging) {
 			state += " (behind)"
@@ -203,8 +203,10 @@ func writePipelines(b *strings.Builder, pipelines []api.Pipeline) {
 		if p.Reason != "" {
 			fmt.Fprintf(b, "%s %s: %s\n", p.Name, p.State, terminal.Sanitize(p.Reason))
 		}
-		// GoesOn means that a failed pipeline resumes from its checkpoints instead of starting over. A cron schedule starts
-		// runs that either submit a job or, if Job is empty, let the taps read. The second kind retries a failed pipeline.
+		// GoesOn means that a failed pipeline resumes from its checkpoints instead of starting over.
+		//
+		// Each run of a cron schedule either submits a job, or starts the taps, in which case the run's Job is empty. A schedule
+		// that starts the taps also restarts a failed pipeline at its next run.
 		if p.State == "failed" && p.GoesOn && p.Schedule != nil && len(p.Schedule.Runs) > 0 && p.Schedule.Runs[0].Job == "" {
 			fmt.Fprintf(b, "%s: its next run tries again, and weir trigger %[1]s starts one now\n", p.Name)
 		} else if p.State == "failed" && p.GoesOn {
@@ -216,12 +218,12 @@ func writePipelines(b *strings.Builder, pipelines []api.Pipeline) {
 			fmt.Fprintf(b, "%s: %s\n", p.Name, terminal.Sanitize(w.Text))
 		}
 		for _, r := range p.RoleLags {
-			unfinished := r.Lag.Total > 0 && r.Lag.Behind > 0 // bounded input, of which some is not yet acked
+			unfinished := r.Lag.Total > 0 && r.Lag.Behind > 0 // Behind is how much of this bounded input is not yet acked.
 			if r.Lag.Far || unfinished || r.Error != "" {
 				fmt.Fprintf(b, "%s: %s\n", p.Name, terminal.Sanitize(r.Text))
 			}
 		}
-		writeCountedSince(b, p)
+		writeCounterResetNotice(b, p)
 		writeIdleReasons(b, p)
 		for _, d := range p.Dead {
 			name := p.Name + "/" + d.Role
@@ -229,19 +231,20 @@ func writePipelines(b *strings.Builder, pipelines []api.Pipeline) {
 		}
 		writeUnhealthyNodes(b, p.Name, p.Sick)
 		writeSkippedInput(b, "", p)
+		// Warn of records that may be stored twice, because a retry gave different output.
 		writeNondeterminismWarning(b, p.Name+": ", p.Nondeterministic)
-		for _, m := range p.Missing { // fields that most lines lacked
+		for _, m := range p.Missing { // fields that the pipeline reads, but that most lines did not have
 			fmt.Fprintf(b, "%s: %s\n", p.Name, formatMissingField(m))
 		}
-		if len(p.Ending) > 0 { // edges and roles of earlier versions that are still draining
+		if len(p.Ending) > 0 { // Ending lists the edges and roles that an edit has removed, and that are still draining.
 			fmt.Fprintf(b, "%s: ending, with what is in flight there: %s\n", p.Name, strings.Join(p.Ending, ", "))
 		}
 	}
 }
 
-// writeCountedSince prints since when the IN and OUT totals of a pipeline are complete, if a node restart has reset
-// some of the counters.
-func writeCountedSince(b *strings.Builder, p api.Pipeline) {
+// writeCounterResetNotice prints the times since which the IN and OUT totals of a pipeline are complete, if a node
+// restart has reset some of the counters.
+func writeCounterResetNotice(b *strings.Builder, p api.Pipeline) {
 	var parts []string
 	if p.InSinceMS != 0 {
 		parts = append(parts, "IN since "+formatUnixMilli(p.InSinceMS))
@@ -276,7 +279,7 @@ func writePartitions(b *strings.Builder, pipelines []api.Pipeline) {
 	columns := withLagColumn(pipelines, "PARTITION", "READ BY", ">READ", ">ACKED", "STATE")
 	t := terminal.NewTable(columns...)
 	for _, p := range pipelines {
-		for _, tap := range p.Taps {
+		for _, tap := range p.Taps { // Despite its name, Taps has one entry for each partition.
 			if tap.Claim == 0 { // The Raft log has no claim for this partition.
 				continue
 			}

@@ -34,13 +34,13 @@ func newStatusLeaderCommand() *cobra.Command {
 	return cmd
 }
 
-// writeLeader prints the leader's node ID or process ID. A status keeps naming a dead leader until the next election,
-// so writeLeader fails unless the leader has responded. Otherwise a script might signal a stale process ID, or 0, which
-// means the script's own process group.
+// writeLeader prints the leader's node ID or process ID. The cluster's status keeps naming a dead leader until the next
+// election, so writeLeader fails unless the leader has responded. A script may pass the process ID to kill. A dead leader's
+// would be stale or 0, and kill 0 signals the script's own process group.
 func writeLeader(w io.Writer, st api.Status, printPID bool) error {
 	i := slices.IndexFunc(st.Nodes, func(n api.Node) bool { return n.ID == st.Leader })
 	if i < 0 || !st.Quorum || !slices.Contains(st.VotersThere, st.Leader) { // VotersThere lists the voters that responded.
-		return exitcode.Errorf(exitcode.Busy, "no node leads at the moment: try again, or see weir status")
+		return exitcode.Errorf(exitcode.Busy, "no node leads at the moment: try again, or see weir status") // Busy is exit code 75.
 	}
 	if printPID {
 		_, err := fmt.Fprintln(w, st.Nodes[i].PID)

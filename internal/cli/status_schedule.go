@@ -11,7 +11,8 @@ import (
 	"weir/node/api"
 )
 
-// maxRunsShown is how many of a pipeline's runs the table lists. The JSON output has all that the cluster retains.
+// maxRunsShown is how many of a scheduled pipeline's runs "weir status" lists. Its JSON output has all the runs that the
+// cluster retains.
 const maxRunsShown = 5
 
 // writeSchedule writes the section of "weir status" for a pipeline with a cron schedule: the next run and a table of
@@ -22,7 +23,7 @@ func writeSchedule(b *strings.Builder, p api.Pipeline) {
 		return
 	}
 	zone, err := cron.LoadZone(s.Zone)
-	if err != nil { // The node's time zone database is newer than ours.
+	if err != nil { // The node knows a time zone that this machine's database lacks.
 		zone = time.UTC
 	}
 	formatTime := func(ms int64, ifZero string) string {
@@ -39,13 +40,13 @@ func writeSchedule(b *strings.Builder, p api.Pipeline) {
 		if run.Ended() {
 			took = formatMicros((run.EndedMS - run.StartedMS) * 1000)
 		}
-		remark := run.Reason
-		if run.Job != "" {
-			remark = "weir jobs show " + run.Job
+		note := run.Reason // why the run failed, if it did
+		if run.Job != "" { // The run submitted a job, so point to the command that shows the details.
+			note = "weir jobs show " + run.Job
 		}
 		// A run that was started manually has no due time, and is shown as "triggered".
 		t.AddRow(strconv.FormatUint(run.Number, 10), string(run.State), formatTime(run.DueMS, "triggered"), formatTime(run.StartedMS, "-"),
-			took, truncateToLine(remark, 2*maxReasonWidth))
+			took, truncateToLine(note, 2*maxReasonWidth))
 	}
 	if !t.IsEmpty() {
 		t.Render(b, "")

@@ -8,7 +8,8 @@ import (
 	"weir/node/api"
 )
 
-// writeStepDownReason adds a line to "weir status" if the previous leader handed over because it was performing badly.
+// writeStepDownReason adds a line to "weir status" if the previous Raft leader stepped down because it was unhealthy.
+// elections lists the changes of leader, oldest first, and only such a change has a Reason.
 func writeStepDownReason(b *strings.Builder, elections []api.Election) {
 	if n := len(elections); n > 0 && elections[n-1].Reason != "" {
 		fmt.Fprintln(b, terminal.Sanitize(elections[n-1].Reason))
@@ -24,7 +25,7 @@ func writeFailureRisks(b *strings.Builder, risks []api.Risk) {
 			domain = "zone " + r.Zone
 		}
 		affected := r.Roles
-		if r.Quorum {
+		if r.Quorum { // The voters outside this machine or zone are not a majority.
 			affected = append([]string{"the quorum"}, affected...)
 		}
 		fmt.Fprintf(b, "losing %s would stop %s\n", terminal.Sanitize(domain), strings.Join(affected, ", "))

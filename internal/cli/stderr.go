@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// stderrStallTimeout is how long the reader of stderr may make no progress before a process that was told to stop exits
-	// without flushing.
+	// stderrStallTimeout applies to a process that was told to stop. If one write to stderr blocks for that long, the
+	// process exits without writing the rest.
 	stderrStallTimeout = 5 * time.Second
 	// finalFlushTimeout is how long a process that must exit immediately waits for its log to be written.
 	finalFlushTimeout = time.Second
@@ -26,14 +26,15 @@ const (
 var stderrQueue = &terminal.LogQueue{Out: os.Stderr}
 
 // flushStderr waits until stderrQueue has been written, before cmd exits with code. Normally there is no time limit,
-// since a run's summary is part of its result and the reader may be a pager. The wait is bounded for "weir start" and
-// after an interrupt or timeout, since a service must be able to stop while its log is stuck.
+// since a run's summary is part of its result and the reader may be a pager. But a service must be able to stop even
+// if nobody reads its stderr. For "weir start", and after an interrupt or timeout, flushStderr therefore gives up on a
+// write that blocks.
 func flushStderr(cmd *cobra.Command, code int) {
-	timeout := time.Duration(math.MaxInt64)
+	stallTimeout := time.Duration(math.MaxInt64)
 	if cmd.Name() == "start" || code == exitcode.Interrupted || code == exitcode.TimedOut {
-		timeout = stderrStallTimeout
+		stallTimeout = stderrStallTimeout
 	}
-	stderrQueue.Flush(context.Background(), timeout)
+	stderrQueue.Flush(context.Background(), stallTimeout)
 }
 
 // exitImmediately terminates this process and its descendants, after a brief attempt to flush stderr.

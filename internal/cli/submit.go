@@ -25,24 +25,24 @@ import (
 )
 
 const (
-	// maxConcurrentJobCalls limits how many lines of a file of jobs may each have an HTTP request in flight. With --wait,
-	// every unfinished job has such a request.
+	// maxConcurrentJobCalls limits the HTTP requests in flight when a file of jobs is submitted. With --wait, each
+	// unfinished job has a request of its own.
 	maxConcurrentJobCalls = 512
 	// jobReadAheadLines is how many lines are read ahead without --wait. Lines are submitted in batches of up to
 	// api.BatchJobsMax, and this covers the batch in flight and the next one.
 	jobReadAheadLines = 2 * api.BatchJobsMax
-	// maxJobLineBytes limits the length of a line in a file of jobs. It exceeds the size limit of a document, toward which
-	// whitespace does not count.
+	// maxJobLineBytes limits the length of a line in a file of jobs. It is larger than the size limit of a job's document,
+	// because that limit applies only after whitespace has been removed.
 	maxJobLineBytes = 1 << 20
 )
 
 // submitConfig holds the flags and arguments of "weir submit".
 type submitConfig struct {
-	api.Submit
-	addr   string
-	file   string
-	wait   bool
-	asJSON bool
+	api.Submit // the job's pipeline, document and options
+	addr       string
+	file       string
+	wait       bool
+	asJSON     bool
 }
 
 // newSubmitCommand returns "weir submit", which submits JSON documents as jobs: either one from the command line, or
@@ -64,7 +64,7 @@ With -f each line of the file is a job, and the jobs keep that order. submit the
 and prints the ids or results in input order. With -f and --wait, --delay counts from the first line.`,
 		Example: `  weir submit pages '{"url": "https://example.org"}' --wait` + "\n" +
 			"  weir submit pages -f urls.jsonl --wait >results.jsonl",
-		ValidArgsFunction: completeNames(pipelineNames),
+		ValidArgsFunction: newNameCompleter(pipelineNames),
 	}
 	flags := cmd.Flags()
 	addAddrFlag(flags, &cfg.addr)
@@ -157,7 +157,7 @@ func (cfg submitConfig) encodeOptions() string {
 // validateJob calls job.Check. If the document is invalid, it adds a hint about the likely mistake to the error.
 func validateJob(job api.Submit) error {
 	err := job.Check()
-	if apiErr, _ := errors.AsType[*api.Error](err); apiErr != nil && apiErr.Exit == exitcode.Data {
+	if apiErr, _ := errors.AsType[*api.Error](err); apiErr != nil && apiErr.Exit == exitcode.Data { // the error is about the document
 		apiErr.Text += jsonl.ErrorHint(job.Doc)
 	}
 	return err
@@ -169,14 +169,16 @@ func (cfg submitConfig) submitJob(ctx context.Context, send jobRequestFunc) (job
 	if err := validateJob(cfg.Submit); err != nil {
 		return job, err
 	}
+	// A generated ID serves only to make retries of this request safe. cfg.RandomID marks one that the caller has generated.
 	if cfg.ID == "" || cfg.RandomID {
-		// Tell the cluster that the ID is random, so that it need not remember the ID to detect a later resubmission.
+		// Tell the cluster that the ID is generated. Unlike an ID that the user chose, it will not be submitted again later,
+		// so the cluster need not remember it.
 		send = send.withRandomIDs
 	}
-	cfg.ID = cmp.Or(cfg.ID, api.NewJobID()) // A fixed ID makes retries idempotent.
+	cfg.ID = cmp.Or(cfg.ID, api.NewJobID()) // All retries use the same ID, so they create only one job.
 	route := api.Path("POST /v1/pipelines/%s/jobs", cfg.Pipeline) + cfg.encodeOptions()
-	// A busy pipeline may drop a finished job from its history before the client polls for it. A request with a wait
-	// parameter, however short, makes the node retain the result for the next request.
+	// The cluster keeps only a limited number of finished jobs, so a busy pipeline may drop this one before the client polls
+	// for it. A request with a "wait" parameter, however short, makes the node retain the result for the next request.
 	switch {
 	case cfg.wait && cfg.file != "":
 		route += "&wait=1s" // Most jobs then need no second request.
@@ -193,17 +195,17 @@ func (cfg submitConfig) submitJob(ctx context.Context, send jobRequestFunc) (job
 
 // awaitAndPrintResult waits for job to finish and prints its result. If the job has none, the error says why.
 func awaitAndPrintResult(cmd *cobra.Command, client *jobClient, job api.Job, asJSON bool) error {
-	con := terminal.NewConsole(cmd.ErrOrStderr())
-	con.SetProgress(fmt.Sprintf("waiting for job %s, which goes on after Ctrl-C", job.ID))
+	console := terminal.NewConsole(cmd.ErrOrStderr())
+	console.SetProgress(fmt.Sprintf("waiting for job %s, which goes on after Ctrl-C", job.ID))
 	existed := job.Existed
 	job, err := client.waitForJob(cmd.Context(), job)
 	job.Existed = existed
-	con.SetProgress("")
+	console.SetProgress("")
 	if err != nil {
 		return err
 	}
-	if job.Partial {
-		con.PrintLine("weir: " + formatPartialResult(job))
+	if job.Partial { // the job has a result, although a part of it failed
+		console.PrintLine("weir: " + formatPartialResult(job))
 	}
 	return cmp.Or(printJob(cmd.OutOrStdout(), job, string(job.Result), asJSON), jobError(job))
 }
@@ -232,8 +234,8 @@ func jobFailureReason(job api.Job) string {
 	return strings.Trim(job.Failure.Role+": "+job.Failure.Reason, ": ")
 }
 
-// jobError returns the reason why a finished job has no result, including the skipped roles and the tail of the
-// program's stderr. It returns nil if the job succeeded.
+// jobError returns the reason why a finished job has no result, or nil if the job succeeded. The error includes the
+// roles that the failure kept the job from reaching, and the tail of the program's stderr.
 func jobError(job api.Job) error {
 	err := job.Err()
 	if err != nil && len(job.Skipped) > 0 {
@@ -287,18 +289,18 @@ func (cfg submitConfig) submitFile(cmd *cobra.Command) error {
 		close(printQueue)
 	}()
 	out := cmd.OutOrStdout()
-	con := terminal.NewConsole(cmd.ErrOrStderr())
-	// con.Live enables the progress line. Disable it if stdout is a terminal, where the output itself shows the progress.
-	con.Live = con.Live && !terminal.IsInteractive(out)
-	defer con.SetProgress("")
+	console := terminal.NewConsole(cmd.ErrOrStderr())
+	// console.Live enables the progress line. Disable it if stdout is a terminal, where the output itself shows the progress.
+	console.Live = console.Live && !terminal.IsInteractive(out)
+	defer console.SetProgress("")
 	lines, failed, shownAt := 0, 0, time.Time{}
 	for line := range printQueue {
-		if now := time.Now(); now.Sub(shownAt) > jobRetryDelay {
-			con.SetProgress(fmt.Sprintf("%s: %s so far", cfg.Pipeline, formatPlural(uint64(lines), "job")))
+		if now := time.Now(); now.Sub(shownAt) > jobRetryDelay { // The retry delay also serves as the interval between progress updates.
+			console.SetProgress(fmt.Sprintf("%s: %s so far", cfg.Pipeline, formatPlural(uint64(lines), "job")))
 			shownAt = now
 		}
 		<-line.done
-		ok, err := cfg.printLineResult(out, con, line)
+		ok, err := cfg.printLineResult(out, console, line)
 		if err != nil {
 			return err
 		}
@@ -310,7 +312,7 @@ func (cfg submitConfig) submitFile(cmd *cobra.Command) error {
 		return err
 	}
 	if warning != "" {
-		con.PrintLine(warning)
+		console.PrintLine(warning)
 	}
 	if failed > 0 {
 		return exitcode.Errorf(exitcode.Failed, "%d of %s failed", failed, formatPlural(uint64(lines), "job"))
@@ -320,10 +322,11 @@ func (cfg submitConfig) submitFile(cmd *cobra.Command) error {
 
 // printLineResult prints the outcome of a line's job, and reports whether it succeeded. It returns an error only for a
 // failure that would affect the following lines too.
-func (cfg submitConfig) printLineResult(out io.Writer, con *terminal.Console, line *lineJob) (ok bool, err error) {
-	report := func(msg any) { con.PrintLine(fmt.Sprintf("weir: line %d: %v", line.number, msg)) }
+func (cfg submitConfig) printLineResult(out io.Writer, console *terminal.Console, line *lineJob) (ok bool, err error) {
+	report := func(msg any) { console.PrintLine(fmt.Sprintf("weir: line %d: %v", line.number, msg)) }
 	apiErr, _ := errors.AsType[*api.Error](line.err)
 	switch job := line.job; {
+	// These errors affect only this line: its document is invalid, or its job was accepted but can no longer be found.
 	case apiErr != nil && (apiErr.Exit == exitcode.Data || apiErr.Status == http.StatusNotFound && job.ID != ""):
 		report(line.err)
 		return false, nil

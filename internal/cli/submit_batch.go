@@ -15,18 +15,19 @@ import (
 )
 
 const (
-	// maxBatchBytes is the size limit of a request body, which is twice that of a document, minus some space for the
-	// enclosing JSON.
+	// maxBatchBytes limits the jobs in one request. A request body may be twice as large as the largest document, and 64
+	// bytes of it are left for the enclosing JSON.
 	maxBatchBytes = 2*api.DocBytesMax - 64
-	// minBatchBackoff is the first delay when the pipeline is full. The delay doubles up to jobRetryDelay.
+	// minBatchBackoff is the first delay when the pipeline is full, which means that its backlog of jobs is at its limit.
+	// The delay doubles up to jobRetryDelay.
 	minBatchBackoff = 5 * time.Millisecond
 	// stallWarningDelay is how long the pipeline may accept no job before the user is warned.
 	stallWarningDelay = 3 * time.Second
 )
 
-// A jobIDGenerator produces the IDs for the jobs of a file: 60 random bits followed by a counter. Consecutive IDs are
-// adjacent in the copy-on-write index of the cluster's job backlog, so applying a batch copies only a few index nodes
-// instead of one for each job.
+// A jobIDGenerator produces the IDs for the jobs of a file: 60 random bits followed by a counter. The cluster indexes its
+// backlog by ID, in a copy-on-write tree. Consecutive IDs are adjacent there, so applying a batch copies only a few parts
+// of the tree instead of one for each job.
 type jobIDGenerator struct {
 	prefix string
 	count  uint16
@@ -102,10 +103,10 @@ func (b *jobBatcher) nextBatch(batchSize int) (batch api.JobBatch, err error) {
 		Timeout: api.Duration{Duration: b.cfg.Timeout}, Callback: b.cfg.Callback, AllowPartial: b.cfg.AllowPartial,
 		Delay: api.Duration{Duration: b.cfg.Delay}, At: b.cfg.At, Priority: b.cfg.Priority, ID: b.pending[0].id,
 	}
-	options, err := json.Marshal(job)
+	jobWithoutDoc, err := json.Marshal(job) // gives the bytes that each job adds besides its document
 	size := 0
 	for _, line := range b.pending[:min(batchSize, len(b.pending))] {
-		if size += len(options) + len(line.doc); size > maxBatchBytes {
+		if size += len(jobWithoutDoc) + len(line.doc); size > maxBatchBytes {
 			break
 		}
 		job.ID, job.Doc = line.id, line.doc
@@ -122,9 +123,11 @@ func (b *jobBatcher) sendBatch(ctx context.Context, batchSize int) (tried, resol
 		return 0, 0, err
 	}
 	var resp api.JobOutcomes
-	// With keep, the node retains the results for 5 s even if the job history drops them, so that --wait can poll.
+	// The cluster stores only a limited number of finished jobs, and may drop one before --wait first polls for it. The
+	// parameter "keep" makes the node retain the results for 5 s in any case.
 	route := api.Path("POST /v1/pipelines/%s/jobs/batch?keep=%s", b.cfg.Pipeline, fmt.Sprint(b.cfg.wait))
-	// Declare the job IDs to be random, so that the cluster need not retain them to detect resubmissions.
+	// The cluster normally retains the IDs of finished jobs, to detect that a job is submitted again. Nobody will reuse these
+	// IDs, so declare them to be random, which saves that space.
 	err = jobRequestFunc(b.client.callWithRetry).withRandomIDs(ctx, route, batch, &resp)
 	if err != nil {
 		return 0, 0, err
@@ -163,8 +166,9 @@ func (b *jobBatcher) handleAccepted(ctx context.Context, line *lineJob, job api.
 		line.finish(job, nil)
 		return
 	}
-	// With --wait, later lines are submitted only as earlier jobs finish. Replace --delay with the first job's start time
-	// (AtMS), so that those lines do not wait out the delay again.
+	// With --wait, the command reads only a limited number of lines ahead of the results, so later lines are submitted as
+	// earlier jobs finish. Replace --delay with AtMS, the time for which the first job is scheduled, so that those lines do
+	// not wait out the delay again.
 	if b.cfg.Delay > 0 {
 		b.cfg.Delay, b.cfg.At = 0, time.UnixMilli(job.AtMS)
 	}
@@ -178,7 +182,7 @@ func (b *jobBatcher) runUnbatched(ctx context.Context) {
 	for ; b.fillPending(1); b.pending = b.pending[1:] {
 		line, cfg := b.pending[0], b.cfg
 		cfg.ID, cfg.Doc = line.id, line.doc
-		cfg.RandomID = true // The cluster need not retain the ID to detect resubmissions.
+		cfg.RandomID = true // The ID will not be reused, so the cluster need not retain it.
 		sem <- struct{}{}
 		go func() { // exits when the job ends or ctx is done
 			job, err := cfg.submitJob(ctx, b.client.callWithRetry)

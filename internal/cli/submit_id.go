@@ -7,12 +7,13 @@ import (
 	"weir/node/api"
 )
 
-// A jobRequestFunc sends a request about jobs to a node. It is either jobClient.call or jobClient.callWithRetry.
+// A jobRequestFunc sends a request to a node's HTTP API for jobs, with or without retries. route is the method, the path
+// and the query. The response is decoded into out.
 type jobRequestFunc func(ctx context.Context, route string, body, out any) error
 
 // withRandomIDs sends a request that declares its job IDs to be random. A cluster normally retains the IDs of finished
-// jobs to detect resubmissions, which is unnecessary for random ones. An older node retains no IDs and rejects the
-// parameter, so the request is then repeated without it.
+// jobs, to detect that a user submits the same ID again. A random ID never recurs, so it need not be retained. An older
+// node retains no IDs and rejects the parameter, so the request is then repeated without it.
 func (send jobRequestFunc) withRandomIDs(ctx context.Context, route string, body, out any) error {
 	err := send(ctx, route+"&random_id=true", body, out)
 	if isOlderReleaseError(err) {
@@ -23,7 +24,9 @@ func (send jobRequestFunc) withRandomIDs(ctx context.Context, route string, body
 
 // describeExistingJob explains what "weir submit" did, given that a job with the same ID already existed.
 func describeExistingJob(job api.Job) string {
-	existing := job.Existed // the earlier job with this ID, as it was before the submission
+	// job is the node's response to the submission. Its field Existed describes the earlier job with this ID, as it was
+	// before the submission.
+	existing := job.Existed
 	existingState := existing.State + " at " + formatUnixMilli(existing.TimeMS)
 	switch existing.State {
 	case "scheduled":

@@ -29,9 +29,9 @@ const defaultCaseTimeout = 30 * time.Second
 
 // testConfig holds the flags of "weir test".
 type testConfig struct {
-	testcases.Runner
-	Set   map[string]string // the variables of --set
-	JUnit string            // the path of the JUnit XML report; empty means none
+	testcases.Runner                   // executes a single test case
+	Set              map[string]string // the values that --set gives to variables such as ${NAME} in the pipeline files
+	JUnit            string            // the path of the JUnit XML report; empty means none
 }
 
 // A loadedCase is a test case together with the pipeline file that it tests.
@@ -40,10 +40,10 @@ type loadedCase struct {
 	file *pipefile.File
 }
 
-// newTestCommand returns "weir test", which runs the test cases that users write for their pipeline files. The embedded
-// testcases.Runner executes each case; this file finds the cases and reports the results.
-func newTestCommand(funcs node.Funcs) *cobra.Command {
-	cfg := testConfig{Runner: testcases.Runner{Funcs: funcs}}
+// newTestCommand returns "weir test", which finds and runs the test cases that users write for their pipeline files, and
+// reports the results. goHandlers holds the Go code that a role can name with the key "go".
+func newTestCommand(goHandlers node.Funcs) *cobra.Command {
+	cfg := testConfig{Runner: testcases.Runner{Funcs: goHandlers}}
 	level := slog.LevelError
 	cmd := &cobra.Command{
 		Use:   "test [FILE...]",
@@ -76,7 +76,8 @@ file. A failure prints a diff and exits 1.`,
 		if err != nil { // Overwrite the report of an earlier run, so that it is not mistaken for this one's.
 			return cmp.Or(err, cfg.writeJUnitReport([]testcases.Result{{File: "weir test", Name: "read the tests", Failures: []string{err.Error()}}}))
 		}
-		// Stop on a signal. The argument false says that this process is not a child of "weir up".
+		// SIGINT or SIGTERM cancels ctx, which ends the current case and skips the rest. The other arguments say that "weir up"
+		// has not started this process, and that there is nothing to clean up if a second signal forces it to exit.
 		ctx, stop := drainOnSignal(cmd.Context(), false, func() {})
 		defer stop()
 		results, err := cfg.runCases(ctx, all, cmd.OutOrStdout())
@@ -92,13 +93,14 @@ func (cfg *testConfig) loadCases(args []string, stderr io.Writer) (all []loadedC
 		return nil, err
 	}
 	for _, path := range paths {
-		set := maps.Clone(cfg.Set)
-		// A file rejects variables that it does not use, so withhold those that are meant for another file.
-		maps.DeleteFunc(set, func(name, _ string) bool {
+		vars := maps.Clone(cfg.Set)
+		// Loading a file fails if it is given a variable that it does not use. Leave out the variables that only other files use.
+		// One that no file uses stays, so that it is reported.
+		maps.DeleteFunc(vars, func(name, _ string) bool {
 			uses := func(path string) bool { return testcases.ReferencesVariable(path, name) }
 			return !uses(path) && slices.ContainsFunc(paths, uses)
 		})
-		f, err := pipefile.Load(path, set, plan.Resolve)
+		f, err := pipefile.Load(path, vars, plan.Resolve)
 		if err != nil {
 			return nil, err
 		}
@@ -114,6 +116,7 @@ func (cfg *testConfig) loadCases(args []string, stderr io.Writer) (all []loadedC
 			return nil, exitcode.Errorf(exitcode.Config, "%s has no tests: add the key tests to it, or to %s.test.yaml", path, name)
 		}
 		for _, c := range fileCases {
+			// Check verifies that the variables, Go handlers and files of expected output that the case needs all exist.
 			if err := cfg.Check(path, f, c); err != nil {
 				return nil, err
 			}

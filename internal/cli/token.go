@@ -29,7 +29,7 @@ WEIR_TOKEN. The Unix socket of a node needs no token.`,
 }
 
 func newTokenCreateCommand() *cobra.Command {
-	var req api.NewToken
+	var req api.NewToken // the body of the request that creates a token
 	var rights []string
 	var ttl time.Duration
 	cmd := &cobra.Command{
@@ -45,16 +45,17 @@ func newTokenCreateCommand() *cobra.Command {
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	flags := cmd.Flags()
+	// newNodeClient adds the flag --addr to cmd. Its second argument is the help text of --json, and "" omits that flag.
 	client := newNodeClient(cmd, "")
 	flags.StringSliceVar(&rights, "can", []string{"read"}, "what the token allows: the `RIGHT` read, submit or admin, or a list with commas")
-	completeFlag(cmd, "can", "read", "submit", "admin")
+	setFlagCompletions(cmd, "can", "read", "submit", "admin")
 	flags.StringVar(&req.Pipeline, "for", "", "allow only requests that name this `PIPELINE`")
 	flags.DurationVar(&ttl, "ttl", 0, "let the token expire after this `TIME`, as 720h (default never)")
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
 		if flags.Changed("ttl") && ttl < time.Millisecond {
 			return exitcode.Errorf(exitcode.Usage, "--ttl %s: choose a time from 1ms on", ttl)
 		}
-		// Each right includes the lower ones, so the token's right (Can) is the highest that is listed.
+		// A token has a single permission level, req.Can. Each level includes the lower ones, so keep the highest that is listed.
 		for _, name := range rights {
 			switch right := api.Right(name); {
 			case !slices.Contains(api.Rights, right):
@@ -97,7 +98,7 @@ func formatTokenList(tokens []api.Token) string {
 		}
 		t.AddRow(token.Name, string(token.Can), cmp.Or(token.Pipeline, "-"), formatUnixMilli(token.CreatedMS), expires)
 	}
-	return formatTable(t, "tokens")
+	return formatTable(t, "tokens") // prints "no tokens" if the table is empty
 }
 
 func newTokenRevokeCommand() *cobra.Command {

@@ -21,8 +21,8 @@ import (
 // loadBarWidth is the width of a role's utilization bar, in characters.
 const loadBarWidth = 20
 
-// newTopCommand returns "weir top", a live view of the bottleneck report of "weir why" and of the measurements behind
-// it.
+// newTopCommand returns "weir top". It shows a live view of the report of "weir why", the subcommand that finds the
+// bottleneck of each pipeline, and of the measurements behind that report.
 func newTopCommand() *cobra.Command {
 	var once bool
 	cmd := &cobra.Command{
@@ -40,7 +40,7 @@ func newTopCommand() *cobra.Command {
 weir status --help explains the other columns.`,
 		Example:           "  weir top\n  weir top enrich --once --json | jq '.roles[0]'",
 		Args:              cobra.MaximumNArgs(1),
-		ValidArgsFunction: completeNames(pipelineNames),
+		ValidArgsFunction: newNameCompleter(pipelineNames),
 	}
 	client := newNodeClient(cmd, "print JSON, a line each time")
 	cmd.Flags().BoolVar(&once, "once", false, "show it once, and end")
@@ -69,6 +69,7 @@ weir status --help explains the other columns.`,
 		ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGINT, syscall.SIGTERM)
 		defer stop()
 		if fullScreen {
+			// Switch to the alternate screen now, and back on return. Typing q calls stop.
 			defer terminal.EnterFullScreen(terminal.Unwrap(w), stop)()
 		}
 		if err := v.watch(ctx, w, cmd.ErrOrStderr()); !errors.Is(err, exitcode.ErrInterrupted) {
@@ -83,7 +84,7 @@ weir status --help explains the other columns.`,
 // edges are prefixed with that of their pipeline, unless there is only one.
 func formatLoadTables(report api.Why) string {
 	qualify := func(pipeline, name string) string {
-		if len(report.Limits) == 1 { // Limits has the bottleneck of each pipeline.
+		if len(report.Limits) == 1 { // Limits has one entry for each pipeline, which names its bottleneck.
 			return name
 		}
 		return pipeline + "/" + name
@@ -112,7 +113,7 @@ func formatLoadTables(report api.Why) string {
 		edges.AddRow(qualify(e.Pipeline, e.From+" -> "+e.To), formatCount(uint64(math.Round(e.PerSecond))), formatCount(uint64(e.InflightRecords)),
 			fmt.Sprintf("%d/%d", e.CreditUsed, e.CreditLimit), formatCount(e.RedeliveredTotal), formatCount(e.DroppedTotal))
 	}
-	// HELD is the memory of a node's unacked records, and OF is its limit.
+	// The column HELD shows the memory that a node's unacked records take, and the column OF the limit on that memory.
 	nodes := terminal.NewTable("NODE", ">CPU", ">RSS", ">HELD", ">OF")
 	for _, n := range report.Nodes {
 		nodes.AddRow(n.ID, api.Percent(n.CPU), api.Size(n.RSSBytes), api.Size(n.HeldBytes), api.Size(n.MemoryBytes))
@@ -128,12 +129,12 @@ func formatLoadTables(report api.Why) string {
 // idle.
 func formatLoadBar(busy, blocked float64) string {
 	cells := func(fraction float64) int { return min(max(int(math.Round(fraction*loadBarWidth)), 0), loadBarWidth) }
-	working, used := cells(busy), max(cells(busy), cells(busy+blocked))
-	return strings.Repeat("█", working) + strings.Repeat("▒", used-working) + strings.Repeat("·", loadBarWidth-used)
+	busyCells, nonIdleCells := cells(busy), max(cells(busy), cells(busy+blocked))
+	return strings.Repeat("█", busyCells) + strings.Repeat("▒", nonIdleCells-busyCells) + strings.Repeat("·", loadBarWidth-nonIdleCells)
 }
 
-// formatRoleBars returns a utilization bar for each role of p, covering the time between two statuses. The bars go
-// below the progress line of a run.
+// formatRoleBars returns a utilization bar for each role of p, covering the time between two statuses. While a pipeline
+// runs in a terminal, the bars are shown below the line that reports its progress.
 func formatRoleBars(before, after api.Status, p api.Pipeline) string {
 	t := terminal.NewTable("", "", ">", ">")
 	for _, name := range p.Roles {

@@ -20,8 +20,9 @@ func newTriggerCommand() *cobra.Command {
 is paused.`,
 		Example:           "  weir trigger stock --wait",
 		Args:              argsBetween(1, 1, "a pipeline with a schedule, not %d arguments"),
-		ValidArgsFunction: completeNames(scheduledPipelineNames),
+		ValidArgsFunction: newNameCompleter(scheduledPipelineNames),
 	}
+	// newNodeClient adds the flags --addr and --json to cmd. The string is the help text of --json.
 	client := newNodeClient(cmd, "print the run as JSON")
 	cmd.Flags().BoolVar(&wait, "wait", false, "wait until the run has ended, and exit with its code")
 	cmd.RunE = wrapRunE(func(_ *cobra.Command, args []string) error { return triggerRun(client, args[0], wait) })
@@ -31,15 +32,16 @@ is paused.`,
 // triggerRun starts a run and prints its state. If wait is set, it first waits for the run to end. A failed run yields
 // an error with the run's exit code.
 func triggerRun(c *nodeClient, pipeline string, wait bool) error {
-	// jobClient is an HTTP client for the node's API. It is used here because it can retry.
-	ctx, client := c.cmd.Context(), &jobClient{addr: c.addr}
+	// c cannot retry a request, so the requests go through a jobClient. Despite its name, that can call any route of the API.
+	ctx, apiClient := c.cmd.Context(), &jobClient{addr: c.addr}
 	var run api.Run
-	if err := client.call(ctx, api.Path("POST /v1/pipelines/%s/runs", pipeline), nil, &run); err != nil {
+	if err := apiClient.call(ctx, api.Path("POST /v1/pipelines/%s/runs", pipeline), nil, &run); err != nil {
 		return explainOlderRelease(err, "schedules") // If the node is too old for schedules, advise an upgrade.
 	}
+	// This route is a long poll: the node responds when the run ends, or after jobPollTimeout.
 	route := api.Path("GET /v1/pipelines/%s/runs/%s?wait=%s", pipeline, strconv.FormatUint(run.Number, 10), jobPollTimeout.String())
 	for wait && !run.Ended() {
-		if err := client.callWithRetry(ctx, route, nil, &run); err != nil {
+		if err := apiClient.callWithRetry(ctx, route, nil, &run); err != nil {
 			return err
 		}
 	}
@@ -47,6 +49,7 @@ func triggerRun(c *nodeClient, pipeline string, wait bool) error {
 	if run.State != api.RunFailed {
 		return c.printResponse(run, fmt.Sprintf("%s is %s\n", name, run.State))
 	}
+	// With --json, print the failed run too. Without it, this prints nothing, and the error below reports the failure.
 	if err := c.printResponse(run, ""); err != nil {
 		return err
 	}

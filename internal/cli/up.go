@@ -51,17 +51,18 @@ every node reads it.`,
 }
 
 // up runs the pipeline file to completion. It must be called from the main goroutine, which is pinned to the main
-// thread: Linux sends a child process its parent-death signal as soon as the thread that started it exits.
+// thread. The reason is that each node process asks for a signal when its parent dies. Linux sends that signal when the
+// thread that started the child exits, and only the main thread is sure to live as long as this process.
 func (r *pipelineRunner) up(ctx context.Context) error {
 	switch {
 	case r.Voters < 1 || r.Voters > maxVoters:
 		return exitcode.Errorf(exitcode.Usage, "--voters %d: choose 1 to %d", r.Voters, maxVoters)
 	case r.KillAfter < 0:
 		return exitcode.Errorf(exitcode.Usage, "--kill-orchestrator %s: choose a time from 0 on", r.KillAfter)
-	case isReadOnce(r.File):
+	case isReadOnce(r.File): // for example, a Unix pipe or /dev/stdin
 		return exitcode.Errorf(exitcode.Usage, "%s can be read once only, and each node reads the pipeline file: write it to a file", r.File)
 	}
-	f, err := loadForRun(r.File, r.Set, r.con.Out)
+	f, err := loadForRun(r.File, r.Set, r.con.Out) // r.Set holds the variables given with --set
 	if err != nil {
 		return err
 	}
@@ -75,13 +76,14 @@ func (r *pipelineRunner) up(ctx context.Context) error {
 	return r.runInProcesses(ctx, f, run.LocalProcesses{Config: r.supervisorConfig(exe), Signals: signals})
 }
 
-// runInProcesses plans f for one process per node, and runs it in a session.
+// runInProcesses plans f for one process per node, and runs it in those processes.
 func (r *pipelineRunner) runInProcesses(ctx context.Context, f *pipefile.File, procs run.LocalProcesses) error {
 	p := plan.New(f, plan.RunMode{Place: plan.LocalProcesses, Machine: assemble.ThisMachine(), DataDir: r.DataDir != ""})
 	// A session holds what one run of the pipeline needs, and withSession opens and closes it around the callback.
 	return r.withSession(session.Config{Plan: p, Name: f.Pipeline.Name, Nodes: p.LocalNodes(r.Voters)}, func(s *session.Session) error {
 		usesStdout, readsTerminal := stdioUsage(p.File())
-		// The meter displays the progress of the run. Redrawing its bars would erase records on the terminal.
+		// The meter displays the progress of the run. It draws no bars if records are printed to stdout or typed on the
+		// terminal, because redrawing the bars would overwrite those lines.
 		r.meter.showBars = !usesStdout && !readsTerminal
 		r.meter.render(r.con)
 		defer r.con.SetProgress("")

@@ -12,11 +12,11 @@ import (
 )
 
 // writeUnhealthyNodes writes a line for each node that is unhealthy, or that has recovered after being ejected from its
-// role. The texts need no escaping, since the nodes have already made them printable.
+// role. SickNode.Text needs no terminal.Sanitize, since the cluster has already made it printable.
 func writeUnhealthyNodes(w io.Writer, pipeline string, nodes []api.SickNode) {
 	for _, n := range nodes {
-		// Over is true once the node has recovered or left. SickBack is the state of a node that has recovered, and Times
-		// counts how often the node was ejected.
+		// Print a node whose problem is not over yet. Also print one that is healthy again (SickBack), if it was ejected at
+		// least once (Times).
 		if !n.Over() || n.State == api.SickBack && n.Times > 0 {
 			fmt.Fprintf(w, "%s: %s\n", pipeline, n.Text)
 		}
@@ -30,12 +30,12 @@ func writeUnhealthyDisks(w io.Writer, disks []api.SickDisk) {
 	}
 }
 
-// formatUnhealthyNode describes what weir did about an unhealthy node during a run. roleSuffix names the node's role.
-// It may be empty, since users of "weir pipe" never see roles.
+// formatUnhealthyNode describes what weir did about an unhealthy node during a run. roleSuffix is printed after the
+// node's name, as in " of role parse". It is empty for "weir pipe", whose users write commands and never see role names.
 func formatUnhealthyNode(n api.SickNode, roleSuffix string) string {
 	action := "was taken out"
 	switch {
-	case n.Times == 0:
+	case n.Times == 0: // the node was never ejected
 		action = "was slow, and got less work"
 	case n.Times > 1:
 		action += fmt.Sprintf(" %d times", n.Times)
@@ -53,18 +53,18 @@ func warnUnhealthyNodes(w io.Writer, nodes []api.SickNode) {
 // writeSkippedInput writes a line for each tap role of p that has skipped bad input, totaled over its partitions. It
 // relies on p.Taps being sorted by role.
 func writeSkippedInput(w io.Writer, prefix string, p api.Pipeline) {
-	var sum api.Tap
+	var total api.Tap
 	for i, t := range p.Taps {
-		sum.SetAside += t.SetAside // SetAside is the number of malformed items that the tap has skipped.
-		sum.SetAsideReason = cmp.Or(sum.SetAsideReason, t.SetAsideReason)
+		total.SetAside += t.SetAside // SetAside is the number of malformed items that the tap has skipped.
+		total.SetAsideReason = cmp.Or(total.SetAsideReason, t.SetAsideReason)
 		if i+1 < len(p.Taps) && p.Taps[i+1].Role == t.Role {
 			continue
 		}
-		if sum.SetAside > 0 {
+		if total.SetAside > 0 {
 			fmt.Fprintf(w, "%s%s/%s: %s set aside, such as: %s\n",
-				prefix, p.Name, t.Role, formatPlural(sum.SetAside, "item"), terminal.Sanitize(sum.SetAsideReason))
+				prefix, p.Name, t.Role, formatPlural(total.SetAside, "item"), terminal.Sanitize(total.SetAsideReason))
 		}
-		sum = api.Tap{}
+		total = api.Tap{}
 	}
 }
 
@@ -79,8 +79,8 @@ func writeIdleReasons(w io.Writer, p api.Pipeline) {
 	}
 }
 
-// warnMissingFields prints a warning for each key, column or aggregate field that had no value in most lines, which
-// usually indicates a typo.
+// warnMissingFields prints a warning for each field that the pipeline refers to, but that had no value in most lines.
+// That usually indicates a typo. The field may be a routing key, a column of a table, or an input of an aggregate.
 func warnMissingFields(w io.Writer, missing []api.Missing) {
 	for _, m := range missing {
 		fmt.Fprintf(w, "weir: warning: %s\n", formatMissingField(m))
@@ -88,11 +88,11 @@ func warnMissingFields(w io.Writer, missing []api.Missing) {
 }
 
 // writeNondeterminismWarning warns about records that may be stored twice: a part of their output had been stored when
-// they were retried, and the retry produced different output. It writes nothing if records is 0.
-func writeNondeterminismWarning(w io.Writer, prefix string, records uint64) {
-	if records > 0 {
+// they were retried, and the retry produced different output. It writes nothing if recordCount is 0.
+func writeNondeterminismWarning(w io.Writer, prefix string, recordCount uint64) {
+	if recordCount > 0 {
 		fmt.Fprintf(w, "%sthe lines of %s may be stored or counted twice: a result was half stored, and the next attempt gave another\n",
-			prefix, formatPlural(records, "record"))
+			prefix, formatPlural(recordCount, "record"))
 	}
 }
 

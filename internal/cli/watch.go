@@ -40,6 +40,7 @@ func (v liveView) printOnce(ctx context.Context, w io.Writer) error {
 func (v liveView) watch(ctx context.Context, w, stderr io.Writer) error {
 	tick := time.NewTicker(watchInterval)
 	defer tick.Stop()
+	// prefix is written before the first refresh, and separator before each later one.
 	prefix, separator := "", "\n"
 	switch {
 	case v.asJSON:
@@ -53,6 +54,7 @@ func (v liveView) watch(ctx context.Context, w, stderr io.Writer) error {
 		switch {
 		case ctx.Err() != nil:
 			return exitcode.ErrInterrupted
+		// Retrying cannot fix a malformed node address, or a request that the node has rejected.
 		case errors.Is(err, api.ErrAddress), apiErr != nil && apiErr.Status < http.StatusInternalServerError && !apiErr.Temporary():
 			return err
 		case err != nil && v.asJSON:
@@ -60,8 +62,8 @@ func (v liveView) watch(ctx context.Context, w, stderr io.Writer) error {
 		case err != nil:
 			text = fmt.Sprintf("%v; asking again\n", err)
 		}
-		// A SafeWriter wraps a terminal and replaces control characters. The write below bypasses it so that clearScreen gets
-		// through, and so the text must be sanitized here.
+		// If w is a SafeWriter, it replaces control characters so that data cannot manipulate the terminal. That would also
+		// destroy clearScreen. The write below therefore bypasses the SafeWriter, and the text is sanitized here instead.
 		if _, ok := w.(terminal.SafeWriter); ok {
 			text = terminal.Sanitize(text)
 		}

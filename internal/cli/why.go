@@ -11,8 +11,8 @@ import (
 	"weir/node/api"
 )
 
-// newWhyCommand returns "weir why", which explains what limits the throughput of each pipeline. The node that receives
-// the request samples the cluster and does the analysis.
+// newWhyCommand returns "weir why", which explains what limits the throughput of each pipeline. The command only sends an
+// HTTP request to one node and prints the response. That node samples the cluster and does the analysis.
 func newWhyCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "why [PIPELINE]",
@@ -21,7 +21,7 @@ func newWhyCommand() *cobra.Command {
 cause, and a remedy, or says that the pipeline keeps up with its input. weir top shows the underlying figures.`,
 		Example:           "  weir why enrich\n  weir why --json | jq -r '.limits[].cause'",
 		Args:              cobra.MaximumNArgs(1),
-		ValidArgsFunction: completeNames(pipelineNames),
+		ValidArgsFunction: newNameCompleter(pipelineNames),
 	}
 	client := newNodeClient(cmd, "print JSON, with the figures of all roles, edges and nodes")
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
@@ -40,17 +40,17 @@ func fetchBottlenecks(ctx context.Context, addr string, args []string) (report a
 	return report, err
 }
 
-// formatBottlenecks returns a line with the bottleneck and the remedy for each pipeline, followed by warnings about
-// nodes. The report calls a bottleneck a limit, and an unhealthy node or disk sick.
+// formatBottlenecks returns a line with the bottleneck and the remedy for each pipeline, followed by warnings about nodes.
 func formatBottlenecks(report api.Why) string {
 	b := new(strings.Builder)
+	// report.Limits has the bottleneck of each pipeline.
 	if len(report.Limits) == 0 {
 		b.WriteString("no pipeline yet\n")
 	}
-	for _, l := range report.Limits { // one bottleneck for each pipeline
-		fmt.Fprintf(b, "%s: %s\n", l.Pipeline, terminal.Sanitize(strings.TrimSpace(l.Text+" "+l.Advice)))
-		writeUnhealthyNodes(b, l.Pipeline, report.Sick[l.Pipeline])
-		writeUnreplicatedWarnings(b, l.Pipeline, report.NoCopy[l.Pipeline]) // roles whose state has no backup replica
+	for _, bottleneck := range report.Limits {
+		fmt.Fprintf(b, "%s: %s\n", bottleneck.Pipeline, terminal.Sanitize(strings.TrimSpace(bottleneck.Text+" "+bottleneck.Advice)))
+		writeUnhealthyNodes(b, bottleneck.Pipeline, report.Sick[bottleneck.Pipeline])         // the pipeline's unhealthy nodes
+		writeUnreplicatedWarnings(b, bottleneck.Pipeline, report.NoCopy[bottleneck.Pipeline]) // roles whose state has no backup replica
 	}
 	writeUnhealthyDisks(b, report.SickDisks)
 	if len(report.Silent) > 0 { // nodes that did not respond

@@ -1,7 +1,7 @@
 // Package cmdchain runs a chain of commands that are connected by pipes, as a shell does.
 //
-// `weir pipe` parallelizes a shell pipeline by splitting its input into blocks of lines. A Handler runs the chain once
-// for each block, either in the `weir pipe` process or on the nodes of a cluster.
+// `weir pipe` parallelizes a shell pipeline by splitting its input into blocks of lines, and running the chain once for
+// each block, either in its own process or on the nodes of a cluster.
 package cmdchain
 
 import (
@@ -22,7 +22,8 @@ import (
 	"weir/stream"
 )
 
-// Step is one element of a chain: an external command, or a Go function that behaves like one.
+// Step is one element of a chain: an external command, or a Go function that behaves like one. It is unrelated to the
+// built-in steps of a pipeline file.
 type Step struct {
 	// Run reads from in and writes to out. It must close neither.
 	Run func(ctx context.Context, in, out *os.File) error
@@ -30,8 +31,11 @@ type Step struct {
 	// step finds out when its next write fails, as in a shell.
 	Pure bool
 
-	pipeMode     pipeMode      // whether the step's pipe ends are blocking, and whether they use Go's poller
-	upstreamDone chan struct{} // signaled when the previous step has finished and closed its pipe; may be nil
+	// pipeMode says whether the step's ends of its pipes are in blocking mode, and whether they use Go's network poller.
+	pipeMode pipeMode
+	// upstreamDone, if not nil, is signaled when the previous step has finished and closed its pipe. A step that sleeps
+	// between reads uses it to wake up early.
+	upstreamDone chan struct{}
 }
 
 // Run runs the steps concurrently, each on its own goroutine and connected by pipes, and waits until all have finished.
@@ -48,7 +52,7 @@ func Run(ctx context.Context, in, out *os.File, steps ...Step) error {
 			for _, f := range slices.Concat(ins[1:], outs) {
 				_ = f.Close() // The pipe was never used.
 			}
-			return stream.Retry(0, err) // Being out of descriptors is transient. 0 requests no particular delay.
+			return stream.Retry(0, err) // Running out of descriptors is transient, so ask for a retry, with no particular delay.
 		}
 		ins, outs = append(ins, r), append(outs, w)
 	}
@@ -71,7 +75,9 @@ func Run(ctx context.Context, in, out *os.File, steps ...Step) error {
 			if _, notRunnable := errors.AsType[*stream.ConfigError](err); notRunnable || !finished[i+1].Load() {
 				errs[i] = err
 			}
-			finished[i].Store(true) // The flag must be set first, because the neighboring steps notice as soon as the pipes are closed.
+			// Set the flag before closing the pipes. Closing them makes the previous step's next write fail, and that step must then
+			// see the flag in order to ignore its error.
+			finished[i].Store(true)
 			if cancelPrevious(); i > 0 {
 				_ = ins[i].Close() // A read end has nothing to flush.
 			}
@@ -90,6 +96,7 @@ func Run(ctx context.Context, in, out *os.File, steps ...Step) error {
 func newCommandStep(cfg worker.Config) (Step, error) {
 	// worker.Reads returns a function that executes the program with a file as its entire input, and waits until it exits.
 	run, err := worker.Reads(cfg)
+	// The command's process inherits the ends of its pipes, so they must stay in blocking mode.
 	return Step{pipeMode: pipeInherited, Run: func(ctx context.Context, in, out *os.File) error {
 		pipes.Grow(out) // Enlarge the pipe's kernel buffer, for throughput.
 		err := run(ctx, in, out)
@@ -126,8 +133,8 @@ func ignoreSilentExit1(step Step) Step {
 // cannot read from a terminal, so a chain that reads a terminal must start with this step.
 func CopyStep() Step {
 	return Step{Pure: true, Run: func(ctx context.Context, in, out *os.File) error {
-		// A tap.Cutter normally splits input into blocks. Here its method Rest just copies all of the input. Unlike io.Copy,
-		// it stops reading when ctx is done.
+		// io.Copy would not stop reading when ctx is done, so this borrows the reader with which taps split input into blocks,
+		// tap.Cutter. Its method Rest copies all remaining input without splitting it.
 		return tap.NewCutter(in, tap.Config{}).Rest(ctx, out)
 	}}
 }
@@ -151,8 +158,8 @@ type CommandError struct {
 
 func (e *CommandError) Error() string { return e.Reason }
 
-// ExitCode returns the code with which weir should exit. The command's own code is passed through only if it has the
-// same meaning for weir.
+// ExitCode returns the code with which weir should exit. The command's codes for bad data and for a broken pipe are
+// passed through, because weir uses them in the same sense. Every other code becomes exitFailure.
 func (e *CommandError) ExitCode() int {
 	if e.Code == exitBadData || e.Code == exitBrokenPipe {
 		return e.Code

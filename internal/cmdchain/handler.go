@@ -17,8 +17,9 @@ import (
 	"weir/stream"
 )
 
-// A block's output is emitted as a sequence of chunks, each of which is a record with these headers. Only the last
-// chunk has an exit code and a reason.
+// `weir pipe` runs a chain of shell commands on each block of its input. Their output for one block is emitted in parts
+// of a fixed size, which this package calls chunks. Each chunk is a record with these headers. Only the last chunk has
+// an exit code and a reason.
 const (
 	headerChunkIndex = "piece"  // the chunk's index within the block's output, from 0
 	headerExitCode   = "exit"   // exit code of the commands
@@ -33,8 +34,8 @@ const (
 	// initialBufferBytes is the size of a block's first output buffer. It is small, because thousands of small blocks may
 	// run concurrently.
 	initialBufferBytes = 32 << 10
-	// minHoldBackBytes is the minimum amount of output that is held back before any is emitted, so that a failed block can
-	// still be retried. For a large block, twice its size is held back.
+	// minHoldBackBytes is the minimum amount of output that is buffered before any is emitted. A failed block can be
+	// retried only while none of its output has been emitted. For a large block, twice its size is buffered.
 	minHoldBackBytes = 1 << 20
 	// minPacedBlockBytes is the size of the smallest block that gets paced pipes. A paced pipe has an enlarged kernel
 	// buffer, and is read or written at intervals instead of whenever it is ready, which saves CPU time. The size is four
@@ -51,19 +52,19 @@ type Handler struct {
 	// Commands is the chain that runs on each block.
 	Commands []Step
 	// Spans is set if the input is JSON whose values may span several lines. A failure of the commands may then just mean
-	// that a block ended in the middle of a value. The output of a failed block is therefore dropped, and the caller runs
-	// the commands once over all the remaining input.
+	// that a block ended in the middle of a value. The handler therefore drops the output of a failed block, and reports
+	// only the exit code. `weir pipe` then runs the commands a single time over that block and all the input after it.
 	Spans bool
 	// RecordMax is the maximum length of a line, in bytes.
 	RecordMax int
-	// End aborts the entire run with a fatal error. It is nil on a cluster, where the node classifies each error.
+	// End aborts the entire run with a fatal error. It is nil on a cluster, where the handler only returns its error, and
+	// the node that runs it decides whether to retry the block or to fail the run.
 	End func(error)
 
 	// Begin is an optional hook that is called before each attempt at a block. The function that it returns is called
 	// after the attempt.
 	Begin func(block uint64) (end func())
-	// Pace is an optional backpressure hook, unrelated to paced pipes. It is called before each chunk is emitted, and may
-	// block.
+	// Pace is an optional hook that is called before each chunk is emitted. It may block, in order to apply backpressure.
 	Pace func(ctx context.Context, block uint64)
 }
 
@@ -125,17 +126,20 @@ func (h *Handler) HandleBlock(ctx context.Context, r stream.Record, em stream.Em
 			h.End(err)
 		}
 		return err
-	// The cases from here on handle a failed command. AttemptsDefault is the number of attempts that a block gets.
+	// The cases from here on handle a failed command. On a cluster, where End is nil, the fault may lie with this node. If
+	// the block does not end in the middle of a JSON value, retry it until its attempts are used up.
 	case h.Spans && h.End == nil && output.emittedChunks == 0 && r.Attempt < stream.AttemptsDefault && isCompleteJSON(r.Body):
-		// On a cluster (End is nil), retry a block that was split correctly, since this node may be at fault.
 		return errors.New(cmdErr.Reason)
+	// Report the failure without any output, as described at Handler.Spans.
 	case h.Spans:
 		header[headerExitCode] = strconv.Itoa(cmdErr.Code)
 		output.fullChunks, output.partialChunk = nil, output.partialChunk[:0]
 	case output.emittedChunks == 0 && cmdErr.Code == exitTempfail:
-		return stream.Retry(0, err) // 0 requests no particular delay.
+		return stream.Retry(0, err) // The command has exited with EX_TEMPFAIL. 0 requests no particular delay.
 	case output.emittedChunks == 0 && cmdErr.Code != exitBadData && r.Attempt < stream.AttemptsDefault:
-		return errors.New(cmdErr.Reason) // Hide the exit code, which the node would interpret as its own.
+		// Return only the text. A node acts on the exit code in a handler's error, and would take the code of the user's
+		// command for one of weir's.
+		return errors.New(cmdErr.Reason)
 	default:
 		header[headerExitCode], header[headerReason] = strconv.Itoa(cmdErr.Code), cmdErr.Reason[:min(len(cmdErr.Reason), maxReasonBytes)]
 	}
@@ -150,20 +154,21 @@ func (h *Handler) HandleBlock(ctx context.Context, r stream.Record, em stream.Em
 func (h *Handler) runCommands(ctx context.Context, block []byte, output *blockOutput) error {
 	mode := pipePolled // an ordinary pipe, on which a goroutine blocks in Go's poller
 	if len(block) >= minPacedBlockBytes {
-		// The kernel limits each user's total pipe capacity, so enlarged pipes need a lease. Without one, use ordinary pipes.
+		// The kernel limits the total pipe capacity of each user, so a share of it must be reserved for enlarged pipes. If none
+		// is left, use ordinary pipes.
 		if lease := pipes.Take(); lease != nil {
 			defer lease.Release()
 			mode = pipePaced
 		}
 	}
-	// feed is the first step of the chain, and collect the last. Pure means that feed has no side effects, so it is
-	// canceled as soon as the first command has finished.
+	// feed is the first step of the chain, and collect the last. feed is marked as Pure, or free of side effects, which
+	// allows Run to cancel it if the first command exits without reading the entire block.
 	feed := Step{Pure: true, pipeMode: mode, Run: func(ctx context.Context, _, out *os.File) error {
 		defer InterruptOnCancel(ctx, out)()
 		var pacer pipePacer
 		for len(block) > 0 {
 			n, err := out.Write(block)
-			if err := pacer.afterIO(ctx, nil, n, err); err != nil {
+			if err := pacer.pauseIfWouldBlock(ctx, nil, n, err); err != nil {
 				return err
 			}
 			block = block[n:]
@@ -210,7 +215,7 @@ func (o *blockOutput) collect(ctx context.Context, in *os.File, upstreamDone <-c
 	var pacer pipePacer
 	for {
 		n, err := in.Read(o.partialChunk[len(o.partialChunk):cap(o.partialChunk)])
-		err = pacer.afterIO(ctx, upstreamDone, n, err)
+		err = pacer.pauseIfWouldBlock(ctx, upstreamDone, n, err)
 		o.partialChunk = o.partialChunk[:len(o.partialChunk)+n]
 		switch len(o.partialChunk) {
 		case ChunkBytes:

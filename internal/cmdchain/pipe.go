@@ -1,6 +1,7 @@
 package cmdchain
 
-// This file creates the pipes between the steps of a chain, and keeps them out of Go's network poller where possible.
+// This file creates the pipes that connect a chain of commands, as in a shell pipeline. In this package, each element of
+// the chain is called a step. The pipes are kept out of Go's network poller where possible.
 //
 // The poller wakes this process for every read and write on a pipe that is registered with it, even if no goroutine is
 // waiting for that pipe. Unix tools write 4 KiB at a time, so these wakeups cost more than copying the data. Therefore
@@ -27,8 +28,8 @@ const (
 	// pipeInherited is an end that is passed to a child process. It stays in blocking mode.
 	pipeInherited
 	// pipePaced is an end that a goroutine reads or writes at intervals, without the poller: a call that would block
-	// returns EAGAIN, and a pipePacer sleeps. The pipe's kernel buffer must be enlarged to pipes.Size, so that the other
-	// end can continue meanwhile. If that fails, the end behaves like pipePolled.
+	// returns EAGAIN, and a pipePacer sleeps. So that the other end can continue meanwhile, newPipe enlarges the pipe's kernel
+	// buffer to 1 MiB (pipes.Size). If that fails, the end behaves like pipePolled.
 	pipePaced
 )
 
@@ -48,8 +49,9 @@ func newPipe(reader, writer pipeMode) (r, w *os.File, err error) {
 	return wrapPipeEnd(fds[0], reader, enlarged), wrapPipeEnd(fds[1], writer, enlarged), nil
 }
 
-// wrapPipeEnd returns fd as a file with the given mode. It relies on os.NewFile, which registers a descriptor with the
-// poller only if the descriptor is non-blocking at that moment. Setting the flag on a new pipe cannot fail.
+// wrapPipeEnd returns fd as a file with the given mode. os.NewFile registers a descriptor with the poller only if the
+// descriptor is non-blocking at that moment. The flag is therefore set twice: first to choose whether the end is
+// registered, and then to its final value. Setting it on a new pipe cannot fail.
 func wrapPipeEnd(fd int, mode pipeMode, enlarged bool) *os.File {
 	_ = syscall.SetNonblock(fd, mode == pipePolled || mode == pipePaced && !enlarged)
 	f := os.NewFile(uintptr(fd), "pipe")
@@ -57,8 +59,8 @@ func wrapPipeEnd(fd int, mode pipeMode, enlarged bool) *os.File {
 	return f
 }
 
-// These constants bound the pauses of a pipePacer. The fastest tools get through an enlarged pipe so quickly that they
-// need the shortest pause.
+// These constants bound the pauses of a pipePacer. The lower bound has to be this short, because the fastest tools would
+// fill or empty even an enlarged pipe during a longer pause.
 const (
 	minPacerPause = time.Millisecond
 	maxPacerPause = 32 * time.Millisecond
@@ -71,10 +73,10 @@ type pipePacer struct {
 	bytesSincePause int
 }
 
-// afterIO must be called with the result of each read or write, and returns the error that the caller should act on.
-// For EAGAIN, it sleeps until the pause is over or upstreamDone signals that the writing step has exited, and then
+// pauseIfWouldBlock must be called with the result of each read or write, and returns the error that the caller should
+// act on. For EAGAIN, it sleeps until the pause is over or upstreamDone signals that the writing step has exited, and then
 // returns nil unless ctx is done.
-func (p *pipePacer) afterIO(ctx context.Context, upstreamDone <-chan struct{}, n int, err error) error {
+func (p *pipePacer) pauseIfWouldBlock(ctx context.Context, upstreamDone <-chan struct{}, n int, err error) error {
 	p.bytesSincePause += n
 	if !errors.Is(err, syscall.EAGAIN) {
 		return cmp.Or(err, context.Cause(ctx))

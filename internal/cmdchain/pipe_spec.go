@@ -29,7 +29,7 @@ type Command struct {
 // NewStep returns a Step that runs the command once. In this package a Step is one element of a shell pipeline, not a
 // built-in role. cfg identifies the pipeline and the node, and provides the logger.
 func (c Command) NewStep(cfg worker.Config) (Step, error) {
-	// Run the text with sh -c. Role serves only as the command's name in messages.
+	// cfg normally describes the program of a role. Sh is its shell command, and Role is the name that appears in messages.
 	cfg.Sh, cfg.OK, cfg.Role = c.Text, c.OK, cmp.Or(c.Name, "command")
 	step, err := newCommandStep(cfg)
 	if c.Argv != nil {
@@ -38,6 +38,8 @@ func (c Command) NewStep(cfg worker.Config) (Step, error) {
 			step = withShellFallback(direct, step)
 		}
 	}
+	// Programs such as grep exit with 1, and print no error, to report a result. A shell ignores that before a |, so
+	// weir does too.
 	if c.Piped {
 		step = ignoreSilentExit1(step)
 	}
@@ -47,9 +49,11 @@ func (c Command) NewStep(cfg worker.Config) (Step, error) {
 // withShellFallback returns a step that runs direct, or shell if the program cannot be started directly. A shell can
 // also run a script that has no #! line.
 func withShellFallback(direct, shell Step) Step {
+	// The combined step needs the same kind of pipes, blocking or not, as the direct one.
 	return Step{pipeMode: direct.pipeMode, Run: func(ctx context.Context, in, out *os.File) error {
 		err := direct.Run(ctx, in, out)
-		// A ConfigError means that the program is unusable. An ExitError means that it did start.
+		// A ConfigError means that the program is unusable. If it also wraps an ExitError, the program did start, and must
+		// not be run a second time.
 		_, notRunnable := errors.AsType[*stream.ConfigError](err)
 		_, started := errors.AsType[*worker.ExitError](err)
 		if notRunnable && !started {
@@ -59,12 +63,14 @@ func withShellFallback(direct, shell Step) Step {
 	}}
 }
 
-// PipeSpec tells the nodes of a cluster what to do with each block of `weir pipe` input. It reaches them through the
-// cluster's Raft log, as the Spec of a role, which is the text that defines what the role runs.
+// PipeSpec tells the nodes of a cluster what to do with each block of `weir pipe` input. Each role in the cluster's Raft
+// log has a text field, Spec, that defines what the role runs. A PipeSpec reaches the nodes encoded in that field.
 type PipeSpec struct {
 	Commands []Command `json:"commands"`
-	Spans    bool      `json:"spans,omitempty"` // JSON values may span several lines, so a block may end in the middle of a value
-	Procs    int       `json:"procs,omitempty"` // blocks that each node runs concurrently; 0 means one per CPU
+	// Spans is set if a value in the input, such as a JSON object, may span several lines. A block may then end in the
+	// middle of a value.
+	Spans bool `json:"spans,omitempty"`
+	Procs int  `json:"procs,omitempty"` // blocks that each node runs concurrently; 0 means one per CPU
 }
 
 // pipeSpecPrefix starts every encoded PipeSpec. The spec of a role from a pipeline file never starts with it.

@@ -13,8 +13,8 @@ import (
 	"strings"
 )
 
-// A Type is a kind of value: its JSON Schema, and the function Read that parses it from the YAML node n. key is the
-// name of the key that has the value, which Read mentions in its errors.
+// A Type describes the values that a key accepts, such as text or a duration. It consists of their JSON Schema, and the
+// function Read, which parses a value from the YAML node n. Read mentions key, the name of the key, in its errors.
 type Type[T any] struct {
 	Schema Schema
 	Read   func(d *Decoder, n Node, key string) (T, error)
@@ -53,7 +53,8 @@ type Key struct {
 	Read   func(d *Decoder, n Node, key string) error
 }
 
-// OnPresent returns a Key that also calls callback, after parsing the value, if the mapping contains the key.
+// OnPresent returns a copy of k that calls callback after it has parsed a value. The caller thereby learns that the
+// pipeline file contains the key.
 func (k Key) OnPresent(callback func()) Key {
 	return Key{k.Schema, k.Edit, k.Doc, func(d *Decoder, n Node, key string) error {
 		defer callback()
@@ -72,12 +73,13 @@ func (s Set) With(other Set) Set {
 
 // An Object declares a mapping that is parsed into a struct of type T.
 type Object[T any] struct {
-	Keys    func(*T) Set                         // declares the keys, and binds them to the fields of its argument
-	Default T                                    // values of the keys that are omitted
-	Needs   []string                             // required keys
-	Example string                               // shown in the error for a missing required key
-	Short   string                               // shorthand: the key whose value may be written instead of the mapping; "" if none
-	Check   func(d *Decoder, n Node, v *T) error // rejects invalid combinations of keys; may be nil
+	Keys    func(*T) Set // declares the keys, and binds them to the fields of its argument
+	Default T            // values of the keys that are omitted
+	Needs   []string     // required keys
+	Example string       // shown in the error for a missing required key
+	// Short names the key, if any, for which a shorthand exists. If it is "url", a plain value X stands for {url: X}.
+	Short string
+	Check func(d *Decoder, n Node, v *T) error // rejects invalid combinations of keys; may be nil
 }
 
 // Type returns the Type of the mapping.

@@ -16,20 +16,22 @@ type Decoder struct {
 	Name   string // file name, used in errors
 	Dir    string // directory against which relative paths are resolved
 	Source string // text of the file, with LF line endings
+	// Lookup returns the value of a ${NAME} variable, and whether it is set.
 	Lookup func(variable string) (value string, ok bool)
 
 	Unset    []error  // an error for each variable that has no value
 	Used     []string // names of all variables encountered
 	Warnings []Error  // text that YAML interprets differently from how it looks, and similar hazards
 
-	lenientMayDiffer bool // the lenient parser of release 0.1.0 may read this text differently; see Parse
+	// lenientMayDiffer is set if the more lenient YAML parser that release 0.1.0 used may read this text differently.
+	lenientMayDiffer bool
 }
 
 // Parse parses text as YAML, and returns the result of calling decode on its document.
 //
-// For compatibility with release 0.1.0, Parse falls back to that release's lenient parser if the strict attempt fails,
-// or if the two parsers may disagree about the text. It then calls decode a second time with a fresh Decoder, and
-// prefers that result.
+// Parse first uses a strict YAML parser. For compatibility with release 0.1.0, it falls back to that release's lenient
+// parser if parsing or decoding fails, or if the two parsers may disagree about the text. It then calls decode a second
+// time with a fresh Decoder, and prefers that result.
 func Parse[T any](name string, text []byte, decode func(*Decoder, Node) (*T, error)) (*T, error) {
 	dir, err := filepath.Abs(filepath.Dir(name))
 	if err != nil {
@@ -48,7 +50,7 @@ func Parse[T any](name string, text []byte, decode func(*Decoder, Node) (*T, err
 	if err == nil && !strict.lenientMayDiffer {
 		return result, nil
 	}
-	doc, lenientErr := lenient.lenientDocument()
+	doc, lenientErr := lenient.parseLeniently()
 	if lenientErr == nil {
 		var lenientResult *T
 		if lenientResult, lenientErr = decode(&lenient, doc); lenientErr == nil {
@@ -61,13 +63,15 @@ func Parse[T any](name string, text []byte, decode func(*Decoder, Node) (*T, err
 	if _, isSyntaxErr := errors.AsType[syntaxError](err); isSyntaxErr && !errors.Is(lenientErr, errLenientParseFailed) {
 		err = lenientErr // The lenient parser accepts the syntax, so its error is the relevant one.
 	}
-	// A lookalike is a character, such as a typographic quote, that was probably meant to be its ASCII counterpart.
+	// The hint points out a character, such as a typographic quote, that was probably typed in place of the ASCII character
+	// that it looks like.
 	return nil, d.addLookalikeHint(err)
 }
 
 func (d *Decoder) warn(pos Pos, text string) { d.Warnings = append(d.Warnings, Error{pos, text}) }
 
-// Placeholder stands in for values that differ between machines. No valid file can contain this character.
+// Placeholder stands in for values that differ between machines, which are the file's directory and the values of
+// variables. It cannot be confused with real text, because no valid file can contain this character.
 const Placeholder = "\x01"
 
 // WithPlaceholders returns a copy of d that substitutes placeholders for the file's directory and for the values of
@@ -86,7 +90,7 @@ func (d *Decoder) IsUnresolved(text string) bool {
 }
 
 // ShouldValidate reports whether expensive checks, such as compiling expressions, should run. It is false for a Decoder
-// from WithPlaceholders, which would only repeat them.
+// from WithPlaceholders, because the original Decoder runs those checks on the same file.
 func (d *Decoder) ShouldValidate() bool { return d.Dir != Placeholder }
 
 // ExpandedText reads a string and expands its variables. The result must not be empty. subject names the value in

@@ -6,8 +6,10 @@ import (
 )
 
 // An EditEffect classifies what changing a configuration key means for a pipeline that has already run. Every key
-// declares one, and package plan uses it to decide whether the pipeline can continue from its stored progress. For a
-// key whose value is a mapping, it is the effect of adding or removing that key.
+// declares one, and package plan uses it to decide whether the pipeline can continue from its stored progress.
+//
+// If a key's value is a mapping, the keys inside it declare their own effects. The effect of the outer key then applies
+// only when the mapping as a whole is added or removed.
 type EditEffect string
 
 const (
@@ -15,9 +17,11 @@ const (
 	TuningOnly EditEffect = "tunes"
 	// ChangesResults means that later lines get different results, while positions and state remain valid.
 	ChangesResults EditEffect = "computes"
-	// ChangesRecordIDs means that record boundaries or paths change, so a redelivered record would have a different ID.
+	// ChangesRecordIDs means that the input is split into other records, or that records take another route through the
+	// graph. IDs are derived from both, so a redelivered record would have a different ID.
 	ChangesRecordIDs EditEffect = "cuts"
-	// ChangesLocation means that the key identifies an input or an output. Each input has its own position.
+	// ChangesLocation means that the key says which input is read or which output is written. Positions are stored per
+	// input, so that of the old input does not apply to the new one.
 	ChangesLocation EditEffect = "locates"
 	// ChangesStartPosition means that the key matters only to a tap that has no stored position yet.
 	ChangesStartPosition EditEffect = "begins"
@@ -31,8 +35,8 @@ const (
 	GroupsKeys EditEffect = "groups"
 )
 
-// A keyDescription is the "description" entry of a key's Schema. It also carries the key's EditEffect, but only the
-// text is included in the published JSON.
+// A Schema is a JSON Schema, held as a map. A keyDescription is the "description" entry in the Schema of a key. It also
+// carries the key's EditEffect, but only the text is included in the published JSON.
 type keyDescription struct {
 	text   string
 	effect EditEffect
@@ -40,8 +44,8 @@ type keyDescription struct {
 
 func (d keyDescription) MarshalText() ([]byte, error) { return []byte(d.text), nil }
 
-// EditEffects returns the effect of each key that a value can contain, at any depth, indexed by a path such as
-// roles.*.tap.file.
+// EditEffects returns the effect of each key that the schema declares, at any depth. The result is indexed by dotted
+// paths such as "roles.*.tap.file", in which * stands for a name that the user chooses.
 func (s Schema) EditEffects() map[string]EditEffect {
 	effects := make(map[string]EditEffect)
 	addNested := func(prefix string, inner Schema) {
@@ -64,9 +68,9 @@ func (s Schema) EditEffects() map[string]EditEffect {
 
 // A PresentKey is a declared key that occurs in a file.
 type PresentKey struct {
-	Path  string // dotted path, such as tap.kafka.topic
-	Edit  EditEffect
-	Value Node // nil if the value consists of nested keys, each of which has its own PresentKey
+	Path  string     // dotted path, such as tap.kafka.topic
+	Edit  EditEffect // the effect of editing the key
+	Value Node       // nil if the value consists of nested keys, each of which has its own PresentKey
 }
 
 // PresentKeys returns the keys that occur in the mapping n, at any depth, sorted by path. n must be valid for the
@@ -88,8 +92,8 @@ func (s Schema) PresentKeys(n Node) (present []PresentKey) {
 	return present
 }
 
-// properties returns the schemas of the declared keys of a mapping. If the value has several forms, it uses the first
-// one that declares keys.
+// properties returns the schemas of the declared keys of a mapping. If the schema allows several forms of the value
+// ("anyOf"), such as a string or a mapping, it uses the first form that declares keys.
 func (s Schema) properties() map[string]Schema {
 	forms, _ := s["anyOf"].([]Schema)
 	for _, form := range forms {

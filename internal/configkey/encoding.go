@@ -52,8 +52,8 @@ func (d *Decoder) decodeText(file []byte) (string, error) {
 func columnOf(line string, offset int) int { return utf8.RuneCountInString(line[:offset]) + 1 }
 
 // findLookalike finds the first character in line that resembles one with a meaning in YAML or in a shell command. It
-// returns the byte offset, and a description that includes the remedy, or "" if there is none. Text in straight quotes
-// is assumed to be intentional.
+// returns the character's byte offset, and a text that describes it and says what to write instead. The text is "" if there
+// is no such character. Whatever is between ASCII quotes is assumed to be intentional.
 func findLookalike(line string) (offset int, description string) {
 	var quote rune
 	previous := ' '
@@ -66,7 +66,7 @@ func findLookalike(line string) (offset int, description string) {
 			}
 		case r == '\'' || r == '"':
 			quote = r
-		case r == '#' && (previous == ' ' || previous == '\t'):
+		case r == '#' && (previous == ' ' || previous == '\t'): // The rest of the line is a comment.
 			return 0, ""
 		case r == '\u00a0':
 			return i, "a no-break space, which is no blank in YAML: write a space"
@@ -84,13 +84,14 @@ func findLookalike(line string) (offset int, description string) {
 	return 0, ""
 }
 
-// maxLookalikeWarnings limits the warnings about lookalikes, because computing each position takes a pass over the
-// file.
+// maxLookalikeWarnings limits the warnings about lookalikes, because finding the line and column for each warning takes a
+// pass over the file.
 const maxLookalikeWarnings = 20
 
 // warnAboutLookalike adds a warning if a YAML scalar without quotes contains a lookalike. That includes the block
 // scalars that start with | or >.
 func (d *Decoder) warnAboutLookalike(n Node) {
+	// Check a plain scalar or a block scalar, but none in quotes.
 	if len(d.Warnings) >= maxLookalikeWarnings || !isPlain(n) && n.Style&(yaml.LiteralStyle|yaml.FoldedStyle) == 0 {
 		return
 	}
@@ -105,7 +106,7 @@ func (d *Decoder) warnAboutLookalike(n Node) {
 // addLookalikeHint extends an error with the lookalike that may have caused it: one on the error's line, or else the
 // first in the file.
 func (d *Decoder) addLookalikeHint(err error) error {
-	if n, ok := err.(syntaxError); ok {
+	if n, ok := err.(syntaxError); ok { // A syntaxError only marks the *Error inside it as one of YAML syntax.
 		err = n.error
 	}
 	fileErr, ok := errors.AsType[*Error](err)

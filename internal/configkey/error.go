@@ -38,7 +38,8 @@ func (e *NotYetError) Error() string { return fmt.Sprintf("%s: %q is not there y
 // maxMessageBytes limits the length of an error message, which may quote a long text from the file.
 const maxMessageBytes = 500
 
-// Truncate shortens s to at most maxMessageBytes of valid UTF-8, and appends an ellipsis if it removed anything.
+// Truncate returns s if it has at most maxMessageBytes. Otherwise it cuts s to that length, removes any invalid UTF-8,
+// and appends an ellipsis.
 func Truncate(s string) string {
 	if len(s) <= maxMessageBytes {
 		return s

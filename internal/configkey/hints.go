@@ -8,9 +8,9 @@ import (
 // foreignKeyHints helps users who write a key from another tool, such as "replicas" or "image", in a pipeline file. It
 // maps such keys to a hint that names the weir equivalent. The first row that applies is used.
 var foreignKeyHints = []struct {
-	foreignKeys string // foreign keys, separated by spaces; in lower case, and without "-", "_" and "."
-	siblingKey  string // the row applies only to mappings that declare this weir key
-	hint        string
+	foreignKeys  string // foreign keys, separated by spaces; in lower case, and without "-", "_" and "."
+	ifKeyAllowed string // the row applies only within a YAML mapping in which this key of weir is allowed
+	hint         string
 }{
 	{"retries retry maxretries maxattempts", "attempts", "write attempts, which counts the first try too"},
 	{"retries maxretries attempts", "method", "write attempts with the role, as in {http: URL, attempts: 5}"},
@@ -42,23 +42,24 @@ var foreignKeyHints = []struct {
 	{"cron", "schedule", "write schedule, as in schedule: '0 3 * * *'"},
 }
 
-// foreignKeyHint returns the hint for an unknown key in a mapping that declares the keys in known, or "".
-func foreignKeyHint(key string, known Set) string {
+// foreignKeyHint returns the hint for an unknown key in a YAML mapping that may contain only allowedKeys, or "".
+func foreignKeyHint(key string, allowedKeys Set) string {
 	normalized := strings.ToLower(strings.NewReplacer("-", "", "_", "", ".", "").Replace(key))
 	for _, row := range foreignKeyHints {
-		if _, applies := known[row.siblingKey]; applies && slices.Contains(strings.Fields(row.foreignKeys), normalized) {
+		if _, applies := allowedKeys[row.ifKeyAllowed]; applies && slices.Contains(strings.Fields(row.foreignKeys), normalized) {
 			return row.hint
 		}
 	}
 	return ""
 }
 
-// notMappingError returns the error for a value n that should have been a YAML mapping with the keys in set. o.Needs
-// lists the required keys. If there is only one and n is a valid value for it, as in "batch: 32", the error's example
-// uses n: "batch: {lines: 32}".
-func (o Object[T]) notMappingError(d *Decoder, n Node, key string, set Set) error {
+// notMappingError returns the error for a value n that should have been a YAML mapping. The error shows an example. If
+// the mapping has only one required key and n is a valid value for that key, the example uses n: a user who wrote
+// "batch: 32" is shown "batch: {lines: 32}".
+func (o Object[T]) notMappingError(d *Decoder, n Node, key string, allowedKeys Set) error {
 	example := o.Example
-	if len(o.Needs) == 1 && isPlain(n) && !strings.ContainsAny(n.Value, ",[]{}") && set[o.Needs[0]].Read(d, n, o.Needs[0]) == nil {
+	// o.Needs lists the required keys. Only an unquoted scalar (isPlain) is copied into the example.
+	if len(o.Needs) == 1 && isPlain(n) && !strings.ContainsAny(n.Value, ",[]{}") && allowedKeys[o.Needs[0]].Read(d, n, o.Needs[0]) == nil {
 		example = "{" + o.Needs[0] + ": " + n.Value + "}"
 	}
 	return d.Errorf(n, "%s must be a mapping, as in %[1]s: %s, not %s", key, example, DescribeNode(n))

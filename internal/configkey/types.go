@@ -7,18 +7,18 @@ import (
 	"weir/internal/base/cron"
 )
 
-// Common types of values in a pipeline file. Each pairs a JSON schema with a function that parses a YAML node. A key of
-// the file is declared by calling Bind on its type, with the variable that receives the value.
+// Common types of values in a pipeline file. Each pairs a JSON schema with a function that parses a YAML node. To declare
+// a key of the file, call the Bind method of its Type with a pointer to where the parsed value belongs.
 var (
-	// Text is a non-empty string. Variables are not expanded.
+	// Text is a non-empty string that is taken literally.
 	Text = NewType(TextSchema, (*Decoder).Text)
-	// ExpandedText is a non-empty string in which ${NAME} is replaced with the value of a variable.
+	// ExpandedText is a non-empty string in which ${NAME} is replaced with the value of the variable NAME.
 	ExpandedText = NewType(TextSchema, (*Decoder).ExpandedText)
 	// Path is an ExpandedText that is resolved against the directory of the pipeline file.
 	Path = NewType(TextSchema, (*Decoder).Path)
-	// Bool is true or false. EnumBool takes the word that means true, followed by all the valid words.
+	// Bool is true or false. The first argument of EnumBool is the word that means true, and the rest are the valid words.
 	Bool = NewType(Schema{"type": "boolean"}, EnumBool("true", "true", "false").Read)
-	// Flag is the type of a key that is either true or omitted.
+	// Flag is a Bool that cannot be set to false: the key is either true or omitted.
 	Flag = NewType(Schema{"const": true}, EnumBool("true", "true").Read)
 	// SecretText is an ExpandedText that is never printed.
 	SecretText = NewType(TextSchema, func(d *Decoder, n Node, key string) (Secret, error) {
@@ -34,7 +34,7 @@ var (
 		switch text, _ := Scalar(n); text {
 		case "":
 			return "", d.Errorf(n, "%s must be the text between two fields, as in ','", key)
-		case `\t`: // YAML has no escape sequences in single quotes.
+		case `\t`: // The user wrote '\t' for a tab, but YAML does not interpret escapes in single quotes.
 			return "\t", nil
 		default:
 			return text, nil
@@ -42,7 +42,7 @@ var (
 	})
 )
 
-// Cron is a valid cron expression that fires at least once.
+// Cron is a valid cron expression. One that matches no date at all is rejected.
 var Cron = Text.WithCheck(func(d *Decoder, n Node, expr string) error {
 	if _, err := cron.Parse(expr, ""); err != nil {
 		return d.Errorf(n, "%v", err)
@@ -111,7 +111,7 @@ func EnumBool(trueWord string, words ...string) Type[bool] {
 func LimitedText(maxBytes int) Type[string] {
 	return NewType(TextSchema, func(d *Decoder, n Node, key string) (string, error) {
 		text, err := d.ExpandedText(n, key)
-		// The length is not known yet if the text has a variable without a value.
+		// A ${NAME} whose variable has no value yet is left in the text. The final length is then unknown, and is not checked.
 		if err == nil && len(text) > maxBytes && !d.IsUnresolved(text) {
 			err = d.Errorf(n, "%s has %d bytes, it can have %d", key, len(text), maxBytes)
 		}

@@ -18,7 +18,8 @@ const (
 	maxNestingDepth = 100
 	// maxExpandedValues limits the number of keys and values. A file of MaxFileBytes without aliases has fewer.
 	maxExpandedValues = 200_000
-	// maxExpandedBytes limits the total size of keys and values. It allows 1000 roles that share a 4 KiB script.
+	// maxExpandedBytes limits the total size of keys and values. It is enough for 1000 roles that each refer to the same
+	// 4 KiB script by an alias.
 	maxExpandedBytes = 4 << 20
 )
 
@@ -28,7 +29,7 @@ var coreTags = []string{"!!str", "!!int", "!!float", "!!bool", "!!null", "!!seq"
 // An expander makes a deep copy of a document. The copy contains no aliases, merge keys, unknown tags or duplicate
 // keys.
 type expander struct {
-	*Decoder
+	*Decoder                       // provides the file's text, Source, and builds errors with positions
 	valueCount, byteCount int      // totals so far, checked against the limits
 	outerAlias            Node     // the outermost alias that is being expanded; nil outside aliases
 	sourceLines           [][]rune // nil until restoreTrailingColon needs them
@@ -50,7 +51,8 @@ func (e *expander) expand(n Node, depth int) (Node, error) {
 		// Warn about characters that only look like YAML syntax, such as a typographic quote in place of an ASCII one.
 		e.warnAboutLookalike(n)
 	}
-	// Release 0.1.0 had a more lenient parser than YAML allows. Record whether it may have read this scalar differently.
+	// Release 0.1.0 had a more lenient parser than YAML allows. Record whether it may have read this scalar differently. If
+	// so, the file is later parsed with that parser too, so that old files keep their meaning.
 	e.lenientMayDiffer = e.lenientMayDiffer || lenientScalarDiffers(n)
 	expanded := *n
 	expanded.Content = make([]Node, len(n.Content))
@@ -69,9 +71,11 @@ func (e *expander) expand(n Node, depth int) (Node, error) {
 	return &expanded, nil
 }
 
-// restoreTrailingColon converts a list item that ends in a colon back to a string, as needed for [cut, -d:, -f1]. YAML
-// parses such an item as a mapping with one key and no value, which is never valid in a list of a pipeline file.
+// restoreTrailingColon converts a list item that ends in a colon back to a string. For example, the command "cut -d: -f1"
+// is written as the list [cut, -d:, -f1], but YAML parses "-d:" as a mapping with the key "-d" and no value. Such a
+// mapping is never valid in a list of a pipeline file.
 func (e *expander) restoreTrailingColon(item Node) Node {
+	// isPlain is true of an unquoted scalar, so an explicit "" does not count as a missing value.
 	if !IsMapping(item) || len(item.Content) != 2 || !isPlain(item.Content[1]) || item.Content[1].Value != "" {
 		return item
 	}

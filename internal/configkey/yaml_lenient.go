@@ -1,8 +1,9 @@
 package configkey
 
-// Release 0.1.0 parsed files with goccy/go-yaml, called the lenient parser here, which accepts some texts that are not
-// valid YAML. Such files must continue to work. Parse therefore falls back to that parser for a file that it would
-// otherwise reject, and for a file in which the two parsers may treat white space differently.
+// weir parses its files with go.yaml.in/yaml, the strict parser. Release 0.1.0 used goccy/go-yaml, called the lenient
+// parser here, which accepts some texts that are not valid YAML. Such files must continue to work. Parse therefore falls
+// back to the lenient parser for a file that it would otherwise reject, and for a file in which the two parsers may
+// treat white space differently.
 
 import (
 	"errors"
@@ -21,8 +22,8 @@ const maxLenientColons = 16_000
 
 var errLenientParseFailed = errors.New("the lenient parser cannot read the file either")
 
-// lenientDocument is like ParseDocument, but uses the lenient parser.
-func (d *Decoder) lenientDocument() (Node, error) {
+// parseLeniently parses d.Source with the lenient parser, and returns the file's single YAML document.
+func (d *Decoder) parseLeniently() (Node, error) {
 	if isNestedTooDeeply(d.Source) || strings.Count(d.Source, ":") > maxLenientColons {
 		return nil, errLenientParseFailed
 	}
@@ -43,16 +44,17 @@ func (d *Decoder) lenientDocument() (Node, error) {
 	return d.singleDocument(docs)
 }
 
-// lenientSourceDiffers reports whether the lenient parser may interpret source differently. It does not end lines at
-// U+0085, U+2028 or U+2029, and it treats a space at the end of the file or after a backslash differently. Its
-// interpretation wins in these cases, because a different text would change the hash that identifies a role's program,
-// and an unfinished run could not continue.
+// lenientSourceDiffers reports whether the two parsers may interpret source differently. The lenient parser does not end
+// lines at U+0085, U+2028 or U+2029, and it treats a space at the end of the file or after a backslash differently.
+//
+// Parse uses the lenient result in these cases. A role's program is identified by a hash of its text, and a run can be
+// resumed only with the same hash. With a different text, a run that release 0.1.0 left unfinished could not continue.
 func lenientSourceDiffers(source string) bool {
 	return strings.ContainsAny(source, "\u0085\u2028\u2029") || strings.HasSuffix(source, " ") || strings.Contains(source, "\\ \n")
 }
 
-// lenientScalarDiffers is lenientSourceDiffers for a single scalar. The lenient parser drops trailing spaces of a block
-// scalar, and some blank lines of a plain scalar.
+// lenientScalarDiffers reports whether the two parsers may give the scalar n different values. The lenient parser drops
+// trailing spaces of a block scalar (| or >), and some blank lines of a plain (unquoted) scalar.
 func lenientScalarDiffers(n Node) bool {
 	return n.Style&(yaml.LiteralStyle|yaml.FoldedStyle) != 0 && strings.HasSuffix(n.Value, " ") || isPlain(n) && strings.Contains(n.Value, "\n\n")
 }
@@ -85,9 +87,10 @@ func (c *astConverter) convert(src ast.Node) Node {
 			n.Style = yaml.LiteralStyle
 		}
 	case *ast.StringNode:
+		// Any token type other than StringType means that the string is quoted. Both kinds of quotes get the same style.
 		if raw := strings.Trim(t.Origin, " \t\n"); t.Type != token.StringType {
 			n.Style = yaml.SingleQuotedStyle
-		} else if strings.Contains(raw, "\t") { // The lenient parser drops tabs.
+		} else if strings.Contains(raw, "\t") { // The lenient parser drops tabs, so rebuild the value from the source text.
 			n.Value = foldPlainScalar(raw)
 		}
 	case *ast.NullNode:

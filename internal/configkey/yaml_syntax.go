@@ -1,7 +1,7 @@
 package configkey
 
 // This file parses the text of a pipeline file into YAML nodes, and rewrites the parser's syntax errors into messages
-// that suggest a fix.
+// that suggest a fix. A document here is a YAML document, of which a text can hold several, separated by "---".
 
 import (
 	"errors"
@@ -16,7 +16,7 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// A syntaxError wraps an *Error to mark it as a YAML syntax error.
+// A syntaxError wraps an *Error, so that callers can tell invalid YAML from valid YAML with wrong keys or values.
 type syntaxError struct{ error }
 
 func (e syntaxError) Unwrap() error { return e.error }
@@ -28,8 +28,8 @@ func (d *Decoder) ParseDocument() (Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Release 0.1.0 had a more lenient YAML parser. Record whether it may read this text differently, in which case the
-	// function Parse tries that parser too, so that old files keep their meaning.
+	// Release 0.1.0 had a more lenient YAML parser. Record whether that parser might read this text differently. If so, the
+	// caller tries it too, so that old files keep their meaning.
 	d.lenientMayDiffer = lenientSourceDiffers(d.Source)
 	var docs []Node
 	for {
@@ -79,40 +79,42 @@ func (d *Decoder) explainSyntaxError(err error) error {
 		return d.errorAt(1, 1, "this is not YAML: %v", err)
 	}
 	// Mark is where the parser found the problem. ContextMark, used below, is where the enclosing construct begins.
-	pos, text := loadErr.Mark, loadErr.Message
+	pos, message := loadErr.Mark, loadErr.Message
 	line := d.sourceLine(pos.Line)
 	indent := line[:len(line)-len(strings.TrimLeft(line, " \t"))]
+	// char is the character at the position of the error.
 	char := string([]rune(line + "\n")[min(max(pos.Column, 1)-1, utf8.RuneCountInString(line))])
 	switch tab := strings.IndexByte(indent, '\t'); {
-	case tab >= 0 && (char == "\t" || strings.Contains(text, " tab")):
+	case tab >= 0 && (char == "\t" || strings.Contains(message, " tab")):
 		return d.errorAt(pos.Line, tab+1, "a tab cannot indent YAML: use spaces")
-	case strings.HasPrefix(text, "exceeded max depth"):
+	case strings.HasPrefix(message, "exceeded max depth"):
 		return d.errorAt(pos.Line, 1, "lists and mappings are nested more than %d deep", maxNestingDepth)
-	case strings.HasPrefix(text, "unknown anchor"):
-		text = "no anchor (&) of this name comes before the alias: define it above, or put a text that begins with * in quotes"
+	case strings.HasPrefix(message, "unknown anchor"):
+		message = "no anchor (&) of this name comes before the alias: define it above, or put a text that begins with * in quotes"
 	case strings.HasSuffix(loadErr.ContextMsg, "an alias"), strings.HasSuffix(loadErr.ContextMsg, "an anchor"), strings.HasSuffix(loadErr.ContextMsg, "a tag"):
-		pos, text = loadErr.ContextMark, "*, & and ! begin an alias, an anchor and a tag: put a text that begins with one in quotes"
-	case strings.HasSuffix(text, "cannot start any token"):
-		text = "a text cannot begin with " + strconv.Quote(char) + ": put it in quotes"
-	case strings.HasSuffix(text, "end of stream"), strings.HasSuffix(text, "document indicator"):
-		pos, text = loadErr.ContextMark, "this quote is not closed"
-	case strings.HasPrefix(text, "did not find expected ','") && pos.Line > loadErr.ContextMark.Line:
-		pos, text = loadErr.ContextMark, fmt.Sprintf("this bracket is not closed by %s, or a comma is missing before line %d", text[len(text)-3:], pos.Line)
-	case strings.HasPrefix(text, "did not find expected ','"):
-		text = "a comma or " + text[len(text)-3:] + " must come here: within brackets, put a text that has , [ ] { or } in quotes"
-	case strings.HasPrefix(text, "could not find expected ':'"):
-		pos, text = loadErr.ContextMark, "a key needs a colon and a space behind it"
-	case friendlyMessages[text] != "":
-		text = friendlyMessages[text]
+		pos, message = loadErr.ContextMark, "*, & and ! begin an alias, an anchor and a tag: put a text that begins with one in quotes"
+	case strings.HasSuffix(message, "cannot start any token"):
+		message = "a text cannot begin with " + strconv.Quote(char) + ": put it in quotes"
+	case strings.HasSuffix(message, "end of stream"), strings.HasSuffix(message, "document indicator"):
+		pos, message = loadErr.ContextMark, "this quote is not closed"
+	// In the next two cases, the parser's message ends with the closing bracket that it expected, in quotes: ']' or '}'.
+	case strings.HasPrefix(message, "did not find expected ','") && pos.Line > loadErr.ContextMark.Line:
+		pos, message = loadErr.ContextMark, fmt.Sprintf("this bracket is not closed by %s, or a comma is missing before line %d", message[len(message)-3:], pos.Line)
+	case strings.HasPrefix(message, "did not find expected ','"):
+		message = "a comma or " + message[len(message)-3:] + " must come here: within brackets, put a text that has , [ ] { or } in quotes"
+	case strings.HasPrefix(message, "could not find expected ':'"):
+		pos, message = loadErr.ContextMark, "a key needs a colon and a space behind it"
+	case friendlyMessages[message] != "":
+		message = friendlyMessages[message]
 	}
 	if unquotedFilterPattern.MatchString(line) {
-		text += QuoteHint
+		message += QuoteHint
 	}
-	if pos.Line == 0 { // The parser's reader rejects control characters without reporting a line.
+	if pos.Line == 0 { // The parser reports no position for a control character, so find the first one.
 		before := d.Source[:max(strings.IndexFunc(d.Source, func(r rune) bool { return unicode.IsControl(r) && r != '\n' && r != '\t' }), 0)]
 		pos.Line, pos.Column = 1+strings.Count(before, "\n"), 1+utf8.RuneCountInString(before[strings.LastIndexByte(before, '\n')+1:])
 	}
-	return d.errorAt(pos.Line, max(pos.Column, 1), "this is not YAML: %s", text)
+	return d.errorAt(pos.Line, max(pos.Column, 1), "this is not YAML: %s", message)
 }
 
 // friendlyMessages maps messages of the YAML parser to more helpful ones.

@@ -98,9 +98,9 @@ var misplacedKeyHints = map[string]string{
 	"compress": "with an edge, as in edges: {a -> b: {compress: zstd}}, and a file is compressed if its name ends in .gz or .zst",
 }
 
-// DecodeMapping parses each key of the mapping n with its declaration in known, the Set of keys that the mapping may
-// have. It rejects the keys in unimplemented as not yet available, and any other unknown key with the most specific
-// hint that it can find.
+// DecodeMapping decodes the mapping n. known declares the keys that it may have, each with a function Read that parses
+// and stores the key's value. DecodeMapping rejects the keys in unimplemented as not yet available, and any other
+// unknown key with the most specific hint that it can find.
 func (d *Decoder) DecodeMapping(n Node, subject string, known Set, unimplemented ...string) error {
 	return d.ForEachPair(n, subject, func(key string, keyNode, value Node) error {
 		if k, ok := known[key]; ok {
@@ -113,12 +113,12 @@ func (d *Decoder) DecodeMapping(n Node, subject string, known Set, unimplemented
 		if hint := misplacedKeyHints[key]; hint != "" {
 			return d.Errorf(keyNode, "%s has no key %q: it goes %s", subject, key, hint)
 		}
-		// A mapping that accepts the key jq is a role. There, a key with these characters is probably part of an unquoted jq
+		// A mapping that accepts the key "jq" is a role. There, a key with these characters is probably part of an unquoted jq
 		// filter.
 		if known["jq"].Read != nil && strings.ContainsAny(key, ".()|") {
 			return d.Errorf(keyNode, "%s has no key %q%s", subject, key, QuoteHint)
 		}
-		// Users also write keys that they know from other tools, such as cron for schedule.
+		// Users also write keys that they know from other tools, such as "cron" instead of "schedule".
 		if hint := foreignKeyHint(key, known); hint != "" {
 			return d.Errorf(keyNode, "%s has no key %q: %s", subject, key, hint)
 		}
@@ -126,8 +126,8 @@ func (d *Decoder) DecodeMapping(n Node, subject string, known Set, unimplemented
 		if matches := spellcheck.Corrections(key, names); len(matches) > 0 {
 			return d.Errorf(keyNode, `%s has no key %q: did you mean "%s"?`, subject, key, strings.Join(matches, `" or "`))
 		}
-		// A mapping that accepts the key graph is the top level of the file. There, a key whose value has a YAML anchor was
-		// probably meant to hold shared settings.
+		// A mapping that accepts the key "graph" is the top level of the file. There, a key whose value has a YAML anchor was
+		// probably meant to hold shared settings. Such a key is allowed only if it begins with "x-".
 		if known["graph"].Read != nil && value != nil && value.Anchor != "" {
 			return d.Errorf(keyNode, "%s has no key %q: to hold shared settings, call it x-%[2]s", subject, key)
 		}
@@ -135,8 +135,8 @@ func (d *Decoder) DecodeMapping(n Node, subject string, known Set, unimplemented
 	})
 }
 
-// warnAboutMissingComma adds a warning if an unquoted value contains another known key, as in {file: a.txt; follow:
-// true}.
+// warnAboutMissingComma adds a warning if an unquoted value contains another known key. That happens if the user has
+// left out a comma, or typed a semicolon for it, as in {file: a.txt; follow: true}.
 func (d *Decoder) warnAboutMissingComma(key string, value Node, known Set) {
 	text, _ := Scalar(value)
 	if !isPlain(value) {
@@ -189,7 +189,9 @@ func (d *Decoder) Text(n Node, subject string) (string, error) {
 // Enum reads a scalar that must be one of words. The words true and false are matched regardless of case.
 func (d *Decoder) Enum(n Node, key string, words []string) (string, error) {
 	if lower := strings.ToLower(n.Value); (lower == "true" || lower == "false") && slices.Contains(words, lower) {
-		n.Value = lower // Normalize the node, so that the settings in the Raft log use the spelling that every release accepts.
+		// Change the node itself, because its text ends up in the Raft log, and older releases that read it from there accept
+		// only lower case.
+		n.Value = lower
 	}
 	s, ok := Scalar(n)
 	switch {

@@ -22,23 +22,26 @@ type TapCapabilities struct {
 	ReadsOnce bool
 	// Awaited means that a client is waiting for the ack of each record, so a buffering sink should flush immediately.
 	Awaited bool
-	// BlockMax is the maximum size of the tap's blocks in bytes, if that may exceed record-max.
+	// BlockMax is the maximum size of the tap's blocks in bytes. It is set only if a block may exceed "record-max", the
+	// pipeline's limit on the size of a record.
 	BlockMax int
 
-	// Keeper is set if the way in which the tap divides its input into partitions depends on the state of that input, and so
-	// may differ at each start. Such a tap reuses the partitions that the Raft log already has, as far as they remain valid.
+	// Keeper is set if the tap can keep the partitions that the Raft log already has, as far as they remain valid. A tap
+	// needs that if it divides its input according to the input's current state, and so might choose other partitions at
+	// each start.
 	Keeper stream.PartitionKeeper
 	// Growing is set if new partitions may appear while the tap is being read.
 	Growing stream.GrowingTap
 	// Comparer is set if the tap can check, while it opens a partition, whether the input was replaced since an earlier
 	// read. For other taps, the caller opens the partition one extra time to make that check itself.
 	Comparer stream.Comparer
-	// Rereads is the tap's access to read histories. It is set if a finished partition may receive more input.
+	// Rereads lets the tap read a finished partition again, skipping what its read history covers. It is set if such a
+	// partition may receive more input.
 	Rereads stream.RereadTap
 	// Lags is set if the tap can report its lag.
 	Lags stream.LagTap
-	// Heir is the tap's position migrator, with which it continues what its role has read under another name. The tap
-	// supplies it through a method named Heir.
+	// Heir is the tap's position migrator. When an edit of the pipeline renames the tap's partitions, it carries over what
+	// was read under the old names. The tap supplies it through a method named Heir.
 	Heir PositionMigrator
 
 	// Conform makes a tap with Shared divide its input into the same partitions as the other nodes of its role. It is called
@@ -60,8 +63,8 @@ type TapCapabilities struct {
 	// Unreadable returns how many files of a partition the tap has skipped because it cannot open them, and describes
 	// the first.
 	Unreadable func(partition string) (n int, first string)
-	// OpenBytes returns the size of the incomplete lines or multi-line log events at the end of the input, which the tap has
-	// left for the next run.
+	// OpenBytes returns how many bytes at the end of the input belong to a line or a multi-line log event that is not
+	// complete yet. The tap leaves them for the next run.
 	OpenBytes func() int64
 	// Replaced returns how many files of a partition the tap has read again from the start, because their content
 	// changed.
@@ -141,9 +144,9 @@ type ReaderCapabilities struct {
 
 // FileCounter may be implemented by the reader of a [stream.RereadTap].
 type FileCounter interface {
-	// CountedFiles is called after Close. A reader counts the files that it reads, for the pipeline's status. CountedFiles
-	// returns the share of those counts that a new reader would repeat if it resumed at pos, so that the caller can avoid
-	// counting a file twice.
+	// CountedFiles is called after Close. A reader counts the files that it reads, for the pipeline's status. If a new reader
+	// resumes at pos, it will count some of those files again. CountedFiles returns the counts for just these files, so
+	// that the caller can avoid counting them twice.
 	CountedFiles(pos stream.Position) stream.Input
 }
 
@@ -174,7 +177,8 @@ func (RoutineReset) Unwrap() error { return stream.ErrReset }
 func (RoutineReset) Routine() bool { return true }
 
 // IsRoutineReset reports whether a [stream.ErrReset] is part of a tap's normal operation, rather than a sign that the
-// input changed. The error of a [stream.RereadTap] indicates this by having a Routine method.
+// input changed. It accepts a [RoutineReset], and any other error of a [stream.RereadTap] that has a method named
+// Routine.
 func IsRoutineReset(err error) bool {
 	return errors.As(err, new(interface{ Routine() bool }))
 }

@@ -19,7 +19,11 @@ import (
 )
 
 // A Kind declares one kind of tap or sink: how to parse its settings in a pipeline file, which properties follow from
-// them, and how to open it. Connectors use it through the aliases Tap and Sink.
+// them, and how to open it. Connectors use it through the aliases Tap and Sink, which fix all type parameters but the
+// first.
+//
+// In `tap: {file: in.csv, csv: true}`, the key "file" selects the kind. Its value is parsed into Settings. The keys next
+// to it, here "csv", are called options, and are parsed into Options. Instance is the opened tap or sink.
 type Kind[Settings, Options, Traits, Env, Instance any] struct {
 	// Name is the key that selects the kind, as in tap: {kafka: ...}.
 	Name string
@@ -28,13 +32,14 @@ type Kind[Settings, Options, Traits, Env, Instance any] struct {
 	// Type parses the value of that key. The JSON encoding of the result goes into the hash of the role's definition, which
 	// nodes compare to check that they run the same role.
 	Type configkey.Type[Settings]
-	// Bare returns the default settings, for a name that appears without a value, as in tap: stdin. It is nil if a value is
-	// required.
+	// Bare returns the settings to use if the file has only the kind's name and no value, as in `tap: stdin`. It is nil if a
+	// value is required.
 	Bare func() Settings
 
-	// Options lists the other keys that may appear next to Name.
+	// Options lists the keys of the options that this kind accepts.
 	Options []string
-	// Ignores lists options that have no effect, but remain valid because an earlier release accepted them.
+	// Ignores lists further options that this kind accepts but ignores. They remain valid because an earlier release
+	// accepted them.
 	Ignores []string
 	// Check rejects options that do not fit the settings, and fills in their defaults. n is the YAML mapping that holds all
 	// keys of the tap or sink. Check may be nil.
@@ -53,7 +58,8 @@ type (
 	Sink[S any] = Kind[S, SinkOptions, SinkTraits, SinkEnv, stream.Sink]
 )
 
-// NoSettings is the Kind.Bare function for kinds without settings, whose key can only have the value true.
+// NoSettings is the Kind.Bare function for kinds that have nothing to configure. Their Settings type is bool, and the
+// only valid value is true, so `tap: stdin` is short for `tap: {stdin: true}`.
 func NoSettings() bool { return true }
 
 // Env describes the environment in which a tap or sink runs.
@@ -62,7 +68,7 @@ type Env struct {
 
 	Dir     string       // the directory of the pipeline file
 	DataDir string       // the node's data directory; "" if it has none
-	Environ []string     // the role's env setting, as NAME=VALUE entries
+	Environ []string     // the value of the role's key "env", as NAME=VALUE entries
 	Log     *slog.Logger // never nil
 }
 
@@ -78,17 +84,17 @@ type TapEnv struct {
 	TapOptions
 	Text    text.Config // how text is split into records
 	Stdin   io.Reader
-	Counted DownstreamAccumulators // the downstream roles whose results would be wrong if the tap reread or skipped input
+	Counted DownstreamAccumulators // the downstream roles that count or otherwise accumulate the tap's lines
 
-	Alone        bool     // No other node serves the role.
-	Divided      bool     // The user has configured the nodes of the role to divide the input.
+	Alone        bool     // This node is the only one that serves the role.
+	Divided      bool     // The role's nodes are to divide its input among them, because its key "nodes" is above 1 or "shared" is set.
 	VolatileAcks bool     // Acks are not durable: a downstream role acks records that exist only in its temporary files.
 	OwnObjects   []string // addresses of the objects that the pipeline's own sinks write to an object store; the tap must not read them
 
-	// The remaining fields are for taps that read from a message broker.
+	// The remaining fields are mainly for taps that read from a message broker.
 	//
-	// AnyRecords means that the tap may choose the framing: the user has not chosen between blocks and lines, and either
-	// will do.
+	// AnyRecords means that the tap may emit records of either framing, single lines or blocks. The user has not chosen
+	// one, and the pipeline works with both.
 	AnyRecords bool
 	Documents  bool // Each JSON document must be converted to one line.
 	Tombstones bool // A downstream sink stores Kafka tombstones, which are messages without a value.
@@ -100,13 +106,13 @@ type SinkEnv struct {
 	Env
 	SinkOptions
 	Stdout io.Writer
-	Feed   UpstreamTaps // the taps upstream of this sink
+	Feed   UpstreamTaps // describes the upstream taps, which feed this sink
 
 	Keep     bool          // Keep the output file of an earlier run: rename it instead of replacing it.
 	Endless  bool          // The pipeline has an unbounded tap.
 	Ordered  bool          // The role has the setting "order: source".
 	Attempts int           // the maximum number of attempts per record; at least 1
-	Deadline time.Duration // the time limit for a program; 0 means the default
+	Deadline time.Duration // the time limit for the program, if the sink writes to one; 0 means the default
 }
 
 // UpstreamTaps describes where the taps that feed a sink start when weir has no stored positions for them.
@@ -119,23 +125,25 @@ type UpstreamTaps struct {
 // DownstreamAccumulators describes the roles downstream of a tap that accumulate state from its lines, as a count or a
 // sum does. A tap needs this to know whether rereading or skipping input would corrupt a result.
 type DownstreamAccumulators struct {
-	// By names a role by which the tap's lines are counted: a downstream whole-input role (mode: whole) that would count
-	// reread lines twice. It is "" if there is none. Roles that emit a result for each time period are not considered.
+	// By is the name of the role that the lines are counted by, as in TapEnv.Counted.By. That role computes one result from
+	// its entire input, and so would count reread lines twice. By is "" if there is no such role. Roles that emit a result
+	// for each time period are not considered.
 	By string
-	// ForEver means that the role named by By is cumulative: it retains the lines even after it has emitted its result,
-	// because the next result replaces that one.
+	// ForEver means that the role named by By never forgets a line. Each result that it emits covers all earlier input too,
+	// and replaces the previous result. Rereading is then wrong even after a result has been emitted.
 	ForEver bool
 
-	// The remaining fields describe the effect if the tap skips input, by starting after lines that no role has received.
+	// The remaining fields name roles that would be harmed if the tap skipped input. Each is "" if there is no such role.
 	//
-	// Keeper is the name of one stateful role, of any kind, whose output would differ.
+	// Keeper is one role that keeps state of any kind, so that its output would differ.
 	Keeper string
-	// Replaces is the name of one role whose partial result would overwrite a total in a table.
+	// Replaces is one role whose result replaces a total in a database table. It would overwrite the correct total with one
+	// that lacks the skipped lines.
 	Replaces string
 }
 
-// Twice returns the error with which a tap stops when it would have to reread input, so that the role named by c.By
-// would count lines twice. reason says why the tap would have to reread.
+// Twice returns the error "role ... would count lines twice". A tap stops with it instead of rereading input that the
+// role named by c.By has already counted. reason says why the tap would have to reread.
 func (c DownstreamAccumulators) Twice(reason string) error {
 	return &stream.ConfigError{Err: fmt.Errorf("%s, and role %s would count lines twice: "+
 		"start over with --from-start", reason, c.By)}

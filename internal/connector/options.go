@@ -14,19 +14,23 @@ import (
 // TapOptions holds the pipeline file keys that several kinds of taps share. They appear next to the key that selects
 // the kind, as in tap: {file: in.csv, csv: true}.
 type TapOptions struct {
-	Follow, Watch, CSV bool         // Follow reads files as they grow, like tail -F; Watch reads new files as they appear.
-	FromEnd, UntilEnd  bool         // With Follow: start at the current end of the input; stop at its current end.
-	Dialect            *csv.Dialect // nil if csv has no further settings
-	Events             *text.Events // how log lines are joined into events; nil if neither format nor multiline is set
-	Encoding           string       // "" means that bytes are not converted
-	JSON               string       // the jq path given by the json key
-	Columns            []string     // the Parquet columns to read; nil means all
-	Hive               bool         // Add the key=value directories of a file's path to its rows, as columns.
+	// Follow reads files as they grow, like tail -F. Watch reads new files as they appear. CSV reads each row as a JSON object.
+	Follow, Watch, CSV bool
+	// FromEnd makes a following tap start at the current end of the input, and UntilEnd makes it stop there.
+	FromEnd, UntilEnd bool
+	Dialect           *csv.Dialect // nil if the key "csv" has no further settings
+	Events            *text.Events // how log lines are joined into multi-line events; nil without the keys "format" and "multiline"
+	Encoding          string       // "" means that bytes are not converted
+	JSON              string       // the jq path given by the key "json"
+	Columns           []string     // the Parquet columns to read; nil means all
+	Hive              bool         // Add the key=value directories of a file's path to its rows, as columns.
 }
 
-// Keys declares the options, and binds them to the fields of o. The second argument of Bind says what editing the option
-// means for a pipeline that has already run. For example, TuningOnly means that no result depends on the option.
-// EnumBool takes the word that means true, followed by all valid words.
+// Keys declares the options, and binds them to the fields of o. Each declaration starts with the type of the value. For
+// example, EnumBool("end", "start", "end") accepts "start" or "end", and sets a bool if it is "end", the first argument.
+//
+// Bind takes the field, the effect of editing the option after the pipeline has run, and the help text. The effect
+// TuningOnly means that no result depends on the option.
 func (o *TapOptions) Keys() configkey.Set {
 	return configkey.Set{
 		"follow": configkey.Flag.Bind(&o.Follow, configkey.ChangesRecordIDs,
@@ -51,8 +55,8 @@ func TextOptions(kindOptions ...string) []string {
 	return append(kindOptions, "csv", "json", "format", "multiline", "encoding")
 }
 
-// CheckText rejects combinations of options that ask for conflicting interpretations of the input. n is the mapping of
-// the tap.
+// CheckText rejects combinations of options that ask for conflicting interpretations of the input, for example as both
+// text and Parquet. n is the tap's YAML mapping, which gives the errors their positions.
 func (o *TapOptions) CheckText(d *configkey.Decoder, n configkey.Node) error {
 	if o.Hive && (o.Follow || o.Events != nil) {
 		return d.Errorf(configkey.KeyNodes(n)["hive"], "tap has hive, which is for complete files of rows, not for follow, format or multiline: leave one out")
@@ -78,7 +82,7 @@ func (o *TapOptions) CheckText(d *configkey.Decoder, n configkey.Node) error {
 	return nil
 }
 
-// checkEncoding rejects options that cannot be combined with encoding.
+// checkEncoding rejects options that cannot be combined with the key "encoding".
 func (o *TapOptions) checkEncoding(d *configkey.Decoder, n configkey.Node) error {
 	if o.Encoding == "" {
 		return nil
@@ -101,10 +105,12 @@ func (o *TapOptions) checkEncoding(d *configkey.Decoder, n configkey.Node) error
 // SinkOptions holds the pipeline file keys that several kinds of sinks share. They appear next to the key that selects
 // the kind.
 type SinkOptions struct {
-	Append       bool
-	Header, Name string // the first line of each file; the file name template of a directory sink
+	Append bool
+	// Header is the first line of each file. Name is the file name template of a directory sink, which writes each record to
+	// a file of its own.
+	Header, Name string
 	Rotate       Rotate
-	Time         string // the path of the field that holds the timestamp
+	Time         string // the path of the JSON field whose timestamp fills the time placeholders in file names
 	Zone         string // the time zone for dates in file names; "" means UTC
 	CSV          bool
 	KeepFormulas bool // Do not escape CSV cells that a spreadsheet would treat as formulas.
@@ -134,7 +140,7 @@ func (o *SinkOptions) Keys() configkey.Set {
 	}
 }
 
-// CheckFormulas rejects the formulas option unless the sink writes CSV. n is the mapping of the sink.
+// CheckFormulas rejects the key "formulas" unless the sink writes CSV. n is the sink's YAML mapping.
 func (o SinkOptions) CheckFormulas(d *configkey.Decoder, n configkey.Node) error {
 	if !configkey.IsMapping(n) || o.CSV || configkey.KeyNodes(n)["formulas"] == nil {
 		return nil
@@ -151,7 +157,8 @@ func (o SinkOptions) Series(name string) fileseries.Series {
 // tap read.
 const DefaultNameTemplate = "{dir}/{name}"
 
-// The upper limits for rotate are larger than any file that a file system holds, and as long as a leap year.
+// The upper limits for the key "rotate" exclude only absurd values. The size exceeds that of any real file, and the
+// interval is a leap year.
 const (
 	maxRotateBytes    int64 = 1 << 50
 	maxRotateInterval       = 366 * 24 * time.Hour
@@ -184,7 +191,7 @@ func rotateType() configkey.Type[Rotate] {
 	})
 }
 
-// readHeader parses the header option, which is the first line of each of the sink's files.
+// readHeader parses the value of the key "header", which is the first line of each of the sink's files.
 func readHeader(d *configkey.Decoder, n configkey.Node, _ string) (string, error) {
 	line, err := d.Text(n, "header")
 	if line = strings.TrimSuffix(line, "\n"); err == nil && strings.Contains(line, "\n") {

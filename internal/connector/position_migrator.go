@@ -14,8 +14,9 @@ type PartitionProgress struct {
 	Ledger []byte
 	// Position is the progress of the current generation. It is empty if Ledger covers everything that was read.
 	Position stream.Position
-	// Acked means that the records before Position are acked. Otherwise no record is acked yet, and Position is only the
-	// end of the generation's first record.
+	// Acked means that the records before Position are acked. If it is false, no record is acked yet, but Position may still
+	// be set: a tap stores the end of a generation's first record before sending it, to detect later that the input was
+	// replaced.
 	Acked bool
 }
 
@@ -23,7 +24,7 @@ type PartitionProgress struct {
 type Relation int
 
 const (
-	// RelationUnrelated means that the partition belongs to a different sort of input.
+	// RelationUnrelated means that the partition cannot overlap with the tap's input, as with a local file and an S3 object.
 	RelationUnrelated Relation = iota
 	// RelationCurrent means that the tap continues the partition as it is.
 	RelationCurrent
@@ -37,9 +38,10 @@ const (
 // The runner migrates in three steps:
 //
 //  1. It calls Classify for each stored partition. Those with RelationPrevious are the previous partitions.
-//  2. It ends the generation of each previous partition. Either it reads the generation to its end with the tap from
-//     ResumePrevious, or it takes only what is acked from AckedHistory.
-//  3. It starts the tap's current partitions with the read histories from MergeHistories.
+//  2. It brings the unfinished generation of each previous partition to an end, which yields a final read history. It
+//     either reads the rest of the generation, with the tap from ResumePrevious, or stops at what is already acked, with
+//     AckedHistory.
+//  3. It combines those histories with MergeHistories, and starts the tap's current partitions with the result.
 //
 // In all methods, dir is the directory of the pipeline file, or "".
 type PositionMigrator interface {
@@ -51,7 +53,8 @@ type PositionMigrator interface {
 	ResumePrevious(ctx context.Context, dir string, r PartitionProgress) stream.Tap
 	// AckedHistory returns the read history of a previous partition, extended by everything that is acked.
 	AckedHistory(ctx context.Context, r PartitionProgress) ([]byte, error)
-	// MergeHistories returns the read history of target, in the form that the tap uses. The history is extended by whatever
-	// the partitions in later have read of the same input. later is ordered from oldest to newest.
+	// MergeHistories returns the read history with which the tap starts target, one of its current partitions. later lists the
+	// previous partitions that were read after target was last read, oldest first. The result is target's own history plus
+	// whatever they have read of the same input, in the format that the tap uses.
 	MergeHistories(ctx context.Context, dir string, target PartitionProgress, later []PartitionProgress) ([]byte, error)
 }

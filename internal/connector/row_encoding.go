@@ -18,7 +18,8 @@ type Encoding interface {
 	NewRowBuffer() RowBuffer
 }
 
-// A SeriesEncoding is an Encoding that can continue a series of files that an earlier run wrote.
+// A SeriesEncoding is an Encoding that can take its columns from a file that an earlier run wrote. A sink that writes a
+// series of files can then give its new files the same columns as the old ones.
 type SeriesEncoding interface {
 	Encoding
 	// SchemaOf returns the columns of an existing file in the form that Schema uses, or nil if the file does not
@@ -28,8 +29,9 @@ type SeriesEncoding interface {
 	HasColumn(column string) bool
 }
 
-// InferredSchemaPhrase appears in the error message for every line that does not fit inferred columns. weir searches
-// the reasons of dead letters for this phrase, to recognize those that have this cause.
+// InferredSchemaPhrase is a marker in error messages. If a line does not fit columns that were inferred rather than
+// declared, the Encoding must include this phrase in its error, as in "the first rows gave it the type ...". weir searches
+// the reasons of dead letters for the phrase, to recognize those that have this cause.
 const InferredSchemaPhrase = "the first rows"
 
 // A RowBuffer collects the rows of one file in memory.
@@ -54,16 +56,16 @@ type ChunkedRowBuffer interface {
 	MoveFrom(chunk ChunkedRowBuffer)
 }
 
-// A FileEncoding is an Encoding whose buffers each finish as a self-contained file, so that their outputs cannot simply
-// be concatenated.
+// A FileEncoding is an Encoding for a format such as Parquet, in which RowBuffer.Finish returns a complete file. Such
+// files cannot simply be concatenated, so the encoding provides methods that combine them.
 type FileEncoding interface {
 	Encoding
 	// Join writes one file with the rows of all the given files. It fails if their columns differ and it cannot convert
 	// them.
 	Join(w io.Writer, files []*io.SectionReader) error
-	// AppendableSuffix returns bytes that, when appended to file, add the rows of more to it. The file is unreadable
-	// until all of these bytes are written. A nil result means that the caller should use Join instead.
-	AppendableSuffix(file *io.SectionReader, more []*io.SectionReader) ([]byte, error)
+	// AppendableSuffix returns the bytes to append to file so that it also holds the rows of otherFiles. The file is
+	// unreadable until all of these bytes are written. A nil result means that the caller should use Join instead.
+	AppendableSuffix(file *io.SectionReader, otherFiles []*io.SectionReader) ([]byte, error)
 }
 
 // A Column is the name and type of a declared Parquet column.

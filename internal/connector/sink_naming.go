@@ -12,7 +12,8 @@ import (
 )
 
 // This file handles the options with which a file or object sink chooses the output file for each line, and encodes the
-// line as CSV or Parquet.
+// line as CSV or Parquet. The sink's file name is a template with placeholders, such as {date}, that can be filled in
+// from each line.
 
 // MaxColumns is the maximum number of columns in an output file. It matches the limit of spreadsheets.
 const MaxColumns = 16384
@@ -20,8 +21,10 @@ const MaxColumns = 16384
 // IsParquet reports whether a file or object with this name is written as Parquet.
 func IsParquet(name string) bool { return strings.HasSuffix(strings.ToLower(name), ".parquet") }
 
-// ReadsJSON reports whether a file or object sink with this name template must parse its lines as JSON. That is needed
-// to encode them, to omit the columns held by key=value directories (Hive), or to fill the template from their fields.
+// ReadsJSON reports whether a file or object sink with this name template must parse its lines as JSON. It must do so
+// to encode them as CSV or Parquet, or to fill the template from their fields, including the timestamp field that o.Time
+// names. It must also do so for Hive-style partitioning, which leaves a field out of the file if a key=value directory
+// in the path already holds it.
 func (o SinkOptions) ReadsJSON(name string) bool {
 	return o.CSV || o.Hive || o.Time != "" || IsParquet(name) || fileseries.HasField(name)
 }
@@ -61,13 +64,15 @@ func (o *SinkOptions) RemoveColumns(columns []string) {
 	o.Header = strings.Join(names, ",")
 }
 
-// CheckTime rejects a time or zone option that has no effect because the name template has no time placeholder. n is
-// the mapping of the sink.
+// CheckTime rejects the keys "time" and "zone" if they have no effect because the name template has no placeholder for
+// a date or an hour. n is the YAML mapping that configures the sink.
 func (o SinkOptions) CheckTime(d *configkey.Decoder, n configkey.Node, name string) error {
-	// A name with a variable whose value is not known yet may turn out to have a time placeholder.
+	// The name is unresolved if it uses a variable of the pipeline file that has no value yet. Such a name is accepted,
+	// because the value may add a placeholder.
 	if o.Time != "" && !fileseries.HasTime(name) && !d.IsUnresolved(name) {
 		return d.Errorf(configkey.KeyNodes(n)["time"], "sink has time, which needs {date}, {year}, {month}, {day} or {hour} in the name")
 	}
+	// If the sink rotates its files periodically, the zone also determines when the periods begin.
 	if o.Zone != "" && o.Rotate.Every == 0 && !fileseries.HasTime(name) && !d.IsUnresolved(name) {
 		return d.Errorf(configkey.KeyNodes(n)["zone"], "sink has zone, which needs {date}, {year}, {month}, {day} or {hour} in the name")
 	}
@@ -82,7 +87,8 @@ func (o SinkOptions) CheckHeader(d *configkey.Decoder, n configkey.Node) error {
 	return nil
 }
 
-// readTimeField parses the value "json:PATH" of the time option, and returns the path.
+// readTimeField parses the value of the key "time", which has the form json:PATH. It returns PATH, the field of each
+// line that holds the timestamp.
 func readTimeField(d *configkey.Decoder, n configkey.Node, key string) (string, error) {
 	text, err := d.ExpandedText(n, key)
 	path, ok := strings.CutPrefix(text, "json:")
@@ -92,7 +98,8 @@ func readTimeField(d *configkey.Decoder, n configkey.Node, key string) (string, 
 	return path, err
 }
 
-// columnsType parses the columns option, a mapping from column names to types, and preserves its order.
+// columnsType returns the parser and schema for the key "columns", a mapping from column names to types. The parser
+// preserves the order of the columns.
 func columnsType() configkey.Type[[]Column] {
 	schema := configkey.Schema{"type": "object", "minProperties": 1, "additionalProperties": configkey.TextSchema}
 	return configkey.NewType(schema, func(d *configkey.Decoder, n configkey.Node, _ string) (columns []Column, _ error) {
@@ -114,6 +121,7 @@ func columnsType() configkey.Type[[]Column] {
 	})
 }
 
-// NameZone returns the time zone for the dates in the sink's file names. Without a configured zone it is UTC, and the
-// returned value warns once if UTC moves a line to another date. A sink should therefore call NameZone only once.
+// NameZone returns the time zone for the dates in the sink's file names. The default is UTC, in which case a line whose
+// timestamp has another offset may be filed under a different date than the one written in it. Each Zone that NameZone
+// returns warns of that once, so a sink should call NameZone only once.
 func (e SinkEnv) NameZone() fileseries.Zone { return fileseries.NewZone(e.Zone, e.Role, e.Log) }

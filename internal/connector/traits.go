@@ -13,31 +13,32 @@ import (
 // open.
 type TapTraits struct {
 	Endless    bool // The tap is unbounded: it never ends by itself.
-	Suspends   bool // The tap ends the run although its input has not ended. Unfinished work waits for the next run.
+	Suspends   bool // The tap stops at the current end of an unbounded input. Unfinished work waits for the next run.
 	Resumes    bool // The tap can continue from a stored position, so a crash loses nothing.
 	Rereadable bool // A run can read the input again from its start, and can tell whether it changed.
 	StableIDs  bool // A reread record has the same ID, so sinks can drop the duplicate.
 	Ordered    bool // All records have a total order, rather than an order per partition.
 	SkipsOld   bool // Without a stored position, the tap starts at the current end of its input.
-	Commits    bool // The tap also stores its position outside weir, and may continue from there.
+	Commits    bool // The tap also commits its position outside weir, as to a Kafka consumer group, and may continue from there.
 
-	// Spent is set if the first run uses up the input, so that a second run would read nothing. It is a message that
+	// Spent is a message for a tap whose input is exhausted by the first run, so that a second run would read nothing. It
 	// explains this, and gives the remedy. It is "" if a second run may find more input.
 	Spent string
 
-	// Sharable means that the role's nodes can divide the input among them, if the role declares that they all see it.
+	// Sharable means that the role's nodes can divide the input among them, provided that the pipeline file declares that they
+	// all see the same input, as on a shared file system.
 	Sharable bool
 	Remote   bool // The input is on a server that all nodes see, so they divide it without such a declaration.
 	Listens  bool // The tap listens on a port, so only one instance can run per machine.
 	Stdin    bool // The tap reads the command's standard input.
-	Unserved bool // No node serves the tap, because "weir put" supplies its records.
+	Unserved bool // No node is assigned to run the tap, because "weir put" supplies its records.
 
 	Messages   bool // The input consists of messages: each is one record, and the role cannot choose another framing.
 	Headers    bool // Records have keys or headers, which would be lost in a block.
 	Origin     bool // The tap can add headers that tell where each line came from.
 	WholeFiles bool // The tap can make one record of each file.
 	Follows    bool // The tap reads growing files. Reading one again may group its lines into different blocks.
-	Journals   bool // Even with one line per record, IDs are stable only thanks to a journal in the data directory.
+	Journals   bool // The tap needs a journal in the data directory to give a reread line the same ID, even without blocks.
 	Trickles   bool // The input is slow: lines arrive more or less one at a time, and should reach a sink that way.
 
 	Program Program        // the program whose output the tap reads
@@ -58,7 +59,7 @@ type TapTraits struct {
 
 // SinkTraits are the static properties of a sink, which follow from its settings alone.
 type SinkTraits struct {
-	Repeats   DuplicateRisk // when the sink may store a record twice
+	Repeats   DuplicateRisk // under which failures the sink may store a record twice
 	Stores    StorageUnit   // what the sink turns a record into
 	HoldsAcks bool          // The sink buffers records, and acks them long after it receives them.
 	Upserts   bool          // A later line replaces an earlier one, so the sink needs its input in order.
@@ -71,14 +72,14 @@ type SinkTraits struct {
 	Locks   bool    // The sink holds a lock while it is open, so a node cannot open it twice.
 	Program Program // the program to which the sink writes
 
-	// Clash is set if several nodes of the role would write to the same resource and conflict. It is a message that names
+	// Clash is a message for a sink whose nodes would conflict, because they would all write to the same resource. It names
 	// the resource and gives the remedy, as in "one stream: name it a-{node}". It is "" if there is no conflict.
 	Clash string
 	// Warning is a lint warning that completes the sentence "role NAME ...", or "".
 	Warning string
 
-	// Delivered checks that the output was delivered. It returns an error if the sink on a node was closed with acked
-	// records in a location where no user would find them. Delivered may be nil.
+	// Delivered checks, after the sink on a node was closed, that its output is where users expect it. It returns an error if
+	// acked records remain elsewhere, such as in a hidden temporary file. Delivered may be nil.
 	Delivered func(node string) error
 	// Stored lists the existing objects that match Objects. It maps each address to a version string that changes
 	// whenever the object is written. Stored is nil if Objects is empty.
@@ -88,7 +89,7 @@ type SinkTraits struct {
 	//
 	// File is the path of a file of lines.
 	File       string
-	Rotates    bool   // File or Objects is the name template of a series of rotated outputs.
+	Rotates    bool   // The sink starts a new file or object from time to time, and File or Objects is the template of their names.
 	Database   string // the path of a file in another format, such as SQLite
 	Directory  string // a directory that gets one file per record
 	Objects    string // an address in an object store
@@ -100,14 +101,15 @@ type SinkTraits struct {
 	Topic   string   // the topic that the sink writes, which may contain placeholders
 }
 
-// IsHiddenFromGlob reports whether a tap with this glob pattern must skip the files that match the sink's name template,
-// so that the pipeline does not read its own output.
+// IsHiddenFromGlob reports whether a tap that reads this glob pattern must skip the files that match the sink's file name
+// template, so that the pipeline does not read its own output.
 //
-// A template that is named after a field of the line, such as {json:app}.jsonl, also matches input files, such as
-// in-1.jsonl. Its files are therefore skipped only if the pattern would match the output for an arbitrary field value.
+// A template may contain a field of each line, as in {json:app}.jsonl. That template also matches real input, such as
+// in-1.jsonl, which a tap of in-*.jsonl must not skip. The files of such a template are therefore skipped only if the glob
+// would match the sink's output for an arbitrary value of the field, as *.jsonl would.
 func (t SinkTraits) IsHiddenFromGlob(pattern string) bool {
 	if fileseries.HasField(t.File) && !t.Rotates {
-		// Typical fills the placeholders with a fixed example value, and Meets reports whether the glob can match the result.
+		// Fill the template's placeholders with an example value (Typical), and test whether the glob can match that name (Meets).
 		return fileseries.Series{Name: t.File}.Typical().Meets(glob.Regexp(pattern))
 	}
 	return t.File != "" && (t.Rotates || t.ByLine)
@@ -117,7 +119,8 @@ func (t SinkTraits) IsHiddenFromGlob(pattern string) bool {
 // exactly.
 func (t SinkTraits) WritesByteStream() bool { return t.Stdout || t.File != "" }
 
-// DuplicateRisk says under which failures a sink may store a record twice when it receives the same ID twice.
+// DuplicateRisk says under which failures a sink may store a record twice when it receives the same ID twice. The values
+// are ordered from the highest risk to the lowest.
 type DuplicateRisk int
 
 const (

@@ -40,8 +40,8 @@ func (u URL) GoString() string { return u.String() }
 // MarshalText masks the password in JSON output.
 func (u URL) MarshalText() ([]byte, error) { return []byte(u.String()), nil }
 
-// URLType parses a URL with one of the given schemes. The first scheme selects any special rules, such as those for
-// Postgres.
+// URLType returns the type for a key of the pipeline file whose value is a URL with one of the given schemes. The first
+// scheme selects any special rules, such as those for Postgres.
 func URLType(schemes ...string) configkey.Type[URL] {
 	return configkey.NewType(configkey.TextSchema, func(d *configkey.Decoder, n configkey.Node, _ string) (URL, error) { return readURL(d, n, schemes...) })
 }
@@ -61,21 +61,25 @@ func readURL(d *configkey.Decoder, n configkey.Node, schemes ...string) (URL, er
 	default:
 		s, err = d.ExpandFunc(n, raw, new(urlEscaper).escape)
 	}
-	// configkey.Placeholder stands in for a value that differs between machines, and is not known here.
+	// Skip the validation if the URL is not fully known here: it has an unresolved variable, or configkey.Placeholder, the
+	// character that stands in for a value that differs between machines. The keyword/value form is not a URL, and the
+	// Postgres connector validates it.
 	if err != nil || strings.Contains(s, "${") || strings.Contains(s, configkey.Placeholder) || postgres && isKeywordValueForm(s) {
-		return URL(s), err // An unresolved variable, or the keyword/value form, which the sink validates.
+		return URL(s), err
 	}
+	// An HTTP URL may have templates of the form {json:FIELD}, which are filled in from each record. Check their syntax.
 	if _, err := urltemplate.Fields(s); err != nil && strings.HasPrefix(schemes[0], "http") {
 		return "", d.Errorf(n, "%v", err)
 	}
 	u, err := url.Parse(s)
 	if postgres {
-		u, err = url.Parse(withPlaceholderHost(s))
+		u, err = url.Parse(withDummyHost(s))
 	}
 	isUnixSocket := err == nil && schemes[0] == "redis" && (u.Scheme == "unix" || u.Scheme == "redis+unix") && u.Host == "" && u.Path != ""
 	switch {
 	case s == "":
 		return "", d.Errorf(n, "url has no value: %s is empty", raw)
+	// Except in HTTP and socket paths, an @ in the path suggests that an unescaped slash in the password ended the host early.
 	case err != nil, !isUnixSocket && !strings.HasPrefix(schemes[0], "http") && strings.Contains(u.Path, "@"):
 		return "", d.Errorf(n, "url cannot be read: special characters of a password are written as %%XX")
 	case !isUnixSocket && (!slices.Contains(schemes, u.Scheme) || u.Host == ""):
@@ -83,16 +87,18 @@ func readURL(d *configkey.Decoder, n configkey.Node, schemes ...string) (URL, er
 	case u.Query().Has("password"):
 		return "", d.Errorf(n, "url has its password behind the question mark: write it before the host, as in %s://USER:PASSWORD@HOST", schemes[0])
 	}
-	if u.User != nil { // Escape the user info, because other parsers end the password at the first @.
+	// Escape the user and password again. If the password contains an @, net/url ends it at the last one, but the parsers of
+	// other libraries end it at the first.
+	if u.User != nil {
 		scheme, rest, _ := strings.Cut(s, "://")
 		s = scheme + "://" + u.User.String() + rest[strings.LastIndexByte(rest[:authorityLen(rest)], '@'):]
 	}
 	return URL(s), nil
 }
 
-// withPlaceholderHost replaces the host part of a Postgres URL with a dummy, because net/url cannot parse all that
-// libpq allows there: no host, a socket path, or several hosts.
-func withPlaceholderHost(s string) string {
+// withDummyHost replaces the host part of a Postgres URL with "host", because net/url cannot parse all that libpq allows
+// there: no host, a socket path, or several hosts.
+func withDummyHost(s string) string {
 	scheme, rest, ok := strings.Cut(s, "://")
 	if !ok {
 		return s
@@ -136,14 +142,15 @@ func authorityLen(rest string) int {
 // A urlEscaper escapes the variables of one URL from left to right, and tracks which part of the URL the expansion has
 // reached.
 type urlEscaper struct {
-	scannedBytes    int  // how much of the URL was already examined; set once the path has started
-	inPath, inQuery bool // The expansion has passed the host; it has passed a "?" or "#".
+	scanOffset      int  // where the next search for "?" or "#" starts, so that no text is scanned twice; 0 until inPath is set
+	inPath, inQuery bool // whether the expansion has passed the host, and whether it has passed a "?" or "#"
 }
 
 // escape escapes the value of a variable as its location in the URL requires. before and after are the text around it.
-// Two kinds of value are left unchanged: one at the start, which is a URL itself, and one in the host.
+// A value is left unchanged if it is in the host, or if no "://" precedes it. In that case the variable supplies the
+// start of the URL or all of it, as in "url: ${DATABASE_URL}".
 func (e *urlEscaper) escape(before, value, after string) string {
-	rest, afterScheme := before[e.scannedBytes:], true
+	rest, afterScheme := before[e.scanOffset:], true
 	if !e.inPath {
 		_, rest, afterScheme = strings.Cut(before, "://")
 	}
@@ -152,16 +159,17 @@ func (e *urlEscaper) escape(before, value, after string) string {
 	}
 	e.inPath = e.inPath || authorityLen(rest) < len(rest)
 	if e.inPath {
-		e.scannedBytes = len(before)
+		e.scanOffset = len(before)
 		e.inQuery = e.inQuery || strings.ContainsAny(rest, "?#")
 		if e.inQuery {
 			return escapeAll(value)
 		}
 		return (&url.URL{Path: value}).EscapedPath()
 	}
-	if !strings.Contains(after[:authorityLen(after)], "@") {
+	if !strings.Contains(after[:authorityLen(after)], "@") { // No @ follows, so the value is in the host.
 		return value
 	}
+	// A variable that is all the text between "://" and "@" may hold USER:PASSWORD, whose colon must not be escaped.
 	if user, password, hasPassword := strings.Cut(value, ":"); hasPassword && rest == "" && after[0] == '@' {
 		return escapeAll(user) + ":" + escapeAll(password)
 	}

@@ -1,16 +1,16 @@
 package fieldprune
 
 // This file covers pruning in Parquet taps. To prune is to leave out the fields, here the columns, that no later step
-// reads. A Gate is the switch for pruning. While it is open, taps prune. It starts open, and is closed for good when
-// something needs complete lines.
+// reads. A Gate is the switch for pruning. While it is open, taps prune. It starts open, and is closed for good as soon
+// as complete lines are needed, for example because an edge was added to the pipeline.
 //
 // A Parquet tap converts rows to lines of JSON text, and its positions are byte offsets in that text. Pruning changes
 // the offsets, so each time a run reads a file it must prune the same rows, even after the Gate has been closed. The
 // Gate therefore records each file's pruned range, which runs from the start of its text to the offset prunedUntil.
 
 // MaxNumberedLines is the most lines that a pruned block may have. An error message cannot quote a pruned line in full,
-// and identifies it by its line number. A filter that drops lines must therefore pass on the numbers of the remaining
-// lines. It does so as a bitmap in a record header, whose size is limited.
+// so it gives the line's number in the input instead. To keep those numbers known, a step that drops lines lists the
+// remaining ones in a record header, as a bitmap. The limit ensures that this bitmap fits into the header.
 const MaxNumberedLines = 9 << 10
 
 // prunedRangeStepBytes is how far Extend extends a file's pruned range at a time.
@@ -20,8 +20,8 @@ const prunedRangeStepBytes = 64 << 10
 type Columns struct {
 	Gate   *Gate
 	Fields []string
-	// Merges is set if a jq step may combine objects that are nested in Fields. The order of the members in the combined
-	// object then depends on the entire line.
+	// Merges is set if a jq step may merge objects that are nested in Fields. The order of the members in the merged object
+	// then depends on the entire line, so no column is pruned unless all of Fields are scalars.
 	Merges bool
 }
 
@@ -43,9 +43,9 @@ func (g *Gate) Covers(file string, offset int64) bool {
 	return offset < g.prunedUntil[file]
 }
 
-// Lasts reports whether taps may still emit pruned blocks after the gate has closed. That is the case once any Parquet
-// file has a pruned range, because the file may be read again. It is then not enough to wait, with Gate.Wait, until the
-// pruned blocks in flight are acked.
+// Lasts reports whether pruning outlasts the gate, so that taps may emit pruned blocks even after it has closed. That is
+// the case once any Parquet file has a pruned range, because the file may be read again. A caller that needs complete
+// lines then cannot simply close the gate and wait until the pruned blocks in flight are acked.
 func (g *Gate) Lasts() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -5,7 +5,8 @@
 //
 // The work is divided as follows:
 //
-//  1. The tap marks the blocks that may be pruned, so that every attempt at a block produces the same records.
+//  1. The tap marks the blocks that may be pruned. Pruning can be turned off while the pipeline runs, but the marker
+//     travels with the block, so every attempt at a block produces the same records.
 //  2. The first role that writes JSON prunes the marked blocks.
 //  3. The last step of the chain removes the marker.
 //
@@ -24,13 +25,16 @@ import (
 // Header is the record header that marks a block whose lines may lack fields.
 const Header = "weir-pruned"
 
-// ExcerptBytes is how many leading bytes of a line an error message quotes if the line number is unknown. Pruning must
-// not change such messages, so a line is pruned only if either those bytes or its line number are preserved.
+// ExcerptBytes is how many leading bytes of a line an error message quotes. A message identifies a bad line by its number
+// or, if that is unknown, by such a quotation. Pruning must not change messages, so a line without a number must keep
+// these bytes.
 const ExcerptBytes = 40
 
-// HasAllFields reports whether a JSON line has all the named members. Within a block, pruning starts only once a line has
-// had all the fields that later steps read. Until then, a name may be a typo, and the warning about it needs the other
-// fields to suggest a similar name.
+// HasAllFields reports whether a JSON line has all the named fields.
+//
+// Within a block, pruning starts only after a line that has all the fields that later steps read. Until such a line is
+// found, one of those names may be a typo. The warning about a typo suggests a similar name among the line's other
+// fields, and pruning would remove them.
 func HasAllFields(line []byte, names []string) bool {
 	missing := slices.Clone(names)
 	for member := range fieldpath.Members(line) {
@@ -40,9 +44,10 @@ func HasAllFields(line []byte, names []string) bool {
 }
 
 // A Gate controls whether a tap may mark blocks for pruning, and counts the marked blocks that are not yet acked. It is
-// closed permanently when something needs complete lines, such as a new edge. It is safe for concurrent use.
+// closed permanently when something needs all fields again, such as a role that an edit has connected to the chain. It is
+// safe for concurrent use.
 type Gate struct {
-	quiesced chan struct{} // closed once the gate is closed and inFlight is 0
+	drained chan struct{} // closed once the gate is closed and inFlight is 0
 
 	mu       sync.Mutex // protects the fields below
 	inFlight int        // marked blocks that are not yet acked or abandoned
@@ -55,7 +60,7 @@ type Gate struct {
 
 // NewGate returns an open Gate.
 func NewGate() *Gate {
-	return &Gate{quiesced: make(chan struct{}), prunedUntil: make(map[string]int64)}
+	return &Gate{drained: make(chan struct{}), prunedUntil: make(map[string]int64)}
 }
 
 // Enter reports whether another block may be marked for pruning, and if so counts it as in flight. The caller must then
@@ -75,7 +80,7 @@ func (g *Gate) Leave() {
 	defer g.mu.Unlock()
 	g.inFlight--
 	if g.closed && g.inFlight == 0 {
-		close(g.quiesced)
+		close(g.drained)
 	}
 }
 
@@ -84,10 +89,10 @@ func (g *Gate) Close() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if !g.closed && g.inFlight == 0 {
-		close(g.quiesced)
+		close(g.drained)
 	}
 	g.closed = true
 }
 
 // Wait blocks until the gate is closed and no marked block is in flight, or until ctx is done.
-func (g *Gate) Wait(ctx context.Context) error { return wait.For(ctx, g.quiesced) }
+func (g *Gate) Wait(ctx context.Context) error { return wait.For(ctx, g.drained) }

@@ -1,6 +1,6 @@
 // Package health detects unhealthy nodes by comparing each with its peers. If all nodes do equally badly, none of them
-// is unhealthy, because the cause must then be the input, the program or the store. The rules are pure functions, and
-// their callers supply the time.
+// is unhealthy, because the cause must then be the input, the program or the sink's destination. The package reads no
+// clock: its checks are pure functions, and their callers supply the time.
 package health
 
 import (
@@ -25,14 +25,15 @@ type Finding struct {
 	Cause    Cause     `json:"cause"`
 	Evidence string    `json:"evidence"`
 	Since    time.Time `json:"since"`
-	Out      bool      `json:"out,omitempty"`   // the node is ejected, and receives only probes
+	Out      bool      `json:"out,omitempty"`   // the node is ejected from the role, and receives only probes
 	Over     bool      `json:"over,omitempty"`  // the problem has ended, and the node has recovered
 	Times    int       `json:"times,omitempty"` // how often the node has been ejected
-	Move     bool      `json:"move,omitempty"`  // the node owns slots of a keyed edge, which must move to other nodes
+	Move     bool      `json:"move,omitempty"`  // the cluster is asked to move the node's slots of a keyed edge to other nodes
 }
 
-// MarkLocal marks an error whose cause may be specific to this machine, such as a missing program or a broken disk. The
-// run continues if another node can do the work, so do not mark an error after which acked data may be lost or damaged.
+// MarkLocal marks an error whose cause may be specific to this machine, such as a missing program or a broken disk. Such
+// an error does not stop the run if another node can do the work. Do not mark an error after which acked data may be lost
+// or damaged, because the run would continue as if that data were intact.
 func MarkLocal(err error) error { return scopedError{err, true} }
 
 // MarkNonLocal overrides MarkLocal for an error that has left damaged output, which no other node can repair.
@@ -55,8 +56,9 @@ func (e scopedError) Unwrap() error { return e.error }
 // nodes. A sink should then undo as much of that write as it can.
 var ErrAbandoned = errors.New("the write is abandoned, since the node is taken out of its role")
 
-// MarkWorkStarted marks an error of this machine that occurred when the processing of a record may already have started.
-// It is for records that are allowed only one attempt: no node may run such a record again.
+// MarkWorkStarted adds to an error from MarkLocal that the processing of a record may already have started. After a
+// local error, a record normally goes to another node. This mark prevents that for a record that is allowed only one
+// attempt, which must not run twice.
 func MarkWorkStarted(err error) error { return workStartedError{err} }
 
 // IsWorkStarted reports whether err was marked by MarkWorkStarted.

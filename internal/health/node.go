@@ -7,17 +7,17 @@ import (
 	"time"
 )
 
-// Standing is the health status that a sender assigns to a node of the downstream role. Its values are sent over links,
-// so they must not change.
+// Standing is the health status that a sender assigns to a node of the downstream role, by comparing the node with its
+// peers, the other nodes of that role. Its values are sent over links, so they must not change.
 type Standing uint8
 
 // The health statuses, in order of severity. A probe is an occasional record that tests whether a node works.
 const (
-	Unrated          Standing = iota // it has no peer to be compared with, or its work cannot move
+	Unrated          Standing = iota // the node has no peer, or its records cannot be sent to another node
 	Healthy                          // there is no evidence against it
 	FailingLikePeers                 // it fails, but no peer does better
-	Suspect                          // it fails while a peer does not, and gets only probes until there is evidence
-	Ejected                          // it is at fault; it gets only probes, and its failures use up no attempts
+	Suspect                          // it fails while a peer does not; it gets only probes until it is cleared or ejected
+	Ejected                          // it is at fault; it gets only probes, and its failures do not count against a record's attempts
 )
 
 const (
@@ -28,7 +28,8 @@ const (
 	suspectProbability = 1e-4
 	ejectProbability   = 1e-8
 	// keyedSuspectProbability replaces suspectProbability on a keyed edge, once a node has failed on records of
-	// MinFailedKeys different keys. The node may own no further keys, in which case its streak cannot grow.
+	// MinFailedKeys different keys. There, a streak counts each key only once, so a node that owns few keys might never
+	// reach the stricter threshold.
 	keyedSuspectProbability = 1e-2
 	// minSucceededElsewhere is how many of a node's failed records must succeed elsewhere to prove that the node is at
 	// fault.
@@ -42,21 +43,21 @@ const (
 	MinFailedKeys     = 3
 	manyFailedKeys    = 8
 	keyedStallTimeout = 5 * time.Second
-	// peerLagAllowance is the time that peers get to run into the same failures.
+	// peerLagAllowance is how long to wait after a node starts to fail, to see whether its peers fail in the same way.
 	peerLagAllowance = time.Second
-	// similarStreakPeriod is how long before a node's streak that of a peer may have ended, and still count as simultaneous.
+	// Two streaks count as simultaneous if the peer's ended at most similarStreakPeriod before the node's began.
 	similarStreakPeriod = 5 * time.Second
 	// A peer's streak suggests that the records are to blame only if the node's own streak is less than
 	// similarStreakFactor times as long. Short streaks are common when some records are bad.
 	similarStreakFactor = 4
 
 	// A write counts as hung after HungWriteTimeout if a peer has completed a write meanwhile, and after
-	// hungTimeoutIdlePeers if the peers had nothing to write. For a probe, the limit is hungProbeTimeout. In every
+	// hungTimeoutIfPeersIdle if the peers had nothing to write. For a probe, the limit is hungProbeTimeout. In every
 	// case, the write must also have lasted hungFactor times as long as the peer's slowest.
-	HungWriteTimeout     = 10 * time.Second
-	hungTimeoutIdlePeers = 30 * time.Second
-	hungProbeTimeout     = 2 * time.Second
-	hungFactor           = 4
+	HungWriteTimeout       = 10 * time.Second
+	hungTimeoutIfPeersIdle = 30 * time.Second
+	hungProbeTimeout       = 2 * time.Second
+	hungFactor             = 4
 
 	// The delay between two probes doubles from minProbeDelay to maxProbeDelay. If records have one attempt, each
 	// failed probe costs a dead letter, and the delay grows to maxSingleAttemptProbeDelay.
@@ -71,9 +72,12 @@ type Vitals struct {
 	Passed, Failed uint64  // successful and failed handler calls
 	Streak         uint64  // failed calls since the last success; on a keyed edge, each key counts once
 	Rate           float64 // fraction of recent calls that failed
-	BlameRate      float64 // fraction of recent calls that failed and used up one of a record's attempts
-	Later          bool    // the last failure asked for a later retry, which does not use up an attempt
-	Reason         string  // why the last call failed, or why a write is being retried
+	// BlameRate is the fraction of recent calls whose failure was blamed on a record, which means that it used up one of the
+	// record's attempts.
+	BlameRate float64
+	// Later is set if the last failed call asked to be retried later. Such a failure does not use up an attempt.
+	Later  bool
+	Reason string // why the last call failed, or why a write is being retried
 
 	Stored  uint64        // number of writes that a sink has completed
 	Slowest time.Duration // duration of the slowest recent write
@@ -98,9 +102,11 @@ type NodeState struct {
 	Vitals
 	Name     string
 	Standing Standing
-	Probes   int    // probes sent to it during its current streak
-	Rescued  int    // records that failed individually on it during this streak, and then succeeded elsewhere
-	Longest  uint64 // its longest recent streak; a shorter one replaces it after similarStreakPeriod
+	Probes   int // probes sent to it during its current streak
+	// Rescued counts the records that failed on this node during its streak, each in a call of its own, and then succeeded
+	// on another node.
+	Rescued int
+	Longest uint64 // its longest recent streak; a shorter one replaces it after similarStreakPeriod
 
 	FailingSince time.Time // start of the current streak
 	StreakAt     time.Time // when it last had a streak of at least MinFailureStreak
@@ -108,7 +114,8 @@ type NodeState struct {
 	longestAt    time.Time // when it last had a streak of Longest
 	PassedAt     time.Time // time of its last successful call
 	StoredAt     time.Time // time of its last completed write
-	Through      time.Time // the node has handled all records that were sent to it before this time
+	// Through says how far the node has caught up: it has handled all records that were sent to it before this time.
+	Through time.Time
 }
 
 // Update records a node's latest health stats.
@@ -140,7 +147,7 @@ func (n *NodeState) Update(v Vitals, now time.Time) {
 // EdgeTraits describes the properties of an edge that limit the available evidence.
 type EdgeTraits struct {
 	Keyed bool // a record goes only to the owner of its key
-	Once  bool // records have a single attempt, so one that fails is not retried
+	Once  bool // each record is tried only once, so one that fails is not retried
 }
 
 // Evaluation is the result of Evaluate. Cause and Evidence are set only for Ejected.
@@ -198,8 +205,8 @@ func (n *NodeState) suspectThreshold(edge EdgeTraits) float64 {
 	return suspectProbability
 }
 
-// isStuck reports whether a node on a keyed edge has had no success for keyedStallTimeout. Its records are waiting for
-// the decision, so no further evidence will arrive.
+// isStuck reports whether a node on a keyed edge has had no success for keyedStallTimeout. The records for its keys are
+// then waiting to see whether it is ejected. The node makes no more calls meanwhile, so no further evidence will arrive.
 func (n *NodeState) isStuck(edge EdgeTraits, now time.Time) bool {
 	return edge.Keyed && !n.Later && now.Sub(n.FailingSince) >= keyedStallTimeout
 }
@@ -222,7 +229,7 @@ func hangEvidence(n, peer *NodeState, otherEjected bool, now time.Time) string {
 	case n.Hung >= HungWriteTimeout && peer.StoredAt.After(now.Add(peerLagAllowance-n.Hung)):
 		return fmt.Sprintf("a write has lasted %v, while %s kept writing", lasted, peer.Name)
 	case peer.Hung > 0:
-	case n.Hung >= hungTimeoutIdlePeers && !n.Refused && !otherEjected, n.Hung >= hungProbeTimeout && n.Standing == Ejected:
+	case n.Hung >= hungTimeoutIfPeersIdle && !n.Refused && !otherEjected, n.Hung >= hungProbeTimeout && n.Standing == Ejected:
 		return fmt.Sprintf("a write has lasted %v, while %s had none waiting", lasted, peer.Name)
 	}
 	return ""
@@ -242,8 +249,9 @@ func consumesAttemptsUnlikePeer(n, peer *NodeState, edge EdgeTraits) bool {
 	return math.Pow(peer.BlameRate, float64(n.Streak)) < n.suspectThreshold(edge)
 }
 
-// peerFailedSimilarly reports whether the peer had a comparable streak at about the same time, as happens in a run of
-// bad records, and has not been succeeding for long since. until is when the peer's streak was last seen.
+// peerFailedSimilarly reports whether the peer had a streak of comparable length at about the same time as n, as happens
+// in a run of bad records. until is when the peer's streak was last seen. That streak no longer counts once the peer has
+// had a success more than similarStreakPeriod after it.
 func peerFailedSimilarly(n, peer *NodeState, until time.Time) bool {
 	recent := until.After(n.FailingSince.Add(-similarStreakPeriod)) && !peer.PassedAt.After(until.Add(similarStreakPeriod))
 	return recent && n.Streak < similarStreakFactor*peer.Longest
@@ -254,7 +262,8 @@ func failureEvidence(n, peer *NodeState, edge EdgeTraits, now time.Time) string 
 	if n.Rescued >= minSucceededElsewhere {
 		return fmt.Sprintf("it failed %d times in a row, on records that then succeeded on other nodes", n.Streak)
 	}
-	// Since no record was tried on both nodes, the peer must at least have processed the same part of the input.
+	// Too few records have succeeded elsewhere, so the only evidence left is that the peer does not fail. That means
+	// something only if the peer has reached the part of the input at which n began to fail.
 	peerCaughtUpAt := n.FailingSince.Add(peerLagAllowance)
 	if now.Before(peerCaughtUpAt) || peer.Through.Before(peerCaughtUpAt) || peer.Streak > 0 || peerFailedSimilarly(n, peer, peer.StreakAt) {
 		return ""

@@ -20,20 +20,21 @@ const (
 	// maxRecentSamples is how many samples go into a peer's average.
 	maxRecentSamples = 16
 	// laggingSamples is how many consecutive slow samples mark a node as lagging: slow enough to get less work, but not yet
-	// reported to the user. The same number of consecutive normal samples withdraws a report.
+	// reported to the user. After the same number of consecutive normal samples, a node is no longer reported as slow.
 	laggingSamples = 3
 	// slowSamplesToReport is how many consecutive slow samples cause a node to be reported. Two suffice if the node is at
 	// least extremeSlowFactor times slower than its peers, which even records whose costs vary a hundredfold cannot explain.
 	slowSamplesToReport = 10
 	extremeSlowFactor   = 150
-	// If a record takes rareSampleTime or more, samples arrive too rarely to wait for slowSamplesToReport. Fewer then
+	// If a record takes longRecordTime or more, collecting slowSamplesToReport samples would take too long. Fewer then
 	// suffice, provided that the peers have at least minSteadySamples samples, all of about the same duration.
-	rareSampleTime   = 100 * time.Millisecond
+	longRecordTime   = 100 * time.Millisecond
 	minSteadySamples = 32
-	// A lagging node may delay the end of a burst of work by 1/maxTailDelayDivisor of the burst's duration.
-	maxTailDelayDivisor = 10
-	// coolDownFactor limits the cool-down, the time in which a lagging node gets no records. The limit is the node's time
-	// per record, times coolDownFactor, times the number of consecutive slow samples (at most laggingSamples).
+	// A burst is a period of continuous work, which ends only when its last record is done. A lagging node may delay that
+	// end by at most 1/burstDelayDivisor of the burst's duration.
+	burstDelayDivisor = 10
+	// coolDownFactor limits the cool-down, the time in which a lagging node gets no records. The limit is a multiple of the
+	// node's time per record, and grows by coolDownFactor with each consecutive slow sample, up to laggingSamples of them.
 	coolDownFactor = 4
 )
 
@@ -54,7 +55,7 @@ type SpeedTracker struct {
 	minMean      time.Duration // lowest Mean since then
 	slowStreak   int           // consecutive slow samples
 	normalStreak int           // consecutive samples that were not slow
-	evidence     string        // the text of the report that the node is slow; "" if it is not reported
+	slowReport   string        // the text of the report that the node is slow; "" if it is not reported
 }
 
 // AddSample records a sample, and compares it with the samples of the node's peers.
@@ -77,23 +78,23 @@ func (s *SpeedTracker) AddSample(sample SpeedSample, peers []*SpeedTracker) {
 		s.slowStreak = 0
 		s.normalStreak++
 		if s.normalStreak >= laggingSamples {
-			s.evidence = ""
+			s.slowReport = ""
 		}
 		return
 	}
 	s.normalStreak = 0
 	s.slowStreak++
-	// The slowness is sustained if all samples so far were slow, or if it has lasted so long that a series of expensive
-	// lines would have reached the peers too.
+	// Slow samples may come from a series of expensive records. That is unlikely if all samples so far were slow, or if the
+	// streak is so long that the peers would have received such records too.
 	sustained := uint64(s.slowStreak) == s.count || s.slowStreak >= slowSamplesToReport/2
 	conclusive := sample.Least/peerTime >= extremeSlowFactor || sustained && peersAreSteady(sample, peers)
-	if s.evidence == "" && (s.slowStreak >= slowSamplesToReport || s.slowStreak > 1 && conclusive) {
-		s.evidence = fmt.Sprintf("it takes %v for a record, %d times as long as its peers", sample.Least.Round(time.Millisecond), sample.Least/peerTime)
+	if s.slowReport == "" && (s.slowStreak >= slowSamplesToReport || s.slowStreak > 1 && conclusive) {
+		s.slowReport = fmt.Sprintf("it takes %v for a record, %d times as long as its peers", sample.Least.Round(time.Millisecond), sample.Least/peerTime)
 	}
 }
 
 // peersAreSteady reports whether the peers have processed many records, and never an expensive one that could explain
-// the sample. It applies only to samples of at least rareSampleTime.
+// the sample. It always returns false for a sample below longRecordTime.
 func peersAreSteady(sample SpeedSample, peers []*SpeedTracker) bool {
 	var samples uint64
 	for _, p := range peers {
@@ -102,12 +103,12 @@ func peersAreSteady(sample SpeedSample, peers []*SpeedTracker) bool {
 		}
 		samples += p.count
 	}
-	return sample.Least >= rareSampleTime && samples >= minSteadySamples
+	return sample.Least >= longRecordTime && samples >= minSteadySamples
 }
 
 // medianPeerTime returns how long the median peer would take for a record like those of the sample, or 0 if unknown.
-// mayIncludeStartup indicates that the sample may include the start of a program. A node with more handlers than a peer
-// is allowed proportionally more time.
+// mayIncludeStartup indicates that the sample may include the start of a program. If the sampled node runs more
+// concurrent handlers than a peer, each may be slower without a loss of throughput, so the peer's time is scaled up.
 func medianPeerTime(sample SpeedSample, mayIncludeStartup bool, peers []*SpeedTracker) time.Duration {
 	var times []time.Duration
 	for _, p := range peers {
@@ -127,8 +128,8 @@ func medianPeerTime(sample SpeedSample, mayIncludeStartup bool, peers []*SpeedTr
 	return max(times[len(times)/2], 1)
 }
 
-// meanTimeForSize returns the average time for recent records of about the given size. If there were none, it returns
-// an upper bound.
+// meanTimeForSize returns the average time for recent records of about the given size. If there were none, it averages
+// all recent records. The times of smaller records are scaled up in proportion to the size, so the result errs high.
 func (s *SpeedTracker) meanTimeForSize(bytes uint64) time.Duration {
 	var total, similar, count time.Duration
 	for _, r := range s.recent {
@@ -171,8 +172,8 @@ func (s *SpeedTracker) CoolDown(elapsed time.Duration) time.Duration {
 		return 0
 	}
 	limit := s.LatestMean() * coolDownFactor * time.Duration(min(s.slowStreak, laggingSamples))
-	return max(0, min(maxTailDelayDivisor*s.LatestMean()-elapsed, limit))
+	return max(0, min(burstDelayDivisor*s.LatestMean()-elapsed, limit))
 }
 
 // Evidence describes why the node is considered slow. It is empty if the node is not.
-func (s *SpeedTracker) Evidence() string { return s.evidence }
+func (s *SpeedTracker) Evidence() string { return s.slowReport }

@@ -1,8 +1,8 @@
 // Package idlereason classifies the reasons why a role is not running on a node that serves it.
 //
-// A node reports the reason as an English sentence, and nodes of earlier releases report nothing but that sentence. The
-// texts below are therefore part of the protocol and must not change. Any other sentence means that the node has a
-// problem.
+// A node reports the reason as an English sentence. Nodes of earlier releases send no code with it, so the reason can be
+// recognized only by its text. The texts below are therefore part of the protocol and must not change. A sentence that
+// matches none of them means that the node has a problem.
 package idlereason
 
 import "strings"
@@ -13,14 +13,16 @@ const (
 	// has not yet chosen the nodes that hold the role's state. Both resolve without intervention.
 	AwaitingFiles     = "its files are on their way"
 	AwaitingPlacement = "it waits for the leader to place its state"
-	// NeedsUpgrade resolves when the other nodes have been upgraded.
+	// NeedsUpgrade lasts until somebody upgrades the other nodes. Waiting alone does not help, so it counts as permanent.
 	NeedsUpgrade = "it keeps state, which needs all nodes to run release 0.4.0 or later: upgrade the others"
 
-	// Some roles run on a limited number of nodes. Any further node reports a reason that ends with one of these suffixes.
-	// The first two mean that the node is a standby, which may take the role over later. The last is permanent: the role
-	// keeps the set of nodes that it started with. state.Pipeline.MayServe writes these reasons.
-	standbySuffix      = ", and stands by"
-	takeoverSuffix     = ": this node takes over when that one is gone"
+	// Some roles run on a limited number of nodes. A node that serves such a role but is not among those nodes reports a
+	// reason that ends with one of these suffixes. The sentences are built by Pipeline.MayServe in consensus/state.
+	//
+	// standbySuffix and takeoverSuffix mean that the node is a standby, which may take the role over later.
+	standbySuffix  = ", and stands by"
+	takeoverSuffix = ": this node takes over when that one is gone"
+	// fixedNodeSetSuffix is permanent: the role keeps the set of nodes that it started with.
 	fixedNodeSetSuffix = " nodes that it began with"
 )
 

@@ -1,11 +1,11 @@
 // Package jobs runs the jobs of a pipeline as ordinary records. A job is a JSON document that a client has submitted,
 // and that is stored in the cluster's Raft log. Tap reads jobs from the log, and Sink commits their results to it.
 //
-//	queue ──> backlog ── admit ──> open jobs ──> Tap ──> roles ──> Sink ──> results ──> queue
+//	client ──> backlog ──> open jobs ──> Tap ──> roles ──> Sink ──> results ──> client
 //
 // A job waits in the backlog until it is opened, which assigns it a number and makes it visible to the tap. Package
-// queue serves clients, package admit decides how many jobs may be open, and package processor calls HTTP workers that
-// register themselves. The state machine is in consensus/state.
+// queue takes jobs from clients and returns their results, package admit decides how many jobs may be open, and package
+// processor calls HTTP workers that register themselves. The state machine is in consensus/state.
 //
 // Each reader of a Tap has three goroutines, which its Close stops. They report ended jobs (reportEndsLoop), act on
 // expired timers of jobs in the backlog (releaseDueJobs), and adjust the limit on open jobs (adjustOpenLimit).
@@ -29,12 +29,12 @@ import (
 // Headers that tie a record to its job.
 const (
 	HeaderJob          = "weir-job"                    // the job's ID
-	headerNumber       = HeaderJob + "-number"         // the job number, which is new for each attempt
+	headerNumber       = HeaderJob + "-number"         // the job's number; a job that is retried keeps its ID, but gets a new number
 	headerTimingPrefix = brokermsg.HeaderJobStepPrefix // prefix of the headers that record per-role timings
 )
 
-// jobsPartition is the name of the tap's only partition. With several partitions, results would be committed in smaller
-// batches, because a sink writes the records of one partition at a time, and each Write waits for the log.
+// jobsPartition is the name of the tap's only partition. Several partitions would be slower: a sink writes the records
+// of only one partition at a time, so its batches would be smaller, and each batch has to wait for a Raft commit.
 const jobsPartition = "jobs"
 
 // Log is the part of the cluster's Raft log that this package uses.
@@ -68,24 +68,24 @@ func NumberOf(r *stream.Record) uint64 {
 // hasEnded reports whether the job with this number has ended. It returns false for a number that this node has not
 // seen yet, because the node's State may lag.
 func hasEnded(jobs *consensus.Jobs, number uint64) bool {
-	// The number has been assigned, since Last is the highest so far, and no open job has it.
+	// The job has ended if its number has been assigned, which is so up to Last, and OpenAt finds no open job with it.
 	return number > 0 && jobs != nil && number <= jobs.Last && jobs.OpenAt(number) == nil
 }
 
 // proposeRetryDelay is the pause before a failed proposal is repeated.
 const proposeRetryDelay = 100 * time.Millisecond
 
-// proposeUpdates commits job updates to the log, in batches. An update reports a result of a job, a failure, or that
-// the job has ended. proposeUpdates retries until ctx is done. Updates that the log rejects permanently, as for a
-// deleted pipeline, are dropped.
+// proposeUpdates commits job updates to the log, in batches. Each update, a consensus.News, reports a result of a job, a
+// failure, or that the job has ended. proposeUpdates retries until ctx is done. Updates that the log rejects permanently,
+// as for a deleted pipeline, are dropped.
 //
 // The space for results in the replicated state is limited, and Propose returns ErrBusy while it is full. If a batch
-// finds no space within spaceTimeout, its jobs fail with the reason NoRoom.
+// finds no space within spaceTimeout, its jobs fail, with consensus.NoRoom as the reason.
 func proposeUpdates(ctx context.Context, log Log, pipeline string, updates []consensus.News) error {
 	var fullSince time.Time // when the log first had no space for the current batch
 	for len(updates) > 0 {
 		batch := updates[:updateBatchLen(updates)]
-		err := log.Propose(ctx, consensus.Tell(pipeline, batch...)) // Tell is the command that carries job updates (News)
+		err := log.Propose(ctx, consensus.Tell(pipeline, batch...)) // Tell builds the Raft command that carries the updates
 		if errors.Is(err, consensus.ErrBusy) {
 			if fullSince = cmp.Or(fullSince, time.Now()); !awaitResultSpace(ctx, log, &fullSince) && ctx.Err() == nil {
 				for i, n := range batch { // replace each update with a failure, which the log always accepts
@@ -135,8 +135,8 @@ func awaitResultSpace(ctx context.Context, log Log, fullSince *time.Time) bool {
 // fits into a log entry.
 const maxUpdateBatchBytes = 512 << 10
 
-// WriteBytes is the recommended size of the results in one Sink.Write. That much fits into one Raft command, even in
-// base64 and with the per-role timings.
+// WriteBytes is how many bytes of results one call of Sink.Write should get at most. That much fits into one Raft
+// command, even after it is encoded in base64 and the per-role timings are added.
 const WriteBytes = maxUpdateBatchBytes / 2
 
 // updateBatchLen returns how many of the leading updates fit into one command.

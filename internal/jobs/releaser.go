@@ -16,8 +16,8 @@ const (
 	// minPollInterval and maxPollInterval bound the time between two polls of the workers' load. The interval grows while
 	// the limit on open jobs stays the same.
 	minPollInterval, maxPollInterval = 25 * time.Millisecond, 200 * time.Millisecond
-	// minLookahead and maxLookahead bound the lookahead: how much work, measured in processing time, may queue up for the
-	// workers in addition to what they are processing.
+	// minLookahead and maxLookahead bound the lookahead. That is extra work, measured in processing time, which may queue up
+	// for the workers so that they need not wait for a log commit before their next job.
 	minLookahead, maxLookahead = 50 * time.Millisecond, 500 * time.Millisecond
 	// commitsPerJob is the number of log commits that a worker may have to wait for between two jobs: one for the result,
 	// one for the end of the job, and one that was already in progress.
@@ -28,8 +28,8 @@ const (
 	maxLoopInterval = time.Second
 )
 
-// loadReporter is an optional interface of Log that polls the nodes for the load of their roles. Without it, only one
-// job is open at a time.
+// loadReporter is an optional method of the tap's handle on the Raft log. It polls the nodes for the load of their
+// roles. Without it, only one job is open at a time.
 type loadReporter interface {
 	Loads(context.Context, topology.Pipeline) []admit.Load
 }
@@ -43,8 +43,8 @@ type loadReporter interface {
 //
 // Each runs in its own goroutine, so that polling an unresponsive node does not delay a job that is due.
 type releaser struct {
-	*jobReader
-	openLimit atomic.Int64 // the desired limit on open jobs, which Release stores as Jobs.Window
+	*jobReader              // the tap's reader, which emits the open jobs and counts their acks
+	openLimit  atomic.Int64 // the desired limit on open jobs, which Release stores as Jobs.Window
 
 	// The remaining fields belong to the adjustOpenLimit goroutine.
 	sizer         admit.Sizer   // computes the limit from samples of the load
@@ -62,22 +62,23 @@ type queueProgress struct {
 }
 
 // runReleaser runs both loops of a releaser until ctx is done.
-func (r *jobReader) runReleaser(ctx context.Context) {
-	rel := &releaser{jobReader: r}
-	rel.openLimit.Store(int64(r.tap.currentJobs().Window))
-	r.group.Go(func() { rel.runLoop(ctx, rel.releaseDueJobs) }) // stops with ctx
+func (reader *jobReader) runReleaser(ctx context.Context) {
+	rel := &releaser{jobReader: reader}
+	rel.openLimit.Store(int64(reader.tap.currentJobs().Window))
+	reader.group.Go(func() { rel.runLoop(ctx, rel.releaseDueJobs) }) // stops with ctx
 	rel.runLoop(ctx, rel.adjustOpenLimit)
 }
 
-// runLoop calls step whenever the State changes, or when the delay that step returned has passed. It stays idle until
-// the first job has entered the backlog, because before that the cluster may have older nodes that lack Release.
-func (r *releaser) runLoop(ctx context.Context, step func(context.Context, consensus.Pipeline) time.Duration) {
+// runLoop calls iterate whenever the State changes, or when the delay that iterate returned has passed. It stays idle
+// until the first job has entered the backlog, because before that the cluster may have older nodes that do not know the
+// Release command.
+func (r *releaser) runLoop(ctx context.Context, iterate func(context.Context, consensus.Pipeline) time.Duration) {
 	for ctx.Err() == nil {
-		changed := r.tap.log.Moved() // closed on the next change of the State
+		changed := r.tap.log.Moved() // a channel that is closed on the next change of the State
 		var timer <-chan time.Time
 		// Tickets counts the jobs that have ever entered the backlog.
 		if p, _ := r.tap.log.State().Pipeline(r.tap.pipeline); p.Jobs != nil && p.Jobs.Tickets > 0 {
-			timer = time.After(step(ctx, p))
+			timer = time.After(iterate(ctx, p))
 		}
 		_ = wait.Sleep(ctx, minLoopInterval) // the loop condition checks ctx
 		select {
@@ -123,10 +124,11 @@ func (r *releaser) adjustOpenLimit(ctx context.Context, p consensus.Pipeline) ti
 // computeOpenLimit polls the workers, and updates r.openLimit and the poll interval.
 func (r *releaser) computeOpenLimit(ctx context.Context, p consensus.Pipeline) {
 	commitWait := min(commitsPerJob*r.commitLatency, maxLookahead)
-	// The sample is the sizer's input. Whole is the complete pipeline, with its draining roles, and Ahead is the lookahead.
+	// The sample is the sizer's input. p.Whole returns the pipeline including its draining roles. Ended is the number of jobs
+	// acked so far, and Ahead is the lookahead.
 	sample := admit.Sample{At: time.Now(), Pipeline: p.Whole(), Ended: r.ackedCount.Load(), Ahead: max(commitWait, minLookahead)}
 	sample.Waiting = p.Jobs.Backlog.Ready() > 0
-	sent := r.lastSent.Load()
+	sent := r.lastEmitted.Load()
 	for _, job := range p.Jobs.Open {
 		if job.Number <= sent {
 			sample.Flying++ // jobs in flight: emitted, and not yet acked
@@ -138,7 +140,7 @@ func (r *releaser) computeOpenLimit(ctx context.Context, p consensus.Pipeline) {
 		sample.Loads = log.Loads(ctx, sample.Pipeline)
 	}
 	limit, converged := r.sizer.Next(sample)
-	limit = min(limit, state.WindowMax)
+	limit = min(limit, state.WindowMax) // the most open jobs that the state machine allows
 	if old := r.openLimit.Swap(int64(limit)); converged && int64(limit) == old {
 		r.pollInterval = min(2*r.pollInterval, maxPollInterval)
 	} else {
@@ -153,9 +155,11 @@ func shouldProposeLimit(old, wanted int, hasReadyJobs bool) bool {
 	return wanted > old && hasReadyJobs || wanted < old-old/8
 }
 
-// proposeRelease proposes the current limit and time. It then waits briefly for the effect to appear in the local
-// State, which may lag behind the leader's. There is no effect if the cluster has no leader, or if there is no space to
-// end a job that has timed out.
+// proposeRelease proposes the current limit and time. It then waits for the effect to appear in the local State, which
+// may lag behind the leader's.
+//
+// The wait is brief, because there may be no effect. The cluster may have no leader. Or a job that has timed out may be
+// unable to end yet, because it has a callback to send and the State has no space to retain it until then.
 func (r *releaser) proposeRelease(ctx context.Context, before *consensus.Jobs) {
 	// The next iteration retries after an error.
 	_ = r.tap.log.Propose(ctx, state.Release(r.tap.pipeline, int(r.openLimit.Load()), time.Now().UnixMilli()))

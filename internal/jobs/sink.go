@@ -25,8 +25,8 @@ type Sink struct {
 	pipeline string
 }
 
-// In returns a Sink that is bound to a log and a pipeline. The zero Sink is only a placeholder, which marks a role as
-// the sink for results.
+// In returns a new Sink that commits the results of the given pipeline to log. It ignores its receiver, which is
+// normally the zero Sink: a placeholder that only marks a role as the sink for results until the role is started.
 func (*Sink) In(log Log, pipeline string) *Sink { return &Sink{log, pipeline} }
 
 // Load returns no stored state. The sink needs none, because the log deduplicates redelivered results by their IDs.
@@ -65,6 +65,7 @@ func (s *Sink) Write(ctx context.Context, records []stream.Record, _ stream.Seen
 		if len(values) == 0 {
 			updates = append(updates, consensus.News{Number: number}) // an empty update, to carry the timings
 		}
+		// A job's Steps are its timings. Attach them to just one of the record's updates.
 		updates[first].Steps = timings
 	}
 	return proposeUpdates(ctx, s.log, s.pipeline, updates)
@@ -74,15 +75,17 @@ func (s *Sink) Write(ctx context.Context, records []stream.Record, _ stream.Seen
 func (s *Sink) Close() error { return nil }
 
 // numberFromRecordID derives a record's job number from its ID, or returns 0 if the record belongs to no job. This works
-// because the tap emits one source record for each job number. It is needed for a merge that received nothing from any
-// branch, whose output has the ID but no headers.
+// because the tap emits one source record for each job number, in order.
+//
+// A record normally carries its job number in a header. But a merge that received no output from any branch has no
+// headers to pass on, so its output has only an ID.
 func numberFromRecordID(p consensus.Pipeline, id stream.ID) uint64 {
-	for _, r := range p.Whole().Roles { // including draining roles
+	for _, r := range p.Whole().Roles { // Whole adds the removed roles that are still draining
 		if r.Jobs == nil || id.Source != stream.SourceID(p.Name, r.Name, jobsPartition) {
 			continue
 		}
-		// Each recovery of the Raft log starts a new generation of the tap's claim. It also restarts the job numbers at
-		// Base()+1. Base() is 0 if there was no recovery.
+		// Jobs are numbered from Base()+1. Base() is 0 until the cluster recovers from a lost quorum. Each recovery raises it,
+		// and also starts a new generation of the tap's claim.
 		if c, ok := p.Claim(r.Name, jobsPartition); ok && c.Gen != id.Gen && p.Jobs.Base() > 0 {
 			return p.Jobs.Base() // the record predates a recovery, so return a number that no job has
 		}
@@ -91,9 +94,9 @@ func numberFromRecordID(p consensus.Pipeline, id stream.ID) uint64 {
 	return 0
 }
 
-// WithJobFailures wraps next, a function that stores dead letters, so that a dead letter is also committed as the
-// failure of its job. If next is nil, or no node has a data directory, only the failure is stored. A dead letter of a job
-// that has already ended is discarded.
+// WithJobFailures wraps next, a function that stores dead letters, so that a dead letter is also committed to the log as
+// the failure of its job. If next is nil, or no node has a data directory, the failure is committed but the dead letter
+// itself is not stored. A dead letter of a job that has already ended is discarded.
 func WithJobFailures(log Log, node string, next func(context.Context, stream.Letter) error) func(context.Context, stream.Letter) error {
 	return func(ctx context.Context, letter stream.Letter) error {
 		p, _ := log.State().Pipeline(letter.Pipeline)

@@ -16,9 +16,10 @@ import (
 
 // Tap is the first role of a pipeline that processes jobs. It emits one record for each job in the cluster's Raft log.
 //
-//  1. The log opens a job: it moves the job out of the backlog, and gives it the next job number.
+//  1. An entry in the Raft log moves a job out of the backlog, and gives it the next job number. From then on until it
+//     ends, the job is called open.
 //  2. The tap reads the open jobs in the order of their numbers. A job's number is also its position.
-//  3. When all records that derive from a job are acked, or its timeout passes, the tap commits the job's end.
+//  3. When all records that derive from a job are acked, or its timeout passes, the tap proposes an entry that ends the job.
 //
 // All nodes see the same jobs, so another node can take over the tap's single partition at any time.
 type Tap struct {
@@ -26,8 +27,8 @@ type Tap struct {
 	pipeline string
 }
 
-// In returns a Tap that reads the jobs of a pipeline from the given Raft log. It ignores its receiver, a zero Tap that
-// only marks a role as the job tap.
+// In returns a working Tap that reads the jobs of a pipeline from the given Raft log. The receiver is only a placeholder:
+// a zero Tap in a role's configuration marks the role as the job tap.
 func (*Tap) In(log Log, pipeline string) stream.Tap { return &Tap{log, pipeline} }
 
 // Shared returns true, because all nodes of the role see the same jobs.
@@ -42,21 +43,23 @@ func (t *Tap) Open(_ context.Context, _ string, after stream.Position) (stream.R
 		return nil, stream.ErrReset
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	// Job numbers start just above Base, which is 0 until the log has gone through a recovery.
+	// Without a position, start at the first job, whose number is Base()+1. Base is 0 at first. Each recovery raises it, so
+	// that the numbers that lost entries have assigned are not used again.
 	r := &jobReader{tap: t, lastRead: t.currentJobs().Base(), cancel: cancel, endsDue: make(chan struct{}, 1)}
 	if len(after) > 0 {
 		r.lastRead = binary.BigEndian.Uint64(after)
 	}
-	r.lastSent.Store(r.lastRead)
+	r.lastEmitted.Store(r.lastRead)
 	r.group.Go(func() { r.reportEndsLoop(ctx) }) // stopped by Close
-	// The releaser proposes the log entries that set the limit on open jobs and make scheduled jobs ready. Close stops it.
+	// runReleaser proposes the entries that move jobs out of the backlog. They set how many jobs may be open, and report
+	// that the start time of a scheduled job has come. Close stops it.
 	r.group.Go(func() { r.runReleaser(ctx) })
 	return r, nil
 }
 
-// Again implements stream.Comparer, by which the runner checks whether a tap's input has been replaced. It reopens the
-// partition at its first job. Without this method, the runner would check by opening the partition after the first
-// job, which would wrongly imply that this job has ended.
+// Again reopens the partition at its first job. It implements stream.Comparer, by which the runner checks whether a
+// tap's input has been replaced. For a tap without this method, the runner checks by calling Open with the position
+// after the first record. Here, starting a reader after a job would wrongly imply that this job has ended.
 func (t *Tap) Again(ctx context.Context, partition string, _ stream.Position) (stream.Reader, error) {
 	return t.Open(ctx, partition, nil)
 }
@@ -78,7 +81,7 @@ type jobReader struct {
 	group    sync.WaitGroup
 	endsDue  chan struct{} // wakes reportEndsLoop when a job is acked or has timed out
 
-	lastSent       atomic.Uint64 // number of the last job that the outlet has accepted from Next
+	lastEmitted    atomic.Uint64 // number of the last job that was sent downstream; updated at the following call of Next
 	ackedCount     atomic.Uint64 // total number of acked jobs
 	unreportedAcks atomic.Int64  // acked jobs whose ends are not in the log yet
 
@@ -89,13 +92,14 @@ type jobReader struct {
 // Next blocks until the next job is open, and returns it as a record. If that job has already ended, for example by
 // cancellation, Next returns its position with stream.ErrGone.
 func (r *jobReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
-	r.lastSent.Store(r.lastRead)
+	r.lastEmitted.Store(r.lastRead)
 	for {
 		changed := r.tap.log.Moved() // closed on the next change of the State
 		jobs := r.tap.currentJobs()
 		switch job := jobs.OpenAt(r.lastRead + 1); {
 		case job != nil && isOverdue(job, time.Now()):
-			// Have the timeout committed before skipping the job, because a skipped job would be reported as done.
+			// Wait until reportEndsLoop has ended the job as timed out. If Next skipped the job now, it would count as acked, and
+			// be reported as done.
 			wait.Notify(r.endsDue)
 		case r.lastRead < jobs.Last: // Last is the highest job number assigned so far
 			r.lastRead++
@@ -149,22 +153,23 @@ func (r *jobReader) reportEndsLoop(ctx context.Context) {
 	}
 }
 
-// endUpdates returns a job update (News) for each open job that should end now. A job is done if its number is in the
-// sorted slice done. It is also done if the partition's checkpoint covers it, which means that the previous reader died
-// between the ack and the report. Any other job ends if its timeout has passed.
-func (r *jobReader) endUpdates(done []uint64, now time.Time) (updates []consensus.News) {
+// endUpdates returns an update for each open job that should end now. A job is done if its number is in the sorted slice
+// acked. It is also done if the partition's checkpoint covers it, which means that the previous reader died between the
+// ack and the report. Any other job ends if its timeout has passed.
+func (r *jobReader) endUpdates(acked []uint64, now time.Time) (updates []consensus.News) {
 	p, _ := r.tap.log.State().Pipeline(r.tap.pipeline)
 	checkpoint := uint64(0)
 	for _, c := range p.Claims {
-		// Next is the number of acked records. While it is 0, Position only identifies the input and is not a checkpoint.
+		// A claim's Position is a checkpoint only once c.Next, the number of acked records, is positive. Before that it is the
+		// position after the first record, which is stored in order to detect a replaced input.
 		if c.Partition == jobsPartition && c.Next > 0 && len(c.Position) == 8 {
 			checkpoint = binary.BigEndian.Uint64(c.Position)
 		}
 	}
 	for _, job := range r.tap.currentJobs().Open {
-		_, isDone := slices.BinarySearch(done, job.Number)
+		_, isAcked := slices.BinarySearch(acked, job.Number)
 		switch {
-		case isDone || job.Number <= checkpoint:
+		case isAcked || job.Number <= checkpoint:
 			updates = append(updates, consensus.News{Number: job.Number, Ended: consensus.JobDone, AtMS: now.UnixMilli()})
 		case isOverdue(job, now):
 			updates = append(updates, consensus.News{Number: job.Number, Ended: consensus.JobTimedOut, AtMS: now.UnixMilli()})
@@ -184,6 +189,6 @@ func (r *jobReader) Close() error {
 	return nil
 }
 
-// jobCheckInterval is how often the tap checks for timeouts, and how often a running handler's jobs are checked for
-// having ended.
+// jobCheckInterval is how often the tap checks for timeouts. The roles that process jobs also check at this interval
+// whether the jobs have ended in the meantime, so that they can cancel that work.
 const jobCheckInterval = 100 * time.Millisecond

@@ -11,7 +11,7 @@ import (
 	"weir/stream"
 )
 
-// Work describes a record of a job that a role is currently processing.
+// Work describes a record that a role is currently processing, and the job from which that record descends.
 type Work struct {
 	Pipeline string    `json:"pipeline"`
 	Job      string    `json:"job"` // the job's ID
@@ -19,8 +19,8 @@ type Work struct {
 	Since    time.Time `json:"since"` // when processing started, by the node's clock
 }
 
-// WorkTracker records which jobs a node's roles are processing. The Raft log does not record
-// that a job is running, because that would cost a commit for each role. Job listings query each node's tracker instead.
+// WorkTracker records which jobs a node's roles are processing. The Raft log does not record that a job is running,
+// because that would cost a commit each time a job reaches another role. Job listings query each node's tracker instead.
 //
 // The zero value is ready to use, and safe for concurrent use.
 type WorkTracker struct {
@@ -33,42 +33,43 @@ type WorkTracker struct {
 const maxWorkItems = 1000
 
 // All returns the work in progress, oldest first.
-func (h *WorkTracker) All() (all []Work) {
-	h.mu.Lock()
-	for _, work := range h.batches {
+func (t *WorkTracker) All() (all []Work) {
+	t.mu.Lock()
+	for _, work := range t.batches {
 		all = append(all, work...)
 	}
-	h.mu.Unlock()
+	t.mu.Unlock()
 	slices.SortFunc(all, func(a, b Work) int { return a.Since.Compare(b.Since) })
 	return all[:min(len(all), maxWorkItems)]
 }
 
 // setWork records the work of a batch that a handler is processing. A nil work removes the batch.
-func (h *WorkTracker) setWork(b *stream.Batch, work []Work) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
+func (t *WorkTracker) setWork(b *stream.Batch, work []Work) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	if work == nil {
-		delete(h.batches, b)
+		delete(t.batches, b)
 		return
 	}
-	if h.batches == nil {
-		h.batches = make(map[*stream.Batch][]Work)
+	if t.batches == nil {
+		t.batches = make(map[*stream.Batch][]Work)
 	}
-	h.batches[b] = work
+	t.batches[b] = work
 }
 
 // Handler wraps next, the handler of a role in a pipeline with jobs, and tracks what it is processing.
 //
-// The wrapper also implements cancellation and timeouts. It drops a batch whose jobs have all ended, and cancels the
-// context of next if they all end while next is running.
-func (h *WorkTracker) Handler(log Log, pipeline, role string, next stream.Handler) stream.Handler {
-	return &trackedHandler{h, log, pipeline, role, next}
+// A job can end while its records are still in flight, because it is cancelled or times out. The wrapper learns of that
+// from raftLog. It drops a batch whose jobs have all ended, and cancels the context of next if they all end while next
+// is running.
+func (t *WorkTracker) Handler(raftLog Log, pipeline, role string, next stream.Handler) stream.Handler {
+	return &trackedHandler{t, raftLog, pipeline, role, next}
 }
 
 // trackedHandler is the stream.Handler that WorkTracker.Handler returns.
 type trackedHandler struct {
 	tracker  *WorkTracker
-	log      Log
+	raftLog  Log
 	pipeline string
 	role     string
 	next     stream.Handler
@@ -82,7 +83,8 @@ func (h *trackedHandler) Handle(ctx context.Context, b *stream.Batch) error {
 	jobNumbers := make([]uint64, len(b.Records))
 	for i := range b.Records {
 		r := &b.Records[i]
-		if len(r.Parts) > 0 { // a merged record belongs to the job of its parts
+		// A record that a merge has assembled contains the outputs of the branches as Parts, and belongs to their job.
+		if len(r.Parts) > 0 {
 			r = &r.Parts[0]
 		}
 		jobNumbers[i] = NumberOf(r) // the number by which the Raft log knows the record's job, or 0 if it has no job
@@ -97,9 +99,10 @@ func (h *trackedHandler) Handle(ctx context.Context, b *stream.Batch) error {
 	defer h.tracker.setWork(b, nil)
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	// Start polling only if the handler is slow. The polling goroutine exits when stop is called.
-	watchTimer := time.AfterFunc(jobCheckInterval, func() { h.cancelWhenEnded(ctx, jobNumbers, stop) })
-	defer watchTimer.Stop()
+	// Start polling for the end of the jobs only if next is still running after jobCheckInterval, so that a quick call needs
+	// no goroutine. The polling goroutine exits when stop is called.
+	pollTimer := time.AfterFunc(jobCheckInterval, func() { h.cancelWhenEnded(ctx, jobNumbers, stop) })
+	defer pollTimer.Stop()
 	return h.next.Handle(ctx, b)
 }
 
@@ -116,6 +119,6 @@ func (h *trackedHandler) cancelWhenEnded(ctx context.Context, numbers []uint64, 
 
 // allEnded reports whether all the jobs have ended. The number 0, for a record without a job, never counts as ended.
 func (h *trackedHandler) allEnded(numbers []uint64) bool {
-	p, _ := h.log.State().Pipeline(h.pipeline)
+	p, _ := h.raftLog.State().Pipeline(h.pipeline)
 	return !slices.ContainsFunc(numbers, func(n uint64) bool { return !hasEnded(p.Jobs, n) })
 }

@@ -3,12 +3,13 @@
 // A tap reads blocks of many lines. To stop exactly at the limit, its reader shortens the last block. The position
 // after that block is an ordinary one, so the next run continues from there.
 //
-// However, a block that is read again after a crash must end where it ended the first time. Otherwise sinks would
-// discard different lines as duplicates, because they have the same record ID. Therefore:
+// However, a block that is read again after a crash must end where it ended the first time. It gets the same record ID,
+// so a sink that has the first version would drop the second as a duplicate, even if it held other lines. Therefore:
 //
-//  1. Before a block is sent, its line cap (the most lines that it may have) is appended to a log on disk.
+//  1. Before a block is sent, its line cap (the most lines that it may have) is logged in a local file.
 //  2. Every later run applies the logged caps when it reads those blocks again.
-//  3. A run without a limit logs no caps. If it leaves blocks in flight, the next run may not shorten any block.
+//  3. A run without a limit logs no caps. If it leaves unacked blocks, the next run cannot tell which blocks those are,
+//     and so may not shorten any block.
 package linelimit
 
 import (
@@ -16,9 +17,9 @@ import (
 	"sync"
 )
 
-// TapQuota is the line quota that all partitions of one tap share. Each partition reserves lines with SourceQuota.Take
-// before it sends a record, and commits the reservation with SourceQuota.Sent. The methods of TapQuota may be called
-// concurrently.
+// TapQuota is the line quota that all partitions of one tap share. Each partition is read by a source. A source
+// reserves lines with SourceQuota.Take before it sends a record, and commits the reservation with SourceQuota.Sent. The
+// methods of TapQuota may be called concurrently.
 type TapQuota struct {
 	run         *Run // shared by all taps of this run; holds the limit and the log of line caps
 	countsLines bool // Records are blocks, and each of their lines counts. Otherwise each record counts as one.
@@ -44,8 +45,9 @@ func (t *TapQuota) AfterSpent(f func()) (stop func() bool) {
 // committed all reserved lines.
 func (t *TapQuota) Spent() bool { return t.exhaustedCtx.Err() != nil }
 
-// Short reports the quota's usage and any shortfall. It returns how many lines the tap has reserved. If the tap stopped
-// below its limit because a record was too large, oversizeLines is the number of lines in that record, and otherwise 0.
+// Short returns how many lines the tap has reserved, and why that falls short of the limit, if it does. A tap stops
+// early at a record that does not fit in the quota and cannot be shortened. oversizeLines is the number of lines in
+// that record, or 0 if there was none.
 func (t *TapQuota) Short() (reservedLines, oversizeLines int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -119,7 +121,7 @@ func (s *SourceQuota) Reading(ctx context.Context, seq uint64) context.Context {
 	if s.isNewBlock {
 		s.lineCap = max(s.tap.remaining(), 1)
 	}
-	return context.WithValue(ctx, sourceKey{}, s)
+	return context.WithValue(ctx, sourceQuotaKey{}, s)
 }
 
 // Full reports whether no quota is left, because the tap has reserved all its lines. Any further record is read only to
@@ -163,7 +165,8 @@ func (s *SourceQuota) reserve(lines int64) Decision {
 	return Stop
 }
 
-// Sent commits the reservation of the last Take, once the record has been assigned its sequence number.
+// Sent commits the reservation of the last Take. The lines count as sent as soon as the record has been assigned its
+// sequence number.
 func (s *SourceQuota) Sent() { s.finishReservation(0) }
 
 // Close releases any lines that were reserved but not committed.
@@ -186,13 +189,13 @@ func (s *SourceQuota) finishReservation(unsent int64) {
 // These types are context keys. The line cap reaches a reader through the context of its Next method, because the
 // reader is wrapped by several others.
 type (
-	sourceKey         struct{}
+	sourceQuotaKey    struct{}
 	singleLineKey     struct{}
 	mayBeShortenedKey struct{}
 )
 
-// Opening returns the context to use when a partition is reopened at its start. MayBeShortened reports true for that
-// context, unless t is nil.
+// Opening returns the context in which to reopen a partition whose first block was read before, but is not acked yet.
+// MayBeShortened reports true for that context, unless t is nil.
 func (t *TapQuota) Opening(ctx context.Context) context.Context {
 	if t == nil {
 		return ctx
@@ -216,7 +219,7 @@ func LineCap(ctx context.Context) int {
 	if ctx.Value(singleLineKey{}) != nil {
 		return 1
 	}
-	s, ok := ctx.Value(sourceKey{}).(*SourceQuota)
+	s, ok := ctx.Value(sourceQuotaKey{}).(*SourceQuota)
 	if !ok {
 		return 0
 	}
@@ -226,7 +229,7 @@ func LineCap(ctx context.Context) int {
 // LineCapAt is like LineCap, but for the record with sequence number seq. It serves readers that cannot seek, and reach
 // their position by splitting the input into the earlier blocks again.
 func LineCapAt(ctx context.Context, seq uint64) int {
-	s, ok := ctx.Value(sourceKey{}).(*SourceQuota)
+	s, ok := ctx.Value(sourceQuotaKey{}).(*SourceQuota)
 	switch {
 	case !ok:
 		return 0
@@ -237,9 +240,10 @@ func LineCapAt(ctx context.Context, seq uint64) int {
 }
 
 // ReadAheadContext returns the context for a reader that splits many records in advance and stores them in a journal.
-// If the run has a limit, each of those records is capped at one line.
+// Such a reader cannot know in which record the quota will run out. If the run has a limit, each of its records is
+// therefore capped at one line.
 func ReadAheadContext(ctx context.Context) context.Context {
-	s, ok := ctx.Value(sourceKey{}).(*SourceQuota)
+	s, ok := ctx.Value(sourceQuotaKey{}).(*SourceQuota)
 	if !ok || s.tap.run.limit == 0 {
 		return ctx
 	}

@@ -17,7 +17,9 @@ import (
 //
 // To stop at the exact line, a tap may have to end a block early. The most lines that a block was allowed to have is its
 // line cap. Caps are written to the cap log, a file in the data directory, so that a later run which reads the block
-// again ends it at the same line. A block that is "unlogged" was sent by a run without a limit, which logs no caps.
+// again ends it at the same line. A run without a limit logs no caps, so the blocks that it sends are called unlogged.
+//
+// In this file, a source is the reader of one generation of a partition.
 type Run struct {
 	limit int64 // lines per tap; 0 in a run that only applies the caps of earlier runs
 	// unloggedBlocksInFlight means that an earlier run may have left blocks in flight without logging their caps. They must
@@ -27,9 +29,9 @@ type Run struct {
 }
 
 // Open loads the cap log at path, rewrites it in compact form, and returns the Run. It returns nil if there is neither
-// a limit nor a log. An empty path means that nothing is stored. inFlight means that sinks may already have records
-// from an earlier run which the taps will read again.
-func Open(path string, limit int64, inFlight bool) (*Run, error) {
+// a limit nor a log. An empty path means that nothing is stored. recordsInFlight means that sinks may already have
+// records from an earlier run which the taps will read again.
+func Open(path string, limit int64, recordsInFlight bool) (*Run, error) {
 	data, err := os.ReadFile(path)
 	missing := errors.Is(err, fs.ErrNotExist)
 	switch {
@@ -38,14 +40,14 @@ func Open(path string, limit int64, inFlight bool) (*Run, error) {
 	case missing && limit == 0:
 		return nil, nil
 	}
-	r := &Run{limit: limit, caps: capLog{bySource: make(map[sourceID]map[uint64]int64), inFlight: inFlight, openedSources: make(map[sourceID]bool)}}
+	r := &Run{limit: limit, caps: capLog{bySource: make(map[sourceID]map[uint64]int64), retainCaps: recordsInFlight, openedSources: make(map[sourceID]bool)}}
 	hasUnlogged := r.caps.load(data)
-	r.unloggedBlocksInFlight = inFlight && (missing || hasUnlogged)
+	r.unloggedBlocksInFlight = recordsInFlight && (missing || hasUnlogged)
 	if path == "" {
 		return r, nil
 	}
-	// If unlogged blocks are in flight, or this run has no limit and so will send some, the log gets an entry of all zeros
-	// to record that. The last argument of Replace makes it sync the file.
+	// The next run must know if there may be unlogged blocks: either some are still in flight, or this run has no limit and
+	// will send some. encode records that in a special entry. The last argument of Replace makes it sync the file.
 	if err := atomicfile.Replace(path, r.caps.encode(r.unloggedBlocksInFlight || limit == 0), true); err != nil {
 		return nil, diskError(err)
 	}
@@ -104,7 +106,7 @@ func (e capEntry) appendTo(b []byte) []byte {
 
 // capLog is an append-only file of capEntry values, together with the caps that result from applying them.
 type capLog struct {
-	inFlight bool // Sinks may have records of an earlier run, so their caps must be retained.
+	retainCaps bool // Sinks may have blocks of an earlier run, which must be read again with the same caps.
 
 	mu            sync.Mutex                    // protects the fields below
 	file          *os.File                      // nil if nothing is stored
@@ -164,14 +166,15 @@ func (l *capLog) add(e capEntry) error {
 	return diskError(errors.Join(err, l.file.Sync()))
 }
 
-// openSource deletes the caps of the blocks that a source has yet to read, since they may be split afresh. It keeps the
-// caps if a sink may already have those blocks. It acts only the first time that this run opens the source.
+// openSource deletes the caps of the blocks that a source has yet to read. If no sink has those blocks, they need not
+// end where they did before, and this run's limit decides instead. If a sink may have them, the caps are kept.
+// openSource acts only the first time that this run opens the source.
 func (l *capLog) openSource(id sourceID, nextSeq uint64) error {
 	l.mu.Lock()
 	first := !l.openedSources[id]
 	l.openedSources[id] = true
 	l.mu.Unlock()
-	if !first || l.inFlight {
+	if !first || l.retainCaps {
 		return nil
 	}
 	return l.add(capEntry{id, nextSeq, 0})

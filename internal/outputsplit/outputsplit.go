@@ -9,9 +9,11 @@ import (
 	"iter"
 )
 
-// Records splits text, which consists of complete lines, into record bodies without their final newlines. If all of
-// text fits in maxRecordBytes, it becomes one body. Otherwise each body has as many lines as keep it strictly below
-// that size, and at least one line.
+// Records splits text, which consists of complete lines, into record bodies without their final newlines.
+//
+// If all of text fits into one body of up to maxRecordBytes, it is not split. Otherwise each body has as many lines as
+// fit into maxRecordBytes - 1, and at least one line. The two limits differ by a byte, but neither can change, because
+// that would move the split points.
 func Records(text []byte, maxRecordBytes int) iter.Seq[[]byte] {
 	if len(text) == maxRecordBytes+1 { // The text fits exactly, not counting its final newline.
 		return splitAtNewlines(text, maxRecordBytes+1)

@@ -19,13 +19,15 @@ type edgeSettings struct {
 	key      topology.Key // routing key; if it is zero, any node may receive a record
 	lossy    topology.Lossy
 	compress topology.Compression // "" if the entry does not set it
-	by       string               // route to "any" node, or by the entire "record" or its "key"; "" if the entry does not set it
+	// by is the value of the key "by", or "" if the entry does not set it. "any" lets any node receive a record, "record"
+	// chooses the node by the entire record, and "key" chooses it by the routing key.
+	by string
 }
 
 var compressionType = configkey.OneOf(topology.CompressAuto, topology.CompressOff, topology.CompressS2, topology.CompressZstd)
 
-// keySet declares the YAML keys of an entry. Bind ties each to a field, and states the effect of editing it, such as
-// ChangesRecordIDs.
+// keySet declares the YAML keys of an entry. Bind ties each key to a field, and states what it means for a resumed run
+// if the key was edited: either records get different IDs (ChangesRecordIDs), or no result changes (TuningOnly).
 func (s *edgeSettings) keySet() configkey.Set {
 	compression := configkey.NewType(configkey.AnyOf(compressionType.Schema, configkey.Schema{"const": false}), readCompression)
 	return configkey.Set{
@@ -40,19 +42,19 @@ func (s *edgeSettings) keySet() configkey.Set {
 // readEdges parses the `edges:` section into p. The name of each entry uses the graph syntax, such as "a -> b -> c", and
 // may cover several edges.
 func readEdges(d *configkey.Decoder, n configkey.Node, p *topology.Pipeline) error {
-	graph, previous := p.Index(), make(map[topology.Edge]edgeSettings)
+	graph, settingsSoFar := p.Index(), make(map[topology.Edge]edgeSettings)
 	err := d.ForEachPair(n, "edges", func(name string, nameNode, value configkey.Node) error {
-		named, err := topology.Parse(name)
-		if p := (*topology.ParseError)(nil); errors.As(err, &p) {
-			return d.Errorf(nameNode, "%q is no edge: %v", name, p.Err)
+		subgraph, err := topology.Parse(name)
+		if parseErr := (*topology.ParseError)(nil); errors.As(err, &parseErr) {
+			return d.Errorf(nameNode, "%q is no edge: %v", name, parseErr.Err)
 		}
 		s, err := readEdge(d, name, nameNode, value)
 		if err != nil {
 			return err
 		}
 		setsRouting := s.by != "" || s.lossy != ""
-		for _, e := range named.Edges {
-			existing := previous[e]
+		for _, e := range subgraph.Edges {
+			existing := settingsSoFar[e]
 			switch {
 			case !graph.Has(e):
 				return d.Errorf(nameNode, "the graph has no edge %s", e)
@@ -63,7 +65,7 @@ func readEdges(d *configkey.Decoder, n configkey.Node, p *topology.Pipeline) err
 			case s.compress != "" && existing.compress != "":
 				return d.Errorf(nameNode, "the edge %s has compress already", e)
 			}
-			previous[e] = edgeSettings{key: cmp.Or(existing.key, s.key), lossy: cmp.Or(existing.lossy, s.lossy),
+			settingsSoFar[e] = edgeSettings{key: cmp.Or(existing.key, s.key), lossy: cmp.Or(existing.lossy, s.lossy),
 				compress: cmp.Or(existing.compress, s.compress)}
 			s.addTo(p, e)
 		}
@@ -109,8 +111,8 @@ func readEdge(d *configkey.Decoder, name string, nameNode, n configkey.Node) (s 
 	return s, err
 }
 
-// readCompression parses the value of compress. It accepts false for off, because a tool that follows YAML 1.1 reads
-// off as a boolean and writes it back as false.
+// readCompression parses the value of the key "compress". It accepts "false" for "off", because a tool that follows
+// YAML 1.1 reads "off" as a boolean and writes it back as "false".
 func readCompression(d *configkey.Decoder, n configkey.Node, _ string) (topology.Compression, error) {
 	if text, _ := configkey.Scalar(n); strings.EqualFold(text, "false") {
 		return topology.CompressOff, nil

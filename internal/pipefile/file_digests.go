@@ -16,9 +16,9 @@ import (
 // systemDirs lists the path prefixes of system programs, which are allowed to differ between machines.
 var systemDirs = []string{"/bin/", "/sbin/", "/usr/bin/", "/usr/sbin/", "/usr/lib", "/etc/", "/dev/", "/proc/", "/sys/", "/nix/", "/opt/homebrew/"}
 
-// FileDigests returns content hashes of the files that a role's program needs. There is one for each pattern that
-// RequiredFiles returns, which are relative to the pipeline file. There is also one for a program or script that the
-// role's command names by an absolute path outside systemDirs. Files that are missing or unreadable have no entry.
+// FileDigests returns content hashes of the files that a role's program needs. RequiredFiles lists those files as glob
+// patterns relative to the pipeline file, and each pattern gets one hash. So does a program or script that the role's
+// command names by an absolute path outside systemDirs. Files that are missing or unreadable have no entry.
 func (f *File) FileDigests(role string) map[string]string {
 	digests, r := make(map[string]string), f.Roles[role]
 	add := func(key string, names []string) {
@@ -36,7 +36,8 @@ func (f *File) FileDigests(role string) map[string]string {
 	}
 	for i, path := range commandPaths {
 		isSystemPath := slices.ContainsFunc(systemDirs, func(dir string) bool { return strings.HasPrefix(path, dir) })
-		// A program that the pipeline file names by a relative path is already among the RequiredFiles.
+		// The parser has made the program's path absolute, even if the pipeline file gives a relative one. Skip the program
+		// in that case, because it is among the RequiredFiles, which were hashed above.
 		if filepath.IsAbs(path) && !isSystemPath && (i > 0 || f.relativeProgram(role) == "") {
 			add(filepath.Base(path), []string{path})
 		}

@@ -15,8 +15,9 @@ import (
 type KeyValue struct {
 	Path string               // dotted path, such as tap.kafka.topic
 	Edit configkey.EditEffect // what changing the key means for a pipeline that has already run
-	// Written is the value as a single line of YAML, and Value is the same with variables expanded. For a key named
-	// url, both contain only the host and the path. The value of any other key may be secret.
+	// Written is the value as a single line of YAML, and Value is the same with variables expanded. For a key named `url`,
+	// both contain only the host and the path, and so no credentials. Nothing is removed from other values, which may
+	// therefore contain secrets.
 	Written, Value string
 }
 
@@ -35,15 +36,16 @@ var (
 
 // KeyValues returns the keys that a role sets, sorted by path. It returns nil for a File built in Go.
 func (f *File) KeyValues(role string) (result []KeyValue) {
-	// A role that weir generates, such as the second half of an aggregate, has the keys of the role that the file declares.
-	source := f.sources[f.DeclaredName(role)]
-	if source.node == nil {
+	// A role that weir generates, such as the one that adds up an aggregate's partial sums, has the keys of the role from
+	// which it was generated.
+	declaration := f.sources[f.DeclaredName(role)]
+	if declaration.node == nil { // the role has no node in a YAML syntax tree
 		return nil
 	}
 	values := f.Variables(role)
-	for _, key := range roleSchema().PresentKeys(source.node) {
+	for _, key := range roleSchema().PresentKeys(declaration.node) {
 		kv := KeyValue{Path: key.Path, Edit: key.Edit}
-		if key.Value != nil {
+		if key.Value != nil { // nil for a key that only contains other keys, which are listed separately
 			kv.Written = formatValue(key)
 		}
 		kv.Value = variablePattern.ReplaceAllStringFunc(kv.Written, func(v string) string { return values[strings.Trim(v, "${}")] })

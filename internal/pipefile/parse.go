@@ -22,8 +22,8 @@ type fileDecoder struct {
 	*configkey.Decoder
 	file *File
 
-	edgesNode      configkey.Node               // the section edges, which is parsed last because it refers to the graph
-	settingsByRole map[string]map[string]string // each role's settings as written, which are stored with the pipeline
+	edgesNode      configkey.Node               // the section "edges", which is parsed last because it refers to the graph
+	settingsByRole map[string]map[string]string // each role's keys and values as written, which go into the Raft log with the pipeline
 }
 
 // A Resolver completes a parsed File and returns its topology.Problems, to which Parse adds positions in the text.
@@ -31,8 +31,8 @@ type fileDecoder struct {
 type Resolver func(*File) error
 
 // Parse parses text as the pipeline file called name. Relative paths are resolved against that file's directory. The
-// value of ${NAME} comes from overrides or else from the environment; a missing value is reported only by
-// CheckVariables.
+// value of ${NAME} comes from overrides, the variables given with --set, or else from the environment. A missing value
+// is no error here. File.CheckVariables reports it.
 func Parse(name string, text []byte, overrides map[string]string, resolve Resolver) (*File, error) {
 	return configkey.Parse(name, text, func(d *configkey.Decoder, doc configkey.Node) (*File, error) {
 		return parseDocument(d, doc, overrides, resolve)
@@ -47,15 +47,15 @@ func EditEffects() map[string]configkey.EditEffect {
 // Schema returns the JSON Schema of pipeline files, for use by editors. Parse may still reject a file that satisfies
 // it.
 func Schema() []byte {
-	file := (&fileDecoder{file: new(File)}).topLevelKeys().Schema("pipeline", "graph", "roles")
-	file["$schema"] = "http://json-schema.org/draft-07/schema#"
-	file["title"] = "weir pipeline"
-	file["patternProperties"] = map[string]configkey.Schema{"^x-": {"description": "Shared settings, for aliases to refer to. weir ignores this key."}}
+	schema := (&fileDecoder{file: new(File)}).topLevelKeys().Schema("pipeline", "graph", "roles")
+	schema["$schema"] = "http://json-schema.org/draft-07/schema#"
+	schema["title"] = "weir pipeline"
+	schema["patternProperties"] = map[string]configkey.Schema{"^x-": {"description": "Shared settings, for aliases to refer to. weir ignores this key."}}
 	var out bytes.Buffer
 	encoder := json.NewEncoder(&out)
 	encoder.SetEscapeHTML(false)
 	encoder.SetIndent("", " ")
-	_ = encoder.Encode(file) // cannot fail for a schema
+	_ = encoder.Encode(schema) // cannot fail for a schema
 	return out.Bytes()
 }
 
@@ -82,7 +82,7 @@ func parseDocument(d *configkey.Decoder, doc configkey.Node, overrides map[strin
 	return f, nil
 }
 
-// withoutExtensionKeys returns the document without the keys that start with x-. Those only hold anchors for YAML
+// withoutExtensionKeys returns the document without the keys that start with "x-". Those only hold anchors for YAML
 // aliases.
 func withoutExtensionKeys(doc configkey.Node) configkey.Node {
 	if !configkey.IsMapping(doc) {
@@ -125,13 +125,15 @@ func (d *fileDecoder) topLevelKeys() configkey.Set {
 		"roles": {Schema: configkey.MapOf(new(Role).keySet().Schema()), Read: d.readRoles, Edit: configkey.GroupsKeys,
 			Doc: "What each role of the graph does."},
 		"tests": casefile.TestsKey(new([]casefile.Case)), // Test cases are only checked for their form here. A File does not retain them.
+		// Deferred only stores the YAML node of "edges", for decodeFile to parse once it has the graph.
 		"edges": configkey.Deferred(configkey.MapOf(new(edgeSettings).keySet().Schema())).Bind(&d.edgesNode, configkey.GroupsKeys,
 			"How records pass an edge, which is named as in a -> b."),
 	}
 }
 
-// readRoles parses the section roles. It parses each role twice: once with the values of its variables, and once as
-// written, with placeholders. File.ProgramHash hashes the second form, which is the same on every machine.
+// readRoles parses the section "roles". It parses each role twice. The first pass expands its variables. The second
+// yields the role as written, with a fixed placeholder in place of each variable's value and of the file's directory.
+// File.ProgramHash hashes that second form, which is the same on every machine.
 func (d *fileDecoder) readRoles(_ *configkey.Decoder, n configkey.Node, key string) error {
 	asWritten := d.WithPlaceholders()
 	return d.ForEachPair(n, key, func(name string, nameNode, value configkey.Node) error {
@@ -182,13 +184,15 @@ func (d *fileDecoder) decodeFile(doc configkey.Node, resolve Resolver) (*File, e
 		return nil, d.addPositions(doc, err)
 	}
 	for name := range f.Roles {
-		// An aggregate runs as two roles. The second, its total, gets the settings that concern the result rows.
+		// An aggregate runs as two roles: one computes partial results, and the other, which TotalOf names, combines them
+		// into rows. The second gets the settings that concern those rows.
 		if total := f.TotalOf(name); total != "" {
 			d.settingsByRole[name], d.settingsByRole[total] = splitSettings(f.Roles[name].stepTraits().Name, d.settingsByRole[name])
 		}
 	}
 	for i, r := range p.Roles {
-		// A tap that `weir put` feeds also gets its CSV dialect, because a node without the file may receive the input.
+		// The settings of a tap whose input comes from `weir put` also get its CSV options, such as the delimiter. Any node
+		// may receive that input, including one that does not have the pipeline file.
 		p.Roles[i].Settings = f.Roles[r.Name].addCSVDialect(d.settingsByRole[r.Name])
 	}
 	f.warnings = slices.Clone(d.Warnings)
@@ -207,7 +211,7 @@ func readName(d *configkey.Decoder, n configkey.Node, what, prefix string) (stri
 	return s, nil
 }
 
-// readGraph parses the key graph, and maps the position of a syntax error to its position in the file.
+// readGraph parses the key "graph", and maps the position of a syntax error to its position in the file.
 func readGraph(d *configkey.Decoder, n configkey.Node, _ string) (topology.Graph, error) {
 	s, err := d.Text(n, "graph")
 	if err != nil {

@@ -16,7 +16,8 @@ import (
 	"weir/internal/configkey"
 )
 
-// readFilePatterns parses the YAML key "files", whose patterns must stay within the directory of the pipeline file.
+// readFilePatterns parses the value of the key `files` in a pipeline file. Its glob patterns must stay within the directory
+// of that file.
 func readFilePatterns(d *configkey.Decoder, n configkey.Node, _ string) ([]string, error) {
 	return configkey.DecodeList(d, configkey.AsList(n), "files", "[model.bin, 'lib/**']", func(v configkey.Node) (string, error) {
 		pattern, err := d.Text(v, "a name of files")
@@ -36,9 +37,11 @@ func readFilePatterns(d *configkey.Decoder, n configkey.Node, _ string) ([]strin
 	})
 }
 
-// RequiredFiles returns the patterns, relative to Dir, of the files that a role's program needs: those listed under the
-// YAML key "files", and each file that its command or env names by a relative path. The inputs of taps and the outputs
-// of sinks are always excluded. For a lookup step, it returns the file of the lookup table.
+// RequiredFiles returns glob patterns for the files that a role's program needs. They are relative to f.Dir, the directory of
+// the pipeline file. They cover what the key `files` lists, at the top level or in the role, and each file that the role's
+// command or its `env` names by a relative path. The inputs of taps and the outputs of sinks are always excluded.
+//
+// A role without a program needs files only if it is a `lookup` step, which reads a table from a file.
 func (f *File) RequiredFiles(role string) (patterns []string) {
 	r := f.Roles[role]
 	if !r.runsProgram() {
@@ -50,6 +53,7 @@ func (f *File) RequiredFiles(role string) (patterns []string) {
 			patterns = append(patterns, pattern)
 			continue
 		}
+		// The pattern also matches an input or output, so list its other files one by one.
 		for _, name := range slices.DeleteFunc(names, f.isInputOrOutput) {
 			patterns = append(patterns, glob.Quote(name))
 		}
@@ -74,11 +78,12 @@ func (f *File) filesNamedByCommand(role string) (patterns []string) {
 	if program := f.relativeProgram(role); program != "" {
 		patterns = append(patterns, glob.Quote(program)) // included even if it is missing, which is reported later
 	}
-	text := strings.Join(append(slices.Clone(r.Exec), r.Sh), " ")
-	outputs := outputRedirectPattern.FindAllStringSubmatch(text, -1)
-	text = strings.NewReplacer("$PWD/", "./", "${PWD}/", "./", "$(pwd)/", "./").Replace(text)
-	words := slices.Concat(r.Exec, fileNamePattern.FindAllString(text, -1))
-	for _, word := range quotedNamePattern.FindAllString(text, -1) {
+	// A role gives its command either as a list of arguments (the key `exec`) or as a shell script (the key `sh`).
+	command := strings.Join(append(slices.Clone(r.Exec), r.Sh), " ")
+	outputs := outputRedirectPattern.FindAllStringSubmatch(command, -1)
+	command = strings.NewReplacer("$PWD/", "./", "${PWD}/", "./", "$(pwd)/", "./").Replace(command)
+	words := slices.Concat(r.Exec, fileNamePattern.FindAllString(command, -1))
+	for _, word := range quotedNamePattern.FindAllString(command, -1) {
 		words = append(words, word[1:len(word)-1])
 	}
 	for _, c := range shellcmd.Commands(r.Exec, r.Sh) {
@@ -112,20 +117,22 @@ func (f *File) isShellGlob(r Role, word string) bool {
 	return r.Sh != "" && found && literal && dir != ".." && strings.Contains(word, "*") && glob.Validate(word) == nil && len(f.expandPattern(word)) > 0
 }
 
-// relativeProgram returns the program in a role's "exec" setting if the pipeline file names it by a relative path, and
-// "" otherwise.
+// relativeProgram returns the program in a role's key `exec` if the pipeline file names it by a relative path, and ""
+// otherwise.
 func (f *File) relativeProgram(role string) string {
 	r := f.Roles[role]
 	if len(r.Exec) == 0 {
 		return ""
 	}
 	program := r.Exec[0]
-	if s, parsed := f.sources[role]; parsed { // Exec holds the path joined to Dir, so go back to the source text.
+	// The parser has joined a relative path to f.Dir, so r.Exec no longer shows how it was written. Go back to the role's YAML,
+	// and expand its variables again. A File that was built in Go has no YAML.
+	if source, hasSource := f.sources[role]; hasSource {
 		d := &configkey.Decoder{Lookup: func(name string) (string, bool) { return lookupVariable(f.overrides, name) }}
-		if argv := configkey.ValueOf(s.node, "exec"); argv != nil {
+		if argv := configkey.ValueOf(source.node, "exec"); argv != nil {
 			program, _ = d.Expand(argv, argv.Content[0].Value) // cannot fail, because the same text was parsed before
 		}
-		if len(d.Unset) > 0 {
+		if len(d.Unset) > 0 { // A variable has no value, so the path is unknown.
 			return ""
 		}
 	}
@@ -156,11 +163,11 @@ func (f *File) isInputOrOutput(name string) bool {
 	path := filepath.Join(f.Dir, name)
 	matches := func(pattern string) bool { return glob.Match(pattern, path) }
 	for _, r := range f.Roles {
-		switch t, s := r.tapTraits(), r.sinkTraits(); {
-		case t.File == path, slices.ContainsFunc(ExpandBraces(t.Globs), matches),
-			s.File != "" && matches(templateToGlob(s.File)),
-			s.Database != "" && matches(templateToGlob(s.Database)+"*"), // includes the database's journal files
-			s.Directory != "" && s.Directory != f.Dir && matches(templateToGlob(s.Directory)+"/**"):
+		switch tap, sink := r.tapTraits(), r.sinkTraits(); {
+		case tap.File == path, slices.ContainsFunc(ExpandBraces(tap.Globs), matches),
+			sink.File != "" && matches(templateToGlob(sink.File)),
+			sink.Database != "" && matches(templateToGlob(sink.Database)+"*"), // includes the database's journal files
+			sink.Directory != "" && sink.Directory != f.Dir && matches(templateToGlob(sink.Directory)+"/**"):
 			return true
 		}
 	}

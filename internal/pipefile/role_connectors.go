@@ -21,7 +21,8 @@ func (r Role) sinkTraits() connector.SinkTraits { return kinds.SinkTraits(r.Sink
 // has the YAML node of each key that is present.
 func checkTapKeys(d *configkey.Decoder, subject string, r Role, keyNodes map[string]configkey.Node) error {
 	switch t := r.tapTraits(); {
-	// The key origin asks for headers that say where each record came from. Each trait says whether the tap supports a key.
+	// The key "origin" asks for headers that say where each record came from. The trait Origin says that the tap can supply
+	// them.
 	case r.Origin && !t.Origin:
 		return d.Errorf(keyNodes["origin"], "%s has origin, which goes with %s: no other tap knows where a line comes from",
 			subject, kinds.FormatTapKinds(func(t connector.TapTraits) bool { return t.Origin }))
@@ -30,6 +31,7 @@ func checkTapKeys(d *configkey.Decoder, subject string, r Role, keyNodes map[str
 			subject, kinds.FormatTapKinds(func(t connector.TapTraits) bool { return t.Sharable }))
 	case keyNodes["attempts"] != nil && !t.Program.IsSet():
 		return d.Errorf(keyNodes["attempts"], "%s has attempts, which goes with a tap of exec or sh: no other tap is started again", subject)
+	// r.Records is the framing. Headers means that the tap's messages have keys or headers, which a block cannot carry.
 	case r.Records == "block" && t.Headers && r.Origin:
 		return d.Errorf(keyNodes["records"], "%s has records: block and origin, and a block of its tap has no headers: leave one out", subject)
 	case r.Records == "file" && !t.WholeFiles:
@@ -37,7 +39,7 @@ func checkTapKeys(d *configkey.Decoder, subject string, r Role, keyNodes map[str
 			subject, kinds.FormatTapKinds(func(t connector.TapTraits) bool { return t.WholeFiles }))
 	case r.Records == "file" && r.Tap.CSV:
 		return d.Errorf(keyNodes["records"], "%s has records: file, and its tap has csv: true, which makes a record of each row: leave one out", subject)
-	// Events is set by the keys format and multiline.
+	// Events is set by the keys "format" and "multiline", which make the tap parse the lines of a log.
 	case r.Records == "file" && (r.Tap.Events != nil || r.Tap.JSON != "" || r.Tap.Columns != nil || r.Tap.Hive):
 		return d.Errorf(keyNodes["records"], "%s has records: file, and its tap takes files apart by columns, hive, json, format or multiline: leave one out",
 			subject)
@@ -46,8 +48,8 @@ func checkTapKeys(d *configkey.Decoder, subject string, r Role, keyNodes map[str
 	// Messages means that the input consists of messages, each of which is one record.
 	case keyNodes["records"] != nil && t.Messages:
 		return d.Errorf(keyNodes["records"], "%s has records, which goes with taps of text: each request or entry is a record", subject)
-	// The key takeover sets how long a partition waits for an unresponsive node before another one reads it. Remote means
-	// that all nodes see the same input even without the key shared.
+	// The key "takeover" sets how long a partition waits for an unresponsive node before another node reads it. That requires
+	// input which several nodes can read. Either the key "shared" declares that, or the input is on a server (Remote).
 	case keyNodes["takeover"] != nil && !r.Shared && !t.Remote:
 		return d.Errorf(keyNodes["takeover"], "%s has takeover, which goes with shared: true: what only one node can read waits for that node", subject)
 	}
@@ -55,8 +57,8 @@ func checkTapKeys(d *configkey.Decoder, subject string, r Role, keyNodes map[str
 }
 
 // PartitionsInput reports whether the file explicitly requests that the nodes of a tap divide its input among
-// themselves, by setting nodes above 1 or by setting shared.
+// themselves, by setting the key "nodes" above 1 or by setting the key "shared".
 func (f *File) PartitionsInput(role string) bool {
-	// implicitlyShared lists the taps that are Shared without that key, because any node can read their input.
+	// weir also sets Shared by itself, for a tap whose input any node can read. implicitlyShared lists those taps.
 	return f.Roles[role].Nodes > 1 || f.Roles[role].Shared && !slices.Contains(f.implicitlyShared, role)
 }

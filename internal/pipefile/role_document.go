@@ -6,23 +6,24 @@ import (
 	"weir/topology"
 )
 
-// documentKeys declares the keys of a role that treats each record as a JSON document. Such a role can require fields
-// of the document, and can merge its program's response (the "answer" of the help texts) into the document instead of
-// replacing it. configkey.ChangesResults marks a key whose edit changes what the role emits.
+// documentKeys declares the YAML keys of a role that treats each record as a JSON document. Such a role can require fields
+// of the document, and can merge its program's response into the document instead of replacing it. The help texts call
+// the response an answer. configkey.ChangesResults marks a key whose edit changes what the role emits.
 func (r *Role) documentKeys() configkey.Set {
 	var doc worker.Document
-	attachDocument := func() {
+	// r.Document stays nil, so that records are treated as arbitrary text, unless a key needs them to be documents.
+	enableDocumentsIfNeeded := func() {
 		if doc.Merge || doc.Requires != nil {
 			r.Document = &doc
 		}
 	}
 	return configkey.Set{
-		// The key is either replace or merge, and the value merge sets doc.Merge.
+		// `output` has the value `replace` or `merge`. The first argument is the value that sets doc.Merge to true.
 		"output": configkey.EnumBool("merge", "replace", "merge").Bind(&doc.Merge, configkey.ChangesResults,
-			"Whether an answer replaces the document or goes into it (default: replace).").OnPresent(attachDocument),
+			"Whether an answer replaces the document or goes into it (default: replace).").OnPresent(enableDocumentsIfNeeded),
 		"under": configkey.Text.Bind(&doc.Under, configkey.ChangesResults, "The field that an answer becomes, with output: merge."),
 		"requires": configkey.FieldNames.Bind(&doc.Requires, configkey.ChangesResults,
-			"The fields without which a document is a dead letter.").OnPresent(attachDocument),
+			"The fields without which a document is a dead letter.").OnPresent(enableDocumentsIfNeeded),
 	}
 }
 
@@ -33,6 +34,7 @@ func checkDocumentKeys(d *configkey.Decoder, subject string, r Role, keyNodes ma
 		return d.Errorf(n, "%s has under, which goes with output: merge", subject)
 	}
 	for _, key := range []string{"output", "requires"} {
+		// r.Merge, unlike r.Document.Merge, marks a role that joins the parts of a fork.
 		if n := keyNodes[key]; n != nil && r.Document != nil && (r.Mode == topology.KindWhole || r.Merge != nil) {
 			return d.Errorf(n, "%s has %s, which goes with a program that gets one document at a time", subject, key)
 		}

@@ -1,6 +1,6 @@
 package pipefile
 
-// This file parses the key env of a role, which sets the environment variables of its program.
+// This file parses the key "env" of a role, which sets the environment variables of its program.
 
 import (
 	"maps"
@@ -10,8 +10,8 @@ import (
 	"weir/internal/configkey"
 )
 
-// maxEnvBytes limits the total size of the names and values in a role's env. It is half of the Linux limit for a single
-// variable; see execve(2).
+// maxEnvBytes limits the total size of the names and values under a role's key "env". It is half of the Linux limit for a
+// single variable; see execve(2).
 const maxEnvBytes = 64 << 10
 
 // readEnv parses a mapping of variable names to values. Its errors never contain a value, because that may be secret.
@@ -22,9 +22,9 @@ func readEnv(d *configkey.Decoder, n configkey.Node, _ string) (map[string]confi
 	env, size := make(map[string]configkey.Secret), 0
 	err := d.ForEachPair(n, "env", func(name string, nameNode, valueNode configkey.Node) error {
 		raw, ok := configkey.Scalar(valueNode)
-		switch before, _, hasEquals := strings.Cut(name, "="); {
+		switch beforeEquals, _, hasEquals := strings.Cut(name, "="); {
 		case hasEquals:
-			return d.Errorf(nameNode, "env has %s with an equals sign: write %[1]s: VALUE", before)
+			return d.Errorf(nameNode, "env has %s with an equals sign: write %[1]s: VALUE", beforeEquals)
 		case !configkey.IsVariableName(name):
 			return d.Errorf(nameNode, "env has %q: a name has letters a-z and A-Z, digits and _, and begins with no digit", name)
 		case strings.HasPrefix(name, "WEIR_") && name != "WEIR_TOKEN":
@@ -34,18 +34,19 @@ func readEnv(d *configkey.Decoder, n configkey.Node, _ string) (map[string]confi
 		case strings.ContainsRune(raw, 0):
 			return d.Errorf(valueNode, "%s has a NUL character in it", name)
 		}
-		value, err := d.Expand(valueNode, raw)
+		value, err := d.Expand(valueNode, raw) // replaces each ${NAME} with the value of that variable
 		env[name], size = configkey.Secret(value), size+len(name)+len(value)
 		return err
 	})
-	// ShouldValidate is false if the file is being parsed again with placeholders, which would only repeat the check.
+	// weir parses each file a second time without the values of variables, to get a form that is the same on all machines.
+	// ShouldValidate is false in that pass, which need not repeat the check.
 	if err == nil && size > maxEnvBytes && d.ShouldValidate() {
 		err = d.Errorf(n, "env has %d bytes, it can have %d: give the program the path of a file instead", size, maxEnvBytes)
 	}
 	return env, err
 }
 
-// checkEnvKey verifies that a role with the key env runs a program. subject names the role in errors, and keyNodes has
+// checkEnvKey verifies that a role with the key "env" runs a program. subject names the role in errors, and keyNodes has
 // the YAML node of each key that is present.
 func checkEnvKey(d *configkey.Decoder, subject string, r Role, keyNodes map[string]configkey.Node) error {
 	hasProgram := r.runsProgram() || r.tapTraits().Program.IsSet() || r.sinkTraits().Program.IsSet()

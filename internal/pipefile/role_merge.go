@@ -1,7 +1,8 @@
 package pipefile
 
 // This file parses the keys of the roles that wait for related records before they process one. A merge waits for the
-// results of a record on several branches, and an ordered role waits for the records that the tap read earlier.
+// results of a record on several branches. An ordered role processes records in the order in which the tap read them,
+// so a record that arrives early waits for its predecessors.
 
 import (
 	"time"
@@ -10,43 +11,45 @@ import (
 	"weir/topology"
 )
 
-// maxMergeTimeout is the longest timeout of a merge. The tap waits equally long for its ack.
+// maxMergeTimeout is the largest allowed value of a merge's key "timeout". While a merge waits for a branch, the tap's
+// record stays unacked.
 const maxMergeTimeout = 24 * time.Hour
 
 // Merge configures how the results that several branches produced from one record are combined into one record.
 type Merge struct {
 	As       string        // the form of the result: "object", "array" or "text"; or "parts", if the role's program combines them
-	Conflict bool          `json:",omitempty"` // for "object": it is an error if two branches give one field different values
-	Sep      string        `json:",omitempty"` // for text: the separator
-	Any      bool          `json:",omitempty"` // emit a result even if a branch produced nothing
+	Conflict bool          `json:",omitempty"` // "conflict: fail": it is an error if two branches give one field of an object different values
+	Sep      string        `json:",omitempty"` // the separator between the parts, if As is "text"
+	Any      bool          `json:",omitempty"` // "wait: any": emit a result even if a branch produced nothing
 	Timeout  time.Duration `json:",omitempty"` // how long to wait for the remaining branches; 0 means no limit
 }
 
 // mergeAsParts is the value of Merge.As for a role whose program combines the parts.
 const mergeAsParts = "parts"
 
-// mergeAndOrderKeys declares the keys of a merge and of an ordered role. EnumBool declares a key whose value is one of
-// several words, and is stored as a bool: its first argument is the word that means true, and the remaining arguments
-// list the allowed words. ChangesResults and TuningOnly say whether an edit of a key affects the role's output.
+// mergeAndOrderKeys declares the keys of a merge and of an ordered role. ChangesResults and TuningOnly say whether an
+// edit of a key affects the role's output.
 func (r *Role) mergeAndOrderKeys() configkey.Set {
 	m := &Merge{Sep: "\n"}
-	forms := configkey.OneOf("object", "array", "text", mergeAsParts)
-	textOrEmpty := configkey.NewType(configkey.TextSchema, func(d *configkey.Decoder, n configkey.Node, key string) (string, error) {
+	resultForms := configkey.OneOf("object", "array", "text", mergeAsParts)
+	// Unlike other text, a separator may be empty or blank.
+	separatorType := configkey.NewType(configkey.TextSchema, func(d *configkey.Decoder, n configkey.Node, key string) (string, error) {
 		if text, ok := configkey.Scalar(n); ok {
 			return text, nil
 		}
-		return d.Text(n, key) // only to produce the error
+		return d.Text(n, key) // n is no scalar, so Text returns the usual error for that.
 	})
 	return configkey.Set{
+		// EnumBool(trueWord, allowedWords...) stores a word as a bool. The only allowed value of "order" is "source".
 		"order": configkey.EnumBool("source", "source").Bind(&r.Order, configkey.ChangesResults,
 			"The role gets records in the order in which the tap read them."),
-		"merge": forms.Bind(&m.As, configkey.ChangesResults,
+		"merge": resultForms.Bind(&m.As, configkey.ChangesResults,
 			"How the parts of a record from several branches become one.").OnPresent(func() { r.Merge = m }),
 		"conflict": configkey.EnumBool("fail", "last", "fail").Bind(&m.Conflict, configkey.ChangesResults,
 			"What a merge does where two branches change one field (default: last)."),
 		"wait": configkey.EnumBool("any", "all", "any").Bind(&m.Any, configkey.ChangesResults,
 			"Whether a merge needs a part from every branch (default: all)."),
-		"sep": textOrEmpty.Bind(&m.Sep, configkey.ChangesResults, "The text between the parts of merge: text (default: a newline)."),
+		"sep": separatorType.Bind(&m.Sep, configkey.ChangesResults, "The text between the parts of merge: text (default: a newline)."),
 		"timeout": configkey.Duration(maxMergeTimeout).Bind(&m.Timeout, configkey.TuningOnly,
 			"How long a merge waits for a branch after the first one, as in 30s."),
 	}

@@ -1,11 +1,13 @@
 package pipefile
 
-// This file defines how a File represents roles with state. The cluster's Raft log has only one kind for them,
-// mode: whole, which three different kinds of role share (plan.Kind tells them apart):
+// This file defines how a File represents roles with state. In the cluster's Raft log they all have the setting
+// `mode: whole`, which is topology.KindWhole. There are three sorts of them:
 //
 //   - A program that runs over its entire input.
-//   - A total: the generated second role of an aggregate, which adds up the partial sums that the first role computes.
-//   - A stateful step, such as dedupe, which emits while input still arrives.
+//   - A total. weir splits each aggregate into two roles: the first computes partial sums, and the second, the total,
+//     adds them up.
+//   - A stateful step, such as dedupe, which emits while input still arrives. It is recognized by having a Step, and by
+//     Role.Order, which makes it receive its input in order.
 
 import (
 	"maps"
@@ -24,24 +26,24 @@ const (
 // Stateful reports whether the role is a step that has state and emits while input still arrives, such as dedupe.
 func (r Role) Stateful() bool { return r.Step != nil && r.Mode == topology.KindWhole && r.Order }
 
-// Dedupes reports whether the role is a dedupe step. Unlike other roles in mode: whole, it forwards its input lines
+// Dedupes reports whether the role is a dedupe step. Unlike other roles with `mode: whole`, it forwards its input lines
 // unchanged.
 func (r Role) Dedupes() bool { return r.stepTraits().DropsRepeats }
 
 // IsTotal reports whether plan.Resolve generated the role to add up the partial sums of an aggregate. Such a role needs
 // no nodes of its own.
 func (r Role) IsTotal() bool {
-	return r.Mode == topology.KindWhole && !r.Stateful() && r.stepTraits().Sums // Sums marks the step aggregate.
+	return r.Mode == topology.KindWhole && !r.Stateful() && r.stepTraits().Sums // only the aggregate step has the trait Sums
 }
 
-// Sharded reports whether a total or a program in mode: whole stores its input in shards, which other nodes can take
+// Sharded reports whether a total or a program with `mode: whole` stores its input in shards, which other nodes can take
 // over. Otherwise the role uses spool files on a single node.
 func (r Role) Sharded() bool {
 	sharded, _ := WantsShards(r)
 	return r.Mode == topology.KindWhole && sharded
 }
 
-// WantsShards reports whether the settings of a role in mode: whole call for shards, and gives the reason for either
+// WantsShards reports whether the settings of a role with `mode: whole` call for shards, and gives the reason for either
 // result.
 func WantsShards(r Role) (sharded bool, reason string) {
 	switch {
@@ -100,21 +102,24 @@ func (f *File) AddTotal(name string) {
 }
 
 // splitAggregate divides the settings of an aggregate between its two roles. partial, which computes the partial sums,
-// gets those that concern the input. total gets those that concern the result rows.
+// gets those that concern the input. total gets those that concern the result rows: their period (Every) and its time
+// zone, their framing (Records), and how they are distributed among the downstream roles (Send).
 func (r Role) splitAggregate() (partial, total Role) {
 	total = Role{
 		Step: r.Step, Mode: topology.KindWhole, Nodes: r.Nodes, Needs: r.Needs, Every: r.Every, Zone: r.Zone, Records: r.Records, Send: r.Send,
 		Copies: r.Copies,
 	}
+	// An aggregate without a grouping key has a single group, which one node owns. Any further node would emit a second,
+	// empty result for that group.
 	if r.stepTraits().OneGroup {
-		total.Nodes = 1 // The aggregate has no grouping key, and each additional node would emit an empty result for its only group.
+		total.Nodes = 1
 	}
 	r.Every, r.Zone, r.Records, r.Send = 0, "", "", ""
 	return r, total
 }
 
-// splitSettings does the same for the settings in text form, as the Raft log stores them in topology.Role.Settings.
-// stepKey is the YAML key that names the step.
+// splitSettings is like splitAggregate, but for settings in text form, as the Raft log stores them in
+// topology.Role.Settings. stepKey is the YAML key that names the step.
 func splitSettings(stepKey string, settings map[string]string) (partial, total map[string]string) {
 	partial, total = maps.Clone(settings), map[string]string{stepKey: settings[stepKey]}
 	for _, key := range []string{"every", "zone", "copies"} {

@@ -11,8 +11,8 @@ import (
 	"weir/internal/step"
 )
 
-// stepNames are the keys that make a role a step. builtInStepKeys are all keys of the built-in steps, which excludes
-// steps that call the user's own code.
+// stepNames are the keys that make a role a step, such as "jq". builtInStepKeys are all configuration keys of the steps
+// that weir implements itself. That excludes the step that calls a Go function of the user, which has UserCode set.
 var stepNames, builtInStepKeys = func() (names, builtIn []string) {
 	for _, k := range step.Kinds {
 		names = append(names, k.Name)
@@ -31,7 +31,7 @@ func (r *Role) stepKeys() configkey.Set {
 	var s step.Settings
 	set := make(configkey.Set)
 	for _, k := range step.Kinds {
-		set.With(k.Keys(&s))
+		set.With(k.Keys(&s))                                        // With adds the step's keys to set in place.
 		set[k.Name] = set[k.Name].OnPresent(func() { r.Step = &s }) // OnPresent runs the function if the file has the key.
 	}
 	return set
@@ -43,25 +43,25 @@ var keysForbiddenOnBuiltIns = []step.RejectedKeys{
 	{Keys: []string{"procs", "mode", "ok"}, Why: "a built-in step runs no program, and uses every core"},
 }
 
-// checkStepKeys rejects keys that belong to a different step than primary, the key that determines what the role does.
-// If primary is a built-in step, it also rejects the keys that this step forbids. subject names the role in errors, and
-// keyNodes has the YAML node of each key that is present.
-func checkStepKeys(d *configkey.Decoder, subject, primary string, keyNodes map[string]configkey.Node) error {
+// checkStepKeys rejects the keys of any step other than the one that the role runs. actionKey is the key that determines
+// what the role does, such as "jq" or "exec". If that is a built-in step, checkStepKeys also rejects the keys that this
+// step forbids. subject names the role in errors, and keyNodes has the YAML node of each key that is present.
+func checkStepKeys(d *configkey.Decoder, subject, actionKey string, keyNodes map[string]configkey.Node) error {
 	var forbidden []step.RejectedKeys
 	for _, k := range step.Kinds {
-		if k.Name == primary && !k.UserCode {
+		if k.Name == actionKey && !k.UserCode {
 			forbidden = slices.Concat(keysForbiddenOnBuiltIns, k.Refuses) // Refuses lists the keys that this particular step rejects.
 		}
 		for _, key := range slices.Sorted(maps.Keys(k.Keys(new(step.Settings)))) {
-			if keyNodes[key] != nil && k.Name != primary {
-				return d.Errorf(keyNodes[key], "%s has %s, which goes with %s, not with %s", subject, key, k.Name, primary)
+			if keyNodes[key] != nil && k.Name != actionKey {
+				return d.Errorf(keyNodes[key], "%s has %s, which goes with %s, not with %s", subject, key, k.Name, actionKey)
 			}
 		}
 	}
 	for _, rule := range forbidden {
 		for _, key := range rule.Keys {
 			if keyNodes[key] != nil {
-				return d.Errorf(keyNodes[key], "%s has %s, which does not go with %s: %s", subject, key, primary, rule.Why)
+				return d.Errorf(keyNodes[key], "%s has %s, which does not go with %s: %s", subject, key, actionKey, rule.Why)
 			}
 		}
 	}

@@ -1,6 +1,7 @@
 package pipefile
 
-// This file has the parsers for those keys of a role whose values have their own syntax, such as 1s..10m or 200/s.
+// This file has the parsers for those keys of a role in the pipeline file whose values have their own syntax, such as
+// 1s..10m or 200/s. Each parser gets the key's value as the YAML node n.
 
 import (
 	"strconv"
@@ -12,7 +13,8 @@ import (
 	"weir/topology"
 )
 
-// maxBackoff is the longest delay between two attempts. It equals the longest deadline of one attempt.
+// maxBackoff is the longest delay between two attempts that a file may set. It equals maxDeadline, the longest time that a
+// file may allow for one attempt.
 const maxBackoff = maxDeadline
 
 // Backoff holds the first and the longest delay between two attempts of a record. The zero value selects the node's
@@ -21,7 +23,7 @@ type Backoff struct {
 	Min, Max time.Duration
 }
 
-// readBackoff parses a range of delays such as 1s..10m, or a single constant delay.
+// readBackoff parses the key `backoff`, which is a range of delays such as 1s..10m, or a single constant delay.
 func readBackoff(d *configkey.Decoder, n configkey.Node, _ string) (Backoff, error) {
 	s, ok := configkey.Scalar(n)
 	if !ok {
@@ -34,7 +36,7 @@ func readBackoff(d *configkey.Decoder, n configkey.Node, _ string) (Backoff, err
 	minDelay, errMin := time.ParseDuration(strings.TrimSpace(first))
 	maxDelay, errMax := time.ParseDuration(strings.TrimSpace(longest))
 	switch {
-	case errMin != nil || errMax != nil || strings.HasPrefix(longest, "."):
+	case errMin != nil || errMax != nil || strings.HasPrefix(longest, "."): // With three dots, as in 1s...5m, the second delay would parse as half a minute.
 		return Backoff{}, d.Errorf(n, "backoff is %q: write the first pause and the longest, as 1s..10m, or one for all, as 5s", configkey.Truncate(s))
 	case minDelay > maxDelay:
 		return Backoff{}, d.Errorf(n, "backoff is %s: the first pause is longer than the longest", configkey.Truncate(s))
@@ -47,7 +49,7 @@ func readBackoff(d *configkey.Decoder, n configkey.Node, _ string) (Backoff, err
 // secondsPerUnit maps the time unit of a rate to its length in seconds.
 var secondsPerUnit = map[string]float64{"s": 1, "m": 60, "h": 3600}
 
-// readRate parses a rate such as 200/s, 10/m or 1000/h, and returns it per second.
+// readRate parses the key `rate`, such as 200/s, 10/m or 1000/h, and returns it per second.
 func readRate(d *configkey.Decoder, n configkey.Node, _ string) (float64, error) {
 	s, ok := configkey.Scalar(n)
 	if !ok {
@@ -62,7 +64,7 @@ func readRate(d *configkey.Decoder, n configkey.Node, _ string) (float64, error)
 	return float64(count) / seconds, nil
 }
 
-// readZone parses the name of a time zone. It rejects Local, on which nodes would disagree.
+// readZone parses the key `zone`, which names a time zone. It rejects "Local", because nodes may be in different zones.
 func readZone(d *configkey.Decoder, n configkey.Node, _ string) (string, error) {
 	name, err := d.Text(n, "zone")
 	if err != nil {
@@ -74,8 +76,8 @@ func readZone(d *configkey.Decoder, n configkey.Node, _ string) (string, error) 
 	return name, nil
 }
 
-// readTakeover parses the takeover key of a tap whose partitions several nodes divide among themselves. The value is how
-// long they wait for an unresponsive node before they take over its partitions.
+// readTakeover parses the key `takeover`. It applies to a tap whose partitions several nodes divide among themselves, and says
+// how long they wait for an unresponsive node before they take over its partitions.
 func readTakeover(d *configkey.Decoder, n configkey.Node, _ string) (time.Duration, error) {
 	if s, ok := configkey.Scalar(n); ok && s == "never" {
 		return topology.TakeoverNever, nil
@@ -83,17 +85,19 @@ func readTakeover(d *configkey.Decoder, n configkey.Node, _ string) (time.Durati
 	return d.Duration(n, "takeover", maxTakeoverDelay)
 }
 
-// readExitCodes parses the exit codes that ack a record. The result always includes 0.
+// readExitCodes parses the key `ok`, which lists the exit codes of a program that count as success. The result always
+// includes 0.
 func readExitCodes(d *configkey.Decoder, n configkey.Node, _ string) ([]int, error) {
 	codes, err := configkey.DecodeList(d, n, "ok", "[0, 1]", func(v configkey.Node) (int, error) { return d.Int(v, "an exit code", 0, 255) })
 	return configkey.SortedUnique(append(codes, 0)), err
 }
 
-// readTags parses the tags that a node must have to serve the role.
+// readTags parses the key `needs`, which lists the tags that a node must have to serve the role.
 func readTags(d *configkey.Decoder, n configkey.Node, _ string) ([]string, error) {
 	if n = configkey.AsList(n); len(n.Content) > topology.TagsMax {
 		return nil, d.Errorf(n, "needs has %d tags, it can have %d", len(n.Content), topology.TagsMax)
 	}
+	// The strings are for error messages: the key, an example of its value, and how to refer to an element.
 	tags, err := configkey.DecodeList(d, n, "needs", "[gpu]", func(v configkey.Node) (string, error) { return readName(d, v, "a tag", "a tag: ") })
 	return configkey.SortedUnique(tags), err
 }

@@ -1,8 +1,9 @@
 package plan
 
 // An aggregate runs as two roles, like the combiner and the reducer of MapReduce. The first role keeps the declared
-// name and computes partial sums of each record. The second, called the total, is generated. It runs in mode: whole, so
-// it stores its entire input, and then adds up the partial sums. Every node of the first role also serves the total.
+// name, and computes a partial sum for each group of lines in a record. The second role is generated, and is called the
+// total. It is a whole-input role ("mode: whole"), so it stores its entire input, and then adds up the partial sums.
+// Every node of the first role also serves the total.
 //
 //	lines ──> NAME: partial sums of each record ──by group──> NAME-total: mode whole, adds them up ──> rows
 
@@ -18,12 +19,12 @@ import (
 )
 
 // splitAggregates splits each aggregate that is still a single role into two roles. It returns a problem for each
-// aggregate whose total cannot get its name.
+// aggregate for which the name NAME-total is already taken or too long.
 func splitAggregates(f *pipefile.File) (problems topology.Problems) {
 	for _, name := range slices.Sorted(maps.Keys(f.Roles)) {
 		r, total := f.Roles[name], name+pipefile.TotalSuffix
-		// Skip a role that is not an aggregate (the trait Sums marks those). Also skip an aggregate that is in mode: whole
-		// itself, and so runs as a single role with state, and one that already has its total.
+		// The trait Sums marks an aggregate. An aggregate is not split if it has "mode: whole" itself, and so keeps its own
+		// state, or if it already has its total.
 		if !step.TraitsOf(r.Step).Sums || r.Mode == topology.KindWhole || f.TotalOf(name) != "" {
 			continue
 		}
@@ -59,6 +60,7 @@ func splitAggregate(f *pipefile.File, name, total string) {
 		first = len(edges)
 	}
 	p.Graph.Edges = slices.Insert(edges, first, innerEdge)
+	// Move the settings of those edges: their routing keys, their lossiness and their compression.
 	for i := range p.Keys {
 		moveToTotal(&p.Keys[i].Edge)
 	}
@@ -68,11 +70,12 @@ func splitAggregate(f *pipefile.File, name, total string) {
 	for i := range p.Compress {
 		moveToTotal(&p.Compress[i].Edge)
 	}
-	// Partial sums contain input values, so they get the same compression as the edges into the aggregate.
+	// Partial sums contain values from the input, so the compression that the user chose for the input applies to them too.
 	if compression := p.CompressInto(name); compression != "" && compression != topology.CompressAuto {
 		p.Compress = append(p.Compress, topology.EdgeCompress{Edge: innerEdge, With: compression})
 	}
-	// With several nodes, route by the first field of a partial sum, so that each group is added up on one node.
+	// The first tab-separated field of a partial sum identifies its group. If the total has several nodes, route by that
+	// field, so that each group is added up on one node.
 	if f.Roles[total].Nodes > 1 {
 		p.Keys = append(p.Keys, topology.EdgeKey{Edge: innerEdge, Key: topology.Key{Kind: topology.KeyField, Field: 1, Sep: "\t"}})
 	}

@@ -15,8 +15,9 @@ import (
 	"weir/topology"
 )
 
-// tombstonePorts returns the ports of a role that lead to a sink of messages, sorted; "" is the default port. Only such
-// a sink can store a tombstone, and no tombstone passes through an aggregate or a program in mode: whole.
+// tombstonePorts returns the ports through which a role forwards tombstones, sorted; "" is the default port. These are
+// the ports that lead to a sink which writes to a broker, because only such a sink can store a tombstone. No tombstone
+// passes through an aggregate or a program in "mode: whole".
 func (p *Plan) tombstonePorts(name string) (ports []string) {
 	var sinks []string
 	for sink, r := range p.roles {
@@ -54,22 +55,25 @@ func (p *Plan) PassesTombstones(name string) bool {
 }
 
 // roleLosingMeta returns a role at which $meta would be lost before a filter reads it, or "" if there is none. It
-// assumes that the tap emits blocks, in which each line comes from a different message. Only built-in steps keep track
-// of which line belongs to which message, and an edge with a per-line routing key loses that by splitting blocks.
+// assumes that the tap emits blocks, in which each line comes from a different message.
+//
+// Only built-in steps keep track of which line of a block belongs to which message, so any other role loses $meta. So
+// does an edge that routes each line by its key, because it splits the blocks.
 func (p *Plan) roleLosingMeta(tap string) string {
 	if !p.role(tap).tapTraits.Headers { // The tap's records have no $meta.
 		return ""
 	}
-	// Records originate at taps and at roles with state. Of these, only a stateful step (KindOperator) runs filters on the
-	// tap's own lines.
-	ignoresMeta := func(name string) bool { return p.isRecordSource(name) && p.role(name).kind != KindOperator }
+	// A role with state starts new records, and runs no filters on the tap's own lines. The exception is a stateful step
+	// (KindOperator).
+	cannotReadMeta := func(name string) bool { return p.isRecordSource(name) && p.role(name).kind != KindOperator }
 	// Find the roles that the tap's lines reach. The search stops at roles that create new lines, such as aggregates.
 	downstream := p.index.Downstream(p.createsNewLines, tap)
 	names := slices.Sorted(maps.Keys(downstream))
-	metaReaders := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return ignoresMeta(name) || !step.SourceUsage(p.role(name).Step).Meta })
+	// SourceUsage reports what a step's filters read about the source of a line, such as $meta.
+	metaReaders := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return cannotReadMeta(name) || !step.SourceUsage(p.role(name).Step).Meta })
 	feedsMetaReader := p.index.Upstream(p.createsNewLines, metaReaders...)
 	for _, name := range names {
-		if ignoresMeta(name) || !feedsMetaReader[name] && !slices.Contains(metaReaders, name) {
+		if cannotReadMeta(name) || !feedsMetaReader[name] && !slices.Contains(metaReaders, name) {
 			continue
 		}
 		for _, e := range p.index.In(name) {
@@ -90,7 +94,7 @@ func (p *Plan) lintMeta(tap string) []string {
 }
 
 // checkMetaAvailable returns an error if the cluster's version of a step reads $meta, and the version in this node's
-// file does not. The taps that are already running would not send the metadata.
+// pipeline file does not. The running taps were planned from such a file too, and so would not send the metadata.
 func (p *Plan) checkMetaAvailable(name string, clusterRole pipefile.Role) error {
 	if !step.SourceUsage(clusterRole.Step).Meta || step.SourceUsage(p.role(name).Step).Meta {
 		return nil

@@ -8,12 +8,15 @@ import (
 )
 
 // CheckFile returns all problems of a parsed file. Every subcommand that runs, tests or simulates a file rejects it if
-// one of them is an error. To give the same result for all run modes, CheckFile always checks the plan for a cluster of
-// long-running nodes, because that mode uses the file unmodified.
+// one of them is an error.
+//
+// The result must not depend on the subcommand, so CheckFile always plans for a cluster of long-running nodes. That run
+// mode takes the file as it is written, whereas others adapt it, for example by reducing each role to one node.
 func CheckFile(f *pipefile.File) []Problem {
 	p := New(f, RunMode{}) // The zero RunMode means long-running nodes.
 	problems := p.Lint()
-	// A pipeline that runs on a schedule must be able to produce correct totals in its later runs.
+	// A schedule runs the pipeline repeatedly. Reject it if a role that computes one result from its entire input, such as an
+	// aggregate, could not give a correct result in the second and later runs.
 	if err := p.CheckSchedule(); err != nil {
 		problems = append(problems, Problem{Pos: configkey.Pos{File: f.Position(p.DeclaredRoles()[0]).File}, Severity: SeverityError, Text: err.Error()})
 	}
@@ -25,5 +28,5 @@ func CheckFile(f *pipefile.File) []Problem {
 func (p *Plan) AcceptsRole(name string, r pipefile.Role) bool {
 	f := p.file.Clone()
 	f.Roles[name] = r
-	return !slices.ContainsFunc(CheckFile(f), func(p Problem) bool { return p.Severity == SeverityError })
+	return !slices.ContainsFunc(CheckFile(f), func(problem Problem) bool { return problem.Severity == SeverityError })
 }

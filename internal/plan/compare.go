@@ -16,7 +16,7 @@ import (
 
 // Progress describes how far the roles of the stored plan got. Each field lists role names.
 type Progress struct {
-	Used     []string // roles that have made progress: they may have read, stored or written a line
+	Used     []string // roles that have run on some input: they may have read, stored or written a line
 	Pending  []string // roles that may hold input whose result they have not emitted
 	Emitted  []string // roles that have emitted a result for their entire input
 	InFlight []string // roles that may have stored unacked records, which will be redelivered
@@ -27,10 +27,11 @@ type CompareResult struct {
 	// Refusal is the rejection message: the edit, what would go wrong, and the remedy. If it is "", the pipeline can
 	// continue.
 	Refusal string
-	// Notes has a message for each edit that applies only to new input. Surprising ones start with "warning: ".
+	// Notes has a message for each edit that applies only to new input. A message about a surprising effect starts with
+	// "warning: ".
 	Notes []string
-	// BeginFiles lists the sinks that would start their file afresh, and so replace an existing file with the results
-	// of only the new input.
+	// BeginFiles lists the names of the sinks that would overwrite an existing file. The file would then have only the
+	// results of the new input.
 	BeginFiles []string
 	// Basis is the fingerprint to store if the pipeline continues. The next edit is compared against it.
 	Basis Fingerprint
@@ -59,7 +60,8 @@ func Compare(oldPlan Fingerprint, progress Progress, newPlan Fingerprint) Compar
 		return CompareResult{Refusal: result.Refusal + ", or start over with --from-start"}
 	}
 	result.Basis.Roles = d.rolesToStore()
-	// Record the removed taps, and the files that sinks no longer write, because a later edit may return to them.
+	// A later edit may restore a tap that this one removes, or point a sink back at a file that it no longer writes. So
+	// store the removed taps, as Retired, and those files, as LeftFiles.
 	result.Basis.Retired = d.removedTaps()
 	result.Basis.LeftFiles = d.abandonedFiles()
 	return result
@@ -78,7 +80,7 @@ func newPlanDiff(oldPlan Fingerprint, progress Progress, newPlan Fingerprint) *p
 	d := &planDiff{oldPlan: oldPlan, newPlan: newPlan, progress: progress, names: slices.Sorted(maps.Keys(newPlan.Roles)),
 		successorsOf: make(map[string][]string)}
 	for _, name := range d.names {
-		for _, from := range newPlan.Roles[name].From {
+		for _, from := range newPlan.Roles[name].From { // From lists the roles directly upstream
 			d.successorsOf[from] = append(d.successorsOf[from], name)
 		}
 	}
@@ -99,9 +101,8 @@ func (d *planDiff) hasProgress(name string) bool { return slices.Contains(d.prog
 // resumes reports whether a role of the new plan continues from its own earlier progress.
 func (d *planDiff) resumes(name string) bool { return d.inBothPlans(name) && d.hasProgress(name) }
 
-// changedKey returns the path of a role's first configuration key that has changed in a way that matters to the caller,
-// or "" if there is none. Each key declares what editing it does, such as invalidating the role's state. Only keys that
-// declare one of effects are considered.
+// changedKey returns the path of the first key in a role's configuration that has changed and has one of the given
+// effects, or "" if there is none. Each key declares the effect of editing it, such as invalidating the role's state.
 func (d *planDiff) changedKey(name string, effects ...configkey.EditEffect) string {
 	oldKeys, newKeys := d.oldPlan.Roles[name].Keys, d.newPlan.Roles[name].Keys
 	for _, path := range slices.Sorted(slices.Values(slices.Concat(slices.Collect(maps.Keys(oldKeys)), slices.Collect(maps.Keys(newKeys))))) {
@@ -135,10 +136,11 @@ func (d *planDiff) upstream(name string, stop func(string) bool) []string {
 }
 
 // resumingTap returns a tap that is upstream of the named role and will not reread its earlier input, or "" if there is
-// none.
+// none. Only a tap that stores a position can resume. The fingerprint of such a tap lists its files or topics in Inputs,
+// which is empty for any other role.
 func (d *planDiff) resumingTap(name string) string {
 	for _, tap := range d.upstream(name, neverStop) {
-		if d.resumes(tap) && len(d.newPlan.Roles[tap].Inputs) > 0 { // Only a tap that stores a position has Inputs.
+		if d.resumes(tap) && len(d.newPlan.Roles[tap].Inputs) > 0 {
 			return tap
 		}
 	}
@@ -179,7 +181,7 @@ func (f Fingerprint) declaredName(name string) string {
 // editNotice returns a message about a consequence of the edit for a role that the user may not expect, or "".
 func (d *planDiff) editNotice(name string) string {
 	const reprocessHint = "--from-start processes all input again"
-	newRole, declared, tap := d.newPlan.Roles[name], d.newPlan.declaredName(name), d.resumingTap(name)
+	newRole, displayName, tap := d.newPlan.Roles[name], d.newPlan.declaredName(name), d.resumingTap(name)
 	// Keeps is the kind of state that a role retains between runs. A role that was stateless ("") counts as new.
 	isNew := !d.inBothPlans(name) || d.oldPlan.Roles[name].Keeps == "" && newRole.Keeps != ""
 	switch {
@@ -191,11 +193,11 @@ func (d *planDiff) editNotice(name string) string {
 	case d.mayDuplicateLines(name):
 		return fmt.Sprintf("warning: role %s has changed while records are in flight, so lines repeat where a result was half stored; %s", name, reprocessHint)
 	case isNew && newRole.Keeps != "", d.windowsChanged(name):
-		return fmt.Sprintf("warning: role %s begins empty, while role %s continues after what it has read; %s", declared, tap, reprocessHint)
+		return fmt.Sprintf("warning: role %s begins empty, while role %s continues after what it has read; %s", displayName, tap, reprocessHint)
 	case newRole.Keeps != "" && d.newlyConnectedTap(name) != "":
-		return fmt.Sprintf("warning: role %s lacks the lines that role %s has read so far; %s", declared, d.newlyConnectedTap(name), reprocessHint)
+		return fmt.Sprintf("warning: role %s lacks the lines that role %s has read so far; %s", displayName, d.newlyConnectedTap(name), reprocessHint)
 	case newRole.Kind == KindTotal:
-		return "" // The first role of its aggregate has the same keys, and gets the notice.
+		return "" // The first role of its aggregate has the same settings, and gets the notice.
 	case newRole.Kind == KindSink && (isNew || newRole.Output != d.oldPlan.Roles[name].Output):
 		return fmt.Sprintf("role %s gets only the results of new input; %s", name, reprocessHint)
 	case !isNew && d.changedKey(name, configkey.ChangesResults, configkey.InvalidatesState) != "":

@@ -3,10 +3,12 @@ package plan
 // This file has the rules of Compare for taps and sinks. They reject an edit of the pipeline file after which input
 // would be processed twice, or existing output would be damaged.
 //
-// The rules work on a planDiff, which holds summaries (Fingerprints) of the plans before and after the edit, and lists
-// the roles that have made progress. Its check methods return the reason for a rejection, or "" if the edit is safe.
+// The rules work on a planDiff, which holds summaries (Fingerprints) of the plans before and after the edit. It also
+// lists the roles that have made progress, that is, may have read, stored or written a line. A role resumes if it is in
+// both plans and has made progress. The check methods return the reason for a rejection, or "" if the edit is safe.
+//
 // In the summary of a role, Records is its framing, and Writes says how a sink treats existing output. With
-// WriteOwnedFile, a sink appends to a file that the same role created, and replaces any other file.
+// WriteOwnedFile, a sink appends to its file if the same role created it, and replaces the file otherwise.
 
 import (
 	"cmp"
@@ -32,6 +34,7 @@ const applyRemedy = "or weir apply that file, which may need --from-start"
 // that nobody has applied to the cluster.
 func (p *Plan) CheckLocalFile(logged topology.Pipeline, name string) error {
 	oldPlan, hasFingerprint := ParseFingerprint(logged.Basis) // Basis is the encoded fingerprint.
+	// KeyValues is nil if the file was built in Go, and so has no keys to compare.
 	if kind := p.Kind(name); !hasFingerprint || kind != oldPlan.Roles[name].Kind || kind != KindTap && kind != KindSink || p.file.KeyValues(name) == nil {
 		return nil
 	}
@@ -39,7 +42,8 @@ func (p *Plan) CheckLocalFile(logged topology.Pipeline, name string) error {
 	localRole.From = oldPlan.Roles[name].From
 	newPlan.Roles = maps.Clone(oldPlan.Roles)
 	newPlan.Roles[name] = localRole
-	// Treat this node's settings as an edit of that one role, and assume that every role has made progress (Used).
+	// Treat this node's settings as an edit of that one role. Progress.Used lists the roles that have made progress, which
+	// is assumed of all.
 	d := newPlanDiff(oldPlan, Progress{Used: slices.Collect(maps.Keys(oldPlan.Roles))}, newPlan)
 	if rejection := cmp.Or(d.checkRereads(name), d.checkOutputDamage(name)); rejection != "" {
 		return fmt.Errorf("in this node's file, %s, %s", rejection, applyRemedy)
@@ -72,6 +76,7 @@ func (d *planDiff) checkRereads(tap string) string {
 		// state. The keys of a dedupe are not harmed by a repeated line.
 		hasCounted := d.inBothPlans(name) && d.holdsState(name) && r.Keeps != RetainDedupeKeys
 		previousSink := d.previousWriter(name)
+		// hasStored means that the role is a sink that would add the lines to an output that already has them.
 		hasStored := previousSink != "" && (r.Writes == WriteAppend || r.Writes == WriteOwnedFile && d.inBothPlans(previousSink) && previousSink == name)
 		if hasCounted || hasStored {
 			return fmt.Sprintf("%s, so its input would be read again, and role %s would have those lines twice: %s", edit, d.newPlan.declaredName(name), remedy)
@@ -81,11 +86,11 @@ func (d *planDiff) checkRereads(tap string) string {
 }
 
 // checkFramingChange rejects switching an unbounded tap between lines and blocks, because a position is valid for only
-// one framing. Bounded taps are not checked here, because the fingerprint does not say whether they stopped in the
-// middle of their input. Only the Raft log does.
+// one framing. A bounded tap may switch once it has read all its input. Only the Raft log shows whether it has, so such
+// taps are not checked here.
 func (d *planDiff) checkFramingChange(tap string) string {
 	oldRole, newRole := d.oldPlan.Roles[tap], d.newPlan.Roles[tap]
-	// Feed describes the tap's input. Streams and followed files never end, unless until: end makes the tap stop at
+	// Feed describes the tap's input. Streams and followed files never end, unless "until: end" makes the tap stop at
 	// their current end (Suspends).
 	unbounded := oldRole.Feed != nil && !oldRole.Feed.Suspends && (oldRole.Feed.Kind == window.KindStream || oldRole.Feed.Kind == window.KindFollowed)
 	// Pending lists the roles that may have unfinished input.
@@ -101,6 +106,8 @@ func (d *planDiff) checkFramingChange(tap string) string {
 // "" if there is no such edit.
 func (d *planDiff) positionLosingEdit(tap string) (edit, remedy string) {
 	newRole := d.newPlan.Roles[tap]
+	// Editing some keys makes a tap start over (ResetsPosition). That is harmless if the edit also points the tap at
+	// another input (ChangesLocation).
 	if key := d.changedKey(tap, configkey.ResetsPosition); key != "" && d.resumes(tap) && d.changedKey(tap, configkey.ChangesLocation) == "" {
 		return fmt.Sprintf("role %s has another %s", tap, key), "undo that edit, rename the role if it now reads only other input"
 	}
@@ -115,6 +122,8 @@ func (d *planDiff) positionLosingEdit(tap string) (edit, remedy string) {
 	for _, other := range slices.Sorted(maps.Keys(d.oldPlan.Roles)) {
 		alreadyRead := d.oldPlan.Roles[other].Inputs
 		switch {
+		// Skip a tap that has read nothing, or none of what is new to this tap. Also skip one that continues to read that
+		// input: the two taps then both read it on purpose.
 		case !d.hasProgress(other) || !newlyReads(alreadyRead) || d.inBothPlans(other) && inputsMayOverlap(newRole.Inputs, d.newPlan.Roles[other].Inputs):
 		case d.oldPlan.Pipeline != d.newPlan.Pipeline:
 			return fmt.Sprintf("pipeline %s is now named %s", d.oldPlan.Pipeline, d.newPlan.Pipeline), "give it its old name"
@@ -176,7 +185,8 @@ func (d *planDiff) removedTaps() []RetiredTap {
 	return taps[max(len(taps)-maxHistoryEntries, 0):]
 }
 
-// abandonedFiles returns the files that the sink role which created them no longer writes, oldest first.
+// abandonedFiles returns each file that a sink created, and that this sink no longer writes after this edit or an earlier
+// one, oldest first.
 func (d *planDiff) abandonedFiles() []AbandonedFile {
 	files := slices.Clone(d.oldPlan.LeftFiles) // the files that earlier edits abandoned
 	for _, name := range slices.Sorted(maps.Keys(d.oldPlan.Roles)) {
@@ -223,7 +233,8 @@ func (d *planDiff) checkOutputDamage(name string) string {
 	newRole, previousSink := d.newPlan.Roles[name], d.previousWriter(name)
 	if previousSink == name && d.inBothPlans(name) {
 		key := d.changedKey(name, configkey.ChangesFormat)
-		// Listing columns that were inferred before is allowed, because that is the remedy for rows that do not fit.
+		// It is allowed to add the key "columns" to a sink that has inferred its columns so far. That is how the user fixes
+		// rows whose fields do not match the inferred columns.
 		wasInferred := key == "sink.columns" && d.oldPlan.Roles[name].Keys[key] == ""
 		if key != "" && !wasInferred {
 			return fmt.Sprintf("role %s has another %s, and would add to output of the old format: undo that edit, write to another place", name, key)

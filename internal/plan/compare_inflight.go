@@ -21,16 +21,21 @@ import (
 func (d *planDiff) checkRecordIDs(dest string) string {
 	// previousDest is the role that wrote to the same output in the old plan, which may have had another name.
 	newRole, previousDest := d.newPlan.Roles[dest], cmp.Or(d.previousWriter(dest), dest)
-	// Duplicates are impossible or harmless if dest has no records in flight, is new, is a dedupe that still has the keys of
-	// all earlier lines, or is a sink that writes idempotently or to a different output.
+	// The edit is safe in any of these cases:
+	//
+	//   - No records are in flight to dest.
+	//   - dest is new, so it has none of the records yet.
+	//   - dest is a dedupe that still has the keys of all earlier lines, and so drops a repeated line whatever its ID.
+	//   - dest is a sink for which a repeated line is harmless, or that now writes to a different output.
 	if !slices.Contains(d.progress.InFlight, previousDest) || !d.inBothPlans(dest) && previousDest == dest || d.isCompleteDedupe(dest) ||
 		newRole.Kind == KindSink && (newRole.Writes == WriteIdempotent || newRole.Output != d.oldPlan.Roles[previousDest].Output) {
 		return ""
 	}
-	// Keeps is the kind of state that a role retains. A role with state emits new records, so the search ends there.
+	// Keeps is the kind of state that a role retains, or "" if it has none. A role with state emits records with new IDs,
+	// so edits upstream of it do not matter to dest.
 	hasState := func(name string) bool { return d.newPlan.Roles[name].Keeps != "" }
 	rolesOnPath := append(d.upstream(dest, hasState), dest)
-	changedUpstream := make(map[string]string) // for each role, an upstream role whose output may have changed
+	changedUpstream := make(map[string]string) // maps a role to an upstream role that was edited, and whose output may differ now
 	for _, name := range rolesOnPath {
 		if d.hasChangedLogic(name) {
 			for _, downstream := range reachable(name, d.successors, hasState) {
@@ -40,7 +45,8 @@ func (d *planDiff) checkRecordIDs(dest string) string {
 	}
 	for _, name := range rolesOnPath {
 		edit := d.idChangingEdit(name, dest)
-		// If a line's content decides which path it takes to this role (Splits), changed content changes its ID.
+		// Splits is set if the content of a line decides how it is routed to this role. If an upstream edit changes that
+		// content, the line may take another path, and so get another ID.
 		if edit == "" && changedUpstream[name] != "" && d.newPlan.Roles[name].Splits && (name == dest || !hasState(name)) {
 			edit = "role " + changedUpstream[name] + " may now send a line another way"
 		}
@@ -52,10 +58,13 @@ func (d *planDiff) checkRecordIDs(dest string) string {
 	return ""
 }
 
-// CheckFraming adds warnings to r, or replaces it with a rejection, for roles that began with blocks and cannot switch
-// to single lines, although blocks break the order of lines downstream. framingOf returns the framing that a role will
-// use. The result is a rejection if the edit caused the problem, and a warning if the pipeline already ran that way.
-// oldPlan is zero if no fingerprint was stored.
+// CheckFraming checks for roles that should emit single lines, but must continue to emit blocks because their earlier
+// runs did. That matters if the lines are divided among branches that rejoin: the lines of a block then arrive branch by
+// branch, and not in their original order.
+//
+// If the edit has caused that problem, CheckFraming returns a rejection. If the pipeline already ran that way, it
+// returns r with a warning added. framingOf returns the framing that a role will use. oldPlan is zero if no fingerprint
+// was stored.
 func (r CompareResult) CheckFraming(oldPlan Fingerprint, framingOf func(role string) string) CompareResult {
 	// Basis is the fingerprint of the new plan. LinesFor is the reason why a role should emit single lines, if any.
 	for _, name := range slices.Sorted(maps.Keys(r.Basis.Roles)) {
@@ -72,8 +81,8 @@ func (r CompareResult) CheckFraming(oldPlan Fingerprint, framingOf func(role str
 	return r
 }
 
-// mayDuplicateLines reports whether a role has changed while its results for a block may be partly stored. The block is
-// then processed again, and a sink drops a new result only if it has the same ID as one that is already stored.
+// mayDuplicateLines reports whether a role was edited while its results for a block may be partly stored. The block is
+// then processed again. Results that differ from the stored ones have other IDs, so the sink stores them too.
 func (d *planDiff) mayDuplicateLines(name string) bool {
 	if !d.inBothPlans(name) || !d.hasChangedLogic(name) {
 		return false
@@ -85,8 +94,8 @@ func (d *planDiff) mayDuplicateLines(name string) bool {
 		slices.ContainsFunc(affected, func(role string) bool { return slices.Contains(d.progress.InFlight, role) })
 }
 
-// hasChangedLogic reports whether a role's step or command has changed. Its second result for a line may then differ
-// from the first, and a sink drops the second result only if it has stored the first.
+// hasChangedLogic reports whether a role's step or command was edited, so that it may give another result for the same
+// line.
 func (d *planDiff) hasChangedLogic(name string) bool {
 	oldRole, newRole := d.oldPlan.Roles[name], d.newPlan.Roles[name]
 	return newRole.Kind == KindStep && d.changedKey(name, configkey.ChangesResults) != "" ||
@@ -102,7 +111,7 @@ func (d *planDiff) idChangingEdit(name, dest string) string {
 	switch {
 	case newRole.Kind == KindTap:
 		effects = append(effects, configkey.ChangesLocation, configkey.ResetsPosition)
-	case name == dest:
+	case name == dest: // the settings of dest affect only the records that leave it
 		effects = nil
 	}
 	switch key := d.changedKey(name, effects...); {
@@ -110,7 +119,7 @@ func (d *planDiff) idChangingEdit(name, dest string) string {
 		return "role " + declaredName + " is new"
 	case key != "":
 		return "role " + declaredName + " has another " + key
-	case oldRole.Edges != newRole.Edges && (name == dest || newRole.Keeps == ""):
+	case oldRole.Edges != newRole.Edges && (name == dest || newRole.Keeps == ""): // Edges is a digest of the edges on which the role's record IDs depend
 		return "role " + declaredName + " has other edges"
 	// Records is the framing. AnyRecords means that the role can use either framing, and so can keep the old one.
 	case oldRole.Records != newRole.Records && !newRole.AnyRecords && name != dest:

@@ -17,11 +17,13 @@ import (
 	"weir/internal/pipefile"
 )
 
-// holdsState reports whether a role of the old plan has state on which later results depend. A role has progress if it
-// may have read, stored or written a line. d.progress.InFlight lists the roles that may have stored unacked records,
-// and d.progress.Pending those that may hold input whose result they have not emitted.
+// holdsState reports whether a role of the old plan has state on which later results depend.
+//
+// d.progress describes how far the earlier runs got. hasProgress reports whether they may have read, stored or written a
+// line in a role. InFlight lists the roles that may have stored unacked records, and Pending those that may hold input
+// whose result they have not emitted.
 func (d *planDiff) holdsState(name string) bool {
-	switch d.oldPlan.Roles[name].Keeps { // what the role retains between runs
+	switch d.oldPlan.Roles[name].Keeps { // Keeps says what the role retains between runs.
 	case "":
 		return false
 	case RetainPeriod: // the input of the current time period
@@ -46,7 +48,8 @@ func (d *planDiff) checkStateLoss(name string) string {
 		}
 		return ""
 	}
-	// The role was removed or changed its kind. A new role with the same state settings suggests that it was renamed.
+	// The role was removed or changed its kind. A new role with the same state settings suggests that it was renamed. That
+	// is harmless only if its taps read their entire input again, from which it can rebuild the state.
 	for _, other := range d.names {
 		r := d.newPlan.Roles[other]
 		if d.oldPlan.Pipeline == d.newPlan.Pipeline && !d.inBothPlans(other) && r.Kind == oldRole.Kind && r.State == oldRole.State &&
@@ -56,6 +59,7 @@ func (d *planDiff) checkStateLoss(name string) string {
 		}
 	}
 	switch finished := !slices.Contains(d.progress.Pending, name); {
+	// A role that has emitted everything retains these two kinds of state only for its own later runs, so nothing is lost.
 	case finished && (oldRole.Keeps == RetainDedupeKeys || oldRole.Keeps == RetainAllInput):
 		return ""
 	case oldRole.Keeps == RetainDedupeKeys:
@@ -90,7 +94,7 @@ func (d *planDiff) checkStateLocation(name string) string {
 // result of the entire input in an upsert table, a database table whose rows a sink replaces by key.
 func (d *planDiff) checkPartialUpsert(name string) string {
 	oldRole, newRole, declared := d.oldPlan.Roles[name], d.newPlan.Roles[name], d.newPlan.declaredName(name)
-	// These two retention modes are used only by roles whose results go to an upsert table.
+	// RetainAllInput and RetainUntilFinal are used only by roles whose results go to an upsert table.
 	upserts := newRole.Keeps == RetainAllInput || newRole.Keeps == RetainUntilFinal || newRole.Upserts
 	total := name + pipefile.TotalSuffix
 	// A live window is an aggregate over unbounded input. It runs as a single role, so it lacks the sums that the
@@ -110,8 +114,10 @@ func (d *planDiff) checkPartialUpsert(name string) string {
 	case d.newlyConnectedTap(name) != "":
 		tap = d.newlyConnectedTap(name)
 		edit = "has another input"
+	// The role has received nothing yet, has retained all its input, or goes on retaining it as before.
 	case !d.hasProgress(name) || oldRole.Keeps == RetainAllInput || oldRole.Keeps == newRole.Keeps:
 		return ""
+	// The role may have discarded input, at the end of a period or when it emitted a result.
 	case oldRole.Keeps == RetainPeriod || slices.Contains(d.progress.Emitted, name):
 		edit = "has not kept the lines of earlier runs"
 	default:
@@ -128,9 +134,10 @@ func (d *planDiff) windowsChanged(name string) bool {
 	if !d.resumes(name) || d.oldPlan.Roles[total].State == d.newPlan.Roles[total].State {
 		return false
 	}
-	oldKeys, newKeys := d.oldPlan.Roles[name].Keys, d.newPlan.Roles[name].Keys
-	for path := range newKeys {
-		if strings.HasPrefix(path, "aggregate.window.") && pipefile.RoleEditEffects()[path] == configkey.InvalidatesState && oldKeys[path] != newKeys[path] {
+	// Keys maps the dotted path of each key in the pipeline file to a digest of its value.
+	oldDigests, newDigests := d.oldPlan.Roles[name].Keys, d.newPlan.Roles[name].Keys
+	for path := range newDigests {
+		if strings.HasPrefix(path, "aggregate.window.") && pipefile.RoleEditEffects()[path] == configkey.InvalidatesState && oldDigests[path] != newDigests[path] {
 			return true
 		}
 	}
@@ -138,8 +145,8 @@ func (d *planDiff) windowsChanged(name string) bool {
 }
 
 // rolesToStore returns the descriptions of the roles that are stored after the edit, and with which the next edit is
-// compared. It sets the flag Forgets on each dedupe role that has never seen some of the earlier lines of its taps,
-// because that role lacks their keys permanently.
+// compared. A dedupe role that was connected to a tap midway has never seen that tap's earlier lines, and will never
+// recognize them as duplicates. rolesToStore marks it with the flag Forgets, which all later edits preserve.
 func (d *planDiff) rolesToStore() map[string]StoredRole {
 	roles := maps.Clone(d.newPlan.Roles)
 	for name, r := range roles {

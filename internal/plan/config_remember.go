@@ -11,13 +11,13 @@ import (
 	"weir/topology"
 )
 
-// minCacheWaiters is the least capacity that a role gets for lines that are waiting for a read or write of the response
-// cache, on top of the lines in active calls. At 1,000 calls per second, that covers a cache write of 64 ms.
+// minCacheWaiters is the least number of lines that a role lets wait for a read or write of the response cache, in
+// addition to the lines in active calls. At 1,000 calls per second, that covers a cache write of 64 ms.
 const minCacheWaiters = 64
 
 // CachesResponses reports whether a role caches the responses of its program or endpoint in this run mode. The YAML key
-// `remember` requests the cache, but dry runs, tests and simulations (RunMode.Trial) never use it. The cache needs a data
-// directory, except on a node that got the role from the cluster (a shipped role), where it is stored elsewhere.
+// `remember` requests the cache, but trial runs never use it: dry runs, tests and simulations. The node needs a data
+// directory for the cache, unless the role was shipped to it. Other nodes of the cluster can then store the cache.
 func (p *Plan) CachesResponses(name string) bool {
 	return p.role(name).wantsResponseCache() && !p.runMode.Trial && (p.runMode.DataDir || p.file.IsShipped())
 }
@@ -43,45 +43,47 @@ func (p *Plan) responseCacheConfig(name string) *worker.Remember {
 	if !r.wantsResponseCache() {
 		return nil
 	}
-	cfg := &worker.Remember{Calls: r.maxConcurrentCalls(p.baseLoadLimits(name)), MaxAge: r.Remember.MaxAge, Rated: r.Rate > 0} // Rated: has a rate limit
+	// Rated means that the role has a rate limit.
+	cfg := &worker.Remember{Calls: r.maxConcurrentCalls(p.baseLoadLimits(name)), MaxAge: r.Remember.MaxAge, Rated: r.Rate > 0}
 	if p.CachesResponses(name) {
-		// Despite its name, Decide computes a fingerprint: a hash of the role's command and files. Responses are cached under it,
-		// so that an edit invalidates them.
+		// The hook Decide computes the role's fingerprint, a hash of its command and files. Responses are cached under the
+		// fingerprint, so that an edit invalidates them.
 		cfg.Decide = func() responsecache.Decider { return p.file.RoleFingerprint(name) }
 	}
 	return cfg
 }
 
-// maxConcurrentCalls returns how many lines a role with `remember` passes to its program or endpoint concurrently. l has
-// the role's limits without the cache.
-func (r *roleInfo) maxConcurrentCalls(l LoadLimits) int {
+// maxConcurrentCalls returns how many lines a role with `remember` passes to its program or endpoint concurrently. limits
+// has the limits that the role would have without the cache. Its Capacity is the number of records in flight.
+func (r *roleInfo) maxConcurrentCalls(limits LoadLimits) int {
 	switch {
-	case r.Batch != nil, r.Mode == topology.KindFrame: // One process handles many lines at a time.
-		return l.Capacity
+	case r.Batch != nil, r.Mode == topology.KindFrame: // With `batch` or `mode: frame`, many lines are handled at a time.
+		return limits.Capacity
 	case r.kind == KindEndpoint:
 		return r.Requests() // the limit on concurrent HTTP requests
 	}
-	return min(l.Procs, l.Capacity)
+	return min(limits.Procs, limits.Capacity)
 }
 
 // LoadLimits returns the limits of a role. With a response cache, the capacity also covers lines that wait for the
 // cache.
 func (p *Plan) LoadLimits(name string) LoadLimits {
-	r, l := p.role(name), p.baseLoadLimits(name)
+	r, limits := p.role(name), p.baseLoadLimits(name)
 	if !r.wantsResponseCache() {
-		return l
+		return limits
 	}
-	l.Rate.Lines = true          // The rate limit counts lines, not records.
-	l.Sharing = stream.Sharing{} // Disable work stealing, because the role itself requests the lines of a block concurrently.
+	limits.Rate.Lines = true // The rate limit counts lines, not records.
+	// Disable work stealing. With `remember`, the handler itself spreads the lines of a block over concurrent calls.
+	limits.Sharing = stream.Sharing{}
 	if !p.CachesResponses(name) {
-		return l
+		return limits
 	}
-	calls := r.maxConcurrentCalls(l)
-	l.Capacity = min(calls+max(calls, minCacheWaiters), pipefile.MaxCapacity)
-	l.HandlerLoops = 0  // Only Capacity limits the goroutines that call the handler.
-	l.Rate.Paced = true // The handler takes the rate limit's tokens itself, so that cache hits are free.
+	calls := r.maxConcurrentCalls(limits)
+	limits.Capacity = min(calls+max(calls, minCacheWaiters), pipefile.MaxCapacity)
+	limits.HandlerLoops = 0  // 0 allows as many concurrent calls of the handler as Capacity does.
+	limits.Rate.Paced = true // The handler waits for the rate limit itself, so that cache hits do not count against it.
 	if r.Batch == nil {
-		l.Procs = min(cmp.Or(l.Procs, calls), calls)
+		limits.Procs = min(cmp.Or(limits.Procs, calls), calls)
 	}
-	return l
+	return limits
 }

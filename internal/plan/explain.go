@@ -9,10 +9,11 @@ import (
 	"weir/topology"
 )
 
-// recordKindLabels maps each framing (lines, blocks or files) and each special port to the label for its records.
-var recordKindLabels = map[string]string{Lines: "lines", Blocks: "blocks", Files: "files", topology.PortDead: "dead letters", topology.PortErr: "stderr"}
+// recordLabels has the words with which Explain describes records. Ordinary records are described by their framing. Those
+// from the built-in ports "dead" and "err" are described by their port.
+var recordLabels = map[string]string{Lines: "lines", Blocks: "blocks", Files: "files", topology.PortDead: "dead letters", topology.PortErr: "stderr"}
 
-// Explain returns the output of weir lint --explain: a table with one row per role, followed by the reason for each
+// Explain returns the output of `weir lint --explain`: a table with one row per role, followed by the reason for each
 // decision in it.
 func (p *Plan) Explain() string {
 	var text, reasons strings.Builder
@@ -21,8 +22,8 @@ func (p *Plan) Explain() string {
 	for _, name := range p.Roles() {
 		r := p.Summary(name) // the plan's decisions for the role, each with its reason in a field that ends in Why
 		var inputLabels []string
-		for _, recordKind := range r.Gets { // the kinds of records that the role receives
-			inputLabels = append(inputLabels, recordKindLabels[recordKind])
+		for _, framingOrPort := range r.Gets { // Gets describes the records that the role receives.
+			inputLabels = append(inputLabels, recordLabels[framingOrPort])
 		}
 		order := r.Order
 		if r.Kind == KindTap {
@@ -36,9 +37,10 @@ func (p *Plan) Explain() string {
 		}
 		fmt.Fprintln(table, strings.Join(cells, "\t"))
 
-		// Say why the role emits this framing. Omit that for a step that emits blocks, which only keeps its input's framing.
+		// Explain the framing of the role's output. Emits is "" if the role does not choose one. A stateless step has made a
+		// choice only if it emits lines, because otherwise it just keeps the framing of its input.
 		if r.Emits == Lines || r.Emits != "" && r.Kind != KindStep {
-			fmt.Fprintf(&reasons, "Role %s emits %s, since %s.\n", name, recordKindLabels[r.Emits], r.EmitsWhy)
+			fmt.Fprintf(&reasons, "Role %s emits %s, since %s.\n", name, recordLabels[r.Emits], r.EmitsWhy)
 		}
 		if r.State != StorageNone {
 			fmt.Fprintf(&reasons, "Role %s keeps its state in %s, since %s.\n", name, r.State, r.StateWhy)
@@ -61,7 +63,7 @@ func (p *Plan) describeKind(name string) string {
 	switch r := p.role(name); {
 	case r.kind == KindTotal: // An aggregate runs as two roles. This is the second, which adds up the partial sums of the first.
 		return "total of " + p.file.DeclaredName(name)
-	case r.kind == KindOperator && r.stepTraits.Window != nil: // an aggregate that emits each window as it closes
+	case r.kind == KindOperator && r.stepTraits.Window != nil: // an aggregate over unbounded input, which emits each window as it closes
 		return "live window"
 	case r.kind == KindStep && r.stepTraits.Sums: // the first role of an aggregate
 		return "partial sums"
@@ -84,7 +86,8 @@ func (p *Plan) explainWithoutDataDir() string {
 		if behavior := withoutDir.rerunBehavior(name); behavior != p.rerunBehavior(name) {
 			fmt.Fprintf(&text, "In a second run without --data-dir, role %s %s.\n", name, behavior)
 		}
-		if !withoutDir.originatesAcks(name) && p.originatesAcks(name) { // A role originates acks if it acks without waiting for other roles.
+		// A role originates acks if it acks a record as soon as it has stored it, without waiting for the roles downstream.
+		if !withoutDir.originatesAcks(name) && p.originatesAcks(name) {
 			fmt.Fprintf(&text, "Without --data-dir, role %s acks a record only after the roles downstream have.\n", name)
 		}
 	}

@@ -13,18 +13,20 @@ import (
 // A PruningChain is a linear sequence of roles from a tap to a step that reads a known set of fields. No other role
 // receives its lines. The zero value means that there is no chain.
 type PruningChain struct {
-	pruner string   // the first role that produces JSON, which omits the fields
-	Fields []string // the fields that the later roles read
-	Last   string   // the step that ends the chain
-	// Merges is set if a step may merge JSON objects that it finds in Fields. The order of the members in its result then
-	// depends on the entire line.
+	pruningRole string   // the role that omits all fields but Fields; the first in the chain that writes JSON
+	Fields      []string // the fields that the later roles read
+	Last        string   // the step that ends the chain
+	// Merges is set if a step may merge JSON objects that it finds in Fields, as the jq filter `.a + .b` does. weir
+	// orders the members of a merged object by where their names occur in the entire line, so pruning could change
+	// the result.
 	Merges bool
 }
 
-// mayPrune reports whether r is a bounded tap of files, in a run that stores neither positions nor dead letters. Dead
+// mayPrune reports whether a chain may start at r, which must be a bounded tap of files. The run mode must allow
+// pruning, and the run must have no data directory. With one it would store positions and dead letters, and dead
 // letters need complete lines.
 func (p *Plan) mayPrune(r *roleInfo) bool {
-	return p.runMode.Prune && !p.runMode.DataDir && r.readsFiles() && !r.tapTraits.Endless // Prune: the run mode allows pruning
+	return p.runMode.Prune && !p.runMode.DataDir && r.readsFiles() && !r.tapTraits.Endless
 }
 
 // textPruningChain returns the chain that starts at a role, for text input.
@@ -34,22 +36,25 @@ func (p *Plan) textPruningChain(name string) (c PruningChain) {
 		return PruningChain{}
 	}
 	if from.Tap.CSV {
-		c.pruner = name
+		c.pruningRole = name
 	}
-	mayBeNested := false // The values of the fields may be objects.
+	// The fields of parsed text are never objects, but those of input that is already JSON may be. If a step merges such
+	// objects, there is no chain, for the reason given at PruningChain.Merges.
+	fieldsMayBeObjects := false
 	for name = p.nextChainStep(name); name != ""; name = p.nextChainStep(name) {
-		if p.role(name).stepTraits.MakesJSON && c.pruner == "" {
-			c.pruner = name
+		if p.role(name).stepTraits.MakesJSON && c.pruningRole == "" {
+			c.pruningRole = name
 			continue
 		}
 		// Known means that the step depends only on the listed fields. Passes means that it outputs its input line
-		// unchanged or not at all, as a filter with select does.
+		// unchanged or not at all, as a filter with select does. If no earlier role writes JSON, such a filter can
+		// prune the lines that it outputs.
 		reads := step.FieldsRead(p.role(name).Step)
-		if c.pruner == "" && reads.Known && reads.Passes {
-			c.pruner, mayBeNested = name, true
+		if c.pruningRole == "" && reads.Known && reads.Passes {
+			c.pruningRole, fieldsMayBeObjects = name, true
 			continue
 		}
-		if c.pruner == "" || !reads.Known || mayBeNested && reads.Merges {
+		if c.pruningRole == "" || !reads.Known || fieldsMayBeObjects && reads.Merges {
 			break
 		}
 		c.Fields = slices.Compact(slices.Sorted(slices.Values(append(c.Fields, reads.Fields...))))
@@ -64,15 +69,16 @@ func (p *Plan) textPruningChain(name string) (c PruningChain) {
 // parquetPruningChain returns the chain that applies to those files of a tap that turn out to be Parquet. There is no
 // chain if the user could notice the pruning:
 //
-//   - With the `origin` setting (Origin), the tap reports the offsets of its lines.
-//   - An error message quotes a line if its number is unknown. That is the case if several nodes divide the input
-//     (Shared), or if blocks of a fixed size (Block) may span files.
+//   - With the "origin" setting, the tap reports the byte offsets of its lines, which pruning would change.
+//   - An error message identifies a line by its number or, if that is unknown, by quoting the line, which would show
+//     that fields are missing. Line numbers are unknown if several nodes divide the input (Shared), or if blocks of a
+//     fixed size (Block) may span files.
 func (p *Plan) parquetPruningChain(name string) PruningChain {
 	from := p.role(name)
 	if !p.mayPrune(from) || from.Origin || from.Shared || from.Block > 0 {
 		return PruningChain{}
 	}
-	c := PruningChain{pruner: name}
+	c := PruningChain{pruningRole: name}
 	for name = p.nextChainStep(name); name != ""; name = p.nextChainStep(name) {
 		reads := step.FieldsRead(p.role(name).Step)
 		if !reads.Known {
@@ -93,7 +99,7 @@ func (p *Plan) parquetPruningChain(name string) PruningChain {
 // edge from a named port, such as the one for failed lines.
 func (p *Plan) nextChainStep(name string) string {
 	out := p.index.Out(name)
-	if len(out) != 1 || p.role(name).Records == Lines || p.role(name).Records == Files {
+	if len(out) != 1 || p.role(name).Records == Lines || p.role(name).Records == Files { // Records is the role's framing
 		return ""
 	}
 	e := out[0]
@@ -119,5 +125,5 @@ func (p *Plan) stepPruning(name string) step.Pruning {
 	}
 	c := p.textPruningChain(first)
 	endsChain := c.Last == name || p.parquetPruningChain(first).Last == name
-	return step.Pruning{Prunes: c.pruner == name, Fields: c.Fields, Ends: endsChain}
+	return step.Pruning{Prunes: c.pruningRole == name, Fields: c.Fields, Ends: endsChain}
 }

@@ -46,11 +46,11 @@ type StoredRole struct {
 	// role could use either lines or blocks.
 	Records    string `json:"records,omitempty"`
 	AnyRecords bool   `json:"any_records,omitempty"`
-	// LinesFor is the reason why the role should emit single lines. It describes the order of lines that would be lost
-	// downstream if the role emitted blocks, and is "" if none would.
+	// LinesFor is the reason why the role should emit single lines rather than blocks, as text for a message. The reason
+	// is always that lines would arrive out of order somewhere downstream. LinesFor is "" if blocks would do no harm.
 	LinesFor string `json:"lines_for,omitempty"`
-	// Divides is true if the role emits one record for each line of a block, so that a crash may leave the results for
-	// a block partly stored.
+	// Divides is true if the role divides each block that it receives into one record per line. A crash may then leave
+	// the results for a block partly stored.
 	Divides bool `json:"divides,omitempty"`
 	// Splits marks content-based routing: the content of a line decides whether it reaches this role, which node gets
 	// it, or which file it is written to.
@@ -66,8 +66,8 @@ type StoredRole struct {
 	Forgets bool `json:"forgets,omitempty"`
 	// State is a digest of the settings that define the role's state. Unlike Keys, it ignores how values are spelled.
 	State string `json:"state,omitempty"`
-	// Nodes is the number of nodes over which the state is partitioned. Sharded is true if the state is in shards of
-	// the state store, and false if it is in spool files.
+	// Nodes is the number of nodes over which the state is partitioned. Sharded is true if the state is stored in shards,
+	// and false if it is in spool files.
 	Nodes   int  `json:"nodes,omitempty"`
 	Sharded bool `json:"sharded,omitempty"`
 
@@ -123,13 +123,14 @@ const (
 	WriteIdempotent WriteMode = ""
 	// WriteAppend means that the sink adds to the existing output.
 	WriteAppend WriteMode = "more"
-	// WriteOwnedFile means that the sink appends to a file that the same role created, and replaces any other file.
+	// WriteOwnedFile means that the sink appends to its file if the same role created it in an earlier run, and replaces
+	// the file otherwise.
 	WriteOwnedFile WriteMode = "own"
 )
 
-// Fingerprint returns the fingerprint of the plan. In the run mode LongRunning, as under weir start, each node may have
-// different values for the ${NAME} variables. The fingerprint is then computed from the file as written, without those
-// values.
+// Fingerprint returns the fingerprint of the plan. On long-running nodes, such as those of weir start, each node may
+// have different values for the ${NAME} variables. The fingerprint is then computed from the file as written, without
+// those values.
 func (p *Plan) Fingerprint() Fingerprint {
 	fingerprint := Fingerprint{Pipeline: p.file.Pipeline.Name, Roles: make(map[string]StoredRole, len(p.names))}
 	for _, name := range p.names {
@@ -147,9 +148,11 @@ func (p *Plan) storedRole(name string) StoredRole {
 	var location []string // paths and values of the keys that identify the role's input or output
 	for _, kv := range p.file.KeyValues(name) {
 		value := kv.Value
-		// kv.Edit is the effect of editing the key, and kv.Written is its value before variables are expanded. A key whose edit
-		// makes a tap reread its input (ResetsPosition) is always taken as written, because a new value of a variable in it
-		// names other input, and so causes no rereading.
+		// kv.Edit is the effect of editing the key, and kv.Written is its value before variables are expanded.
+		//
+		// Editing some keys, such as a database URL, makes a tap start over (ResetsPosition), which would duplicate its lines.
+		// If only a variable in such a key has a new value, the tap is taken to read different input, which is no
+		// duplication. These keys are therefore always stored as written.
 		if p.runMode.Place == LongRunning || kv.Edit == configkey.ResetsPosition {
 			value = kv.Written
 		}
@@ -157,7 +160,8 @@ func (p *Plan) storedRole(name string) StoredRole {
 		case configkey.TuningOnly, configkey.GroupsKeys: // such keys do not affect results, or only contain other keys
 			continue
 		case configkey.ChangesFormat:
-			if r.sinkTraits.Rotates && !r.Sink.CSV { // A rotating sink starts new files, each of which is self-contained.
+			// A new format is harmless if the sink rotates its files, because it starts a new one. CSV is the exception.
+			if r.sinkTraits.Rotates && !r.Sink.CSV {
 				continue
 			}
 		case configkey.ChangesLocation:
@@ -180,7 +184,7 @@ func (p *Plan) storedRole(name string) StoredRole {
 		stored.Forgets = r.stepTraits.Forgets
 		stored.Nodes = r.Nodes
 		stored.Sharded = p.Storage(name) == StorageShards
-	case r.kind == KindTap && r.tapTraits.Resumes && r.tapTraits.Jobs == nil:
+	case r.kind == KindTap && r.tapTraits.Resumes && r.tapTraits.Jobs == nil: // a tap with a position, other than that of jobs
 		stored.Inputs = p.tapInputs(name)
 		if len(stored.Inputs) == 0 {
 			stored.Inputs = []string{"#" + shortDigest(location...)}
@@ -188,6 +192,7 @@ func (p *Plan) storedRole(name string) StoredRole {
 	case r.kind == KindSink:
 		stored.Output = shortDigest(location...)
 		stored.Writes = r.writeMode()
+		// Content also decides where a line is stored if several nodes serve the sink, or if files are named by record ID.
 		stored.Splits = stored.Splits || r.Nodes > 1 || strings.Contains(r.sinkTraits.RecordName, "{id}")
 	}
 	return stored
@@ -205,7 +210,9 @@ func (p *Plan) addEdgeInfo(name string, stored *StoredRole) {
 		edges = append(edges, fmt.Sprint(e, key, p.index.LossyOf(e)))
 	}
 	for _, e := range p.index.Out(name) {
-		if e.Port != "" && isResultEdge(e) || p.role(name).Send == topology.SendSplit { // Such an edge takes records away from the others.
+		// Of the outgoing edges, only those count that take records away from the role's other edges, instead of getting
+		// copies.
+		if e.Port != "" && isResultEdge(e) || p.role(name).Send == topology.SendSplit {
 			edges = append(edges, e.String())
 		}
 	}
@@ -290,7 +297,7 @@ func (p *Plan) tapInputs(name string) (inputs []string) {
 // relativePath returns a canonical form of path that stays the same when the pipeline file's directory moves.
 func (p *Plan) relativePath(path string) string {
 	path = filepath.Clean(path)
-	// Placeholder stands in for the directory where that differs between machines.
+	// Where the file's directory differs between machines, paths start with configkey.Placeholder instead.
 	for _, dir := range []string{p.file.Dir, configkey.Placeholder} {
 		path = strings.TrimPrefix(path, dir+"/")
 	}
@@ -300,8 +307,8 @@ func (p *Plan) relativePath(path string) string {
 // writeMode returns how the role, which must be a sink, treats existing output.
 func (r *roleInfo) writeMode() WriteMode {
 	switch s := r.sinkTraits; {
-	// Results is a sink that returns records to the submitters of jobs. RecordName is the name template of a sink that
-	// writes a file per record; without {id} in it, a repeated record overwrites the same file.
+	// Stdout, the results of jobs (Results) and "discard" leave no earlier output behind. RecordName is the name template
+	// of a sink that writes a file per record; without {id} in it, a repeated record overwrites the same file.
 	case s.Upserts, s.Stdout, s.Results, r.Sink.Discard, s.RecordName != "" && !strings.Contains(s.RecordName, "{id}"):
 		return WriteIdempotent
 	case s.File != "" && !s.Rotates && !r.Sink.Append:

@@ -1,8 +1,9 @@
 package plan
 
 // Framing is how a role divides its output into records: one record per line, or blocks of many lines. Blocks are much
-// faster, but some roles downstream need single lines. Unless the file sets the key records, the code in this file
-// picks blocks wherever they are safe. Each decision comes with a reason, which weir lint --explain prints.
+// faster, but some roles downstream need single lines. The key "records" of the pipeline file sets a role's framing, and
+// the field Records holds it. Without that key, the code in this file picks blocks wherever they are safe. Each decision
+// comes with a reason, which "weir lint --explain" prints.
 
 import (
 	"cmp"
@@ -15,7 +16,7 @@ import (
 	"weir/topology"
 )
 
-// The framings, which are the values of the key records.
+// The framings, which are the values of the key "records".
 const (
 	Lines  = "line"
 	Blocks = "block"
@@ -25,19 +26,19 @@ const (
 // A framing is the decision how one role divides its output into records.
 type framing struct {
 	records    string // Lines or Blocks
-	isFlexible bool   // Both Lines and Blocks would work, and records is only the preferred one.
+	isFlexible bool   // records is only a preference: a pipeline that started with the other framing may keep it.
 	reason     string
 }
 
 // setDefaultFramings fills in the framing of each role for which the file sets none. It handles the roles where records
 // originate first and the steps second, because the framing of a step depends on that of its taps.
 func (p *Plan) setDefaultFramings() {
-	// Kind().Reads() is true where records originate: at taps, and at roles in mode: whole.
-	for _, isInGroup := range []func(*roleInfo) bool{func(r *roleInfo) bool { return r.Kind().Reads() }, (*roleInfo).isFramingStep} {
+	// There are two passes. Kind().Reads() selects the roles of the first: taps, and roles in "mode: whole".
+	for _, isInPass := range []func(*roleInfo) bool{func(r *roleInfo) bool { return r.Kind().Reads() }, (*roleInfo).isFramingStep} {
 		for name, r := range p.roles {
-			if isInGroup(r) && r.Records == "" {
+			if isInPass(r) && r.Records == "" {
 				chosen := p.defaultFraming(name)
-				// AnyRecords stores that either framing would work.
+				// AnyRecords is isFlexible under the name that the Raft log uses.
 				r.Records, r.AnyRecords = chosen.records, chosen.isFlexible
 			}
 		}
@@ -58,8 +59,10 @@ func (p *Plan) framingReason(name string) string {
 	return p.defaultFraming(name).reason
 }
 
-// inputFramings returns the distinct kinds of records that a role receives: a framing, or the port name dead or err. A
-// step that emits blocks forms no new ones, but emits one record for each input record. Its output thus has the framing
+// inputFramings returns the distinct framings of the records that a role receives. For an edge that carries dead letters
+// or stderr lines, the result has the name of its port, "dead" or "err", in place of a framing.
+//
+// A step that emits blocks forms no new ones, but emits one record for each input record. Its output thus has the framing
 // of its input, and the search continues upstream of it.
 func (p *Plan) inputFramings(name string) (framings []string) {
 	seen := make(map[string]bool)
@@ -96,7 +99,8 @@ func (p *Plan) defaultFraming(name string) framing {
 // that runs a program emits blocks regardless of what those roles prefer. The boolean in each result is isFlexible.
 func (p *Plan) preferredFraming(name string) framing {
 	r := p.role(name)
-	// A step that receives blocks must keep them intact if a merge is downstream. blockSourceOf names their origin, if any.
+	// A merge combines the blocks from its branches line by line, so a step in a branch must not split the blocks that it
+	// receives. blockSourceOf returns the role from which it receives blocks, if there is one.
 	if r.isFramingStep() && p.feedsMerge[name] && p.blockSourceOf(name) != "" {
 		return framing{Blocks, false, "a merge downstream goes by the numbers of the lines in a block"}
 	}
@@ -114,9 +118,10 @@ func (p *Plan) preferredFraming(name string) framing {
 		}
 		feedsHTTP = feedsHTTP || p.role(e.To).postsEachRecord()
 		if reason := p.edgeLinesReason(e); reason != "" && chosen.records == Blocks {
-			chosen = framing{Lines, r.Step == nil, reason}
+			chosen = framing{Lines, r.Step == nil, reason} // The choice of lines is binding only for a step.
 		}
 	}
+	// An endpoint gets one request per record, so blocks in place of lines would change what it receives.
 	chosen.isFlexible = chosen.isFlexible && !(feedsHTTP && chosen.records == Lines)
 	return chosen
 }
@@ -131,7 +136,7 @@ func (p *Plan) downstreamLinesReason(name string) string {
 	if e := p.blockSplittingEdge[name]; e != nil {
 		return fmt.Sprintf("the key of %s would take a block apart before a merge or an order", e)
 	}
-	if to := p.windowAfterFork(name); to != "" {
+	if to := p.windowWithSeveralPaths(name); to != "" {
 		return "its lines reach the window of role " + to + " by several ways"
 	}
 	return ""
@@ -142,12 +147,12 @@ func (p *Plan) tapLinesReason(name string) string {
 	r := p.role(name)
 	isSplitByKey := func(tap string) bool { return p.blockSplittingEdge[tap] != nil }
 	switch t := r.tapTraits; {
-	// The step's records come from a source whose blocks a keyed edge splits. "keyed" only names the search.
+	// The step's records come from a source whose blocks a keyed edge splits. The search is cached under the name "keyed".
 	case r.isFramingStep() && p.findUpstreamSource(name, "keyed", isSplitByKey) != "":
 		return "a key divides the lines of its tap before a merge or an order"
-	// A tap that follows growing files needs a journal of block boundaries to form the same blocks after a crash. Unless it
-	// has a journal anyway (t.Journals), it gets one only if it feeds only steps and several nodes do not divide its input
-	// (r.Shared).
+	// After a crash, a tap that follows growing files can form the same blocks again only if it has journaled their
+	// boundaries. Some taps always keep a journal (Journals). For the others, a journal is worthwhile only if they feed
+	// nothing but steps, and is not used if several nodes divide the input (Shared).
 	case t.Follows && !t.Journals && (r.Shared || !p.feedsOnlySteps(name)):
 		return "the blocks of a growing file would end elsewhere when it is read again"
 	case t.Messages: // The tap receives separate requests or entries.
@@ -207,14 +212,16 @@ func (p *Plan) edgeLinesReason(e topology.Edge) string {
 func (r *roleInfo) postsEachRecord() bool { return r.HTTP != nil || r.sinkTraits.Posts }
 
 // EmitsLineNumbers reports whether the records of a tap or a step carry a header with the number of their first line in
-// the input. A built-in step directly downstream uses it to identify a line that fails, and so does an unordered table
-// sink that receives a tap's blocks. The header is omitted if a step could get a wrong number: when a keyed edge splits
-// the blocks, or when a program copies the header to its own output, which has different lines.
+// the input. A role directly downstream uses it to say which line has failed. That role may be a built-in step, or an
+// unordered sink that parses the lines of a tap's blocks, as a table sink does.
+//
+// The header is omitted if a step could get a wrong number. That happens if a keyed edge splits the blocks, or if a
+// program copies the header to its own output, which has different lines.
 func (p *Plan) EmitsLineNumbers(role string) (needed bool) {
 	for _, e := range p.index.Out(role) {
 		key, _ := p.index.Key(e)
 		switch to := p.role(e.To); {
-		case to.Kind().Ends() && to.kind != KindOperator: // a role that stores its input: a sink, or a role in mode: whole that is no stateful step
+		case to.Kind().Ends() && to.kind != KindOperator: // a sink, or a whole-input role that is no stateful step
 			from := p.role(role)
 			parsesRows := to.sinkTraits.Stores == connector.StoresRows || to.sinkTraits.ReadsJSON
 			needed = needed || parsesRows && !to.Order && from.Tap != nil && from.Records == Blocks
@@ -222,7 +229,7 @@ func (p *Plan) EmitsLineNumbers(role string) (needed bool) {
 			return false
 		case to.Step != nil:
 			needed = true
-		default:
+		default: // Any other role, such as a program, would pass the header on, so no step may follow it.
 			for name := range p.index.Downstream(p.isRecordSource, e.To) {
 				if p.role(name).Step != nil {
 					return false

@@ -13,27 +13,30 @@ import (
 // blockSizing returns the two values from which a tap chooses the size of its blocks, which are records of many lines.
 // Blocks should be small enough to keep all workers busy, and large enough to amortize the start of a process.
 //
-// workers is the highest concurrency of any role downstream, or 0 if one of them has a rate limit. maxBlockBytes is the
-// size limit for blocks that may exceed record-max, or 0 if such large blocks are not allowed.
+// workers is the highest concurrency of any role downstream. If one of them has a rate limit, workers is 0, which makes
+// the blocks grow only slowly. A large block is one that exceeds the usual limit on a record's size, the setting
+// `record-max`. maxBlockBytes is the limit for large blocks, or 0 if they are not allowed.
 //
-// Both are zero in a cluster, where no node knows how many others will join, or whether they accept large blocks.
-// Otherwise only the graph decides whether maxBlockBytes is zero. A resumed run can therefore continue with the large
-// blocks that it started with, even with less memory or more cores.
+// Both values are zero in a cluster, where no node knows how many others will join, or whether they accept large blocks.
+// Otherwise, whether large blocks are allowed depends only on the graph, and never on the machine. A resumed run can
+// therefore continue with the large blocks that it started with, even with less memory or more cores.
 func (p *Plan) blockSizing(name string) (workers, maxBlockBytes int) {
-	if p.runMode.Memory == 0 || p.role(name).Tap == nil || p.role(name).Records != Blocks { // Memory is set only if all nodes are in this process.
+	// runMode.Memory is set only if all nodes are in this process. Records is the framing of the role's output.
+	if p.runMode.Memory == 0 || p.role(name).Tap == nil || p.role(name).Records != Blocks {
 		return 0, 0
 	}
 	index, allowLarge := p.index, true
 	for _, e := range index.Out(name) {
 		_, keyed := index.Key(e)
 		to := p.role(e.To)
-		// Large blocks must go unsplit, over an edge that drops nothing, to a program in mode: each (KindEach), which starts
-		// once for each record. A role with Document takes one JSON document at a time instead.
+		// Large blocks must go unsplit, over an edge that drops nothing, to a program with `mode: each`, which is started once
+		// for each record. The program must not be configured to take one JSON document at a time.
 		allowLarge = allowLarge && !keyed && index.LossyOf(e) == "" && to.Kind() == topology.KindEach && to.runsProgram() && to.Document == nil
 	}
 	workers = 1
 	rateLimited := false
-	// The walk downstream stops at roles where new records originate.
+	// Visit the roles that the tap's records can reach. The search stops at a whole-input role, whose outputs are new
+	// records.
 	for downstream := range index.Downstream(p.isRecordSource, name) {
 		r := p.role(downstream)
 		concurrency := p.processCount(r)
@@ -42,11 +45,12 @@ func (p *Plan) blockSizing(name string) (workers, maxBlockBytes int) {
 		}
 		workers = max(workers, concurrency, r.Nodes*r.Procs)
 		rateLimited = rateLimited || r.Rate > 0
-		allowLarge = allowLarge && r.assemblyMode() == "" // A merge or an ordered role limits the output of one record.
+		// A merge or an ordered role limits how much output one record may have, which a large block could exceed.
+		allowLarge = allowLarge && r.assemblyMode() == ""
 	}
 	if allowLarge {
-		// The tap's share of the memory must hold one block for each worker, plus one that waits for a worker or an
-		// ack.
+		// The tap's share of the memory is one part in len(p.roles)+1. It must hold one block for each worker, plus one that
+		// waits for a worker or an ack.
 		blockBytes := p.runMode.Memory / int64((len(p.roles)+1)*(workers+1))
 		maxBlockBytes = int(min(max(blockBytes-blockBytes/32, 1), text.MaxPlannedBlockBytes)) // A block's buffer is slightly larger than the block.
 	}
@@ -56,22 +60,24 @@ func (p *Plan) blockSizing(name string) (workers, maxBlockBytes int) {
 	return workers, maxBlockBytes
 }
 
-// canSplitBlocks reports whether a block may be split among several invocations of a program in mode: each. Only blocks
-// qualify, because any other multi-line record, such as a request, is a single unit. Known line filters such as grep
-// are too cheap to be worth it, and the output of a tool such as sort or wc would depend on timing.
+// canSplitBlocks reports whether a block may be split among several invocations of a program with `mode: each`. Only
+// blocks qualify, because any other multi-line record, such as a request, is a single unit. Splitting is not worth it
+// if the program consists of known line filters such as grep, which are cheap. Nor is it allowed for a tool such as
+// sort or wc, whose output would depend on where the block is split, and thus on timing.
 func (p *Plan) canSplitBlocks(name string) bool {
 	r := p.role(name)
 	if r.Mode != topology.KindEach || r.Document != nil || !slices.Equal(p.inputFramings(name), []string{Blocks}) {
 		return false
 	}
 	commands := shellcmd.Commands(r.Exec, r.Sh)
-	// A command such as sort combines several lines (Across). Doubt marks a command of which that is only suspected.
+	// Across is set if a command's output for one line may depend on other lines, as with sort. Doubt is set if weir only
+	// assumes so, because it cannot prove otherwise.
 	needsAllLines := slices.ContainsFunc(commands, func(c shellcmd.Command) bool { return c.Across && !c.Doubt })
 	return !needsAllLines && slices.ContainsFunc(commands, func(c shellcmd.Command) bool { return c.Scope != shellcmd.PerLine })
 }
 
 // largeBlockLimit returns worker.Config.BlockMax for a program: the size in bytes up to which it must accept blocks, or
-// 0 if no tap sends it blocks that exceed record-max.
+// 0 if no tap sends it blocks that exceed `record-max`.
 func (p *Plan) largeBlockLimit(name string) int {
 	for _, e := range p.index.In(name) {
 		if _, maxBlockBytes := p.blockSizing(e.From); maxBlockBytes > 0 {
@@ -85,7 +91,7 @@ func (p *Plan) largeBlockLimit(name string) int {
 // every path from a tap to a sink passes through it. A limit on the calls of that role then bounds everything that a
 // run spends and stores. It returns "" if there is no such role, or if any role has state or runs Go code.
 func (p *Plan) SoleCallingRole() string {
-	var callers, taps []string
+	var callingRoles, taps []string
 	for _, name := range p.Roles() {
 		switch kind := p.Kind(name); {
 		case kind.HasState(), kind == KindStep && p.StepTraits(name).Func != "":
@@ -93,16 +99,16 @@ func (p *Plan) SoleCallingRole() string {
 		case kind == KindTap:
 			taps = append(taps, name)
 		case kind == KindProgram, kind == KindEndpoint:
-			callers = append(callers, name)
+			callingRoles = append(callingRoles, name)
 		}
 	}
-	if len(callers) != 1 || !slices.Equal(p.inputFramings(callers[0]), []string{Lines}) {
+	if len(callingRoles) != 1 || !slices.Equal(p.inputFramings(callingRoles[0]), []string{Lines}) {
 		return ""
 	}
-	for name := range p.index.Downstream(func(name string) bool { return name == callers[0] }, taps...) {
+	for name := range p.index.Downstream(func(name string) bool { return name == callingRoles[0] }, taps...) {
 		if p.Kind(name) == KindSink {
 			return ""
 		}
 	}
-	return callers[0]
+	return callingRoles[0]
 }

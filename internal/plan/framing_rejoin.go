@@ -25,7 +25,7 @@ type forkKind int
 const (
 	forkByPort       forkKind = iota // Each branch starts at its own port.
 	forkByCopy                       // Several branches receive the same record.
-	forkByDeadLetter                 // One branch starts at the port dead.
+	forkByDeadLetter                 // One branch starts at the port "dead", and carries dead letters.
 )
 
 func (j rejoin) String() string {
@@ -44,6 +44,7 @@ func (p *Plan) findRejoins() {
 		// The first argument of Upstream selects the roles at which the search stops.
 		upstream := p.index.Upstream(p.isRecordSource, name)
 		leadsToOrdered := func(e topology.Edge) bool { return e.To == name || upstream[e.To] && !p.isRecordSource(e.To) }
+		// The branches of a fork upstream of a merge are already joined there, so this search also stops at merges.
 		possibleForks := p.index.Upstream(func(role string) bool { return p.isRecordSource(role) || p.role(role).Merge != nil }, name)
 		for _, fork := range slices.Sorted(maps.Keys(possibleForks)) {
 			for _, kind := range p.forkKinds(fork, leadsToOrdered) {
@@ -54,6 +55,7 @@ func (p *Plan) findRejoins() {
 	p.linesNeededFor = make(map[string]rejoin)
 	for _, j := range p.rejoins {
 		for _, role := range p.rolesForcedToLines(j) {
+			// Keep the first rejoin of each role, but replace one through dead letters, whose order matters less.
 			if first, found := p.linesNeededFor[role]; !found || first.kind == forkByDeadLetter {
 				p.linesNeededFor[role] = j
 			}
@@ -69,10 +71,10 @@ func (p *Plan) needsOrder(name string) bool {
 	return p.role(name).Order || roleInLog.Gather == topology.GatherOrder
 }
 
-// forkKinds returns how a role forks, considering only the edges for which include returns true. With send: split, all
-// edges of one port count as a single branch.
+// forkKinds returns how a role forks, considering only the edges for which include returns true. With "send: split",
+// each record takes only one of the edges of its port, so these count as a single branch.
 //
-// The port dead does not count as a branch in two cases. A role in mode: each starts a process for every record, so
+// The port "dead" does not count as a branch in two cases. A role in "mode: each" starts a process for every record, so
 // single lines would be too costly. A record source, such as a stateful step, emits its dead letters before all other
 // output anyway.
 func (p *Plan) forkKinds(name string, include func(topology.Edge) bool) (result []forkKind) {
@@ -123,10 +125,10 @@ func (p *Plan) rolesForcedToLines(j rejoin) []string {
 func (p *Plan) upstreamForcedToLines(name string) string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	// The result of the search is cached under the name "rejoined". The argument true stops it at record sources.
+	// The search key is a name under which the result is cached, and a flag that stops the search at record sources.
 	return p.firstUpstreamLocked(name, searchKey{"rejoined", true}, func(from string) bool {
 		_, needed := p.linesNeededFor[from]
-		return needed && p.role(from).Records == Lines && p.role(from).AnyRecords // AnyRecords: blocks would otherwise work too.
+		return needed && p.role(from).Records == Lines && p.role(from).AnyRecords // Records is the role's framing. AnyRecords means that blocks would otherwise work too.
 	})
 }
 
@@ -136,8 +138,8 @@ func (p *Plan) interleavesPorts(name string) bool {
 	return forks && (p.Kind(name) == KindOperator || p.role(name).Records == Lines)
 }
 
-// orderLossReason explains why blocks from a role would break an order, or returns "" if they would not. It is
-// acceptable for dead letters to arrive after the other lines of their block.
+// orderLossReason explains why an ordered role downstream would get lines out of order if the given role emitted blocks.
+// It returns "" if none would. It is acceptable for dead letters to arrive after the other lines of their block.
 func (p *Plan) orderLossReason(name string) string {
 	j, needed := p.linesNeededFor[name]
 	if !needed || j.kind == forkByDeadLetter || !p.isRecordSource(name) && !slices.Contains(p.inputFramings(name), Blocks) {
@@ -178,7 +180,7 @@ func (p *Plan) lintStateBypass(name string) []string {
 	return nil
 }
 
-// sharesSource reports whether two roles receive lines from the same tap or whole-input role (mode: whole).
+// sharesSource reports whether two roles receive lines from the same tap or whole-input role.
 func (p *Plan) sharesSource(a, b string) bool {
 	upstreamOfB := p.index.Upstream(p.createsNewLines, b)
 	for role := range p.index.Upstream(p.createsNewLines, a) {

@@ -1,8 +1,8 @@
 package plan
 
-// This file traces where the records of each role come from. Records originate at a record source: a tap, or a role
-// that stores its input and emits new records, such as an aggregate or a dedupe. All other roles transform records one
-// by one.
+// This file traces where the records of each role come from. Records originate at a record source, which is a tap, or a
+// role that stores its input and emits new records: a program in `mode: whole`, an aggregate, or a stateful step such as
+// dedupe. All other roles transform records one by one.
 
 import (
 	"slices"
@@ -15,22 +15,23 @@ import (
 // graphFacts holds the results that require a traversal of the entire graph. They are computed once per plan, so that
 // the cost does not grow with the number of roles that need them.
 type graphFacts struct {
-	sinkFiles      []sinkFile // a sample path for each sink that writes files, sorted by path
-	datedSinkFiles []sinkFile // sinks whose file names contain a time, which no single sample represents
-	topicTaps      []string   // taps that consume topics
+	sinkFiles      []sinkFile // for each sink that writes files, its path or a typical example of its paths; sorted by path
+	datedSinkFiles []sinkFile // sinks whose file names contain a time, which no single example represents
+	topicTaps      []string   // taps that consume the topics of a broker such as Kafka
 	perLineSinks   []string   // sinks that choose the file name or the encoding for each line
 	liveWindows    []string   // windowed aggregates over unbounded input, sorted
 
-	// downstreamOfMode maps a program mode to the set of roles downstream of any program in that mode.
+	// downstreamOfMode maps each value of the key `mode` to the set of roles downstream of any program in that mode.
 	downstreamOfMode map[topology.Kind]map[string]bool
-	// feedsMerge is the set of roles whose records reach a merge, or a role with the key document, which processes JSON
-	// documents.
+	// feedsMerge is the set of roles whose records reach a merge. A role with the key `document`, which processes its records as
+	// JSON objects, counts as a merge here.
 	feedsMerge map[string]bool
 	// blockSplittingEdge maps a record source to a keyed edge on the path from it to a merge or an ordered role. Only an
 	// edge that routes each line separately counts, because it splits the source's blocks.
 	blockSplittingEdge map[string]*topology.Edge
 
-	// rejoins lists the forks whose branches meet again before an ordered role.
+	// rejoins lists the forks whose branches meet again before an ordered role. If such a fork divided the lines of a block
+	// among its branches, they would reach that role out of order.
 	rejoins []rejoin
 	// linesNeededFor has the roles that must emit one record per line, instead of blocks, because of one of those forks.
 	// The value is that fork.
@@ -45,14 +46,16 @@ func (p *Plan) computeGraphFacts() {
 	index, facts := p.index, &p.graphFacts
 	facts.downstreamOfMode = make(map[topology.Kind]map[string]bool)
 	facts.blockSplittingEdge = make(map[string]*topology.Edge)
-	var mergingRoles, mergeOrOrderRoles []string
+	var mergeOrDocumentRoles, mergeOrOrderRoles []string
 	rolesByMode := make(map[topology.Kind][]string)
 	for _, name := range p.names {
 		r := p.role(name)
-		if !r.stepTraits.Stateful { // A stateful step is classed as mode: whole too, but unlike such a program it emits as each record arrives.
+		// A stateful step has the Mode of a whole-input role, because both store their input. Leave it out, because unlike such a
+		// program it emits while input still arrives.
+		if !r.stepTraits.Stateful {
 			rolesByMode[r.Mode] = append(rolesByMode[r.Mode], name)
 		}
-		if path := r.sinkTraits.Sample; path != "" {
+		if path := r.sinkTraits.Sample; path != "" { // Sample is the sink's path, or a typical example of its paths.
 			facts.sinkFiles = append(facts.sinkFiles, sinkFile{path, name})
 		}
 		// Rotates means that the sink writes a series of files, and ByLine that it chooses the file or the encoding for each line.
@@ -66,7 +69,7 @@ func (p *Plan) computeGraphFacts() {
 			facts.perLineSinks = append(facts.perLineSinks, name)
 		}
 		if r.Merge != nil || r.Document != nil {
-			mergingRoles = append(mergingRoles, name)
+			mergeOrDocumentRoles = append(mergeOrDocumentRoles, name)
 		}
 		if r.isLiveWindow() {
 			facts.liveWindows = append(facts.liveWindows, name)
@@ -81,9 +84,11 @@ func (p *Plan) computeGraphFacts() {
 	}
 	p.findRejoins()
 	// Upstream returns the roles that reach the given ones. It does not search past a role that satisfies its first argument.
-	facts.feedsMerge = index.Upstream(p.isRecordSource, mergingRoles...)
+	facts.feedsMerge = index.Upstream(p.isRecordSource, mergeOrDocumentRoles...)
 	feedsMergeOrOrder := index.Upstream(p.isRecordSource, mergeOrOrderRoles...)
-	visited := make(map[string]bool) // All record sources upstream of these roles already have their edge.
+	// Fill in blockSplittingEdge by searching upstream from each such edge. An earlier search has already covered everything
+	// upstream of the roles in visited.
+	visited := make(map[string]bool)
 	for _, k := range p.file.Pipeline.Keys {
 		if !k.Key.OfLines() || !feedsMergeOrOrder[k.To] || p.isRecordSource(k.To) || visited[k.To] { // OfLines: each line is routed separately.
 			continue
@@ -98,9 +103,10 @@ func (p *Plan) computeGraphFacts() {
 	}
 }
 
-// A searchKey identifies an upstream search in Plan.searchCache. Each name must always be used with the same predicate.
+// A searchKey identifies an upstream search in Plan.searchCache. Predicates cannot be compared, so callers give each search a
+// name, and must always use that name with the same predicate.
 type searchKey struct {
-	name          string
+	searchName    string
 	stopAtSources bool // The search does not continue past record sources.
 }
 
@@ -150,11 +156,11 @@ func (p *Plan) firstUpstreamLocked(role string, key searchKey, matches func(stri
 
 // blockSourceOf returns the first record source that sends blocks of lines toward a role, or "" if there is none.
 func (p *Plan) blockSourceOf(role string) string {
-	return p.findUpstreamSource(role, "blocks", func(from string) bool { return p.role(from).Records == Blocks })
+	return p.findUpstreamSource(role, "blocks", func(from string) bool { return p.role(from).Records == Blocks }) // Records is the framing of a role's output.
 }
 
-// isRecordSource reports whether records originate at a role: it is a tap, or it runs in mode: whole. Kind.Reads tests
-// for exactly these two kinds.
+// isRecordSource reports whether records originate at a role. Kind.Reads is true for a tap and for a whole-input role.
+// Aggregates and stateful steps count as whole-input roles there.
 func (p *Plan) isRecordSource(role string) bool { return p.role(role).Kind().Reads() }
 
 // MergeReceivesBlocks reports whether blocks of lines reach a merge.

@@ -1,6 +1,7 @@
 package plan
 
-// This file determines which lines are parsed as JSON downstream, so that a tap can prepare them accordingly.
+// This file determines which lines are parsed as JSON downstream. The role that produces them needs to know that, for
+// example in order to drop blank lines.
 
 import (
 	"slices"
@@ -15,8 +16,9 @@ func (p *Plan) FeedsJSONReader(role string) bool {
 	})
 }
 
-// SkipsBlankLines reports whether a role should drop its blank lines. It should if no consumer treats them as data and
-// they would disturb a merge of JSON, because some branches would produce output for a blank line and others would not.
+// SkipsBlankLines reports whether a role should drop its blank lines. Such lines disturb a merge of JSON, because some
+// branches would produce output for a blank line and others would not. The role therefore drops them if they would reach
+// such a merge, provided that all its other downstream roles read JSON, and so have no use for them either.
 func (p *Plan) SkipsBlankLines(role string) bool {
 	var merges []string
 	for name, r := range p.roles {
@@ -39,11 +41,13 @@ func (p *Plan) SkipsBlankLines(role string) bool {
 	return reachesMerge
 }
 
+// readsJSON reports whether the role parses each line that it receives as JSON.
 func (r *roleInfo) readsJSON() bool {
 	// A role with Document set passes its records to a program or an endpoint as JSON objects.
 	return r.Document != nil || r.stepTraits.ReadsJSON || r.sinkTraits.ReadsJSON || r.mergesJSON()
 }
 
+// mergesJSON reports whether the role is a merge that combines its parts into a JSON object or array, as opposed to text.
 func (r *roleInfo) mergesJSON() bool {
 	return r.Merge != nil && (r.Merge.As == "object" || r.Merge.As == "array")
 }

@@ -12,17 +12,18 @@ import (
 // its input is unbounded, or each of its nodes sees different rows.
 func (p *Plan) lintInferredColumns(name string) []string {
 	r := p.role(name)
-	// key is the setting under which the sink's columns can be listed.
-	key := kinds.ColumnDeclarationKey(r.Sink)
-	if key == "" {
+	// columnsKey is the YAML key under which the user could list the columns. It is "" unless the role is a sink that infers
+	// them.
+	columnsKey := kinds.ColumnDeclarationKey(r.Sink)
+	if columnsKey == "" {
 		return nil
 	}
 	if tap := p.unboundedTapOf(name); tap != "" {
 		return []string{fmt.Sprintf("guesses its columns from the first rows, and role %s never ends, so later rows may not fit and become "+
-			"dead letters: list them under %s on the sink", tap, key)}
+			"dead letters: list them under %s on the sink", tap, columnsKey)}
 	}
 	if r.Nodes > 1 {
-		return []string{fmt.Sprintf("has %d nodes that each guess their columns, so the files may differ: list them under %s on the sink", r.Nodes, key)}
+		return []string{fmt.Sprintf("has %d nodes that each guess their columns, so the files may differ: list them under %s on the sink", r.Nodes, columnsKey)}
 	}
 	return nil
 }

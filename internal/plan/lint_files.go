@@ -4,8 +4,8 @@ package plan
 // sinks whose output a tap of the same pipeline would read back, and whole-file records, each of which holds an entire
 // file. The latter are unrelated to whole-input roles (`mode: whole`, KindWhole), which process all their input at once.
 //
-// In the traits of a tap or sink, Objects holds the patterns or the address of its S3 objects. The string that is
-// passed to findUpstreamTap only names the search, so that its results can be cached.
+// A fileseries.Series is the set of names that a sink's template can produce. Its method Meets reports whether a regular
+// expression matches any of those names.
 
 import (
 	"fmt"
@@ -31,6 +31,7 @@ func (p *Plan) lintFiles(role string) (messages []string) {
 	if fileTap != "" && r.Mode == topology.KindLine {
 		report("has mode: line, and gets whole files from role %s: use mode: each", fileTap)
 	}
+	// The trait Objects holds the patterns of the S3 objects that a tap reads, or the address to which a sink writes.
 	for _, sink := range p.objectSinksMatching(r.tapTraits.Objects) {
 		report("would read the objects that role %s writes: write them below another prefix, or narrow the pattern", sink)
 	}
@@ -45,21 +46,24 @@ func (p *Plan) lintFiles(role string) (messages []string) {
 	}
 	afterWholeInput := p.downstreamOfMode[topology.KindWhole][role]
 	// The rest checks RecordName, the name template of a sink that writes one file per record. Placeholders such as {name}
-	// need the headers of a whole-file record. A program in mode: frame, which prints JSON messages, can also set those.
+	// are filled from the headers of a whole-file record. The sink gets those headers from a tap of whole files, unless a
+	// whole-input role lies between them. It may also get them from a program in mode: frame, which can set any header.
 	if r.sinkTraits.RecordName == "" || fileTap != "" && !afterWholeInput || p.downstreamOfMode[topology.KindFrame][role] {
 		return messages
 	}
 	const numberedObjectsRemedy = "end the address with a name such as part-{n}.gz for objects of many lines"
-	onlyLines := afterWholeInput || p.findUpstreamTap(role, "lines", func(tap string) bool { return !p.role(tap).tapTraits.WholeFiles }) != ""
+	// Suggest whole-file records only if they could reach the sink. The string argument of findUpstreamTap, here and
+	// below, is just the name under which it caches the search.
+	cannotUseWholeFiles := afterWholeInput || p.findUpstreamTap(role, "lines", func(tap string) bool { return !p.role(tap).tapTraits.WholeFiles }) != ""
 	remedy := "set records: file at the tap, or use {id}"
 	switch {
-	case r.sinkTraits.Objects != "" && onlyLines:
+	case r.sinkTraits.Objects != "" && cannotUseWholeFiles:
 		remedy = numberedObjectsRemedy
 	case r.sinkTraits.Objects != "":
 		remedy = numberedObjectsRemedy + ", or set records: file at the tap"
 	case afterWholeInput:
 		remedy = "what mode: whole makes is none, so use {id}"
-	case onlyLines:
+	case cannotUseWholeFiles:
 		remedy = "use {id}"
 	}
 	for _, placeholder := range []string{"{name}", "{stem}", "{dir}"} {
@@ -119,9 +123,8 @@ func (p *Plan) fileSinksMatching(globs []string) (sinks []string) {
 				sinks = append(sinks, p.sinkFiles[i].role)
 			}
 		}
-		// datedSinkFiles are the sinks whose file names contain a time, so that no single name represents them. A Series is
-		// the set of names that a template can produce. Typical fills its placeholders other than the time with sample
-		// values, and Meets reports whether any of the remaining names matches a regular expression.
+		// datedSinkFiles are the sinks whose file names contain a time, so the pattern is compared with all their possible
+		// names. Typical first replaces the other placeholders with a sample value, because those could match anything.
 		for _, sink := range p.datedSinkFiles {
 			names := fileseries.Series{Name: sink.path}.Typical()
 			prefixesOverlap := strings.HasPrefix(literal, names.Prefix()) || strings.HasPrefix(names.Prefix(), literal)
@@ -141,8 +144,11 @@ func (p *Plan) sinksHidingInput(r *roleInfo) (sinks []string) {
 		// perLineSinks are the sinks that choose the file name or the encoding for each line.
 		for _, role := range p.perLineSinks {
 			s := p.role(role).sinkTraits
+			// IsHiddenFromGlob reports whether a tap with this pattern skips the files that fit the sink's template.
 			hidesFiles := s.File != "" && templateOverlapsPattern(pattern, s.File) && s.IsHiddenFromGlob(pattern)
-			checkObjects := strings.Contains(s.Objects, "{n}") && !matchesSinkObjects(pattern, s.Objects) // A direct match has its own message.
+			// An address with {n} is that of a sink that writes numbered objects. If the pattern plainly matches those objects,
+			// lintFiles reports that with another message.
+			checkObjects := strings.Contains(s.Objects, "{n}") && !matchesSinkObjects(pattern, s.Objects)
 			if hidesFiles || checkObjects && templateOverlapsPattern(pattern, s.Objects) {
 				sinks = append(sinks, role)
 			}
@@ -152,8 +158,9 @@ func (p *Plan) sinksHidingInput(r *roleInfo) (sinks []string) {
 	return slices.Compact(sinks)
 }
 
-// templateOverlapsPattern reports whether pattern matches a name that a sink's template can produce, and no literal
-// prefix of the template distinguishes the output from the input.
+// templateOverlapsPattern reports whether an input that pattern matches could be mistaken for an output of a sink's
+// template. The pattern must match a name that the template can produce. Its fixed beginning must also start with that of
+// the template, because otherwise that beginning tells outputs from inputs.
 func templateOverlapsPattern(pattern, template string) bool {
 	literal, _ := glob.LiteralPrefix(pattern)
 	names := fileseries.Series{Name: template}
@@ -178,6 +185,8 @@ func (p *Plan) objectSinksMatching(patterns []string) (sinks []string) {
 // matchesSinkObjects reports whether pattern matches an object that a sink could write to address on the current date.
 // That includes objects which the sink names after an input that the pattern matched.
 func matchesSinkObjects(pattern, address string) bool {
+	// Build a sample of the sink's object key, with "x" in place of each wildcard and unknown placeholder, and try it with
+	// and without a directory.
 	name := wildcardPattern.ReplaceAllString(path.Base(pattern), "x")
 	sample := fileseries.SampleName(address, time.Now())
 	return slices.ContainsFunc([]string{"", "x/"}, func(dir string) bool {
@@ -186,17 +195,18 @@ func matchesSinkObjects(pattern, address string) bool {
 	})
 }
 
-// tapsReadingSinkTopic returns the taps upstream of a sink that may read the sink's topic. With certainOnly, it returns
-// only taps with a topic pattern that matches regardless of the content of the lines. A tap that names the topic
-// explicitly is then omitted, because that loop may be intended, for example for retries.
+// tapsReadingSinkTopic returns the taps upstream of a sink that may read the sink's topic. The name of that topic may
+// contain fields of each line. With certainOnly, the result has only the taps with a topic pattern that matches whatever
+// those fields hold. A tap that names the topic explicitly is then omitted, because that loop may be intended, for
+// example for retries.
 func (p *Plan) tapsReadingSinkTopic(sink string, certainOnly bool) (taps []string) {
 	s := p.role(sink).sinkTraits
 	if s.Topic == "" {
 		return nil
 	}
 	topics := fileseries.Series{Name: s.Topic}
-	// A topic name may contain fields of the line. If it starts with one, it could be almost anything, so the fields are
-	// replaced with sample values even without certainOnly.
+	// Typical replaces the fields in the name with a sample value. That is also necessary if the name starts with a field,
+	// because almost any pattern could match it otherwise.
 	if certainOnly || topics.Prefix() == "" {
 		topics = topics.Typical()
 	}
@@ -216,7 +226,7 @@ func (p *Plan) tapsReadingSinkTopic(sink string, certainOnly bool) (taps []strin
 // lookupTableWriter returns the sink that would replace the file from which r looks up rows, or "" if there is none.
 func (p *Plan) lookupTableWriter(r *roleInfo) string {
 	table := r.stepTraits.Table
-	if table == nil || table.Path == "" || table.Database {
+	if table == nil || table.Path == "" || table.Database { // only a table in a plain file is checked, and not one in a database
 		return ""
 	}
 	path := table.Path

@@ -1,7 +1,7 @@
 package plan
 
-// This file has the lint checks for individual keys of a role, such as speculate, batch and order. Each check returns
-// messages that complete the sentence "role NAME ...". A block is a record of many lines.
+// This file has the lint checks for individual keys of a role in the pipeline file, such as "speculate", "batch" and
+// "order". Each check returns messages that complete the sentence "role NAME ...".
 
 import (
 	"cmp"
@@ -15,8 +15,8 @@ import (
 	"weir/topology"
 )
 
-// lintSpeculate returns an error message if a role enables speculative execution, but no other node could repeat its
-// work.
+// lintSpeculate checks the key "speculate", which lets an idle node repeat work that a slow node has started. It returns
+// an error message if no other node could repeat the role's work.
 func (p *Plan) lintSpeculate(name string) []string {
 	r := p.role(name)
 	reject := func(reason string) []string {
@@ -43,7 +43,7 @@ func (p *Plan) lintSpeculate(name string) []string {
 	return nil
 }
 
-// lintBatch returns an error message if a role has the key batch, but could not receive batches.
+// lintBatch returns an error message if a role has the key "batch", but could not receive several lines per call.
 func (p *Plan) lintBatch(name string) []string {
 	r := p.role(name)
 	reject := func(format string, args ...any) []string {
@@ -75,8 +75,8 @@ func (p *Plan) lintBatch(name string) []string {
 // lintMergeAndOrder returns the errors that would keep a merge or an ordered role from collecting its input.
 func (p *Plan) lintMergeAndOrder(name string) (messages []string) {
 	r := p.role(name)
-	// blockSplittingEdge is a keyed edge that splits this role's blocks into lines on their way to a merge or an ordered
-	// role.
+	// An edge that routes each line separately splits a block. blockSplittingEdge has such an edge if one lies between this
+	// role and a merge or an ordered role. r.Records is the role's framing.
 	if e := p.blockSplittingEdge[name]; e != nil && r.Records == Blocks {
 		messages = append(messages, fmt.Sprintf("cuts blocks, which the key of %s takes apart before a merge or an order: set records: line", e))
 	}
@@ -105,7 +105,8 @@ func (p *Plan) lintDedupe(name string) (messages []string) {
 	if !r.stepTraits.DropsRepeats { // the role is not a dedupe step
 		return nil
 	}
-	// Expires means that the role's input is unbounded. Forgets means that the dedupe drops its keys after some time.
+	// A dedupe stores a value, its dedupe key, for each distinct line. Expires is set if the input is unbounded, so that
+	// these keys would have to expire. Forgets is set if the dedupe is configured to expire them.
 	if r.Expires && !r.stepTraits.Forgets {
 		messages = append(messages, "keeps each key on disk for ever, and its input never ends: set within and time")
 	}
@@ -117,6 +118,7 @@ func (p *Plan) lintDedupe(name string) (messages []string) {
 	case len(sources) > 1:
 		messages = append(messages, fmt.Sprintf("gets lines from roles %s and %s, %s: if these lines differ, choose one with min_by in an aggregate",
 			sources[0], sources[1], timingWarning))
+	// There is a single source, but several nodes read its partitions concurrently.
 	case len(sources) == 1 && p.file.PartitionsInput(sources[0]) && p.Kind(sources[0]) != KindOperator:
 		messages = append(messages, fmt.Sprintf("gets the parts of role %s side by side, %s: if these lines differ, choose one with min_by in an aggregate",
 			sources[0], timingWarning))
@@ -135,14 +137,16 @@ func (p *Plan) lintCSVComparisons(name string) (messages []string) {
 	if t == nil || !t.CSV {
 		return nil
 	}
+	// The dialect holds the tap's CSV options. Its list Numbers has the fields that the tap does read as numbers.
 	dialect := *cmp.Or(t.Dialect, new(csv.Dialect))
 	stepByField := make(map[string]string)
 	for _, e := range p.index.Out(name) {
 		filters := p.role(e.To).stepTraits.Filters
 		for _, match := range numericComparisonPattern.FindAllStringSubmatchIndex(filters, -1) {
-			field, before := filters[max(match[2], match[4]):max(match[3], match[5])], filters[:match[0]]
-			mayBeNumeric := strings.Contains(before, "tonumber") || strings.Contains(before, "fromjson") || strings.Contains(before, "length")
-			if !slices.Contains(dialect.Numbers, field) && !(mayBeNumeric && strings.Count(before, field) > 0) {
+			field, prefix := filters[max(match[2], match[4]):max(match[3], match[5])], filters[:match[0]]
+			// Do not warn if the text before the comparison may have converted the field to a number.
+			converts := strings.Contains(prefix, "tonumber") || strings.Contains(prefix, "fromjson") || strings.Contains(prefix, "length")
+			if !slices.Contains(dialect.Numbers, field) && !(converts && strings.Count(prefix, field) > 0) {
 				stepByField[field] = e.To
 			}
 		}

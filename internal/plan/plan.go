@@ -6,9 +6,10 @@
 //
 // Planning has two stages:
 //
-//  1. Resolve makes the decisions that are the same in every run mode: which aggregates are split into two roles, which
-//     windows are live (emit while input still arrives), and which roles emit blocks. It writes them into the File,
-//     because the cluster's Raft log must contain them.
+//  1. Resolve makes the decisions that are the same in every run mode: which aggregates are split into one role that
+//     computes partial results and a second that combines them, which windows are live (emit while input still
+//     arrives), and which roles emit blocks. It writes them into the File, because they are part of the pipeline that
+//     is proposed to the cluster's Raft log.
 //  2. New adapts a copy of that File to one RunMode, such as a single process or a cluster.
 //
 // Plan.Summary returns what weir lint --explain prints. Methods such as LoadLimits, TapConfig, StepConfig and
@@ -22,8 +23,10 @@
 // settings of taps and sinks, and which weir apply can change while nodes run:
 //
 //   - topology validates the graph, and derives links, the forks of merges, and the sequence paths that restore order.
-//   - internal/sendsplit decides how a role with send: split keeps its record IDs repeatable.
-//   - consensus/state decides which edges must drain after an edit, and follows restores and jobs through the graph.
+//   - internal/sendsplit decides how record IDs stay the same on redelivery after a role with "send: split", which sends
+//     each record on only one of its edges.
+//   - consensus/state decides which edges must drain after an edit, and which roles a job or a restore from a backup
+//     affects.
 //   - node/runner decides when a role has drained, when its input has ended, and where replayed records enter.
 //   - node/internal/quiesce decides which roles may halt without draining.
 //   - internal/assemble and internal/state/shardhost find the partitions and nodes that feed a stateful step.
@@ -93,8 +96,8 @@ func buildPlan(f *pipefile.File, runMode RunMode) *Plan {
 	return p
 }
 
-// WithRole returns a copy of the plan in which r replaces the named role, for example with a mock. No defaults are
-// filled into r. If the role is new, edges connects it to the graph.
+// WithRole returns a copy of the plan in which r replaces the named role, for example with a mock. r is used as it is,
+// without the defaults that Resolve and New would add. If the role is new, edges connects it to the graph.
 func (p *Plan) WithRole(name string, r pipefile.Role, edges ...topology.Edge) *Plan {
 	f := p.file.WithRole(name, r)
 	f.Pipeline.Graph.Edges = slices.Concat(f.Pipeline.Graph.Edges, edges)
@@ -114,10 +117,11 @@ func (p *Plan) RunMode() RunMode { return p.runMode }
 // File returns the pipeline file as adapted to the run mode. The caller must Clone it before modifying it.
 func (p *Plan) File() *pipefile.File { return p.file }
 
-// Pipeline returns the pipeline as it is proposed to the cluster's Raft log. The caller may modify its roles and keys.
+// Pipeline returns the pipeline as it is proposed to the cluster's Raft log. Its roles and the routing keys of its edges
+// are copies, which the caller may modify.
 func (p *Plan) Pipeline() topology.Pipeline { return p.file.Clone().Pipeline }
 
-// Roles returns the names of all roles, in graph order.
+// Roles returns the names of all roles, in the order in which they first appear in the graph's edges.
 func (p *Plan) Roles() []string { return p.file.Pipeline.Graph.Roles() }
 
 // DeclaredRoles returns the roles that the user declared in the file, sorted. It omits the generated second role of
@@ -151,7 +155,7 @@ func (p *Plan) role(name string) *roleInfo {
 	return missingRole
 }
 
-// runsProgram reports whether the role has the key exec or sh.
+// runsProgram reports whether the role has the key "exec" or "sh".
 func (r *roleInfo) runsProgram() bool { return len(r.Exec) > 0 || r.Sh != "" }
 
 // inputPatterns returns the glob patterns of the files or objects that the role reads.

@@ -15,10 +15,12 @@ import (
 )
 
 // checkPorts verifies that every line that leaves a step has an edge to follow, and that every edge can receive lines.
+// It also verifies that no step with state leads to a sink for job results.
 func (p *Plan) checkPorts() (problems topology.Problems) {
 	for _, name := range p.names {
 		r, edges := p.role(name), p.index.Out(name)
-		// A whole-input program with ordered input has no named ports.
+		// A whole-input program has no named ports. Package topology checks that, except where the input is ordered, because
+		// in the Raft log such a role looks like a stateful step, which may have ports.
 		if i := slices.IndexFunc(edges, func(e topology.Edge) bool { return e.Port != "" }); i >= 0 &&
 			r.runsProgram() && r.Mode == topology.KindWhole && r.Order {
 			problems = append(problems, topology.Problem{Role: name, Text: "role " + name + " has no port " + edges[i].Port + ": it has none"})
@@ -38,22 +40,22 @@ func (p *Plan) checkPorts() (problems topology.Problems) {
 // jobResultProblem returns a message if a stateful step or an aggregate leads to a sink for job results, and ""
 // otherwise. The output of such a step belongs to no particular job.
 func (p *Plan) jobResultProblem(name string) string {
-	s := p.role(name).stepTraits
+	traits := p.role(name).stepTraits
 	isResultSink := func(role string) bool { return p.role(role).sinkTraits.Results }
 	switch {
-	// Sums marks an aggregate, and Stateful another step with state.
-	case !s.Sums && !s.Stateful, !slices.ContainsFunc(slices.Collect(maps.Keys(p.Downstream(name))), isResultSink): // Sums marks an aggregate, and Stateful another step with state.
+	// The trait Sums is set for an aggregate, and Stateful for the other steps with state, such as dedupe.
+	case !traits.Sums && !traits.Stateful, !slices.ContainsFunc(slices.Collect(maps.Keys(p.Downstream(name))), isResultSink):
 		return ""
-	case s.Sums:
+	case traits.Sums:
 		return "is an aggregate, whose rows belong to no job, and leads to sink: result: use a jq filter within the job's document"
-	case s.DropsRepeats: // a dedupe step
+	case traits.DropsRepeats: // a dedupe step
 		return "has dedupe, whose lines belong to no job, and leads to sink: result: use unique_by in a jq filter within the job's document"
 	}
-	return "has " + s.Name + ", whose lines belong to no job, and leads to sink: result: use a jq filter within the job's document"
+	return "has " + traits.Name + ", whose lines belong to no job, and leads to sink: result: use a jq filter within the job's document"
 }
 
-// CheckLineFuncPorts returns an error if a role that runs a per-line Go function has an edge at a named port other than
-// dead.
+// CheckLineFuncPorts checks a role whose handler is a Go function that is called once for each line. The only named
+// port of such a role is "dead", so an edge from any other named port is an error.
 func (p *Plan) CheckLineFuncPorts(name string) error {
 	for _, e := range p.index.Out(name) {
 		if e.Port != "" && e.Port != topology.PortDead {
@@ -63,39 +65,39 @@ func (p *Plan) CheckLineFuncPorts(name string) error {
 	return nil
 }
 
-// GoRoles returns the roles that run user-supplied Go code (the key go).
+// GoRoles returns the roles that run a Go function of the user's, which the pipeline file names with the key "go".
 func (p *Plan) GoRoles() []string {
 	return slices.DeleteFunc(p.Roles(), func(name string) bool { return p.role(name).stepTraits.Func == "" })
 }
 
 // stepEdgeProblem describes the first problem with the outgoing edges of a step, or returns "" if there is none.
-func stepEdgeProblem(s step.Traits, role string, edges []topology.Edge) string {
-	// Routes lists the ports to which the user's conditions send lines, and each of them needs an edge. s.Ports lists the
-	// ports that are built into the step, whose edges are optional.
-	ports := s.Routes
+func stepEdgeProblem(traits step.Traits, role string, edges []topology.Edge) string {
+	// A route is a port that the user defines, with a condition that selects its lines. Each route needs an edge. In
+	// contrast, traits.Ports lists the ports that are built into the step, whose edges are optional.
+	routes := traits.Routes
 	used := make(map[string]bool)
 	for _, e := range edges {
 		used[e.Port] = true
 		switch {
-		case e.Port == "" || e.Port == topology.PortDead || slices.Contains(ports, e.Port):
-		case slices.Contains(s.Ports, e.Port):
-		case s.Func != "": // A Go handler may emit at any port, and need not use the default one.
+		case e.Port == "" || e.Port == topology.PortDead || slices.Contains(routes, e.Port):
+		case slices.Contains(traits.Ports, e.Port):
+		case traits.Func != "": // A Go handler may emit at any port, and need not use the default one.
 			used[""] = true
-		case len(ports) == 0:
-			return fmt.Sprintf("has no port %s: it has %s", e.Port, strings.Join(slices.Concat(s.Ports, []string{topology.PortDead}), " and "))
+		case len(routes) == 0:
+			return fmt.Sprintf("has no port %s: it has %s", e.Port, strings.Join(slices.Concat(traits.Ports, []string{topology.PortDead}), " and "))
 		default:
-			return fmt.Sprintf("has no route named %s, so the edge %s would get nothing: it has %s", e.Port, e, strings.Join(ports, ", "))
+			return fmt.Sprintf("has no route named %s, so the edge %s would get nothing: it has %s", e.Port, e, strings.Join(routes, ", "))
 		}
 	}
-	for _, port := range ports {
+	for _, port := range routes {
 		if !used[port] {
 			return fmt.Sprintf("routes lines to the port %s, which has no edge: add %s.%[1]s -> ROLE to the graph", port, role)
 		}
 	}
 	switch {
-	case used[""] || s.RoutesAll: // RoutesAll: every line matches a route, so the default port needs no edge.
+	case used[""] || traits.RoutesAll: // RoutesAll: every line matches a route, so the default port needs no edge.
 		return ""
-	case len(ports) == 0:
+	case len(routes) == 0:
 		return "has no output and is no sink"
 	}
 	return fmt.Sprintf("has no edge for the lines that no route matches: add %s -> ROLE to the graph, with sink: discard to drop them", role)

@@ -13,7 +13,9 @@ package plan
 //   - KindWatched: files that are complete when they arrive.
 //   - KindWindowRows: the result rows of an upstream window.
 //
-// The log represents a stateful step as a whole-input role (topology.KindWhole) that is ordered (topology.GatherOrder).
+// A stateful step is a dedupe, or a window over unbounded input. The log has no kind of role for it, and stores it as a
+// whole-input role (topology.KindWhole) with ordered input (topology.GatherOrder). Only its settings distinguish it from
+// a program in mode: whole.
 
 import (
 	"fmt"
@@ -26,14 +28,15 @@ import (
 	"weir/topology"
 )
 
-// LoggedFeeds returns the feeds of a stateful step in the logged pipeline, keyed by role. There is one for each tap or
-// whole-input role (mode: whole) whose lines reach the step, directly or through a dedupe.
+// LoggedFeeds returns the feeds of a stateful step in the logged pipeline, keyed by role. There is one for each tap,
+// whole-input role or other stateful step whose lines reach the step, directly or through a dedupe.
 func (p *Plan) LoggedFeeds(logged topology.Pipeline, name string) map[string]window.Feed {
 	index := logged.Index()
 	fingerprint, _ := ParseFingerprint(logged.Basis) // Basis is the encoded fingerprint. Without one, only the node's file describes the taps.
 	// Kind.Reads is true for the roles at which records originate: taps, whole-input roles and stateful steps.
 	isRecordSource := func(role string) bool { return loggedRole(logged, role).Kind.Reads() }
-	// Of those, a dedupe only forwards the lines that it receives, so the search for feeds continues upstream of it.
+	// Of those, a dedupe only forwards the lines that it receives, so the search for feeds continues upstream of it. The
+	// trait Stateful identifies a dedupe here. A window does not have it, because it is a kind of aggregate.
 	createsNewLines := func(role string) bool {
 		return isRecordSource(role) && !step.KindOfRole(loggedRole(logged, role)).Stateful
 	}
@@ -42,23 +45,23 @@ func (p *Plan) LoggedFeeds(logged topology.Pipeline, name string) map[string]win
 	for from := range index.Upstream(createsNewLines, name) {
 		var feed window.Feed
 		switch r := loggedRole(logged, from); {
-		// If the log has no settings for a role, the node's file decides. The exception is a tap whose records clients push
-		// with the command `weir put` (r.Put).
+		// If the log does not record a role's settings, keep the feed from the node's file, which was copied above. The
+		// exception is a tap whose records clients push with the command `weir put` (r.Put).
 		case !isRecordSource(from), r.Settings == nil && !r.Put:
 			continue
 		case r.Kind == topology.KindTap:
 			feed = p.loggedTapFeed(fingerprint, r, name)
 		case !createsNewLines(from):
 			feed.Dedupes = true // The input is a dedupe step.
-		case isLoggedStatefulStep(r) && sendsOnlyRows(index, isRecordSource, from, name):
+		case isLoggedStatefulStep(r) && sendsOnlyRows(index, isRecordSource, from, name): // an upstream window that sends none of its late or failed lines
 			feed.Kind = window.KindWindowRows
-		case !isLoggedStatefulStep(r) && r.Settings["every"] == "": // a whole-input role that emits once, not periodically
+		case !isLoggedStatefulStep(r) && r.Settings["every"] == "": // without the key "every", a whole-input role emits only once
 			feed.Kind = window.KindBounded
 		}
 		localFeed, inLocalFile := p.role(name).Feeds[from]
 		loggedSuspends, inFingerprint := fingerprint.suspendsAtEnd(index, from)
-		// Suspends means that the input's end is only a pause until the next run. MayRunOn means that the input may continue
-		// without that pause, because the file and the log disagree about Suspends.
+		// Suspends means that the input stops at its current end, and that the next run continues from there. If the file
+		// and the log disagree about that, the input might not stop at all, and MayRunOn is set.
 		feed.Suspends = localFeed.Suspends || loggedSuspends || feed.Suspends
 		feed.MayRunOn = inLocalFile && inFingerprint && localFeed.Suspends != loggedSuspends
 		feeds[from] = feed
@@ -78,7 +81,7 @@ func isLoggedStatefulStep(r topology.Role) bool {
 	return r.Kind == topology.KindWhole && r.Gather == topology.GatherOrder && step.KindOfRole(r).Name != ""
 }
 
-// suspendsAtEnd reports whether a role is a tap with until: end, or downstream of one. Such a tap stops at the current
+// suspendsAtEnd reports whether a role is a tap with "until: end", or downstream of one. Such a tap stops at the current
 // end of its input, and a later run continues there. known is false if the fingerprint has none of the role's taps.
 func (f Fingerprint) suspendsAtEnd(index *topology.Index, name string) (suspends, known bool) {
 	roles := index.Upstream(nil, name)
@@ -93,11 +96,12 @@ func (f Fingerprint) suspendsAtEnd(index *topology.Index, name string) (suspends
 }
 
 // loggedTapFeed returns the feed of a tap for the downstream role to. The node's file and the fingerprint may disagree,
-// and either may be newer. In that case it returns the feed that cannot stall a window.
+// and either may be newer. In that case it prefers the feed that cannot stall a window. For example, if an unbounded tap
+// were treated as bounded, the windows would wait forever for its end.
 func (p *Plan) loggedTapFeed(fingerprint Fingerprint, tap topology.Role, to string) window.Feed {
 	localFeed, known := p.role(to).Feeds[tap.Name]
-	// The node's file may define the tap without connecting it to that role. Use that definition if the tap resumes from a
-	// checkpoint, or is or may be unbounded.
+	// The node's file may define the tap without connecting it to that role, because the edge was added later. Use that
+	// definition if the tap resumes from a checkpoint, or is or may be unbounded.
 	if t := p.role(tap.Name); !known && (t.tapTraits.Resumes || t.tapTraits.Endless || t.mayBeUnbounded()) {
 		localFeed = p.TapFeed(tap.Name)
 		known = true
@@ -128,9 +132,10 @@ func (p *Plan) LoggedKeysExpire(logged topology.Pipeline, name string) bool {
 }
 
 // LoggedHoldsAcks reports whether a stateful step of the logged pipeline must delay each ack until the roles downstream
-// have acked. It must if there is no data directory, or if an ack signals completion: of a job, or of a file. A window
-// infers from a tap's acks that it has received a complete file, so a dedupe between the two must not ack before the
-// window does.
+// have acked. It must if there is no data directory, because the step could not recover its output after a crash.
+//
+// It also must if an ack signals completion: of a job, or of a file. A window infers from a tap's acks that it has
+// received a complete file, so a dedupe between the two must not ack before the window does.
 func (p *Plan) LoggedHoldsAcks(logged topology.Pipeline, name string) bool {
 	downstream := logged.Index().Downstream(nil, name)
 	feedsWindow := slices.ContainsFunc(logged.Roles, func(r topology.Role) bool {
@@ -147,14 +152,14 @@ func (p *Plan) WithLoggedStatefulSteps(logged topology.Pipeline, tap string) *Pl
 		return p
 	}
 	extended := p
-	for _, operator := range logged.Roles {
-		if !isLoggedStatefulStep(operator) {
+	for _, stepRole := range logged.Roles {
+		if !isLoggedStatefulStep(stepRole) {
 			continue
 		}
-		r, err := pipefile.StatefulStepFromLog(operator)
-		r.Feeds = p.LoggedFeeds(logged, operator.Name)
+		r, err := pipefile.StatefulStepFromLog(stepRole)
+		r.Feeds = p.LoggedFeeds(logged, stepRole.Name)
 		if err == nil && r.Feeds[tap] != (window.Feed{}) {
-			extended = extended.WithRole(operator.Name, r)
+			extended = extended.WithRole(stepRole.Name, r)
 		}
 	}
 	if extended.fileHeaderFlags(tap) == p.fileHeaderFlags(tap) {
@@ -182,8 +187,8 @@ func (p *Plan) StartupDependencies(logged topology.Pipeline, name string) string
 	return ""
 }
 
-// hasAckTerminatedFeed reports whether a window downstream relies on acks to detect that part of this input, such as
-// one file, has ended.
+// hasAckTerminatedFeed reports whether one of the feeds consists of parts that end, such as files. A window downstream
+// detects the end of such a part from the acks of its records.
 func hasAckTerminatedFeed(feeds map[string]window.Feed) bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(feeds)), func(f window.Feed) bool { return !f.Dedupes && f.Kind != window.KindStream })
 }

@@ -4,8 +4,9 @@ package plan
 // case is a totaling role, which computes one result from its entire input, as an aggregate or sort does: it must
 // neither count a line twice nor replace a complete total with a partial one.
 //
-// An aggregate in the pipeline file becomes two roles in the plan. The first computes partial results. The second, of
-// KindTotal, adds them up, and so is the aggregate's "state owner". Any other role is its own state owner.
+// An aggregate in the pipeline file becomes two roles in the plan. The first computes partial results, and the second,
+// of KindTotal, adds them up. The "state owner" of a role in the file is the role in the plan that holds its state. That
+// is the second role for an aggregate, and otherwise the role itself.
 
 import (
 	"fmt"
@@ -50,8 +51,10 @@ const (
 func (p *Plan) rerunBehavior(name string) RerunBehavior {
 	r := p.role(name)
 	switch {
-	case r.tapTraits.Listens, r.tapTraits.Unserved, r.tapTraits.Jobs != nil: // The input is pushed to the tap: over a port, by weir put, or as jobs.
+	// The input is pushed to the tap: over a network port (Listens), by "weir put" (Unserved), or as jobs.
+	case r.tapTraits.Listens, r.tapTraits.Unserved, r.tapTraits.Jobs != nil:
 		return RerunReadsOnlyNew
+	// The tap has a stored position, either in the run's data directory or outside weir.
 	case r.kind == KindTap && (r.tapTraits.Resumes && p.runMode.DataDir || p.commitsExternally(name)):
 		return RerunResumes
 	case r.tapTraits.SkipsOld: // Without a stored position, the tap starts at the current end of its input.
@@ -92,14 +95,14 @@ func (p *Plan) MayRepeatInput(name string) bool {
 }
 
 // IsTotaling reports whether a role computes one result from its entire input. Such a role is the second role of an
-// aggregate or has mode: whole, and does not emit periodically, as it would with the setting "every".
+// aggregate or has "mode: whole", and does not emit periodically, as it would with the key "every".
 func (p *Plan) IsTotaling(name string) bool {
 	r := p.role(name)
 	return (r.kind == KindTotal || r.kind == KindWhole) && r.Every == 0
 }
 
-// FeedsWholeInputRole reports whether an aggregate or a program in mode: whole is downstream of a role. These ack their
-// input before they have emitted a result for it.
+// FeedsWholeInputRole reports whether a role that collects its entire input is downstream of a role. That is a program
+// in "mode: whole" or the second role of an aggregate. Both ack their input before they have emitted a result for it.
 func (p *Plan) FeedsWholeInputRole(name string) bool {
 	for downstream := range p.Downstream(name) {
 		// stepTraits.Stateful marks the other kind of role with state: a stateful step, such as dedupe.
@@ -110,8 +113,9 @@ func (p *Plan) FeedsWholeInputRole(name string) bool {
 	return false
 }
 
-// hasVolatileAcks reports whether a crash can lose lines of a tap that were already acked. Such a tap must not commit
-// offsets outside weir.
+// hasVolatileAcks reports whether a crash can lose lines of a tap that were already acked. That happens if a whole-input
+// role has acked them, and the run has no data directory in which they would survive. Such a tap must not commit offsets
+// outside weir.
 func (p *Plan) hasVolatileAcks(tap string) bool {
 	return !p.runMode.DataDir && p.FeedsWholeInputRole(tap)
 }
@@ -137,7 +141,8 @@ func (p *Plan) upstreamTaps(sink string) (taps connector.UpstreamTaps) {
 	return taps
 }
 
-// LateInputPolicy decides what a role with state does with lines that arrive after it has emitted its first result:
+// LateInputPolicy decides what a role with state does with late input. That means lines which arrive after the role has
+// emitted its first result, as those of a second run or a replay do:
 //
 //   - RerunSeparateResult: it emits a result for the new lines alone. That is correct if no upsert sink receives the
 //     result, or if every run delivers the entire input.
@@ -193,19 +198,24 @@ func isResultEdge(e topology.Edge) bool {
 	return e.Port != topology.PortDead && e.Port != topology.PortErr
 }
 
-// downstreamTotals describes what the roles with state downstream of a tap retain of its lines. The tap uses this to
-// reject a change of position that would make a total wrong.
+// downstreamTotals names the roles downstream of a tap whose results would be wrong if the tap reread or skipped lines.
+// The tap uses this to reject a start at a position that would have that effect.
 func (p *Plan) downstreamTotals(tap string) (c connector.DownstreamAccumulators) {
 	for _, name := range slices.Sorted(maps.Keys(p.Downstream(tap))) {
+		// By names a role by which reread lines would be counted twice. ForEver means that this role retains its lines even
+		// after it has emitted its result. Such a role takes precedence.
 		if p.IsTotaling(name) && !c.ForEver {
-			c.By = name                                                  // a role that would count reread lines twice
-			c.ForEver = p.LateInputPolicy(name) == RerunCumulativeResult // It retains them even after it has emitted its result.
+			c.By = name
+			c.ForEver = p.LateInputPolicy(name) == RerunCumulativeResult
 		}
+		// A tap that commits its position outside weir may continue from there, and so skip lines that no role has received.
+		// Keeper names a role that keeps state, and whose output would then differ.
 		if p.role(tap).tapTraits.Commits && p.Kind(name).HasState() {
-			c.Keeper = p.declaredRoleOf(name) // a role whose output would differ if the tap skipped lines
+			c.Keeper = p.declaredRoleOf(name)
 		}
+		// Replaces names a role whose partial result would then replace a complete total in a table.
 		if p.role(tap).tapTraits.Commits && p.LateInputPolicy(name) != RerunSeparateResult {
-			c.Replaces = p.declaredRoleOf(name) // a role whose partial result would then overwrite a total in a table
+			c.Replaces = p.declaredRoleOf(name)
 		}
 	}
 	return c
@@ -230,7 +240,7 @@ func (p *Plan) WouldCountTwice(tap, name string) bool {
 // CheckSchedule returns an error if the pipeline has a schedule under which a later run could not produce correct
 // totals.
 func (p *Plan) CheckSchedule() error {
-	if !p.file.Pipeline.Schedule.Reads() { // No schedule starts runs of this pipeline.
+	if !p.file.Pipeline.Schedule.Reads() { // Reads is true for a schedule that starts runs, in which the taps read their input.
 		return nil
 	}
 	for _, name := range p.file.DeclaredRoles() {

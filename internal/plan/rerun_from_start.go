@@ -15,29 +15,31 @@ import (
 // the text files that its sinks wrote, but not rows in a table or messages in a topic. There is one message for each
 // such sink.
 func (p *Plan) IrreversibleOutputs() (messages []string) {
-	const twice = "so it gets the same lines again"
+	const duplicateWarning = "so it gets the same lines again"
 	for _, name := range p.Roles() {
 		var output string
 		switch r := p.role(name); {
-		// These sinks leave nothing to report. Results marks a sink that returns records to the submitters of jobs.
+		// Skip the roles that have nothing to undo, or whose output --from-start removes: a local text file. A sink with the
+		// trait Results only returns records to the submitters of jobs.
 		case r.kind != KindSink, r.sinkTraits.File != "", r.sinkTraits.Stdout, r.sinkTraits.Results, r.Sink.Discard:
 			continue
 		case r.sinkTraits.Upserts:
 			output = fmt.Sprintf("the rows in %s: this run replaces those with the same key, and no others", kinds.DescribeDestination(r.Sink))
 		case r.sinkTraits.Stores == connector.StoresRows:
-			output = fmt.Sprintf("the rows in %s, %s", kinds.DescribeDestination(r.Sink), twice)
+			output = fmt.Sprintf("the rows in %s, %s", kinds.DescribeDestination(r.Sink), duplicateWarning)
 		case r.sinkTraits.Topic != "":
-			output = fmt.Sprintf("the records in topic %s, %s", r.sinkTraits.Topic, twice)
-		// RecordName is set if each record becomes a file or an object. Objects is an address in an object store.
+			output = fmt.Sprintf("the records in topic %s, %s", r.sinkTraits.Topic, duplicateWarning)
+		// RecordName is a name template, which is set if each record becomes a file or an object. Objects is set if the sink
+		// writes to an object store, and is the address there.
 		case r.sinkTraits.RecordName != "" && r.sinkTraits.Objects != "":
 			output = fmt.Sprintf("the objects at %s: this run replaces those with the same key, and no others", r.sinkTraits.Objects)
 		case r.sinkTraits.RecordName != "":
 			// Shown is the destination as displayed to users.
 			output = fmt.Sprintf("the files in %s: this run replaces those with the same name, and no others", r.sinkTraits.Shown)
 		case r.sinkTraits.Objects != "":
-			output = fmt.Sprintf("the objects at %s, %s", r.sinkTraits.Objects, twice)
+			output = fmt.Sprintf("the objects at %s, %s", r.sinkTraits.Objects, duplicateWarning)
 		default:
-			output = fmt.Sprintf("what it has sent to %s, %s", kinds.DescribeDestination(r.Sink), twice)
+			output = fmt.Sprintf("what it has sent to %s, %s", kinds.DescribeDestination(r.Sink), duplicateWarning)
 		}
 		messages = append(messages, "role "+name+" cannot take back "+output)
 	}
@@ -45,13 +47,14 @@ func (p *Plan) IrreversibleOutputs() (messages []string) {
 }
 
 // hasUnrepeatableInput reports whether a role receives lines that no tap will deliver again. Stdin and programs are
-// assumed to deliver their entire input again, unless the role is a sink that accumulates the lines of many runs.
-func (p *Plan) hasUnrepeatableInput(sink string) bool {
-	s := p.role(sink)
-	accumulatesRuns := s.kind == KindSink && (s.Sink.Append || s.sinkTraits.Rotates)
-	for name := range p.Upstream(sink) {
-		// Submitted jobs are never delivered again. Neither is the input of a tap that starts at its current end (SkipsOld), or
-		// of an unbounded tap that stores no position to resume from.
+// assumed to deliver their entire input again, unless the role is a sink that accumulates the lines of many runs, by
+// appending to a file or by writing a series of rotated files.
+func (p *Plan) hasUnrepeatableInput(role string) bool {
+	info := p.role(role)
+	accumulatesRuns := info.kind == KindSink && (info.Sink.Append || info.sinkTraits.Rotates)
+	for name := range p.Upstream(role) {
+		// Submitted jobs are never delivered again. Neither is the input of a tap that starts at its current end, or of a tap
+		// that never ends and cannot resume from a stored position.
 		if r := p.role(name); r.kind == KindTap && (r.tapTraits.Jobs != nil || r.tapTraits.SkipsOld ||
 			!r.tapTraits.Resumes && (r.tapTraits.Endless || accumulatesRuns)) {
 			return true
@@ -73,20 +76,22 @@ func (p *Plan) DeadLetterNotice(count int) string {
 }
 
 // MultiFileSnapshotSinks returns the sinks whose output is a snapshot that consists of several files or objects. A
-// snapshot is the result of reading the entire input exactly once. When a run starts without stored positions, any files
-// that an earlier run left in such an output are therefore stale.
+// snapshot is the result of reading the entire input exactly once. A run that starts without stored positions writes a
+// complete new snapshot, so any files that an earlier run left in such an output are stale.
 func (p *Plan) MultiFileSnapshotSinks() []string {
 	return slices.DeleteFunc(p.Roles(), func(name string) bool {
 		r := p.role(name)
+		// Directory is set for a sink that writes each record to a file of its own in that directory.
 		filePerRecord := r.sinkTraits.Directory != "" || r.sinkTraits.Objects != "" && !r.sinkTraits.Rotates
-		// The displayed destination (Shown) differs from File if that is a template for several file names.
+		// File may be a template for several file names. In that case it differs from Shown, the name that users see.
 		writesSeveralFiles := filePerRecord || r.sinkTraits.Objects != "" ||
 			r.sinkTraits.File != "" && (r.sinkTraits.Shown != r.sinkTraits.File || strings.Contains(r.sinkTraits.File, "{node}"))
 		taps := p.upstreamTaps(name)
-		// Restarts is true if some tap delivers all its input again. Without one, each run may bring different lines, as with
-		// stdin, so the files of several runs belong together.
+		// taps.Restarts is true if some tap upstream delivers all its input again in each run. Without such a tap, each run may
+		// bring different lines, as with stdin, so the files of several runs belong together.
 		accumulatesRuns := (r.sinkTraits.Rotates || filePerRecord) && !taps.Restarts
-		// Continues is true if some tap may resume from a position that it committed outside weir, such as a Kafka offset.
+		// taps.Continues is true if some tap may resume from a position that it committed outside weir, such as a Kafka offset.
+		// The run would then not read the entire input.
 		return !writesSeveralFiles || r.Sink.Append || taps.Continues || accumulatesRuns
 	})
 }

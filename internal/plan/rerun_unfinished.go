@@ -1,7 +1,8 @@
 package plan
 
 // The queries in this file help a run decide whether it can finish the work that an interrupted run left in its data
-// directory, and whether a run with failing roles produced any output at all.
+// directory. It cannot if an edit has changed the record IDs, or if a tap that starts over would make a role store the
+// same lines twice. The last query, AllPathsPassThrough, helps to classify the outcome of a run.
 //
 // weir splits each aggregate into two roles. The first computes partial sums. The second, its "total" (KindTotal), stores
 // them and adds them up at the end of the input, or at the end of each period if the key `every` sets one.
@@ -25,9 +26,9 @@ func (p *Plan) ResumeHashes() (idHash, totalsHash string, upstreamHashes map[str
 	upstreamHashes = make(map[string]string)
 	for _, graphRole := range p.file.Pipeline.Roles {
 		name, r := graphRole.Name, p.role(graphRole.Name)
-		idInputs = append(idInputs, name, graphRole.Send)
+		idInputs = append(idInputs, name, graphRole.Send) // Send says whether an output is copied to all edges or goes to only one.
 		if r.Step != nil {
-			idInputs = append(idInputs, r.Step, r.Records)
+			idInputs = append(idInputs, r.Step, r.Records) // Records is the framing of the step's output.
 		}
 		if r.kind == KindTotal && r.Every == 0 { // a total that emits only at the end of its input
 			totals = append(totals, name, r.Step)
@@ -68,21 +69,23 @@ func (p *Plan) RepeatingTaps() []string {
 	return slices.DeleteFunc(p.Roles(), func(name string) bool { return !p.MayRepeatInput(name) })
 }
 
-// DownstreamUntilTotals returns the roles that the lines of a tap reach, sorted. The search includes, but does not
-// pass, roles that reduce their entire input to one result.
+// DownstreamUntilTotals returns the roles that the lines of a tap reach, sorted. The search includes, but does not go
+// beyond, a role that computes one result from its entire input (IsTotaling). Such a role is the total of an aggregate,
+// or a program in `mode: whole`.
 func (p *Plan) DownstreamUntilTotals(tap string) []string {
 	return slices.Sorted(maps.Keys(p.index.Downstream(p.IsTotaling, tap)))
 }
 
-// CountsIncrementally reports whether a role adds each line to its state on arrival, as a window over unbounded input
-// does.
+// CountsIncrementally reports whether a role adds each line to its state on arrival, as a windowed aggregate over
+// unbounded input does. Such a role may count a line twice if a tap delivers it again.
 func (p *Plan) CountsIncrementally(name string) bool {
-	// KindOperator is a stateful step that emits while input arrives. DropsRepeats marks a dedupe, which does not count.
+	// KindOperator is a stateful step that emits while input arrives. The dedupe step (DropsRepeats) is excluded, because it
+	// drops a line that it has seen before.
 	return p.Kind(name) == KindOperator && !p.role(name).stepTraits.DropsRepeats
 }
 
-// AllPathsPassThrough reports whether every path from a tap to a sink contains one of the roles. It is false for no
-// roles.
+// AllPathsPassThrough reports whether every path from a tap to a sink contains one of the roles. Given the roles that are
+// failing, it thus tells whether no line can get around them. It is false if roles is empty.
 func (p *Plan) AllPathsPassThrough(roles []string) bool {
 	isListed := func(name string) bool { return slices.Contains(roles, name) }
 	taps := slices.DeleteFunc(p.Roles(), func(name string) bool { return p.Kind(name) != KindTap })

@@ -11,15 +11,14 @@ import (
 // Resolve completes a parsed pipeline file in place. It makes the decisions that must be identical on all nodes and in
 // all run modes, because the cluster's Raft log stores them and record IDs depend on them:
 //
-//  1. Windowed aggregates over unbounded input become stateful steps.
+//  1. Windowed aggregates over unbounded input, called live windows, become stateful steps.
 //  2. Every other aggregate is split into two roles, one for partial sums and one for the total.
 //  3. Each role gets its defaults, including its framing: one record per line, or blocks of lines.
-//  4. Each stateful step is annotated with what it needs to know about its upstream roles.
+//  4. Each stateful step is told whether its input is unbounded, and how event time advances in its upstream roles.
 //  5. Pipeline.Roles is filled in, and the pipeline is validated.
 //
 // A non-nil error is of type topology.Problems.
 func Resolve(f *pipefile.File) error {
-	// A live window is a windowed aggregate over unbounded input.
 	for _, name := range buildPlan(f, RunMode{}).findLiveWindows() {
 		f.MakeStateful(name)
 	}
@@ -30,15 +29,16 @@ func Resolve(f *pipefile.File) error {
 	f.Pipeline.Roles = nil
 	p := buildPlan(f, RunMode{})
 	p.setDefaultFramings()
+	// Pipeline.Keys has the routing key of each keyed edge.
 	for i, k := range f.Pipeline.Keys {
-		// If each record is an entire file, the routing key applies to the whole record and not to each line.
+		// If each record is an entire file, the edge computes one key for the whole record, instead of one for each line.
 		f.Pipeline.Keys[i].Key.Whole = p.role(k.From).Records == Files || p.getsOnlyWholeFiles(k.From)
 	}
 	for _, name := range p.names {
 		r := p.role(name)
-		r.Expires = p.keysExpire(name) // whether the keys of a dedupe expire while input arrives
+		r.Expires = p.keysExpire(name) // whether a dedupe may forget the values that it has seen while input still arrives
 		if r.kind == KindOperator {    // a stateful step
-			r.Feeds = p.upstreamFeeds(name) // how event time advances in each upstream role
+			r.Feeds = p.upstreamFeeds(name) // for each upstream role that feeds the step, how its event time advances
 		}
 		if r.tapTraits.Schedule.Cron != "" {
 			f.Pipeline.Schedule = r.tapTraits.Schedule
@@ -52,10 +52,15 @@ func Resolve(f *pipefile.File) error {
 // toTopologyRole returns the role in the form that the Raft log stores.
 func (r *roleInfo) toTopologyRole(name string) topology.Role {
 	role := topology.Role{
+		// Records is the framing, and AnyRecords says that both lines and blocks would work.
 		Name: name, Kind: r.Kind(), Records: r.Records, AnyRecords: r.AnyRecords,
+		// Needs has the tags that a node must have. Gather says whether the role is a merge or an ordered role.
 		Send: r.Send, Needs: r.Needs, Gather: r.assemblyMode(),
-		Shared: r.Shared, Takeover: r.Takeover, Put: r.tapTraits.Unserved, // A tap that no node serves (Unserved) gets its records from weir put.
-		Jobs: r.tapTraits.Jobs, Origin: r.Origin && r.tapTraits.Unserved, CSV: r.tapTraits.Unserved && r.Tap.CSV, // Origin: records say where in the input they came from.
+		// Shared and Takeover control whether, and after how long, another node may read a tap's partition. Put marks a tap
+		// that no node serves, because "weir put" supplies its records.
+		Shared: r.Shared, Takeover: r.Takeover, Put: r.tapTraits.Unserved,
+		// The log needs Origin and CSV only for such a tap. Origin adds headers that say where in the input a record came from.
+		Jobs: r.tapTraits.Jobs, Origin: r.Origin && r.tapTraits.Unserved, CSV: r.tapTraits.Unserved && r.Tap.CSV,
 	}
 	switch r.kind { // Nodes is the number of nodes over which the role's keys are partitioned.
 	case KindOperator:

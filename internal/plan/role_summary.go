@@ -14,8 +14,8 @@ import (
 type RoleSummary struct {
 	Kind Kind
 
-	// Gets lists the kinds of records that the role receives: Lines, Blocks, Files, or the port name dead or err. It
-	// has several entries if the role's inputs differ, and none for a tap.
+	// Gets describes the records that the role receives. Each entry is a framing (Lines, Blocks or Files), or "dead" or "err"
+	// for an edge that carries another role's dead letters or stderr. It is empty for a tap.
 	Gets []string
 	// Emits is the framing (Lines, Blocks or Files) of the output of a tap, a whole-input role or a step. It is "" for
 	// other roles, whose records retain the framing with which they arrived.
@@ -25,8 +25,9 @@ type RoleSummary struct {
 	State    Storage
 	StateWhy string
 
-	// AcksEnd lists the roles at which the role's wait for acks ends, sorted. Those are the sinks and roles with state that
-	// ack a record without waiting for any other role. If the role is itself one of them, it is the only entry.
+	// AcksEnd lists, sorted, the roles that must have stored a record's outputs before this role acks it. Acks originate at
+	// those roles: they are sinks or roles with state, and ack without waiting for any other role. If this role is itself of
+	// that kind, it is the only entry.
 	AcksEnd []string
 
 	Order    Order
@@ -36,7 +37,8 @@ type RoleSummary struct {
 	Again RerunBehavior
 }
 
-// A Kind classifies a role by how it runs.
+// A Kind classifies a role by how it runs. An aggregate in the file may run as two roles: a KindStep that computes partial
+// sums, followed by a generated KindTotal.
 type Kind string
 
 const (
@@ -82,7 +84,7 @@ type Storage string
 const (
 	StorageNone   Storage = ""
 	StorageSpool  Storage = "spool files" // files on a single node
-	StorageShards Storage = "shards"      // partitions in a node's state store, which a second node may replicate
+	StorageShards Storage = "shards"      // key-value stores, which a second node may replicate
 )
 
 // Order is the order in which a role needs its records.
@@ -98,7 +100,7 @@ const (
 func (p *Plan) Summary(name string) RoleSummary {
 	r := p.role(name)
 	summary := RoleSummary{Kind: r.kind, Gets: p.inputFramings(name), Emits: r.Records, EmitsWhy: p.framingReason(name),
-		AcksEnd: p.ackOrigins(name), Again: p.rerunBehavior(name)}
+		AcksEnd: p.awaitedAckOrigins(name), Again: p.rerunBehavior(name)}
 	summary.State, summary.StateWhy = p.chooseStorage(name)
 	summary.Order, summary.OrderWhy = p.requiredOrder(name)
 	return summary
@@ -122,7 +124,8 @@ func (p *Plan) chooseStorage(name string) (_ Storage, reason string) {
 		return StorageNone, ""
 	case r.kind == KindOperator:
 		return StorageShards, "it stores its state and its output in one commit"
-	// On a remote cluster, a role that sets neither `copies` nor `local` gets two replicas, which requires shards.
+	// On a remote cluster, a role gets two replicas by default, which requires shards. The default does not apply if the
+	// role sets `copies`, or if all its nodes are in one process (Local).
 	case p.runMode.Place == RemoteCluster && r.Copies == 0 && !r.Local:
 		return StorageShards, "a run on a cluster outlives the loss of a node"
 	}
@@ -134,18 +137,20 @@ func (p *Plan) chooseStorage(name string) (_ Storage, reason string) {
 }
 
 // HoldsAcks reports whether a stateful step, such as dedupe, acks a line only after the roles downstream have acked it.
-// It must do so without a data directory, because nothing else would have the line after a crash.
+// Normally it acks as soon as it has stored the line. Without a data directory it must wait, because it would lose the
+// line in a crash.
 //
-// It must also do so if acksSignalCompletion is true, which means that an early ack would falsely report work as
-// complete. An ack may finish a job, or tell a windowed aggregate downstream that all lines of a file have arrived.
+// It must also wait if acksSignalCompletion is true, which means that an early ack would falsely report work as complete.
+// An ack may finish a job, or tell a windowed aggregate downstream that all lines of a file have arrived.
 func (p *Plan) HoldsAcks(name string, acksSignalCompletion bool) bool {
 	return p.role(name).stepTraits.Stateful && (acksSignalCompletion || !p.runMode.DataDir)
 }
 
 // acksSignalCompletion computes the argument of HoldsAcks from the graph of the file.
 func (p *Plan) acksSignalCompletion(name string) bool {
-	// The live windows are the windowed aggregates over unbounded input. Feeds describes the inputs that reach this role.
-	// An input is ack-terminated if such an aggregate relies on acks to detect that a part of it, such as a file, has ended.
+	// An aggregate over unbounded input (one of liveWindows) may conclude from acks that a part of the input, such as a file,
+	// has ended. That matters if such an aggregate is downstream of this role, and if the inputs that reach this role (Feeds)
+	// include one whose end is detected that way.
 	feedsWindow := p.index.Upstream(nil, p.liveWindows...)[name]
 	return p.ReceivesJobs(name) || feedsWindow && hasAckTerminatedFeed(p.role(name).Feeds)
 }
@@ -156,8 +161,9 @@ func (p *Plan) originatesAcks(name string) bool {
 	return kind == KindSink || kind.HasState() && !p.HoldsAcks(name, p.acksSignalCompletion(name))
 }
 
-// ackOrigins returns RoleSummary.AcksEnd. No ack waits for a lossy edge.
-func (p *Plan) ackOrigins(name string) []string {
+// awaitedAckOrigins returns the roles at which the acks that a role waits for originate. Roles beyond a lossy edge do not
+// count, because no ack waits for such an edge.
+func (p *Plan) awaitedAckOrigins(name string) []string {
 	if p.originatesAcks(name) {
 		return []string{name}
 	}

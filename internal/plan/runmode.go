@@ -28,22 +28,22 @@ const (
 // A RunMode describes how a pipeline is run. The same file yields different plans in different run modes: for example,
 // a single node needs no replicas. The zero value means long-running nodes without data directories.
 type RunMode struct {
-	// Place is the execution target.
+	// Place says where the roles run.
 	Place ExecutionTarget
 	Machine
 	// RunName, if set, replaces the pipeline's name, because a cluster may host several runs of one file.
 	RunName string
 	// DataDir is true if the nodes have data directories.
 	DataDir bool
-	// Trial is true for a trial run, as under --dry and weir sim. Its taps deliver only samples, and no later run resumes it.
+	// Trial is true for a run on sample input, as under --dry and `weir sim`. No later run resumes it.
 	Trial bool
 	// Keep is true if a sink keeps the output file of an earlier run under another name, instead of replacing it.
 	Keep bool
 	// Memory is the memory of each node in bytes if all nodes are in this process, and 0 otherwise. If it is set, taps
 	// size their blocks (records of many lines) for this machine.
 	Memory int64
-	// Spread is true if the taps in this process send their records to the workers of a cluster, and size their blocks for
-	// those. Such a run is never resumed.
+	// Spread is true if the taps in this process send their records to programs on the nodes of a cluster. They then make their
+	// blocks small enough to keep all of those busy. Such a run is never resumed.
 	Spread bool
 	// Prune allows roles to omit the fields that no later step reads. It requires that a single node runs all roles, and
 	// that the caller does not alter them after package assemble has built them.
@@ -79,16 +79,19 @@ func (m RunMode) adaptFile(f *pipefile.File) {
 
 // AdaptToSingleNode modifies f so that one node with the given number of CPUs can serve all roles.
 //
-// A program or an endpoint may spend its time waiting, so its role gets the combined processes and capacity of all the
-// nodes that the file requests. The exception is a program with keyed input that is not restarted for each record
-// (KindEach), since it may rely on receiving all records of a key. A program in mode: whole runs once, over all keys.
+// A program or an endpoint may spend its time waiting, so one machine can do the work of several nodes. Its role therefore
+// gets as many processes (Procs) and records in flight (Capacity) as all the nodes that the file requests would have had
+// together.
+//
+// Two kinds of program get no more processes. One with keyed input may rely on receiving all records of a key, unless it is
+// restarted for each record anyway (KindEach). One in `mode: whole` runs once, over all keys.
 func AdaptToSingleNode(f *pipefile.File, cpus int) {
 	for name, r := range f.Roles {
 		keyed := slices.ContainsFunc(f.Pipeline.Keys, func(k topology.EdgeKey) bool { return k.To == name })
 		switch kind := kindOf(r); {
 		case r.Nodes < 2:
 		case kind == KindEndpoint:
-			r.Capacity = min(r.Nodes*r.Requests(), pipefile.MaxCapacity)
+			r.Capacity = min(r.Nodes*r.Requests(), pipefile.MaxCapacity) // Requests is the number of concurrent requests of one node.
 		case kind == KindProgram && (r.Mode == topology.KindEach || !keyed):
 			r.Procs = min(r.Nodes*cmp.Or(r.Procs, cpus), pipefile.MaxProcs)
 			r.Capacity = min(r.Nodes*r.Capacity, pipefile.MaxCapacity)
@@ -97,9 +100,10 @@ func AdaptToSingleNode(f *pipefile.File, cpus int) {
 		r.Local = true            // All nodes are in one process, so the role needs no replica.
 		f.Roles[name] = r
 	}
-	// An aggregate has a generated second role, the total (KindTotal), which combines its partial sums. A single node has all
-	// groups, so those sums need not be routed by key.
+	// An aggregate has a generated second role, the total (KindTotal), which combines its partial sums. With several nodes, the
+	// sums are routed to them by key. A single node gets them all, so remove that key.
 	f.Pipeline.Keys = slices.DeleteFunc(f.Pipeline.Keys, func(k topology.EdgeKey) bool { return kindOf(f.Roles[k.To]) == KindTotal })
+	// f.Pipeline, the graph that goes into the Raft log, has its own copy of each role.
 	for i := range f.Pipeline.Roles {
 		r := &f.Pipeline.Roles[i]
 		r.Nodes, r.Needs = min(r.Nodes, 1), nil
@@ -108,17 +112,17 @@ func AdaptToSingleNode(f *pipefile.File, cpus int) {
 
 // adaptToRemoteCluster makes the node in this process the only node of each role that cannot be shipped.
 func adaptToRemoteCluster(f *pipefile.File) {
-	for i, logged := range f.Pipeline.Roles {
-		if r := f.Roles[logged.Name]; !f.IsShippable(logged.Name) {
+	for i, graphRole := range f.Pipeline.Roles {
+		if r := f.Roles[graphRole.Name]; !f.IsShippable(graphRole.Name) {
 			r.Nodes, r.Needs = 1, nil
-			f.Roles[logged.Name] = r
+			f.Roles[graphRole.Name] = r
 			f.Pipeline.Roles[i].Needs = nil
 		}
 	}
 }
 
-// CapNodeCounts limits the node count of each whole-input role (mode: whole) to the number of nodes that a cluster has
-// for that role, which available returns.
+// CapNodeCounts limits the node count of each whole-input role (`mode: whole`) to the number of nodes that a cluster has for
+// that role, which available returns. In a topology.Role, only such roles have a node count.
 func CapNodeCounts(p *topology.Pipeline, available func(topology.Role) int) {
 	for i, r := range p.Roles {
 		p.Roles[i].Nodes = min(r.Nodes, max(available(r), 1))
@@ -131,17 +135,17 @@ type LocalNode struct {
 	Role string // "" for a node that serves no role and exists only as a potential voter
 }
 
-// LocalNodes lists the processes that weir up starts: the requested number for each role, with taps first. It then adds
-// nodes without a role until there are at least voters safe voters. A safe voter is a node whose failure stops no role:
-// it serves no role, or it serves a processing role that has another node.
-func (p *Plan) LocalNodes(voters int) []LocalNode {
+// LocalNodes lists the processes that `weir up` starts: the requested number for each role, with taps first. It then adds
+// nodes without a role until minSafeVoters nodes are safe as Raft voters. A node is safe if its failure stops no role: either
+// it serves none, or its role has another node and is neither a tap nor a sink.
+func (p *Plan) LocalNodes(minSafeVoters int) []LocalNode {
 	var taps, rest []LocalNode
 	safeVoters := 0
 	usedIDs := make(map[string]bool)
 	for _, name := range p.Roles() {
 		r := p.role(name)
-		// Two kinds of role need no node of their own: the tap of weir put (Unserved), whose input any node accepts, and the
-		// total of an aggregate, which the aggregate's nodes serve.
+		// Two kinds of role need no node of their own. One is a tap whose records clients send to any node with `weir put`
+		// (Unserved). The other is the total of an aggregate, which the aggregate's nodes serve.
 		if r.tapTraits.Unserved || r.kind == KindTotal {
 			continue
 		}
@@ -160,7 +164,7 @@ func (p *Plan) LocalNodes(voters int) []LocalNode {
 		}
 	}
 	nodes := append(taps, rest...)
-	for i := 1; safeVoters < voters; i++ {
+	for i := 1; safeVoters < minSafeVoters; i++ {
 		if id := fmt.Sprintf("voter-%d", i); !usedIDs[id] {
 			nodes = append(nodes, LocalNode{ID: id})
 			safeVoters++

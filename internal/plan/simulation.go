@@ -10,11 +10,11 @@ import (
 	"weir/topology"
 )
 
-// IsReplicated reports whether the state of a user-declared role has a replica, provided that a second node serves the
-// role.
+// IsReplicated reports whether the state of a role in the user's file has a replica, provided that a second node serves
+// the role.
 func (p *Plan) IsReplicated(name string) bool {
-	// The state of an aggregate is held by a second, generated role. Copies is the number of nodes that hold the state,
-	// where 0 means two.
+	// weir runs an aggregate as two roles, of which the second holds the state. StateOwner returns that one, or name itself
+	// for any other role. Copies is the number of nodes that hold the state, where 0 means two.
 	stateOwner := p.StateOwner(name)
 	return p.Storage(stateOwner) == StorageShards && p.role(stateOwner).Copies != 1
 }
@@ -44,16 +44,16 @@ func (p *Plan) ReachesAppendingSink(name string) bool {
 	return false
 }
 
-// ClockDependentRoles returns the roles downstream of any role that emits a result for each wall-clock period. Every is
-// the length of that period, or 0 if the role has none.
+// ClockDependentRoles returns the roles downstream of any role that has the key "every", and so emits a result for each
+// period of wall-clock time.
 func (p *Plan) ClockDependentRoles() map[string]bool {
 	return p.Downstream(slices.DeleteFunc(slices.Clone(p.names), func(name string) bool { return p.role(name).Every == 0 })...)
 }
 
 // HasTimingDependentInput reports whether a role is the final stage of an aggregate (KindTotal), and is downstream of a
 // stateful step (KindOperator). The first stage of an aggregate computes partial sums for each block, and the final
-// stage adds them up. Timing decides how a stateful step's output is divided into blocks, and therefore what the
-// partial sums are.
+// stage adds them up. Timing decides how a stateful step's output is divided into blocks. The partial sums that such a
+// role receives therefore differ from run to run, and the simulator must not compare them.
 func (p *Plan) HasTimingDependentInput(name string) bool {
 	if p.Kind(name) != KindTotal {
 		return false
@@ -70,15 +70,16 @@ func (p *Plan) HasTimingDependentInput(name string) bool {
 // (mode: whole) upstream that is sharded over n nodes emits the result of each shard as a partition, which adds n-1.
 func (p *Plan) ExtraPartitions(name string) (n int) {
 	for upstream := range p.Upstream(name) {
-		if p.Kind(upstream) != KindOperator && p.Storage(upstream) == StorageShards {
+		if p.Kind(upstream) != KindOperator && p.Storage(upstream) == StorageShards { // a role with shards that is not a stateful step
 			n += p.role(upstream).Nodes - 1
 		}
 	}
 	return n
 }
 
-// StubGraph returns a simplified graph that can run with a stub in place of every role, and its lossy edges. A stub
-// does not route, so the named ports of a step become its default port, and each route receives all records.
+// StubGraph returns a simplified graph, and its lossy edges, for a simulation in which a generic test handler (a stub)
+// replaces every role. A stub cannot choose among ports. Each edge from a named port of a step, other than "dead",
+// therefore starts at the default port instead, and receives all records.
 func (p *Plan) StubGraph() (g topology.Graph, lossy []topology.EdgeLossy) {
 	for _, e := range p.file.Pipeline.Graph.Edges {
 		drops := p.index.LossyOf(e)

@@ -1,6 +1,6 @@
 package plan
 
-// A case of weir test may inject input at any role, and so runs only a subgraph of the pipeline. This file computes
+// A test case of `weir test` may inject input at any role, and then runs only the roles from there on. This file computes
 // that subgraph, and determines what a test may expect of a role's output.
 
 import (
@@ -16,8 +16,8 @@ type Subgraph struct {
 	Pipeline topology.Pipeline
 	// Reached is the set of roles that receive records.
 	Reached map[string]bool
-	// Starved is the set of merges that can never complete: input is injected after their fork, so some branch gets
-	// none. In Pipeline they are replaced by sinks.
+	// Starved is the set of merges that can never complete. The input is injected downstream of their fork, so at least one
+	// of the branches that they wait for gets no records. In Pipeline these merges are replaced by sinks.
 	Starved map[string]bool
 }
 
@@ -27,21 +27,22 @@ func (s Subgraph) Emits(name string) bool {
 	return s.Reached[name] && role.Kind != topology.KindSink
 }
 
-// SubgraphFrom returns the subgraph that starts at the roles in entries.
-func (p *Plan) SubgraphFrom(entries ...string) Subgraph {
+// SubgraphFrom returns the subgraph that receives records when input is injected at inputRoles.
+func (p *Plan) SubgraphFrom(inputRoles ...string) Subgraph {
 	sub := Subgraph{Starved: make(map[string]bool)}
-	for _, entry := range entries {
-		downstream := p.Downstream(entry)
-		getsNoInput := func(e topology.Edge) bool { return e.From != entry && !downstream[e.From] }
+	for _, inputRole := range inputRoles {
+		downstream := p.Downstream(inputRole)
+		getsNoInput := func(e topology.Edge) bool { return e.From != inputRole && !downstream[e.From] }
 		for name := range downstream {
 			if p.role(name).Merge != nil && slices.ContainsFunc(p.index.In(name), getsNoInput) {
 				sub.Starved[name] = true
 			}
 		}
 	}
-	sub.Reached = p.index.Downstream(func(role string) bool { return sub.Starved[role] }, entries...)
-	for _, entry := range entries {
-		sub.Reached[entry] = true
+	// The search does not continue past a merge that can never complete.
+	sub.Reached = p.index.Downstream(func(role string) bool { return sub.Starved[role] }, inputRoles...)
+	for _, inputRole := range inputRoles {
+		sub.Reached[inputRole] = true
 	}
 	full := p.file.Pipeline
 	sub.Pipeline = topology.Pipeline{Name: full.Name, RecordMax: full.RecordMax}
@@ -52,11 +53,13 @@ func (p *Plan) SubgraphFrom(entries ...string) Subgraph {
 		case sub.Starved[r.Name]:
 			r = topology.Role{Name: r.Name, Kind: topology.KindSink}
 		case r.Kind == topology.KindTap:
+			// Keep only the tap's framing (Records) and its rule for distributing records among its edges (Send).
 			r = topology.Role{Name: r.Name, Kind: r.Kind, Records: r.Records, Send: r.Send}
 		}
 		sub.Pipeline.Roles = append(sub.Pipeline.Roles, r)
 	}
 	sub.Pipeline.Graph.Edges = slices.DeleteFunc(slices.Clone(full.Graph.Edges), func(e topology.Edge) bool { return !sub.Emits(e.From) })
+	// Keys has the routing keys of the keyed edges.
 	sub.Pipeline.Keys = slices.DeleteFunc(slices.Clone(full.Keys), func(k topology.EdgeKey) bool { return !sub.Emits(k.From) })
 	return sub
 }
@@ -69,9 +72,11 @@ func (p *Plan) InjectedInput(name string) (framing string, key topology.Key, key
 		return p.role(name).Records, key, false
 	}
 	key, keyed = p.index.Key(in[0])
-	keyed = keyed && !key.Gathers() // Ignore the implicit key of a merge or an ordered role.
-	// A role's Records field is the framing of its output. Taps and whole-input roles choose theirs. Any other role that
-	// does not emit lines passes on the framing of its own input, so look further upstream.
+	// An edge into a merge or an ordered role has a key that weir adds itself (Gathers). Report only keys from the file.
+	keyed = keyed && !key.Gathers()
+	// The field Records is the framing of a role's output. A tap or a whole-input role (isRecordSource) chooses that framing.
+	// Any other role either emits lines or keeps the framing of its input, and in the latter case the answer lies further
+	// upstream.
 	framing = p.role(in[0].From).Records
 	if !p.isRecordSource(in[0].From) && framing != Lines {
 		framing, _, _ = p.InjectedInput(in[0].From)
@@ -84,7 +89,7 @@ func (p *Plan) Ports(name string) (ports []string) {
 	switch r := p.role(name); r.kind {
 	case KindTap, KindSink, KindWhole, KindTotal: // KindTotal is the role that adds up an aggregate's partial sums.
 		return nil
-	case KindOperator:
+	case KindOperator: // a stateful step, such as dedupe
 		ports = append(ports, r.stepTraits.Ports...)
 	case KindProgram:
 		ports = append(ports, topology.PortErr) // the program's stderr
@@ -102,9 +107,12 @@ func (p *Plan) Ports(name string) (ports []string) {
 func (p *Plan) PreservesOrder(name string) bool {
 	r, in := p.role(name), p.index.In(name)
 	if r.kind == KindSink {
+		// An ordered sink (Order) restores the order itself. Any other sink keeps it only if it writes one stream of bytes, on
+		// one node, from a single unkeyed edge whose lines are in order.
 		return r.Order || r.sinkTraits.WritesByteStream() && r.Nodes == 1 && len(in) == 1 && !p.hasKeyedInput(name) && p.PreservesOrder(in[0].From)
 	}
-	return r.kind == KindWhole && !p.hasKeyedInput(name) // The output of a single invocation is forwarded byte for byte.
+	// A whole-input role without keyed input runs its program once, and forwards the output as the program printed it.
+	return r.kind == KindWhole && !p.hasKeyedInput(name)
 }
 
 // SplitsAtPort reports whether an additional edge at a port would take records away from the existing edges. That is so

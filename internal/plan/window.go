@@ -1,8 +1,8 @@
 package plan
 
 // A windowed aggregate over unbounded input is a live window: a stateful step that emits each row when its window
-// closes. To advance its watermark, it needs a feed (window.Feed) for each input, which describes how event time
-// advances there. This file finds the live windows, computes their feeds, and lints them.
+// closes. To advance its watermark, it needs to know how event time advances in each of its inputs. A window.Feed, or
+// feed, describes that for one input. This file finds the live windows, computes their feeds, and lints them.
 //
 // An aggregate over bounded input runs as two roles instead. The first computes partial sums, and the second, of
 // KindTotal, adds them up when the input has ended.
@@ -16,16 +16,16 @@ import (
 	"weir/topology"
 )
 
+// isLiveWindow reports whether the role is a stateful step that groups lines into windows.
 func (r *roleInfo) isLiveWindow() bool { return r.kind == KindOperator && r.stepTraits.Window != nil }
 
-// hasUnboundedInput reports whether the role is a tap whose input has no end. Such a tap either runs forever (Endless),
-// or has until: end and stops until the next run (Suspends).
+// hasUnboundedInput reports whether the role is a tap whose input has no end. An endless tap runs forever. A tap with
+// the setting `until: end` suspends instead: it stops at the current end of its input, until the next run.
 func (r *roleInfo) hasUnboundedInput() bool { return r.tapTraits.Endless || r.tapTraits.Suspends }
 
-// SuspendsAtEnd reports whether a role is a tap with until: end, or downstream of one. Such a tap stops at the current
-// end of its input, and a later run continues from there.
+// SuspendsAtEnd reports whether a role is a tap with `until: end`, or downstream of one.
 func (p *Plan) SuspendsAtEnd(name string) bool {
-	// The second argument of findUpstreamTap is only a key under which it caches its results.
+	// The string argument of findUpstreamTap, here and below, is only a key under which it caches its results.
 	return p.role(name).tapTraits.Suspends || p.findUpstreamTap(name, "suspends", func(tap string) bool { return p.role(tap).tapTraits.Suspends }) != ""
 }
 
@@ -33,8 +33,9 @@ func (p *Plan) SuspendsAtEnd(name string) bool {
 // ends, because the source could be tail -f.
 func (r *roleInfo) mayBeUnbounded() bool { return r.tapTraits.Stdin || r.tapTraits.Program.IsSet() }
 
-// findLiveWindows returns the windows whose input is unbounded. By giving a window the setting `late` or `idle`, the
-// user declares that its input from stdin or a program is unbounded (Window.Live).
+// findLiveWindows returns the windowed aggregates whose input is unbounded. Input from stdin or a program counts as
+// unbounded if the window has the setting `late`, the allowed lateness of lines, or `idle`, the timeout for a silent
+// input. Either sets Window.Live.
 func (p *Plan) findLiveWindows() []string {
 	var unbounded, maybeUnbounded []string
 	for name, r := range p.roles {
@@ -66,21 +67,20 @@ func (p *Plan) keysExpire(name string) bool {
 		p.index.Upstream(nil, p.liveWindows...)[name] && p.findUpstreamTap(name, "streams", mayBeUnbounded) != ""
 }
 
-// PersistsOpenWindows reports whether open windows are left for the next run when a tap with until: end stops. It is
-// false if there will be no next run: without a data directory, or if the taps deliver only sample input, as under
-// --dry. The latter is what runMode.Trial means.
+// PersistsOpenWindows reports whether open windows are left for the next run when a tap with `until: end` stops. It is
+// false if there will be no next run: without a data directory, or in a trial run such as --dry, whose taps deliver only
+// sample input.
 func (p *Plan) PersistsOpenWindows() bool { return p.runMode.DataDir && !p.runMode.Trial }
 
-// MaySplitWindows reports whether a window may get two rows from two runs. That happens to the role that adds up a
-// windowed aggregate over local files (IsTotaling), if a later run emits a separate result for the lines that are new
-// (RerunSeparateResult).
+// MaySplitWindows reports whether a window may get two rows, one from each of two runs. That happens if the role adds up
+// a windowed aggregate over local files, and a later run emits a separate result for the lines that are new.
 func (p *Plan) MaySplitWindows(name string) bool {
 	readsLocalFiles := func(tap string) bool { return p.role(tap).tapTraits.File != "" || len(p.role(tap).tapTraits.Globs) > 0 }
 	return p.role(name).stepTraits.Window != nil && p.IsTotaling(name) && p.LateInputPolicy(name) == RerunSeparateResult &&
 		p.findUpstreamTap(name, "local", readsLocalFiles) != ""
 }
 
-// CheckStatePersists returns an error if a role must retain its state for the next run of a tap with until: end, but
+// CheckStatePersists returns an error if a role must retain its state for the next run of a tap with `until: end`, but
 // its node has no data directory.
 func (p *Plan) CheckStatePersists(name string) error {
 	if !p.runMode.DataDir && p.Kind(p.StateOwner(name)).HasState() && p.SuspendsAtEnd(name) {
@@ -96,11 +96,12 @@ func (p *Plan) EndsWithStdin() bool {
 	return p.runMode.Memory != 0 && !p.Endless() && !slices.ContainsFunc(p.names, runsProgram) // Memory is set only if all nodes are in this process.
 }
 
-// upstreamFeeds returns the feeds of a stateful step, keyed by upstream role. They are stored in the step's part of the
-// parsed pipeline file, because a node to which the step is shipped does not know the taps.
+// upstreamFeeds returns the feeds of a stateful step, keyed by upstream role. The feeds are stored with the step's
+// settings, because a node to which the step is shipped does not get the settings of the taps.
 func (p *Plan) upstreamFeeds(name string) map[string]window.Feed {
 	feeds := make(map[string]window.Feed)
-	// The search stops at roles that create new lines, and so continues through a dedupe step, which only forwards lines.
+	// The search stops at taps and at roles that compute new lines from their state. It continues through a dedupe step,
+	// which only forwards lines.
 	for from := range p.index.Upstream(p.createsNewLines, name) {
 		if p.isRecordSource(from) {
 			feed := p.feedBetween(from, name)
@@ -112,7 +113,7 @@ func (p *Plan) upstreamFeeds(name string) map[string]window.Feed {
 }
 
 // feedBetween describes how event time advances in the records that one role (from) sends to another (to). The sender
-// is a tap or runs in mode: whole.
+// is a tap or a role with state.
 func (p *Plan) feedBetween(from, to string) window.Feed {
 	r := p.role(from)
 	switch {
@@ -134,7 +135,7 @@ func (p *Plan) TapFeed(name string) window.Feed {
 	feed := window.Feed{Kind: window.KindStream, Suspends: r.tapTraits.Suspends}
 	switch {
 	case !r.tapTraits.Resumes:
-		feed.Unclaimed = true // The tap stores no position, so its partitions never appear in the Raft log.
+		feed.Unclaimed = true // Without a stored position the tap takes no claims, so its partitions never appear in the Raft log.
 	case !r.hasUnboundedInput():
 		feed.Kind = window.KindBounded
 	case r.Tap.Watch:
@@ -148,16 +149,18 @@ func (p *Plan) TapFeed(name string) window.Feed {
 // sendsOnlyRows reports whether a window (from) sends only its result rows to a role (to), and none of its late or
 // failed lines, which leave through named ports.
 func sendsOnlyRows(index *topology.Index, isRecordSource func(role string) bool, from, to string) bool {
-	between := index.Upstream(isRecordSource, to)
+	upstream := index.Upstream(isRecordSource, to)
 	return !slices.ContainsFunc(index.Out(from), func(e topology.Edge) bool {
-		return e.Port != "" && (e.To == to || between[e.To] && !isRecordSource(e.To))
+		return e.Port != "" && (e.To == to || upstream[e.To] && !isRecordSource(e.To))
 	})
 }
 
-// windowAfterFork returns a live window that the lines of a role reach over several paths, and for which their order
-// matters. It returns "" if there is none. If those lines were sent in blocks, the branches of a block would arrive one
-// after the other, and the first branch would make the lines of the second late.
-func (p *Plan) windowAfterFork(from string) string {
+// windowWithSeveralPaths returns a live window that the lines of a role reach over several paths, and for which their
+// order matters. It returns "" if there is none.
+//
+// Such lines must not be sent in blocks. Some lines of a block would arrive over one path and advance the watermark to
+// the end of the block. The lines that arrive afterwards, over another path, would then be late.
+func (p *Plan) windowWithSeveralPaths(from string) string {
 	if !p.createsNewLines(from) {
 		return ""
 	}
@@ -170,7 +173,8 @@ func (p *Plan) windowAfterFork(from string) string {
 			continue
 		}
 		downstream := p.index.Downstream(p.createsNewLines, from)
-		// Count the edges and roles on all paths. A single path has as many edges as it has roles after the first.
+		// Count the edges on all paths between the two roles, and the roles that these edges lead to. If there is only one path,
+		// the counts are equal.
 		edges, roles := 0, 0
 		for role := range downstream {
 			if role != name && (!upstream[role] || p.createsNewLines(role)) {
@@ -193,13 +197,13 @@ func (p *Plan) windowAfterFork(from string) string {
 // lintWindow returns the errors that would make a live window wrong, or prevent it from closing.
 func (p *Plan) lintWindow(name string) (messages []string) {
 	r := p.role(name)
-	if to := p.windowAfterFork(name); to != "" && r.Records != Lines {
+	if to := p.windowWithSeveralPaths(name); to != "" && r.Records != Lines {
 		messages = append(messages, fmt.Sprintf("has records: %s, whose lines would reach the window of role %s by several ways and out of order: "+
 			"set records: line", r.Records, to))
 	}
 	if r.tapTraits.Suspends && p.Endless() {
 		messages = append(messages, fmt.Sprintf("has until: end, but role %s never ends, so there would be no next run: leave until out",
-			p.firstUnboundedTap()))
+			p.firstEndlessTap()))
 	}
 	if !r.isLiveWindow() {
 		return messages
@@ -208,6 +212,7 @@ func (p *Plan) lintWindow(name string) (messages []string) {
 		messages = append(messages, "has rate, which does not go with a window over endless input: give the rate to the role downstream that needs it")
 	}
 	for _, from := range slices.Sorted(maps.Keys(r.Feeds)) {
+		// If several nodes divide a watched directory among themselves, a partition may never get a file, and so never advance.
 		if r.Feeds[from].Kind == window.KindWatched && p.file.PartitionsInput(from) && r.stepTraits.Window.Idle == 0 {
 			messages = append(messages, fmt.Sprintf("has a window that waits for all partitions of role %s, and some get no file: "+
 				"take shared away there, or give the window idle", from))
@@ -216,8 +221,8 @@ func (p *Plan) lintWindow(name string) (messages []string) {
 	return messages
 }
 
-// firstUnboundedTap returns the first tap that never ends, or "" if there is none.
-func (p *Plan) firstUnboundedTap() string {
+// firstEndlessTap returns the first tap that never ends, or "" if there is none.
+func (p *Plan) firstEndlessTap() string {
 	if i := slices.IndexFunc(p.names, func(name string) bool { return p.role(name).tapTraits.Endless }); i >= 0 {
 		return p.names[i]
 	}

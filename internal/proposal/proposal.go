@@ -29,16 +29,18 @@ type Proposer struct {
 	Log     Log
 	Changed func() <-chan struct{} // returns a channel that is closed when the State changes
 	Wait    time.Duration          // how long to wait for a committed change to reach this node
-	Explain func(error) error      // converts an error of the log, other than a rejected command, to an API error
+	// Explain converts an error from Log.Propose to an API error. Propose itself converts most rejections of a command.
+	Explain func(error) error
 }
 
 // Propose appends a command to the log, and waits until isVisible reports that the local State reflects it. If Wait
 // elapses or ctx is done before that, Propose still returns nil, because the command is committed.
 func (p Proposer) Propose(ctx context.Context, cmd consensus.Command, isVisible func(*consensus.State) bool) error {
 	err := p.Log.Propose(ctx, cmd)
-	// A Refusal means that the state machine rejected the command. It becomes api.NotYet, HTTP 409: the current state does
-	// not allow the command, but a later one may. ErrBusy, a rejection because the State has no capacity for another job, is
-	// left to Explain.
+	// A Refusal means that the state machine rejected the command. It becomes api.NotYet, which is HTTP 409: the current
+	// state does not allow the command, but a later one may.
+	//
+	// The exception is ErrBusy, the Refusal that says that the job queue is full. Explain converts that one.
 	if rejection, ok := errors.AsType[consensus.Refusal](err); ok && !errors.Is(err, consensus.ErrBusy) {
 		return api.NotYet.Errorf("%s", string(rejection))
 	}
@@ -51,10 +53,10 @@ func (p Proposer) Propose(ctx context.Context, cmd consensus.Command, isVisible 
 	return nil
 }
 
-// New returns the Proposer for requests that change jobs, pipelines, nodes or access tokens. It waits for up to a
-// second, which is many round trips.
+// New returns the Proposer for requests that change jobs, pipelines, nodes or access tokens. It waits up to a second for
+// a change to reach this node, which is ample: that normally takes a network round trip or so.
 func New(log *consensus.Consensus, members *gossip.Gossip) Proposer {
-	// log.Moved signals every change to the State except checkpoints.
+	// log.Moved returns a channel that is closed on the next change to the State, other than a new checkpoint.
 	return Proposer{Log: log, Changed: log.Moved, Wait: time.Second, Explain: func(err error) error {
 		switch {
 		case errors.Is(err, consensus.ErrBusy):
@@ -77,7 +79,7 @@ func NoLeaderError(log *consensus.Consensus, members *gossip.Gossip) error {
 		}
 	}
 	switch {
-	case s.LogID == 0:
+	case s.LogID == 0: // No Raft log has been created yet.
 		return api.Unavailable.Errorf(NoClusterMessage)
 	case log.Quorum() || liveVoters > len(s.Voters)/2: // Quorum: there was a leader within the last few seconds.
 		return api.Unavailable.Errorf("there is no leader at this moment: try again")

@@ -5,13 +5,16 @@ import (
 	"sync/atomic"
 )
 
-// Calls counts the work of a role's program or HTTP endpoint, in the unit of the role's rate limit. A call is one
-// request for an endpoint that is not configured for batches. In all other cases, each line counts as a call.
+// Calls counts the work of a role's program or HTTP endpoint, in the unit of the role's rate limit. Normally each line
+// counts as one call. The exception is an endpoint without the key `batch`, for which each HTTP request is one call.
 type Calls struct {
-	Made       uint64 `json:"made,omitempty"`
-	Repeated   uint64 `json:"repeated,omitempty"`   // discarded plus redelivered calls (see Repeats); includes Reused
-	Reused     uint64 `json:"reused,omitempty"`     // calls counted as discarded whose result a retry used after all, so that they were not made again
-	Remembered uint64 `json:"remembered,omitempty"` // calls that were avoided, because the response cache or the output journal had the result
+	Made uint64 `json:"made,omitempty"`
+	// Repeated counts the calls whose result was discarded, or which a failed node may have made too. Repeats explains both.
+	Repeated uint64 `json:"repeated,omitempty"`
+	// Reused counts the calls in Repeated whose result a retry used after all. Subtract it to get the real repetitions.
+	Reused uint64 `json:"reused,omitempty"`
+	// Remembered counts the calls that were avoided, because the response cache or the output journal had the result.
+	Remembered uint64 `json:"remembered,omitempty"`
 }
 
 // Plus returns the sum of c and o.
@@ -26,8 +29,9 @@ func (c Calls) Plus(o Calls) Calls {
 //
 //  1. A node may discard a result, because the record is retried, or because another node finished the same work first
 //     (work stealing). The node counts that call as discarded. This count is exact.
-//  2. A lost node reports nothing. Every record that it may have received is redelivered with a flag, and all calls for
-//     a flagged record count as redelivered. This count is an upper bound.
+//  2. A node that is lost, by a crash or a broken link, cannot report its calls. Every record that it may have received
+//     is redelivered with a flag, and the next node counts all calls for a flagged record as redelivered. This count is
+//     an upper bound.
 //
 // No call is in both counts. Only the sum over all nodes of the role is meaningful.
 type Repeats struct {
@@ -84,8 +88,8 @@ func (a *Attempt) ForLine() *Attempt {
 // Redelivered reports whether a lost node may have made the record's calls.
 func (a *Attempt) Redelivered() bool { return a != nil && a.redelivered }
 
-// Add counts calls for lines that have had no call yet in this attempt. The calls become pending, unless the record was
-// redelivered: then they count as repeated immediately.
+// Add counts calls for lines that have had no call yet in this attempt. The calls become pending. If the record was
+// redelivered, they count as repeated instead, because the lost node may have made them too.
 func (a *Attempt) Add(calls uint64) {
 	switch {
 	case a == nil:
@@ -96,7 +100,8 @@ func (a *Attempt) Add(calls uint64) {
 	}
 }
 
-// AddRepeated counts calls for lines that have already had a call in this attempt.
+// AddRepeated counts calls for lines that have already had a call in this attempt. Each makes the earlier call useless, so
+// it is counted as a discarded call.
 func (a *Attempt) AddRepeated(calls uint64) {
 	if a != nil {
 		a.repeats.AddDiscarded(calls)
@@ -104,7 +109,8 @@ func (a *Attempt) AddRepeated(calls uint64) {
 }
 
 // Reuse records that this node still has the result of a call that an earlier attempt counted as discarded. The call is
-// pending again. It is also counted as reused, which readers subtract from the repeated calls.
+// pending again. The count of discarded calls is not decreased. The call is counted as reused instead, and that count is
+// subtracted when the repeated calls are reported.
 //
 // Reuse does nothing for a redelivered record, whose earlier attempt may have ended without counting its calls.
 func (a *Attempt) Reuse() {
@@ -114,16 +120,16 @@ func (a *Attempt) Reuse() {
 	}
 }
 
-// Take removes up to limit pending calls, and returns how many it removed. Use it when their results have been stored,
-// or when the caller accounts for the calls itself.
+// Take subtracts up to limit from the pending calls, and returns how many it subtracted. Use it when their results have
+// been stored, so that a retry will not repeat them, or when the caller counts the calls elsewhere.
 func (a *Attempt) Take(limit uint64) uint64 {
 	if a == nil {
 		return 0
 	}
 	for {
 		pending := a.pending.Load()
-		if taken := min(pending, limit); a.pending.CompareAndSwap(pending, pending-taken) {
-			return taken
+		if removed := min(pending, limit); a.pending.CompareAndSwap(pending, pending-removed) {
+			return removed
 		}
 	}
 }

@@ -21,8 +21,9 @@ import (
 	"weir/topology"
 )
 
-// ErrTimedOut is the cause with which a run's context is canceled when a timeout expires. After Ctrl-C, a user can cut
-// the drain short by a second interrupt. Nobody will do so here, so a target waits only briefly for records in flight.
+// ErrTimedOut is the cause with which a run's context is canceled when a timeout expires. A timeout differs from Ctrl-C,
+// after which the user can cut a long drain short by pressing it again. After a timeout no user is there to do that, so
+// the target itself limits how long it waits for the records in flight.
 var ErrTimedOut = fmt.Errorf("%w", exitcode.ErrInterrupted)
 
 // TimeoutError is an ErrTimedOut with a longer drain. CallWait is the extra time that the target allows for the calls
@@ -43,13 +44,14 @@ type Config struct {
 	Node node.Config
 	// Env is the environment in which the roles of Plan are built. The target fills in the fields that depend on the node.
 	Env assemble.Env
-	// Adapt may modify each role of Plan that this process serves, before the role starts. It may be nil.
+	// Adapt is a hook that may modify each role of Plan that this process serves, before the role starts. It may be nil.
 	Adapt func(name string, role *node.Role)
 
 	// Hasty means "abort on interrupt": an interrupt ends the run without draining the records in flight. Set it if a
 	// partial result is useless.
 	Hasty bool
-	// Look is the status handler, which is called with each polled status. It may be nil.
+	// Look is a callback that receives the pipeline's status after each poll, and can end the run by returning an error. It
+	// may be nil.
 	Look runmonitor.StatusHandler
 }
 
@@ -97,24 +99,24 @@ func watchPipeline(ctx context.Context, src runmonitor.StatusSource, pipeline st
 // newNode creates one of the nodes of this process. number says which, counting from 1. The node serves each role whose
 // setting "nodes" is at least number, except for roles that are shipped to the machines of a cluster.
 //
-// On a cluster, each tap may also get a block sizer, whose type is tap.Spread. It adapts the tap's block size to the
-// number of workers, so the caller must keep that number up to date in the returned blockSizers.
-func (cfg Config) newNode(number int) (n *node.Node, blockSizers []*tap.Spread, err error) {
+// On a cluster, each tap may also get a block size limiter (tap.Spread), which keeps blocks small enough for all workers
+// to stay busy. Whenever the number of workers changes, the caller must pass it to SetWorkers of each of sizeLimiters.
+func (cfg Config) newNode(number int) (n *node.Node, sizeLimiters []*tap.Spread, err error) {
 	nodeCfg, env := cfg.Node, cfg.Env
 	env.Node, env.DataDir, env.Log = nodeCfg.ID, nodeCfg.DataDir, nodeCfg.Log
-	// Caller is set if this is the temporary node with which "weir run --join --data-dir" joins a cluster, and describes
-	// that command's data directory. The node has a new ID in each run, so its roles store their files under a fixed name.
+	// "weir run --join" takes part in a cluster through a temporary node. If the command has a --data-dir, the field Caller
+	// describes that directory. The node has a new ID in each run, so its roles store their files under a fixed name instead.
 	if nodeCfg.Caller.Path != "" {
 		env.Node, env.DataDir = callerdir.NodeName, nodeCfg.Caller.Path
 	}
 	for _, name := range cfg.roleNames() {
 		f, onCluster := cfg.Plan.File(), cfg.Plan.RunMode().Place == plan.RemoteCluster // Place is the execution target.
 		r := f.Roles[name]
-		// No node serves an Unserved tap, because `weir put` supplies its records.
+		// A tap with the trait Unserved runs on no node, because `weir put` supplies its records.
 		if r.Nodes < number || onCluster && f.IsShippable(name) || kinds.TapTraits(r.Tap).Unserved {
 			continue
 		}
-		// RunMode.Spread says whether taps get block sizers. A sizer starts from the number of bytes that the tap has left to
+		// RunMode.Spread says whether taps get block size limiters. A limiter needs the number of bytes that the tap has left to
 		// read, or 0 if that is unknown.
 		if onCluster && r.Tap != nil && cfg.Plan.RunMode().Spread {
 			size := tap.Size(r.Tap)
@@ -122,15 +124,15 @@ func (cfg Config) newNode(number int) (n *node.Node, blockSizers []*tap.Spread, 
 				size = tap.Unread(os.Stdin)
 			}
 			env.Spread = tap.NewSpread(size)
-			blockSizers = append(blockSizers, env.Spread)
+			sizeLimiters = append(sizeLimiters, env.Spread)
 		}
 		role, err := assemble.BuildRole(cfg.Plan, f.Pipeline.Name+"/"+name, env)
 		if err != nil {
 			return nil, nil, err
 		}
 		if nodeCfg.Caller.Path != "" {
-			// The cluster knows each run from this directory as a separate pipeline, whose name is in Pass. Later runs add a
-			// suffix to the name, which FirstPass strips, so the role has the same name in every run.
+			// The cluster knows each run from this directory as a separate pipeline, such as "etl" and then "etl~2". Pass holds
+			// that name, and FirstPass strips the suffix, so that the role has the same name in every run.
 			role.Name = topology.FirstPass(nodeCfg.Caller.Pass) + "/" + name
 		}
 		if cfg.Adapt != nil {
@@ -139,5 +141,5 @@ func (cfg Config) newNode(number int) (n *node.Node, blockSizers []*tap.Spread, 
 		nodeCfg.Roles = append(nodeCfg.Roles, role)
 	}
 	n, err = node.New(nodeCfg)
-	return n, blockSizers, err
+	return n, sizeLimiters, err
 }

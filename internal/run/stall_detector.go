@@ -26,8 +26,10 @@ const stallGracePeriod = 3 * time.Second
 func isRemoteRole(r topology.Role) bool { return r.Spec != "" || r.Sh != "" }
 
 // EligibleNodes returns the live nodes that can serve the remote role r: those with --allow-exec and all the tags that
-// r needs. In gossip's state "suspect", a node is merely late with one response. Such a node counts as live while there
-// is a leader, because the leader would evict a dead one.
+// r needs.
+//
+// Gossip calls a node "suspect" if it is late with one response. While the cluster has a quorum, and thus a leader, such
+// a node counts as live: if it were dead, the leader would soon evict it.
 func EligibleNodes(r topology.Role, st api.Status) []api.Node {
 	return slices.DeleteFunc(slices.Clone(st.Nodes), func(n api.Node) bool {
 		isLive := n.State == "alive" || n.State == "suspect" && st.Quorum
@@ -56,7 +58,7 @@ func checkRolesHaveNodes(p topology.Pipeline, st api.Status) error {
 // stallGracePeriod.
 type stallDetector struct {
 	notify       func(msg string)
-	usesSSHHosts bool // the nodes were started over SSH for the flag --on, and that code reports their loss itself
+	usesSSHHosts bool // the run has started its own nodes over SSH (flag --on)
 
 	reason         string // why the run is stalled; "" if it is not
 	stalledAt      time.Time
@@ -69,6 +71,7 @@ type stallDetector struct {
 func (d *stallDetector) check(p topology.Pipeline, st api.Status, now time.Time) error {
 	unstartable, lost := unstartableRoleReason(p, st), lostInputReason(p, st)
 	reason := cmp.Or(lost, unstartable, waitReason(p, st))
+	// If a role has lost all its SSH hosts, the code that manages those hosts reports it.
 	if d.usesSSHHosts && checkRolesHaveNodes(p, st) != nil {
 		return nil
 	}
@@ -95,14 +98,13 @@ func (d *stallDetector) check(p topology.Pipeline, st api.Status, now time.Time)
 // "" if there is no such role.
 func unstartableRoleReason(p topology.Pipeline, st api.Status) string {
 	for _, r := range p.Roles {
-		// A role with shards has started somewhere. The nodes that own no shard are merely on standby.
+		// A role with shards has started on some node. Its other nodes do not run it because they own no shard, which is no error.
 		if len(shardsOf(runmonitor.PipelineOf(st, p.Name), r.Name)) > 0 {
 			continue
 		}
 		nodes, key := EligibleNodes(r, st), p.Name+"/"+r.Name
 		if !isRemoteRole(r) {
-			// Only the node that started the run serves this role. p.Owner is the ID of that node. If p.Owner is empty, the node
-			// has the same name as the pipeline.
+			// Only the node that started the run serves this role. Its ID is p.Owner or, if that is empty, the pipeline's name.
 			nodes = slices.DeleteFunc(slices.Clone(st.Nodes), func(n api.Node) bool { return n.ID != cmp.Or(string(p.Owner), p.Name) })
 		}
 		// NotRunning gives, for each role, the reason why the node does not run it.
@@ -125,24 +127,26 @@ func lostInputReason(p topology.Pipeline, st api.Status) string {
 		return !slices.ContainsFunc(st.Nodes, func(n api.Node) bool { return n.ID == id && n.State != "dead" && n.State != "left" })
 	}
 	for _, r := range p.Roles {
-		shards, claims := shardsOf(current, r.Name), 0
-		// A whole-input role reads the input that it has collected as a tap would: each node claims one partition. The status
-		// therefore lists those claims among the taps.
+		shards, numClaims := shardsOf(current, r.Name), 0
+		// A whole-input role first collects its input, and then acts as a tap for its results. Each of its nodes claims one
+		// partition of that tap, so current.Taps shows which nodes hold the role's input.
 		for _, t := range current.Taps {
 			if r.Kind != topology.KindWhole || t.Role != r.Name || t.Node == "" {
 				continue
 			}
-			claims++
+			numClaims++
 			hasBackup := slices.ContainsFunc(shards, func(sh api.Shard) bool { return sh.Partition == t.Partition && !hasDeparted(sh.Backup) })
-			// A node may have reported its partition as done, and died before that was committed to the log. Whole-input roles
-			// downstream then keep waiting for it, which the status shows only in the text of the pipeline's Reason.
-			awaited := strings.Contains(current.Reason, t.Partition+" of role "+t.Role+" waits for node ")
-			if hasDeparted(t.Node) && !hasBackup && (!t.Done || awaited) {
+			// A finished partition normally no longer needs its node. But the node may have reported the partition as done, and died
+			// before that was committed to the Raft log. Whole-input roles downstream then keep waiting for it, which the status
+			// shows only in the text of the pipeline's Reason.
+			isAwaitedDownstream := strings.Contains(current.Reason, t.Partition+" of role "+t.Role+" waits for node ")
+			if hasDeparted(t.Node) && !hasBackup && (!t.Done || isAwaitedDownstream) {
 				return "node " + t.Node + " is gone, and no other node has a copy of its input of role " + r.Name
 			}
 		}
-		// Without shards, input has no backup. It is lost if the role has started and no longer has all its nodes.
-		if remaining := len(EligibleNodes(r, st)); len(shards) == 0 && claims > 0 && max(claims, remaining) < r.Nodes {
+		// The role divides its input among r.Nodes nodes, and without shards that input has no backup. If some have claimed a
+		// partition, but there are neither enough claims nor enough live nodes to reach r.Nodes, a part of the input is lost.
+		if remaining := len(EligibleNodes(r, st)); len(shards) == 0 && numClaims > 0 && max(numClaims, remaining) < r.Nodes {
 			return fmt.Sprintf("role %s has %d of its %d nodes", r.Name, remaining, r.Nodes)
 		}
 	}

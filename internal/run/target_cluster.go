@@ -28,8 +28,8 @@ import (
 const (
 	// joinTimeout is how long a run tries to reach its cluster. On a busy machine, a node needs several seconds to join.
 	joinTimeout = 10 * time.Second
-	// admissionPollInterval is how often a joining node checks whether it is in the roster, the cluster's member list. The
-	// check causes no network traffic.
+	// admissionPollInterval is how often a joining node checks whether the leader has added it to the roster. The check
+	// causes no network traffic.
 	admissionPollInterval = 5 * time.Millisecond
 	// Each node of the cluster adds minPollDelayPerNode to the status poll interval at the start of a run, and at most
 	// maxPollDelayPerNode later. Responding to a poll costs a node about a millisecond.
@@ -40,7 +40,7 @@ const (
 	// warningsPollInterval is how often a run fetches new warnings from the nodes.
 	warningsPollInterval = 250 * time.Millisecond
 	// removeTimeout is how long a run tries to remove its pipeline at the end. If that fails, the cluster removes the
-	// pipeline when it sees that the owner has left.
+	// pipeline when it sees that the run's node has left.
 	removeTimeout = 10 * time.Second
 	// maxNamePrefixBytes is how much of a pipeline's name UniquePipelineName keeps. The random suffix needs the rest.
 	maxNamePrefixBytes = 32
@@ -59,24 +59,24 @@ func UniquePipelineName(pipeline string) string {
 // starts through ssh (--on). A run has these steps:
 //
 //  1. A node in this process, called the caller, joins the cluster.
-//  2. The caller applies the pipeline and becomes its owner, so the pipeline is removed if the caller leaves. Remote
-//     roles, which carry their definition or a command, run on the nodes that were started with --allow-exec. The
-//     caller serves all other roles.
+//  2. The caller applies the pipeline and becomes its owner, so the pipeline is removed if the caller leaves. Some roles
+//     are remote: they are shipped to the nodes that were started with --allow-exec, and run there. The caller serves
+//     all other roles.
 //  3. The run polls the status until the pipeline ends, and then removes the pipeline.
 //
-// The pipeline's name must come from UniquePipelineName. A run with a data directory (node.Config.Caller.Path) uses
-// the name in Caller.Pass instead. There, "pass" means one run from that directory: the name is fixed for the
-// directory, except for a suffix that numbers the run. topology.FirstPass strips that suffix.
+// Each run needs a pipeline name of its own. A run without a data directory must get it from UniquePipelineName. If the
+// caller has a data directory, whose path is node.Config.Caller.Path, the name comes from Caller.Pass. All runs from that
+// directory share a base name, and each rerun adds a suffix, as in "etl~2". topology.FirstPass returns the base name.
 //
 // To end the run successfully once all results have arrived, cancel its context with the cause io.EOF.
 type Cluster struct {
 	Seeds  []string
 	Secret []byte
 	Hosts  *ssh.Fleet // the hosts started for --on; nil when joining an existing cluster
-	// Say prints a message that does not end the run.
+	// Say is a callback that prints a notice for the user. The run continues afterwards.
 	Say func(msg string)
 
-	// Sick is called at the end of the run for each node that was unhealthy. It may be nil.
+	// Sick is a callback that reports unhealthy nodes. It is called once for each at the end of the run, and may be nil.
 	Sick func(api.SickNode)
 	// Applying and Drained are callbacks, and may be nil. Applying is called just before the pipeline is applied, when no
 	// role can have started. Drained is called if the run has drained, or halted its slow roles, after an interrupt.
@@ -84,8 +84,9 @@ type Cluster struct {
 	// Fit is a callback that may adapt the pipeline to the cluster, or reject it, before it is applied. It may be nil.
 	Fit func(*topology.Pipeline, api.Status) error
 
-	// Shipment is the bundle of files that the roles need on the other nodes. Each of Spreads adapts the block size of a
-	// tap to the number of workers. A run with a plan builds both itself, so only code without a plan sets them.
+	// Shipment is the bundle of files that the roles need on the other nodes. Spreads holds block size limiters, each of
+	// which adapts the block size of one tap to the number of workers. If Config.Plan is set, the run builds both from it,
+	// so only code without a plan sets them.
 	Shipment *node.Shipment
 	Spreads  []*tap.Spread
 }
@@ -93,12 +94,12 @@ type Cluster struct {
 // clusterRun holds the state of one run on a cluster.
 type clusterRun struct {
 	Cluster
-	cfg        Config
-	pipeline   topology.Pipeline
-	node       *node.Node
-	applied    bool       // the pipeline may be in the replicated log
-	lastStatus api.Status // zero until the first poll
-	stopCause  error      // why the taps were stopped; nil until an interrupt
+	cfg            Config
+	pipeline       topology.Pipeline
+	node           *node.Node
+	applyAttempted bool       // the pipeline may be in the Raft log, even if Apply has failed
+	lastStatus     api.Status // zero until the first poll
+	stopCause      error      // why the taps were stopped; nil until an interrupt
 	// halted is set if a halt had completed before lastStatus was polled: slow roles have finished their calls, and the
 	// only records left are those that they have not started.
 	halted bool
@@ -123,9 +124,10 @@ func (c Cluster) run(ctx context.Context, cfg Config) (err error) {
 	nodeCfg := &cfg.Node
 	nodeCfg.ID, nodeCfg.Tags = topology.NodeID(r.pipeline.Name), []string{topology.TagCaller}
 	if nodeCfg.Caller.Path != "" {
-		// The ID differs in each run. The fixed machine name lets the taps resume from the positions of earlier runs.
+		// The node's ID differs in each run. Its machine name is fixed, so that the taps' partitions have the same names in all
+		// runs, and can resume from their positions.
 		nodeCfg.ID, nodeCfg.Machine = node.NewID(topology.FirstPass(nodeCfg.Caller.Pass)), callerdir.NodeName
-		nodeCfg.Tags = append(nodeCfg.Tags, topology.TagKeeps) // makes all nodes send their dead letters to this one
+		nodeCfg.Tags = append(nodeCfg.Tags, topology.TagKeeps) // TagKeeps makes all nodes send the pipeline's dead letters to this one
 	}
 	nodeCfg.Listen, nodeCfg.Join, nodeCfg.JoinWait, nodeCfg.Secret = ":0", c.Seeds, joinTimeout, c.Secret
 	n, spreads, err := cfg.newNode(1)
@@ -133,13 +135,14 @@ func (c Cluster) run(ctx context.Context, cfg Config) (err error) {
 		return err
 	}
 	r.node, r.Spreads = n, append(spreads, c.Spreads...)
-	defer r.node.Offer(r.Shipment)() // Offer serves the bundle to the other nodes, until the deferred call of its result.
+	// Offer starts to serve the bundle to the other nodes. It returns a function that stops serving, which is deferred.
+	defer r.node.Offer(r.Shipment)()
 	runCtx, stop := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer stop(nil)
 	nodeCtx, markNodeExited := context.WithCancel(context.WithoutCancel(ctx))
 	defer markNodeExited()
 	runErr := make(chan error, 1)                                  // buffered, because Run may return before anyone receives
-	go func() { runErr <- r.node.Run(runCtx); markNodeExited() }() // stopped by stop
+	go func() { runErr <- r.node.Run(runCtx); markNodeExited() }() // exits when runCtx is canceled
 	if err = r.joinAndApply(ctx, nodeCtx); err == nil {
 		err = r.monitor(ctx, nodeCtx)
 	}
@@ -159,7 +162,8 @@ func (r *clusterRun) joinAndApply(ctx, nodeCtx context.Context) error {
 	self := r.node.ID()
 	for start := time.Now(); ; {
 		v := r.node.View()
-		if slices.Contains(v.Roster, self) { // Such a roster also has all nodes that joined earlier.
+		// Once the roster has this node, it also has all nodes that joined earlier, so the checks below see them.
+		if slices.Contains(v.Roster, self) {
 			break
 		}
 		if v.Leader != "" && !v.Quorum && time.Since(start) > joinTimeout {
@@ -193,7 +197,7 @@ func (r *clusterRun) joinAndApply(ctx, nodeCtx context.Context) error {
 		return errClusterTooOld
 	}
 	r.updateWorkerCount(st)
-	r.applied = true
+	r.applyAttempted = true
 	if r.Applying != nil {
 		r.Applying()
 	}
@@ -224,15 +228,16 @@ func (r *clusterRun) removeLeftoverPipelines(ctx context.Context, st api.Status)
 	return nil
 }
 
-// awaitHosts waits until enough hosts of --on have joined the cluster, and adapts the pipeline to them. It drops the
-// tags that roles require of their nodes (Needs), as a local run does. A whole-input role cannot add nodes later, so
-// awaitHosts waits a while for as many nodes as the role is configured with, and then continues with fewer.
+// awaitHosts waits until enough of the ssh hosts have joined the cluster, and adapts the pipeline to them. It clears
+// each role's Needs, the tags that a node must have to run the role, because a local run ignores them too. A whole-input
+// role cannot add nodes later, so awaitHosts waits a while for as many nodes as the role is configured with, and then
+// continues with fewer.
 func (r *clusterRun) awaitHosts(ctx context.Context) error {
 	if r.Hosts == nil {
 		return nil
 	}
-	// If the only working host is faulty, its errors look like those of a broken program and end the run. So give a
-	// majority of the hosts some time to join.
+	// A faulty host is recognized by comparing it with others. If the run started with that host alone, its errors would
+	// look like those of a broken program and end the run. So give a majority of the hosts some time to join.
 	want := r.Hosts.Size()/2 + 1
 	for _, role := range r.pipeline.Roles {
 		if isRemoteRole(role) && role.Kind == topology.KindWhole {
@@ -284,18 +289,20 @@ func (r *clusterRun) monitor(ctx, nodeCtx context.Context) error {
 			nodes := time.Duration(max(len(r.lastStatus.Nodes), 1))
 			return min(elapsed/8+nodes*minPollDelayPerNode, nodes*maxPollDelayPerNode)
 		},
-		Ready: true, // The first poll needs no delay.
+		Ready: true, // The node is already up, so the first poll needs no delay.
 		Ended: nodeCtx.Done(),
 		// Drain is called after an interrupt. It starts to drain the pipeline, or returns false to abort the run.
 		Drain: func() bool {
 			r.stopCause = context.Cause(ctx)
 			// Without a data directory, no later run can use the work that a drain would finish.
 			abandoned := errors.Is(r.stopCause, ErrTimedOut) && r.cfg.Node.Caller.Path == ""
-			// Abort instead of draining if the configuration requests that (Hasty), or if there is no leader.
+			// Abort instead of draining if there is no leader, or if cfg.Hasty asks that an interrupt abort the run.
 			if r.cfg.Hasty || abandoned || !r.lastStatus.Quorum {
 				return false
 			}
-			haltWG.Go(func() { halted.Store(r.node.Halt(haltCtx, r.pipeline.Name) == nil) }) // stopped by stop
+			// Removing the pipeline stops its taps and drains it. Meanwhile, halt its slow roles, so that the run need not wait for
+			// the records that they have not started. The goroutine exits when monitor returns, if not earlier.
+			haltWG.Go(func() { halted.Store(r.node.Halt(haltCtx, r.pipeline.Name) == nil) })
 			_, err := r.node.Remove(nodeCtx, api.Remove{Name: r.pipeline.Name})
 			return err == nil
 		},
@@ -320,7 +327,7 @@ func (r *clusterRun) checkStatus(ctx, nodeCtx context.Context, st api.Status) er
 		return cmp.Or(r.stopCause, fmt.Errorf("pipeline %s was removed, by hand or since this command was suspended or cut off: run this again", p.Name))
 	}
 	r.updateWorkerCount(st)
-	// cfg.Look is the callback that the run's user supplies to inspect each status.
+	// cfg.Look is a callback that inspects each status, and may end the run by returning an error.
 	switch err := r.cfg.Look(st); {
 	case r.Shipment.Err() != nil:
 		return exitcode.Wrap(exitcode.Config, r.Shipment.Err())
@@ -343,8 +350,8 @@ func (r *clusterRun) checkStatus(ctx, nodeCtx context.Context, st api.Status) er
 }
 
 // logWarnings fetches and logs the warnings that the nodes have newly recorded for this run, such as the stderr of its
-// programs. Only the final call waits for nodes that may be dead. The hosts of --on are skipped, because their whole
-// log arrives through ssh.
+// programs. Only the final call waits for nodes that may be dead. It does nothing if the nodes are ssh hosts, because
+// their whole log arrives through ssh.
 func (r *clusterRun) logWarnings(ctx context.Context, final bool) {
 	if r.Hosts != nil || r.pipeline.Owner == "" {
 		return
@@ -359,12 +366,13 @@ func (r *clusterRun) logWarnings(ctx context.Context, final bool) {
 	r.warningsPolledAt = time.Now()
 }
 
-// reportUnhealthyNodes calls r.Sick for each node that was unhealthy. It polls with a canceled context so that it
-// waits for no other node, because their last reports are sufficient.
+// reportUnhealthyNodes calls r.Sick for each node that was unhealthy.
 func (r *clusterRun) reportUnhealthyNodes(ctx context.Context) {
 	if r.Sick == nil {
 		return
 	}
+	// The reports that the other nodes have already sent are sufficient. With a canceled context, Status uses those and
+	// waits for no new ones.
 	ctx, cancel := context.WithCancel(ctx)
 	cancel()
 	st, _ := r.node.Status(ctx) // The only possible error is that of ctx.
@@ -400,7 +408,7 @@ func (r *clusterRun) updateWorkerCount(st api.Status) {
 // removePipeline removes the pipeline from the cluster, and reports whether it succeeded. Unless finished is set, the
 // pipeline's programs are aborted first.
 func (r *clusterRun) removePipeline(ctx context.Context, finished bool) bool {
-	if quorum := r.node.View().Quorum; !quorum || !r.applied {
+	if quorum := r.node.View().Quorum; !quorum || !r.applyAttempted {
 		return quorum
 	}
 	ctx, cancel := context.WithTimeout(ctx, removeTimeout)

@@ -15,13 +15,13 @@ import (
 	"weir/topology"
 )
 
-// inProcessPollInterval is the time between two status polls of a node in this process, once a run has lasted a while.
-// A user would not notice a shorter interval, and each poll costs about 0.1 ms.
+// inProcessPollInterval is the longest time between two status polls of a node in this process. Polls are more frequent
+// just after the Raft log has changed. A user would not notice a shorter interval, and each poll costs about 0.1 ms.
 const inProcessPollInterval = 20 * time.Millisecond
 
-// InProcess is the Target that runs all nodes in the current process, as `weir run` does. The first node serves every
-// role and is the only Raft voter. If a role is configured with several nodes, the additional nodes also run in this
-// process.
+// InProcess is a Target, a place where a pipeline runs. It runs all nodes in the current process, as `weir run` does. The
+// first node serves every role and is the only Raft voter. If a role is configured with several nodes, the additional
+// nodes also run in this process.
 type InProcess struct {
 	// Node is the first node. A caller that needs access to it creates it with NewNode. If it is nil, Run creates it.
 	Node *node.Node
@@ -53,7 +53,9 @@ func (t InProcess) run(ctx context.Context, cfg Config) (err error) {
 		}
 	}
 	runCtx := ctx
-	if cfg.Hasty { // An interrupt must kill the node instead of draining it.
+	// Hasty means that an interrupt aborts the run without draining the records in flight. A node is killed instead of
+	// drained if its context is cancelled with the cause node.ErrKilled.
+	if cfg.Hasty {
 		killCtx, kill := context.WithCancelCause(context.WithoutCancel(ctx))
 		defer kill(nil)
 		defer context.AfterFunc(ctx, func() { kill(errors.Join(context.Cause(ctx), node.ErrKilled)) })()
@@ -65,10 +67,10 @@ func (t InProcess) run(ctx context.Context, cfg Config) (err error) {
 	}
 	cfg.Node = StandaloneConfig(p, cfg.Node)
 	cfg.Node.Pipelines, cfg.Node.Join = nil, []string{t.Node.Addr()} // The additional nodes join the first one.
-	extraCtx, stopExtra := context.WithCancelCause(context.WithoutCancel(ctx))
+	additionalCtx, stopAdditional := context.WithCancelCause(context.WithoutCancel(ctx))
 	var g errgroup.Group
-	// RunToEnd runs the node until the pipeline ends, and calls this function with each status that it polls. It is in
-	// package node because only that package can trigger a poll as soon as the node's Raft log changes.
+	// RunToEnd runs the first node until the pipeline ends, and calls this function with each status that it polls. The
+	// polling loop is in package node because only that package can poll as soon as the node's Raft log changes.
 	err = node.RunToEnd(runCtx, t.Node, p.Name, cmp.Or(t.Every, inProcessPollInterval), func(st api.Status) error {
 		// Start the additional nodes once the pipeline appears in the status. Before that, there is no cluster to join.
 		for ; startedNodes < wantedNodes && runmonitor.PipelineOf(st, p.Name).State != ""; startedNodes++ {
@@ -77,11 +79,11 @@ func (t InProcess) run(ctx context.Context, cfg Config) (err error) {
 			if err != nil {
 				return err
 			}
-			g.Go(func() error { return n.Run(extraCtx) }) // stopped by stopExtra
+			g.Go(func() error { return n.Run(additionalCtx) }) // stopped by stopAdditional
 		}
-		return cfg.Look(st) // Pass the status on to the caller's handler.
+		return cfg.Look(st) // Look is the caller's callback for each status.
 	})
-	stopExtra(node.ErrKilled) // The first node has stopped, so the others cannot leave gracefully.
+	stopAdditional(node.ErrKilled) // The first node has stopped, so the others cannot leave gracefully.
 	if nodeErr := g.Wait(); nodeErr != nil {
 		return errors.Join(err, nodeErr)
 	}

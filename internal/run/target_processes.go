@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// MaxPollInterval is the longest time between two status polls. It is short enough to keep a progress display moving
-	// and to know the current leader.
+	// MaxPollInterval is the longest time between two polls of the cluster's status. It is short enough to keep a progress
+	// display moving, and to notice a change of leader promptly.
 	MaxPollInterval = 150 * time.Millisecond
 	// pollAgeDivisor ties the poll interval to the age of a run, so that the end of a short run is noticed after at most
 	// 1/16 of its duration.
@@ -22,27 +22,28 @@ const (
 	// minPollPerNode is the shortest poll interval, per node. Responding to a poll costs a node about a tenth of this in
 	// CPU time.
 	minPollPerNode = 4 * time.Millisecond
-	// During the first startupPeriod of a run, a poll is abandoned after startupPollTimeout, because it may be waiting
-	// for a node at the address which that node had in an earlier run.
+	// During the first startupPeriod of a run, a poll is abandoned after startupPollTimeout. A node that has restarted from
+	// its data directory may at first query the others at their addresses from the earlier run, where nobody responds.
 	startupPeriod      = 500 * time.Millisecond
 	startupPollTimeout = 100 * time.Millisecond
-	// drainTimeout is how long the processes may drain after the context is canceled. It leaves one second of the grace
-	// period of --timeout for cleanup.
+	// drainTimeout is how long the processes may drain after the context is canceled. When the flag --timeout expires, the
+	// command allows the run five seconds to end, so this leaves one second for cleanup.
 	drainTimeout = 4 * time.Second
 )
 
-// LocalProcesses is the Target that runs each node in a child process on this machine, as `weir up` does. With this
-// target, Run must be called on the main thread: see supervisor.Run.
+// LocalProcesses runs a pipeline with each node in a child process on this machine, as `weir up` does. It is one of the
+// Targets that can be passed to this package's function Run. With this target, Run must be called on the main thread.
+// The children are set to die with their parent, and Linux ties that to the thread that started them.
 type LocalProcesses struct {
-	// Config configures the supervisor, which starts and stops the processes. Run fills in its Plan, and its Watch, the
-	// function that polls the pipeline until it ends.
+	// Config configures the supervisor, which starts and stops the processes. The caller need not set its fields Plan and
+	// Watch, the function that polls the pipeline until it ends. The method run fills them in.
 	supervisor.Config
 	Signals chan os.Signal // The first signal drains the nodes, and the second one kills them.
 
-	// Seen is the supervisor's latest information about the processes. It is updated before each polled status is passed to
-	// the caller's callback, which is the field Look of this package's Config.
+	// Seen is what the supervisor has last observed about the processes. It is updated with each polled status, so the
+	// caller's status callback, cfg.Look in the method run, can read it.
 	Seen    supervisor.ProcessInfo
-	Outcome supervisor.Outcome // Run sets it before it returns.
+	Outcome supervisor.Outcome // how the run ended; set before Run returns
 }
 
 func (t *LocalProcesses) run(ctx context.Context, cfg Config) error {
@@ -61,7 +62,7 @@ func (t *LocalProcesses) run(ctx context.Context, cfg Config) error {
 	return t.Outcome.Err
 }
 
-// sendInterrupt signals the supervisor as Ctrl-C would. It does not block.
+// sendInterrupt passes SIGTERM to the supervisor, which treats it like Ctrl-C. It does not block.
 func (t *LocalProcesses) sendInterrupt() {
 	select {
 	case t.Signals <- syscall.SIGTERM:
@@ -69,8 +70,11 @@ func (t *LocalProcesses) sendInterrupt() {
 	}
 }
 
-// statusSource returns a source that polls the first node through its Unix socket. The source has no Drain function.
-// The supervisor handles signals itself, because the first node may be unresponsive.
+// statusSource tells watchPipeline how and when to poll. The status of the entire cluster comes from the first of the
+// child processes, through the Unix socket t.Socket.
+//
+// The result leaves Drain unset, the callback that would stop the taps on an interrupt. The supervisor handles signals
+// itself, because the first child may be unresponsive.
 func (t *LocalProcesses) statusSource(sup *supervisor.Supervisor) runmonitor.StatusSource {
 	start, finished := time.Now(), false
 	var pollDelay time.Duration
@@ -90,7 +94,8 @@ func (t *LocalProcesses) statusSource(sup *supervisor.Supervisor) runmonitor.Sta
 		t.Seen, err = sup.Observe(ctx, st)
 		wasFinished := finished
 		finished = runmonitor.PipelineOf(st, t.Plan.File().Pipeline.Name).State == "finished"
-		// Missing means that a running node has not joined yet. That node may have more input to read.
+		// Missing means that the status does not yet list some running process as alive. That node may have more input to
+		// read, so the pipeline may not really be finished.
 		if finished && t.Seen.Missing {
 			pollDelay = MaxPollInterval
 		} else if finished && !wasFinished { // The next status will have the final counts.
@@ -98,6 +103,6 @@ func (t *LocalProcesses) statusSource(sup *supervisor.Supervisor) runmonitor.Sta
 		}
 		return st, err
 	}
-	// The first poll needs no delay (Ready), and each poll chooses the delay before the next (Pause).
+	// Ready means that the first poll needs no delay. Pause returns the delay before the next poll, which status has chosen.
 	return runmonitor.StatusSource{Status: status, Ready: true, Pause: func(time.Duration) time.Duration { return pollDelay }}
 }

@@ -11,9 +11,9 @@ import (
 	"weir/node/api"
 )
 
-// logChangeDelay is the delay between a change in the replicated log and the next poll. It gives the roles time to
+// pollDelayAfterChange is the delay between a change in the Raft log and the next poll. It gives the roles time to
 // react to the change.
-const logChangeDelay = time.Millisecond
+const pollDelayAfterChange = time.Millisecond
 
 // A StatusHandler returns one of these errors to override the state that the pipeline reports.
 var (
@@ -23,8 +23,8 @@ var (
 	ErrKeepWatching = errors.New("the run goes on")
 )
 
-// ErrStoppedEarly is returned by Watch if the nodes exited before the pipeline finished, or if an interrupt requires
-// the caller to stop them.
+// ErrStoppedEarly is returned by Watch if the nodes exited before the pipeline finished. Watch also returns it if its
+// context is canceled, as on Ctrl-C, and StatusSource.Drain does not ask it to continue.
 var ErrStoppedEarly = errors.New("the run was cut short")
 
 // StatusHandler is called with each polled status. Any error other than ErrKeepWatching ends the watch.
@@ -36,26 +36,26 @@ type StatusSource struct {
 	// tries again.
 	Status func(context.Context) (api.Status, error)
 	// Pause returns the poll interval, which is the delay before the next poll. elapsed is the time since the watch
-	// started, or since the replicated log last changed.
+	// started, or since the Raft log last changed.
 	Pause func(elapsed time.Duration) time.Duration
 	// Ready means that the nodes are already up, so Watch polls for the first status without a delay.
 	Ready bool
-	// Changed returns a channel that is closed at the next change in the replicated log. Such a change ends the current
-	// delay early.
+	// Changed returns a channel that is closed at the next change in the Raft log. Such a change ends the current delay
+	// early.
 	Changed func() <-chan struct{}
 	// Ended is closed when the nodes have exited.
 	Ended <-chan struct{}
-	// Drain is called on an interrupt. It stops the taps, and reports whether Watch should continue until the records in
-	// flight are finished.
+	// Drain is called when the context of Watch is canceled. It stops the taps, and reports whether Watch should continue
+	// until the records in flight are finished.
 	Drain func() bool
 }
 
 // Watch polls src until the named pipeline has finished or failed, and returns the pipeline's final status. If the
 // watch ends for any other reason, it returns the zero Pipeline. Each status is passed to onStatus, which may be nil.
 //
-// Canceling ctx counts as an interrupt: see StatusSource.Drain. The caller is responsible for stopping the nodes.
+// If ctx is canceled, src.Drain decides whether the watch continues. The caller is responsible for stopping the nodes.
 func Watch(ctx context.Context, src StatusSource, pipeline string, onStatus StatusHandler) (api.Pipeline, error) {
-	since, changed := time.Now(), src.nextChange()
+	lastChangeAt, changed := time.Now(), src.nextChange()
 	for pollNow := src.Ready; ; pollNow = false {
 		if !pollNow {
 			select {
@@ -67,9 +67,9 @@ func Watch(ctx context.Context, src StatusSource, pipeline string, onStatus Stat
 				}
 				ctx = context.WithoutCancel(ctx)
 			case <-changed:
-				time.Sleep(logChangeDelay)
-				since, changed = time.Now(), src.nextChange()
-			case <-time.After(src.Pause(time.Since(since))):
+				time.Sleep(pollDelayAfterChange)
+				lastChangeAt, changed = time.Now(), src.nextChange()
+			case <-time.After(src.Pause(time.Since(lastChangeAt))):
 			}
 		}
 		st, err := src.Status(ctx)

@@ -33,7 +33,7 @@ func TestWatchExitConditions(t *testing.T) {
 		{name: "the nodes end", states: []string{"running"}, event: "end", err: ErrStoppedEarly, took: eventDelay},
 		{name: "an interrupt stops", states: []string{"running"}, event: "stop", err: ErrStoppedEarly, took: eventDelay},
 		{name: "an interrupt drains", states: []string{"running", "running", "finished"}, event: "drain", state: "finished", took: eventDelay + time.Second},
-		{name: "the log changes", states: []string{"running", "finished"}, event: "change", state: "finished", took: eventDelay + logChangeDelay},
+		{name: "the log changes", states: []string{"running", "finished"}, event: "change", state: "finished", took: eventDelay + pollDelayAfterChange},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

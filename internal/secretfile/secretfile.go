@@ -21,7 +21,8 @@ const (
 	maxFileBytes = 4 << 10
 )
 
-// ErrReadOnly is returned by Rewrite if this process cannot or should not write the file.
+// ErrReadOnly is returned by Rewrite if this process lacks write access to the file, or if the file's mode lets nobody
+// write it.
 var ErrReadOnly = errors.New("the secret file is read-only")
 
 // Parse returns the secrets in text, which must be one secret or two different ones. It returns nil for anything else.
@@ -53,15 +54,16 @@ func TryLoad(path string) [][]byte {
 		return nil
 	}
 	defer f.Close()
-	text, _ := Read(f) // After a read error, Parse rejects a partial secret.
+	text, _ := Read(f) // If the read fails in the middle of a secret, Parse rejects the text.
 	return Parse(text)
 }
 
 // Rewrite replaces the secrets in a file. It writes in place, so the file keeps its owner, mode and links, and its
 // directory need not be writable.
 //
-// A crash leaves either the old or the new secrets. The change is a single write within the first sector, which also
-// overwrites any surplus old text with newlines. Those are truncated afterwards.
+// A crash leaves either the old or the new secrets, because the change is a single write within the first disk sector.
+// If the old text is longer, that write pads the new text with newlines, so that no old secret remains behind it. The
+// padding is truncated afterwards.
 func Rewrite(path string, secrets [][]byte) error {
 	info, err := os.Stat(path)
 	if err == nil && info.Mode().Perm()&0o222 == 0 { // Check the mode explicitly, because root could write the file anyway.

@@ -5,11 +5,12 @@
 // it would arrive with a different ID, escape deduplication, and be stored or counted twice. There are two ways to
 // prevent that:
 //
-//   - Interchangeable branches give their outputs the same IDs, so a record may take whichever branch has capacity.
+//   - If each branch is a single role, and all of them feed the same roles, the branches are called interchangeable.
+//     They give their outputs the same IDs, so a record may take whichever branch has capacity.
 //   - Otherwise the record's ID selects the branch, so that every attempt takes the same one.
 //
-// Branches that never converge, and that lead to no stateful role, need neither. Their sinks could not drop each
-// other's duplicates anyway.
+// Neither is done for branches that never converge, and that lead to no stateful role. Such branches end in different
+// sinks, and one sink cannot recognize a duplicate of what another has written, whatever its ID is.
 package sendsplit
 
 import (
@@ -72,9 +73,9 @@ func portTargets(index *topology.Index, e topology.Edge) (targets []string) {
 	return targets
 }
 
-// areInterchangeable reports whether each of the roles forms an entire branch, after which the branches converge. Each
-// must have a single input, pass its records on, and have the same outbound edges as the others. No two such roles
-// receive the same record, so their outputs can share IDs.
+// areInterchangeable reports whether the given roles, which are the first roles of the branches of a split, can give
+// their outputs the same IDs. Each must have the split as its only input, pass its records on, and have the same
+// outbound edges as the others. The shared IDs cannot collide, because the split sends each record to only one role.
 func areInterchangeable(p topology.Pipeline, index *topology.Index, roles []string) bool {
 	for _, name := range roles {
 		// Kind.Ends is true of sinks and whole-input roles, at which records terminate.

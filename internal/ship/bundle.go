@@ -13,9 +13,9 @@ import (
 	"weir/internal/base/platform"
 )
 
-// Bundle is a set of local files to ship to other nodes, as Pack found them. The files are not copied, so the user
-// may edit one before it is sent. A Bundle detects that by comparing file metadata, and by hashing the file again
-// if necessary. Its methods may be called concurrently.
+// Bundle is a set of local files to ship to other nodes. The function Pack creates it, by listing and hashing the files.
+// They are not copied, so the user may edit one before it is sent. A Bundle detects that by comparing file metadata, and
+// by hashing the file again if necessary. Its methods may be called concurrently.
 type Bundle struct {
 	Hash  string // hash of the manifest, which lists names, sizes, executable bits and file hashes
 	Bytes int64  // total size of the files; identical files count once
@@ -26,7 +26,7 @@ type Bundle struct {
 
 	mu         sync.Mutex
 	localFiles map[string]localFile // by content hash
-	err        error                // see Err
+	err        error                // set once a file that is needed turns out to have changed; returned by Err
 }
 
 // localFile is a local file that provides some content, with its metadata at the time it was hashed.
@@ -35,16 +35,17 @@ type localFile struct {
 	info fs.FileInfo
 }
 
-// Err returns nil until a node needs a file that has changed since Pack, and cannot get it from any other node.
-// From then on, it returns an error that names the file in one sentence and matches ErrRejected.
+// Err returns nil until a node needs a file that has changed since Pack, and cannot get it from any other node. From
+// then on, it returns a message for the user that names the file. That error matches ErrRejected, which means that a
+// retry cannot help.
 func (b *Bundle) Err() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.err
 }
 
-// FileHashes returns the content hashes of the files. An uploader passes them to Store.CachedHashes, to find out which
-// files the node already has.
+// FileHashes returns the content hashes of the files. Before an upload, they are sent to the receiving node, whose cache
+// of shipped files (Store) reports which of them it already has.
 func (b *Bundle) FileHashes() (hashes []string) {
 	for _, e := range b.manifest.uniqueFiles {
 		hashes = append(hashes, e.hash)
@@ -74,7 +75,9 @@ func (b *Bundle) WriteUpload(w io.Writer, cachedHashes []string) (int64, error) 
 		isIntact := func() bool { return b.isUnchanged(e.hash) || b.rehash(e.hash) == nil }
 		err := b.sendFile(out, fileRequest{Hash: e.hash, Size: e.size}, isIntact)
 		if err != nil && counter.err == nil {
-			_ = b.rehash(e.hash) // the write did not fail, so the file may have been truncated; this sets Err
+			// The error did not come from w, so reading the file has failed, perhaps because it was truncated. rehash checks the
+			// file, and sets the bundle's error if it has changed.
+			_ = b.rehash(e.hash)
 		}
 		if bundleErr := b.Err(); bundleErr != nil {
 			return counter.n, bundleErr
@@ -99,8 +102,8 @@ func (c *countingWriter) Write(p []byte) (n int, err error) {
 	return n, c.err
 }
 
-// sendFile writes the response for one requested file. It calls isIntact before and after the content, and reports
-// statusChanged if that returns false.
+// sendFile writes one file, as part of an upload or in response to a node's request. It calls isIntact before and after
+// the content, and writes the status byte statusChanged if that returns false.
 func (b *Bundle) sendFile(out *bufio.Writer, req fileRequest, isIntact func() bool) error {
 	src, ok := b.lookupFile(req.Hash)
 	if !ok {
@@ -194,6 +197,6 @@ func (b *Bundle) openFile(name string) (*os.File, error) {
 }
 
 func fileChangedError(name string) error {
-	// A rejection is a permanent error, which matches ErrRejected.
+	// rejectf builds an error that matches ErrRejected.
 	return rejectf("cannot ship %q: it changed while it was being sent, so try again when nothing writes to it", name)
 }

@@ -17,18 +17,23 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// cacheDir is the absolute path of a content-addressed cache of shipped files. Verified files and manifests are
-// stored in files/, named by their hash. work/ holds the working copies in which roles run, and the lease files that
-// protect bundles from eviction. Several processes may share a cache, so all of its state is in file names and flock(2)
-// locks. DESIGN.md has the details.
+// cacheDir is the absolute path of a node's cache of shipped files. The cache has two subdirectories:
+//
+//   - files/ holds verified files and manifests, each named by the hash of its content. They may be deleted when the cache
+//     is full.
+//   - work/ holds private copies of bundles, in which roles run. It also has a lease file for each bundle that is in use,
+//     which keeps that bundle's files from being deleted.
+//
+// Several processes may share a cache, so all of its state is in file names and flock(2) locks. DESIGN.md has the details.
 type cacheDir string
 
 // partialSuffix is appended to the name of a file whose download is incomplete.
 const partialSuffix = ".part"
 
-// locateCache returns the cache directory, and creates it if create is set. The result is not memoized, because
-// users may delete a cache at any time.
-func (s *Store) locateCache(create bool) (c cacheDir, err error) {
+// findAndOpenCache returns the configured cache directory, and creates it if create is set. By default the cache is under
+// the user's cache directory or, if that cannot be used, under the temporary directory. The result is not memoized,
+// because users may delete a cache at any time.
+func (s *Store) findAndOpenCache(create bool) (c cacheDir, err error) {
 	dirs := []string{s.cfg.Dir}
 	if s.cfg.Dir == "" {
 		dirs = []string{filepath.Join(os.TempDir(), fmt.Sprintf("weir-ship-%d", os.Geteuid()))}
@@ -64,7 +69,9 @@ func openCache(dir string, create bool) (cacheDir, error) {
 		}
 	}
 	c := cacheDir(dir)
-	if !create { // an unwritable directory is an error, since downloads would use the fallback directory instead
+	// Reject an unwritable directory even when only reading. Downloads skip such a directory for the next candidate, so that
+	// is where the files are.
+	if !create {
 		return c, unix.Access(dir, unix.W_OK)
 	}
 	return c, cmp.Or(os.Chmod(dir, 0o700), os.MkdirAll(c.filePath(""), 0o700), os.MkdirAll(c.workPath(""), 0o700))
@@ -96,8 +103,9 @@ func (c cacheDir) verifyOrRemove(hash string) bool {
 	return true
 }
 
-// syncFile makes a cached file durable. An empty hash syncs the directory of the files. Only files that a client has
-// uploaded (Store.Import) need this, because every other cached file has a copy on another node.
+// syncFile makes the cached file with the given hash durable. If hash is empty, it syncs the directory files/ instead.
+// Only files that a client has uploaded to this node need this, because every other cached file was downloaded from
+// another node, which still has a copy.
 func (c cacheDir) syncFile(hash string) error {
 	f, err := os.Open(c.filePath(hash))
 	if err != nil {
@@ -117,15 +125,16 @@ func (c cacheDir) loadManifest(hash string) *manifest {
 	return m
 }
 
-// storeManifest writes a manifest to the cache. It must be called after the files have been stored, because peers
-// take the presence of a manifest to mean that the cache has the bundle.
+// storeManifest writes a manifest to the cache, and syncs it if durable is set. It must be called after the files that
+// the manifest lists have been stored, because peers take the presence of a manifest to mean that the cache has the bundle.
 func (c cacheDir) storeManifest(ctx context.Context, m *manifest, durable bool) error {
-	c.verifyOrRemove(m.hash) // a corrupt copy would otherwise count as complete
+	c.verifyOrRemove(m.hash) // lockPartial checks only the size, and would take a corrupt copy for a complete one
 	p, err := c.lockPartial(ctx, manifestEntry{hash: m.hash, size: int64(len(m.encoded))})
 	if p != nil {
 		defer p.close()
 		if err = p.reset(); err == nil {
-			// Store the manifest as if it were a download, which ends with a status byte.
+			// Reuse the code for downloads. It expects the content to be followed by one byte, with which a sender confirms that the
+			// file was intact.
 			err = p.receive(io.MultiReader(bytes.NewReader(m.encoded), bytes.NewReader([]byte{statusOK})))
 		}
 	}
@@ -146,7 +155,7 @@ func (c cacheDir) wrapDiskFull(err error) error {
 	return err
 }
 
-// partialFile is a download in progress. Its file lock stops other Stores on the machine from downloading the same
+// partialFile is a download in progress. Its file lock stops other nodes that share the cache from downloading the same
 // file. The received bytes stay on disk if the sender or this process dies, so that the download can resume.
 type partialFile struct {
 	manifestEntry

@@ -14,15 +14,15 @@
 //	})
 //	m.Handle(mux.KindShip, func(ctx context.Context, _ mux.Peer, c net.Conn) { store.Handle(ctx, c) })
 //
-// A client builds a Bundle with Pack, and then has two options:
+// The command that starts a pipeline builds a Bundle from the user's files with Pack, and then has two options:
 //
-//   - If it stays connected while the pipeline runs, it serves the files itself with Store.Offer. Bundle.Err then
-//     reports if a file was edited before a node could get it.
-//   - If it exits, it first uploads the output of Bundle.WriteUpload to a node's Store.Import. Nodes then call
+//   - If the command keeps running as a node while the pipeline runs, it calls Store.Offer, which serves the original
+//     files to the other nodes. Bundle.Err then reports if a file was edited before a node could get it.
+//   - If the command exits, it first uploads the output of Bundle.WriteUpload to a node's Store.Import. Nodes then call
 //     Store.Pin, which keeps the files in their caches, for as long as the pipeline exists.
 //
 // A node that runs a role calls Store.Fetch to get a working copy of the files.
 //
-// Fetch and Pin start goroutines that query the peers, and wait for them. DESIGN.md describes the formats and the
-// locks.
+// Fetch and Pin query the peers concurrently, and leave no goroutines running when they return. DESIGN.md describes the
+// formats and the locks.
 package ship

@@ -29,8 +29,8 @@ const (
 	maxErrorTextBytes = 8 << 10
 )
 
-// bundleDownload is the state of one Store.Fetch or Store.Pin call, which copies a bundle (a manifest and its
-// files) from peers into the local cache. The download proceeds in rounds:
+// bundleDownload is the state of one attempt to copy a bundle (a manifest and its files) from peers into the cache, the
+// directory in which a Store keeps bundles on this machine. The download proceeds in rounds:
 //
 //  1. Query all peers for the bundle (peersWithBundle).
 //  2. Get the manifest from a peer that has it, and reserve space in the cache (fetchManifest).
@@ -45,19 +45,19 @@ type bundleDownload struct {
 	hash             string
 	needsWorkingCopy bool // also copy the files into a private directory, in which a role can run
 
-	lease       *bundleLease                      // protects the files from eviction; nil until the manifest is known
+	lease       *bundleLease                      // keeps the cache from evicting the files; nil until the manifest is known
 	badFiles    map[topology.NodeID][]fileRequest // by peer, the files that were corrupt or changed in this round
 	lastPeerErr error                             // for the error message if the download stalls
 }
 
-// acquireBundle completes a bundle in the cache, and returns a lease that protects it from eviction. If
-// needsWorkingCopy is set, it also creates a working copy. That verifies the cached files, and any corrupt ones are
-// downloaded again.
+// acquireBundle downloads the files of a bundle that the cache lacks, and returns a lease that keeps the cache from
+// evicting them. If needsWorkingCopy is set, it also copies them into a private directory. The copying checks the hash of
+// each cached file, and any corrupt ones are downloaded again.
 func (s *Store) acquireBundle(ctx context.Context, hash string, needsWorkingCopy bool) (*bundleLease, error) {
 	if !isHash(hash) {
 		return nil, rejectf("%.80q is not the hash of shipped files", hash)
 	}
-	c, err := s.locateCache(true) // creates the directory if necessary
+	c, err := s.findAndOpenCache(true) // creates the directory if necessary
 	if err != nil {
 		return nil, err
 	}
@@ -105,7 +105,7 @@ func (d *bundleDownload) downloadMissing(ctx context.Context) error {
 			return err
 		}
 	}
-	return d.cache.storeManifest(ctx, d.lease.manifest, false) // without fsync, since a peer has a copy
+	return d.cache.storeManifest(ctx, d.lease.manifest, false) // false: no fsync, since a lost manifest can be downloaded again
 }
 
 // IsUnavailableMessage reports whether text contains the error message of a node that could not get this bundle
@@ -204,8 +204,8 @@ func (d *bundleDownload) peerHasBundle(ctx context.Context, id topology.NodeID) 
 	return err == nil && status == statusOK
 }
 
-// downloadFrom downloads all missing files that one peer has. It waits for files that another Store on this machine
-// is already downloading.
+// downloadFrom downloads all missing files that one peer has. Several nodes on a machine may share the cache, so each
+// download locks its partial files. downloadFrom waits for the files that another download has locked.
 func (d *bundleDownload) downloadFrom(ctx context.Context, id topology.NodeID) error {
 	if d.lease == nil {
 		if err := d.fetchManifest(ctx, id); err != nil {
@@ -222,7 +222,7 @@ func (d *bundleDownload) downloadFrom(ctx context.Context, id topology.NodeID) e
 				locked = append(locked, files[0])
 			case lockErr != nil:
 				err = diskError{lockErr}
-			case p != nil:
+			case p != nil: // p is nil if the file is already complete.
 				partials = append(partials, p)
 			}
 		}
@@ -246,6 +246,8 @@ func (d *bundleDownload) downloadFrom(ctx context.Context, id topology.NodeID) e
 func (d *bundleDownload) fetchManifest(ctx context.Context, id topology.NodeID) error {
 	var text []byte
 	err := d.roundTrip(ctx, id, opGetManifest, nil, func(in *bufio.Reader) (err error) {
+		// readManifestBytes returns ErrRejected if the stated length is too large. That is this peer's fault, so report it as a
+		// mismatch, after which other peers are tried.
 		if text, err = readManifestBytes(in); errors.Is(err, ErrRejected) || err == nil && hashBytes(text) != d.hash {
 			return errHashMismatch
 		}
@@ -259,6 +261,7 @@ func (d *bundleDownload) fetchManifest(ctx context.Context, id topology.NodeID) 
 		d.lease, err = d.acquireLease(ctx, d.cache, m, d.needsWorkingCopy)
 	}
 	if err != nil {
+		// The manifest matches its hash, so no other peer would send a better one. Any diskError ends the download.
 		return diskError{err}
 	}
 	return nil

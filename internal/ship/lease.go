@@ -21,8 +21,8 @@ import (
 )
 
 const (
-	// leaseSuffix ends the name of a lease file. That file contains the bundle's manifest, and is locked for as long as
-	// the bundle is in use.
+	// leaseSuffix ends the name of a lease file, which contains a bundle's manifest and is locked for as long as the bundle
+	// is in use.
 	leaseSuffix = ".lease"
 	// diskBlockBytes is the allocation unit of most file systems.
 	diskBlockBytes = 4096
@@ -30,12 +30,13 @@ const (
 	copyChunkBytes = 64 << 20
 )
 
-// bundleLease reserves space in the cache for a bundle (a manifest and its files), and protects those files from
-// eviction.
+// A node keeps the files that were shipped to it in a cache on disk, where they are named by their hashes. A bundleLease
+// reserves space in that cache for a bundle, and pins the bundle's files, which protects them from eviction. A lease does
+// not expire, but lasts until it is released.
 //
 // Several processes may share a cache, so a lease is a locked file that contains the manifest. Any process can read
-// it to find out which files are in use. If the owner crashes, the kernel releases the lock, and the next
-// scanLeases removes the lease and its working copy.
+// it to find out which files are in use. If the process that holds a lease crashes, the kernel releases the lock, and the
+// next acquireLease removes the lease and its working copy.
 type bundleLease struct {
 	cache    cacheDir
 	manifest *manifest
@@ -61,7 +62,7 @@ func (s *Store) acquireLease(ctx context.Context, c cacheDir, m *manifest, needs
 		return nil, c.wrapDiskFull(err)
 	}
 	defer unlockFile(cacheLock)
-	pinned, err := c.scanLeases()
+	pinned, err := c.collectLeases()
 	if err != nil {
 		return nil, err
 	}
@@ -93,9 +94,9 @@ func (s *Store) acquireLease(ctx context.Context, c cacheDir, m *manifest, needs
 	return l, nil
 }
 
-// scanLeases removes the leases and working copies of dead processes. It returns the sizes of the files that live
-// leases protect, by hash.
-func (c cacheDir) scanLeases() (map[string]int64, error) {
+// collectLeases garbage-collects the leases and working copies of dead processes. It returns the sizes of the files that
+// the remaining leases pin, by hash.
+func (c cacheDir) collectLeases() (map[string]int64, error) {
 	list, err := os.ReadDir(c.workPath(""))
 	pinned := make(map[string]int64)
 	for _, e := range list {
@@ -147,8 +148,8 @@ func (c cacheDir) evict(pinned map[string]int64, capacityLeft, diskShortfall int
 	return nil
 }
 
-// missingBytes returns how many bytes of the files have yet to be downloaded. An incomplete file counts as at least
-// 1 byte.
+// missingBytes returns how many bytes of the files have yet to be downloaded. A result of 0 means that all files are in
+// place, so a file that is not counts as at least 1 byte, even if it is empty or all its bytes have arrived.
 func (c cacheDir) missingBytes(files []manifestEntry) (bytes int64) {
 	for _, e := range files {
 		if c.fileSize(e.hash) != e.size {
@@ -159,8 +160,8 @@ func (c cacheDir) missingBytes(files []manifestEntry) (bytes int64) {
 	return bytes
 }
 
-// createWorkingCopy copies the bundle from the cache into l.workDir. If cached files turn out to be corrupt, it
-// removes them from the cache, and returns errHashMismatch at the end.
+// createWorkingCopy copies the bundle from the cache into l.workDir. If a cached file turns out to be corrupt, it removes
+// that file from the cache and continues with the others, and finally returns errHashMismatch.
 func (l *bundleLease) createWorkingCopy(ctx context.Context) (corruptErr error) {
 	forceRemoveAll(l.workDir)
 	if err := os.Mkdir(l.workDir, 0o700); err != nil {
@@ -199,7 +200,7 @@ func (l *bundleLease) createWorkingCopy(ctx context.Context) (corruptErr error) 
 func (l *bundleLease) copyAndVerify(ctx context.Context, root *os.Root, e manifestEntry) error {
 	src, err := os.Open(l.cache.filePath(e.hash))
 	if errors.Is(err, fs.ErrNotExist) {
-		return errHashMismatch
+		return errHashMismatch // a missing file is treated like a corrupt one
 	} else if err != nil {
 		return err
 	}
@@ -220,9 +221,9 @@ func (l *bundleLease) copyAndVerify(ctx context.Context, root *os.Root, e manife
 	if err == io.EOF {
 		err = nil
 	}
-	// A child process between fork and exec shares the writable descriptor, and until it execs, the file cannot be
-	// executed (ETXTBSY). So lock the file through this descriptor. The shared lock below then blocks until the last
-	// duplicate of the descriptor is closed.
+	// Another goroutine may have forked a child process while dst was open. That child shares the writable descriptor until
+	// it execs, and meanwhile the file cannot be executed (ETXTBSY). To wait that out, lock the file through this descriptor.
+	// The shared lock below then blocks until the last duplicate of the descriptor is closed.
 	_ = syscall.Flock(int(dst.Fd()), syscall.LOCK_EX)
 	if err := errors.Join(err, dst.Close()); err != nil {
 		return err
@@ -257,7 +258,7 @@ func (l *bundleLease) release() {
 }
 
 // forceRemoveAll is like os.RemoveAll, but also removes directories that a program has made read-only. It ignores
-// errors, because the next scanLeases retries whatever remains.
+// errors, because the next collectLeases retries whatever remains.
 func forceRemoveAll(name string) {
 	if os.RemoveAll(name) == nil {
 		return

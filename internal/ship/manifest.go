@@ -57,7 +57,7 @@ type manifest struct {
 func encodeManifest(entries []manifestEntry) []byte {
 	text := []byte(manifestMagic)
 	for _, e := range entries {
-		text = fmt.Appendf(text, "%s\x00%s\x00%d\x00%s\x00", e.kind, e.name, e.size, e.hash+e.target)
+		text = fmt.Appendf(text, "%s\x00%s\x00%d\x00%s\x00", e.kind, e.name, e.size, e.hash+e.target) // at most one of hash and target is set
 	}
 	return text
 }
@@ -70,6 +70,7 @@ func parseManifest(text []byte) (*manifest, error) {
 		return nil, errManifestTooLarge
 	}
 	body, ok := strings.CutPrefix(string(text), manifestMagic)
+	// The last NUL is followed by an empty field. Any field beyond that one shows that there are too many entries.
 	fields := strings.SplitN(body, "\x00", 4*maxEntries+2)
 	if len(fields) > 4*maxEntries+1 {
 		return nil, errTooManyEntries
@@ -174,8 +175,8 @@ func readManifestBytes(r io.Reader) ([]byte, error) {
 	return text, err
 }
 
-// sizesByHash returns the size of everything that a cache stores for the bundle: its distinct files, and the
-// manifest itself.
+// sizesByHash returns the size of everything that a node's cache of shipped files stores for the bundle: its distinct
+// files, and the manifest itself.
 func (m *manifest) sizesByHash() map[string]int64 {
 	sizes := map[string]int64{m.hash: int64(len(m.encoded))}
 	for _, e := range m.uniqueFiles {

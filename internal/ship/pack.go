@@ -15,7 +15,8 @@ import (
 
 // Pack builds a Bundle, the set of files to ship with a pipeline, by reading and hashing everything under dir that
 // the patterns match. A pattern is a relative path or a glob. A directory includes all of its contents, and a
-// symlink includes its target. Every error is one sentence for the user, and is permanent (it matches ErrRejected).
+// symlink includes its target. Every error is one sentence for the user, and matches ErrRejected, which tells the caller
+// that a retry would not help.
 func Pack(dir string, patterns []string) (*Bundle, error) {
 	abs, err := filepath.Abs(dir)
 	if err == nil {
@@ -35,13 +36,14 @@ func Pack(dir string, patterns []string) (*Bundle, error) {
 	for _, name := range slices.Sorted(maps.Keys(collector.entries)) {
 		e := collector.entries[name]
 		if e.kind == kindFile || e.kind == kindExecutable {
-			src, hash, err := b.hashFile(name)
+			file, hash, err := b.hashFile(name)
 			if err != nil {
 				return nil, err
 			}
-			e.hash, e.size = hash, src.info.Size()
+			e.hash, e.size = hash, file.info.Size()
+			// Files with identical content are stored once, and count once toward the bundle's size.
 			if _, known := b.localFiles[hash]; !known {
-				b.localFiles[hash], b.Bytes = src, b.Bytes+e.size
+				b.localFiles[hash], b.Bytes = file, b.Bytes+e.size
 			}
 		}
 		entries = append(entries, e)
@@ -54,8 +56,9 @@ func Pack(dir string, patterns []string) (*Bundle, error) {
 	return b, nil
 }
 
-// entryCollector collects the manifest entries for Pack. It resolves symlinks as it goes, so no stored name passes
-// through a symlink.
+// entryCollector collects the entries of a bundle's manifest, which lists its files, directories and symlinks. Each entry
+// is named by its real path. For example, if lib is a symlink to v2, the path lib/a.py yields entries for lib, v2 and
+// v2/a.py.
 type entryCollector struct {
 	dir        string                   // absolute, with symlinks resolved
 	entries    map[string]manifestEntry // by name
@@ -65,6 +68,7 @@ type entryCollector struct {
 // addPattern adds everything that a pattern matches. Each alternative in braces, as in "{a,b}.py", must match at least
 // one file.
 func (c entryCollector) addPattern(pattern string) error {
+	// validatePath rejects a path that is too long, or that could lead outside c.dir.
 	if err := validatePath(pattern); err != nil {
 		return err
 	}
@@ -72,8 +76,8 @@ func (c entryCollector) addPattern(pattern string) error {
 		return rejectf("cannot ship %q: %v", pattern, err)
 	}
 	alternatives, _ := glob.ExpandBraces(pattern) // glob.Validate has already reported any error
-	for _, text := range alternatives {
-		if err := validatePath(text); err != nil {
+	for _, alternative := range alternatives {
+		if err := validatePath(alternative); err != nil {
 			return err
 		}
 	}
@@ -83,7 +87,7 @@ func (c entryCollector) addPattern(pattern string) error {
 		return rejectf("cannot ship %q: %v", pattern, err)
 	}
 	for _, match := range matches {
-		if len(match.Unlisted) > 0 { // a directory could not be read, and may hold further matches
+		if len(match.Unlisted) > 0 { // Unlisted holds the errors of directories that could not be read, and may hold further matches.
 			return unreadableError(strings.TrimPrefix(match.Unlisted[0].Path, prefix), match.Unlisted[0])
 		}
 		if len(match.Paths) == 0 {
@@ -149,8 +153,8 @@ func (c entryCollector) addPath(name string) (string, error) {
 // statEntry builds the manifest entry for a path, except for the size and hash of a file. It rejects special files,
 // and symlinks that are dangling or point outside the directory.
 func (c entryCollector) statEntry(name string) (manifestEntry, error) {
-	full := filepath.Join(c.dir, name)
-	info, err := os.Lstat(full)
+	absPath := filepath.Join(c.dir, name)
+	info, err := os.Lstat(absPath)
 	switch {
 	case err != nil:
 		return manifestEntry{}, unreadableError(name, err)
@@ -165,7 +169,7 @@ func (c entryCollector) statEntry(name string) (manifestEntry, error) {
 	case info.Mode()&fs.ModeSymlink == 0:
 		return manifestEntry{}, rejectf("cannot ship %q: it is a device, a pipe or a socket", name)
 	}
-	resolved, err := filepath.EvalSymlinks(full)
+	resolved, err := filepath.EvalSymlinks(absPath)
 	if err != nil {
 		return manifestEntry{}, rejectf("cannot ship %q: it is a link that leads to no file", name)
 	}

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// maxFilesPerRequest balances open files against round trips: the downloader keeps each requested file open, and
-	// each request costs a round trip.
+	// maxFilesPerRequest limits the files in one request. A higher limit would save round trips, but the downloader keeps
+	// all files of a request open.
 	maxFilesPerRequest = 128
 	// maxRequestBytes is enough for a request with maxFilesPerRequest files.
 	maxRequestBytes = 32 << 10
@@ -33,12 +33,13 @@ const (
 	// opGetFiles requests file contents. For each file, the response is statusMissing, statusChanged, or statusOK followed
 	// by the content and a final statusOK or statusChanged.
 	opGetFiles = "files"
-	// opRehashFiles has the peer hash files again. The response is statusOK, or statusChanged followed by an error message.
+	// opRehashFiles has the peer hash its files again, after their content has arrived with the wrong hash. The response is
+	// statusOK, or statusChanged followed by an error message.
 	opRehashFiles = "check"
 )
 
-// The status bytes of a response. statusChanged means that the user has modified an original file since the bundle was
-// built.
+// The status bytes of a response. The node that has built a bundle serves it straight from the user's own files, the
+// originals. statusChanged means that the user has modified one of them since the bundle was built.
 const statusOK, statusMissing, statusChanged byte = 'y', 'n', 'c'
 
 // shipRequest is the only message that the downloading side writes to a stream.
@@ -64,8 +65,8 @@ func (r shipRequest) isValid() bool {
 	return isHash(r.Bundle) && len(r.Files) <= maxFilesPerRequest
 }
 
-// Handle serves one request from a peer. If this node has built the bundle and published it with Store.Offer, the data
-// comes from the user's original files, and otherwise from the cache. The caller must close conn.
+// Handle serves one request from a peer. If this node has built the bundle and currently offers it to its peers, the
+// data comes from the original files. Otherwise it comes from the cache of downloaded bundles. The caller must close conn.
 func (s *Store) Handle(ctx context.Context, conn net.Conn) {
 	c := timeoutConn{conn, ctx.Err}
 	var req shipRequest
@@ -75,9 +76,9 @@ func (s *Store) Handle(ctx context.Context, conn net.Conn) {
 	}
 	out := bufio.NewWriterSize(c, streamBufferBytes)
 	var err error
-	if b := s.findOffer(req.Bundle); b != nil { // the Bundle that this node has built, if any
+	if b := s.findOffer(req.Bundle); b != nil {
 		err = b.serveRequest(out, req)
-	} else if cache, cacheErr := s.locateCache(false); cacheErr == nil { // does not create the directory
+	} else if cache, cacheErr := s.findAndOpenCache(false); cacheErr == nil { // false: do not create the cache directory
 		err = cache.serveRequest(out, req)
 	} else {
 		err = out.WriteByte(statusMissing)

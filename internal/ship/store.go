@@ -35,9 +35,9 @@ type Config struct {
 	Log      *slog.Logger // nil discards the log
 }
 
-// Store gives a node access to bundles, the sets of files that are shipped with pipelines. It downloads bundles
-// from peers into a size-limited cache on disk, and serves both cached and locally offered bundles to peers. Its
-// methods may be called concurrently.
+// Store gives a node access to bundles, the sets of files that are shipped with pipelines. It downloads bundles from
+// peers into a size-limited cache on disk. It serves to peers the bundles in that cache, and also those that originate
+// on this node and were passed to Offer. Its methods may be called concurrently.
 type Store struct {
 	cfg           Config
 	diskFreeBytes func(dir string) int64 // replaced in tests
@@ -87,26 +87,27 @@ func (s *Store) findOffer(hash string) *Bundle {
 // Fetch downloads and protects a bundle as Pin does, and also creates a directory with a verified working copy of it.
 // The copy is private to the caller, and programs may write to it. release removes it.
 func (s *Store) Fetch(ctx context.Context, hash string) (dir string, release func(), err error) {
-	l, err := s.acquireBundle(ctx, hash, true) // with a working copy
+	lease, err := s.acquireBundle(ctx, hash, true) // with a working copy
 	if err != nil {
 		return "", nil, err
 	}
-	return l.workDir, sync.OnceFunc(l.release), nil
+	return lease.workDir, sync.OnceFunc(lease.release), nil
 }
 
-// Pin downloads any missing files of a bundle into the cache, from whichever nodes have them. The bundle is
-// protected from eviction until release is called or the process exits.
-// See ErrRejected for the errors that a retry cannot fix.
+// Pin downloads any missing files of a bundle into the cache, from whichever nodes have them. The bundle is protected
+// from eviction until release is called or the process exits. An error that matches ErrRejected is permanent, and any
+// other may go away on a retry.
 func (s *Store) Pin(ctx context.Context, hash string) (release func(), err error) {
-	l, err := s.acquireBundle(ctx, hash, false) // without a working copy
+	lease, err := s.acquireBundle(ctx, hash, false) // without a working copy
 	if err != nil {
 		return nil, err
 	}
-	return sync.OnceFunc(l.release), nil
+	return sync.OnceFunc(lease.release), nil
 }
 
-// Import is like Pin, but reads the bundle from r, in the format of Bundle.WriteUpload. It returns the bundle's
-// hash once the files are durable. ctx does not interrupt a blocked read from r, so the caller must do that.
+// Import is like Pin, but reads the bundle from r, an upload that a client has written with Bundle.WriteUpload. An upload
+// consists of the bundle's manifest, followed by its files. Import returns the bundle's hash once the files are durable.
+// ctx does not interrupt a blocked read from r, so the caller must do that.
 func (s *Store) Import(ctx context.Context, r io.Reader) (hash string, release func(), err error) {
 	defer func() {
 		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
@@ -122,71 +123,75 @@ func (s *Store) Import(ctx context.Context, r io.Reader) (hash string, release f
 	if err != nil {
 		return "", nil, err
 	}
-	c, err := s.locateCache(true) // creates the directory if necessary
+	cache, err := s.findAndOpenCache(true) // creates the directory if necessary
 	if err != nil {
 		return "", nil, err
 	}
 	// The lease reserves space in the cache and prevents eviction. No working copy is needed.
-	l, err := s.acquireLease(ctx, c, m, false)
+	lease, err := s.acquireLease(ctx, cache, m, false)
 	if err != nil {
 		return "", nil, err
 	}
-	for _, e := range m.uniqueFiles {
-		if err = c.importFile(ctx, in, e); err != nil {
+	for _, entry := range m.uniqueFiles {
+		if err = cache.importFile(ctx, in, entry); err != nil {
 			break
 		}
 	}
 	if err == nil {
-		err = c.storeManifest(ctx, m, true) // durably, with fsync
+		err = cache.storeManifest(ctx, m, true) // durably, with fsync
 	}
 	if err != nil {
-		l.release()
-		return "", nil, c.wrapDiskFull(err)
+		lease.release()
+		return "", nil, cache.wrapDiskFull(err)
 	}
-	return m.hash, sync.OnceFunc(l.release), nil
+	return m.hash, sync.OnceFunc(lease.release), nil
 }
 
-// importFile reads the next file of an upload, and makes it durable. A file that the uploader has omitted must
+// importFile reads the next file of an upload, and makes it durable.
+//
+// Each file starts with a status byte. statusOK is followed by the content, and then by a second status byte that says
+// whether the uploader could send it intact. statusMissing means that the uploader has omitted the file, which must then
 // already be in the cache.
-func (c cacheDir) importFile(ctx context.Context, in *bufio.Reader, e manifestEntry) error {
+func (c cacheDir) importFile(ctx context.Context, in *bufio.Reader, entry manifestEntry) error {
 	status, err := in.ReadByte()
 	switch {
 	case err != nil:
 		return err
-	case status == statusMissing && c.verifyOrRemove(e.hash): // the uploader has omitted the file
-		return c.syncFile(e.hash)
+	case status == statusMissing && c.verifyOrRemove(entry.hash): // the uploader has omitted the file
+		return c.syncFile(entry.hash)
 	case status == statusMissing:
-		return fmt.Errorf("%q is no longer in the cache of shipped files: send it again", e.name)
+		return fmt.Errorf("%q is no longer in the cache of shipped files: send it again", entry.name)
 	case status != statusOK:
-		return fileChangedError(e.name)
+		return fileChangedError(entry.name)
 	}
-	c.verifyOrRemove(e.hash) // Remove a cached copy if it is corrupt.
-	// Lock the temporary file that receives the content. p is nil if the file is already cached.
-	p, err := c.lockPartial(ctx, e)
+	c.verifyOrRemove(entry.hash) // Remove a cached copy if it is corrupt.
+	// Lock the temporary file that receives the content. tempFile is nil if the file is already cached.
+	tempFile, err := c.lockPartial(ctx, entry)
 	if err != nil {
 		return err
 	}
-	if p == nil {
-		_, err = io.CopyN(io.Discard, in, e.size+1) // already cached: skip the content and the status byte
+	if tempFile == nil {
+		_, err = io.CopyN(io.Discard, in, entry.size+1) // already cached: skip the content and the second status byte
 	} else {
-		defer p.close()
-		if err = p.reset(); err == nil {
-			err = p.receive(in)
+		defer tempFile.close()
+		if err = tempFile.reset(); err == nil {
+			err = tempFile.receive(in)
 		}
 	}
 	if errors.Is(err, errHashMismatch) {
-		return fileChangedError(e.name)
+		return fileChangedError(entry.name)
 	} else if err != nil {
 		return err
 	}
-	return c.syncFile(e.hash)
+	return c.syncFile(entry.hash)
 }
 
-// CachedHashes returns the subset of hashes whose files are in the cache, to be passed to Bundle.WriteUpload.
+// CachedHashes returns the subset of hashes whose files are in the cache. A client passes them to Bundle.WriteUpload,
+// which omits those files from the upload.
 func (s *Store) CachedHashes(hashes []string) (cached []string) {
-	c, err := s.locateCache(false)
+	cache, err := s.findAndOpenCache(false)
 	for _, hash := range hashes {
-		if err == nil && isHash(hash) && c.fileSize(hash) >= 0 {
+		if err == nil && isHash(hash) && cache.fileSize(hash) >= 0 {
 			cached = append(cached, hash)
 		}
 	}

@@ -181,12 +181,12 @@ func TestDefaultDirectory(t *testing.T) {
 	t.Setenv("TMPDIR", temp)
 	for value, want := range map[string]string{home: home, "": temp, os.DevNull: temp} {
 		t.Setenv("HOME", value)
-		if c, err := New(Config{}).locateCache(true); err != nil || !strings.HasPrefix(string(c), want) {
+		if c, err := New(Config{}).findAndOpenCache(true); err != nil || !strings.HasPrefix(string(c), want) {
 			t.Errorf("HOME=%s: got %s, %v", value, c, err)
 		}
 	}
 	if os.Chown(home, os.Geteuid()+1, -1) == nil { // only root can
-		if _, err := New(Config{Dir: home}).locateCache(true); err == nil {
+		if _, err := New(Config{Dir: home}).findAndOpenCache(true); err == nil {
 			t.Error("the directory of another user was accepted")
 		}
 	}

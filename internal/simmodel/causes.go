@@ -11,25 +11,23 @@ import (
 	"weir/topology"
 )
 
-// A run with faults may legitimately differ from the reference run, which has none. For example, a tap that reads stdin
-// loses lines when its node dies. This file lists the differences that docs/explanation/guarantees.md allows, and
-// Run.Judge reports every other one as a violation. All methods of Run in this file require Run.mu to be held.
+// A simulated run with faults may legitimately differ from the reference run, which has none. For example, a tap that
+// reads stdin loses lines when its node dies. This file lists the differences that docs/explanation/guarantees.md allows.
+// Any other difference is reported as a violation. All methods of Run in this file require Run.mu to be held.
 //
-// Each method named xCause returns nil if that cause does not apply to the role or the run.
+// Each method whose name ends in Cause returns nil if that cause does not apply to the role or the run.
 
 const dataDirRemedy = "start the nodes with --data-dir (in a scenario: disks)"
 
 // A differenceCause is a setting of the pipeline that, together with the faults of a run, allows certain differences
 // from the reference run. Its Finding is the text and the remedy that explain this to the user.
 //
-// A difference compares the lines that one source record has produced at one role with those of the reference run:
+// A difference d compares the lines that one source record has produced at one role with those of the reference run.
+// d.Lost, d.Repeated and d.Changed count the lines that are missing, duplicated or altered. If d.dead is set, the lines
+// are the role's dead letters. If d.unexpected is set, some of them are absent from the reference run.
 //
-//   - Lost, Repeated and Changed count the lines that are missing, duplicated or altered.
-//   - dead is set if the lines are the role's dead letters, and unexpected if the reference run does not have them.
-//   - input numbers the source record's partition from 1. It is 0 for the output of a whole-input role, which derives
-//     from no single record.
-//   - got describes what the role received. got.redelivered counts the lines of records whose ID it had seen before, and
-//     got.inOtherStore those of them that went to a different store than the first time.
+// d.input numbers the source record's partition from 1. It is 0 for the output of a whole-input role, which derives from
+// no single record.
 type differenceCause struct {
 	Finding
 	allows              func(*difference) bool // reports whether the cause allows a difference; nil allows none
@@ -50,13 +48,15 @@ func (c *differenceCause) explains(d *difference) bool {
 // attributeDifference records that c is the cause of d, and adjusts the counts of d accordingly.
 func (c *differenceCause) attributeDifference(d *difference) {
 	c.reported = true
-	// Under such a cause, missing lines are only delayed. An unexpected line is a dead letter, and so is no duplicate.
+	// Under such a cause, missing lines are only delayed. Lines that the reference run lacks are the dead letters of delayed
+	// records, so they must not count as duplicates either.
 	if c.countsLossAsWaiting && d.Changed == 0 && (d.Lost > 0 || d.unexpected) {
 		d.Counts = Counts{Waiting: d.Lost}
 	}
 	if c.adjustCounts != nil {
 		c.adjustCounts(d)
 	}
+	// The role has received other input than in the reference run, which may change all that is computed from it.
 	if !d.dead {
 		maps.Copy(c.taintedRoles, c.plan.Downstream(d.role))
 	}
@@ -73,7 +73,7 @@ func (r *Run) possibleCauses(differences []difference) []*differenceCause {
 	}
 	if r.endState.Stuck != "" { // the pipeline has not finished
 		all = append(all, r.stallCauses(r.endState)...)
-		all = append(all, r.outdatedStateCause())
+		all = append(all, r.outdatedStateCause()) // a cluster recovery has gone back to an outdated replica of a role's state
 	}
 	for _, role := range roles {
 		all = append(all, r.nondeterminismCause(role, differences))
@@ -81,7 +81,7 @@ func (r *Run) possibleCauses(differences []difference) []*differenceCause {
 		all = append(all, r.stateTimingCause(role))
 	}
 	all = append(all, r.deadLetterCause(differences))
-	// Options.Exact demands exact output, so only the causes that are known to lose data (Loses) still excuse a difference.
+	// With the option Exact, the only acceptable excuse for a difference is a cause that loses data, marked by Loses.
 	all = slices.DeleteFunc(all, func(c *differenceCause) bool { return c == nil || r.pipeline.opt.Exact && !c.Loses })
 	for _, c := range all {
 		c.plan = r.pipeline.plan
@@ -108,13 +108,16 @@ func (r *Run) downstreamOfEdge(e plan.OutEdge) func(*difference) bool {
 	return func(d *difference) bool { return d.role == e.To || further(d) }
 }
 
-// sinkDuplicatesCause allows duplicates in a sink that cannot drop all redelivered records.
+// sinkDuplicatesCause allows duplicates in a sink that cannot drop all redelivered records. There may be at most as many
+// as got.redelivered, the number of lines whose record ID the sink had received before.
 func (r *Run) sinkDuplicatesCause(role string) *differenceCause {
 	sink := r.pipeline.File.Roles[role].Sink
 	// Repeats says after which failures the real sink may store a record twice.
 	switch repeats := kinds.SinkTraits(sink).Repeats; {
 	case sink == nil, repeats == connector.DuplicatesNever:
 		return nil
+	// Such a sink drops duplicates only within the storage of one node. got.inOtherStore counts the redelivered lines that
+	// went to another storage than the first time.
 	case repeats == connector.DuplicatesOnOtherNode:
 		return r.newRoleCause(role, "drops only the duplicates that come to the same node", "serve it on one node with --data-dir, or use a postgres sink",
 			func(d *difference) bool {
@@ -151,6 +154,7 @@ func (r *Run) tapLossCause(role string) *differenceCause {
 		if in.role != role || in.openCount < 2 && r.isNodeUp(in.node) {
 			continue
 		}
+		// Of the records that the tap has read, which are those before in.next, the unacked ones are lost.
 		for n, acked := range in.acked[:in.next] {
 			if !acked {
 				lostRecords[sourceRecord{in.number, n}] = true
@@ -165,7 +169,7 @@ func (r *Run) tapLossCause(role string) *differenceCause {
 // new ID. That happens if a client retries it, or if the tap has lost its checkpoint.
 func (r *Run) tapDuplicatesCause(role string) *differenceCause {
 	hasNewID := func(d *difference) bool {
-		return d.Repeated > 0 && d.got.hasSeveralIDs && r.inputs[d.input-1].role == role
+		return d.Repeated > 0 && d.got.hasSeveralSources && r.inputs[d.input-1].role == role
 	}
 	switch tap := r.pipeline.File.Roles[role].Tap; {
 	case tap == nil:
@@ -225,6 +229,8 @@ func (r *Run) stallCauses(end FinalState) (all []*differenceCause) {
 func (r *Run) nondeterminismCause(role string, differences []difference) *differenceCause {
 	example := r.nondeterministic[role]
 	remedy := "compute it from the record alone, without the clock, chance or earlier records, or use a sink with upsert"
+	// A whole-input role runs only once over its input, so compare its results with those of the reference run instead. That
+	// is not possible if Every is set, which divides the input by time.
 	if want, got := r.cfg.Reference.wholeResults[role], r.wholeResults[role]; len(got) > 0 && len(got) == len(want) && r.pipeline.File.Roles[role].Every == 0 {
 		sameInput := !slices.ContainsFunc(differences, func(d difference) bool { return d.role == role }) && r.stateLossCause(role) == nil
 		if a, b := sortedLines(want), sortedLines(got); sameInput && a != b {
@@ -235,6 +241,7 @@ func (r *Run) nondeterminismCause(role string, differences []difference) *differ
 	if example == "" {
 		return nil
 	}
+	// The cause does not excuse a duplicate that the sink was required to recognize by its record ID.
 	downstream := r.downstreamOfRole(role)
 	c := r.newRoleCause(role, "is not deterministic: its output differs on redelivery, so lines repeat where a result was half stored", remedy,
 		func(d *difference) bool { return downstream(d) && !r.isUndroppedDuplicate(d) })

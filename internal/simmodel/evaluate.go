@@ -17,11 +17,11 @@ import (
 // These codes identify, in reports, the two properties that Run.Judge checks in addition to those of package check: the
 // output equals that of the reference run, and the pipeline finishes.
 const (
-	ruleSameOutput = "U1"
-	ruleFinishes   = "U2"
+	propertySameOutput = "U1"
+	propertyFinishes   = "U2"
 )
 
-// maxViolations limits the differences that are reported as violations. One is enough to find the bug.
+// maxViolations limits how many differences are reported as violations. A longer list would not help to find the bug.
 const maxViolations = 10
 
 // Counts says by how many lines the sinks differ from those of the reference run, which has no faults.
@@ -79,14 +79,14 @@ type Outcome struct {
 	Unused   uint64 // lines that the run was too short to read, of the longest sample input that the user gave for a tap
 	Stuck    string // why the pipeline has not finished; empty if it has
 	Findings []Finding
-	Calls    []api.RoleCalls // by expensive role: the calls that it has made and repeated
+	Calls    []api.RoleCalls // for each role that calls an endpoint or an expensive program: the calls made and repeated
 }
 
 // A FinalState describes the state of the cluster at the end of a run.
 type FinalState struct {
 	Stuck      string // see Outcome.Stuck
 	Leaderless bool
-	Anew       bool // a new cluster has replaced the old one, because the only node restarted without a data directory
+	Anew       bool // the cluster has started anew, because its only node restarted without a data directory
 	Shards     []consensus.Shard
 	Rewound    bool // "weir cluster recover" has rolled the Raft log back to before a change of a shard
 	Split      bool // split brain: voters have returned after a recovery, and extended their old log
@@ -103,9 +103,9 @@ type Evaluation struct {
 // A difference is one way in which the lines at a destination differ from those in the reference run. Exactly one of
 // its counts is set.
 //
-// A destination says where lines ended up and where they came from. They ended up in a role or, if dead is set, in its
-// dead letters. They derive from one source record, which is identified by the fields input and record. input numbers
-// the record's partition from 1, and is 0 for the output of a whole-input role, which has no single source record.
+// A destination is a group of lines that is compared as a unit: those that one source record has produced at one role or,
+// if dead is set, in that role's dead letters. The fields input and record identify the source record. input numbers its
+// partition from 1, and is 0 for the output of a whole-input role, which has no single source record.
 type difference struct {
 	destination
 	Counts
@@ -127,55 +127,59 @@ func (r *Run) Judge(end FinalState) Evaluation {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.endState = end
-	j := Evaluation{Outcome: Outcome{Stuck: end.Stuck, Calls: r.callCountsLocked()}}
+	eval := Evaluation{Outcome: Outcome{Stuck: end.Stuck, Calls: r.callCountsLocked()}}
 	now := time.Since(r.startedAt)
-	differences := r.findDifferences(&j)
+	differences := r.findDifferences(&eval)
 	causes := r.possibleCauses(differences)
 	for _, d := range differences {
 		i := slices.IndexFunc(causes, func(c *differenceCause) bool { return c.explains(&d) })
 		switch {
 		case i >= 0:
 			causes[i].attributeDifference(&d)
-		case end.Stuck != "" && d.Lost > 0 && !r.isAcked(d.sourceRecord):
+		case end.Stuck != "" && d.Lost > 0 && !r.isAcked(d.sourceRecord): // The pipeline is stuck and the source record is unacked, so its lines may still arrive.
 			d.Counts = Counts{Waiting: d.Lost}
-		case len(j.Violations) < maxViolations:
-			j.Violations = append(j.Violations, r.newViolation(&d, now))
+		case len(eval.Violations) < maxViolations:
+			eval.Violations = append(eval.Violations, r.newViolation(&d, now))
 		}
 		if !r.isResult(d.destination) {
 			continue
 		}
-		j.Add(d.Counts)
+		eval.Add(d.Counts)
 		if i >= 0 {
 			causes[i].Add(d.Counts)
 		}
 	}
-	sameOutput := check.Property{Rule: ruleSameOutput, Checks: j.Compared, Unit: "line", Violations: len(j.Violations)}
+	// In a check.Property, Rule is the property's code and Promise its description.
+	sameOutput := check.Property{Rule: propertySameOutput, Checks: eval.Compared, Unit: "line", Violations: len(eval.Violations)}
 	sameOutput.Promise = "the sinks hold what an undisturbed run gives, as far as the taps and sinks allow"
-	finishes := check.Property{Rule: ruleFinishes, Promise: "the pipeline finishes, unless it has lost a node that it needs", Checks: 1, Unit: "run"}
+	finishes := check.Property{Rule: propertyFinishes, Promise: "the pipeline finishes, unless it has lost a node that it needs", Checks: 1, Unit: "run"}
 	if end.Stuck != "" && !slices.ContainsFunc(causes, func(c *differenceCause) bool { return c.mayBlock }) {
 		finishes.Violations++
-		j.Violations = append(j.Violations, check.Violation{Rule: ruleFinishes, At: now, Text: "the pipeline has not finished: " + end.Stuck})
+		eval.Violations = append(eval.Violations, check.Violation{Rule: propertyFinishes, At: now, Text: "the pipeline has not finished: " + end.Stuck})
 	}
-	j.Properties = []check.Property{sameOutput, finishes}
+	eval.Properties = []check.Property{sameOutput, finishes}
 	for _, c := range causes {
 		if c.reported || c.mayBlock && end.Stuck != "" {
-			j.Findings = append(j.Findings, c.Finding)
+			eval.Findings = append(eval.Findings, c.Finding)
 		}
 	}
-	j.Tally.Acked = r.ackedLines
-	j.Tally.Lost = j.Lost
-	j.Tally.Duplicates = j.Repeated
+	eval.Tally.Acked = r.ackedLines
+	eval.Tally.Lost = eval.Lost
+	eval.Tally.Duplicates = eval.Repeated
 	for _, in := range r.inputs {
-		j.Tally.Read += uint64(in.next * in.blockLines) // records read, times lines per record
-		if !r.pipeline.opt.Exact {                      // Exact is set for a pipeline whose sample input is generated, so unused lines do not matter.
-			j.Unused = max(j.Unused, uint64(max(len(in.sample)-len(in.acked)*in.blockLines, 0)))
+		eval.Tally.Read += uint64(in.next * in.blockLines) // records read, times lines per record
+		// Unused tells users how much of their sample input was not read. It is left at 0 with the option Exact, which only the
+		// simulator's generated pipelines set.
+		if !r.pipeline.opt.Exact {
+			eval.Unused = max(eval.Unused, uint64(max(len(in.sample)-len(in.acked)*in.blockLines, 0)))
 		}
 	}
-	return j
+	return eval
 }
 
-// isResult reports whether the lines at dest count as the pipeline's result. That is true for sinks. It is true for the
-// input of a whole-input role only if the role emits periodically (Every), because its output cannot be compared then.
+// isResult reports whether the lines at dest count as the pipeline's result. That is true for sinks. It is also true for
+// the input of a whole-input role that emits periodically (the key "every"). Such a role's output depends on the clock and
+// cannot be compared, so its input takes that place.
 func (r *Run) isResult(dest destination) bool {
 	role := r.pipeline.File.Roles[dest.role]
 	return !dest.dead && (role.Sink != nil || role.Every > 0)
@@ -187,34 +191,35 @@ func (r *Run) isAcked(src sourceRecord) bool {
 }
 
 // findDifferences compares all destinations with the reference run, and adds the compared lines and the dead letters to
-// the counts in j. Differences that belong to a source record come first. The others follow in the order of the graph.
-func (r *Run) findDifferences(j *Evaluation) (all []difference) {
+// the counts in eval. Differences that belong to a source record come first. The others follow in the order of the graph.
+func (r *Run) findDifferences(eval *Evaluation) (all []difference) {
 	p := r.pipeline.plan
 	depth := make(map[string]int)
 	for _, name := range p.Roles() {
 		depth[name] = len(p.Upstream(name))
 	}
 	clockDependent := p.ClockDependentRoles()
-	dests := maps.Clone(r.stored)
-	maps.Copy(dests, r.cfg.Reference.stored)
+	dests := maps.Clone(r.linesAt)
+	maps.Copy(dests, r.cfg.Reference.linesAt)
 	empty := new(storedLines)
 	for dest := range dests {
-		want, got := cmp.Or(r.cfg.Reference.stored[dest], empty), cmp.Or(r.stored[dest], empty)
+		want, got := cmp.Or(r.cfg.Reference.linesAt[dest], empty), cmp.Or(r.linesAt[dest], empty)
 		if dest.dead {
-			j.Tally.Letters += uint64(len(got.ids)) // dead letters
+			eval.Tally.Letters += uint64(len(got.ids)) // dead letters
 		}
-		// Output downstream of a periodic role depends on the clock, so it cannot be compared with the reference run.
-		// It still must not contain duplicates.
+		// Output downstream of a role that emits periodically depends on the clock, so it cannot be compared with the reference
+		// run. It still must not contain duplicates.
 		if dest.input == 0 && clockDependent[dest.role] {
 			all = append(all, difference{destination: dest, Counts: Counts{Repeated: uint64(got.redelivered)}, got: got})
 			continue
 		}
-		// Skip the partial sums of an aggregate if timing decides how rows are grouped into them.
+		// An aggregate computes partial sums for each block, and its final stage adds them up. If timing decides how the lines are
+		// divided into blocks, the partial sums differ between runs, so skip the input of that stage.
 		if dest.input == 0 && !dest.dead && p.HasTimingDependentInput(dest.role) {
 			continue
 		}
 		if r.isResult(dest) {
-			j.Compared += uint64(len(want.lines))
+			eval.Compared += uint64(len(want.lines))
 		}
 		if !slices.Equal(want.lines, got.lines) {
 			all = append(all, diffLines(dest, want.lines, got)...)
@@ -224,6 +229,7 @@ func (r *Run) findDifferences(j *Evaluation) (all []difference) {
 		}
 	}
 	all = slices.DeleteFunc(all, func(d difference) bool {
+		// A repeated line does no harm among dead letters, or in a sink that overwrites rows by key (Upserts).
 		harmless := d.Repeated > 0 && !d.unexpected && (d.dead || kinds.SinkTraits(r.pipeline.File.Roles[d.role].Sink).Upserts)
 		return d.Counts == Counts{} || harmless
 	})
@@ -267,6 +273,8 @@ func diffLines(dest destination, want []string, got *storedLines) []difference {
 			lost.example = line
 		}
 	}
+	// Pair each unexpected line with a missing one to make a changed line. Unexpected lines that are left over form the
+	// surplus, and count as repeated.
 	changed.unexpected = true
 	surplus := changed
 	changed.Changed = min(unexpected, lost.Lost)
@@ -278,7 +286,7 @@ func diffLines(dest destination, want []string, got *storedLines) []difference {
 // newViolation describes a difference that no cause allows. If it belongs to a source record, the violation includes
 // that record's path through the history.
 func (r *Run) newViolation(d *difference, now time.Duration) check.Violation {
-	v := check.Violation{Rule: ruleSameOutput, At: now}
+	v := check.Violation{Rule: propertySameOutput, At: now}
 	where := "role " + r.pipeline.declaredName(d.role)
 	if d.dead {
 		where = "the dead letters of " + where

@@ -23,16 +23,18 @@ const (
 	maxExcerptBytes = 60
 )
 
-var errBroken = errors.New("the scenario has broken this node")
+// errInjectedFailure is the error of every batch while the scenario makes the node's handlers fail.
+var errInjectedFailure = errors.New("the scenario has broken this node")
 
-// A deliveryKey identifies a record at a role. It is the same on redelivery and in all runs. The record's ID is not,
-// because it includes the generation, a random number that changes whenever a tap's numbering starts over.
+// A deliveryKey identifies a record at a role. It stays the same when the record is redelivered, and in every simulated
+// run of the pipeline. The record's ID would not do, because it includes the generation, a random number that changes
+// whenever a tap's numbering starts over.
 type deliveryKey struct {
-	role string
-	sourceRecord
-	// lineageHash is stream.ID.Path, a hash of how the record descends from its source record. contentHash comes from
+	role         string
+	sourceRecord // the partition and index of the source record from which the record descends
+	// ancestryHash is stream.ID.Path, a hash of how the record descends from its source record. contentHash comes from
 	// hashRecord.
-	lineageHash, contentHash uint64
+	ancestryHash, contentHash uint64
 }
 
 // hashRecord returns a hash of the body of a record and, for the input of a merge, of the part from each branch.
@@ -48,9 +50,11 @@ func hashRecord(r *stream.Record) uint64 {
 // instrumentedHandler wraps the handler of a role on a simulated node. It applies the faults that the scenario injects,
 // such as stalls and slowdowns, and records all outputs in order to detect a role that is not deterministic.
 type instrumentedHandler struct {
-	roleInstance
-	inner     stream.Handler
-	isProgram bool // inner runs an external program, and must be called in real time
+	roleInstance // the role, its node and its injected faults, and in the field run, the state of the simulated run
+	inner        stream.Handler
+	// isProgram is set if inner runs an external program. A goroutine that waits for a real process would stop virtual time,
+	// so cfg.RealTime makes all calls of such a handler on goroutines outside the simulation.
+	isProgram bool
 }
 
 // Run runs the background work of the inner handler, such as the processes of a long-running program, until ctx is
@@ -59,6 +63,7 @@ func (h *instrumentedHandler) Run(ctx context.Context) error {
 	runner, ok := h.inner.(stream.HandlerRunner)
 	switch {
 	case ok && h.isProgram:
+		// startBackground starts runner.Run immediately. The function that it returns, which stops it, is deferred.
 		defer h.run.cfg.RealTime.startBackground(runner.Run)()
 	case ok:
 		return runner.Run(ctx)
@@ -68,14 +73,15 @@ func (h *instrumentedHandler) Run(ctx context.Context) error {
 }
 
 func (h *instrumentedHandler) Handle(ctx context.Context, b *stream.Batch) error {
-	// Run the batch under the faults that the scenario currently injects into this role.
+	// faults.Work runs the function under the stalls and slowdowns that the scenario currently injects into this role.
 	return h.faults.Work(ctx, func() error {
-		h.countCalls(b.Records) // for the report: is each line a first call, a repeated call, or a hit in the response cache?
+		// For the report, count each line as a first call, a repeated call, or a hit in the response cache.
+		h.countCalls(b.Records)
 		if err := wait.Sleep(ctx, h.serviceTime); err != nil {
 			return err
 		}
-		if h.faults.Broken() { // The scenario makes this node fail every batch.
-			return errBroken
+		if h.faults.Broken() {
+			return errInjectedFailure
 		}
 		return h.handleAndRecord(ctx, b)
 	})
@@ -87,7 +93,7 @@ func (h *instrumentedHandler) handleAndRecord(ctx context.Context, b *stream.Bat
 	recorders := make([]recordingEmitter, b.Len())
 	emitters := make([]stream.Emitter, b.Len())
 	for i := range recorders {
-		recorders[i] = recordingEmitter{fullEmitter: b.To(i).(fullEmitter), buffered: h.isProgram} // b.To(i) is the real emitter of record i
+		recorders[i] = recordingEmitter{extendedEmitter: b.To(i).(extendedEmitter), buffered: h.isProgram} // b.To(i) is the real emitter of record i
 		emitters[i] = &recorders[i]
 	}
 	// Divert makes the handler's outputs go to the recorders during the call, and reports which records it has nacked.
@@ -104,6 +110,7 @@ func (h *instrumentedHandler) handleAndRecord(ctx context.Context, b *stream.Bat
 		} else if err == nil && ctx.Err() == nil && !nacked[i] {
 			h.recordHandled(&b.Records[i], recorders[i].text)
 		}
+		// The check for duplicates needs to know whether the result of a source record can consist of several records.
 		if recorders[i].outputs > 1 {
 			h.run.mu.Lock()
 			h.run.sawMultipleOutputs = true
@@ -114,9 +121,9 @@ func (h *instrumentedHandler) handleAndRecord(ctx context.Context, b *stream.Bat
 }
 
 // recordHandled does the bookkeeping for a record that the role has handled successfully. It adds the event to the
-// history, fills the simulated response cache, and stores the output. The first output for a record counts as progress
-// of the run, unless the reference run without faults has it. If the role has produced a different output before, in
-// this run or in the reference run, the role is marked as nondeterministic.
+// history, fills the simulated response cache, and looks up the role's earlier output for the record, in this run or in
+// the reference run. If there is none, it stores the output and updates lastProgressAt, by which a stuck run is detected.
+// If the earlier output differs, it marks the role as nondeterministic.
 func (h *instrumentedHandler) recordHandled(record *stream.Record, output []byte) {
 	r := h.run
 	r.mu.Lock()
@@ -154,28 +161,29 @@ func quoteExcerpt(text string) string {
 	return fmt.Sprintf("%#.*q", maxExcerptBytes, line)
 }
 
-// fullEmitter has all the optional methods that handlers look for on their stream.Emitter.
-type fullEmitter interface {
+// extendedEmitter is a stream.Emitter with all the optional methods that handlers look for by type assertion.
+type extendedEmitter interface {
 	stream.Emitter
 	// Noter provides EmitNoted, which emits an output together with a note. A note is a short byte string that a role on a
 	// branch of a fork passes to the merge, and that no other role sees.
 	stream.Noter
-	ForkLines() (lines, nonBlank int) // how many lines the fork upstream of a merge has sent, and how many were not blank
-	Branch(part int) int              // the index of the branch through which a part has reached the merge
+	// ForkLines tells a merge how many lines were in the block that its fork received, and how many of them were not blank.
+	ForkLines() (lines, nonBlank int)
+	Branch(part int) int // the index of the branch through which a part has reached the merge
 }
 
 // A recordingEmitter forwards the outputs of one record, and keeps their text for comparison.
 type recordingEmitter struct {
-	fullEmitter
-	// buffered holds the outputs until flush. A program's handler runs outside the simulation's virtual time, and such a
-	// goroutine must not touch a link.
+	extendedEmitter
+	// buffered makes the emitter hold the outputs until flush. It is set for a program, whose handler runs on goroutines
+	// outside the simulation. Links belong to the simulation, and testing/synctest forbids other goroutines to use them.
 	buffered bool
 
 	// mu protects the fields below.
-	mu       sync.Mutex
-	text     []byte           // all outputs except those on the stderr port, which may differ between attempts
-	outputs  int              // number of outputs in text
-	deferred []bufferedOutput // the outputs that wait for flush
+	mu             sync.Mutex
+	text           []byte           // all outputs except a program's stderr (stream.PortErr), which may differ between attempts
+	outputs        int              // number of outputs in text
+	pendingOutputs []bufferedOutput // the outputs that wait for flush
 }
 
 // bufferedOutput holds the arguments of a call to Emit or EmitNoted.
@@ -186,16 +194,16 @@ type bufferedOutput struct {
 }
 
 func (r *recordingEmitter) Emit(ctx context.Context, o stream.Out) error {
-	return r.record(bufferedOutput{Out: o}, func() error { return r.fullEmitter.Emit(ctx, o) })
+	return r.record(bufferedOutput{Out: o}, func() error { return r.extendedEmitter.Emit(ctx, o) })
 }
 
 func (r *recordingEmitter) EmitNoted(ctx context.Context, o stream.Out, note []byte) error {
-	return r.record(bufferedOutput{o, note, true}, func() error { return r.fullEmitter.EmitNoted(ctx, o, note) })
+	return r.record(bufferedOutput{o, note, true}, func() error { return r.extendedEmitter.EmitNoted(ctx, o, note) })
 }
 
 // Offer is the form of Emit that does not wait for credit.
 func (r *recordingEmitter) Offer(o stream.Out) error {
-	return r.record(bufferedOutput{Out: o}, func() error { return r.fullEmitter.Offer(o) })
+	return r.record(bufferedOutput{Out: o}, func() error { return r.extendedEmitter.Offer(o) })
 }
 
 func (r *recordingEmitter) EmitBatch(ctx context.Context, outs []stream.Out) error {
@@ -226,18 +234,18 @@ func (r *recordingEmitter) record(o bufferedOutput, emit func() error) error {
 	if r.buffered {
 		o.Out = stream.Out{Body: bytes.Clone(o.Body), Key: bytes.Clone(o.Key), Header: maps.Clone(o.Header), Port: o.Port}
 		o.note = bytes.Clone(o.note)
-		r.deferred = append(r.deferred, o)
+		r.pendingOutputs = append(r.pendingOutputs, o)
 	}
 	return nil
 }
 
 // flush emits the buffered outputs. It must be called in virtual time, after the handler has returned.
 func (r *recordingEmitter) flush(ctx context.Context) (err error) {
-	for _, o := range r.deferred {
+	for _, o := range r.pendingOutputs {
 		if o.hasNote {
-			err = r.fullEmitter.EmitNoted(ctx, o.Out, o.note)
+			err = r.extendedEmitter.EmitNoted(ctx, o.Out, o.note)
 		} else {
-			err = r.fullEmitter.Emit(ctx, o.Out)
+			err = r.extendedEmitter.Emit(ctx, o.Out)
 		}
 		if ignorable := o.Port == stream.PortErr && errors.Is(err, stream.ErrNoEdge); err != nil && !ignorable {
 			return err

@@ -3,7 +3,7 @@
 //
 //	sample input ──> modelled tap ──> real steps and programs ──> modelled sink ──> compared with the reference run
 //
-// The reference run, also called the undisturbed run, processes the same input without faults.
+// The reference run processes the same input without faults. Reports call it the undisturbed run.
 //
 // Every role is built by assemble.BuildRole, as on a real node, so a new step needs no code here. Taps and sinks are models
 // that open nothing, and behave as the traits of their connector say, such as whether it can resume or drop duplicates.
@@ -40,10 +40,10 @@ const (
 
 	// The following limit the default rate, because each line costs real time. maxByteRate is in bytes per second, and
 	// the others are in lines per second.
-	maxByteRate    = 256 << 10
-	maxStepRate    = 1000
-	maxProgramRate = 50
-	maxProcessRate = 5 // if each line may start a process
+	maxByteRate           = 256 << 10
+	maxStepRate           = 1000 // for any pipeline, even one that has only built-in steps
+	maxProgramRate        = 50   // if a role runs a real program
+	maxProcessPerLineRate = 5    // if that program may be started anew for each line
 )
 
 // A Sample is input for a tap: the contents of File, or Text if File is empty.
@@ -54,12 +54,16 @@ type Sample struct {
 
 // Options configures what a simulated pipeline reads, and which of its roles are real.
 type Options struct {
-	Samples  map[string][]Sample // by tap; if empty, taps read numbers, and all other roles pass them through
-	Replies  map[string]string   // by role: the reply of its mock
-	Programs bool                // run the real programs and Go functions, even those that have a mock
+	// Samples holds the input of each tap. If it is empty, the taps read generated lines such as {"n":1}, and all other
+	// roles pass them through.
+	Samples map[string][]Sample
+	// Replies holds, by role, the reply of its mock, which stands in for the role's program or endpoint as in `weir test`.
+	Replies  map[string]string
+	Programs bool // run the real programs and Go functions, even those that have a mock
 	Funcs    node.Funcs
 	Notes    []string // lines that Describe appends to its result
-	// Exact makes every difference from the reference run a violation, unless data was lost, such as all replicas of some state.
+	// Normally, a difference from the reference run is excused if it has a known cause, such as timing. With Exact, it is
+	// excused only if the faults have destroyed data, such as all replicas of some state.
 	Exact bool
 }
 
@@ -115,7 +119,7 @@ type Pipeline struct {
 	samples map[string][]stream.Out // by tap: its lines, or its files
 
 	mu         sync.Mutex
-	references map[string]*Run // cached reference runs, by a key derived from the Load; protected by mu
+	references map[string]*Run // cached results of Reference, by input rate, duration and partition counts; protected by mu
 }
 
 // New loads the samples, and checks that every role can be built.
@@ -156,8 +160,8 @@ func (p *Pipeline) declaredRoles() []string {
 	return g.Roles()
 }
 
-// PlanOf returns the plan of a pipeline file for simulated nodes with data directories. RunMode.Trial has nothing to do
-// with isolation runs: it tells the planner that the taps deliver only sample input, which no later run continues.
+// PlanOf returns the plan of a pipeline file for simulated nodes with data directories. It sets RunMode.Trial, which
+// tells the planner that the taps deliver only sample input, from which no later run continues.
 func PlanOf(f *spec.File) *plan.Plan {
 	return plan.New((*pipefile.File)(f), plan.RunMode{Machine: assemble.ThisMachine(), DataDir: true, Trial: true})
 }
@@ -170,9 +174,9 @@ func (p *Pipeline) nodePlan(dataDir string) *plan.Plan {
 	return plan.New(p.plan.File(), plan.RunMode{Machine: p.plan.RunMode().Machine})
 }
 
-// withTap returns a copy of p in which the named tap is replaced. All sinks of the copy discard their input, because a
-// sample may be a file that one of them would write.
-func withTap(p *plan.Plan, name string, tap spec.Role) *plan.Plan {
+// withTapAndDiscardSinks returns a copy of p in which the named tap is replaced, and all sinks discard their input. The
+// real sinks must not be used, because a sample may be a file that one of them would write.
+func withTapAndDiscardSinks(p *plan.Plan, name string, tap spec.Role) *plan.Plan {
 	for _, other := range p.Roles() {
 		if p.Kind(other) == plan.KindSink {
 			p = p.WithDiscardSink(other)
@@ -203,7 +207,7 @@ func (p *Pipeline) loadSample(ctx context.Context, name string, s Sample) error 
 			return nil
 		}
 	}
-	built, err := assemble.BuildRole(withTap(p.nodePlan(""), name, r), name, assemble.Env{Stdin: bytes.NewReader(s.Text)})
+	built, err := assemble.BuildRole(withTapAndDiscardSinks(p.nodePlan(""), name, r), name, assemble.Env{Stdin: bytes.NewReader(s.Text)})
 	if err != nil {
 		return err
 	}
@@ -243,18 +247,19 @@ func (p *Pipeline) Rate() int {
 		}
 		rate = min(rate, maxByteRate*len(lines)/size)
 	}
-	hasSingleRecords := len(p.File.Pipeline.Keys) > 0 // some records are not blocks of lines
+	// Find out whether some records may be single lines instead of large blocks. A keyed edge, for example, splits blocks.
+	hasSingleRecords := len(p.File.Pipeline.Keys) > 0
 	for _, r := range p.File.Roles {
 		hasSingleRecords = hasSingleRecords || cmp.Or(r.Records, "block") != "block" || r.Document != nil
 	}
 	for name, r := range p.File.Roles {
-		if r.Rate > 0 {
+		if r.Rate > 0 { // The role has a rate limit. Stay well below it.
 			rate = min(rate, int(r.Rate/2))
 		}
 		switch {
 		case p.implOf(name) != implRealProgram: // implOf says whether the role is real, or what stands in for it.
 		case r.Mode == topology.KindEach && hasSingleRecords: // the program is started once for each record
-			rate = min(rate, maxProcessRate)
+			rate = min(rate, maxProcessPerLineRate)
 		default:
 			rate = min(rate, maxProgramRate)
 		}
@@ -304,9 +309,10 @@ func (p *Pipeline) Describe() []string {
 	}
 	text := append([]string{"real: " + cmp.Or(strings.Join(real, ", "), "only the nodes and the graph")}, modelled...)
 	for _, name := range p.File.Pipeline.Graph.Roles() {
-		// The model cannot show that a tap which follows a file splits it into different blocks after a restart.
-		if mayReframeBlocks(p.File.Roles[name]) {
-			text = append(text, "not modelled: "+reframingFinding(name).String())
+		// A tap that follows a file may split it into different blocks after a restart, so that sinks fail to recognize the
+		// repeated lines. The modelled tap always produces the same blocks, so the simulation cannot show this.
+		if maySplitBlocksDifferently(p.File.Roles[name]) {
+			text = append(text, "not modelled: "+differentBlocksFinding(name).String())
 		}
 		if p.File.Roles[name].Every > 0 { // a whole-input role that emits periodically
 			text = append(text, fmt.Sprintf("not compared: the rows of %s, whose periods follow the clock; its input is compared", p.declaredName(name)))
@@ -321,7 +327,7 @@ func (p *Pipeline) HasInput() bool { return len(p.opt.Samples) > 0 }
 // declaredName returns the name under which a role of the plan appears in the pipeline file.
 func (p *Pipeline) declaredName(role string) string { return p.plan.File().DeclaredName(role) }
 
-// Reference returns the reference run for l, which says how fast and how long the taps read. If none is cached, it
+// Reference returns the reference run in which the taps read as fast and as long as l specifies. If none is cached, it
 // calls run to perform one, and concurrent callers wait for that.
 func (p *Pipeline) Reference(l Load, run func() (*Run, error)) (*Run, error) {
 	p.mu.Lock()

@@ -7,15 +7,17 @@ import (
 
 // RealTime lets a simulation in virtual time run external programs.
 //
-// Virtual time (testing/synctest) advances only while all goroutines in its bubble are blocked on each other. A
-// goroutine that reads the pipe of an idle process would therefore stop it forever. RealTime runs such code on
-// goroutines outside the bubble, and virtual time stands still for the duration of each call.
+// A simulation runs in a "bubble" of testing/synctest, a group of goroutines with a virtual clock. That clock advances
+// only while all of them are blocked on each other. Waiting for I/O does not count as that, so a goroutine that reads
+// the pipe of an idle process would stop the clock forever. RealTime runs such code on goroutines outside the bubble.
+// Virtual time stands still for the duration of each call.
 type RealTime struct{ calls chan func() }
 
 // NewRealTime returns a RealTime. Both NewRealTime and Run must be called outside virtual time.
 func NewRealTime() *RealTime { return &RealTime{calls: make(chan func())} }
 
-// Run starts a goroutine for each call, until ctx is done. Each caller waits for its own goroutine.
+// Run starts a goroutine outside the bubble for each function that is passed to execute, until ctx is done. Run does not
+// wait for those goroutines, because execute does.
 func (t *RealTime) Run(ctx context.Context) {
 	for {
 		select {
@@ -28,7 +30,7 @@ func (t *RealTime) Run(ctx context.Context) {
 }
 
 // execute calls f in real time, and waits for it. It waits on a mutex, because a channel or a WaitGroup that is created
-// here would belong to the bubble.
+// here would belong to the bubble, and goroutines outside the bubble must not use those.
 func (t *RealTime) execute(f func()) {
 	var running sync.Mutex
 	running.Lock()
@@ -41,7 +43,9 @@ func (t *RealTime) execute(f func()) {
 
 // callWithContext calls f in real time, with a context that is canceled when ctx is.
 func (t *RealTime) callWithContext(ctx context.Context, f func(context.Context) error) (err error) {
-	realCtx, cancel := context.WithCancel(context.WithoutCancel(ctx)) // realCtx's Done channel is created on first use, outside the bubble.
+	// realCtx is detached from ctx, whose Done channel belongs to the bubble. Its own channel is created on first use, which
+	// is outside the bubble.
+	realCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer t.execute(cancel)
 	defer context.AfterFunc(ctx, func() { t.execute(cancel) })()
 	t.execute(func() { err = f(realCtx) })

@@ -27,13 +27,13 @@ func TestRemediesLeadToValidFiles(t *testing.T) {
 	}{
 		{stdin, cat, stdout, "work", (*Pipeline).redundancyRemedy, "(nodes: 2)", cat + ", nodes: 2"},
 		{stdin, cat, "sink: {file: out}", "out", (*Pipeline).redundancyRemedy, "(nodes: 2), with {node}", "sink: {file: 'out-{node}'}, nodes: 2"},
-		{stdin, cat, "sink: {file: out}, order: source", "out", (*Pipeline).redundancyRemedy, restartRemedy, ""},
-		{stdin, cat, "sink: {sqlite: {file: db, " + table + "}}", "out", (*Pipeline).redundancyRemedy, restartRemedy, ""},
+		{stdin, cat, "sink: {file: out}, order: source", "out", (*Pipeline).redundancyRemedy, durableDiskRemedy, ""},
+		{stdin, cat, "sink: {sqlite: {file: db, " + table + "}}", "out", (*Pipeline).redundancyRemedy, durableDiskRemedy, ""},
 		{stdin, cat, "sink: {postgres: {url: 'postgres://h/db', " + table + "}}", "out", (*Pipeline).redundancyRemedy, "stands by", ""},
 		{stdin, cat + ", order: source", stdout, "work", (*Pipeline).redundancyRemedy, "stands by", ""},
-		{stdin, cat, stdout, "in", (*Pipeline).redundancyRemedy, restartRemedy, ""},
+		{stdin, cat, stdout, "in", (*Pipeline).redundancyRemedy, durableDiskRemedy, ""},
 		{"tap: {glob: 'in/*'}", cat, stdout, "in", (*Pipeline).redundancyRemedy, "shared: true", "tap: {glob: 'in/*'}, nodes: 2, shared: true"},
-		{"tap: {glob: 'in/*', watch: true}", "aggregate: {by: {k: .k}, window: {size: 1m, time: .t}}", stdout, "in", (*Pipeline).sharedInputRemedy, restartRemedy, ""},
+		{"tap: {glob: 'in/*', watch: true}", "aggregate: {by: {k: .k}, window: {size: 1m, time: .t}}", stdout, "in", (*Pipeline).sharedInputRemedy, durableDiskRemedy, ""},
 		{stdin, "dedupe: {key: .}", stdout, "work", (*Pipeline).replicationRemedy, "on two nodes with copies: 2", "dedupe: {key: .}, nodes: 2, copies: 2"},
 		{stdin, "sh: sort, mode: whole", stdout, "work", (*Pipeline).replicationRemedy, "give it copies: 2", "sh: sort, mode: whole, copies: 2"},
 	} {

@@ -15,10 +15,14 @@ import (
 	"weir/topology"
 )
 
-// A roleImpl says how a role of the user's pipeline is implemented in a simulation. Built-in steps run for real. Taps
-// and sinks are replaced by in-memory models. A model tap emits the sample, which is the example input that the user
-// has supplied. Whatever would reach outside the simulation is replaced by a mock or a stub, except for programs and Go
-// functions if Options.Programs is set.
+// A roleImpl says how a role of the user's pipeline is implemented in a simulation:
+//
+//   - Built-in steps run for real.
+//   - Taps and sinks are replaced by in-memory models. A model tap emits the sample, the user's example input.
+//   - Any other role would reach outside the simulation. It is replaced by its mock, a fixed reply that one of the
+//     pipeline's tests defines, or else by a stub that passes its input through.
+//
+// If Options.Programs is set, programs and Go functions run for real too.
 type roleImpl int
 
 const (
@@ -33,7 +37,7 @@ const (
 // implOf chooses the implementation of the named role.
 func (p *Pipeline) implOf(name string) roleImpl {
 	r := p.File.Roles[name]
-	_, mocked := p.opt.Replies[name]
+	_, mocked := p.opt.Replies[name] // Replies holds the reply of each role's mock.
 	isProgram := len(r.Exec) > 0 || r.Sh != ""
 	isFunc := p.plan.StepTraits(name).Func != ""
 	switch {
@@ -41,7 +45,7 @@ func (p *Pipeline) implOf(name string) roleImpl {
 		return implModelTap
 	case r.Sink != nil:
 		return implModelSink
-	case len(p.opt.Samples) == 0:
+	case len(p.opt.Samples) == 0: // Without a sample the taps emit plain numbers, which no role is meant to process.
 		return implPassThrough
 	case isProgram && p.opt.Programs:
 		return implRealProgram
@@ -53,22 +57,23 @@ func (p *Pipeline) implOf(name string) roleImpl {
 	return implPassThrough
 }
 
-// isRemoteLookup reports whether a role is a lookup step whose table is on a database server.
+// isRemoteLookup reports whether a role is a "lookup" step, which looks up each line in a table, and that table is on a
+// database server instead of in a file.
 func (p *Pipeline) isRemoteLookup(name string) bool {
 	table := p.plan.StepTraits(name).Table
 	return table != nil && table.Path == ""
 }
 
 // buildRole builds the named role as a real node would, with the implementation that implOf chooses. For a tap or a
-// sink it builds a placeholder, which the caller replaces. To replace the program of a whole-input role, the caller
-// sets the field env.Whole.
+// sink it builds a placeholder, which the caller replaces. buildRole does not replace the program of a whole-input role.
+// The caller does that through env.Whole, a hook that modifies the configuration of such a role.
 func (p *Pipeline) buildRole(name string, env assemble.Env) (node.Role, error) {
 	r, nodePlan := p.File.Roles[name], p.nodePlan(env.DataDir)
 	env.Funcs = p.opt.Funcs
 	switch p.implOf(name) {
 	case implRealStep, implRealProgram:
-		// Do not wait for a batch to fill: virtual time stands still while a program has records, so no more would
-		// come.
+		// Remove the time for which the role waits for a batch to fill. Virtual time stands still while a program has records,
+		// so that wait would never end, and no more records would come.
 		if r.Batch != nil {
 			r.Batch = &spec.Batch{Lines: r.Batch.Lines}
 			nodePlan = nodePlan.WithRole(name, r)
@@ -77,14 +82,14 @@ func (p *Pipeline) buildRole(name string, env assemble.Env) (node.Role, error) {
 	case implMock:
 		return testcases.BuildMockRole(nodePlan, name, testcases.Mock{Reply: p.opt.Replies[name]}, env)
 	case implModelTap:
-		return assemble.BuildRole(withTap(nodePlan, name, spec.Role{Tap: &spec.Tap{Stdin: true}}), name, env)
+		return assemble.BuildRole(withTapAndDiscardSinks(nodePlan, name, spec.Role{Tap: &spec.Tap{Stdin: true}}), name, env)
 	case implModelSink:
 		return assemble.BuildRole(nodePlan.WithDiscardSink(name), name, env)
 	}
 	var built node.Role
 	var err error
-	// A merge, or a step that needs neither a Go function nor a lookup table, can be built for real. Either way, a stub
-	// then replaces the role's logic.
+	// The role is to be a stub. First build a role with the right settings, and then replace its logic. A merge, or a step
+	// that needs neither a Go function nor a lookup table, can be built for real. Any other role is built as a mock.
 	if s := nodePlan.StepTraits(name); nodePlan.Kind(name) == plan.KindMerge || r.Step != nil && s.Func == "" && s.Table == nil {
 		built, err = assemble.BuildRole(nodePlan, name, env)
 	} else {
@@ -121,22 +126,22 @@ func (p *Pipeline) passThroughHandler(name string) stream.Handler {
 	})
 }
 
-// Miscast returns an error if a pass-through stub is an unsuitable substitute for its role, so that nothing is left to
-// test. That is the case if the entire sample has become dead letters downstream of a stub, because faults would then
-// have no output to affect.
+// Miscast checks whether a pass-through stub is an unsuitable substitute for its role, and returns an error if so. That
+// is the case if a role downstream of the stub cannot process the unchanged input, and has turned the entire sample into
+// dead letters. The simulation would then test nothing, because faults would have no output to affect.
 func (r *Run) Miscast() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	// Decide nothing until each partition has emitted its entire sample once, in records of blockLines lines, and those
-	// records have been acked.
+	// Each element of r.inputs is a partition, which emits its sample in records of blockLines lines. in.acked has a flag for
+	// each record. Decide nothing until the records that hold the first complete copy of each sample have been acked.
 	for _, in := range r.inputs {
 		if slices.Contains(in.acked[:min(len(in.sample)/in.blockLines+1, len(in.acked))], false) {
 			return nil
 		}
 	}
 	failing := make(map[string]bool)
-	for dest := range r.stored {
-		if !dest.dead { // a line has reached a role, rather than its dead letters
+	for dest := range r.linesAt {
+		if !dest.dead { // A role has stored some lines as regular output, so not all are dead letters.
 			return nil
 		}
 		failing[dest.role] = true
@@ -151,7 +156,7 @@ func (r *Run) Miscast() error {
 			switch {
 			case r.pipeline.isRemoteLookup(name):
 				remedy = "simulate a copy of the pipeline that looks up in a file"
-			case r.pipeline.plan.Kind(name) != plan.KindEndpoint:
+			case r.pipeline.plan.Kind(name) != plan.KindEndpoint: // The role is not one that calls an HTTP endpoint.
 				remedy = "add --programs, or " + remedy
 			}
 			return fmt.Errorf("role %s rejects every line, since the modelled %s only passes its input on: %s", role, name, remedy)

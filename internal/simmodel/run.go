@@ -24,15 +24,15 @@ const minStuckTimeout = 30 * time.Second
 
 // Load describes how much input the taps read.
 type Load struct {
-	Rate   int // lines per second, of all taps together
-	Length time.Duration
+	Rate   int                 // lines per second, of all taps together
+	Length time.Duration       // for how long the input keeps arriving, in virtual time
 	Nodes  map[string][]string // by role: the names of its nodes at the start of the run
 }
 
 // Config configures a Run.
 type Config struct {
 	Load
-	Roles     []load.Role // supplies the capacities and service times
+	Roles     []load.Role // for each role: how many records a node handles concurrently, and how long one takes
 	History   *check.History
 	RealTime  *RealTime // runs real programs outside virtual time
 	Reference *Run      // the run without faults to compare with; nil if this is that run
@@ -53,21 +53,21 @@ type Run struct {
 	mu               sync.Mutex
 	inputs           []*inputPartition
 	incarnations     []*incarnation                 // of all nodes, in the order of their starts
-	readers          map[sourceGen]*partitionReader // the reader that has produced the records of each source
-	stores           map[string]*sinkStore          // what the modelled sinks have written, by the name of the store
-	stored           map[destination]*storedLines
-	interned         map[string]string            // lets equal lines share their memory
-	storedLineCount  int                          // total number of lines in stored
-	outputs          map[deliveryKey]string       // the first output of each role for each record
-	wholeResults     map[string]map[string]string // by whole-input role, then node or shard: the last result
-	nondeterministic map[string]string            // by role: an example of two outputs for the same input
-	highestSeq       map[orderedSource]uint64     // the highest sequence number that has arrived
+	readers          map[sourceGen]*partitionReader // the reader that has produced each generation of a source
+	stores           map[string]*sinkStore          // by name: the state that a modelled sink keeps across restarts, such as its dedup set
+	linesAt          map[destination]*storedLines   // the lines that have arrived at each destination
+	interned         map[string]string              // lets equal lines share their memory
+	storedLineCount  int                            // total number of lines in linesAt
+	outputs          map[deliveryKey]string         // the first output of each role for each record; a deliveryKey identifies a record at a role
+	wholeResults     map[string]map[string]string   // by whole-input role, then node or shard: the last result
+	nondeterministic map[string]string              // by role: an example of two outputs for the same input
+	highestSeq       map[orderedSource]uint64       // the highest sequence number that has arrived at an ordered role from each source
 	// splitDeliveries holds the records that each role has received, for the roles downstream of a "send: split". Such a
 	// split sends each record along only one of its edges.
 	splitDeliveries map[string]map[deliveryKey]bool
-	// responseCached tracks the records of roles with expensive calls: endpoints, and programs that are slow, rate-limited
-	// or cached. An entry is false once the call has started, and true once its response is cached.
-	responseCached     map[deliveryKey]bool
+	// callIsCached has an entry for each record for which a role has started an expensive call: to an endpoint, or to a
+	// program that is slow, rate-limited or cached. The entry becomes true once the call's response is cached.
+	callIsCached       map[deliveryKey]bool
 	calls              map[string]api.RoleCalls // for each of those roles: how many calls it has made and repeated
 	sawMultipleOutputs bool                     // some role has emitted several outputs for one record
 	ackedLines         uint64
@@ -76,8 +76,8 @@ type Run struct {
 	endState           FinalState // the state of the cluster at the end of the run
 }
 
-// A sourceGen is a source, which is one partition of a tap, and one of its generations. A new generation begins when the
-// source's state is created, and numbers its records from 0.
+// A sourceGen identifies one generation of a source, which reads one partition of a tap. Each generation numbers its
+// records from 0.
 type sourceGen struct{ id, gen uint64 }
 
 // An orderedSource identifies the records of one source at one ordered role.
@@ -101,7 +101,7 @@ type incarnation struct {
 
 	stopped    bool
 	readers    map[string]*partitionReader // by partition: the newest reader
-	spools     map[string]stream.SpoolTap  // by whole-input role: the tap that reads its program's output
+	spoolTaps  map[string]stream.SpoolTap  // by whole-input role: the internal tap that reads its program's output
 	heldInput  map[string]bool             // by whole-input role: it still held input when the node stopped
 	ownedShard map[string]bool             // by role: the node has run one of its shards
 }
@@ -110,10 +110,10 @@ type incarnation struct {
 func (p *Pipeline) NewRun(cfg Config) *Run {
 	r := &Run{
 		pipeline: p, cfg: cfg, startedAt: time.Now(), lastProgressAt: time.Now(), stuckTimeout: minStuckTimeout,
-		readers: make(map[sourceGen]*partitionReader), stores: make(map[string]*sinkStore), stored: make(map[destination]*storedLines),
+		readers: make(map[sourceGen]*partitionReader), stores: make(map[string]*sinkStore), linesAt: make(map[destination]*storedLines),
 		interned: make(map[string]string), outputs: make(map[deliveryKey]string), nondeterministic: make(map[string]string),
 		wholeResults: make(map[string]map[string]string), highestSeq: make(map[orderedSource]uint64), splitDeliveries: make(map[string]map[deliveryKey]bool),
-		responseCached: make(map[deliveryKey]bool), calls: make(map[string]api.RoleCalls),
+		callIsCached: make(map[deliveryKey]bool), calls: make(map[string]api.RoleCalls),
 	}
 	r.inputs = p.createInputs(cfg.Load)
 	for name, role := range p.File.Roles {
@@ -122,6 +122,8 @@ func (p *Pipeline) NewRun(cfg Config) *Run {
 				r.splitDeliveries[e.To] = make(map[deliveryKey]bool)
 			}
 		}
+		// Allow for the waits that the pipeline file asks for. Takeover is how long a tap waits for an unresponsive node before
+		// another one continues its partition.
 		r.stuckTimeout += max(role.Takeover, 0)
 		if role.Backoff.Max > 0 || role.Attempts > 0 {
 			r.stuckTimeout += stream.Backoff(role.Backoff).OrDefault().Max
@@ -133,7 +135,8 @@ func (p *Pipeline) NewRun(cfg Config) *Run {
 	return r
 }
 
-// Pipeline returns the pipeline for the simulated nodes. The modelled taps also replace "weir put" and the job queue.
+// Pipeline returns the user's pipeline, adapted for the simulated nodes. All its taps become ordinary ones, because the
+// modelled taps also supply the records that would come from "weir put" or the job queue.
 func (r *Run) Pipeline() topology.Pipeline {
 	p := r.pipeline.File.Pipeline
 	p.Schedule = topology.Schedule{} // Only a single run is simulated.
@@ -145,9 +148,11 @@ func (r *Run) Pipeline() topology.Pipeline {
 		role.Origin = false
 		role.CSV = false
 		role.Jobs = nil
-		role.Needs = nil // The scenario assigns the roles to nodes.
+		role.Needs = nil // Needs lists required node tags. They do not apply, since the scenario assigns the roles to nodes.
 	}
-	if len(r.pipeline.opt.Samples) == 0 { // Generated numbers do not have the fields that the user's keys refer to.
+	// Without sample input, the taps emit lines that hold only a number. Those lack the fields by which the user's keyed edges
+	// route, so use the first field instead.
+	if len(r.pipeline.opt.Samples) == 0 {
 		p.Keys = slices.Clone(p.Keys)
 		for i, k := range p.Keys {
 			if !k.Key.Gathers() { // Gathers is true of the implicit keys of merges and ordered roles, which stay unchanged
@@ -164,7 +169,7 @@ func (r *Run) Pipeline() topology.Pipeline {
 func (r *Run) Equip(cfg *node.Config, faults map[string]*load.Pace, disk *fault.Mount) error {
 	inc := &incarnation{
 		id: cfg.ID, name: check.NameOf(cfg.ID), disk: disk, durable: cfg.DataDir != "",
-		readers: make(map[string]*partitionReader), spools: make(map[string]stream.SpoolTap),
+		readers: make(map[string]*partitionReader), spoolTaps: make(map[string]stream.SpoolTap),
 		heldInput: make(map[string]bool), ownedShard: make(map[string]bool),
 	}
 	cfg.Machine = inc.name
@@ -185,14 +190,15 @@ func (r *Run) Equip(cfg *node.Config, faults map[string]*load.Pace, disk *fault.
 		cfg.Roles = append(cfg.Roles, built)
 		inc.roles = append(inc.roles, role.Name)
 	}
-	watch := cfg.Hooks.Watch
+	prevWatch := cfg.Hooks.Watch
+	// The Watch hook receives the node's trace events. EventSource announces that a source has started a generation.
 	cfg.Hooks.Watch = func(e stream.Event) {
 		if e.Kind == stream.EventSource {
 			r.registerSource(inc, e)
 		}
-		watch(e)
+		prevWatch(e)
 	}
-	cfg.Hooks.Letter = func(deadLetter stream.Letter) { r.recordDeadLetter(inc, &deadLetter) }
+	cfg.Hooks.Letter = func(deadLetter stream.Letter) { r.storeDeadLetter(inc, &deadLetter) }
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.incarnations = append(r.incarnations, inc)
@@ -211,10 +217,11 @@ type roleInstance struct {
 // build builds the role for the node that cfg describes, and wraps it for the simulation.
 func (ri *roleInstance) build(cfg *node.Config) (built node.Role, err error) {
 	p := ri.run.pipeline
-	env := assemble.Env{Node: cfg.ID, DataDir: cfg.DataDir, Log: cfg.Log, Whole: ri} // as Whole, ri adapts the configuration of whole-input roles, such as their disk
+	// By being env.Whole, ri gets to adapt the configuration of a whole-input role, for example to use the simulated disk.
+	env := assemble.Env{Node: cfg.ID, DataDir: cfg.DataDir, Log: cfg.Log, Whole: ri}
 	build := func() { built, err = p.buildRole(ri.role, env) }
 	if p.implOf(ri.role) == implRealProgram && p.File.Roles[ri.role].Mode != topology.KindWhole {
-		ri.run.cfg.RealTime.execute(build) // The program's channels must not belong to virtual time.
+		ri.run.cfg.RealTime.execute(build) // Run build outside virtual time, since channels that are created inside it cannot be used with a real process.
 	} else {
 		build()
 	}
@@ -228,12 +235,12 @@ func (ri *roleInstance) build(cfg *node.Config) (built node.Role, err error) {
 // It does the same for the companion roles in built.With, which run on the same node.
 func (ri roleInstance) wrap(built *node.Role) {
 	ri.role = built.Name
-	built.Cut = nil // no re-framing: a modelled tap always emits the same records
+	built.Cut = nil // Cut would rebuild the role for another framing, but a modelled tap always emits the same records.
 	switch impl := ri.run.pipeline.implOf(ri.role); {
 	case impl == implModelTap:
 		built.Tap = &modelTap{ri}
 	case impl == implModelSink:
-		// The model rejects the same lines as the real sink.
+		// WrapStub adds the real sink's checks to the model, so that the same lines become dead letters.
 		built.Sink = ri.run.pipeline.rejectFunc(ri.role).WrapStub(&modelSink{ri})
 	case built.Handler != nil:
 		built.Handler = &instrumentedHandler{roleInstance: ri, inner: built.Handler, isProgram: impl == implRealProgram}
@@ -249,7 +256,7 @@ func (ri roleInstance) wrap(built *node.Role) {
 func (r *Run) registerSource(inc *incarnation, e stream.Event) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	partition := e.Text[strings.LastIndexByte(e.Text, ':')+1:]        // The node may have prefixed its own name.
+	partition := e.Text[strings.LastIndexByte(e.Text, ':')+1:]        // Text is the partition's name, which may have the prefix "NODE:".
 	r.readers[sourceGen{e.Lo, e.Generation}] = inc.readers[partition] // Lo holds the source's ID
 }
 
@@ -258,10 +265,10 @@ func (r *Run) sourceRecordLocked(id stream.ID) sourceRecord {
 	switch reader := r.readers[sourceGen{id.Source, id.Gen}]; {
 	case reader == nil:
 		return sourceRecord{}
-	case reader.in.recovery == recoverByResume: // the tap resumes from its checkpoint, so Seq is the record's index
+	case reader.in.recovery == recoverByResume: // the tap skips no records, so the sequence number is the record's index
 		return sourceRecord{reader.in.number, int(id.Seq)}
 	default:
-		return sourceRecord{reader.in.number, reader.emitted[id.Seq]}
+		return sourceRecord{reader.in.number, reader.returnedIndexes[id.Seq]}
 	}
 }
 
@@ -291,7 +298,7 @@ func (r *Run) End(disk *fault.Mount, killed bool) {
 			continue
 		}
 		inc.stopped = true
-		for role, spool := range inc.spools {
+		for role, spool := range inc.spoolTaps {
 			hasOpenInput, hasUnreadOutput := spool.Holds()
 			inc.heldInput[role] = hasOpenInput || hasUnreadOutput
 		}

@@ -19,12 +19,13 @@ import (
 )
 
 const (
-	// DefaultSinkTime is the default time from a sink's write to its ack. Simulated taps emit their records in bursts, one
-	// every burstInterval. With this delay, most faults hit records which are stored but not yet acked, as they would
-	// under full load.
+	// DefaultSinkTime is the default time from a simulated sink's write to its ack. Simulated taps emit their records in
+	// bursts, one every burstInterval, so with this delay records are stored but not yet acked for most of the time. Most
+	// faults therefore hit such records, as they would under full load.
 	DefaultSinkTime = burstInterval * 3 / 4
-	// catchUpPeriod is how long after a delayed write further writes take no time, so that the sink keeps up with any rate.
-	catchUpPeriod = burstInterval / 8
+	// undelayedWritePeriod is how long writes are acked immediately after one whose ack was delayed. In this time the sink
+	// works off the records that have queued up, so that it keeps up with any rate.
+	undelayedWritePeriod = burstInterval / 8
 	// maxStoredLines limits the lines that all sinks of a run hold together, to a few hundred MiB.
 	maxStoredLines = 10_000_000
 )
@@ -42,26 +43,29 @@ func describeSink(r spec.Role) string {
 	return "a sink that may repeat lines"
 }
 
-// rejectFunc returns the checks by which the real sink rejects lines. It returns nil if the sink would get different
-// lines than in a real run, because the input is generated or a stub is upstream.
+// rejectFunc returns the checks by which the real sink of the named role rejects lines. It returns nil if the sink would
+// get different lines than in a real run. That is so if the user gave no sample input, or if the simulation has replaced
+// an upstream role with a stub that emits its input unchanged.
 func (p *Pipeline) rejectFunc(name string) connector.RejectFunc {
 	for upstream := range p.plan.Upstream(name) {
 		if p.implOf(upstream) == implPassThrough || !p.HasInput() {
 			return nil
 		}
 	}
+	// Simulated records may lack the headers of real ones. UnknownHeaders turns off the checks for a missing header or key.
 	reject, err := kinds.RejectFuncOf(p.File.Roles[name].Sink, kinds.UnknownHeaders)
-	if err != nil { // The sink's header refers to a variable that is not set.
+	if err != nil { // A header in the sink's settings refers to a variable that is not set.
 		return nil
 	}
 	return reject
 }
 
 // A sinkStore stands for the place, such as a file, to which a sink writes on one node. It holds the state that
-// survives a restart of the node. The lines themselves are kept in the Run.
+// survives a restart of the node. The lines themselves are kept in the Run, which represents one simulated execution
+// of the pipeline and outlives its nodes.
 type sinkStore struct {
-	seen           map[uint64][]byte // by source partition: the encoded set of stored record IDs, which weir uses to drop duplicates
-	slowWriteEndAt time.Time         // when the last write with a delay ended
+	dedupSets      map[uint64][]byte // by source partition: the encoded set of stored record IDs, which weir uses to drop duplicates
+	lastDelayEndAt time.Time         // when the last write with a delay ended
 }
 
 // A destination identifies where the lines that derive from one source record end up: in a role (a sink, or the input
@@ -69,8 +73,8 @@ type sinkStore struct {
 type destination struct {
 	role string
 	dead bool // the lines are dead letters of the role
-	// sourceRecord identifies the source record by the number of its partition (input) and its index there. It is zero for
-	// the output of a whole-input role, which derives from no single record.
+	// sourceRecord identifies the source record. Its field input numbers the taps' partitions from 1, and its field record
+	// is the index in that partition. Both are 0 for the output of a whole-input role, which derives from no single record.
 	sourceRecord
 }
 
@@ -78,12 +82,12 @@ type destination struct {
 type storedLines struct {
 	lines       []string
 	ids         map[stream.ID]string // by record: the name of the first sinkStore that received it
-	firstSource sourceGen            // the partition and generation of the first record
+	firstSource sourceGen            // the partition and generation in the ID of the first record that arrived
 
-	redelivered   int  // lines of records whose ID was already there
-	inOtherStore  int  // those redelivered lines that went to a different store
-	hasSeveralIDs bool // the source record has arrived from more than one source or generation
-	outOfOrder    bool // the role is ordered, but a later source record arrived before this one
+	redelivered       int  // lines of records whose ID was already there
+	inOtherStore      int  // those redelivered lines that went to a different store
+	hasSeveralSources bool // a later record's ID had another partition or generation than firstSource
+	outOfOrder        bool // the role is ordered, but a later source record arrived before this one
 }
 
 // isOrdered reports whether the lines at dest must arrive in the order in which their tap read them.
@@ -95,12 +99,12 @@ func (r *Run) isOrdered(dest destination) bool {
 // record whose ID is already there is dropped. The caller must hold r.mu.
 func (r *Run) storeRecordLocked(dest destination, record *stream.Record, store string, dedup bool) {
 	id := record.ID
-	id.Sum = hashRecord(record)
+	id.Sum = hashRecord(record) // Records with equal IDs but different contents do not count as duplicates.
 	source := sourceGen{id.Source, id.Gen}
-	stored := r.stored[dest]
+	stored := r.linesAt[dest]
 	if stored == nil {
 		stored = &storedLines{ids: make(map[stream.ID]string), firstSource: source}
-		r.stored[dest] = stored
+		r.linesAt[dest] = stored
 		if r.isOrdered(dest) {
 			key := orderedSource{dest.role, source}
 			stored.outOfOrder = id.Seq < r.highestSeq[key]
@@ -119,7 +123,7 @@ func (r *Run) storeRecordLocked(dest destination, record *stream.Record, store s
 		stored.lines = append(stored.lines, r.internLocked(line))
 	}
 	r.storedLineCount += len(lines)
-	stored.hasSeveralIDs = stored.hasSeveralIDs || stored.firstSource != source && dest.input > 0
+	stored.hasSeveralSources = stored.hasSeveralSources || stored.firstSource != source && dest.input > 0
 	if !known {
 		stored.ids[id] = store
 		r.lastProgressAt = time.Now()
@@ -141,8 +145,8 @@ func (r *Run) internLocked(b []byte) string {
 	return text
 }
 
-// recordDeadLetter stores a record that a node has reported as a dead letter.
-func (r *Run) recordDeadLetter(inc *incarnation, deadLetter *stream.Letter) {
+// storeDeadLetter stores a record that a node has reported as a dead letter.
+func (r *Run) storeDeadLetter(inc *incarnation, deadLetter *stream.Letter) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	src := r.sourceRecordLocked(deadLetter.Record.ID)
@@ -160,15 +164,16 @@ func (s *modelSink) traits() connector.SinkTraits {
 	return kinds.SinkTraits(s.run.pipeline.File.Roles[s.role].Sink)
 }
 
-// storeLocked returns the store of the sink's node, and the store's name. If the sink's path contains {node}, a new
-// node ID selects a new store. The caller must hold Run.mu.
+// storeLocked returns the store of the sink's node, and the store's name. A simulated node keeps its name for the whole
+// run, but may restart under a new ID. If the sink's path contains the placeholder {node}, which expands to that ID, the
+// node then gets a new store. The caller must hold Run.mu.
 func (s *modelSink) storeLocked() (*sinkStore, string) {
 	name := s.role + "/" + s.node.name
 	if t := s.traits(); strings.Contains(t.File+t.Directory, "{node}") {
 		name = s.role + "/" + string(s.node.id)
 	}
 	if s.run.stores[name] == nil {
-		s.run.stores[name] = &sinkStore{seen: make(map[uint64][]byte)}
+		s.run.stores[name] = &sinkStore{dedupSets: make(map[uint64][]byte)}
 	}
 	return s.run.stores[name], name
 }
@@ -177,11 +182,11 @@ func (s *modelSink) Load(_ context.Context, source uint64) ([]byte, error) {
 	s.run.mu.Lock()
 	defer s.run.mu.Unlock()
 	st, _ := s.storeLocked()
-	return bytes.Clone(st.seen[source]), nil
+	return bytes.Clone(st.dedupSets[source]), nil
 }
 
-// Write stores the records, and then delays the ack. If the write is abandoned after the records were stored, it still
-// succeeds, because the sink cannot take them back.
+// Write stores the records, and then delays the ack. weir cancels a write with health.ErrAbandoned if it ejects the node
+// and sends the records to another. If they were already stored, Write still succeeds, because it cannot take them back.
 func (s *modelSink) Write(ctx context.Context, records []stream.Record, seen stream.Seen) error {
 	stored := false
 	// Work runs the function under the faults that the scenario currently injects into this role.
@@ -223,7 +228,7 @@ func (ri roleInstance) touchDisk() error {
 
 // storeBatch stores the records and their dedup set, and returns how long the ack must be delayed.
 func (s *modelSink) storeBatch(records []stream.Record, seen stream.Seen) (time.Duration, error) {
-	r, repeats := s.run, s.traits().Repeats
+	r, duplicateRisk := s.run, s.traits().Repeats
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch {
@@ -235,21 +240,22 @@ func (s *modelSink) storeBatch(records []stream.Record, seen stream.Seen) (time.
 	st, name := s.storeLocked()
 	for i := range records {
 		src := r.sourceRecordLocked(records[i].ID)
-		r.storeRecordLocked(destination{s.role, false, src}, &records[i], name, repeats == connector.DuplicatesNever)
-		r.addEventLocked(check.EventSunk, s.node, s.role, src, &records[i]) // a sink has written the record
+		r.storeRecordLocked(destination{s.role, false, src}, &records[i], name, duplicateRisk == connector.DuplicatesNever)
+		// Add the write to the run's history. EventSunk means that a sink has written a record.
+		r.addEventLocked(check.EventSunk, s.node, s.role, src, &records[i])
 	}
-	// A sink that drops duplicates, at least on each node, stores the dedup set. seen is an update to that set: either a
-	// snapshot (Whole) or a delta.
-	if repeats >= connector.DuplicatesOnOtherNode {
+	// With DuplicatesOnOtherNode and with DuplicatesNever, which is greater, a sink stores the dedup set. seen is an update
+	// to that set: a snapshot if seen.Whole is set, and otherwise a delta.
+	if duplicateRisk >= connector.DuplicatesOnOtherNode {
 		if seen.Whole {
-			st.seen[seen.Source] = nil
+			st.dedupSets[seen.Source] = nil
 		}
-		st.seen[seen.Source] = append(st.seen[seen.Source], seen.Bytes...)
+		st.dedupSets[seen.Source] = append(st.dedupSets[seen.Source], seen.Bytes...)
 	}
-	if time.Since(st.slowWriteEndAt) < catchUpPeriod {
+	if time.Since(st.lastDelayEndAt) < undelayedWritePeriod {
 		return 0, nil
 	}
-	st.slowWriteEndAt = time.Now().Add(s.serviceTime)
+	st.lastDelayEndAt = time.Now().Add(s.serviceTime) // serviceTime is the simulated duration of one write.
 	return s.serviceTime, nil
 }
 

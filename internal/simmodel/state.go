@@ -18,19 +18,15 @@ import (
 // This file covers stateful roles in the simulator. It records their input, and explains why their output may differ
 // from that of the reference run, which has no faults.
 //
-// Each explanation is a differenceCause: a setting of the pipeline that, together with the run's faults, makes certain
-// differences legitimate. A cause has these fields:
+// The simulator compares the two runs separately for each source record at each role, or in that role's dead letters
+// (d.dead). Each mismatch is a difference d, in which d.Lost counts the missing lines. A difference is a violation unless
+// a differenceCause allows it. A cause is a setting of the pipeline that, together with the run's faults, makes certain
+// differences legitimate. Its Finding has a text and a remedy for the user, which are shown if the cause is marked as
+// reported. A cause also says whether it can lose data (Loses), and whether it can keep the pipeline from finishing
+// (mayBlock).
 //
-//   - Finding is the text and the remedy for the user. Its field Loses means that the setting can lose data.
-//   - allows reports whether the cause accounts for a difference.
-//   - reported puts the finding into the run's outcome.
-//   - mayBlock means that the cause may keep the pipeline from finishing.
-//
-// A difference d concerns the lines that one source record has produced at one role, or in that role's dead letters if
-// d.dead is set. d.Lost counts the missing lines. Run.endState describes the cluster at the end of the run, and its field
-// Stuck says why the pipeline did not finish, if it did not.
-//
-// The methods of Run in this file require Run.mu to be held.
+// Run.endState describes the cluster at the end of the run. Its field Stuck says why the pipeline did not finish, if it
+// did not. The methods of Run in this file require Run.mu to be held.
 
 // HasState reports whether a role is a whole-input role, an aggregate, or another stateful step.
 func (p *Pipeline) HasState(role string) bool { return p.plan.Kind(p.plan.StateOwner(role)).HasState() }
@@ -41,8 +37,9 @@ func (p *Pipeline) Copied(role string) bool { return p.plan.IsReplicated(role) }
 // Portable reports whether a node on another machine can take over the work of a role.
 func (p *Pipeline) Portable(role string) bool {
 	if r := p.File.Roles[role]; r.Tap != nil {
-		// Shared means that all nodes see the input. With recoverByRetry, clients resend it to any node.
-		return r.Shared || recoveryModeOf(r.Tap) == recoverByRetry // Shared means that all nodes see the input. With recoverByRetry, clients resend to any node.
+		// Another node can take over a tap if all nodes see its input (Shared), or if its clients resend unacked input to any
+		// node.
+		return r.Shared || recoveryModeOf(r.Tap) == recoverByRetry
 	}
 	return !p.HasState(role) || p.Copied(role)
 }
@@ -62,7 +59,8 @@ func (ri roleInstance) observeShards(open shardhost.Open) shardhost.Open {
 		if ri.run.pipeline.plan.Kind(ri.role) != plan.KindOperator {
 			return tap, input, nil
 		}
-		// The sink of an operator, a stateful step such as dedupe, must also keep the methods of StepSink.
+		// An operator is a stateful step such as dedupe. Its sink has the extra methods of StepSink, which the wrapper must
+		// still expose.
 		return tap, struct {
 			stream.Sink
 			state.StepSink
@@ -75,8 +73,8 @@ func (ri roleInstance) observeShards(open shardhost.Open) shardhost.Open {
 type passThroughStep struct{}
 
 func openPassThroughShard(st keyed.Store, shard shardhost.Shard) (stream.SpoolTap, stream.Sink, error) {
-	// Kept reports whether the store is durable.
-	return operator.New(st, passThroughStep{}, operator.Config{Role: shard.Role, Kept: shard.Kept, HasEdge: func(string) bool { return false }}) // Kept reports whether the store is durable.
+	// Kept is a function that tells the operator whether the shard's store is durable.
+	return operator.New(st, passThroughStep{}, operator.Config{Role: shard.Role, Kept: shard.Kept, HasEdge: func(string) bool { return false }})
 }
 
 func (passThroughStep) Apply(_ context.Context, tx *operator.Tx, records []stream.Record) error {
@@ -105,23 +103,25 @@ func (r *Run) stateLossCause(role string) (c *differenceCause) {
 		replicaLost := slices.ContainsFunc(r.endState.Shards, func(sh consensus.Shard) bool {
 			return sh.Role == role && sh.Owner.Node == inc.id && sh.Owner.Store != 0 && !r.isRunning(sh.Backup.Node)
 		})
-		// Anew means that the only node has restarted without a data directory, and has thus created a new cluster.
+		// The state is also lost if the only node has restarted without a data directory, and has thus started the cluster anew.
 		clusterReset := inc.ownedShard[role] && r.endState.Anew
-		// hadSpool means that the node buffered the input of a whole-input role, and heldInput that the buffer was not empty.
-		heldInput, hadSpool := inc.heldInput[role]
+		// inc.heldInput has an entry for each whole-input role that had a spool on this node. The entry is true if the spool
+		// still held input when the node stopped.
+		spoolHadInput, hadSpool := inc.heldInput[role]
 		if !replicaLost && !clusterReset && !hadSpool {
 			continue
 		}
 		isDownstream := r.downstreamOfRole(role)
 		c = r.describeStateLoss(inc, role)
-		// Only output that derives from state may differ. It descends from no input partition, so its d.input is 0.
+		// Only output that is computed from the state may differ. Such output descends from no single source record, which
+		// d.input, the number of the record's partition, shows by being 0.
 		c.allows = func(d *difference) bool {
-			// A shard that the Raft log knows is never restarted empty. The pipeline stops instead, so rows may be
-			// missing, but none may be wrong.
+			// After the loss of a spool or of the entire cluster, any difference is possible. A shard that the Raft log still lists
+			// is never restarted empty, however. The pipeline gets stuck instead, so lines may be missing, but none may be wrong.
 			return d.input == 0 && isDownstream(d) && (hadSpool || clusterReset || d.Lost > 0 && r.endState.Stuck != "")
 		}
 		c.mayBlock = true
-		c.Loses = heldInput || !hadSpool
+		c.Loses = spoolHadInput || !hadSpool
 		c.reported = c.Loses
 	}
 	return c
@@ -131,11 +131,12 @@ func (r *Run) stateLossCause(role string) (c *differenceCause) {
 // state the current one. Otherwise it returns nil.
 func (r *Run) outdatedStateCause() *differenceCause {
 	finding := Finding{Text: "a recovery has lost the last move of a role's state", Remedy: "recover on the node with the newest log", Loses: true}
-	// If the shard move that the log has lost was complete, the previous owner has deleted its replica.
+	// Suppose that the recovery has lost the log entry that moved a shard, so that the log names the previous owner again.
+	// That node's replica is either outdated or, if the move was complete, deleted. Each case has its own message.
 	outdated := strings.Contains(r.endState.Stuck, "outdated copy of its state") || strings.Contains(r.endState.Stuck, "the last copy of its state is lost")
 	switch {
 	case r.endState.Rewound && outdated: // the recovery has rolled the log back to before a change of a shard
-	case r.endState.Split && outdated: // split brain
+	case r.endState.Split && outdated: // split brain: voters have returned after the recovery, and extended their old log
 		finding.Text = "after a recovery, the old log and the new one have both moved a role's state"
 		finding.Remedy = "start the lost voters only where they reach the recovered node"
 	default:
@@ -155,15 +156,16 @@ func (r *Run) outdatedStateCause() *differenceCause {
 // describeStateLoss returns a cause that explains why the state of a role did not survive the incarnation inc.
 func (r *Run) describeStateLoss(inc *incarnation, role string) *differenceCause {
 	const inMemory = "loses its state when its node ends without a data directory"
-	// orCopy is a second remedy, which is to replicate the state.
-	orCopy := ", or " + r.pipeline.replicationRemedy(r.pipeline.declaredName(role))
+	// orReplicate is a second remedy, which is to replicate the state. It uses the role's name in the pipeline file
+	// (declaredName), since the plan may have generated the role.
+	orReplicate := ", or " + r.pipeline.replicationRemedy(r.pipeline.declaredName(role))
 	switch name := r.pipeline.declaredName(role); {
-	case inc.durable && r.pipeline.Copied(name) && len(r.cfg.Nodes[name]) > 1:
+	case inc.durable && r.pipeline.Copied(name) && len(r.cfg.Nodes[name]) > 1: // durable means that the node has a data directory.
 		return r.newRoleCause(role, "has lost the last copy of its state", "replace a lost node before the next one fails", nil)
 	case inc.durable:
-		return r.newRoleCause(role, "has its state only on the disk of "+inc.name, "keep its --data-dir on a disk that outlives the machine"+orCopy, nil)
+		return r.newRoleCause(role, "has its state only on the disk of "+inc.name, "keep its --data-dir on a disk that outlives the machine"+orReplicate, nil)
 	case !r.isNodeUp(inc.name):
-		return r.newRoleCause(role, inMemory, "give its node a --data-dir, on a disk that outlives the machine"+orCopy, nil)
+		return r.newRoleCause(role, inMemory, "give its node a --data-dir, on a disk that outlives the machine"+orReplicate, nil)
 	}
 	return r.newRoleCause(role, inMemory, dataDirRemedy, nil)
 }
@@ -177,14 +179,15 @@ func (r *Run) stateTimingCause(name string) *differenceCause {
 	}
 	upstream := p.Upstream(name)
 	inputs := slices.DeleteFunc(slices.Clone(r.inputs), func(in *inputPartition) bool { return !upstream[in.role] })
-	partitions := len(inputs) + p.ExtraPartitions(name) // ExtraPartitions counts those that come from the shards of upstream whole-input roles.
+	// A whole-input role upstream emits one partition for each of its shards, and ExtraPartitions counts the additional ones.
+	partitions := len(inputs) + p.ExtraPartitions(name)
 	isDownstream := r.downstreamOfRole(name)
 	switch traits := p.StepTraits(name); {
 	case traits.DropsRepeats && partitions > 1: // a dedupe step
 		const remedy = "give lines with one key to one partition, or choose one with min_by in an aggregate"
 		return r.newRoleCause(name, "passes whichever line of a key comes first from its partitions", remedy, func(d *difference) bool {
-			// Unless keys expire (Forgets), each key passes exactly once, so the number of lines directly downstream must not
-			// change.
+			// Unless the step forgets keys after some time, each key passes exactly once. The number of lines directly downstream
+			// must then be the same as in the reference run.
 			countIsFixed := !traits.Forgets && slices.ContainsFunc(p.OutEdges(name), func(e plan.OutEdge) bool { return e.To == d.role })
 			return isDownstream(d) && (!countIsFixed || d.dead || len(d.got.lines) == d.wantLines)
 		})

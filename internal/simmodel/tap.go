@@ -16,8 +16,8 @@ import (
 	"weir/stream"
 )
 
-// burstInterval is the time between two bursts of reads by a tap. One burst comes half an interval before each full
-// second, so that a fault at a full second hits records in flight.
+// burstInterval is the time between two bursts of reads by a tap. The bursts come at 0.1 s, 0.3 s and so on. A fault that
+// a scenario schedules for a full second thus comes shortly after a burst, and hits records in flight.
 const burstInterval = 200 * time.Millisecond
 
 // A recoveryMode says what happens to a tap's unacked records when its node dies.
@@ -39,7 +39,7 @@ func recoveryModeOf(tap *kinds.Tap) recoveryMode {
 	switch t := kinds.TapTraits(tap); {
 	case t.Resumes:
 		return recoverByResume
-	case t.Listens, t.Unserved: // the tap is a server, or no node serves it because clients push its records with "weir put"
+	case t.Listens, t.Unserved: // the tap is a server, or clients push its records with "weir put" (Unserved)
 		return recoverByRetry
 	}
 	return noRecovery
@@ -48,57 +48,59 @@ func recoveryModeOf(tap *kinds.Tap) recoveryMode {
 // An inputPartition is one partition of a modelTap, the simulator's stand-in for a real tap. Its content is the tap's
 // sample input, repeated as often as necessary. Run.mu protects the fields below the blank line.
 type inputPartition struct {
-	number       int // index in Run.inputs, plus 1
-	role         string
-	partition    string
-	node         string // the only node that sees the partition; empty if all nodes of the role do
-	recovery     recoveryMode
-	sample       []stream.Out // the example lines, or files, that stand for the tap's real input
-	numbered     bool         // each block (a record of several lines) has a header with the number of its first line
-	lineInterval time.Duration
-	burstLines   int // lines per burst
-	blockLines   int // lines per record
+	number         int // index in Run.inputs, plus 1
+	role           string
+	name           string
+	node           string // the only node that sees the partition; empty if all nodes of the role do
+	recovery       recoveryMode
+	sample         []stream.Out // the example lines, or files, that stand for the tap's real input
+	hasLineNumbers bool         // each block (a record of several lines) has a header with the number of its first line
+	lineInterval   time.Duration
+	burstLines     int // lines per burst
+	blockLines     int // lines per record
 
-	acked        []bool           // by record; its length is the number of records in the partition
+	acked        []bool           // whether each record is acked; its length is the number of records in the partition
 	next         int              // all records before this index have been read
 	openCount    uint64           // how many readers have opened the partition
 	clientTarget *partitionReader // with recoverByRetry: the reader to which the client currently sends
 }
 
 // partitionNodes returns one entry for each partition of a tap: the name of the only node that sees it, or "" if all
-// nodes of the role do.
-func (p *Pipeline) partitionNodes(role string, l Load) []string {
+// nodes of the role do. load.Nodes names the nodes of each role at the start of the run.
+func (p *Pipeline) partitionNodes(role string, load Load) []string {
 	switch r := p.File.Roles[role]; {
 	case len(p.samples[role]) == 0:
 		return nil
 	case recoveryModeOf(r.Tap) == recoverByRetry:
 		return []string{""}
-	case r.Shared: // all nodes of the tap see the same input
+	case r.Shared: // all nodes see the same input, which gets as many partitions as the pipeline file gives the role nodes
 		return make([]string, r.Nodes)
 	}
-	return l.Nodes[role]
+	return load.Nodes[role]
 }
 
-// createInputs creates the partitions of all taps. l gives the total rate in lines per second, which is divided evenly
-// among the partitions, and the duration of the input.
-func (p *Pipeline) createInputs(l Load) (all []*inputPartition) {
+// createInputs creates the partitions of all taps. load.Rate is the total rate in lines per second, which is divided
+// evenly among the partitions. load.Length is for how long the input keeps arriving.
+func (p *Pipeline) createInputs(load Load) (all []*inputPartition) {
 	for _, role := range p.declaredRoles() {
-		for i, node := range p.partitionNodes(role, l) {
+		for i, node := range p.partitionNodes(role, load) {
 			all = append(all, &inputPartition{
-				number: len(all) + 1, role: role, partition: fmt.Sprintf("%s/%d", role, i+1), node: node,
-				recovery: recoveryModeOf(p.File.Roles[role].Tap), sample: p.samples[role], numbered: p.File.Numbers(role), blockLines: 1,
+				number: len(all) + 1, role: role, name: fmt.Sprintf("%s/%d", role, i+1), node: node,
+				recovery: recoveryModeOf(p.File.Roles[role].Tap), sample: p.samples[role], hasLineNumbers: p.File.Numbers(role), blockLines: 1,
 			})
 		}
 	}
 	for _, in := range all {
-		in.lineInterval = time.Second * time.Duration(len(all)) / time.Duration(l.Rate)
+		in.lineInterval = time.Second * time.Duration(len(all)) / time.Duration(load.Rate)
 		in.burstLines = max(int(burstInterval/in.lineInterval), 1)
+		// The tap's framing, which the field Records names, says whether it emits single lines or blocks.
 		if p.File.Roles[in.role].Records == "block" {
 			longest := slices.MaxFunc(in.sample, func(a, b stream.Out) int { return len(a.Body) - len(b.Body) })
-			maxBytes := cmp.Or(p.File.Pipeline.RecordMax, stream.RecordBytesMax) / 2 // A program may emit more than it reads.
+			// Use only half the limit on the size of a record, since a program may emit more than it reads.
+			maxBytes := cmp.Or(p.File.Pipeline.RecordMax, stream.RecordBytesMax) / 2
 			in.blockLines = max(min(in.burstLines, maxBytes/(len(longest.Body)+1)), 1)
 		}
-		in.acked = make([]bool, max(int(l.Length/in.lineInterval)/in.blockLines, 1))
+		in.acked = make([]bool, max(int(load.Length/in.lineInterval)/in.blockLines, 1))
 	}
 	return all
 }
@@ -119,7 +121,7 @@ func (in *inputPartition) record(n int) stream.Out {
 		out.Body = append(append(out.Body, in.sample[(n*in.blockLines+i)%len(in.sample)].Body...), '\n')
 	}
 	out.Body = out.Body[:len(out.Body)-1]
-	if in.numbered {
+	if in.hasLineNumbers {
 		// HeaderAt gives the block's location in the input, as a line number.
 		out.Header = map[string]string{stream.HeaderAt: strconv.Itoa(n*in.blockLines + 1)}
 	}
@@ -127,7 +129,8 @@ func (in *inputPartition) record(n int) stream.Out {
 }
 
 // modelTap replaces a pipeline's tap on one simulated node. It emits the sample input at a fixed rate. After the death
-// of a node it behaves like the real connector, as described by its recoveryMode.
+// of a node it behaves like the real connector, as described by its recoveryMode. The embedded roleInstance holds the
+// role's name, the Run, and the incarnation of the node.
 type modelTap struct{ roleInstance }
 
 // Shared reports whether all nodes of the role see the same input.
@@ -138,13 +141,13 @@ func (t *modelTap) Replayable() bool {
 	return recoveryModeOf(t.run.pipeline.File.Roles[t.role].Tap) == recoverByResume
 }
 
-// Partitions lists the partitions that the node sees, or a single empty one if there are none. In the reference run,
-// which has no faults and only one node, that node sees all partitions.
+// Partitions lists the partitions that the node sees. If it sees none, the result names one partition without records.
+// In the reference run, which has no faults and only one node, that node sees all partitions.
 func (t *modelTap) Partitions(context.Context) (names []string, err error) {
 	for _, in := range t.run.inputs {
 		// cfg.Reference is the run to compare with, so it is nil in the reference run itself.
 		if in.role == t.role && (in.node == "" || in.node == t.node.name || t.run.cfg.Reference == nil) {
-			names = append(names, in.partition)
+			names = append(names, in.name)
 		}
 	}
 	if names == nil {
@@ -153,18 +156,19 @@ func (t *modelTap) Partitions(context.Context) (names []string, err error) {
 	return names, nil
 }
 
-func (t *modelTap) Open(_ context.Context, partition string, at stream.Position) (stream.Reader, error) {
+func (t *modelTap) Open(_ context.Context, partition string, position stream.Position) (stream.Reader, error) {
 	t.run.mu.Lock()
 	defer t.run.mu.Unlock()
+	// The partition without records is not in Run.inputs, so its reader keeps this empty inputPartition.
 	r := &partitionReader{roleInstance: t.roleInstance, in: new(inputPartition)}
-	if i := slices.IndexFunc(t.run.inputs, func(in *inputPartition) bool { return in.partition == partition }); i >= 0 {
+	if i := slices.IndexFunc(t.run.inputs, func(in *inputPartition) bool { return in.name == partition }); i >= 0 {
 		r.in = t.run.inputs[i]
 	}
 	switch {
 	case r.in.recovery == noRecovery:
 		r.next = r.in.next
-	case r.in.recovery == recoverByResume && len(at) > 0:
-		r.next = int(binary.BigEndian.Uint64(at))
+	case r.in.recovery == recoverByResume && len(position) > 0:
+		r.next = int(binary.BigEndian.Uint64(position))
 	}
 	r.in.openCount++
 	r.openNumber = r.in.openCount
@@ -184,9 +188,9 @@ type partitionReader struct {
 	in         *inputPartition
 	openNumber uint64 // 1 for the first reader that opened the partition, 2 for the second, and so on
 
-	next    int   // index of the next record
-	emitted []int // the indexes of the records returned so far, in order
-	closed  bool
+	next            int   // index of the next record
+	returnedIndexes []int // the indexes of the records returned so far, in order
+	closed          bool
 }
 
 func (r *partitionReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
@@ -227,12 +231,13 @@ func (r *partitionReader) nextRecord() (record int, delay time.Duration, err err
 	case in.recovery == recoverByRetry && !r.isClientTargetLocked():
 		return 0, burstInterval, nil
 	}
-	// A record becomes available at the burst in whose interval its first line falls.
+	// Time is divided into periods of burstInterval, each with its burst in the middle. A record becomes available at the
+	// burst of the period in which its first line is due.
 	due := (time.Duration(r.next*in.blockLines) * in.lineInterval).Round(time.Millisecond).Truncate(burstInterval) + burstInterval/2
 	if delay = due - time.Since(r.run.startedAt); delay > 0 {
 		return 0, delay, nil
 	}
-	r.emitted = append(r.emitted, r.next)
+	r.returnedIndexes = append(r.returnedIndexes, r.next)
 	r.next++
 	in.next = max(in.next, r.next)
 	return r.next - 1, 0, nil
@@ -253,8 +258,8 @@ func (r *partitionReader) isClientTargetLocked() bool {
 }
 
 // Done receives the ack of the record that ends at the given position.
-func (r *partitionReader) Done(at stream.Position, _ error) {
-	n := int(binary.BigEndian.Uint64(at)) - 1
+func (r *partitionReader) Done(position stream.Position, _ error) {
+	n := int(binary.BigEndian.Uint64(position)) - 1
 	r.run.mu.Lock()
 	defer r.run.mu.Unlock()
 	if r.node.stopped {
@@ -268,10 +273,10 @@ func (r *partitionReader) Done(at stream.Position, _ error) {
 	}
 }
 
-// addLineEvents adds an event for each line of a record to the history.
+// addLineEvents adds an event for each line of a record to the history. In these events, N identifies the reader.
 func (r *partitionReader) addLineEvents(kind check.EventKind, record int) {
 	for i := range uint64(r.in.blockLines) {
-		r.run.cfg.History.Add(check.Event{Kind: kind, Node: r.node.id, Record: r.in.firstLine(record) + i, N: r.openNumber, Text: r.in.partition})
+		r.run.cfg.History.Add(check.Event{Kind: kind, Node: r.node.id, Record: r.in.firstLine(record) + i, N: r.openNumber, Text: r.in.name})
 	}
 }
 

@@ -14,21 +14,25 @@ import (
 	"weir/topology"
 )
 
-// Adapt prepares a whole-input role (mode: whole), which spools all its input and then runs a program over it, for the
-// simulation. ri is that role on one simulated node, and ri.run is the Run, which records what all nodes have done.
+// Adapt changes the configuration of a whole-input role (mode: whole) so that the role can run in the simulation. Such a
+// role spools all its input, and then runs a program over it. ri is that role on one simulated node, and ri.run records
+// what all nodes have done in this simulated run.
 //
-// Adapt makes the spool's real files subject to the faults of the node's simulated disk. It also replaces the program
-// by a function that produces the result from the real step, the real program or the fixed reply of a mock. If the role
-// has none of these, the function returns its input.
+// Adapt makes the spool's real files subject to the faults of the node's simulated disk. It also replaces the program by
+// a function whose result depends on how the role is simulated. The function runs the built-in step, runs the user's real
+// program, or returns the fixed reply that one of the pipeline's tests gives as the role's mock. If none of these
+// applies, it returns its input.
 func (ri *roleInstance) Adapt(cfg *whole.Config) {
-	cfg.Disk = ri.node.disk.System()
-	// The role's work is either a Go function in this process (Print) or an external program (Run). Print takes
+	cfg.Disk = ri.node.disk.System() // System returns a disk of real files.
+	// The role's work is either a Go function in this process (cfg.Print) or an external program (cfg.Run). cfg.Print takes
 	// precedence, so setting it below replaces both.
 	builtinStep, program := cfg.Print, cfg.Run
-	// cfg.Node names the holder of the input, a node or a shard. NameOf strips the suffix that counts a node's restarts.
+	// cfg.Node names the node or the shard that holds the input. A simulated node may get a new ID at each restart, such as
+	// "work-1.3". NameOf reduces that to "work-1", which is the same in all runs.
 	nodeOrShard := check.NameOf(topology.NodeID(cfg.Node))
 	cfg.Print = func(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
-		text, err := io.ReadAll(stdin) // Virtual time stands still until this pipe has been drained.
+		// Read all the input first. stdin is a real pipe, and virtual time cannot advance until it has been drained.
+		text, err := io.ReadAll(stdin)
 		if err != nil {
 			return err
 		}
@@ -48,7 +52,8 @@ func (ri *roleInstance) Adapt(cfg *whole.Config) {
 }
 
 // runWholeProgram runs the real program of a whole-input role over input, outside the simulation's virtual time. It
-// returns the output, and also stores it for comparison with other runs.
+// returns the output. It also stores that, so that a comparison with the reference run can reveal a program that is not
+// deterministic.
 func (ri *roleInstance) runWholeProgram(ctx context.Context, nodeOrShard string, program whole.Run, input []byte) ([]byte, error) {
 	var files [2]*os.File
 	for i := range files {
@@ -78,38 +83,40 @@ func (ri *roleInstance) runWholeProgram(ctx context.Context, nodeOrShard string,
 	return text, nil
 }
 
-// observeStatefulRole wraps parts of built, so that the Run can record what input a stateful role receives and holds.
-// built.Shard is set if the role can keep its state in shards. It then always does, because all simulated nodes support
-// them. Otherwise the role has a spool, which its Sink writes and its Tap reads.
-func (ri roleInstance) observeStatefulRole(built *node.Role) {
-	if built.Shard != nil {
-		built.Shard = ri.observeShards(built.Shard)
+// observeStatefulRole wraps parts of nodeRole, so that ri.run can record what input a role with state receives and holds.
+// If nodeRole.Shard is set, the role keeps its state in shards, since all simulated nodes support them. Otherwise the role
+// has a spool, which its Sink writes and its Tap reads.
+func (ri roleInstance) observeStatefulRole(nodeRole *node.Role) {
+	if nodeRole.Shard != nil {
+		nodeRole.Shard = ri.observeShards(nodeRole.Shard)
 		return
 	}
-	if spool, ok := built.Tap.(stream.SpoolTap); ok {
-		ri.node.spools[ri.role] = spool
+	if spool, ok := nodeRole.Tap.(stream.SpoolTap); ok {
+		ri.node.spoolTaps[ri.role] = spool
 	}
-	if file, ok := built.Sink.(stream.FileSink); ok {
-		built.Sink = struct {
+	// The wrapper must keep the sink's optional FileSink methods, which the node looks for by type assertion.
+	if file, ok := nodeRole.Sink.(stream.FileSink); ok {
+		nodeRole.Sink = struct {
 			stream.Sink
 			stream.FileSink
-		}{&observedInput{Sink: built.Sink, roleInstance: ri}, file}
+		}{&observedInput{Sink: nodeRole.Sink, roleInstance: ri}, file}
 	}
 }
 
-// observedInput wraps the sink through which a stateful role receives its input. It records the input in the Run, and
-// applies the faults that the scenario injects into the node's work.
+// observedInput wraps the sink through which a role with state receives its input. It records the input in the simulated
+// run, and applies the faults that the scenario injects into the node's work.
 type observedInput struct {
 	stream.Sink
 	roleInstance
 	sharded bool // the input goes to a shard's store, whose files are not on the simulated disk
 }
 
-// Write records the input before passing it on, because the role may keep part of a write that fails.
+// Write records the input before passing it on. Even a write that fails may leave some records in the role's state, so
+// all of them must count as input.
 func (in *observedInput) Write(ctx context.Context, records []stream.Record, seen stream.Seen) error {
 	return in.faults.Work(ctx, func() error {
-		// Since the store bypasses the simulated disk, imitate the delay of a sync here. Skip that if the disk is full or hung,
-		// which StateDisk reports as an error, because the store detects those faults itself.
+		// The shard's store bypasses the simulated disk, so imitate the delay of a sync here. Skip that if the disk is full or
+		// hung, in which case StateDisk returns an error. The store calls StateDisk too, and handles those faults itself.
 		if in.sharded && in.node.disk.StateDisk() == nil {
 			in.node.disk.AwaitSync()
 		}
@@ -117,8 +124,8 @@ func (in *observedInput) Write(ctx context.Context, records []stream.Record, see
 		r.mu.Lock()
 		for i := range records {
 			src := r.sourceRecordLocked(records[i].ID)
-			// Record the lines as input of the role. The arguments mean that they are not dead letters (false), that they belong to
-			// no sink's store (""), and that a record with a known ID is dropped (true).
+			// Count the record's lines as input of the role. In the destination, false means that they are not dead letters. The last
+			// two arguments say that no sink's storage is involved, and that a record whose ID was seen before is ignored.
 			r.storeRecordLocked(destination{in.role, false, src}, &records[i], "", true)
 			// EventSunk is the history's event for a record that a sink writes.
 			r.addEventLocked(check.EventSunk, in.node, in.role, src, &records[i])

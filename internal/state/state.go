@@ -1,12 +1,14 @@
 // Package state defines the contract between a node and a role that keeps state, such as an aggregate, a dedupe
-// step or a program with `mode: whole`. Such a role has two halves: an input that stores records like a sink, and taps
-// that read its output.
+// step or a program with `mode: whole`. Such a role has two halves. Its input stores records, like a sink. Its stored
+// output is then read back by taps, as if it came from outside the pipeline. The state may be divided into partitions,
+// such as shards, and each partition has its own tap.
 //
 //	records ──> Input ──> one commit: the records' IDs, the state, the output ──> a tap for each partition ──> records
 //
-// Because of the single commit, a record takes effect exactly once, and an output has the same ID no matter which
-// incarnation of the role emits it. Package operator follows this scheme exactly. A whole-input role first commits its
-// input together with the IDs, and later commits each result before it emits any part of it.
+// A record's ID is committed together with its effect, so a redelivered record is recognized and takes effect exactly
+// once. An output is emitted only after it is committed, so it has the same ID no matter which incarnation of the role
+// emits it. Package operator follows this scheme exactly. A whole-input role first commits its input together with the
+// IDs, and later commits each result before it emits any part of it.
 //
 // There are two implementations: replicated shards (package shardhost) and local spool files (NewSpoolRole). The
 // contract does not cover their storage formats: see DESIGN.md.
@@ -30,8 +32,8 @@ type Input interface {
 	Begin(ctx context.Context) error
 	// Run does the input's background work until ctx is done or that work fails. It must be called after Begin.
 	Run(ctx context.Context) error
-	// TakeLate sets whether the input accepts records that arrive after their source record was acked, as they can over a
-	// lossy edge. See [stream.SinkHandler].
+	// TakeLate sets whether the input accepts records that arrive after their source record was acked. That can happen
+	// downstream of a lossy edge, because the tap does not wait for the records on such an edge. See [stream.SinkHandler].
 	TakeLate(on bool)
 	// Handlers returns the handler of each partition, for its statistics. It may return none until Begin has returned.
 	Handlers() []*stream.SinkHandler
@@ -49,8 +51,9 @@ type Role interface {
 	// Tap returns the tap that reads the output of a partition. It may return nil until Begin has returned.
 	Tap(partition string) stream.SpoolTap
 
-	// Kept reports whether the state is durable, so that it survives a restart of the node. This method and the next five
-	// have the same names as in [stream.SpoolTap], and combine the results of all partitions.
+	// The methods from Kept to Cut are those of the partitions' taps ([stream.SpoolTap]), combined over all partitions.
+	//
+	// Kept reports whether the state is durable, so that it survives a restart of the node.
 	Kept() bool
 	// Waits returns the pending work for status output: the size of the queued input, a description of when it will be
 	// processed, and any error that is being retried.
@@ -59,13 +62,14 @@ type Role interface {
 	Late() <-chan struct{}
 	// Holds reports the unfinished work: whether input is still being collected, and whether output is yet to be read.
 	Holds() (openInput, unreadOutput bool)
-	// Periodic reports whether the role produces output before its input ends.
+	// Periodic reports whether the role divides its input into periods of time, and produces a result for each, instead of
+	// one when the input ends.
 	Periodic() bool
 	// Cut ends the current period of a periodic role, so that the result for the input so far is produced.
 	Cut()
 
-	// Movable reports whether the orchestrator may assign the state to another node. If so, the partitions have the
-	// names that the Raft log gives them.
+	// Movable reports whether the orchestrator may assign the state to another node. If so, the partitions are named after
+	// shards in the Raft log. Otherwise they are named after this node.
 	Movable() bool
 	// Stalled describes what the state has been waiting for unusually long, such as a full disk, or returns "".
 	Stalled() string
@@ -83,8 +87,8 @@ type Watermark struct {
 	Late   uint64    // how many lines have arrived too late for their window
 }
 
-// StepSink is the set of methods that the sink half of a stateful step has in addition to those of a stream.Sink.
-// A wrapper around such a sink must embed it.
+// StepSink is the set of extra methods of a stream.Sink that stores the input of a stateful step, such as dedupe. They
+// are found by a type assertion, so a wrapper around such a sink must embed StepSink too.
 type StepSink interface {
 	stream.HandlerRunner // Run works in the background, and its error fails the pipeline.
 	fieldpath.MissingCounter
@@ -95,11 +99,11 @@ type StepSink interface {
 	// Dropped is as in Role.
 	Dropped() uint64
 
+	// The methods from here on are for the [stream.SinkHandler] that writes to the sink. It uses them to collect the step's
+	// dead letters, and to delay the acks of the step's input until the output is acked.
+	//
 	// Prepare is called before each Write. origins says where each record comes from in the pipeline's input, and
 	// canDeadLetter whether dead letters can be stored.
-	//
-	// A [stream.SinkHandler] calls Prepare and the methods below it, to collect the step's dead letters and to delay the
-	// acks of its input until the output is acked.
 	Prepare(origins []string, canDeadLetter bool)
 	// Failed returns the lines of a written record that must become dead letters.
 	Failed(stream.ID) (stream.FailedLines, error)

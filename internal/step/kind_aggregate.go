@@ -16,23 +16,23 @@ import (
 
 // aggregateKind declares the aggregate step, which groups lines and computes one row per group.
 //
-// The step normally runs in two phases. First, combineProcessor turns each record into partial results. Then a second,
-// generated role reduces those to rows. With a window over unbounded input, the step runs as a single stateful
-// windowOperator instead.
+// The step normally runs in two phases, like the combiner and the reducer of MapReduce. First, combineProcessor turns
+// each record into partial results. Then a second role, which weir adds to the pipeline, reduces those to rows. With a
+// window over unbounded input, the step runs as a single stateful windowOperator instead.
 var aggregateKind = Kind{
 	Name: "aggregate",
 	Keys: func(s *Settings) configkey.Set {
 		return configkey.Set{"aggregate": aggregateType.Bind(&s.Aggregate, configkey.InvalidatesState, "Groups lines and gives a row for each group.")}
 	},
-	// Refuses lists the YAML keys that a role with this step may not have. Keeps is the word for the step's state in
-	// messages to the user.
+	// A role with this step is rejected if it also has the key "order".
 	Refuses: []RejectedKeys{{Keys: []string{"order"}, Why: "the result of an aggregate does not depend on the order of its lines"}},
-	Keeps:   "windows",
-	isSet:   func(s *Settings) bool { return s.Aggregate != nil },
-	traits:  aggregateTraits,
+	// Messages to the user call the step's state "windows".
+	Keeps:  "windows",
+	isSet:  func(s *Settings) bool { return s.Aggregate != nil },
+	traits: aggregateTraits,
 	// sourceUsage reports whether the step's jq filters use $meta or input_filename, which tell where a line came from.
-	// fieldsRead reports which fields they read.
 	sourceUsage: func(s *Settings) jq.SourceUsage {
+		// Most filters use neither. Search the text of the settings for those names first, to avoid compiling.
 		if mayUseSource(fmt.Sprint(s.Aggregate, s.Aggregate.Window)) {
 			if a, err := aggregate.Compile(*s.Aggregate); err == nil {
 				return a.SourceUsage()
@@ -40,14 +40,15 @@ var aggregateKind = Kind{
 		}
 		return jq.SourceUsage{}
 	},
+	// fieldsRead reports which fields of the input lines the filters read.
 	fieldsRead: func(s *Settings) jq.FieldUsage {
 		if a, err := aggregate.Compile(*s.Aggregate); err == nil {
 			return a.Reads()
 		}
 		return jq.FieldUsage{}
 	},
-	// stateSettings returns the settings that the stored state depends on. It clears the window's late and idle settings,
-	// which may change between runs.
+	// stateSettings returns the settings that the stored state depends on. It clears the window's settings "late" and
+	// "idle", which may change between runs.
 	stateSettings: func(s Settings) Settings {
 		a, w := *s.Aggregate, *s.Aggregate.Window
 		w.Late = 0
@@ -63,8 +64,10 @@ var aggregateKind = Kind{
 			return nil, err
 		}
 		a.SetWarningLogger(cfg.Log.With("role", cfg.Role)) // for warnings about strings that look like numbers
-		cfg.fieldCounter = a                               // a counts the lines in which each field is null or missing
-		gctune.LimitHeapGrowth()                           // This node also reduces the partial results, whose hash table may be most of the heap.
+		cfg.fieldCounter = a                               // a counts, for each input field, the lines in which it is null or missing
+		// This node also reduces the partial results, in a hash table that may make up most of the heap. Keep the garbage
+		// collector from letting such a heap double.
+		gctune.LimitHeapGrowth()
 		return func() lineProcessor { return &combineProcessor{Combiner: a.NewCombiner()} }, nil
 	},
 }
@@ -73,12 +76,12 @@ var aggregateKind = Kind{
 const portLate = "late"
 
 func aggregateTraits(s *Settings) Traits {
-	// Sums marks the step as two-phase. Without grouping keys, all lines form one group.
+	// Sums marks the step as an aggregate, with its two phases. Without fields in "by", all lines form one group.
 	t := Traits{ReadsJSON: true, Sums: true, OneGroup: len(s.Aggregate.By) == 0}
 	if w := s.Aggregate.Window; w != nil {
 		t.Ports = []string{portLate}
-		// Live means that the window is meant for unbounded input. That is inferred from the settings late (the allowed
-		// lateness) and idle (the timeout for silent partitions), which apply only to such input.
+		// Live means that the window is meant for unbounded input. That is inferred from two settings which apply only to such
+		// input: "late", the allowed lateness, and "idle", the timeout for partitions without new lines.
 		t.Window = &Window{Live: w.HasLate || w.Late+w.Idle > 0, Idle: w.Idle, Sessions: w.Gap > 0}
 	}
 	return t
@@ -86,8 +89,9 @@ func aggregateTraits(s *Settings) Traits {
 
 var aggregateType = configkey.NewType(aggregateKeys(new(aggregate.Spec), nil).Schema(), readAggregate)
 
-// aggregateKeys returns the YAML keys of an aggregate. Decoding preserves the order of the fields in the file, and
-// records each field's expression in expressions, by field name, so that a compile error can point to its position.
+// aggregateKeys returns the YAML keys of an aggregate. "by" and "into" each map the fields of the output rows to
+// expressions. Decoding preserves the order of those fields. It also records each expression in expressions, by field
+// name, so that a compile error can point to its position in the file.
 func aggregateKeys(a *aggregate.Spec, expressions map[string]kind.Expression) configkey.Set {
 	fields := func(example string) configkey.Type[[]aggregate.Field] {
 		return configkey.NewType(configkey.MapOf(configkey.TextSchema), func(d *configkey.Decoder, n configkey.Node,
@@ -101,7 +105,8 @@ func aggregateKeys(a *aggregate.Spec, expressions map[string]kind.Expression) co
 				}
 				e, err := kind.ReadExpression(d, v, key+" "+name)
 				expressions[name] = e
-				// Warn if a condition inside the expression has = in place of ==. false says that e itself is not a condition.
+				// Warn if a condition inside the expression has = in place of ==. The argument false says that the expression as a
+				// whole is not a condition.
 				e.WarnOfAssignment(d, false)
 				all = append(all, aggregate.Field{Name: name, Expr: e.Text})
 				return err
@@ -128,9 +133,9 @@ func windowType(expressions map[string]kind.Expression) configkey.Type[*aggregat
 		length := kind.SpanType(time.Millisecond)
 		return configkey.Set{
 			"time": filter.Bind(&w.Time, configkey.InvalidatesState, "A jq filter that gives the time of a line: RFC 3339, or seconds since 1970."),
-			"size": calendarSpanType(w, &w.Months).Bind(&w.Size, configkey.InvalidatesState,
+			"size": calendarDurationType(w, &w.Months).Bind(&w.Size, configkey.InvalidatesState,
 				"The length of a window, as in 1m, 1d, 1w (from Monday) or 1mo (a calendar month)."),
-			"step": calendarSpanType(w, &w.StepMonths).Bind(&w.Step, configkey.InvalidatesState,
+			"step": calendarDurationType(w, &w.StepMonths).Bind(&w.Step, configkey.InvalidatesState,
 				"The time between the starts of overlapping windows. It must divide size (default: size)."),
 			"gap":  length.Bind(&w.Gap, configkey.InvalidatesState, "In place of size: a session ends when its group has had no line for so long."),
 			"zone": configkey.Text.Bind(&w.Zone, configkey.InvalidatesState, "The time zone by whose clock windows begin (default: UTC)."),
@@ -175,10 +180,14 @@ func readAggregate(d *configkey.Decoder, n configkey.Node, key string) (*aggrega
 // a record.
 type combineProcessor struct {
 	*aggregate.Combiner
-	flushesEachLine bool // every line gets partial results of its own, to find one whose result is too large
+	// flushesEachLine makes the processor emit the partial results after every line, instead of once per record. That shows
+	// which line has a result that is too large.
+	flushesEachLine bool
 }
 
-// processLine adds a line to its groups. The partial results normally stay in the Combiner until the record ends.
+// processLine adds a line to its groups. The partial results normally stay in the Combiner until the record ends. w is
+// the part of a step that splits a record into lines and collects the output. It is unrelated to the workers that run
+// programs.
 func (c *combineProcessor) processLine(ctx context.Context, w *worker, line []byte) error {
 	err := c.Add(ctx, line)
 	if err != nil || !c.flushesEachLine {
@@ -188,7 +197,7 @@ func (c *combineProcessor) processLine(ctx context.Context, w *worker, line []by
 	if size := longestLineLen(text[len(w.defaultOutput.text):]); size > w.cfg.RecordMax {
 		return outputTooLongError(size, w.cfg.RecordMax)
 	}
-	w.extendOutput(w.defaultOutput, text, 0) // partial results have no line numbers
+	w.extendOutput(w.defaultOutput, text, 0) // Count 0 added lines, because partial results get no line numbers.
 	return nil
 }
 

@@ -1,7 +1,8 @@
 package step
 
-// This file detects windows that are emitted by more than one run. With bounded input, every run emits all of its
-// windows. If a later run reads more lines for one of them, that window gets a second row, and the user must be warned.
+// This file detects windows that are emitted by more than one run. An aggregate emits one row of results for each window
+// and group. With bounded input, every run emits all of its windows when the input ends. If a later run reads more lines
+// for one of them, the output gets a second row for that window instead of an updated one, and the user must be warned.
 
 import (
 	"cmp"
@@ -10,17 +11,19 @@ import (
 	"sort"
 )
 
-// maxStoredWindows is the number of windows that are stored. Those that end last are kept. Each takes 24 bytes.
+// maxStoredWindows is how many windows are remembered for the next run. Those that end last are kept. Each takes 24 bytes.
 const maxStoredWindows = 1 << 16
 
-// windowSpan identifies a window as the interval [Start, End). For a session window, that is its time range within one
-// group of the aggregate. Fixed windows are numbered consecutively, and window n is [n, n+1) for all groups.
+// windowSpan identifies a window as the interval [Start, End). An aggregate has one of two kinds of windows:
+//
+//   - A session window ends when the lines of a group pause. Its span is its time range, within that group.
+//   - Fixed windows are the same for all groups. They are numbered consecutively, and window n has the span [n, n+1).
 type windowSpan struct {
-	Group      uint64 // hash of the group key
+	Group      uint64 // hash of the values by which the aggregate groups its lines
 	Start, End int64
 }
 
-const spanBytes = 3 * 8
+const encodedSpanBytes = 3 * 8
 
 func (s windowSpan) compare(other windowSpan) int {
 	return cmp.Or(cmp.Compare(s.Group, other.Group), cmp.Compare(s.Start, other.Start))
@@ -38,7 +41,7 @@ type EmittedWindows struct {
 // ParseEmittedWindows decodes the result of Bytes. Corrupt data yields fewer windows and no error, since the worst
 // outcome is a missed warning.
 func ParseEmittedWindows(stored []byte) *EmittedWindows {
-	e := &EmittedWindows{previous: make([]windowSpan, min(len(stored)/spanBytes, maxStoredWindows))}
+	e := &EmittedWindows{previous: make([]windowSpan, min(len(stored)/encodedSpanBytes, maxStoredWindows))}
 	_, _ = binary.Decode(stored, binary.BigEndian, e.previous) // cannot fail: the slice was sized to fit
 	slices.SortFunc(e.previous, windowSpan.compare)
 	return e
@@ -49,10 +52,12 @@ func (e *EmittedWindows) add(s windowSpan) {
 	if len(e.current) > 0 && e.current[len(e.current)-1] == s {
 		return
 	}
-	next := sort.Search(len(e.previous), func(i int) bool { return e.previous[i].compare(windowSpan{Group: s.Group, Start: s.End}) >= 0 })
-	if next > 0 && e.previous[next-1].Group == s.Group && e.previous[next-1].End > s.Start {
+	// Find the first earlier window that starts at or after the end of s. Only the one before it needs to be checked.
+	firstAfter := sort.Search(len(e.previous), func(i int) bool { return e.previous[i].compare(windowSpan{Group: s.Group, Start: s.End}) >= 0 })
+	if firstAfter > 0 && e.previous[firstAfter-1].Group == s.Group && e.previous[firstAfter-1].End > s.Start {
 		e.repeated++
 	}
+	// Bound the memory. Letting the list grow to twice the limit makes the sorting rare.
 	if len(e.current) == 2*maxStoredWindows {
 		e.current = latestSpans(e.current)
 	}

@@ -23,11 +23,11 @@ func TestEmittedWindowsDetectsRepeats(t *testing.T) {
 }
 
 func FuzzParseEmitted(f *testing.F) {
-	f.Add(make([]byte, spanBytes+1))
+	f.Add(make([]byte, encodedSpanBytes+1))
 	f.Fuzz(func(t *testing.T, stored []byte) {
 		e := ParseEmittedWindows(stored)
 		e.add(windowSpan{1, 2, 3})
-		if got := len(e.Bytes()); got > maxStoredWindows*spanBytes {
+		if got := len(e.Bytes()); got > maxStoredWindows*encodedSpanBytes {
 			t.Errorf("it stores %d bytes", got)
 		}
 	})

@@ -11,19 +11,18 @@ import (
 	"weir/stream"
 )
 
-// A Total is the reducer of an aggregate step, which runs in two phases. The first phase turns each record into partial
-// results, and the Total merges those into the final rows once the input has ended.
+// A Total computes the final rows of an aggregate step, which runs in two phases like MapReduce. The first phase turns each
+// record into partial results, which are stored. The Total is the reduce phase: it merges them once the input has ended.
 type Total struct {
-	// Format is a fingerprint of the settings on which the partial results depend: their JSON encoding.
+	// Format is the JSON encoding of the aggregate's settings. It is stored with the partial results, which depend on them.
 	Format string
-	// Reads is the compatibility check: it reports whether partial results stored under another Format can be reduced. They
-	// can if only the window's allowed lateness or idle timeout differs.
+	// Reads reports whether this Total can read partial results that were stored under another Format. It can if the formats
+	// differ only in the window's settings "late" and "idle", which merely say how long to wait for more lines.
 	Reads func(format string) bool
-	// AddUp is the reduce function. It merges partial results into rows, and spills the groups that do not fit in memory to
-	// files in dir.
+	// AddUp merges partial results into rows. It spills the groups that do not fit in memory to files in dir.
 	AddUp func(ctx context.Context, partials io.Reader, rows io.Writer, dir string) error
-	// AddUpWindows is the reduce function of a windowed aggregate. It works like AddUp, and also adds the time window of each
-	// row to emitted, the set of windows whose rows this run or an earlier one has emitted.
+	// AddUpWindows is like AddUp, for an aggregate over time windows. It also adds the window of each row to emitted. That set
+	// is kept across runs, so that weir can warn if a second run emits rows for a window that an earlier run has emitted.
 	AddUpWindows func(ctx context.Context, partials io.Reader, rows io.Writer, dir string, emitted *EmittedWindows) error
 }
 
@@ -44,9 +43,10 @@ func NewTotal(s *Settings, recordMax int) (Total, error) {
 			emitted.add(windowSpan{groupHash.Sum64(), start, end})
 		})
 	}
-	isCompatible := func(format string) bool {
+	isCompatible := func(storedFormat string) bool {
 		var previous aggregate.Spec
-		windowed := json.Unmarshal([]byte(format), &previous) == nil && previous.Window != nil && s.Aggregate.Window != nil
+		windowed := json.Unmarshal([]byte(storedFormat), &previous) == nil && previous.Window != nil && s.Aggregate.Window != nil
+		// StateFormat encodes only the settings on which stored state depends, which excludes "late" and "idle".
 		return windowed && StateFormat(&Settings{Aggregate: &previous}) == StateFormat(s)
 	}
 	return Total{Format: string(format), Reads: isCompatible, AddUp: a.Reduce, AddUpWindows: reduceWindows}, nil

@@ -21,18 +21,17 @@ import (
 // parallel.
 const maxRowBlockBytes = 64 << 10
 
-// windowOperator runs a windowed aggregate over unbounded input. It connects window.Windows, which holds the open
-// windows and the watermark, to the operator runtime: Apply feeds it lines, and Advance turns the results of closed
-// windows, one row for each group, into records.
+// windowOperator runs a windowed aggregate over unbounded input. The embedded window.Windows holds the open windows and
+// the watermark. Apply adds lines to them, and Advance turns the results of closed windows, one row for each group, into
+// records.
 //
-// A line is late if its window has already closed, and then leaves through portLate. The operator has one worker, a
-// helper that splits records into lines and calls processLine with each.
+// A line is late if its window has already closed. Such a line leaves through the port "late" (portLate).
 type windowOperator struct {
 	*window.Windows
 	fieldpath.MissingCounter
 	cfg         *Config
-	worker      *worker
-	lateHasEdge bool // an edge is connected to portLate
+	worker      *worker // splits records into lines, and calls processLine with each; it runs no program
+	lateHasEdge bool    // an edge is connected to portLate
 }
 
 func newWindowOperator(cfg *Config) (operator.Operator, error) {
@@ -53,7 +52,7 @@ func (op *windowOperator) Apply(ctx context.Context, tx *operator.Tx, rs []strea
 	op.SetNow(time.Now())
 	err := workerGroup{op.worker}.forEach(ctx, len(rs), func(w *worker, i int) error {
 		op.BeginRecord(ctx, &rs[i])
-		return w.processRecord(ctx, lateDestination{txDestination{tx}}, rs, i)
+		return w.processRecord(ctx, lateLineDestination{txDestination{tx}}, rs, i)
 	})
 	if err != nil {
 		return err
@@ -73,14 +72,14 @@ func (op *windowOperator) processLine(ctx context.Context, w *worker, line []byt
 
 // Advance implements operator.Operator. It moves the watermark, and emits some of the rows of closed windows.
 func (op *windowOperator) Advance(ctx context.Context, tx *operator.Tx) (more bool, err error) {
-	// An upstream window attaches its encoded watermark, here called a stamp, to the positions of its output. Collect the
-	// newest stamp of each source.
+	// If an upstream role is a windowed aggregate too, it annotates the positions of its output with its own watermark (see
+	// rowBatcher.Annotate). Each low-water mark carries such a position. Stamps collects these annotations, by source.
 	input := window.AdvanceInput{Now: time.Now(), Ended: tx.InputEnded(), Stamps: make(map[uint64][]byte)}
 	for _, m := range tx.LowWaterMarks() {
 		input.Stamps[m.Source] = operator.AnnotationOf(m.Position)
 	}
-	// A partition that is silent for Window.Idle no longer holds the watermark back. cfg.Flow reports the records in flight,
-	// so that a partition whose lines are only delayed does not count as silent.
+	// A partition that sends nothing for the duration Window.Idle no longer holds the watermark back. A partition whose lines
+	// are only delayed must still do so. cfg.Flow tells the two apart by reporting which records are in flight to this role.
 	if op.cfg.Flow != nil && op.cfg.Aggregate.Window.Idle > 0 {
 		input.Flow = op.cfg.Flow()
 	}
@@ -98,7 +97,8 @@ func (op *windowOperator) Watermark() *state.Watermark {
 	return &state.Watermark{Time: st.Watermark, HeldBy: st.HeldBy, Silent: st.Silent, Late: st.Late}
 }
 
-// WarnOfLoss warns if any window is still open. It is called when the role stops and its store is not durable.
+// WarnOfLoss warns that the lines in the open windows, if there are any, are about to be lost. It is called when the role
+// stops and its store is not durable.
 func (op *windowOperator) WarnOfLoss() {
 	if op.Status().Open {
 		op.cfg.Log.Warn("open windows have no rows yet, and end with this process: --data-dir keeps them", "role", op.cfg.Role)
@@ -112,7 +112,8 @@ func (op *windowOperator) deadLetterRow(ctx context.Context, tx *operator.Tx, ro
 		header := map[string]string{stream.HeaderRole: op.cfg.Role, stream.HeaderAttempts: "1", stream.HeaderReason: fmt.Sprintf("%.500v", reason)}
 		tx.Emit(stream.Out{Body: row[:min(len(row), op.cfg.RecordMax)], Header: header, Port: stream.PortDead})
 		return nil
-	case op.cfg.DeadRow == nil: // this node has no dead letter store in which to put the row
+	// cfg.DeadRow puts the row into this node's dead letter store. It is nil if the node has no such store.
+	case op.cfg.DeadRow == nil:
 		return stream.Poison(reason)
 	}
 	return op.cfg.DeadRow(ctx, row, reason)
@@ -144,7 +145,8 @@ func (b *rowBatcher) EmitRow(line []byte, header string, tooLarge error) error {
 	return nil
 }
 
-// Annotate attaches this role's encoded watermark to its output, after the rows so far, for downstream windows.
+// Annotate attaches this role's encoded watermark to the positions of its output, starting after the rows emitted so far.
+// A windowed aggregate downstream reads it there.
 func (b *rowBatcher) Annotate(annotation []byte) {
 	b.flush()
 	b.tx.Annotate(annotation)
@@ -162,30 +164,32 @@ func (b *rowBatcher) flush() {
 	b.text = b.text[:0]
 }
 
-// lateDestination is the destination of late lines. It strips the headers that identify their upstream partition,
-// because a downstream window must treat this role as their source.
-type lateDestination struct{ txDestination }
+// lateLineDestination receives the late lines from the worker, and emits them in the current transaction. For a windowed
+// aggregate downstream, these lines come from this role, like its rows. The headers that would attribute them to an
+// upstream partition or window are therefore removed. The header with the file name stays, for jq filters that use it.
+type lateLineDestination struct{ txDestination }
 
-func (d lateDestination) emit(ctx context.Context, i int, out stream.Out) error {
+func (d lateLineDestination) emit(ctx context.Context, i int, out stream.Out) error {
 	out.Header = maps.Clone(out.Header)
 	maps.DeleteFunc(out.Header, func(name, _ string) bool { return brokermsg.IsOriginHeader(name) && name != brokermsg.HeaderFile })
 	return d.txDestination.emit(ctx, i, out)
 }
 
-// windowFeedDestination is the destination of a stateful step that is upstream of a window. The window must know the
-// original partition of each line, so every output gets brokermsg.HeaderSource. If the headers would exceed their limits,
-// the line numbers are dropped first.
-type windowFeedDestination struct {
+// sourceTaggingDestination emits the outputs of a stateful step, such as dedupe, that is upstream of a windowed aggregate.
+// To compute its watermark, the aggregate must know which partition each line was read from. The step's outputs have new
+// IDs that do not show this, so each of them gets the header brokermsg.HeaderSource.
+type sourceTaggingDestination struct {
 	txDestination
 	records []stream.Record
 	header  map[string]string // reused across calls
 }
 
-func (d *windowFeedDestination) emit(ctx context.Context, i int, out stream.Out) error {
+func (d *sourceTaggingDestination) emit(ctx context.Context, i int, out stream.Out) error {
 	clear(d.header)
 	maps.Copy(d.header, out.Header)
 	d.header[brokermsg.HeaderSource] = window.SourceHeader(&d.records[i])
-	// The zeros ask whether the headers fit as they are, with none added. stream.HeaderAt holds the line numbers.
+	// A record's headers are limited in number and size. If they exceed the limits, make space by dropping stream.HeaderAt,
+	// which holds the input line numbers for error messages. The zeros say that no further headers are to be added.
 	if !headersFit(d.header, 0, 0) {
 		delete(d.header, stream.HeaderAt)
 	}

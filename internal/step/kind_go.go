@@ -12,7 +12,7 @@ import (
 	"weir/stream"
 )
 
-// Func is a user's Go function that processes one line at a time. See node.Lines.
+// Func is a user's Go function that processes one line at a time. It calls emit for each output.
 type Func = func(ctx context.Context, line []byte, emit func(out []byte)) error
 
 // goKind declares the go step, which calls a Func for each line.
@@ -22,7 +22,8 @@ var goKind = Kind{
 		return configkey.Set{"go": configkey.Text.Bind(&s.Go, configkey.ChangesResults,
 			"The name of a Go function. Only a program that has it can serve the role.")}
 	},
-	UserCode: true, // the function is compiled into the user's program, so it cannot be shipped to other nodes
+	// The function is compiled into the user's program, so unlike a script, it cannot be shipped to other nodes.
+	UserCode: true,
 	isSet:    func(s *Settings) bool { return s.Go != "" },
 	traits:   func(s *Settings) Traits { return Traits{Func: s.Go} },
 	compile: func(cfg *Config) (func() lineProcessor, error) {
@@ -30,8 +31,8 @@ var goKind = Kind{
 	},
 }
 
-// funcProcessor runs the go step for one line at a time. Unlike a jq filter, it has no watchdog, which would restart a
-// slow line, because a Go function may have side effects.
+// funcProcessor runs the go step for one line at a time. Other steps, such as jq, cancel a line that takes long and
+// start it again. This step never does, because a Go function may have side effects.
 type funcProcessor struct {
 	cfg  *Config
 	emit func([]byte) // the method value of bufferOutput, allocated once
@@ -49,13 +50,15 @@ func newFuncProcessor(cfg *Config) lineProcessor {
 }
 
 // processLine calls the function until it succeeds, returns an error that is not a stream.Retry, or runs out of
-// attempts. It appends the outputs to w, which collects the output of the record that the line belongs to.
+// attempts. w is the state of the goroutine that is processing the line's record. processLine appends the outputs to
+// w.defaultOutput, which collects the record's output for the default port.
 func (f *funcProcessor) processLine(ctx context.Context, w *worker, line []byte) error {
 	for attempt := 1; ctx.Err() == nil; attempt++ {
 		err := cmp.Or(f.callOnce(ctx, line), f.outputErr)
-		// isWholeFile marks a record that is one entire file. With OneToOne, each output line is its own record anyway.
+		// If the input record is an entire file, its output must fit into one record of RecordMax bytes. Each output record
+		// carries the file's name, so with several of them, a sink would overwrite one with the next. The check does not
+		// apply with OneToOne, a setting that asks for a separate record for each output line.
 		if size := len(w.defaultOutput.text) + len(f.outputs) - 1; err == nil && w.isWholeFile && !f.cfg.OneToOne && size > f.cfg.RecordMax {
-			// The output for a whole-file record cannot be split: records with the same file name would overwrite each other.
 			return outputTooLongError(size, f.cfg.RecordMax)
 		}
 		if err == nil {
@@ -64,9 +67,11 @@ func (f *funcProcessor) processLine(ctx context.Context, w *worker, line []byte)
 		}
 		retryDelay, retryable := stream.RetryAfter(err)
 		if !retryable || attempt >= cmp.Or(f.cfg.Attempts, stream.AttemptsDefault) {
-			return fmt.Errorf("%v", err) // not wrapped: a Retry in the chain would redeliver the entire record
+			// Do not use %w: if the caller found a stream.Retry inside the error, it would have the entire record redelivered.
+			return fmt.Errorf("%v", err)
 		}
-		// Wait for the requested delay or the backoff, whichever is longer. The loop condition checks ctx.
+		// Wait for the delay that the function requested or for this attempt's backoff delay, which Pause computes, whichever
+		// is longer. The loop condition checks ctx.
 		_ = wait.Sleep(ctx, max(retryDelay, f.cfg.Backoff.OrDefault().Pause(attempt)))
 	}
 	return context.Cause(ctx)

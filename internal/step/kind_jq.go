@@ -18,13 +18,14 @@ var jqKind = Kind{
 			"raw": configkey.Bool.Bind(&s.Raw, configkey.ChangesResults, "Whether jq writes strings without quotes, as jq -r does."),
 		}
 	},
-	// Refuses lists the role keys that this step rejects.
+	// Refuses lists the keys that a role in the pipeline file must not have together with "jq", and the reason to show.
 	Refuses: []RejectedKeys{{Keys: []string{"output", "under"}, Why: "a filter adds fields by itself, as in '. + {n: (.items | length)}'"}},
 	isSet:   func(s *Settings) bool { return s.JQ != "" },
 	traits:  func(s *Settings) Traits { return Traits{ReadsJSON: true, Filters: s.JQ} },
-	// sourceUsage reports whether the filter uses $meta or input_filename, which tell where a line came from. fieldsRead
-	// reports which fields of a line it reads.
+	// sourceUsage reports whether the filter asks where a line came from. It can do so with input_filename, or with $meta,
+	// which holds metadata such as the offset of a Kafka message.
 	sourceUsage: func(s *Settings) jq.SourceUsage { return sourceUsageOf(s.JQ) },
+	// fieldsRead reports which fields of a line the filter reads.
 	fieldsRead: func(s *Settings) jq.FieldUsage {
 		if p, err := jq.Compile(s.JQ); err == nil {
 			return p.Reads()
@@ -45,6 +46,7 @@ func (c *Config) compileFilters(filters ...string) (*jq.Program, error) {
 		return nil, err
 	}
 	p.SetWarningLogger(c.Log.With("role", c.Role))
+	// Have p count the lines that lack a field which a filter reads. The step reports those counts through fieldCounter.
 	p.WatchFields()
 	c.fieldCounter = p
 	return p, nil
@@ -56,9 +58,11 @@ type jqProcessor struct {
 	raw     bool        // emit strings without quotes, like jq -r
 }
 
-// SetSource sets the provider of $meta and input_filename for the filter.
+// SetSource tells the filter where to get the values of $meta and input_filename for the current line.
 func (p jqProcessor) SetSource(s jq.LineSource) { p.machine.SetSource(s) }
 
+// processLine runs the filter on a line, and appends its results to the output buffer of w. Here a worker is the code that
+// splits a step's records into lines, and packs the output lines into records.
 func (p jqProcessor) processLine(ctx context.Context, w *worker, line []byte) error {
 	if err := p.machine.Load(line); err != nil {
 		return err
@@ -82,8 +86,9 @@ func (p jqProcessor) processLine(ctx context.Context, w *worker, line []byte) er
 		}
 		text = append(text, '\n')
 	}
-	// The output for a record that is an entire file cannot be split: records with the same file name would overwrite each
-	// other. The limit does not apply with OneToOne, the setting that emits each output line as a record of its own.
+	// Output that exceeds RecordMax is normally split into several records. That is impossible if the input record is an entire
+	// file: all those records would carry the same file name, and would overwrite each other in a sink. With OneToOne, each
+	// output line is a record of its own anyway, so only the limit on single lines above applies.
 	if w.isWholeFile && !w.cfg.OneToOne && len(text)-1 > w.cfg.RecordMax {
 		return outputTooLongError(len(text)-1, w.cfg.RecordMax)
 	}

@@ -24,7 +24,7 @@ import (
 // portMissing receives the lines that match no row, if an edge is connected to it.
 const portMissing = "missing"
 
-// maxRefreshInterval is the largest allowed value of the refresh setting.
+// maxRefreshInterval is the largest allowed value of the `refresh` setting.
 const maxRefreshInterval = 7 * 24 * time.Hour
 
 // lookupKind declares the lookup step, which joins each line with the matching row of a file or a database table.
@@ -37,20 +37,21 @@ var lookupKind = Kind{
 	Refuses: []RejectedKeys{{Keys: []string{"output", "under"}, Why: "a lookup adds its row under the field that into names"}},
 	isSet:   func(s *Settings) bool { return s.Lookup != nil },
 	traits: func(s *Settings) Traits {
-		// Path("") is the table's file as written in the pipeline file, not resolved against a directory.
+		// Given no directory, Path returns the table's file exactly as the pipeline file names it.
 		return Traits{ReadsJSON: true, Ports: []string{portMissing}, Table: &Table{Path: s.Lookup.Path(""), Database: s.Lookup.SQLite != nil}}
 	},
-	sourceUsage: func(s *Settings) jq.SourceUsage { return sourceUsageOf(s.Lookup.Match) }, // whether the filter uses $meta or input_filename
+	// sourceUsage reports whether the `match` filter asks where a line came from, with jq's $meta or input_filename.
+	sourceUsage: func(s *Settings) jq.SourceUsage { return sourceUsageOf(s.Lookup.Match) },
 	compile: func(cfg *Config) (func() lineProcessor, error) {
 		match, err := cfg.compileFilters(cfg.Lookup.Match)
 		if err != nil {
 			return nil, err
 		}
 		table, err := lookup.Open(cfg.Lookup, cfg.Dir, cfg.RecordMax, cfg.Log.With("role", cfg.Role))
-		cfg.backgroundRunner = table             // the table refreshes itself in the background
-		name, _ := json.Marshal(cfg.Lookup.Into) // A string always encodes successfully.
+		cfg.backgroundRunner = table                    // the table refreshes itself in the background
+		quotedField, _ := json.Marshal(cfg.Lookup.Into) // A string always encodes successfully.
 		return func() lineProcessor {
-			return &lookupProcessor{table: table, machine: match.NewMachine(cfg.maxLineOutputBytes()), objectPrefix: "{" + string(name) + ":"}
+			return &lookupProcessor{table: table, matchFilter: match.NewMachine(cfg.maxLineOutputBytes()), rowObjectPrefix: "{" + string(quotedField) + ":"}
 		}, err
 	},
 }
@@ -93,26 +94,29 @@ func checkLookup(d *configkey.Decoder, n configkey.Node, s *lookup.Spec) error {
 	return nil
 }
 
-// lookupProcessor is the lineProcessor of the lookup step. For a database it makes two passes over a batch: the first
-// collects the keys of all lines for a single query, and the second adds the rows to the lines.
+// lookupProcessor is the lineProcessor of the lookup step. The worker that its methods take is not a program, but the
+// loop that feeds a batch of records to the step, line by line, and buffers the outputs.
+//
+// For a database the worker makes two passes over a batch: the first collects the keys of all lines for a single query,
+// and the second adds the rows to the lines.
 type lookupProcessor struct {
-	table        lookup.Table
-	machine      *jq.Machine
-	objectPrefix string // `{"name":`, where name is the field that receives the row
+	table           lookup.Table
+	matchFilter     *jq.Machine // runs the jq filter of the `match` setting, which gives a line's key
+	rowObjectPrefix string      // `{"FIELD":`, where FIELD is the `into` setting
 
 	// State of the current batch.
 	batchKeys      map[string]bool // the keys found by the first pass; nil if the table is a file
 	rows           lookup.Rows
 	missingHasEdge bool // lines without a row go to portMissing
 
-	keyBuf, objectBuf []byte // reused across lines
+	keyBuf, rowObjectBuf []byte // reused across lines
 }
 
-// SetSource sets the provider of $meta and input_filename for the filter.
-func (p *lookupProcessor) SetSource(s jq.LineSource) { p.machine.SetSource(s) }
+// SetSource sets where the filter's $meta and input_filename get their values.
+func (p *lookupProcessor) SetSource(s jq.LineSource) { p.matchFilter.SetSource(s) }
 
-// prefetchRows fetches the rows for the entire batch of w, the handler loop that runs the step. A database is therefore
-// queried only once, and all lines of a block see the same version of a file.
+// prefetchRows fetches the rows for w's entire batch. A database is therefore queried only once, and all lines of a block
+// see the same version of a file.
 func (p *lookupProcessor) prefetchRows(ctx context.Context, w *worker) (err error) {
 	p.missingHasEdge = w.batch.HasEdge(portMissing)
 	if w.cfg.Lookup.File == "" {
@@ -126,7 +130,7 @@ func (p *lookupProcessor) prefetchRows(ctx context.Context, w *worker) (err erro
 }
 
 func (p *lookupProcessor) processLine(ctx context.Context, w *worker, line []byte) error {
-	if err := p.machine.Load(line); err != nil {
+	if err := p.matchFilter.Load(line); err != nil {
 		return err
 	}
 	row, err := p.findRow(ctx, w.collectingKeys)
@@ -143,10 +147,10 @@ func (p *lookupProcessor) processLine(ctx context.Context, w *worker, line []byt
 		w.passThrough(&w.outputs[0], line)
 		return nil
 	}
-	p.objectBuf = append(p.objectBuf[:0], p.objectPrefix...)
-	p.objectBuf = append(append(p.objectBuf, cmp.Or(row, "null")...), '}')
-	// Append the line to the output, with the field of objectBuf added to it.
-	text, err := p.machine.AppendMerged(w.defaultOutput.text, p.objectBuf)
+	p.rowObjectBuf = append(p.rowObjectBuf[:0], p.rowObjectPrefix...)
+	p.rowObjectBuf = append(append(p.rowObjectBuf, cmp.Or(row, "null")...), '}')
+	// rowObjectBuf holds {"FIELD":ROW}. Merge that object into the line, and append the result to the output.
+	text, err := p.matchFilter.AppendMerged(w.defaultOutput.text, p.rowObjectBuf)
 	if err != nil {
 		return err
 	}
@@ -156,7 +160,7 @@ func (p *lookupProcessor) processLine(ctx context.Context, w *worker, line []byt
 // findRow returns the row that matches the loaded line, or "" if there is none. While collectingKeys is set, it only
 // records the line's key.
 func (p *lookupProcessor) findRow(ctx context.Context, collectingKeys bool) (string, error) {
-	values, err := p.machine.Run(ctx, 0) // 0 is the index of the only filter, match
+	values, err := p.matchFilter.Run(ctx, 0) // 0 is the index of the only compiled filter
 	if err != nil || len(values) == 0 {
 		return "", err
 	}

@@ -22,13 +22,16 @@ import (
 var parseKind = Kind{
 	Name: "parse",
 	Keys: func(s *Settings) configkey.Set {
+		// ChangesResults says what an edit of a key does: later lines get different results, but positions and state stay valid.
 		return configkey.Set{"parse": parseSpecType.Bind(&s.Parse, configkey.ChangesResults, "How a line of text becomes a JSON object.")}
 	},
 	isSet: func(s *Settings) bool { return s.Parse != nil },
 	traits: func(s *Settings) Traits {
-		// From, if set, selects the field of a JSON line that is parsed. Otherwise the entire line is converted to JSON.
+		// From is the key "from". If it is set, each line is a JSON object, and the step parses the field that it selects.
+		// Otherwise the step converts each entire line to JSON.
 		return Traits{ReadsJSON: s.Parse.From != "" || s.Parse.Format == "json", MakesJSON: s.Parse.From == ""}
 	},
+	// compile returns a function that creates the lineProcessor for each goroutine that runs the step.
 	compile: func(cfg *Config) (func() lineProcessor, error) {
 		p, err := parse.Compile(*cfg.Parse)
 		shared := parseProcessor{p, new(atomic.Bool)}
@@ -60,7 +63,7 @@ var parseSpecType = configkey.Object[parse.Spec]{
 	Short: "format", // shorthand: "parse: logfmt" means "parse: {format: logfmt}"
 }.Type().WithCheck(checkParseSpec)
 
-// readFromKey decodes the from key, which is the jq path of a field.
+// readFromKey decodes the key "from", which is the jq path of a field.
 func readFromKey(d *configkey.Decoder, n configkey.Node, key string) (string, error) {
 	if text, _ := configkey.Scalar(n); !strings.HasPrefix(text, ".") {
 		return "", d.Errorf(n, "from must be the path of a field, as in .message")
@@ -88,7 +91,7 @@ func checkParseSpec(d *configkey.Decoder, n configkey.Node, f *parse.Spec) error
 	return nil
 }
 
-// parseProcessor is the per-line logic of a parse step that parses entire lines. A worker here is the state of one
+// parseProcessor is the lineProcessor of a parse step that parses entire lines. The type worker holds the state of one
 // goroutine that runs the step. All workers share one parseProcessor.
 type parseProcessor struct {
 	*parse.Parser
@@ -96,7 +99,7 @@ type parseProcessor struct {
 }
 
 func (p parseProcessor) processLine(ctx context.Context, w *worker, line []byte) error {
-	if !w.isWholeFile && p.HasCRLineEndings(ctx, line) {
+	if !w.isWholeFile && p.HasCRLineEndings(ctx, line) { // A record that is an entire file may contain any line endings.
 		return errors.New(`it is several lines that end in CR alone: convert the input first, as with tr '\r' '\n'`)
 	}
 	// Append the JSON object to the output buffer of the default port.
@@ -108,15 +111,17 @@ func (p parseProcessor) processLine(ctx context.Context, w *worker, line []byte)
 	return w.extendDefaultOutput(text)
 }
 
-// warnOfInvalidUTF8 logs a one-time warning if parsing text into object replaced invalid bytes with U+FFFD.
-func (p parseProcessor) warnOfInvalidUTF8(w *worker, object, text []byte) {
+// warnOfInvalidUTF8 logs a one-time warning if the parser replaced invalid bytes with U+FFFD while it converted inputText
+// to outputJSON.
+func (p parseProcessor) warnOfInvalidUTF8(w *worker, outputJSON, inputText []byte) {
 	replacement := []byte("\ufffd")
-	if bytes.IndexByte(object, replacement[0]) < 0 || p.warned.Load() || !bytes.Contains(object, replacement) {
+	if bytes.IndexByte(outputJSON, replacement[0]) < 0 || p.warned.Load() || !bytes.Contains(outputJSON, replacement) {
 		return
 	}
 	remedy := "set encoding on the tap, as in encoding: gbk"
-	if utf8.Valid(text) {
-		if bytes.Contains(text, replacement) || !bytes.Contains(text, []byte(`\x`)) {
+	if utf8.Valid(inputText) {
+		// The input is valid. Either it had U+FFFD itself, which needs no warning, or it had the invalid bytes as escapes.
+		if bytes.Contains(inputText, replacement) || !bytes.Contains(inputText, []byte(`\x`)) {
 			return
 		}
 		remedy = `the line has them as escapes such as \xe4, which the encoding of a tap does not decode: parse it by regex to keep these`
@@ -126,11 +131,11 @@ func (p parseProcessor) warnOfInvalidUTF8(w *worker, object, text []byte) {
 	}
 }
 
-// fieldParseProcessor is the lineProcessor of a parse step with the from key. It parses one field of a JSON line, and
+// fieldParseProcessor is the lineProcessor of a parse step with the key "from". It parses one field of a JSON line, and
 // adds the resulting members to that line.
 type fieldParseProcessor struct {
 	lineParser parseProcessor
-	machine    *jq.Machine
+	machine    *jq.Machine // the jq interpreter that holds the current line, and evaluates the path in "from"
 
 	text, parsed []byte // reused across lines
 }
@@ -168,7 +173,8 @@ func (p *fieldParseProcessor) parseField(ctx context.Context, w *worker) error {
 		p.parsed = append(p.parsed[:0], "{}"...)
 		return nil
 	}
-	// The field is the message of a log event, which may have several lines, such as a stack trace.
+	// Unlike Append, AppendEvent accepts a text of several lines. The field may hold one, such as a log message with a stack
+	// trace.
 	p.parsed, err = p.lineParser.AppendEvent(ctx, p.parsed[:0], p.text)
 	p.lineParser.warnOfInvalidUTF8(w, p.parsed, p.text)
 	return err

@@ -25,16 +25,18 @@ var routeKind = Kind{
 	},
 	isSet: func(s *Settings) bool { return len(s.Routes) > 0 },
 	traits: func(s *Settings) Traits {
-		// Passes means that every output line is an unchanged input line. RoutesAll means that some route is a catch-all.
+		// Passes declares that every output line is an unchanged input line.
 		t := Traits{ReadsJSON: true, Passes: true}
 		for _, r := range s.Routes {
-			t.Filters += "," + r.Filter
+			t.Filters += "," + r.Filter // Lint only searches this text, so the filters are simply concatenated.
 			t.Routes = append(t.Routes, r.Port)
+			// A route with the filter "true" catches all remaining lines, so that none is left for the default port.
 			t.RoutesAll = t.RoutesAll || strings.TrimSpace(r.Filter) == "true"
 		}
 		return t
 	},
-	// sourceUsage reports whether the filters ask where a line came from, through $meta or input_filename.
+	// sourceUsage reports whether the filters ask where a line came from, through the jq variable $meta or the function
+	// input_filename.
 	sourceUsage: func(s *Settings) jq.SourceUsage { return sourceUsageOf(filtersOf(s.Routes)...) },
 	compile: func(cfg *Config) (func() lineProcessor, error) {
 		p, err := cfg.compileFilters(filtersOf(cfg.Routes)...)
@@ -59,8 +61,8 @@ func readRoutes(d *configkey.Decoder, n configkey.Node, _ string) (routes []Rout
 			return d.Errorf(portNode, "a route cannot be named %s, since that port has a meaning of its own: choose another name", port)
 		}
 		if err := topology.CheckName(port); err != nil {
-			// YAML splits an unquoted filter at a comma, and its rest then looks like a port without a value. In that case,
-			// CommaHint returns the advice to quote the filter.
+			// An invalid port name may be the second half of an unquoted filter: within braces, YAML splits such a filter at a
+			// comma, and takes the rest for a key without a value. CommaHint detects that, and advises the user to quote the filter.
 			return d.Errorf(portNode, "a route: %v%s", err, kind.CommaHint(v))
 		}
 		filter, err := kind.Filter.Read(d, v, "route "+port)
@@ -82,6 +84,7 @@ type routeProcessor struct {
 // SetSource sets the provider of $meta and input_filename for the filters.
 func (r routeProcessor) SetSource(s jq.LineSource) { r.machine.SetSource(s) }
 
+// processLine writes line to the output buffer of the first route that matches it. w holds one such buffer for each port.
 func (r routeProcessor) processLine(ctx context.Context, w *worker, line []byte) error {
 	if err := r.machine.Load(line); err != nil {
 		return err

@@ -17,8 +17,8 @@ import (
 // Kinds is the registry of built-in steps, in the order in which messages list them. Everything that depends on the
 // kind of a step, from reading its YAML keys to compiling it, goes through this table.
 //
-// dedupe has its own field in Settings for compatibility with an earlier release, and the function passed to
-// newStatefulKind locates that field. A new kind passes nil and needs no field.
+// To add a stateful step, add a call of newStatefulKind with nil as the second argument. The step then needs no field in
+// Settings. dedupe has such a field only for compatibility with an earlier release, and passes a function that locates it.
 var Kinds = []Kind{
 	parseKind,
 	jqKind,
@@ -39,8 +39,8 @@ type Settings struct {
 	Parse     *parse.Spec      `json:",omitempty"`
 	Aggregate *aggregate.Spec  `json:",omitempty"`
 	Dedupe    *dedupe.Settings `json:",omitempty"`
-	Go        string           `json:",omitempty"` // the name of a Go function in the node's program; see node.Funcs
-	Other     settingsByKind   `json:",omitempty"` // a kind without a field of its own; set only from a pipeline file
+	Go        string           `json:",omitempty"` // the name of a function that the user's Go program has registered in node.Funcs
+	Other     settingsByKind   `json:",omitempty"` // the settings of a kind that has no field above; set only from a pipeline file
 }
 
 // settingsByKind holds the settings of a kind that has no field in Settings, under the kind's name. Only the kind's
@@ -59,19 +59,19 @@ type (
 // a role that is known only from the cluster's Raft log.
 type Kind struct {
 	Name    string                        // the YAML key that selects this kind in a role
-	Keys    func(*Settings) configkey.Set // returns the key Name and the keys that accompany it
-	Refuses []RejectedKeys                // the rejected keys: role keys that this kind does not allow, with the reason
+	Keys    func(*Settings) configkey.Set // declares the step's YAML keys: the one in Name, and any that accompany it
+	Refuses []RejectedKeys                // the YAML keys that a role of this kind must not have, each with the reason
 
 	UserCode bool // the step is compiled into the user's program, so it cannot be shipped to other nodes
 	Stateful bool // the step always runs as an operator.Operator
-	// Keeps is the name of the step's state in messages, a plural noun such as "windows". It is empty if the step has no
-	// state, in which case its settings may change while it runs.
+	// Keeps says what the step keeps as its state, as a plural noun for messages, such as "windows". It is empty if the step
+	// has no state, in which case its settings may change while it runs.
 	Keeps string
 
 	isSet  func(*Settings) bool
 	traits func(*Settings) Traits
-	// sourceUsage reports whether the step's jq filters ask where a line came from, with $meta or input_filename. It is nil
-	// if they cannot.
+	// sourceUsage reports whether the step's jq filters ask for the origin of a line, with $meta or input_filename. The
+	// function is nil for a kind that never does.
 	sourceUsage func(*Settings) jq.SourceUsage
 	// fieldsRead reports which fields of a line the step reads. It is nil if the step needs the entire line.
 	fieldsRead func(*Settings) jq.FieldUsage
@@ -80,7 +80,8 @@ type Kind struct {
 	stateSettings func(Settings) Settings
 	// compile prepares a stateless step. It returns a factory for lineProcessors, which each run the step on one goroutine.
 	compile func(*Config) (newProcessor func() lineProcessor, err error)
-	// newOperator compiles the stateful form of the step. It is nil if there is none.
+	// newOperator compiles the step as an operator, and is nil for a kind that never runs as one. A kind may have both
+	// compile and newOperator: an aggregate runs as an operator only if it has a window over unbounded input.
 	newOperator func(*Config) (operator.Operator, error)
 }
 
@@ -116,7 +117,7 @@ func newStatefulKind[S, Extracted any](k kind.Kind[S, Extracted], field func(*Se
 		},
 		sourceUsage: func(s *Settings) jq.SourceUsage { return sourceUsageOf(k.Filters(get(s))...) },
 		stateSettings: func(s Settings) Settings {
-			// Lasting clears the settings on which the stored state does not depend.
+			// k.Lasting returns a copy of the settings with only those on which the stored state depends.
 			if k.Lasting != nil {
 				set(&s, new(k.Lasting(*get(&s))))
 			}
@@ -128,9 +129,10 @@ func newStatefulKind[S, Extracted any](k kind.Kind[S, Extracted], field func(*Se
 			if err != nil {
 				return nil, err
 			}
+			// Endless means that the step's input is unbounded.
 			env := kind.Env{Endless: cfg.Endless, SpillDir: cfg.SpillDir, Log: cfg.Log.With("role", cfg.Role)}
 			// The operator passes the lines to the step in input order.
-			return newOrderedOperator(cfg, p, k.Open(settings, env)), nil
+			return newTwoPassOperator(cfg, p, k.Open(settings, env)), nil
 		},
 	}
 }

@@ -16,10 +16,12 @@ import (
 //	1234+BITS in.jsonl   a step has dropped or added lines
 //
 // BITS is a base64 bitmap, read from the lowest bit of each byte. A 1 assigns the current input line number to the next
-// line of the record, and a 0 advances to the next input line.
+// line of the record, and a 0 advances to the next input line. After 1234, the bits 1, 0, 0, 1, 1 thus number three lines
+// as 1234, 1236 and 1236.
 
-// maxLineBitmapBits limits the bitmap to 3 KiB of base64, out of the 4 KiB available for all headers. That is enough
-// for any subset of the lines of a 512 KiB block, provided that lines have at least 57 bytes.
+// maxLineBitmapBits limits the bitmap to 3 KiB of base64, out of the 4 KiB available for all headers. A step that only
+// drops lines needs at most two bits for each input line, so the limit allows for MaxNumberedLines lines. A block of
+// 512 KiB has no more than that if its lines have at least 57 bytes.
 const maxLineBitmapBits = 2 * fieldprune.MaxNumberedLines
 
 // lineNumbering is a decoded stream.HeaderAt.
@@ -49,7 +51,7 @@ func (n *lineNumbering) parse(header string) {
 			}
 		}
 	}
-	// A bitmap, if there is one, must number at least one line.
+	// A header is valid if it has no bitmap, or one that numbers at least one line.
 	if err == nil && hasBitmap == (len(n.numbers) > 0) {
 		n.first = first
 	}
@@ -75,11 +77,11 @@ func (n *lineNumbering) encodeHeader(numbers []uint64) string {
 	}
 	n.text = strconv.AppendUint(n.text[:0], first, 10)
 	if !areConsecutive(numbers) {
-		size := last - first + uint64(len(numbers))
-		if size > maxLineBitmapBits {
+		numBits := last - first + uint64(len(numbers))
+		if numBits > maxLineBitmapBits {
 			return ""
 		}
-		n.bits = append(n.bits[:0], make([]byte, (size+7)/8)...)
+		n.bits = append(n.bits[:0], make([]byte, (numBits+7)/8)...)
 		for i, number := range numbers {
 			bit := number - first + uint64(i)
 			n.bits[bit/8] |= 1 << (bit % 8)

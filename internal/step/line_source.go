@@ -1,7 +1,8 @@
 package step
 
-// This file tracks where a line comes from: its file, its line number and its broker message. Dead letters report
-// that, and jq filters can read it through $meta and input_filename.
+// This file tracks where a line comes from: its file and its line number or, if a tap read it from a broker such as Kafka,
+// its message. "Source" in this file means that origin. Dead letters report it, and jq filters can read it through $meta
+// and input_filename.
 
 import (
 	"slices"
@@ -31,10 +32,11 @@ func sourceUsageOf(filters ...string) jq.SourceUsage {
 // loadLineSource decodes the line numbers and the broker message metadata of the record that w is processing. In this
 // package, a worker is what runs a built-in step over the lines of one record at a time.
 func (w *worker) loadLineSource() {
-	// At returns the header that says which file and line numbers the record's lines came from.
+	// w.dest receives the step's outputs, and also knows the input records. Its method At returns the header that says which
+	// file and line numbers a record's lines came from.
 	w.numbering.parse(w.dest.At(w.recordIndex))
-	// Outputs carry no line numbers if the record is an entire file, if the config turns them off (Unnumbered), or if they
-	// are the partial results of an aggregate (combiner).
+	// Outputs carry no line numbers if the record is an entire file, or if cfg.Unnumbered turns them off. Nor do the outputs of
+	// an aggregate, the only step that has a combiner, because each of them summarizes many lines.
 	w.tracksLineNumbers = w.numbering.first > 0 && !w.isWholeFile && !w.cfg.Unnumbered && w.combiner == nil
 	header := w.record.Header[brokermsg.HeaderMessages]
 	if header == "" {
@@ -42,16 +44,18 @@ func (w *worker) loadLineSource() {
 		return
 	}
 	w.messages.Parse(header, int(stream.Lines(w.record.Body)))
-	// If the metadata is per line, number the lines within the record instead, so that each output line can be mapped
-	// back to its message.
+	// A record may hold several messages, and the header then says which lines belong to which. If the step drops or adds
+	// lines, that header must be rewritten. For that purpose, track each line's number within the record instead of its
+	// number in a file.
 	if w.messages.IsPerLine() {
 		w.numbering.parse("1") // consecutive numbers, starting at 1
 		w.tracksLineNumbers = w.combiner == nil
 	}
 }
 
-// Filename implements jq.LineSource, and returns the value of input_filename. A tap sets brokermsg.HeaderFile only if it knew
-// at start-up that a filter needs the name, so other headers serve as a fallback.
+// Filename implements jq.LineSource, and returns the value of input_filename. A tap puts the name in the header
+// brokermsg.HeaderFile only if it knew at start-up that a filter needs it. Otherwise Filename uses the name that came with
+// the line numbers or, failing that, the header "path", which holds the path of a file or of an HTTP request.
 func (w *worker) Filename() string {
 	name := w.record.Header[brokermsg.HeaderFile]
 	if name == "" && w.numbering.first > 0 {

@@ -29,7 +29,7 @@ type portBuffer struct {
 	// copied to text only when a line is added that is not the record's next line.
 	sharedPrefixLen int
 	text            []byte   // each line ends in a newline, so one empty line differs from no lines
-	lineNumbers     []uint64 // the input line number of each line; empty unless worker.tracksLineNumbers
+	lineNumbers     []uint64 // each line's line number in the tap's input; empty unless worker.tracksLineNumbers
 }
 
 // reset empties o. It releases a buffer that has grown very large because one line had many outputs.
@@ -41,7 +41,7 @@ func (o *portBuffer) reset(recordMax int) {
 }
 
 // extendOutput makes text the new content of o. text must be o.text followed by addedLines more lines, all produced by
-// the current input line.
+// the current input line. If o then holds enough to fill an output record, extendOutput sets w.hasFullRecord.
 func (w *worker) extendOutput(o *portBuffer, text []byte, addedLines int) {
 	o.text = text
 	w.hasFullRecord = w.hasFullRecord || len(text)-1 > w.cfg.RecordMax
@@ -55,6 +55,7 @@ func (w *worker) extendOutput(o *portBuffer, text []byte, addedLines int) {
 
 // passThrough adds the current line to o unchanged, without copying it if possible.
 func (w *worker) passThrough(o *portBuffer, line []byte) {
+	// The shared prefix can grow if it ends exactly where the current line starts in the input record.
 	if len(o.text) == 0 && o.sharedPrefixLen == w.lineOffset && w.lineUnmodified {
 		o.sharedPrefixLen += len(line) + 1
 		w.extendOutput(o, o.text, 1)
@@ -85,15 +86,18 @@ func (w *worker) flushOnPortChange(ctx context.Context) error {
 	return nil
 }
 
-// NumberedPorts keeps output IDs compatible with releases up to 0.4.0. An output's ID depends on its number among the
-// outputs of its record, and those releases emitted one port after another. A step that emits in input order interleaves
-// its ports, so package stream numbers its outputs as if they had been emitted in the returned order of ports. That
-// preserves the IDs that a sink may have stored. For other steps the result is nil.
+// NumberedPorts returns the order of ports in which package stream must number the step's outputs, or nil if the order
+// of emission will do.
+//
+// An output's ID depends on its number among the outputs of its record. Releases up to 0.4.0 emitted all outputs for one
+// port before those for the next, and a sink may have stored the resulting IDs. A step that emits in input order
+// alternates between its ports, so its outputs keep those IDs only if they are still numbered port by port.
 func (s *stepHandler) NumberedPorts() []string {
 	if !s.cfg.Interleaves {
 		return nil
 	}
-	return slices.Concat(s.cfg.traits.Ports, s.cfg.traits.Routes, []string{""}) // "" is the default port
+	// Ports are the step's built-in ports, Routes are those that the user has defined, and "" is the default port.
+	return slices.Concat(s.cfg.traits.Ports, s.cfg.traits.Routes, []string{""})
 }
 
 // emitFullRecords emits the records that are already full. This bounds the memory for an input record whose outputs
@@ -130,11 +134,13 @@ func (w *worker) emitBuffer(ctx context.Context, o *portBuffer, flushAll bool) e
 			lines = int(stream.Lines(text[:end]))
 		}
 		out := stream.Out{Body: text[:end], Port: o.port}
-		if w.combiner == nil { // Only an aggregate has a combiner. Its outputs combine many lines, so they inherit no key or headers.
+		// Only an aggregate step has a combiner, which sums up many lines in a partial result. Such an output belongs to no
+		// single input line, so it inherits no key or headers.
+		if w.combiner == nil {
 			out.Key, out.Header = w.record.Key, w.outputHeaders(numbers[:lines])
 		}
-		// A broker message with several lines carries HeaderValue, which tells a sink to join them into one message again. That
-		// is wrong once the lines have changed.
+		// If a record is a single broker message with several lines, its header brokermsg.HeaderValue tells a sink to write them
+		// as one message again. That is wrong once the lines have changed.
 		if out.Header[brokermsg.HeaderValue] != "" && bytes.Contains(out.Body, newline) && !bytes.Equal(out.Body, w.record.Body) {
 			out.Header = maps.Clone(out.Header)
 			delete(out.Header, brokermsg.HeaderValue) // Each output line becomes a broker message of its own.
@@ -162,8 +168,10 @@ func (w *worker) forwardTombstone(ctx context.Context) error {
 func (w *worker) firstRecordEnd(text []byte) int {
 	end := -1
 	switch {
-	case w.isWholeFile && w.cfg.traits.Passes: // an entire file that the step forwards unchanged (Passes) is never split
-	case w.cfg.OneToOne && w.combiner == nil: // each line is its own record, except for an aggregate's partial results
+	// The record is an entire file, and the step is one that only forwards its input (Passes). The file is never split.
+	case w.isWholeFile && w.cfg.traits.Passes:
+	// With OneToOne, each output line is a record of its own. That does not apply to an aggregate's partial results.
+	case w.cfg.OneToOne && w.combiner == nil:
 		end = bytes.IndexByte(text, '\n')
 	case len(text) > w.cfg.RecordMax:
 		end = bytes.LastIndexByte(text[:w.cfg.RecordMax+1], '\n')
@@ -177,7 +185,8 @@ func (w *worker) firstRecordEnd(text []byte) int {
 // outputHeaders returns the headers for an output record whose lines have the given input line numbers. The map is
 // valid only until the next call.
 func (w *worker) outputHeaders(numbers []uint64) map[string]string {
-	if w.isWholeFile && !w.cfg.traits.Passes { // the output for a whole-file record is ordinary lines
+	// If a step transforms a record that is an entire file, the output consists of ordinary lines.
+	if w.isWholeFile && !w.cfg.traits.Passes {
 		clear(w.headerBuf)
 		maps.Copy(w.headerBuf, w.record.Header)
 		delete(w.headerBuf, stream.HeaderRecord) // this header marked the record as an entire file
@@ -186,8 +195,8 @@ func (w *worker) outputHeaders(numbers []uint64) map[string]string {
 	if !w.tracksLineNumbers {
 		return w.record.Header
 	}
-	// If the lines came from broker messages, HeaderMessages lists the offset, key and so on of the message behind each
-	// line. Rebuild it for the lines of this output.
+	// If each line came from its own broker message, the header HeaderMessages lists the offsets, keys and so on of those
+	// messages. Rebuild it for the lines of this output.
 	if w.messages.IsPerLine() {
 		clear(w.headerBuf)
 		maps.Copy(w.headerBuf, w.record.Header)
@@ -195,7 +204,7 @@ func (w *worker) outputHeaders(numbers []uint64) map[string]string {
 		return w.headerBuf
 	}
 	lineNumbers := w.numbering.encodeHeader(numbers)
-	// HeaderAt carries the input line numbers. They are omitted if they do not fit.
+	// The header stream.HeaderAt says where in the tap's input the lines came from. It is omitted if it does not fit.
 	if lineNumbers == "" || !w.canAddHeaders(1, len(stream.HeaderAt)+len(lineNumbers)) {
 		return w.record.Header
 	}

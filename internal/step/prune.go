@@ -1,8 +1,8 @@
 package step
 
-// This file implements the steps' part of field pruning, an optimization that omits fields that no downstream step
-// reads. The tap marks each block that may be pruned with fieldprune.Header. Package fieldprune describes the
-// overall design.
+// This file implements the steps' part of field pruning, an optimization that omits the fields that no downstream step
+// reads. The tap marks each block that may be pruned, by setting the record header fieldprune.Header. The first step that
+// writes JSON then leaves out the unneeded fields, and a later step removes the mark.
 
 import (
 	"context"
@@ -18,29 +18,32 @@ import (
 // Pruning configures how a step handles records that are marked for pruning. With the zero value, they are handled
 // like any other record.
 type Pruning struct {
-	// Prunes enables pruning: the step writes only Fields. The step must be a parse of entire lines, or a jq filter that
-	// outputs its input lines unchanged.
+	// Prunes makes the step write only the fields that are listed in Fields. Two kinds of step support that: a `parse` step
+	// that parses each entire line, and a jq filter that outputs its input lines unchanged.
 	Prunes bool
 	Fields []string
-	Ends   bool // the step's outputs are complete even if its input was pruned, so it removes fieldprune.Header from them
+	Ends   bool // pruning ends at this step: its outputs lack nothing even if its input was pruned, so it removes the mark
 }
 
 const (
-	// maxJSONExpansion bounds the bytes of JSON that one input byte can produce. The worst case is a logfmt key that
-	// consists of one control character.
+	// maxJSONExpansion bounds the bytes of JSON that a parse step can produce from one input byte. The worst case is a key in
+	// the logfmt format that consists of one control character, which JSON writes as an escape of six bytes.
 	maxJSONExpansion = 8
 	// maxFormatNamesBytes bounds the total size of the field names that any parse format adds to a line.
 	maxFormatNamesBytes = 256
 )
 
-// A pruningProcessor chooses, for each line, between the full and the pruning variant of a step's lineProcessor.
+// A lineProcessor runs a step on one line at a time. A pruningProcessor has two of them, and chooses for each line
+// between the one that writes all fields and the one that writes only the wanted fields.
 //
 // Lines are processed in full until the record has its first output. The rest are pruned only if that output has all
 // the wanted fields. If one is missing, the user may have misspelled it. A later step then warns and suggests a similar
 // name from the line's other fields, so those must still be there.
 type pruningProcessor struct {
 	full, pruned lineProcessor
-	maxLineBytes int // longer lines are not pruned, because they must fail if their full output exceeds record-max
+	// maxLineBytes is the longest line that is pruned. The full output of a longer line might exceed `record-max`, which is
+	// an error, and pruning must not hide that error.
+	maxLineBytes int
 
 	// State of the current record.
 	awaitingFirstOutput bool // the record's first output, which decides whether to prune, is still to come
@@ -51,8 +54,8 @@ type pruningProcessor struct {
 func (c *Config) withPruning(newProcessor func() lineProcessor) func() lineProcessor {
 	var projection jq.Projection
 	if c.JQ != "" {
-		// In a jq step, the counter of missing fields is the compiled filter itself. Project derives from it a Projection,
-		// which writes only the given fields of a line.
+		// In a jq step, the compiled filter is stored in c.fieldCounter, because it also counts the lines that lack a field.
+		// Project derives from it a Projection, which writes only the given fields of a line.
 		projection = c.fieldCounter.(*jq.Program).Project(c.Pruning.Fields)
 	}
 	maxLineBytes := c.RecordMax / maxJSONExpansion
@@ -64,7 +67,9 @@ func (c *Config) withPruning(newProcessor func() lineProcessor) func() lineProce
 		p := &pruningProcessor{full: newProcessor(), maxLineBytes: maxLineBytes}
 		switch full := p.full.(type) {
 		case parseProcessor:
-			p.pruned = parseProcessor{full.SelectMembers(c.Pruning.Fields), full.warned} // The new parser omits all other fields.
+			// SelectMembers returns a parser that omits all other fields. Both parsers share the flag warned, so that the warning
+			// about invalid UTF-8 is logged only once.
+			p.pruned = parseProcessor{full.SelectMembers(c.Pruning.Fields), full.warned}
 		case jqProcessor:
 			p.pruned = projectingProcessor{full, projection}
 		}
@@ -73,13 +78,15 @@ func (c *Config) withPruning(newProcessor func() lineProcessor) func() lineProce
 }
 
 // preparePruning checks whether the current record is marked for pruning, and removes the mark if Pruning.Ends is set.
-// A worker is the state of one goroutine that runs the step. Its defaultOutput collects the lines for the default port.
+// In this package, a worker is the state of one goroutine that runs the step. Its defaultOutput collects the lines for the
+// default port.
 func (w *worker) preparePruning() {
 	marked := w.record.Header[fieldprune.Header] != ""
 	if p, ok := w.processor.(*pruningProcessor); ok {
 		p.pruning = false
 		// An error in the next step identifies a line by its number or, failing that, by quoting it. A pruned line would be
-		// misquoted, so a record is pruned only if a header can hold the numbers of all its lines.
+		// misquoted, so its number must be known. Line numbers travel in a record header of limited size, which is why a record
+		// with too many lines is not pruned.
 		p.awaitingFirstOutput = marked && w.tracksLineNumbers && stream.Lines(w.record.Body) <= fieldprune.MaxNumberedLines
 	}
 	if marked && w.cfg.Pruning.Ends {
@@ -104,8 +111,8 @@ func (p *pruningProcessor) processLine(ctx context.Context, w *worker, line []by
 	return err
 }
 
-// A projectingProcessor runs a filter that selects lines, and emits only the wanted members of each selected line. The
-// next step then does not have to scan the other members again.
+// A projectingProcessor runs a filter that selects lines, and emits only the wanted fields of each selected line. The
+// next step then does not have to scan the other fields again.
 type projectingProcessor struct {
 	full       jqProcessor
 	projection jq.Projection

@@ -1,8 +1,8 @@
 package step
 
-// Stateful steps run as an operator.Operator, not as a stream.Handler. This file lets both kinds of step use the type
-// worker, which splits records into lines, buffers outputs and creates dead letters. In this package a worker is that
-// in-process helper, and not an external program.
+// A stateless step runs as a stream.Handler, and a stateful one as an operator.Operator, which works within a
+// transaction. This file lets both kinds share the type worker, which splits records into lines, runs the step on each,
+// and buffers the outputs. This worker is a helper inside the process, unlike the workers that run external programs.
 
 import (
 	"cmp"
@@ -16,7 +16,7 @@ import (
 	"weir/stream"
 )
 
-// NewOperator compiles a stateful step.
+// NewOperator returns the operator that runs the stateful step described by cfg.
 func NewOperator(cfg Config) (operator.Operator, error) {
 	cfg.setDefaults()
 	k := kindOf(&cfg.Settings)
@@ -29,11 +29,11 @@ func NewOperator(cfg Config) (operator.Operator, error) {
 // destination receives the outputs and dead letters that a worker produces. i is the index of the input record in its
 // batch.
 type destination interface {
-	// At returns the value of the header stream.HeaderAt for record i, which gives the line numbers that the record's
-	// lines had in the input.
+	// At returns the location of record i in the tap's input: the numbers of its lines, and the name of their file if there
+	// is one. A step needs it to identify a line that fails.
 	At(i int) string
 	emit(ctx context.Context, i int, out stream.Out) error
-	// PoisonLine makes one line of the record a dead letter.
+	// PoisonLine reports that one line of record i cannot be processed, and makes that line a dead letter.
 	PoisonLine(ctx context.Context, i int, l stream.FailedLine) error
 }
 

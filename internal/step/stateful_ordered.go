@@ -16,49 +16,52 @@ import (
 	"weir/stream"
 )
 
-// orderedOperator adapts a kind.Step to operator.Operator.
+// twoPassOperator adapts a kind.Step to operator.Operator.
 //
-// A stateful step must see its lines in order, but most of its work is parsing JSON and running filters, which can be
+// A stateful step must see its lines in order, but most of its work is parsing JSON and running jq filters, which can be
 // done in parallel. Each batch is therefore processed in two passes:
 //
 //  1. firstPass calls Step.Read for every line, on all cores. Read extracts what the step needs from the line, such as
-//     its key. The type parameter Found is the type of that result.
+//     its key, and returns it as a LineData.
 //  2. secondPass calls Step.ApplyLine, which applies a line to the state, for every line that was read successfully. It does
 //     so in order, on one goroutine.
 //
-// Only the second pass changes state or emits output. Both passes use the type worker, which splits a record into
-// lines, hands each to a lineProcessor, and sends the outputs and failed lines to a destination.
-type orderedOperator[Found any] struct {
-	kind.Step[Found]
+// Only the second pass changes state or emits output.
+//
+// In this package, a worker is the object with which one goroutine processes records. It splits a record into lines,
+// hands each to its lineProcessor, and sends the outputs and failed lines to a destination. The first pass has several
+// workers, and the second pass has one.
+type twoPassOperator[LineData any] struct {
+	kind.Step[LineData]
 	fieldpath.MissingCounter // counts how often the fields that the filters read were missing
 	readWorkers              workerGroup
-	readResults              []readResult[Found] // indexed like the records of the batch
-	secondPass               *secondPass[Found]
+	readResults              []readResult[LineData] // indexed like the records of the batch
+	secondPass               *secondPass[LineData]
 }
 
 // readResult is the outcome of the first pass for one record.
-type readResult[Found any] struct {
-	lines  []parsedLine[Found]
+type readResult[LineData any] struct {
+	lines  []parsedLine[LineData]
 	failed []stream.FailedLine
 }
 
 // parsedLine is the result of Step.Read for one line.
-type parsedLine[Found any] struct {
+type parsedLine[LineData any] struct {
 	offset int // of the line's first byte within its record
-	found  Found
+	data   LineData
 }
 
-func newOrderedOperator[Found any](cfg *Config, p *jq.Program, s kind.Step[Found]) *orderedOperator[Found] {
-	o := &orderedOperator[Found]{Step: s, MissingCounter: p, secondPass: &secondPass[Found]{step: s}}
+func newTwoPassOperator[LineData any](cfg *Config, filters *jq.Program, s kind.Step[LineData]) *twoPassOperator[LineData] {
+	o := &twoPassOperator[LineData]{Step: s, MissingCounter: filters, secondPass: &secondPass[LineData]{step: s}}
 	o.readWorkers = newWorkerGroup(cfg, func() lineProcessor {
-		return &firstPass[Found]{step: s, doc: kind.Document{Machine: p.NewMachine(cfg.maxLineOutputBytes())}}
+		return &firstPass[LineData]{step: s, doc: kind.Document{Machine: filters.NewMachine(cfg.maxLineOutputBytes())}}
 	})
 	o.secondPass.worker = newWorker(cfg, o.secondPass)
 	o.secondPass.line.Output = &o.secondPass.lineOutput
 	return o
 }
 
-func (o *orderedOperator[Found]) Apply(ctx context.Context, tx *operator.Tx, rs []stream.Record) error {
+func (o *twoPassOperator[LineData]) Apply(ctx context.Context, tx *operator.Tx, rs []stream.Record) error {
 	if err := o.runFirstPass(ctx, tx, rs); err != nil {
 		return err
 	}
@@ -78,11 +81,12 @@ func (o *orderedOperator[Found]) Apply(ctx context.Context, tx *operator.Tx, rs 
 	// If a windowed aggregate is downstream, tag each output with the partition that its line came from. The aggregate
 	// tracks event time for each partition.
 	if cfg.Inputs != nil && cfg.Inputs().FeedsWindow {
-		dest = &windowFeedDestination{txDestination{tx}, rs, make(map[string]string)}
+		dest = &sourceTaggingDestination{txDestination{tx}, rs, make(map[string]string)}
 	}
 	err := workerGroup{p.worker}.forEach(ctx, len(rs), func(w *worker, i int) error {
 		p.pending = o.readResults[i].lines
-		// Origin identifies the line's partition and, with unbounded (Endless) input, also its file.
+		// Origin tells the step which partition the line came from. If the input is unbounded (Endless), Origin also
+		// distinguishes the files of one partition.
 		p.line.Origin = rs[i].ID.Source
 		if cfg.Endless {
 			p.line.Origin = window.OriginID(&rs[i])
@@ -98,75 +102,79 @@ func (o *orderedOperator[Found]) Apply(ctx context.Context, tx *operator.Tx, rs 
 }
 
 // runFirstPass reads the lines of all records in parallel, and fills o.readResults.
-func (o *orderedOperator[Found]) runFirstPass(ctx context.Context, tx *operator.Tx, rs []stream.Record) error {
-	o.readResults = append(o.readResults[:0], make([]readResult[Found], len(rs))...)
+func (o *twoPassOperator[LineData]) runFirstPass(ctx context.Context, tx *operator.Tx, rs []stream.Record) error {
+	o.readResults = append(o.readResults[:0], make([]readResult[LineData], len(rs))...)
 	for _, w := range o.readWorkers {
-		p := w.processor.(*firstPass[Found])
+		p := w.processor.(*firstPass[LineData])
 		p.tx = tx
 		p.lines = p.lines[:0]
 		p.failed = nil
 	}
 	return o.readWorkers.forEach(ctx, len(rs), func(w *worker, i int) error {
-		p := w.processor.(*firstPass[Found])
-		lines, failed := len(p.lines), len(p.failed)
+		p := w.processor.(*firstPass[LineData])
+		linesStart, failedStart := len(p.lines), len(p.failed)
 		err := w.processRecord(ctx, p, rs, i)
-		o.readResults[i] = readResult[Found]{p.lines[lines:], p.failed[failed:]}
+		o.readResults[i] = readResult[LineData]{p.lines[linesStart:], p.failed[failedStart:]}
 		return err
 	})
 }
 
 // firstPass is both the lineProcessor and the destination of one parallel worker. It buffers results and failed lines
 // instead of emitting them.
-type firstPass[Found any] struct {
-	readResult[Found] // accumulated over all records of the batch that this worker handled
-	step              kind.Step[Found]
-	doc               kind.Document
-	tx                *operator.Tx
+type firstPass[LineData any] struct {
+	readResult[LineData] // accumulated over all records of the batch that this worker handled
+	step                 kind.Step[LineData]
+	doc                  kind.Document
+	tx                   *operator.Tx
 }
 
-// SetSource sets the provider of $meta and input_filename for the filters.
-func (p *firstPass[Found]) SetSource(s jq.LineSource) { p.doc.Machine.SetSource(s) }
+// SetSource tells the jq interpreter where to find out about the origin of the current line. Filters read that through
+// the jq builtins $meta and input_filename.
+func (p *firstPass[LineData]) SetSource(s jq.LineSource) { p.doc.Machine.SetSource(s) }
 
-func (p *firstPass[Found]) processLine(ctx context.Context, w *worker, line []byte) error {
+func (p *firstPass[LineData]) processLine(ctx context.Context, w *worker, line []byte) error {
 	if err := p.doc.Machine.Load(line); err != nil {
 		return err
 	}
-	found, err := p.step.Read(ctx, &p.doc)
+	data, err := p.step.Read(ctx, &p.doc)
 	if err == nil {
-		p.lines = append(p.lines, parsedLine[Found]{w.lineOffset, found})
+		p.lines = append(p.lines, parsedLine[LineData]{w.lineOffset, data})
 	}
 	return err
 }
 
-// At returns the header with the input line numbers of record i.
-func (p *firstPass[Found]) At(i int) string { return p.tx.At(i) }
+// At implements destination. It returns the line numbers that the lines of record i had in the pipeline's input, so that
+// a failed line can be reported by its number.
+func (p *firstPass[LineData]) At(i int) string { return p.tx.At(i) }
 
-// emit discards its output. The first pass emits only tombstones, and the second pass forwards those.
-func (p *firstPass[Found]) emit(context.Context, int, stream.Out) error { return nil }
+// emit discards its output. Step.Read emits nothing, but a worker itself forwards any record that is a Kafka message
+// without a value. The worker of the second pass does that again, so nothing is lost here.
+func (p *firstPass[LineData]) emit(context.Context, int, stream.Out) error { return nil }
 
 // PoisonLine buffers a failed line, which Apply later makes a dead letter.
-func (p *firstPass[Found]) PoisonLine(_ context.Context, _ int, l stream.FailedLine) error {
+func (p *firstPass[LineData]) PoisonLine(_ context.Context, _ int, l stream.FailedLine) error {
 	l.Body = bytes.Clone(l.Body)
 	p.failed = append(p.failed, l)
 	return nil
 }
 
-// secondPass is the lineProcessor that updates the step's state. Its processLine never returns an error, because the
-// worker would dead-letter the line or process it a second time. It stores the error in err instead.
-type secondPass[Found any] struct {
+// secondPass is the lineProcessor that updates the step's state. Its processLine stores any error in err, and never
+// returns it. A worker responds to a returned error by making the line a dead letter or by trying it again, but the line
+// may already have changed the state.
+type secondPass[LineData any] struct {
 	lineOutput
-	step    kind.Step[Found]
+	step    kind.Step[LineData]
 	tx      *operator.Tx
-	pending []parsedLine[Found] // the lines of the current record that have not been processed yet
-	err     error               // a fatal error, which stops the operator
+	pending []parsedLine[LineData] // the lines of the current record that have not been processed yet
+	err     error                  // a fatal error, which stops the operator
 }
 
-func (p *secondPass[Found]) processLine(ctx context.Context, w *worker, line []byte) error {
+func (p *secondPass[LineData]) processLine(ctx context.Context, w *worker, line []byte) error {
 	if p.err != nil || len(p.pending) == 0 || p.pending[0].offset != w.lineOffset {
 		return nil // The step has failed, or this line failed in the first pass.
 	}
 	p.line.Text, p.failure = line, nil
-	p.err = p.step.ApplyLine(p.tx, &p.line, p.pending[0].found)
+	p.err = p.step.ApplyLine(p.tx, &p.line, p.pending[0].data)
 	p.pending = p.pending[1:]
 	if p.err == nil && p.failure != nil {
 		p.err = w.deadLetterLine(ctx, line, p.failure)
@@ -198,7 +206,7 @@ func (l *lineOutput) outputFor(port string) *portBuffer {
 func (l *lineOutput) Pass(port string) {
 	o := l.outputFor(port)
 	if o == nil {
-		l.dropped++
+		l.dropped++ // Nothing is connected to the port, so the line is dropped.
 		return
 	}
 	l.worker.passThrough(o, l.line.Text)

@@ -3,13 +3,12 @@
 // kinds.go has the table of all kinds of steps. Each kind is declared in a kind_*.go file, except for stateful steps
 // such as dedupe, which have a package of their own below this one (see package kind).
 //
-// A step processes a record line by line. A line that fails becomes a dead letter of its own, and the other lines
+// A step splits a record into lines (worker.go), passes each to the lineProcessor of its kind (kinds.go), and collects the
+// outputs in a block for each port (output.go). A line that fails becomes a dead letter of its own, and the other lines
 // continue. The outputs depend on the record alone, so they get the same IDs on every delivery attempt.
 //
-//	record → lines (worker.go) → the kind's lineProcessor (kinds.go) → a block for each port (output.go)
-//
 // Only stateful steps start goroutines, and only for the duration of a call (stateful.go). Each call of Handle uses
-// one timer, which cancels filters that do not terminate (watchdog.go).
+// one timer, which cancels jq filters that do not terminate (watchdog.go).
 package step
 
 import (
@@ -32,9 +31,9 @@ const (
 	// DefaultDeadline is the default time limit for one line. Lines normally take microseconds, and a filter that never
 	// terminates may keep allocating memory until the limit is reached.
 	DefaultDeadline = 10 * time.Second
-	// minLineOutputLimit is the limit, in bytes, on all outputs of one line together, unless Config.RecordMax is larger.
-	// The outputs of a line are buffered in memory, because a line that fails must emit nothing.
-	minLineOutputLimit = 16 << 20
+	// defaultMaxLineOutputBytes limits all outputs of one line together, unless Config.RecordMax is larger. The outputs of a
+	// line are buffered in memory, because a line that fails must emit nothing.
+	defaultMaxLineOutputBytes = 16 << 20
 )
 
 // Config configures a step: its Settings from the pipeline file, plus what the plan and the node add to them.
@@ -42,9 +41,9 @@ type Config struct {
 	Settings
 	Role string
 	Dir  string // base directory for relative paths
-	Func Func   // the function that Settings.Go names
+	Func Func   // for the step "go": the user's Go function that processes each line
 
-	Attempts int            // attempts of Func for a line that it asks to retry; 0 = stream.AttemptsDefault
+	Attempts int            // how often Func is tried on a line if it returns a retryable error; 0 = stream.AttemptsDefault
 	Backoff  stream.Backoff // delay between those attempts
 	Log      *slog.Logger   // receives warnings and the panics of Func; nil discards them
 
@@ -54,9 +53,9 @@ type Config struct {
 	// RecordMax is the maximum size of an output record, in bytes. Zero means stream.RecordBytesMax.
 	RecordMax int
 
-	// OneToOne selects one line per record: each output line is emitted as a record of its own. Set it when a downstream
-	// role treats a record as one document: HTTP roles and sinks, roles with "output: merge" or "requires", and merges of
-	// single lines. Otherwise the output lines of a record stay together.
+	// OneToOne makes the step emit each output line as a record of its own. Otherwise the output lines of a record stay
+	// together in a block. Set it if a downstream role treats each record as one document. That is so for HTTP roles and sinks,
+	// for roles with the settings "output: merge" or "requires", and for a merge whose parts are single lines.
 	OneToOne bool
 	// Interleaves preserves input order across ports: outputs are emitted in the order of their input lines instead of port
 	// by port. An output record then ends wherever the port changes.
@@ -76,10 +75,11 @@ type Config struct {
 	//
 	// Inputs describes the partitions that feed the role, from which a step derives its watermark. It is optional for dedupe.
 	Inputs func() *window.Inputs
-	// Flow reports which records are in flight to the role. It may be nil.
+	// Flow returns a snapshot of the pipeline's progress, which shows whether records are still on their way to the role. It
+	// may be nil.
 	Flow func() *window.Flow
-	// DeadRow dead-letters an output row of an aggregate, such as one that is too large. It is nil if there is no dead
-	// letter store.
+	// DeadRow stores an output row of an aggregate as a dead letter, for example because it is too large. It is nil if there is
+	// no store for dead letters.
 	DeadRow func(ctx context.Context, row []byte, reason error) error
 	Hooks   *stream.Hooks // enables planted bugs in tests
 	// SpillDir is the directory for temporary files. Empty means os.TempDir.
@@ -100,18 +100,18 @@ func (c *Config) setDefaults() {
 }
 
 // maxLineOutputBytes returns the limit on the total size of the outputs of one line.
-func (c *Config) maxLineOutputBytes() int { return max(c.RecordMax, minLineOutputLimit) }
+func (c *Config) maxLineOutputBytes() int { return max(c.RecordMax, defaultMaxLineOutputBytes) }
 
-// stepHandler runs a stateless step as a stream.Handler. Each concurrent call of Handle takes a worker from the pool,
-// so calls share no buffers. A worker here is neither a program nor a goroutine: it holds the buffers and the line
-// processor for one call. cfg is read-only after New.
+// stepHandler runs a stateless step as a stream.Handler. cfg is read-only after New.
 type stepHandler struct {
-	cfg       Config
-	workers   sync.Pool
-	succeeded atomic.Bool
+	cfg Config
+	// scratchPool holds values of the type worker, which in this package is not a program, but only the buffers and the
+	// lineProcessor for one call of Handle. Concurrent calls therefore share no buffers.
+	scratchPool sync.Pool
+	succeeded   atomic.Bool // some line has been processed without an error
 }
 
-// New compiles a stateless step. The handler is CPU-bound, so its role needs one handler loop per core.
+// New compiles a stateless step. The handler is CPU-bound, so its role should call it from one goroutine per core.
 func New(cfg Config) (stream.Handler, error) {
 	cfg.setDefaults()
 	selected := slices.DeleteFunc(slices.Clone(Kinds), func(k Kind) bool { return !k.isSet(&cfg.Settings) })
@@ -126,7 +126,7 @@ func New(cfg Config) (stream.Handler, error) {
 		newProcessor = cfg.withPruning(newProcessor)
 	}
 	s := &stepHandler{cfg: cfg}
-	s.workers.New = func() any { return newWorker(&s.cfg, newProcessor()) }
+	s.scratchPool.New = func() any { return newWorker(&s.cfg, newProcessor()) }
 	if cfg.backgroundRunner != nil {
 		return backgroundHandler{countingHandler{s, cfg.fieldCounter}, cfg.backgroundRunner}, nil
 	}
@@ -148,16 +148,17 @@ type backgroundHandler struct {
 	stream.HandlerRunner
 }
 
-// Succeeded reports whether the step has processed a line without an error, even if it has emitted nothing for it.
+// Succeeded reports whether the step has processed a line without an error, even if it has emitted nothing for it. The
+// role's status report uses it to point out a step in which no line has succeeded.
 func (s *stepHandler) Succeeded() bool { return s.succeeded.Load() }
 
 // Handle processes the records of a batch sequentially. It is safe for concurrent use.
 func (s *stepHandler) Handle(ctx context.Context, b *stream.Batch) error {
-	w := s.workers.Get().(*worker)
+	w := s.scratchPool.Get().(*worker)
 	w.handleBatch(ctx, b)
-	if w.succeeded && !s.succeeded.Load() {
+	if w.anyLineSucceeded && !s.succeeded.Load() {
 		s.succeeded.Store(true)
 	}
-	s.workers.Put(w) // not deferred, because a panic may leave the worker in an invalid state
+	s.scratchPool.Put(w) // not deferred, because a panic may leave the worker in an invalid state
 	return context.Cause(ctx)
 }

@@ -279,7 +279,7 @@ func TestDeadlineFailsOnlyLinesThatTimeOutTwice(t *testing.T) {
 		const justInTime = DefaultDeadline - time.Millisecond
 		s := &stepHandler{cfg: Config{Deadline: DefaultDeadline, RecordMax: 100}}
 		k := &slowProcessor{[]time.Duration{time.Hour, 1, justInTime, justInTime, time.Hour, time.Hour, 1}}
-		s.workers.New = func() any { return newWorker(&s.cfg, k) }
+		s.scratchPool.New = func() any { return newWorker(&s.cfg, k) }
 		in := r.startInlet(stream.InletConfig{Handler: s, Outlet: r.newOutlet("step", r.startSinks("")), Dead: r.storeDeadLetter})
 		r.run(in, newBlock("1", "stalled", "slow", "endless", "quick"))
 		checkLines(t, "outputs", r.bodies(""), []string{"stalled\nslow\nquick"})

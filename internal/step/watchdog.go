@@ -9,23 +9,26 @@ import (
 )
 
 const (
-	// checksPerDeadline is the minimum number of progress checks within one deadline.
+	// checksPerDeadline is the minimum number of progress checks within the deadline, which is the time that a jq filter may
+	// take for one line.
 	checksPerDeadline = 8
 	// maxCheckInterval bounds how long a non-terminating filter keeps running after the step's Handle method, which
 	// processes a batch of lines, is cancelled.
 	maxCheckInterval = 100 * time.Millisecond
 )
 
-// watchdog cancels a jq filter that takes too long on one line. A timeout context per line would be too expensive, so
-// all lines share one context, and each line costs only an atomic increment. A timer periodically checks whether the
-// worker is still on the same line, and cancels the shared context if it has been for too long.
+// watchdog cancels a jq filter that takes too long on one line. It serves one worker, which here is a goroutine that runs
+// a step. A timeout context per line would be too expensive, so all lines share one context, and each line costs only an
+// atomic increment. A timer periodically checks whether the worker is still on the same line, and cancels the shared
+// context if it has been for too long.
 //
 // A valid line must not fail just because the machine was paused. Two rules ensure that:
 //
 //  1. Time is counted in checks, and a check that fires late still counts as one interval.
-//  2. A line gets two attempts. The first has a short timeout, and its cancellation does not show that the line is slow:
-//     the timer may have fired for the previous line, or while the worker was waiting for credit. Only the second
-//     attempt gets the full deadline and can fail the line.
+//  2. A line gets two attempts. A cancellation of the first does not show that the line is slow: the shared context may
+//     have been cancelled just as the previous line ended, or while the worker was waiting for credit. The first attempt
+//     therefore has only a short timeout, deadline/checksPerDeadline. The second gets the full deadline, and only it can
+//     fail the line.
 type watchdog struct {
 	deadline     time.Duration // how long a filter may take for one line
 	linesStarted atomic.Uint64
@@ -78,8 +81,8 @@ func (d *watchdog) startLine() context.Context {
 // hasFired reports whether the context of the last attempt has been cancelled.
 func (d *watchdog) hasFired() bool { return d.ctx.Err() != nil }
 
-// retry runs the second attempt for a line, with the full deadline.
-func (d *watchdog) retry(attempt func(context.Context) error) error {
+// runSecondAttempt calls attempt with the full deadline, and then restores the short timeout for the following lines.
+func (d *watchdog) runSecondAttempt(attempt func(context.Context) error) error {
 	d.mu.Lock()
 	d.startAttempt(d.deadline)
 	d.mu.Unlock()

@@ -33,34 +33,37 @@ type lineProcessor interface {
 // record into lines, passes each line to the kind's lineProcessor, turns failed lines into dead letters, and packs the
 // outputs into records.
 //
-// Two kinds may process a record twice. A lookup, which adds rows from an external store to lines, first collects the
-// keys of a whole batch in order to query them together. An aggregate may start a record over, and then skips the lines
-// that have already become dead letters.
+// Two kinds of step may process a record twice:
+//
+//   - A lookup adds rows from an external store to lines. It makes a first pass over a batch to collect the keys, in order
+//     to query them together.
+//   - An aggregate combines the lines of a record into partial results. If one of those is too large, it processes the
+//     lines again one by one, to find the line that is responsible. It then skips the lines that are already dead letters.
 //
 // One goroutine uses a worker at a time. Workers are reused across batches, along with their jq interpreter and their
 // buffers.
 type worker struct {
 	cfg           *Config
 	processor     lineProcessor
-	combiner      *combineProcessor // the processor, if this is an aggregate; otherwise nil
+	combiner      *combineProcessor // the same as processor if the step is an aggregate, and otherwise nil
 	watchdog      watchdog          // cancels a line that takes too long
 	outputs       []portBuffer      // one for each named port, followed by the default (unnamed) port
 	defaultOutput *portBuffer       // the last element of outputs
 	headerBuf     map[string]string // reused for outputs whose headers differ from the input's
 
-	succeeded bool // at least one line was processed without an error
+	anyLineSucceeded bool // at least one line was processed without an error
 
 	// State of the current batch.
-	dest           destination
+	dest           destination   // receives the outputs and dead letters
 	batch          *stream.Batch // nil in a stateful step
 	collectingKeys bool          // a lookup's first pass is running, which only collects the keys of the lines
 
 	// State of the current record.
 	recordIndex       int // within the batch
 	record            *stream.Record
-	isWholeFile       bool                // the record is one document, even if it contains newlines
-	numbering         lineNumbering       // the input line numbers of the record's lines
-	messages          brokermsg.LineIndex // the broker message that each line came from
+	isWholeFile       bool                // the record is a file, which is processed as a single line even if it contains newlines
+	numbering         lineNumbering       // the number that each of the record's lines had in the tap's input
+	messages          brokermsg.LineIndex // the message of a broker, such as Kafka, that each line came from
 	tracksLineNumbers bool                // outputs carry the input line numbers of their lines
 	failedLines       []int               // indexes of the lines that an aggregate has dead-lettered, ascending
 	lastOutput        *portBuffer         // the buffer with the most recent lines; used to emit in input order
@@ -80,7 +83,7 @@ func newWorker(cfg *Config, processor lineProcessor) *worker {
 	if filters, ok := processor.(interface{ SetSource(jq.LineSource) }); ok {
 		filters.SetSource(w)
 	}
-	// Ports are the step's optional outputs, and Routes the outputs that its settings define.
+	// A step has two kinds of named ports. Ports are built into its kind, and Routes are defined by the user's settings.
 	for _, port := range slices.Concat(cfg.traits.Ports, cfg.traits.Routes) {
 		w.outputs = append(w.outputs, portBuffer{port: port})
 	}
@@ -94,7 +97,8 @@ func newWorker(cfg *Config, processor lineProcessor) *worker {
 func (w *worker) handleBatch(ctx context.Context, b *stream.Batch) {
 	w.batch = b
 	w.dest = batchDestination{b}
-	if w.cfg.Func == nil { // Func is set if the step is a Go function.
+	// Func is set if the step is a Go function in the user's program. The watchdog does not apply to such a step.
+	if w.cfg.Func == nil {
 		w.watchdog.start(ctx)
 		defer w.watchdog.stop()
 	}
@@ -137,21 +141,23 @@ func (w *worker) processRecord(ctx context.Context, dest destination, rs []strea
 	w.record = &rs[i]
 	w.failedLines = w.failedLines[:0]
 	w.lastOutput = w.defaultOutput
-	// Tombstones lists the ports that forward broker messages without a value.
+	// A tombstone is a broker message without a value, so it has no lines to process. It is forwarded to the ports that
+	// cfg.Tombstones lists, if there are any.
 	if len(w.cfg.Tombstones) > 0 && brokermsg.IsTombstone(w.record.Body, w.record.Header) {
-		w.succeeded = true
+		w.anyLineSucceeded = true
 		return w.forwardTombstone(ctx)
 	}
 	w.isWholeFile = w.record.IsFile()
-	// Decode the record's line numbers and broker metadata. Then check whether the record is marked for field pruning, which
-	// omits the fields that no later step reads.
+	// Decode from the record's headers which input line and which broker message each of its lines came from.
 	w.loadLineSource()
+	// Check whether the tap has allowed the step to prune this record, that is, to omit the fields that no later step reads.
 	w.preparePruning()
 	if w.combiner != nil {
 		err = w.combiner.combineRecord(ctx, w)
 	} else {
 		err = w.processLines(ctx)
 	}
+	// Emit all that is left in the buffers, including records that are not full.
 	for k := range w.outputs {
 		if err == nil {
 			err = w.emitBuffer(ctx, &w.outputs[k], true)
@@ -167,7 +173,8 @@ func (w *worker) processLines(ctx context.Context) error {
 	if docs := w.splitDocuments(); docs != nil {
 		return w.processDocuments(ctx, docs)
 	}
-	// HeaderValue marks a broker message that is not a plain line. Put each of its JSON documents on a single line.
+	// A broker message whose value contains newlines has the header HeaderValue. Its JSON documents may span several lines,
+	// so put each of them on a single line.
 	if w.record.Header[brokermsg.HeaderValue] != "" && w.cfg.traits.ReadsJSON {
 		body = brokermsg.FlattenDocuments(body)
 	}
@@ -189,8 +196,11 @@ func (w *worker) processLines(ctx context.Context) error {
 // splitDocuments returns the JSON documents of a record that starts with a multi-line document, as an HTTP request or
 // the output of a program may. It returns nil if the record should be read line by line.
 func (w *worker) splitDocuments() [][]byte {
-	// Read line by line if the step parses plain text into JSON, or if it is a Go function and a tap has numbered the lines.
-	// A record that is an entire file is never split.
+	// Do not look for multi-line documents in these cases:
+	//
+	//   - The step parses lines of plain text into JSON.
+	//   - The record is a file, which is never split.
+	//   - The step is a Go function, and the record has line numbers, which shows that a tap has read it as lines.
 	if w.cfg.traits.MakesJSON && !w.cfg.traits.ReadsJSON || w.isWholeFile || w.cfg.Func != nil && w.numbering.first > 0 {
 		return nil
 	}
@@ -225,8 +235,8 @@ func (w *worker) handleLine(ctx context.Context, line []byte) error {
 		return nil
 	}
 	text := fieldpath.TrimLine(line)
-	// TrimLine removes a trailing CR and one byte order mark. There can be several marks in a row: an empty file leaves its
-	// mark in front of that of the next file.
+	// TrimLine removes a trailing CR and one byte order mark, so repeat it until nothing changes. Several marks in a row occur
+	// if files have been concatenated, and one of them contained nothing but its mark.
 	for size := len(line); len(text) < size; {
 		size, text = len(text), fieldpath.TrimLine(text)
 	}
@@ -246,7 +256,7 @@ func (w *worker) handleLine(ctx context.Context, line []byte) error {
 	case err != nil:
 		return w.deadLetterLine(ctx, line, err)
 	}
-	w.succeeded = true
+	w.anyLineSucceeded = true
 	if w.cfg.Interleaves { // outputs must be emitted in input order, not port by port
 		if err := w.flushOnPortChange(ctx); err != nil {
 			return err
@@ -266,7 +276,7 @@ func (w *worker) runProcessor(ctx context.Context, line []byte) error {
 	}
 	err := w.processor.processLine(w.watchdog.startLine(), w, line)
 	if err != nil && w.watchdog.hasFired() && ctx.Err() == nil {
-		err = w.watchdog.retry(func(ctx context.Context) error { return w.processor.processLine(ctx, w, line) })
+		err = w.watchdog.runSecondAttempt(func(ctx context.Context) error { return w.processor.processLine(ctx, w, line) })
 	}
 	return err
 }
@@ -286,14 +296,17 @@ func (w *worker) isBlank(line []byte) bool {
 // deadLetterLine turns the current line into a dead letter. The error identifies the line by its number in the input
 // or, if that is unknown, by an excerpt.
 func (w *worker) deadLetterLine(ctx context.Context, line []byte, reason error) error {
-	// An aggregate may process the record a second time, flushing after each line, and must then skip this line.
+	// In an aggregate's first pass over the record, remember the line so that a second pass can skip it. flushesEachLine
+	// is set only during the second pass.
 	if w.combiner != nil && !w.combiner.flushesEachLine {
 		w.failedLines = append(w.failedLines, w.lineIndex)
 	}
 	l := stream.FailedLine{Index: w.lineIndex, Body: line}
 	number := w.numbering.lineNumber(w.lineIndex)
+	// If the record's lines come from several broker messages, give the dead letter the metadata of this line's message. The
+	// lines of such a record are numbered from 1 within the record, so the number would mean nothing to the user.
 	if w.messages.IsPerLine() {
-		number = 0 // The number is relative to the record, not to the input.
+		number = 0
 		l.Header = map[string]string{brokermsg.HeaderMessages: w.messages.HeaderForLine(w.lineIndex)}
 	}
 	switch path := w.record.Header["path"]; {
@@ -312,5 +325,5 @@ func (w *worker) deadLetterLine(ctx context.Context, line []byte, reason error) 
 	default:
 		l.Err = fmt.Errorf("the line %q: %w", line, reason)
 	}
-	return w.dest.PoisonLine(ctx, w.recordIndex, l)
+	return w.dest.PoisonLine(ctx, w.recordIndex, l) // stores l as a dead letter
 }

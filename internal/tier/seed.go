@@ -8,11 +8,12 @@ import (
 	"testing"
 )
 
-// FreshSeeds returns n random seeds in the soak tier, the long-running set of tests of make soak, and none in other
-// tiers. To reproduce a failure, set WEIR_SEED=N, which makes N the only seed.
+// FreshSeeds returns n random seeds if the soak tier is running, and none otherwise. A tier is a set of tests that run
+// together, and the soak tier is the long one of `make soak`. To reproduce a failure, set WEIR_SEED=N, which makes N the
+// only seed.
 func FreshSeeds(t testing.TB, n int) []uint64 {
 	t.Helper()
-	if Running != Soak {
+	if Running != Soak { // Running is the tier that this test binary was built for.
 		return nil
 	}
 	if text := os.Getenv("WEIR_SEED"); text != "" {
@@ -30,9 +31,9 @@ func FreshSeeds(t testing.TB, n int) []uint64 {
 	return seeds
 }
 
-// SeedRapid gives a package's property-based tests (pgregory.net/rapid) a fixed seed. In the soak tier they instead
-// generate ten times as many cases from a random seed, which is printed on failure. Call it from init, so that rapid's
-// command-line flags can still override it.
+// SeedRapid sets the flags of pgregory.net/rapid, the library for property-based tests, so that a package's tests use a
+// fixed seed. In the soak tier they instead generate ten times as many cases from a random seed, which is printed on
+// failure. Call it from init: the command line is parsed later, and so can still override these flags.
 func SeedRapid() {
 	name, value := "rapid.seed", "1"
 	if Running == Soak {

@@ -1,14 +1,15 @@
 // Package tier divides tests into tiers by the time and tools that they need. Only tests import it.
 //
-//	go test ./...  pure tests, virtual time, fixed seeds and a few smoke scripts; needs only Go and a shell
-//	make gate      the whole default tier, including the slow tests that -short skips; also the README's examples,
-//	               all stored data, one kill per connector
-//	make e2e       real clusters under all faults, the remaining scripts and docs, a browser
+//	go test ./...  the default tier: pure tests, virtual time, fixed seeds and a few smoke tests of the CLI; needs
+//	               only Go and a shell
+//	make gate      the default tier with its slow tests, plus the README's examples, the stored data of every
+//	               earlier release, and one crash test for each connector
+//	make e2e       real clusters under all faults, the remaining CLI tests and examples of the manual, and a browser
 //	make soak      random seeds, chaos tests, injected bugs, rolling upgrades
-//	make figures   benchmarks: every documented time or memory figure, printed beside its target
+//	make figures   benchmarks: every time or memory figure that the manual states, printed beside its target
 //
-// A build tag with the tier's name selects it. A test that does not call In belongs to the default tier. All tests
-// compile under each of these tags, so a single run of a linter sees them all.
+// A build tag with the tier's name selects it, by setting the variable Running. A test that does not call In belongs to
+// the default tier. All tests compile under each of these tags, so a single run of a linter sees them all.
 package tier
 
 import (
@@ -21,7 +22,8 @@ import (
 	"testing"
 )
 
-// Tier names a set of tests that run together. It is an alias, because the linker can only set a plain string.
+// Tier names a set of tests that run together. It is an alias, because the script .ci/tier sets Running with the linker
+// flag -X, which works only on a plain string.
 type Tier = string
 
 // The tiers, named by their build tags.
@@ -64,7 +66,7 @@ func Size[T any](small, large T) T {
 	return small
 }
 
-// Need calls Missing if one of the programs is not on the PATH.
+// Need stops a test, as Missing does, unless all of the programs are on the PATH.
 func Need(t testing.TB, programs ...string) {
 	t.Helper()
 	for _, program := range programs {

@@ -6,9 +6,9 @@ import (
 	"testing"
 )
 
-// NotRoot makes file permissions apply until the test ends: if the process runs as root, it switches its effective
-// user to nobody. That affects the entire process, so the test must not be parallel. Call NotRoot before the test
-// creates its files.
+// NotRoot lets a test rely on file permissions, which do not apply to root. If the process runs as root, NotRoot switches
+// its effective user to "nobody" until the test ends. That affects the entire process, so the test must not be parallel.
+// Call NotRoot before the test creates its files, so that they belong to the new user.
 func NotRoot(t testing.TB) {
 	t.Helper()
 	const nobody = 65534
@@ -23,6 +23,7 @@ func NotRoot(t testing.TB) {
 			t.Fatal(err)
 		}
 	})
+	// Check that the new user can create a directory where t.TempDir will create the test's own.
 	dir, err := os.MkdirTemp(os.Getenv("GOTMPDIR"), "weir-")
 	if err != nil {
 		t.Skip("root may read everything, and no other user may make temporary files here: ", err)

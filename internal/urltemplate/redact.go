@@ -10,19 +10,20 @@ import (
 const (
 	// redactedText replaces a secret in messages.
 	redactedText = "***"
-	// minSecretWordLength is the length from which a single word of a URL or header counts as a secret. Half of that is
-	// enough if the word contains a digit. Shorter words, such as "api" or "v1", occur in ordinary text.
+	// minSecretWordLength is the length from which a single word of a URL or header counts as a secret. A word that
+	// contains a digit needs only half that length. Shorter words, such as "api" or "v1", also occur in ordinary error
+	// messages, which must stay readable.
 	minSecretWordLength = 8
 )
 
 // Redact returns a form of an endpoint's URL that is safe to show to anyone: its scheme and host. The path is hidden
 // too, because the path of a webhook is its secret.
-func Redact(text string) string {
-	t, err := Parse(text)
+func Redact(rawURL string) string {
+	t, err := Parse(rawURL)
 	switch {
 	case err != nil:
 		return redactedText
-	case len(t.parsedURL.Path) > 1:
+	case len(t.parsedURL.Path) > 1: // The path is more than "/".
 		return t.Origin() + "/" + redactedText
 	}
 	return t.Origin()
@@ -34,26 +35,29 @@ type Secrets []string
 
 // CollectSecrets extracts the secrets from a URL and from the given header values.
 func CollectSecrets(rawURL string, values ...string) Secrets {
-	var all Secrets
+	var secrets Secrets
 	if t, err := Parse(rawURL); err == nil {
 		password, _ := t.parsedURL.User.Password()
-		all = append(all, password, t.parsedURL.Path, t.parsedURL.EscapedPath(), t.parsedURL.RawQuery)
+		// The password, the path and the query are secrets in their entirety. In addition, the user name, the path and the query
+		// are searched for secret words, like the header values.
+		secrets = append(secrets, password, t.parsedURL.Path, t.parsedURL.EscapedPath(), t.parsedURL.RawQuery)
 		values = append(values, t.parsedURL.User.Username(), t.parsedURL.EscapedPath(), t.parsedURL.RawQuery)
 	}
 	for _, value := range values {
-		// Split at URL separators and spaces. Also split at fieldSentinel, the marker that Parse puts in place of each
-		// {json:FIELD} placeholder.
+		// Split at URL separators and spaces. A URL may also contain placeholders such as {json:FIELD}, which are filled in from
+		// each record. Parse has replaced them with fieldSentinel, so split there too.
 		for word := range strings.FieldsFuncSeq(strings.ReplaceAll(value, fieldSentinel, "/"),
 			func(c rune) bool { return strings.ContainsRune("/&= ", c) }) {
 			if len(word) >= minSecretWordLength || len(word) >= minSecretWordLength/2 && strings.ContainsAny(word, "0123456789") {
 				unescaped, _ := url.PathUnescape(word) // Empty if the escaping is invalid.
-				all = append(all, word, unescaped)
+				secrets = append(secrets, word, unescaped)
 			}
 		}
 	}
-	all = slices.DeleteFunc(all, func(s string) bool { return len(s) < 2 })
-	slices.SortStableFunc(all, func(a, b string) int { return len(b) - len(a) })
-	return all
+	// Drop empty strings and single characters, such as the path "/".
+	secrets = slices.DeleteFunc(secrets, func(s string) bool { return len(s) < 2 })
+	slices.SortStableFunc(secrets, func(a, b string) int { return len(b) - len(a) })
+	return secrets
 }
 
 // Redact returns text with each secret replaced.

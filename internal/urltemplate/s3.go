@@ -20,7 +20,8 @@ const (
 // glob pattern or a prefix.
 type S3Location struct{ Bucket, Key string }
 
-// bucketNameSyntax matches bucket names. It allows capitals and underscores, which old buckets and other stores use.
+// bucketNameSyntax matches bucket names. It also allows capitals and underscores, which occur in old Amazon buckets and on
+// other S3-compatible servers.
 var bucketNameSyntax = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{1,61}[A-Za-z0-9]$`)
 
 // ParseS3 parses s3://BUCKET/KEY. Everything after the slash that ends the bucket is the key, exactly as written.

@@ -1,5 +1,6 @@
-// Package urltemplate handles the URLs of endpoints. It fills placeholders such as /users/{json:id} with the fields of
-// a record, redacts the secret parts of a URL from messages, and parses s3:// addresses. It does no I/O.
+// Package urltemplate handles the URLs that roles send HTTP requests to. It fills placeholders such as /users/{json:id}
+// with the fields of a JSON record, redacts the secret parts of a URL from messages, and parses s3:// addresses. It does
+// no I/O.
 package urltemplate
 
 import (
@@ -26,13 +27,14 @@ const (
 	maxURLBytes = 64 << 10
 )
 
-// Fields returns the field paths in the placeholders of a URL. Errors never include the URL, which may be secret.
+// Fields returns the names of the fields in the placeholders of a URL, such as "id" for {json:id}. Errors never include
+// the URL, which may be secret.
 func Fields(text string) ([]string, error) {
 	_, fields, err := replacePlaceholders(text)
 	return fields, err
 }
 
-// replacePlaceholders returns the URL with each placeholder replaced by fieldSentinel, and the field paths in order.
+// replacePlaceholders returns the URL with each placeholder replaced by fieldSentinel, and the fields' names in order.
 func replacePlaceholders(text string) (replaced string, fields []string, err error) {
 	for {
 		before, after, found := strings.Cut(text, placeholderPrefix)
@@ -53,7 +55,8 @@ func replacePlaceholders(text string) (replaced string, fields []string, err err
 	}
 }
 
-// splitFieldName splits text at the brace that closes a placeholder. Braces within a quoted name do not count.
+// splitFieldName splits text, which follows placeholderPrefix, at the brace that closes the placeholder. A field's name
+// may be written in double quotes, and braces within the quotes do not count.
 func splitFieldName(text string) (name, rest string, closed bool) {
 	quoted := false
 	for i := 0; i < len(text); i++ {
@@ -114,12 +117,12 @@ func (t *Template) Expand(record []byte) (*url.URL, error) {
 		if !strings.Contains(segment, fieldSentinel) {
 			continue
 		}
-		path := f.fields[0]
+		field := f.fields[0]
 		switch segments[i] = f.fill(segment); segments[i] {
-		case ".", "..":
+		case ".", "..": // Escape the dots, so that they are not resolved as a relative path.
 			segments[i] = strings.ReplaceAll(segments[i], ".", "%2E")
 		case "": // An empty segment would address another resource, such as all users instead of one.
-			f.err = cmp.Or(f.err, fmt.Errorf("the path of the url needs the field %q, which is empty", path))
+			f.err = cmp.Or(f.err, fmt.Errorf("the path of the url needs the field %q, which is empty", field))
 		}
 	}
 	u.RawPath, u.RawQuery = strings.Join(segments, "/"), f.fill(u.RawQuery)
@@ -150,6 +153,7 @@ func (f *sentinelFiller) fill(text string) string {
 			f.err = cmp.Or(f.err, fmt.Errorf("the url needs the field %q, which the record does not have%s", f.fields[0], hint))
 		}
 		s := string(fieldpath.AppendUnquoted(nil, value)) // A number keeps its digits as written.
+		// Do not escape more of a huge value than it takes to exceed maxURLBytes, at which point Expand rejects the URL.
 		parts[i] += escape(s[:min(len(s), maxURLBytes+1)])
 		f.fields = f.fields[1:]
 	}
@@ -159,8 +163,8 @@ func (f *sentinelFiller) fill(text string) string {
 // escape percent-encodes every character that has a special meaning anywhere in a URL.
 func escape(s string) string { return strings.ReplaceAll(url.QueryEscape(s), "+", "%20") }
 
-// IsMultilineDocument reports whether a text of several lines is a single JSON value. Such a text expands to one URL
-// instead of one per line.
+// IsMultilineDocument reports whether a text of several lines is a single JSON value. Callers use it to decide whether to
+// call Expand once for the entire text, or once for each line.
 func IsMultilineDocument(text []byte) bool {
 	first, _, _ := bytes.Cut(text, []byte{'\n'})
 	return !gjson.ValidBytes(fieldpath.TrimLine(first)) && gjson.ValidBytes(fieldpath.TrimLine(text))

@@ -1,7 +1,7 @@
 // Package admin implements the operations behind a node's HTTP API, which inspect or change the cluster. A client may
 // send a request to any node. That node reads its copy of the replicated state, proposes changes to the Raft log, and
-// queries its peers for whatever only they know. Each operation runs in the goroutine of its HTTP request or peer
-// stream.
+// queries its peers for whatever only they know. Each operation runs in the goroutine of the HTTP request, or of the RPC
+// from a peer, that asked for it.
 //
 // Programs that use weir do not need this package.
 package admin
@@ -34,7 +34,8 @@ type Config struct {
 	Version   string // version of the weir binary
 	DataDir   string // empty if the node has no data directory
 	Simulated bool   // the node runs in a simulation, so the host's CPU stats do not describe it
-	// Expects enables automatic bootstrap: the node waits for an expected number of peers, and then creates a cluster.
+	// Expects is set if the node was started with --expect N. Such a node waits until N nodes are present, and then creates a
+	// cluster with them.
 	Expects   bool
 	Consensus *consensus.Consensus
 	Gossip    *gossip.Gossip
@@ -55,8 +56,8 @@ type Config struct {
 	// so the node does not log it.
 	Supervised bool
 
-	// ClusterNow returns the current name of the cluster, which changes when the secret is rotated. If ClusterNow is
-	// nil, the name is Cluster.
+	// ClusterNow returns the current name of the cluster. The name is derived from the cluster's secret, so it changes when
+	// the secret is rotated. If ClusterNow is nil, the name is Cluster.
 	ClusterNow func() string
 
 	// Voters is the number of voters that the cluster should have.
@@ -78,15 +79,15 @@ func (c *Config) clusterName() string {
 // delegates jobs, monitoring, recovery, events, log streaming and tokens to its components. Its methods may be called
 // concurrently.
 type Admin struct {
-	cfg      Config
-	proposer proposal.Proposer
-	jobs     *queue.Manager
-	monitor  *monitor
-	recovery *quorumRecovery
-	events   *eventLog
-	tailer   tailer // streams records and log lines to clients
-	tokens   tokenStore
-	surveys  surveyBatcher // lets concurrent checks of whether a role's input has ended share one poll of all nodes
+	cfg         Config
+	proposer    proposal.Proposer
+	jobs        *queue.Manager
+	monitor     *monitor
+	recovery    *quorumRecovery
+	events      *eventLog
+	tailer      tailer // streams records and log lines to clients
+	tokens      tokenStore
+	pollBatcher surveyBatcher // lets concurrent checks of whether a role's input has ended share one poll of all nodes
 }
 
 // New returns the Admin of a node.
@@ -101,10 +102,13 @@ func New(cfg Config) *Admin {
 	}
 }
 
-// Answers returns the handlers for RPCs from other nodes, keyed by RPC name. In package peers, an Answer is such a
-// handler, and has nothing to do with the response cache.
+// Answers returns the handlers for RPCs from other nodes, keyed by RPC name. peers.Answer is the type of such a handler.
 func (a *Admin) Answers() map[string]peers.Answer {
-	// peers.Once adapts a function with a single response. The other handlers may stream several.
+	// peers.Once turns a function that returns one response into a handler. The other handlers may stream several responses.
+	//
+	// Some RPC names say little: "end" waits for this node to exit, "digests" asks for the hashes of a pipeline's program
+	// files, "quiesce" asks which records of a paused pipeline are still in flight, and "forget" deletes a pipeline's earlier
+	// output, for weir apply --from-start.
 	handlers := map[string]peers.Answer{
 		"status": a.monitor.handleStatus, "sample": peers.Once(a.monitor.handleSample), "node": peers.Once(a.monitor.handleNodeDetail),
 		"state": a.recovery.handleState, "drain": a.handleDrain, "end": a.handleAwaitExit, "peek": a.tailer.handlePeek, "logs": a.tailer.handleLogs,
@@ -151,8 +155,8 @@ func (a *Admin) Wait(ctx context.Context, name string) (api.Job, error) {
 	return a.jobs.Wait(ctx, name)
 }
 
-// Retry runs the ended job named "ID" or "PIPELINE/ID" again. If the job is still scheduled, it becomes due
-// immediately.
+// Retry runs the job named "ID" or "PIPELINE/ID" again after it has ended. If the job is instead scheduled for a later
+// time, Retry makes it due immediately.
 func (a *Admin) Retry(ctx context.Context, name string) (api.Job, error) {
 	return a.jobs.Retry(ctx, name)
 }
@@ -191,14 +195,14 @@ func (a *Admin) Recover(ctx context.Context, req api.Recover) (api.Recovery, err
 	return a.recovery.run(ctx, req)
 }
 
-// WatchEvents records the events for `weir events` until ctx is done. They cover all changes of the replicated state
-// after the state since, and the unhealthy nodes that this node's senders detect. It also logs failed pipelines.
-func (a *Admin) WatchEvents(ctx context.Context, since *consensus.State) error {
+// WatchEvents records the events for `weir events` until ctx is done. They cover all changes of the replicated state,
+// starting from initial, and the unhealthy nodes that this node's senders detect. It also logs failed pipelines.
+func (a *Admin) WatchEvents(ctx context.Context, initial *consensus.State) error {
 	var group sync.WaitGroup
 	defer group.Wait()
 	group.Go(func() { a.broadcastHealth(ctx) }) // stops when ctx is done
 	group.Go(func() { a.logFailures(ctx) })     // stops when ctx is done
-	return a.events.watchState(ctx, since)
+	return a.events.watchState(ctx, initial)
 }
 
 // TokenOf returns the API token with the given secret, even if it has expired. To resist timing attacks, its running

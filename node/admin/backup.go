@@ -23,8 +23,9 @@ import (
 	"weir/topology"
 )
 
-// restoreTimeout bounds a restore, which queries the seed nodes, writes up to 16 MiB, and waits for a single-voter
-// election. The estimated time to write the backup's job backlogs to disk (consensus.StoreTime) is added to it.
+// restoreTimeout bounds a restore, which checks that no other known node has a cluster, writes up to 16 MiB of state, and
+// waits for a single-voter election. Job backlogs can be far larger, so the estimated time to write them to disk
+// (consensus.StoreTime) is added.
 const restoreTimeout = 15 * time.Second
 
 // addBackupRoutes adds the routes that download a backup of the cluster's replicated state and restore a cluster from
@@ -51,7 +52,7 @@ func (a *Admin) addBackupRoutes(t *api.Table) {
 
 // checkBackup returns an error if this node belongs to no cluster yet, and so has nothing to back up.
 func (a *Admin) checkBackup() error {
-	if a.cfg.Consensus.State().LogID == 0 {
+	if a.cfg.Consensus.State().LogID == 0 { // the node has no Raft log
 		return api.Conflict.Errorf(proposal.NoClusterMessage)
 	}
 	return nil
@@ -60,8 +61,8 @@ func (a *Admin) checkBackup() error {
 // writeBackup streams a backup of the leader's state to w. If no leader responds, it uses this node's state and marks
 // the backup as stale.
 func (a *Admin) writeBackup(ctx context.Context, w io.Writer) error {
-	state, stale := a.cfg.Consensus.StreamBackup(ctx)
-	return api.Backup{Cluster: a.cfg.clusterName(), TakenMS: time.Now().UnixMilli(), Stale: stale}.Stream(w, state)
+	writeState, stale := a.cfg.Consensus.StreamBackup(ctx)
+	return api.Backup{Cluster: a.cfg.clusterName(), TakenMS: time.Now().UnixMilli(), Stale: stale}.Stream(w, writeState)
 }
 
 // backupOmissions returns one sentence for each pipeline that has state outside the Raft log, which a backup therefore
@@ -74,6 +75,7 @@ func backupOmissions(s *consensus.State, st api.Status) []string {
 			if r.Kind == topology.KindWhole { // whole-input roles and stateful steps
 				missing = append(missing, fmt.Sprintf("the state of role %s%s", r.Name, statefulStepSuffix(r)))
 			}
+			// A role with the key "remember" has a response cache.
 			if remember := r.Settings["remember"]; remember != "" && remember != "false" {
 				missing = append(missing, "the remembered answers of role "+r.Name)
 			}
@@ -122,6 +124,7 @@ func (a *Admin) restoreBackup(ctx context.Context, body *api.Feed, keepAlive fun
 			return r, api.Conflict.Errorf("node %s runs a release that lacks restore: upgrade all nodes first", m.ID)
 		}
 	}
+	// The restore is slow if the backup has large job backlogs to write. It can only proceed if the cluster is empty.
 	if consensus.StoreTime(s) > 0 && a.cfg.Consensus.State().Empty() {
 		keepAlive()
 	}
@@ -138,20 +141,21 @@ func (a *Admin) restoreBackup(ctx context.Context, body *api.Feed, keepAlive fun
 	return r, err
 }
 
-// RestoreDir stages a backup in the data directory of a node that has not started yet. The node restores it on startup.
+// RestoreDir writes a backup into the data directory of a node that has not started yet. The node finds the file on
+// startup, and restores the cluster from it.
 func RestoreDir(dir string, b api.Backup) (api.Restored, error) {
 	_, r, err := decodeBackup(bytes.NewReader(b.State))
 	if err != nil {
 		return r, err
 	}
-	const staged = "log" + consensus.StagedSuffix
-	for _, pattern := range []string{"node.json", "log", staged, "*/node.json"} { // `weir up` has one subdirectory per node
+	const backupFile = "log" + consensus.StagedSuffix
+	for _, pattern := range []string{"node.json", "log", backupFile, "*/node.json"} { // `weir up` has one subdirectory per node
 		if len(glob.FindIn(dir, pattern)) > 0 {
 			return r, api.Conflict.Errorf("data dir %s is not changed: it has state already, so choose an empty directory", dir)
 		}
 	}
 	if err = os.MkdirAll(dir, 0o700); err == nil {
-		err = atomicfile.Write(filepath.Join(dir, staged), b.State)
+		err = atomicfile.Write(filepath.Join(dir, backupFile), b.State)
 	}
 	if err != nil {
 		return r, api.Errorf(http.StatusInternalServerError, 74, "%v", err) // exit code 74 is EX_IOERR

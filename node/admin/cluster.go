@@ -15,20 +15,21 @@ import (
 	"weir/topology"
 )
 
-// initTimeout bounds Init, which queries the node's peers and then waits for a single-voter election.
+// initTimeout bounds Init, which queries the node's peers and then waits until the node has elected itself leader.
 const initTimeout = 5 * time.Second
 
 // Init bootstraps a new cluster with this node as its first member. It returns an *api.Error if the node is ephemeral
-// (and so never votes), or if the node, one of its seeds or a peer that it has found by gossip already belongs to a
-// cluster.
+// (and so never votes), or if the node or one of its peers already belongs to a cluster. Its peers are the nodes at its
+// configured addresses, and those that it has found by gossip.
 func (a *Admin) Init(ctx context.Context) (api.Cluster, error) {
 	if slices.Contains(a.cfg.Self.Tags, topology.TagEphemeral) {
 		return api.Cluster{}, api.Conflict.Errorf("node %s is ephemeral, so it never votes: make the cluster on another node", a.cfg.Self.ID)
 	}
 	ctx, cancel := context.WithTimeout(ctx, initTimeout)
 	defer cancel()
-	id, err := a.cfg.Consensus.Init(ctx, a.livePeerAddrs()...)
-	created := api.Cluster{Node: string(a.cfg.Self.ID), Cluster: a.cfg.clusterName(), Log: fmt.Sprintf("%016x", id)}
+	raftLogID, err := a.cfg.Consensus.Init(ctx, a.livePeerAddrs()...)
+	// The field Log of the response is the ID of the new Raft log.
+	created := api.Cluster{Node: string(a.cfg.Self.ID), Cluster: a.cfg.clusterName(), Log: fmt.Sprintf("%016x", raftLogID)}
 	switch {
 	case errors.Is(err, consensus.ErrInitialised):
 		return created, api.Conflict.Errorf("cluster %s: %v", created.Cluster, err)
@@ -57,14 +58,15 @@ func (a *Admin) livePeerAddrs() (addrs []string) {
 func (a *Admin) Evict(ctx context.Context, req api.Evict) (api.Evicted, error) {
 	s, id, out := a.cfg.Consensus.State(), topology.NodeID(req.Node), api.Evicted{Node: req.Node}
 	// A dead node may have dropped out of the roster, so collect node IDs from every place that can still mention it.
-	knownIDs, boot := allNodes(s), uint64(0)
+	knownIDs, bootNumber := allNodes(s), uint64(0)
 	for _, m := range a.cfg.Gossip.Members() {
 		knownIDs = append(knownIDs, m.ID)
 		if m.ID == id {
-			boot = m.Boot
+			bootNumber = m.Boot
 		}
 	}
-	// Absent lists the nodes outside the roster that may store dead letters. It includes those that gossip has dropped.
+	// A node outside the roster may still store dead letters, even if gossip has forgotten it. Absent lists such nodes, and
+	// its empty argument selects the dead letters of all pipelines.
 	if slices.Contains(a.cfg.Letters.Absent(""), id) {
 		knownIDs = append(knownIDs, id)
 	}
@@ -74,7 +76,8 @@ func (a *Admin) Evict(ctx context.Context, req api.Evict) (api.Evicted, error) {
 			knownIDs = append(knownIDs, sh.Owner.Node, sh.Backup.Node)
 		}
 	}
-	// s.Answers holds the shards of the response cache, which roles with `remember` use. Notes are warnings for the user.
+	// The response cache of the roles with `remember` is sharded like a pipeline's state, and s.Answers describes its shards.
+	// out.Notes collects the warnings for the user.
 	if s.Answers != nil && len(rolesLosingState(s, *s.Answers, id)) > 0 {
 		out.Notes = append(out.Notes, fmt.Sprintf("node %s had the last copy of the remembered answers: roles will ask for them again", id))
 	}
@@ -85,13 +88,15 @@ func (a *Admin) Evict(ctx context.Context, req api.Evict) (api.Evicted, error) {
 		for _, c := range p.Claims {
 			knownIDs = append(knownIDs, c.Holder)
 			switch r, _ := p.Role(c.Role); {
-			// The claim needs no warning if it is another node's, if other nodes can read its partition too (Shared), or if its
-			// partition is finished or its pipeline has failed. Roles with shards were covered above.
+			// Nothing is lost with a claim that another node holds, or whose partition other nodes can read too (Shared). Nor does
+			// the claim matter if its partition is finished, or its pipeline has failed. Roles with shards were covered above.
 			case c.Holder != id || c.Shared || c.Done || p.Failed != nil || len(p.ShardsOf(c.Role)) > 0:
 			case r.Kind == topology.KindWhole:
-				failures[p.Name] = orchestrator.LostWith(p, id) // LostWith returns the reason for the failure.
+				failures[p.Name] = orchestrator.LostWith(p, id) // the message that explains why the pipeline fails without this node
 				out.Notes = append(out.Notes, fmt.Sprintf("pipeline %s fails: %s", p.Name, failures[p.Name]))
-			case p.Owner == "" && a.allNodesUpgraded(s): // A pipeline without an Owner is long-running, and not tied to a CLI command.
+			// Unlike the owner of a shard, p.Owner is the temporary node of a command such as weir run. A pipeline that has none is
+			// long-running.
+			case p.Owner == "" && a.allNodesUpgraded(s):
 				out.Notes = append(out.Notes, fmt.Sprintf("only node %s sees %s of role %s in pipeline %s: it is retired, and nothing waits for its "+
 					"further lines; if that node comes back soon it reads on, else it begins as a new node", id, c.Partition, c.Role, p.Name))
 			default:
@@ -100,13 +105,14 @@ func (a *Admin) Evict(ctx context.Context, req api.Evict) (api.Evicted, error) {
 			}
 		}
 	}
+	// An eviction has the same time limit as the recovery of a cluster.
 	ctx, cancel := context.WithTimeout(ctx, recoverTimeout)
 	defer cancel()
 	switch {
 	case s.GaveUp(id) && len(failures) == 0: // already declared lost
 		return out, api.Conflict.Errorf("node %s was evicted before", id)
 	case id == "" || !slices.Contains(knownIDs, id):
-		return out, names.NoNode(s, out.Node, knownIDs...) // "no such node" error
+		return out, names.NoNode(s, out.Node, knownIDs...) // a "no such node" error that suggests similar names
 	case id == a.cfg.Self.ID || a.isAlive(ctx, id):
 		return out, api.Conflict.Errorf("node %s is alive: weir drain %s has it finish what is in flight and leave", id, id)
 	}
@@ -121,17 +127,18 @@ func (a *Admin) Evict(ctx context.Context, req api.Evict) (api.Evicted, error) {
 			return out, err
 		}
 	}
-	// Declare this incarnation (boot) of the node lost, so that the cluster stops waiting for it.
-	return out, a.proposer.Propose(ctx, consensus.GiveUp(id, boot), func(s *consensus.State) bool { return s.GaveUp(id) })
+	// GiveUp declares this incarnation of the node lost, so that the cluster stops waiting for it.
+	return out, a.proposer.Propose(ctx, consensus.GiveUp(id, bootNumber), func(s *consensus.State) bool { return s.GaveUp(id) })
 }
 
 // rolesLosingState returns the unfinished roles of p for which node id holds the only remaining copy of a state shard.
 func rolesLosingState(s *consensus.State, p consensus.Pipeline, id topology.NodeID) (roles []string) {
 	for _, sh := range p.Shards {
-		// A shard has no state to lose until its owner has opened a store, whose ID is Owner.Store. Nor is the state needed
-		// once the shard's input has ended and all its output is acked, which Emitted reports. GaveUp means declared lost.
-		noBackup := sh.Owner.Store != 0 && (sh.Backup.Node == "" || s.GaveUp(sh.Backup.Node))
-		if sh.Owner.Node == id && noBackup && p.Failed == nil && !p.Emitted(sh) {
+		// Owner.Store is the ID of the owner's key-value store, or 0 if the shard has no state yet. A backup does not count if its
+		// node has been declared lost (GaveUp).
+		isOnlyCopy := sh.Owner.Store != 0 && (sh.Backup.Node == "" || s.GaveUp(sh.Backup.Node))
+		// Emitted reports that the shard's input has ended and all its output is acked, so that its state is no longer needed.
+		if sh.Owner.Node == id && isOnlyCopy && p.Failed == nil && !p.Emitted(sh) {
 			roles = append(roles, sh.Role)
 		}
 	}
@@ -140,8 +147,9 @@ func rolesLosingState(s *consensus.State, p consensus.Pipeline, id topology.Node
 
 // allNodesUpgraded reports whether every node supports this binary's newest feature version.
 func (a *Admin) allNodesUpgraded(s *consensus.State) bool {
-	// Rules is the cluster's feature version. AllKnow reports whether all nodes support a version, and its argument false
-	// makes a node that gossip has not seen count as not upgraded.
+	// s.Rules is the cluster's feature version, which is raised only after all nodes support the new one. Until then, AllKnow
+	// checks the versions that the nodes announce by gossip. With false as its last argument, it counts a node that gossip
+	// has not seen as not upgraded.
 	return s.Rules >= consensus.NewestRules() || orchestrator.AllKnow(consensus.NewestRules(), s, a.cfg.Gossip.Members(), false)
 }
 

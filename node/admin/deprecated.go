@@ -13,8 +13,8 @@ import (
 )
 
 // addDeprecatedRoutes adds the RPC-style routes POST /v1/NAME, which clients of older releases use. Each one forwards
-// to the method behind the route that replaced it. An api.Call has a single JSON response, and an api.Flow streams one
-// JSON value per line.
+// to the method behind the route that replaced it. There are two kinds of handlers: a "call" returns a single JSON
+// response, and a "flow" streams one JSON value per line.
 func (a *Admin) addDeprecatedRoutes(t *api.Table) {
 	t.AddCalls(api.Calls{
 		// api.Typed wraps a function so that it receives the decoded JSON body.
@@ -36,16 +36,17 @@ func (a *Admin) addDeprecatedRoutes(t *api.Table) {
 			return a.cfg.Letters.Replay(ctx, api.Pick{IDs: q["id"], Name: q.Get("name")}, sendEach[api.Replayed](send))
 		},
 		"put": func(ctx context.Context, q url.Values, body api.Body, send func(any) error) error {
-			// Feed is the stream of records to put into the pipeline.
+			// Put sends records into a pipeline, and reads them from the request body, which it takes in the field Feed.
 			return a.Put(ctx, &api.PutTo{Pipeline: q.Get("to"), Feed: body}, sendEach[api.Put](send))
 		},
-		// The tailer streams samples of records (peek) and the logs of roles.
+		// a.tailer streams samples of the records on an edge for "peek", and the log lines of roles for "logs".
 		"peek": a.tailer.peekFlow, "logs": a.tailer.logsFlow, "events": a.events.eventsFlow,
 	})
 }
 
-// revisionWithBy is the request body of the deprecated plan and apply calls: an api.Revision whose edges may have the
-// field "by". Its only valid value is "any", which is how every edge without a key behaves anyway.
+// revisionWithBy is the request body of the deprecated plan and apply calls. It extends api.Revision, a pipeline as its
+// file defines it, with the JSON field "by" that older clients may send for each edge. The only valid value of that
+// field is "any", which is how every edge without a key behaves anyway.
 type revisionWithBy struct {
 	api.Revision
 	Pipeline struct {
@@ -90,16 +91,16 @@ func (t tailer) logsFlow(ctx context.Context, q url.Values, _ api.Body, send fun
 
 // eventsFlow is the deprecated form of GET /v1/events.
 func (l *eventLog) eventsFlow(ctx context.Context, q url.Values, _ api.Body, send func(any) error) error {
-	// Fetch all retained events. next is the cursor for the following fetch, and added is closed at the next event.
-	events, _, next, added := l.events.After(0)
+	// Fetch all retained events. The next fetch continues at cursor, and eventAdded is closed when there is a new event.
+	events, _, cursor, eventAdded := l.events.After(0)
 	for {
 		if err := sendAsArray[api.Event](send)(events...); err != nil || q.Get("follow") != "true" {
 			return err
 		}
-		if err := peers.Await(ctx, added, send); err != nil { // sends keepalives while it waits
+		if err := peers.Await(ctx, eventAdded, send); err != nil { // waits for eventAdded, and sends keepalives meanwhile
 			return err
 		}
-		events, _, next, added = l.events.After(next)
+		events, _, cursor, eventAdded = l.events.After(cursor)
 	}
 }
 

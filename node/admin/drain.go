@@ -28,9 +28,10 @@ func (a *Admin) Drain(ctx context.Context, req api.Drain) (d api.Drained, _ erro
 	d.Node = string(id)
 	peer, known := s.Node(id)
 	if !known && id != a.cfg.Self.ID {
-		return d, names.NoNode(s, d.Node) // "no such node" error
+		return d, names.NoNode(s, d.Node) // an error that says that there is no such node
 	}
-	if !req.Force && !a.cfg.Consensus.Quorum() { // Quorum reports whether the cluster has a quorum.
+	// Without a quorum, no other node can take over from the one that leaves, so check that it is not needed.
+	if !req.Force && !a.cfg.Consensus.Quorum() {
 		if err := a.checkSafeToDrain(ctx, s, id); err != nil {
 			return d, err
 		}
@@ -41,16 +42,17 @@ func (a *Admin) Drain(ctx context.Context, req api.Drain) (d api.Drained, _ erro
 		return d, nil
 	}
 	if err := a.requestDrain(ctx, id); err != nil {
-		return d, api.NoAnswer.Errorf("node %s does not answer: %v", id, err) // NoAnswer is the class of API errors for a node that does not respond.
+		return d, api.NoAnswer.Errorf("node %s does not answer: %v", id, err) // NoAnswer is the kind of API error for an unresponsive node.
 	}
 	return d, nil
 }
 
-// startDrain starts draining this node. If another node can take over the dead letters, the client counts on that
-// handover, so a failure of it must be reported (see handleAwaitExit). Otherwise Drain has already warned the client.
+// startDrain starts draining this node. If another node can take over the dead letters, the client expects them to be
+// handed over, and must be told if that fails (see handleAwaitExit). If none can, Drain has already warned the client, and
+// there is no failure to report.
 func (a *Admin) startDrain() {
 	if a.hasSuccessor(a.cfg.Consensus.State(), a.cfg.Self) {
-		a.cfg.Letters.ExpectHeir() // a successor must accept the dead letters
+		a.cfg.Letters.ExpectHeir() // makes it a failure if no successor accepts the dead letters
 	}
 	a.cfg.Leave()
 }
@@ -66,10 +68,10 @@ func (a *Admin) resolveNode(name string) topology.NodeID {
 // checkSafeToDrain returns an error if node id is a responding voter, or the last responding node that serves some
 // role. It is only called while there is no quorum, when neither a vote nor a role can be moved to another node.
 func (a *Admin) checkSafeToDrain(ctx context.Context, s *consensus.State, id topology.NodeID) error {
-	// Find the roles that have no responding node, first as things are and then without node id. report.Deserted lists
-	// such roles. p.Whole is the pipeline together with its removed roles that are still draining.
-	survey := a.monitor.pollNodes(ctx, s)
-	voters, responded := survey.Voters(s), survey.Answered
+	// Find the roles that have no responding node, first with node id and then without it. report.Deserted lists such
+	// roles. p.Whole is the pipeline together with its removed roles that are still draining.
+	reports := a.monitor.pollNodes(ctx, s)
+	liveVoters, responded := reports.Voters(s), reports.Answered
 	alreadyDown := make(map[string][]string)
 	for _, p := range s.Pipelines {
 		alreadyDown[p.Name] = report.Deserted(s, p.Whole(), responded)
@@ -83,14 +85,15 @@ func (a *Admin) checkSafeToDrain(ctx context.Context, s *consensus.State, id top
 			}
 		}
 	}
-	if slices.Contains(voters, string(id)) {
-		effects = append(effects, fmt.Sprintf("%d of %d voters are left", len(voters)-1, len(s.Voters)))
+	if slices.Contains(liveVoters, string(id)) {
+		effects = append(effects, fmt.Sprintf("%d of %d voters are left", len(liveVoters)-1, len(s.Voters)))
 	}
 	if len(effects) == 0 {
 		return nil
 	}
+	// NotYet is the kind of API error for a request that may succeed later.
 	return api.NotYet.Errorf("NO QUORUM (%d/%d voters): without node %s %s; start the missing voters first, or add --force",
-		len(voters), len(s.Voters), id, strings.Join(effects, ", "))
+		len(liveVoters), len(s.Voters), id, strings.Join(effects, ", "))
 }
 
 // hasSuccessor reports whether another node can take over the dead letters of n. The successor must be alive, have a
@@ -99,10 +102,9 @@ func (a *Admin) checkSafeToDrain(ctx context.Context, s *consensus.State, id top
 func (a *Admin) hasSuccessor(s *consensus.State, n topology.Node) bool {
 	return slices.ContainsFunc(a.cfg.Gossip.Members(), func(m gossip.Member) bool {
 		peer, inRoster := s.Node(m.ID)
-		// Disk means that the node has a data directory. TagCaller marks the node of a CLI command, and Rules is a node's
-		// feature version.
+		// A successor needs a data directory (Disk), and must lack TagCaller, the tag of a CLI command's node.
 		canStore := inRoster && peer.Disk && !slices.Contains(peer.Tags, topology.TagCaller) && (n.Ephemeral() || !peer.Ephemeral())
-		return canStore && m.ID != n.ID && m.State == gossip.StateAlive && m.Rules >= consensus.NewestRules()
+		return canStore && m.ID != n.ID && m.State == gossip.StateAlive && m.Rules >= consensus.NewestRules() // Rules is the feature version.
 	})
 }
 
@@ -148,9 +150,9 @@ func (a *Admin) handleDrain(_ context.Context, _ json.RawMessage, send func(any)
 	return send(a.monitor.localReport())
 }
 
-// handleAwaitExit handles a peer's "end" request. It sends a heartbeat every second for as long as this node runs, and
-// includes a failure once the handover of dead letters has failed. The stream ends when the node closes its network,
-// which is the last step of its shutdown.
+// handleAwaitExit handles the RPC "end", by which a peer waits for this node to exit. It sends a heartbeat every second
+// for as long as this node runs, and includes a failure once the handover of dead letters has failed. The stream ends
+// when the node closes its network, which is the last step of its shutdown.
 func (a *Admin) handleAwaitExit(ctx context.Context, _ json.RawMessage, send func(any) error) error {
 	var update api.Ending
 	handoverFailed := a.cfg.Letters.Stranded() // closed if some dead letters remain here after the handover

@@ -43,8 +43,8 @@ type eventLog struct {
 
 // watchState records the events for each state change after prev, until ctx is done.
 func (l *eventLog) watchState(ctx context.Context, prev *consensus.State) error {
-	// After a start, the node first replays old entries, whose events get no timestamp. It has caught up once the
-	// roster lists its current incarnation (Boot), or once it is the leader.
+	// After a start, the node first replays old entries. The time at which those changes happened is unknown, so their
+	// events get no timestamp. The node has caught up once the roster lists its current boot number, or once it is the leader.
 	caughtUp := false
 	_ = wait.Until(ctx, l.raft.Changed, func() bool { // cancellation is not an error
 		cur := l.raft.State()
@@ -70,7 +70,8 @@ func eventsBetween(old, cur *consensus.State) (events []api.Event) {
 	add := func(kind, name, text string, args ...any) {
 		events = append(events, api.Event{Index: cur.Index, Kind: kind, Name: name, Text: fmt.Sprintf(text, args...)})
 	}
-	if cur.Began != old.Began { // Began is the index at which this log began, which changes with each recovery from quorum loss
+	// Began is the first Raft index after the latest recovery from quorum loss, so it changes with each recovery.
+	if cur.Began != old.Began {
 		add("log", "", "was recovered with the vote of %s", joinIDs(cur.Voters))
 	}
 	if r := cur.Rotation; r.Step != old.Rotation.Step { // a rotation of the cluster's secret has advanced
@@ -208,9 +209,9 @@ func addClaimEvents(old, cur consensus.Pipeline, add func(name, text string, arg
 			add(name, "nobody reads %s", c.Partition)
 		}
 		role, _ := cur.Role(c.Role)
-		// A new generation usually means that the partition is read from the start. There are two exceptions. If Delivered is
-		// set, a scheduled run has finished with the partition, and the next run reads only new input. And a role with state,
-		// which the log marks as KindWhole, retains its position.
+		// A new generation (Gen) usually means that the partition is read from the start, with two exceptions. Delivered means
+		// that a scheduled run has finished with the partition, so the next run reads only new input. And the claim may belong
+		// to a role with state instead of a tap. Such roles have the kind KindWhole, and retain their position.
 		resumes := prev.Delivered || role.Kind == topology.KindWhole
 		if known && prev.Gen != 0 && prev.Gen != c.Gen && !resumes {
 			add(name, "%s is read from its start again", c.Partition)
@@ -243,7 +244,7 @@ type eventsParams struct {
 	Jobs   bool   `query:"jobs" doc:"also each job that is accepted or ends from now on; these events have no id, and are not kept"`
 }
 
-// eventIDRange is the size of the ID range that belongs to the events of one Raft log.
+// eventIDRange is how many event IDs belong to one Raft log. They start at the log's baseEventID.
 const eventIDRange = 1 << 40
 
 // baseEventID returns the offset that turns an event's Raft index into its ID. The offset depends on the log's ID, so
@@ -273,7 +274,7 @@ func (l *eventLog) serveEvents(ctx context.Context, in *eventsParams, send api.S
 	if !in.Jobs {
 		lastState = nil // do not pin the state's job backlog in memory
 	}
-	// Defer this until the first event: a new node may have no Raft log, and so no log ID, before then.
+	// lastSeen needs the ID of the Raft log, so it is evaluated only at the first event. A new node may have no log before then.
 	lastSeen := sync.OnceValue(func() uint64 { return in.lastSeenIndex(l.raft.State()) })
 	for {
 		for i, e := range events {
@@ -281,8 +282,9 @@ func (l *eventLog) serveEvents(ctx context.Context, in *eventsParams, send api.S
 			if i+1 < len(events) && events[i+1].Index == e.Index {
 				id = "" // a client that reconnects in the middle of an entry gets all its events again
 			}
-			// Skip the events that the client has seen. An event about a node's health is sent again if it has the last seen index,
-			// because it can be recorded after the client has received the other events with that index.
+			// Skip the events that the client has seen. Events about unhealthy nodes do not come from log entries, and just take
+			// the latest Raft index when they are recorded. The client may therefore have seen that index without seeing such an
+			// event, so those with the last seen index are always sent.
 			if e.Index < lastSeen() || e.Index == lastSeen() && e.Kind != kindHealth {
 				continue
 			}

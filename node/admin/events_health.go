@@ -12,21 +12,23 @@ import (
 	"weir/node/peers"
 )
 
-// This file adds events about unhealthy ("sick") nodes to the cluster's event log, which users can read. Each sender
-// evaluates the health of the nodes that it sends records to. A finding is one of its conclusions, such as "node X is
-// ejected from role R". Findings never enter the Raft log, from which all other events are derived. Instead, the
-// sender's node broadcasts them to all nodes.
+// Each node keeps a list of recent cluster events that users can read, its eventLog. Most of these events are derived from
+// the Raft log. This file adds those about unhealthy nodes.
+//
+// A node that sends records over links evaluates the health of the nodes that receive them. A finding (api.SickNode) is
+// one of its conclusions, such as "node X is ejected from role R". Findings never enter the Raft log, so the node that
+// makes one broadcasts it to all nodes.
 
 const (
 	// kindHealth is both the kind of these events and the name of the RPC that broadcasts them.
 	kindHealth = "health"
-	// healthDedupWindow is how long repeated findings of the same state produce no new event. Every sender to an
-	// unhealthy node reports it separately.
+	// healthDedupWindow is how long a finding produces no new event if it repeats the last one for that node and role.
+	// Repeats are common, because every node that sends to an unhealthy node reports it separately.
 	healthDedupWindow = time.Minute
 )
 
-// broadcastHealth sends the findings of this node's senders to all nodes in the roster, until ctx is done. A node that
-// does not respond, or that runs an older release, misses these events.
+// broadcastHealth sends this node's findings to all nodes in the roster, until ctx is done. A node that does not respond,
+// or that runs an older release, misses these events.
 func (a *Admin) broadcastHealth(ctx context.Context) {
 	for {
 		findings := a.cfg.Runner.NextFindings(ctx)
@@ -54,30 +56,30 @@ type healthDeduper struct {
 
 type roleOnNode struct{ pipeline, role, node string }
 
-// lastFinding is the most recent state that produced an event.
+// lastFinding is the health state that the most recent event reported for a node in a role.
 type lastFinding struct {
 	state      api.SickState
 	reportedAt time.Time
 }
 
-// newEvents returns an event for each finding that does not repeat one from the last healthDedupWindow. index is the
-// Raft log index that the events carry.
+// newEvents returns an event for each finding that does not repeat one from the last healthDedupWindow. Every event
+// carries a Raft log index. These have no log entry, so they get index, up to which the other events have been recorded.
 func (h *healthDeduper) newEvents(pipeline string, findings []api.SickNode, index uint64, now time.Time) (events []api.Event) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.last == nil {
 		h.last = make(map[roleOnNode]lastFinding)
 	}
-	maps.DeleteFunc(h.last, func(_ roleOnNode, n lastFinding) bool { return now.Sub(n.reportedAt) >= healthDedupWindow })
-	for _, n := range findings {
-		// Treat SickMoving (ejected, but its keys have yet to move) as SickOut (ejected). A node that owns keys passes through
-		// both states with each probe, which would otherwise produce two events.
-		if n.State == api.SickMoving {
-			n = healthreport.WithState(api.SickOut, n)
+	maps.DeleteFunc(h.last, func(_ roleOnNode, last lastFinding) bool { return now.Sub(last.reportedAt) >= healthDedupWindow })
+	for _, finding := range findings {
+		// SickOut means that a node is ejected. SickMoving means the same, except that the node still owns slots of a keyed edge.
+		// Such a node passes through both states each time that it is probed, so merge them to avoid two events.
+		if finding.State == api.SickMoving {
+			finding = healthreport.WithState(api.SickOut, finding)
 		}
-		if key := (roleOnNode{pipeline, n.Role, n.Node}); h.last[key].state != n.State {
-			h.last[key] = lastFinding{n.State, now}
-			events = append(events, api.Event{Index: index, Time: now, Kind: kindHealth, Name: pipeline, Text: n.Text})
+		if key := (roleOnNode{pipeline, finding.Role, finding.Node}); h.last[key].state != finding.State {
+			h.last[key] = lastFinding{finding.State, now}
+			events = append(events, api.Event{Index: index, Time: now, Kind: kindHealth, Name: pipeline, Text: finding.Text})
 		}
 	}
 	return events

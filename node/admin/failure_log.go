@@ -14,13 +14,14 @@ import (
 // check. An election takes far less time.
 const overdueThreshold = time.Minute
 
-// logFailures makes the failures of unattended pipelines visible in the node's log output. It watches the replicated
-// state until ctx is done, and logs failed pipelines, and scheduled runs that failed, were skipped or are overdue.
-// Every node logs them, so that an operator can watch the system log of any machine.
+// logFailures writes failures to the node's log output, so that they are visible even if no command is watching the
+// pipeline. It follows the replicated state until ctx is done, and logs failed pipelines, and scheduled runs that failed,
+// were skipped or are overdue. Every node logs them, so that an operator can watch the system log of any machine.
 func (a *Admin) logFailures(ctx context.Context) {
-	l := failureLogger{log: a.cfg.Log, supervised: a.cfg.Supervised, startedAt: time.Now()}
+	l := failureLogger{log: a.cfg.Log, startedByCLIRun: a.cfg.Supervised, startedAt: time.Now()}
 	tick := time.Tick(overdueThreshold)
-	// Until the roster lists this incarnation of the node, or the node leads, state changes may be replayed history.
+	// A node that has just started applies old Raft entries, whose failures may be long resolved. Log nothing until the
+	// state is current, which it is once the roster has this node's present boot number, or the node is the leader.
 	caughtUp := false
 	for {
 		changed := a.cfg.Consensus.Changed()
@@ -41,12 +42,12 @@ func (a *Admin) logFailures(ctx context.Context) {
 
 // failureLogger compares successive states of the pipelines, so that it logs each failure only once.
 type failureLogger struct {
-	log        *slog.Logger
-	supervised bool // "weir run" or "weir up" started the node, and reports failures itself
-	startedAt  time.Time
+	log             *slog.Logger
+	startedByCLIRun bool // "weir run" or "weir up" started the node, and reports failures itself
+	startedAt       time.Time
 
-	previous  map[string]pipelineOutcome // by pipeline, as of the last call of logChanges
-	overdueMS map[string]int64           // by pipeline, the due time that was logged as overdue
+	previous    map[string]pipelineOutcome // by pipeline, as of the last call of logChanges
+	loggedDueMS map[string]int64           // by pipeline, the due time that was logged as overdue
 }
 
 // pipelineOutcome is the part of a pipeline that failureLogger compares. Retaining the entire pipeline would keep its
@@ -63,8 +64,8 @@ func (l *failureLogger) logChanges(pipelines []consensus.Pipeline) {
 	for _, p := range pipelines {
 		outcomes[p.Name] = pipelineOutcome{p.Failed, p.Runs}
 		prev, known := l.previous[p.Name]
-		// A pipeline with an Owner belongs to a running CLI command, which reports the pipeline's failure.
-		hasReporter := l.supervised || p.Owner != ""
+		// Owner is set if a CLI command has started the pipeline and is waiting for it. That command reports the failure.
+		hasReporter := l.startedByCLIRun || p.Owner != ""
 		if p.Failed != nil && (prev.failed == nil || *prev.failed != *p.Failed) && !hasReporter {
 			l.log.Error("pipeline failed", "pipeline", p.Name, "reason", p.Failed.Reason)
 		}
@@ -73,7 +74,8 @@ func (l *failureLogger) logChanges(pipelines []consensus.Pipeline) {
 			if isNew && run.State == state.RunFailed {
 				l.log.Error("scheduled run failed", "pipeline", p.Name, "run", run.Number, "reason", run.Reason)
 			}
-			// If the next run was due later than was planned (NextMS), the due times in between were skipped.
+			// NextMS in the previous state is when this run should have been due. If the run has a later due time, the scheduled
+			// times in between were skipped.
 			if run.Number == prev.runs.Newest().Number+1 && prev.runs.NextMS != 0 && run.DueMS > prev.runs.NextMS {
 				l.log.Warn("scheduled runs were skipped", "pipeline", p.Name, "first_due", time.UnixMilli(prev.runs.NextMS), "next_run", run.Number)
 			}
@@ -84,20 +86,20 @@ func (l *failureLogger) logChanges(pipelines []consensus.Pipeline) {
 
 // logOverdue logs the runs that are due and cannot start, unless their pipeline is paused or being removed.
 func (l *failureLogger) logOverdue(pipelines []consensus.Pipeline, now time.Time) {
-	overdueMS := make(map[string]int64)
+	loggedDueMS := make(map[string]int64)
 	for _, p := range pipelines {
 		due := time.UnixMilli(p.Runs.NextMS)
 		if p.Runs.NextMS == 0 || now.Sub(due) < overdueThreshold || p.Paused || p.Removed {
 			continue
 		}
-		overdueMS[p.Name] = p.Runs.NextMS
+		loggedDueMS[p.Name] = p.Runs.NextMS
 		reason := "no leader has started it"
 		if err := p.MayStart(); err != nil { // the error says why no run can start
 			reason = err.Error()
 		}
-		if l.overdueMS[p.Name] != p.Runs.NextMS {
+		if l.loggedDueMS[p.Name] != p.Runs.NextMS {
 			l.log.Warn("scheduled run is overdue", "pipeline", p.Name, "due", due, "reason", reason)
 		}
 	}
-	l.overdueMS = overdueMS
+	l.loggedDueMS = loggedDueMS
 }

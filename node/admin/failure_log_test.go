@@ -36,7 +36,7 @@ func TestFailureLogger(t *testing.T) {
 		"overdue":          {steps: []consensus.Pipeline{scheduled(2*dueMS, running)}, want: `WARN msg="scheduled run is overdue"`},
 	} {
 		var out strings.Builder
-		l := failureLogger{log: slog.New(slog.NewTextHandler(&out, nil)), supervised: c.supervised, startedAt: time.UnixMilli(startMS)}
+		l := failureLogger{log: slog.New(slog.NewTextHandler(&out, nil)), startedByCLIRun: c.supervised, startedAt: time.UnixMilli(startMS)}
 		for i := range c.steps {
 			l.logChanges(c.steps[i : i+1])
 		}

@@ -1,8 +1,8 @@
 package admin
 
 // This file is the server side of `weir apply --from-start`. The CLI removes the pipeline, resets its taps and sinks
-// with the route in this file, and applies the pipeline again. A reset ("forget" in the API) deletes what those roles
-// have stored outside the data directory, such as output files and consumer group offsets.
+// through the HTTP endpoint in this file, and applies the pipeline again. A reset ("forget" in the API) deletes what
+// those roles have stored outside the data directory, such as output files and consumer group offsets.
 
 import (
 	"cmp"
@@ -32,12 +32,13 @@ type forgetRequest struct {
 		Roles []string `json:"roles" doc:"the taps and sinks that forget"`
 		Check bool     `json:"check,omitempty" doc:"only check that the nodes of these roles can do it"`
 
+		// Programs maps each role to its "program hash", a hash of its definition in the user's file. Taps and sinks have one too.
 		Programs map[string]string `json:"programs,omitempty" doc:"with check: what these roles must run, a hash by role"`
 	}
 }
 
-// resetRequest is the "forget" request to a peer. Without a Pipeline it is only a ping. Without Roles, the peer only
-// waits until the pipeline's roles have stopped.
+// resetRequest is the "forget" request to a peer, which has three forms. An empty request is only a ping. With just a
+// Pipeline, the peer waits until that pipeline's roles have stopped. With Roles too, it also resets those roles.
 type resetRequest struct {
 	Pipeline string
 	Roles    []string
@@ -45,24 +46,26 @@ type resetRequest struct {
 
 // forgotten is the response to a forgetRequest: what the reset has deleted. Its name appears in the OpenAPI document.
 type forgotten struct {
-	// Said holds the messages from the roles, without duplicates.
+	// Said holds the messages in which the roles describe what they have deleted and kept, without duplicates.
 	Said []string `json:"said" doc:"what the roles have removed, and what they have left"`
 }
 
-// resetRoles makes the nodes that serve the given taps and sinks delete their files and offsets. It sends each node two
-// requests. The first waits until the roles have stopped on all nodes, because a running tap could commit an offset
-// again. The second deletes. With Check set, resetRoles only verifies that the nodes are reachable, and that they have
-// the same definitions of these roles as the request.
+// resetRoles makes the nodes that serve the given taps and sinks delete their files and offsets. It goes through those
+// nodes twice. It first waits until the roles have stopped on all of them, because a tap that still runs could commit an
+// offset again after the deletion. Only then does it tell them to delete.
+//
+// With Check set, resetRoles only verifies that the nodes are reachable, and that they have the same definitions of
+// these roles as the request.
 func (a *Admin) resetRoles(ctx context.Context, in *forgetRequest) (*api.Answer[forgotten], error) {
 	s, out := a.cfg.Consensus.State(), forgotten{Said: []string{}}
-	rounds, timeout := []resetRequest{{}}, resetCheckTimeout
+	requests, timeout := []resetRequest{{}}, resetCheckTimeout
 	if !in.Body.Check {
 		if _, exists := s.Pipeline(in.Pipeline); exists {
 			return nil, api.Conflict.Errorf("pipeline %s is still there, perhaps since a node was started with its file: try again", in.Pipeline)
 		}
-		rounds, timeout = []resetRequest{{Pipeline: in.Pipeline}, {in.Pipeline, in.Body.Roles}}, resetTimeout
+		requests, timeout = []resetRequest{{Pipeline: in.Pipeline}, {in.Pipeline, in.Body.Roles}}, resetTimeout
 	}
-	for _, req := range rounds {
+	for _, req := range requests {
 		for _, n := range s.Roster {
 			if !slices.ContainsFunc(in.Body.Roles, func(role string) bool { return n.Serves(in.Pipeline, role) }) {
 				continue
@@ -80,15 +83,15 @@ func (a *Admin) resetRoles(ctx context.Context, in *forgetRequest) (*api.Answer[
 	return api.Reply(out, nil)
 }
 
-// checkSamePrograms returns an error if a node is configured with a different tap or sink than the pipeline file has.
-// Such a node would read the old input again, or write the new result to the old location. A role's "program" is here a
-// hash of its definition, also for a tap or a sink. survey holds the status reports of all nodes.
+// checkSamePrograms returns an error if a node's program hash for a tap or sink differs from the one in the request. A
+// node builds these roles from the file that it was started with. After the reset, it would therefore read the old
+// input again, or write the new result to the old location. survey holds the status reports of all nodes.
 func checkSamePrograms(s *consensus.State, in *forgetRequest, survey report.Survey) error {
 	for _, role := range in.Body.Roles {
 		for _, n := range s.Roster {
 			programs := survey.Last[n.ID].Programs // program hashes from the node's latest report
 			got, want := cmp.Or(programs[in.Pipeline+"/"+role], programs[role]), in.Body.Programs[role]
-			// ProgramBehind stands in for the hash while a role still runs with the settings of an earlier version.
+			// A role that still runs with outdated settings reports ProgramBehind instead of a hash, so it cannot be compared.
 			if n.Serves(in.Pipeline, role) && got != "" && got != runner.ProgramBehind && want != "" && got != want {
 				return api.Conflict.Errorf("node %s has another tap or sink for role %s than this file: start that node again with the file first", n.ID, role)
 			}

@@ -11,11 +11,11 @@ import (
 )
 
 const (
-	// surveyDelayPerRole sets how long a survey, a poll of all nodes, is delayed so that more callers can use its result.
-	// The delay grows by this much for each role of the pipeline. That is several times what it costs a node to report on
-	// one role.
+	// surveyDelayPerRole sets how long a survey, a poll of all nodes, is delayed so that more callers can share its result.
+	// A survey costs more the more roles the pipeline has, so the delay grows by this much for each role. The value is
+	// several times what a node needs to report on one role, so that nodes spend only a fraction of their time on surveys.
 	surveyDelayPerRole = 400 * time.Microsecond
-	// rolesWithoutDelay is the number of roles that add nothing to that wait, so that a small pipeline finishes promptly.
+	// rolesWithoutDelay is the number of roles that add nothing to the delay, so that a small pipeline finishes promptly.
 	rolesWithoutDelay = 16
 )
 
@@ -28,7 +28,7 @@ func (a *Admin) InputEnded(ctx context.Context, pipeline, role string) bool {
 		return false
 	}
 	delay := time.Duration(max(len(p.Roles)-rolesWithoutDelay, 0)) * surveyDelayPerRole
-	survey := a.surveys.nextSurvey(ctx, pipeline, delay, func() report.Survey { return a.monitor.pollNodes(ctx, a.cfg.Consensus.State()) })
+	survey := a.pollBatcher.nextSurvey(ctx, pipeline, delay, func() report.Survey { return a.monitor.pollNodes(ctx, a.cfg.Consensus.State()) })
 	return survey.InputEnded(s, p, role)
 }
 
@@ -37,8 +37,10 @@ func (a *Admin) InputEnded(ctx context.Context, pipeline, role string) bool {
 type surveyBatcher struct{ pending singleflight.Group }
 
 // nextSurvey returns a survey that starts after the call, because one that started earlier could miss new input. The
-// first caller waits for delay and then calls poll, and all callers that arrive during the delay share the result. If
-// the first caller's ctx is cancelled, the nodes count as unresponsive, and the other callers try again later.
+// first caller waits for delay and then calls poll, and all callers that arrive during the delay share the result.
+//
+// poll uses the first caller's ctx. If that is cancelled, the requests fail, and the survey shows the nodes as
+// unresponsive. The other callers then find that their input has not ended, and call InputEnded again later.
 func (b *surveyBatcher) nextSurvey(ctx context.Context, pipeline string, delay time.Duration, poll func() report.Survey) report.Survey {
 	survey, _, _ := b.pending.Do(pipeline, func() (any, error) {
 		_ = wait.Sleep(ctx, delay) // even if ctx is done, the other callers need a survey

@@ -24,7 +24,7 @@ const (
 // that retains lines of level Info and above, and forwards every line to another handler.
 type Logbook struct {
 	next  slog.Handler
-	lines *peers.Journal[api.LogLine] // ring buffer
+	lines *peers.Journal[api.LogLine] // a ring buffer in memory, not a file
 	attrs []slog.Attr                 // accumulated by WithAttrs
 }
 
@@ -88,8 +88,9 @@ type logQuery struct {
 	Follow bool   `json:"follow"`
 }
 
-// handleLogs handles a peer's "logs" request. It sends the role's most recent lines on this node. With Follow, it then
-// sends new lines until the caller disconnects. The receiver, a tailer, is the part of the node that serves `weir logs`.
+// handleLogs handles a peer's "logs" request. It sends the role's most recent lines on this node. If the request sets
+// Follow, it then sends new lines until the peer disconnects. The type tailer is the part of a node that streams log lines
+// to clients.
 func (t tailer) handleLogs(ctx context.Context, in json.RawMessage, send func(any) error) error {
 	var q logQuery
 	if err := json.Unmarshal(in, &q); err != nil {
@@ -112,7 +113,8 @@ func (t tailer) handleLogs(ctx context.Context, in json.RawMessage, send func(an
 	pending := filter(lines)
 	pending = pending[max(0, len(pending)-q.Last):]
 	for {
-		// The requesting node buffers at most FollowedMax lines and drops the rest, so send them in smaller batches.
+		// The requesting node buffers at most peers.FollowedMax lines for its client, and drops any more. Send batches that
+		// stay well below that limit.
 		for chunk := range slices.Chunk(pending, peers.FollowedMax/4) {
 			if err := send(chunk); err != nil {
 				return err
@@ -133,8 +135,9 @@ func (t tailer) handleLogs(ctx context.Context, in json.RawMessage, send func(an
 	}
 }
 
-// logsParams holds the parameters of GET /v1/logs. It has no pipeline parameter on purpose. Roles with the same name
-// share a log across pipelines, so a token that is scoped to one pipeline must not be able to read it.
+// logsParams holds the parameters of GET /v1/logs. Roles with the same name share one log across pipelines, so an API
+// token that is limited to one pipeline must not be able to read it. The lack of a "pipeline" parameter is deliberate:
+// with one, such a token would be accepted.
 type logsParams struct {
 	Role   string `query:"role" required:"true" doc:"ROLE or PIPELINE/ROLE"`
 	Last   int    `query:"last" default:"100" minimum:"0" doc:"how many of the last lines of each node"`
@@ -145,7 +148,7 @@ type logsParams struct {
 // lines were dropped because the client was too slow.
 func (t tailer) serveLogs(ctx context.Context, in *logsParams, send func(...api.LogLine) error) (err error) {
 	q := logQuery{Last: in.Last, Follow: in.Follow}
-	if q.Role, err = names.Role(t.cfg.Consensus.State(), in.Role); err != nil {
+	if q.Role, err = names.Role(t.cfg.Consensus.State(), in.Role); err != nil { // checks that the role exists, and strips "PIPELINE/"
 		return err
 	}
 	// Send the query to every node, and pass on their lines as they arrive.

@@ -30,14 +30,15 @@ import (
 const (
 	// reportTimeout is how long a node may take to send its report.
 	reportTimeout = time.Second
-	// sampleTimeout is how long a node may take to respond to `weir why`, the command that finds bottlenecks. The response
-	// is a sample: the node's activity during a short sampling period (why.Window). The timeout lets the command finish
-	// within a second even if a node is dead.
+	// sampleTimeout is how long a node may take to respond to `weir why`, the command that finds bottlenecks. The node
+	// observes its own activity for a short sampling period, of length why.Window, and its response is called a sample. The
+	// timeout lets the command finish within a second even if a node is dead.
 	sampleTimeout = why.Window + 400*time.Millisecond
 	// cpuStatsTimeout is how long a sample waits for CPU stats after the sampling period has ended. Listing many processes
 	// is slow on a busy machine.
 	cpuStatsTimeout = 150 * time.Millisecond
-	// lagInterval is how often taps measure their lag while a client is watching.
+	// lagInterval is how often taps measure their lag, which is how far they are behind the end of their input. They do so
+	// only while a client requests the status.
 	lagInterval = time.Second
 	// lagTimeout is how long a report waits for the measurement, so that even the first request includes the lag.
 	lagTimeout = 200 * time.Millisecond
@@ -79,7 +80,8 @@ func (m *monitor) fetchReports(ctx context.Context, ids []topology.NodeID, req r
 	reports, _ := peers.AskAll[report.Node](ctx, m.cfg.Peers, others, "status", req, reportTimeout)
 	maps.DeleteFunc(reports, func(id topology.NodeID, r report.Node) bool { return r.ID != id }) // a different node took over the address
 	for id, r := range reports {
-		if r.Boot == 0 { // release 0.1.0 reports neither its incarnation nor its Raft server ID
+		// Release 0.1.0 reports neither its boot number nor its Raft server ID. Take the latter from the replicated state.
+		if r.Boot == 0 {
 			r.Server, _ = m.cfg.Consensus.State().Server(id)
 			reports[id] = r
 		}
@@ -93,9 +95,9 @@ func (m *monitor) fetchReports(ctx context.Context, ids []topology.NodeID, req r
 // localReport builds this node's report.
 func (m *monitor) localReport() report.Node {
 	raft := m.cfg.Consensus
-	// Held and Memory are the bytes of the records in flight and their limit. Heard is the time since the last contact with
-	// a leader. Dead counts dead letters, and Paths has the network stats per peer. Server is the Raft server ID, and
-	// LogWrite is how long writes to the Raft log take.
+	// Held is the size of the records in flight, and Memory its limit. Server is the node's Raft server ID, and Index and
+	// Hash identify its copy of the replicated state. Heard is the time since its last contact with a leader, and Recovers
+	// is set while it runs a recovery. Dead counts its dead letters, and Paths has the network stats for each peer.
 	r := report.Node{
 		ID: m.cfg.Self.ID, Boot: m.cfg.Self.Boot, PID: os.Getpid(), CPU: platform.CPUTime().Seconds(), RSS: platform.ResidentBytes(),
 		Held: m.cfg.Budget.Held(), Memory: m.cfg.Budget.Max(),
@@ -143,7 +145,7 @@ func (m *monitor) mergeHistory(s *consensus.State, fresh map[topology.NodeID]rep
 
 // allNodes returns the IDs of the voters and of the nodes in the roster, without duplicates.
 func allNodes(s *consensus.State) []topology.NodeID {
-	ids := slices.Clone(s.Voters) // a dead voter that cannot be replaced is not in the roster
+	ids := slices.Clone(s.Voters) // A dead voter is evicted from the roster, but stays a voter until it can be replaced.
 	for _, node := range s.Roster {
 		if !slices.Contains(ids, node.ID) {
 			ids = append(ids, node.ID)
@@ -156,7 +158,7 @@ func allNodes(s *consensus.State) []topology.NodeID {
 // result also lists the nodes that died and dropped out of the roster, unless they are ephemeral.
 func (m *monitor) findBottlenecks(ctx context.Context, pipeline string) (api.Why, error) {
 	if pipeline != "" {
-		if err := names.Pipeline(m.cfg.Consensus.State(), pipeline); err != nil {
+		if err := names.Pipeline(m.cfg.Consensus.State(), pipeline); err != nil { // checks that the pipeline exists
 			return api.Why{}, err
 		}
 	}
@@ -184,8 +186,8 @@ func (m *monitor) handleSample(ctx context.Context, _ struct{}) (s why.Sample, e
 	cpu := make(chan why.Sample, 1) // buffered, because the result may arrive too late to be read
 	if !m.cfg.Simulated {
 		go func() { // exits by itself; the response must not wait for it
-			used, exhausted := host.MeasureCPU(why.Window - cpuStatsTimeout/2)
-			cpu <- why.Sample{CPU: used, CPUSpent: exhausted}
+			used, saturated := host.MeasureCPU(why.Window - cpuStatsTimeout/2)
+			cpu <- why.Sample{CPU: used, CPUSpent: saturated}
 		}()
 	}
 	m.cfg.Runner.MeasureLag(lagInterval, 0) // 0: start a measurement, but do not wait for it
@@ -253,7 +255,7 @@ func (m *monitor) serveMetrics(ctx context.Context, in *metricsParams) ([]byte, 
 		Version: m.cfg.Version, State: raft.State(), Leads: raft.IsLeader(), Quorum: raft.Quorum(), Members: m.cfg.Gossip.Members(),
 		Reports: map[topology.NodeID]report.Node{self: m.reportFor(reportRequest{Lag: true})},
 	}
-	if s := out.State; all || len(s.Roster) <= maxFullScrapeNodes || s.Votes(self) {
+	if s := out.State; all || len(s.Roster) <= maxFullScrapeNodes || s.Votes(self) { // Votes reports whether a node is a voter.
 		reports := m.fetchReports(ctx, allNodes(s), reportRequest{Lag: all})
 		out.Pipelines = m.history.Keep(s, reports).Status(s, self, out.Members, out.Quorum).Pipelines
 		if all {

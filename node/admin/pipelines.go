@@ -13,9 +13,9 @@ import (
 	"weir/topology"
 )
 
-// pauseApplyTimeout is how long a busy node may take to apply a pause that it has proposed. Pause has to wait for that,
-// because clients next call Admin.Quiesce, which waits for the records in flight. Quiesce rejects a pipeline that is
-// not paused in the local state.
+// pauseApplyTimeout is how long Pause waits for a committed pause to reach this node's copy of the state, even on a busy
+// machine. Pause must not return earlier, because a client's next call is Admin.Quiesce, which waits until no records
+// are in flight. That call fails unless this node already sees the pipeline as paused.
 const pauseApplyTimeout = 4 * time.Second
 
 // Pause pauses or resumes the target, which is "pipeline" or "pipeline/role". The taps of a paused pipeline read
@@ -31,14 +31,15 @@ func (a *Admin) Pause(ctx context.Context, target string, paused bool) error {
 	if r, _ := pipeline.Role(role); !paused && pipeline.Paused && r.Kind == topology.KindTap {
 		return api.Conflict.Errorf("pipeline %s is paused as a whole, and its taps with it: weir resume %s", name, name)
 	}
-	// Wait until the entry is applied locally, even if it changes nothing. A pause command carries the index of the
-	// state that it is based on, so this node's next pause or resume would otherwise be rejected as outdated.
+	// Wait until the entry is applied locally, even if it changes nothing. Each pause or resume carries the Raft index that
+	// its proposer had applied, and is rejected if another pause or resume came after that index. Without the wait, this
+	// node's next command could carry an index from before this one.
 	proposer := a.proposer
-	// Slack is extra time that is allowed while the machine is overloaded.
+	// Wait is the proposer's timeout. Slack extends it while the machine is overloaded.
 	proposer.Wait = pauseApplyTimeout + a.cfg.Slack()
 	return proposer.Propose(ctx, consensus.Pause(name, role, paused, s.Index), func(cur *consensus.State) bool {
 		p, _ := cur.Pipeline(name)
-		return p.PausedAt > s.Index // PausedAt is a Raft index
+		return p.PausedAt > s.Index // PausedAt is the Raft index of the last pause or resume.
 	})
 }
 
@@ -58,14 +59,14 @@ func (a *Admin) Remove(ctx context.Context, r api.Remove) (api.Removed, error) {
 		return api.Removed{}, api.Conflict.Errorf(
 			"%s is paused: weir resume it first, so that what is in flight can end", strings.Join(paused, " and "))
 	}
-	// Files counts the files that the sinks have opened. Lose lists the unfinished whole-input roles, whose collected input
-	// will be lost.
-	out := api.Removed{Name: p.Name, Partitions: len(p.Claims), Files: len(p.Opened), Lose: p.Unfinished(), Jobs: jobs.BacklogLen(p)}
-	// Count the pipeline's dead letters in the latest report of each node.
-	for _, last := range a.monitor.pollNodes(ctx, s).Last {
-		for role, count := range last.Dead {
+	// p.Opened lists the output files that the sinks have opened, which stay on disk. The field Lose warns of data loss: it
+	// names the whole-input roles that have not yet processed the input that they have collected.
+	removed := api.Removed{Name: p.Name, Partitions: len(p.Claims), Files: len(p.Opened), Lose: p.Unfinished(), Jobs: jobs.BacklogLen(p)}
+	// Count the pipeline's dead letters. Last has the latest status report of each node.
+	for _, nodeReport := range a.monitor.pollNodes(ctx, s).Last {
+		for role, count := range nodeReport.Dead {
 			if strings.HasPrefix(role, p.Name+"/") {
-				out.Letters += count
+				removed.Letters += count
 			}
 		}
 	}
@@ -74,10 +75,10 @@ func (a *Admin) Remove(ctx context.Context, r api.Remove) (api.Removed, error) {
 		return !exists || p.Removed
 	})
 	if err != nil || !r.Abandon {
-		return out, err
+		return removed, err
 	}
-	// Settle declares that no records are in flight, which completes the removal.
-	return out, a.proposer.Propose(ctx, consensus.Settle(p.Name, p.Version), func(s *consensus.State) bool {
+	// The caller abandons the records in flight. Settle marks the drain as finished, which completes the removal.
+	return removed, a.proposer.Propose(ctx, consensus.Settle(p.Name, p.Version), func(s *consensus.State) bool {
 		_, exists := s.Pipeline(p.Name)
 		return !exists
 	})

@@ -23,12 +23,16 @@ import (
 	"weir/topology"
 )
 
-// Plan is the dry run of `weir apply`. It compares a revision (a new definition of a pipeline) with the version in the
-// cluster. The resulting api.Plan, which is unrelated to package plan, lists the differences (Changes), what the nodes
-// are missing to run the revision (Lacks), and the version number that it would get (Next).
+// Plan is the dry run of `weir apply`. It compares a revision, which is a new definition of a pipeline, with the version
+// in the cluster. The resulting api.Plan is unrelated to package plan, and has these fields:
 //
-// An invalid revision is an error. A valid one that cannot be applied to the existing pipeline yields a plan with the
-// reason in Refused. Unsafe is then set if records or state would not survive the edit.
+//   - Changes lists the differences.
+//   - Lacks lists what the nodes are missing to run the revision.
+//   - Version is the pipeline's current version number, and Next the number that the revision would get.
+//   - Refused is the reason why a valid revision cannot be applied to the existing pipeline, if there is one.
+//   - Unsafe is set if that reason is that records or state would not survive the edit.
+//
+// An invalid revision is an error.
 func (a *Admin) Plan(ctx context.Context, r api.Revision) (api.Plan, error) {
 	if err := cmp.Or(r.Pipeline.Validate(), checkCron(r.Pipeline.Schedule)); err != nil {
 		return api.Plan{}, api.BadConfig.Errorf("%s", err.Error())
@@ -37,7 +41,8 @@ func (a *Admin) Plan(ctx context.Context, r api.Revision) (api.Plan, error) {
 	if len(r.Pipeline.Basis) > topology.BasisBytesMax {
 		return api.Plan{}, api.BadConfig.Errorf("the basis has %d bytes, it can have %d", len(r.Pipeline.Basis), topology.BasisBytesMax)
 	}
-	// Processors are external HTTP workers, and Home is the one node that runs a pipeline which uses them.
+	// A processor is an external HTTP worker that registers itself. A pipeline that uses processors runs on a single node,
+	// named in Home, and is created through a different API.
 	if r.Pipeline.Home != "" || r.Pipeline.HasProcessors() {
 		return api.Plan{}, api.BadConfig.Errorf("only POST /action makes pipelines with processors or a home")
 	}
@@ -65,14 +70,15 @@ func (a *Admin) Plan(ctx context.Context, r api.Revision) (api.Plan, error) {
 	if err == nil && orchestrator.NewFeature(r.Pipeline) != "" {
 		err = orchestrator.CheckRelease(r.Pipeline, s, a.cfg.Gossip.Members())
 	}
-	// CheckRules rejects settings that the cluster's feature version would drop.
+	// CheckRules rejects settings that the cluster would silently ignore, because its feature version is too old.
 	if err = cmp.Or(err, s.CheckRules(r.Pipeline), checkStatefulSteps(old, r.Pipeline, s.Roster)); err != nil {
 		plan.Next, plan.Refused = old.Version+1, err.Error()
 		_, plan.Unsafe = errors.AsType[state.UnsafeError](err)
 		plan.NeedsFromStart = strings.Contains(plan.Refused, "--from-start")
 		return plan, nil
 	}
-	plan.Next, plan.Changes = next.Version, diffPipelines(old, next.Pipeline) // diff again, because Revise may retain a tap's `records` setting
+	// Compute the differences again, because Revise may keep a role's old framing in place of the new one.
+	plan.Next, plan.Changes = next.Version, diffPipelines(old, next.Pipeline)
 	plan.Lacks = append(plan.Lacks, a.nodeProblems(ctx, s, r, a.monitor.pollNodes(ctx, s))...)
 	return plan, ctx.Err()
 }
@@ -88,7 +94,7 @@ func checkStatefulSteps(old consensus.Pipeline, p topology.Pipeline, roster []to
 		switch {
 		case k.Keeps == "" || prev.Settings[k.Name] == r.Settings[k.Name] || !served || old.Failed != nil:
 		case pipefile.HaveCompatibleState(prev, r):
-		case prev.Kind == topology.KindWhole: // its state outlives its nodes, so stopping them would not help
+		case prev.Kind == topology.KindWhole: // A whole-input role keeps its state when its nodes stop, so stopping them would not help.
 			return state.UnsafeError(fmt.Sprintf("pipeline %s: the %s of role %s cannot change while it has its %s: give them up with --from-start",
 				p.Name, k.Name, r.Name, k.Keeps))
 		default:
@@ -99,8 +105,8 @@ func checkStatefulSteps(old consensus.Pipeline, p topology.Pipeline, roster []to
 	return nil
 }
 
-// Apply creates or changes a pipeline as the revision describes. It fails if the pipeline has changed since the plan
-// that the revision's Version came from.
+// Apply creates or changes a pipeline as the revision describes. The client has called Plan first, and r.Version is the
+// version that it saw then. Apply fails if the pipeline has changed since.
 func (a *Admin) Apply(ctx context.Context, r api.Revision) (api.Plan, error) {
 	plan, err := a.Plan(ctx, r)
 	switch {
@@ -127,7 +133,8 @@ func (a *Admin) Apply(ctx context.Context, r api.Revision) (api.Plan, error) {
 		return p.Version >= plan.Next && (plan.Version < plan.Next || p.Basis == r.Pipeline.Basis)
 	})
 	isRoleChange := func(change string) bool { return strings.HasPrefix(change, "~ role") }
-	// Nodes pick up changed settings and shipped roles by themselves, so check again what they are still missing.
+	// Nodes pick up changed settings and shipped roles by themselves, so check again what they are still missing. Owner is
+	// empty for a long-running pipeline, as opposed to one that lasts only as long as a CLI command.
 	if err == nil && (plan.Version > 0 && slices.ContainsFunc(plan.Changes, isRoleChange) || r.Pipeline.Ships() && r.Pipeline.Owner == "") {
 		plan.Lacks = append([]string{}, a.problemsAfterApply(ctx, r)...)
 	}
@@ -150,7 +157,8 @@ func (a *Admin) problemsAfterApply(ctx context.Context, r api.Revision) []string
 			return survey.Answered[n.ID] && (last.Epoch < s.Epoch || slices.Contains(slices.Collect(maps.Values(last.Idle)), report.Arriving))
 		})
 		if !lagging || ctx.Err() != nil || time.Since(start) > convergeTimeout {
-			return a.nodeProblems(ctx, a.cfg.Consensus.State(), r, survey) // reread the state, to get the claims that the reports mention
+			// Read the state again, because the nodes' reports may refer to claims that were committed in the meantime.
+			return a.nodeProblems(ctx, a.cfg.Consensus.State(), r, survey)
 		}
 	}
 }
@@ -163,16 +171,18 @@ func checkCron(s topology.Schedule) (err error) {
 	return err
 }
 
-// editChangesProgramHash reports whether running nodes will report a different program hash merely because they adopt
-// the new settings of r. Each node reports that hash for each role, so that different programs can be detected. If the
-// edit changes it, a mismatch with a node's current hash does not mean that the node's files differ.
+// editChangesProgramHash reports whether the edit from prev to r will by itself change the role's program hash on the
+// running nodes. Each node reports a hash of the program that it runs for each role, and a mismatch with the revision's
+// hash normally means that the node has different files. It does not mean that if the node has merely yet to adopt the
+// new settings.
 func editChangesProgramHash(prev, r topology.Role) bool {
 	k := step.KindOfRole(r)
-	// A built-in step that takes its input in order, such as a window or a dedupe, is live: it emits results while the
-	// input arrives. Unlike other whole-input roles, it adopts new settings while it runs.
-	live := r.Gather == topology.GatherOrder && k.Name != ""
-	// Kind.Reads is true for taps, Kind.Ends for sinks, and both for whole-input roles. These keep their program.
-	if prev.Settings == nil || r.Settings == nil || prev.Kind != r.Kind || (r.Kind.Reads() || r.Kind.Ends()) && !live {
+	// A built-in step that takes its input in order, such as a window or a dedupe, emits results while the input arrives.
+	// It is stored as a whole-input role, but unlike the others it adopts new settings while it runs.
+	isStreamingStep := r.Gather == topology.GatherOrder && k.Name != ""
+	// The hash of a running tap, sink or other whole-input role does not change. Kind.Reads is true for taps, Kind.Ends for
+	// sinks, and both for whole-input roles.
+	if prev.Settings == nil || r.Settings == nil || prev.Kind != r.Kind || (r.Kind.Reads() || r.Kind.Ends()) && !isStreamingStep {
 		return false
 	}
 	return prev.Settings[k.Name] != r.Settings[k.Name] || prev.Settings["rate"] != r.Settings["rate"]
@@ -208,8 +218,8 @@ func (a *Admin) nodeProblems(ctx context.Context, s *consensus.State, r api.Revi
 				list = append(list, fmt.Sprintf("%s: role %s runs with the settings of an earlier version: start the node again", n.ID, role.Name))
 			case got != "" && want != "" && got != want && !editChangesProgramHash(prev, role):
 				list = append(list, fmt.Sprintf("%s: role %s runs another program than this file: start the node again with it", n.ID, role.Name))
-			// A role that is limited to some nodes is idle on all others. Those are standbys, and not a problem. MayServe
-			// returns nil for a node that is allowed to run the role.
+			// Some roles run on only a fixed number of nodes, so it is no problem that they are idle on the others. MayServe returns
+			// nil for a node that is allowed to run the role.
 			case idle != "" && sameSettings && stored.MayServe(role, n.ID) == nil:
 				list = append(list, fmt.Sprintf("%s: role %s does not run: %s", n.ID, role.Name, idle))
 			}

@@ -8,27 +8,32 @@ import (
 	"weir/topology"
 )
 
-// compareVersions decides whether a pipeline still produces correct results if it continues from its current progress
-// with the new definition p. It compares the plan fingerprints of both versions (the Basis fields), which summarize
-// what the stored positions and state depend on. Unless both versions have a fingerprint, it rejects nothing.
+// compareVersions decides whether a running pipeline still produces correct results if it continues from its current
+// progress with the edited definition p. Each version has a plan fingerprint, which summarizes what the stored positions
+// and state depend on, and compareVersions compares the two. The fields that hold a fingerprint are named Basis. Unless
+// both versions have one, nothing is rejected.
 //
 // compareVersions also returns the fingerprint to store in the Raft log with p. It is a pure function.
 func compareVersions(s *consensus.State, old consensus.Pipeline, p topology.Pipeline) (result plan.CompareResult, fingerprint string) {
-	prev, hasPrev := plan.ParseFingerprint(old.Basis)
-	cur, hasCur := plan.ParseFingerprint(p.Basis)
+	oldPlan, hasOldPlan := plan.ParseFingerprint(old.Basis)
+	newPlan, hasNewPlan := plan.ParseFingerprint(p.Basis)
 	switch {
-	case !hasCur:
+	case !hasNewPlan:
 		return result, ""
-	case !s.GoesOn(old): // the pipeline starts over, so there is no progress to protect
-		return result, cur.Encode()
-	case !hasPrev:
-		result.Basis = cur
+	case !s.GoesOn(old): // the pipeline will start over instead of resuming, so there is no progress to protect
+		return result, newPlan.Encode()
+	case !hasOldPlan:
+		result.Basis = newPlan
 	default:
-		result = plan.Compare(prev, pipelineProgress(old, prev), cur)
+		result = plan.Compare(oldPlan, pipelineProgress(old, oldPlan), newPlan)
 	}
-	next, _ := s.Revise(p) // the pipeline after the edit; the caller reports this error
-	result = result.CheckFraming(prev, func(role string) string {
-		r, _ := next.Role(role)
+	// A running role keeps the framing that it started with, which is in its field Records, even if the new plan prefers
+	// another. CheckFraming reports a role that thus continues to emit blocks, although the new plan needs single lines to
+	// keep the lines in order downstream. Revise computes the pipeline as it would be after the edit. The caller reports its
+	// error.
+	edited, _ := s.Revise(p)
+	result = result.CheckFraming(oldPlan, func(role string) string {
+		r, _ := edited.Role(role)
 		return r.Records
 	})
 	return result, result.Basis.Encode()
@@ -39,7 +44,7 @@ func compareVersions(s *consensus.State, old consensus.Pipeline, p topology.Pipe
 // open until its records are acked.
 func pipelineProgress(p consensus.Pipeline, fingerprint plan.Fingerprint) (progress plan.Progress) {
 	claimed, hasRead := make(map[string]bool), make(map[string]bool)
-	// Retired claims are those of partitions whose input no longer exists.
+	// A claim is retired when the input of its partition no longer exists. It still shows that the role has read something.
 	for _, c := range slices.Concat(p.Claims, p.Retired.Claims) {
 		claimed[c.Role] = true
 		// A tap has read something if it has an acked sequence number (Next), a position, or a read history (Ledger).
@@ -54,8 +59,8 @@ func pipelineProgress(p consensus.Pipeline, fingerprint plan.Fingerprint) (progr
 		// anything, so assume that it has.
 		hadInput = hadInput || r.Kind == plan.KindTap && (hasRead[name] || len(r.Inputs) == 0)
 	}
-	// Pending lists the whole-input roles that have not emitted their results. Clear the failure in this copy of the
-	// pipeline, so that it does not affect the list.
+	// Pending lists the whole-input roles that have not emitted their results. Unfinished finds them, but returns none for a
+	// failed pipeline, so clear the failure first. p is only a copy.
 	p.Failed = nil
 	progress.Pending = p.Unfinished()
 	for name, r := range fingerprint.Roles {

@@ -16,10 +16,10 @@ import (
 	"weir/topology"
 )
 
-// kindName returns the kind of a role as `weir apply` and `weir plan` print it. A built-in step is stored with the same
-// kind as a role that is written in Go, so it is shown under the name of the setting that defines it, such as jq.
+// kindName returns the kind of a role as `weir apply` and `weir plan` print it. r.Kind does not distinguish a built-in
+// step from the user's own Go function, so a built-in step is shown by its name instead, such as jq.
 func kindName(r topology.Role) string {
-	if k := step.KindOfRole(r); k.Name != "" && !k.UserCode {
+	if k := step.KindOfRole(r); k.Name != "" && !k.UserCode { // UserCode is true for the user's Go function.
 		return k.Name
 	}
 	return string(r.Kind)
@@ -38,15 +38,15 @@ func diffPipelines(old consensus.Pipeline, p topology.Pipeline) []string {
 		}
 		for _, field := range []struct{ name, from, to string }{
 			{"kind", kindName(prev), kindName(r)},
-			{"records", cmp.Or(prev.Records, "default"), cmp.Or(r.Records, "default")},
-			{"send", string(cmp.Or(prev.Send, topology.SendCopy)), string(cmp.Or(r.Send, topology.SendCopy))},
-			{"gathers", cmp.Or(string(prev.Gather), "nothing"), cmp.Or(string(r.Gather), "nothing")},                   // merging or ordering
+			{"records", cmp.Or(prev.Records, "default"), cmp.Or(r.Records, "default")},                                 // the framing
+			{"send", string(cmp.Or(prev.Send, topology.SendCopy)), string(cmp.Or(r.Send, topology.SendCopy))},          // how outputs are distributed over the outgoing edges
+			{"gathers", cmp.Or(string(prev.Gather), "nothing"), cmp.Or(string(r.Gather), "nothing")},                   // whether the role is a merge or an ordered role
 			{"needs", cmp.Or(strings.Join(prev.Needs, " "), "nothing"), cmp.Or(strings.Join(r.Needs, " "), "nothing")}, // the tags that a node must have
 			{"nodes", strconv.Itoa(prev.Nodes), strconv.Itoa(r.Nodes)},
 			{"command", cmp.Or(prev.Sh, "none"), cmp.Or(r.Sh, "none")},
-			{"shared", strconv.FormatBool(prev.Shared), strconv.FormatBool(r.Shared)},
+			{"shared", strconv.FormatBool(prev.Shared), strconv.FormatBool(r.Shared)}, // all nodes see the same partitions
 			{"origin", strconv.FormatBool(prev.Origin), strconv.FormatBool(r.Origin)}, // records name their source host and path
-			{"csv", strconv.FormatBool(prev.CSV), strconv.FormatBool(r.CSV)},
+			{"csv", strconv.FormatBool(prev.CSV), strconv.FormatBool(r.CSV)},          // the lines from `weir put` are CSV rows
 			{"takeover", formatTakeover(prev.Takeover), formatTakeover(r.Takeover)},
 		} {
 			if field.from != field.to {
@@ -140,13 +140,13 @@ func diffEdges(old *topology.Index, oldGraph topology.Graph, p topology.Pipeline
 // diffBranchOrder describes the roles whose branches are still the same but in a different order. It only considers
 // branches that lead to a merge or an ordered role, because there the order affects the output.
 func diffBranchOrder(old, p topology.Pipeline) (list []string) {
-	// paths says how each edge contributes to its records' sequence paths. Its field Way is nonzero if the edge leads to a
-	// merge or an ordered role.
-	paths, before, after := p.AllTrails(), old.Index(), p.Index()
+	// AllTrails describes, for each edge, what it adds to the sequence paths of its records. All that matters here is the
+	// field Way, which is nonzero if the edge leads to a merge or an ordered role.
+	sequencePaths, before, after := p.AllTrails(), old.Index(), p.Index()
 	for _, r := range p.Roles {
 		branches := func(x *topology.Index) (to []string) {
 			for _, e := range x.Out(r.Name) {
-				if paths[e].Way > 0 && before.Has(e) {
+				if sequencePaths[e].Way > 0 && before.Has(e) {
 					to = append(to, e.To)
 				}
 			}
@@ -159,8 +159,8 @@ func diffBranchOrder(old, p topology.Pipeline) (list []string) {
 	return list
 }
 
-// formatTakeover formats a role's `takeover` setting, in the syntax of a pipeline file. That is how long a partition
-// that any node can read waits for its unresponsive reader before another node resumes it.
+// formatTakeover formats a role's `takeover` setting, in the syntax of a pipeline file. The setting is a failover
+// timeout: if the node that reads a partition is unresponsive for that long, another node resumes the partition.
 func formatTakeover(t time.Duration) string {
 	switch t {
 	case 0:

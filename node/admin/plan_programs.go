@@ -16,12 +16,14 @@ import (
 	"weir/topology"
 )
 
-// This file has the parts of a plan (the dry run of `weir apply`) that concern the programs that roles run. A program
-// is either installed on each node, and so unknown to the Raft log, or shipped. A shipped role has its definition in
-// the log, in the field Spec, which may contain credentials and must not be shown.
+// The dry run of `weir apply` shows the user what a new version of a pipeline would change. This package calls that
+// preview a plan. This file has the parts of it that concern the programs that roles run.
+//
+// A program is either installed on each node, and so unknown to the Raft log, or shipped. A shipped role has its
+// definition in the log, in the field Spec, which may contain credentials and must not be shown.
 
-// digestsTimeout is how long a node may take to hash its programs. It is enough for several gigabytes, and shorter than
-// the client's timeout.
+// digestsTimeout is how long a node may take to compute the digests (hashes) of its program files. It is enough for
+// several gigabytes, and shorter than the client's timeout.
 const digestsTimeout = 8 * time.Second
 
 // handleDigests handles a peer's "digests" request. It returns the hashes of a pipeline's program files on this node,
@@ -30,26 +32,26 @@ func (a *Admin) handleDigests(_ context.Context, pipeline string) (map[string]ma
 	return a.cfg.Runner.Digests(pipeline), nil
 }
 
-// fileMismatches describes the nodes whose local copies of a role's files differ from those in r, the pipeline that the
-// user wants to apply. It only queries nodes that have just responded.
-func (a *Admin) fileMismatches(ctx context.Context, s *consensus.State, r api.Revision, responded map[topology.NodeID]bool) (list []string) {
-	// In r.Programs, the hash of a file has a key of the form "role/file". Without any, there is nothing to compare.
-	if !slices.ContainsFunc(slices.Collect(maps.Keys(r.Programs)), func(key string) bool { return strings.Contains(key, "/") }) {
+// fileMismatches describes the nodes whose local copies of a role's files differ from those in revision, the pipeline
+// that the user wants to apply. It queries only the nodes in responded, which have just answered a status request.
+func (a *Admin) fileMismatches(ctx context.Context, s *consensus.State, revision api.Revision, responded map[topology.NodeID]bool) (list []string) {
+	// In revision.Programs, the hash of a file has a key of the form "role/file". Without any, there is nothing to compare.
+	if !slices.ContainsFunc(slices.Collect(maps.Keys(revision.Programs)), func(key string) bool { return strings.Contains(key, "/") }) {
 		return nil
 	}
 	var ids []topology.NodeID
 	for _, n := range s.Roster {
-		if responded[n.ID] && slices.ContainsFunc(r.Pipeline.Roles, func(role topology.Role) bool { return n.Serves(r.Pipeline.Name, role.Name) }) {
+		if responded[n.ID] && slices.ContainsFunc(revision.Pipeline.Roles, func(role topology.Role) bool { return n.Serves(revision.Pipeline.Name, role.Name) }) {
 			ids = append(ids, n.ID)
 		}
 	}
 	// Errors are ignored, because older releases do not support this request.
-	byNode, _ := peers.AskAll[map[string]map[string]string](ctx, a.cfg.Peers, ids, "digests", r.Pipeline.Name, digestsTimeout)
-	for _, role := range r.Pipeline.Roles {
+	byNode, _ := peers.AskAll[map[string]map[string]string](ctx, a.cfg.Peers, ids, "digests", revision.Pipeline.Name, digestsTimeout)
+	for _, role := range revision.Pipeline.Roles {
 		for _, n := range s.Roster {
 			digests := byNode[n.ID][role.Name]
 			for _, name := range slices.Sorted(maps.Keys(digests)) {
-				if want := r.Programs[role.Name+"/"+name]; want != "" && want != digests[name] && !isShippedTo(n, role) {
+				if want := revision.Programs[role.Name+"/"+name]; want != "" && want != digests[name] && !isShippedTo(n, role) {
 					list = append(list, fmt.Sprintf("%s: role %s runs another program: its %s differs from the one here; "+
 						"copy it there and start the node again", n.ID, role.Name, name))
 				}
@@ -61,7 +63,7 @@ func (a *Admin) fileMismatches(ctx context.Context, s *consensus.State, r api.Re
 
 // isShippedTo reports whether node n serves role r from its shipped Spec, and not from a local pipeline file.
 func isShippedTo(n topology.Node, r topology.Role) bool {
-	// TagExec marks a node that allows shipped programs. r.Lacks returns a tag that the role requires and the node lacks.
+	// A node with the tag TagExec allows shipped programs. r.Lacks returns "" if the node has all tags that r requires.
 	return r.Spec != "" && slices.Contains(n.Tags, topology.TagExec) && r.Lacks(n) == ""
 }
 
@@ -70,8 +72,8 @@ func isShippedTo(n topology.Node, r topology.Role) bool {
 func startFailure(stored consensus.Pipeline, p topology.Pipeline, r topology.Role, id topology.NodeID, last report.Node) string {
 	prev, _ := stored.Role(r.Name)
 	reason := last.Idle[p.Name+"/"+r.Name] // why the role does not run there
-	// Ignore a temporary reason, and one that concerns the previous definition or files. Also ignore a standby, for which
-	// MayServe fails because the role already has all its nodes.
+	// Ignore a temporary reason, and one that concerns the previous definition or files. Also ignore a node that is not
+	// meant to run the role. MayServe returns an error if the role is limited to some number of nodes and has them all.
 	if !idlereason.IsPermanent(reason) || prev.Spec != r.Spec || stored.Bundle != p.Bundle || stored.MayServe(r, id) != nil {
 		return ""
 	}
@@ -89,7 +91,7 @@ func diffSpec(prev, r topology.Role) string {
 	case r.Spec == "":
 		return "it is no longer shipped, so only nodes with their own file serve it: --ship keeps it as it is"
 	case !prev.SameSettings(r):
-		return "" // diffSettings reports these
+		return "" // The plan lists changed settings separately.
 	}
 	return "its program, or how that is run"
 }

@@ -11,11 +11,13 @@ import (
 )
 
 // prunedDrainTimeout is how long a change of edges waits for pruned records in flight, from which a tap has removed the
-// fields that no role reads. It is shorter than the client's timeout.
+// fields that no role reads. It is shorter than the timeout of the API client that requested the change, so that the
+// client receives the error.
 const prunedDrainTimeout = 5 * time.Second
 
-// stopPruning makes this node's taps emit complete lines from here on, and returns their gates. Each tap that can prune
-// has a gate, which switches pruning off when it is closed, and tracks the pruned records that are still in flight.
+// stopPruning makes this node's taps emit complete lines from here on. Each tap that can prune has a fieldprune.Gate, a
+// switch whose Close method turns pruning off for good. stopPruning returns these gates, on which the caller can wait
+// until the pruned records in flight are acked.
 func stopPruning(cfg *Config) (gates []*fieldprune.Gate) {
 	for _, r := range cfg.Runner.Roles {
 		if r.Pruning != nil {
@@ -37,8 +39,9 @@ func (a *Admin) drainPrunedRecords(ctx context.Context, p topology.Pipeline) err
 	ctx, cancel := context.WithTimeout(ctx, prunedDrainTimeout)
 	defer cancel()
 	for _, gate := range stopPruning(&a.cfg) {
-		// Lasts reports that the tap has pruned Parquet columns. Waiting does not help then, because a pruned range of a file
-		// may be read again.
+		// Lasts reports whether pruning outlasts Close, which it does once a tap has skipped columns of a Parquet file.
+		// Positions in such a file count the bytes of the pruned lines, so a tap that reads those rows again must prune them
+		// again. Waiting for the records in flight is then not enough.
 		if gate.Lasts() {
 			return api.Conflict.Errorf("pipeline %s has skipped unread columns of Parquet, so its edges cannot change: run the new file instead", p.Name)
 		}

@@ -8,16 +8,18 @@ import (
 	"weir/topology"
 )
 
-// capShardCounts keeps an edit from resharding existing state. A stateful role divides its state into as many shards as
-// its setting `nodes` says. p is the edited pipeline. If it raises that number for a role whose state survives the edit,
-// capShardCounts returns p with the existing number, and a warning for each such role. Additional nodes are still of
-// use: they compute the partial sums of an aggregate, and hold replicas. capShardCounts is a pure function.
-func capShardCounts(s *consensus.State, p topology.Pipeline) (_ topology.Pipeline, warnings []string) {
-	old, _ := s.Pipeline(p.Name)
+// capShardCounts keeps an edit of a pipeline file from resharding the state that its roles already have. A stateful role
+// divides its state into as many shards as its key `nodes` says.
+//
+// p is the edited pipeline. If it raises `nodes` for a role whose state survives the edit, capShardCounts returns p with
+// the existing number, and a warning for each such role. Additional nodes are still of use: they hold replicas, and
+// pre-aggregate input before it goes to a shard. capShardCounts is a pure function.
+func capShardCounts(cluster *consensus.State, p topology.Pipeline) (_ topology.Pipeline, warnings []string) {
+	deployed, _ := cluster.Pipeline(p.Name)
 	p.Roles = slices.Clone(p.Roles)
 	for i, r := range p.Roles {
-		// GoesOn reports that the pipeline resumes with its state, which it does unless it has failed and must start over.
-		if shards := len(old.ShardsOf(r.Name)); shards > 0 && r.Nodes > shards && s.GoesOn(old) {
+		// The state survives only if cluster.GoesOn, which means that the pipeline resumes. A failed one may have to start over.
+		if shards := len(deployed.ShardsOf(r.Name)); shards > 0 && r.Nodes > shards && cluster.GoesOn(deployed) {
 			p.Roles[i].Nodes = shards
 			warnings = append(warnings, fmt.Sprintf("the state of role %s stays divided for nodes: %d; --from-start divides it anew", r.Name, shards))
 		}

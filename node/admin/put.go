@@ -22,20 +22,20 @@ import (
 // as that tap is configured to, injects them into the pipeline from this node, and sends progress updates until all of
 // them are acked. Backpressure reaches the client: the body is read no faster than the links accept records.
 func (a *Admin) Put(ctx context.Context, req *api.PutTo, send func(...api.Put) error) error {
-	// inj is the injection: the request that makes this node's runner emit the records on behalf of the tap.
-	inj, cfg, err := a.findPutTap(api.Place{Pipeline: req.Pipeline, Role: req.Role}.Name())
+	// An injection is a request to this node's runner to emit records on behalf of a tap.
+	injection, cfg, err := a.findPutTap(api.Place{Pipeline: req.Pipeline, Role: req.Role}.Name())
 	if err != nil {
 		return err
 	}
 	if cfg.CSV && req.Files > 1 {
 		// Misplaced is the error class for a request that does not apply to this pipeline.
-		return api.Misplaced.Errorf("role %s reads CSV, whose first row has the names: put one file at a time", inj.Tap)
+		return api.Misplaced.Errorf("role %s reads CSV, whose first row has the names: put one file at a time", injection.Tap)
 	}
 	// If the tap labels records with their origin, use the client's host and file path.
 	if cfg.Origin != nil {
 		cfg.Origin = &tap.Origin{Host: req.Host, Path: req.Path}
 	}
-	// The stdin tap does the framing. It has a single partition, which here is the request body.
+	// Reuse the tap that reads stdin to split the request body into records. That tap has a single partition.
 	t, err := tap.Stdin(req, cfg)
 	if err != nil {
 		return err
@@ -49,15 +49,15 @@ func (a *Admin) Put(ctx context.Context, req *api.PutTo, send func(...api.Put) e
 		return err
 	}
 	// req is also the reader of the request body, and req.Stop makes a blocked read fail.
-	pr := &putReader{Reader: reader, injection: inj, interrupt: req.Stop}
-	inj.Reader = pr
+	pr := &putReader{Reader: reader, injection: injection, interrupt: req.Stop}
+	injection.Reader = pr
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var injectErr error
 	done := make(chan struct{})
 	go func() { // exits when ctx is done or the body ends
 		defer close(done)
-		injectErr = a.cfg.Runner.Inject(ctx, inj)
+		injectErr = a.cfg.Runner.Inject(ctx, injection)
 	}()
 	for running := true; running; {
 		if err := send(pr.progress()); err != nil { // the client has disconnected
@@ -76,12 +76,13 @@ func (a *Admin) Put(ctx context.Context, req *api.PutTo, send func(...api.Put) e
 	case err == nil:
 		err = pr.readError()
 	case ctx.Err() != nil: // this node is leaving, or the client has disconnected
-		err = api.ErrLeft // "the node has left"
+		err = api.ErrLeft // tells the client that the node is shutting down
 	}
 	last := pr.progress()
-	// Once the records have a generation, count the dead letters that they have produced in the cluster.
-	if inj.ID.Gen != 0 {
-		last.Letters = a.cfg.Letters.Of(context.WithoutCancel(ctx), inj.ID) // Of counts the dead letters of that source and generation.
+	// Inject assigns the ID of the records' source, including its generation. If it got that far, count the dead letters
+	// with that ID in the whole cluster.
+	if injection.ID.Gen != 0 {
+		last.Letters = a.cfg.Letters.Of(context.WithoutCancel(ctx), injection.ID)
 	}
 	return errors.Join(send(last), err)
 }
@@ -132,9 +133,9 @@ type putReader struct {
 	injection *runner.Injection
 	// interrupt makes a blocked read of the body fail.
 	interrupt func()
-	// unregister undoes the context.AfterFunc that calls interrupt when Next's context ends. It is nil before the first call
-	// of Next.
-	unregister func() bool
+	// stopAfterFunc cancels the context.AfterFunc that calls interrupt when Next's context ends. It is nil before the first
+	// call of Next.
+	stopAfterFunc func() bool
 
 	mu       sync.Mutex // guards the fields below
 	counts   api.Put
@@ -144,12 +145,12 @@ type putReader struct {
 
 // Next returns the next record of the body. When the body ends or fails, it returns io.EOF.
 func (pr *putReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
-	if pr.unregister == nil { // every call passes the same ctx
-		pr.unregister = context.AfterFunc(ctx, pr.interrupt)
+	if pr.stopAfterFunc == nil { // every call passes the same ctx
+		pr.stopAfterFunc = context.AfterFunc(ctx, pr.interrupt)
 	}
 	out, _, err := pr.Reader.Next(ctx)
 	if err != nil {
-		pr.unregister()
+		pr.stopAfterFunc()
 	}
 	pr.mu.Lock()
 	defer pr.mu.Unlock()

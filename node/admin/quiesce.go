@@ -28,7 +28,8 @@ const (
 )
 
 // Quiesce waits until a paused "pipeline" or "pipeline/role" has no records in flight. Pausing only stops new records,
-// so Quiesce is how a caller knows that the earlier ones are done. It makes buffering sinks flush.
+// so Quiesce is how a caller knows that the earlier ones are done. Quiesce also makes sinks flush the records that they
+// have buffered.
 //
 // Quiesce fails if the target is resumed or the pipeline fails. If ctx is done first, the error wraps its cause and
 // describes what is still in flight.
@@ -63,7 +64,7 @@ func (a *Admin) awaitIdle(ctx context.Context, target string) (inFlight string, 
 	rpcCtx := context.WithoutCancel(ctx)
 	for first := true; ; first = false {
 		s := a.cfg.Consensus.State()
-		q, err := newQuiesceQuery(s, target)
+		req, err := newQuiesceRequest(s, target)
 		if err != nil {
 			return "", err
 		}
@@ -71,16 +72,17 @@ func (a *Admin) awaitIdle(ctx context.Context, target string) (inFlight string, 
 		if err != nil {
 			return "", err
 		}
-		// A node that does not respond has no reply, and so does not count as idle. Slack returns extra time to allow for each
-		// request.
-		replies, _ := peers.AskAll[quiesce.InFlightResponse](rpcCtx, a.cfg.Peers, others, "quiesce", q, quiesceRPCTimeout+a.cfg.Slack())
-		replies[a.cfg.Self.ID] = a.cfg.Runner.Quiesce(q)
+		// Send the request to all other nodes. A node that fails to respond is missing from replies, and the detector then does
+		// not count it as idle. Slack returns extra time to allow while this machine is overloaded.
+		replies, _ := peers.AskAll[quiesce.InFlightResponse](rpcCtx, a.cfg.Peers, others, "quiesce", req, quiesceRPCTimeout+a.cfg.Slack())
+		replies[a.cfg.Self.ID] = a.cfg.Runner.Quiesce(req)
 		if inFlight = detector.Observe(append(others, a.cfg.Self.ID), replies); inFlight == "" {
-			_, err = newQuiesceQuery(a.cfg.Consensus.State(), target) // check again, because a failed pipeline is empty too
+			// A pipeline that has just failed has no records in flight either, so check again that it has not.
+			_, err = newQuiesceRequest(a.cfg.Consensus.State(), target)
 			return "", err
 		}
 		if !first && ctx.Err() != nil {
-			return inFlight + pausedRoleHint(s, q), nil
+			return inFlight + pausedRoleHint(s, req), nil
 		}
 		time.Sleep(quiescePollInterval)
 	}
@@ -93,7 +95,8 @@ func (a *Admin) activePeers() ([]topology.NodeID, error) {
 	for _, m := range a.cfg.Gossip.Members() {
 		switch {
 		case m.State != gossip.StateAlive:
-		case m.Rules < a.cfg.Consensus.State().Rules: // its feature version (Rules) is too old to join the cluster
+		// Rules is a feature version. A node that supports only an older one than the cluster's cannot join, so it is skipped.
+		case m.Rules < a.cfg.Consensus.State().Rules:
 		case m.Rules < minQuiesceVersion:
 			return nil, api.NotYet.Errorf("the pause holds, but node %s is too old to tell what is in flight: upgrade all nodes first", m.ID)
 		case !slices.Contains(ids, m.ID):
@@ -104,17 +107,17 @@ func (a *Admin) activePeers() ([]topology.NodeID, error) {
 }
 
 // handleQuiesce handles a peer's "quiesce" request.
-func (a *Admin) handleQuiesce(_ context.Context, q quiesce.InFlightRequest) (quiesce.InFlightResponse, error) {
-	return a.cfg.Runner.Quiesce(q), nil
+func (a *Admin) handleQuiesce(_ context.Context, req quiesce.InFlightRequest) (quiesce.InFlightResponse, error) {
+	return a.cfg.Runner.Quiesce(req), nil
 }
 
-// newQuiesceQuery returns the request to send to the nodes. It returns an error if waiting is pointless, because the
+// newQuiesceRequest returns the request to send to the nodes. It returns an error if waiting is pointless, because the
 // target does not exist, has failed, or is not paused.
-func newQuiesceQuery(s *consensus.State, target string) (quiesce.InFlightRequest, error) {
+func newQuiesceRequest(s *consensus.State, target string) (quiesce.InFlightRequest, error) {
 	name, role, _ := strings.Cut(target, "/")
 	p, _ := s.Pipeline(name)
 	r, _ := p.Role(role)
-	err := names.Check(s, target)
+	err := names.Check(s, target) // fails if there is no such pipeline or role
 	switch {
 	case err != nil:
 	case p.Failed != nil:
@@ -127,10 +130,10 @@ func newQuiesceQuery(s *consensus.State, target string) (quiesce.InFlightRequest
 
 // pausedRoleHint returns a suffix for the timeout message that names another paused step or sink, where records could
 // wait forever. It returns "" if there is none.
-func pausedRoleHint(s *consensus.State, q quiesce.InFlightRequest) string {
-	p, _ := s.Pipeline(q.Pipeline)
+func pausedRoleHint(s *consensus.State, req quiesce.InFlightRequest) string {
+	p, _ := s.Pipeline(req.Pipeline)
 	for _, r := range p.Roles {
-		if r.Name != q.Role && r.Kind != topology.KindTap && p.Pauses(r) {
+		if r.Name != req.Role && r.Kind != topology.KindTap && p.Pauses(r) {
 			return fmt.Sprintf("; %s/%s is paused too, and takes none", p.Name, r.Name)
 		}
 	}

@@ -20,8 +20,8 @@ import (
 // this one has rejoined the cluster.
 const leaderlessGracePeriod = 3 * time.Second
 
-// promotionTimeout is the longest that a node stays unready because it expects to be promoted to a voter, although the
-// leader has not started to add it. The limit matters only if the leader is configured for fewer voters than this node.
+// promotionTimeout limits how long a node stays unready while it waits for the leader to start making it a voter. The
+// node expects that from its own setting for the number of voters. If the leader's setting is lower, it never happens.
 const promotionTimeout = 15 * time.Second
 
 // readinessProbe serves GET /readyz, which tells Kubernetes and load balancers whether this node is ready. A node is
@@ -29,11 +29,11 @@ const promotionTimeout = 15 * time.Second
 type readinessProbe struct {
 	monitor   *monitor // gives access to the node's configuration and its status report
 	createdAt time.Time
-	// rolesStarted is set once the node's roles have caught up with a state whose roster lists this incarnation of the
-	// node. It is never cleared.
+	// rolesStarted is set once the roster lists this incarnation of the node, and the node has started the roles that the
+	// cluster state assigns to it. It is never cleared.
 	rolesStarted atomic.Bool
 
-	// admittedAt is when a probe first found this incarnation of the node in the roster.
+	// admittedAt is when a request to /readyz first found this incarnation of the node in the roster.
 	admittedAt atomic.Pointer[time.Time]
 	// promotionSettled is set once the node has become a voter, or is not expected to become one. Later changes of the
 	// voters do not make the node unready.
@@ -49,19 +49,20 @@ type readyParams struct {
 func (p *readinessProbe) serveReady(_ context.Context, in *readyParams) (text []byte, err error) {
 	cfg := p.monitor.cfg
 	s := cfg.Consensus.State()
-	own := p.monitor.localReport()
-	entry, inRoster := s.Node(own.ID)
-	admitted := inRoster && entry.Boot == own.Boot
-	if admitted && own.Epoch >= s.Epoch {
+	localReport := p.monitor.localReport()
+	entry, inRoster := s.Node(localReport.ID)
+	admitted := inRoster && entry.Boot == localReport.Boot
+	if admitted && localReport.Epoch >= s.Epoch { // the node's roles match the current roster and graphs
 		p.rolesStarted.Store(true)
 	}
+	// cfg.Expects is set if the node was told how many peers to wait for before it creates a cluster.
 	state := readinessState{
-		inCluster: s.LogID != 0, bootstraps: cfg.Expects, admitted: admitted, started: p.rolesStarted.Load(), draining: own.Draining,
-		leaderless: !own.Quorum && time.Since(p.createdAt) >= leaderlessGracePeriod, rejections: rejectedRoles(s, own),
+		inCluster: s.LogID != 0, bootstraps: cfg.Expects, admitted: admitted, started: p.rolesStarted.Load(), draining: localReport.Draining,
+		leaderless: !localReport.Quorum && time.Since(p.createdAt) >= leaderlessGracePeriod, roleFailures: rejectedRoles(s, localReport),
 		awaitsPromotion: admitted && p.awaitsPromotion(s, entry),
 	}
 	if cfg.ClusterReplaced != nil {
-		state.replacedErr = cfg.ClusterReplaced()
+		state.clusterGoneErr = cfg.ClusterReplaced()
 	}
 	var failures []string
 	for _, c := range state.evaluate() {
@@ -72,7 +73,7 @@ func (p *readinessProbe) serveReady(_ context.Context, in *readyParams) (text []
 		}
 	}
 	if len(failures) > 0 {
-		return nil, api.Unavailable.Errorf("node %s is not ready: %s", own.ID, strings.Join(failures, ", "))
+		return nil, api.Unavailable.Errorf("node %s is not ready: %s", localReport.ID, strings.Join(failures, ", "))
 	}
 	return append(text, "ok\n"...), nil
 }
@@ -85,15 +86,17 @@ func (p *readinessProbe) awaitsPromotion(s *consensus.State, self topology.Node)
 	}
 	cfg := p.monitor.cfg
 	p.admittedAt.CompareAndSwap(nil, new(time.Now()))
-	expectsChange := time.Since(*p.admittedAt.Load()) < promotionTimeout+cfg.Slack() // Slack is a margin for timeouts
+	// cfg.Slack extends the timeout while the machine is overloaded.
+	beforeTimeout := time.Since(*p.admittedAt.Load()) < promotionTimeout+cfg.Slack()
 	var awaits bool
 	if serverID, isVoter := s.Server(self.ID); isVoter {
-		// A listed voter is not working yet if the state has the Raft server ID of an earlier incarnation, or if Raft is not
-		// running here (HasVote). An even number of voters means that the leader is in the middle of a change.
-		awaits = serverID != cfg.Consensus.Server() || !cfg.Consensus.HasVote() || expectsChange && len(s.Voters)%2 == 0
+		// The state lists this node as a voter. It is not working yet if the listed Raft server ID is that of an earlier
+		// incarnation, or if Raft is not running here, which HasVote tells. The node also waits while the number of voters is
+		// even. The leader aims for an odd number, so it is then in the middle of a change.
+		awaits = serverID != cfg.Consensus.Server() || !cfg.Consensus.HasVote() || beforeTimeout && len(s.Voters)%2 == 0
 	} else if !self.Ephemeral() {
 		// If Raft already runs on a node that is not listed as a voter, the leader has started to add it.
-		awaits = expectsChange && hasVoterVacancy(s, self, cfg.Voters) || cfg.Consensus.HasVote() && cfg.Consensus.Quorum()
+		awaits = beforeTimeout && hasVoterVacancy(s, self, cfg.Voters) || cfg.Consensus.HasVote() && cfg.Consensus.Quorum()
 	}
 	if !awaits {
 		p.promotionSettled.Store(true)
@@ -101,17 +104,18 @@ func (p *readinessProbe) awaitsPromotion(s *consensus.State, self topology.Node)
 	return awaits
 }
 
-// hasVoterVacancy reports whether the leader is expected to make a node like self a voter. That is the case if there
-// are fewer voters than target allows, if a voter has left the roster, or if self has a data directory and a voter has
-// none.
-func hasVoterVacancy(s *consensus.State, self topology.Node, target int) bool {
+// hasVoterVacancy reports whether the leader is expected to make a node like self a voter. That is the case if the
+// cluster could have more voters without exceeding maxVoters, if a voter has left the roster, or if self has a data
+// directory and a voter has none.
+func hasVoterVacancy(s *consensus.State, self topology.Node, maxVoters int) bool {
 	eligible := 0
 	for _, n := range s.Roster {
-		if !n.Ephemeral() && !slices.Contains(n.Tags, topology.TagCaller) { // Ephemeral nodes, and those embedded in a CLI command, never vote.
+		// Ephemeral nodes never vote. Nor do callers, the temporary nodes that commands such as "weir run --join" start.
+		if !n.Ephemeral() && !slices.Contains(n.Tags, topology.TagCaller) {
 			eligible++
 		}
 	}
-	wanted := min(target, eligible)
+	wanted := min(maxVoters, eligible)
 	wanted -= 1 - wanted%2 // round down to an odd number of voters
 	return len(s.Voters) < wanted || slices.ContainsFunc(s.Voters, func(id topology.NodeID) bool {
 		voter, admitted := s.Node(id)
@@ -121,16 +125,16 @@ func hasVoterVacancy(s *consensus.State, self topology.Node, target int) bool {
 
 // readinessState holds the facts that decide whether a node is ready.
 type readinessState struct {
-	inCluster  bool // the node has a Raft log
-	bootstraps bool // the node bootstraps a cluster by itself once enough peers are up
-	admitted   bool // the roster lists this incarnation of the node
-	started    bool // the node has started the roles that the state assigns to this incarnation
-	draining   bool
-	leaderless bool     // the node has no leader, and leaderlessGracePeriod has passed
-	rejections []string // one message per role that the node was assigned but does not run
+	inCluster    bool // the node has a Raft log
+	bootstraps   bool // the node bootstraps a cluster by itself once enough peers are up
+	admitted     bool // the roster lists this incarnation of the node
+	started      bool // the node has started the roles that the state assigns to this incarnation
+	draining     bool
+	leaderless   bool     // the node has no leader, and leaderlessGracePeriod has passed
+	roleFailures []string // one message per role that the node was assigned but does not run
 
 	awaitsPromotion bool  // the node is in the roster, and is expected to become a voter
-	replacedErr     error // why the node's cluster no longer exists; nil if it does
+	clusterGoneErr  error // why the node's cluster no longer exists; nil if it does
 }
 
 // readinessCheck is the result of one condition that a ready node must meet. failure is the message if it does not.
@@ -142,17 +146,18 @@ type readinessCheck struct {
 // evaluate runs all readiness checks. It is a pure function.
 //
 // Only a leader can add a node to the roster. But Kubernetes may not start the nodes that would elect a leader until
-// this one is ready. To avoid that deadlock, a node that is waiting for a leader is ready regardless of its saved state.
-// That state may be outdated, and without a leader nothing could update it.
+// this one is ready. To avoid that deadlock, a node that is waiting for a leader passes the checks of its admission and
+// its roles. Those checks rely on the cluster state that the node last saved. That state may be outdated, and without a
+// leader nothing could update it.
 func (s readinessState) evaluate() []readinessCheck {
 	awaitsLeader := s.leaderless && !s.admitted
 	roles := readinessCheck{"roles", "it has not started its roles yet", s.started || awaitsLeader}
-	if s.admitted && s.started && len(s.rejections) > 0 {
-		roles = readinessCheck{"roles", strings.Join(s.rejections, ", "), false}
+	if s.admitted && s.started && len(s.roleFailures) > 0 {
+		roles = readinessCheck{"roles", strings.Join(s.roleFailures, ", "), false}
 	}
 	cluster := readinessCheck{"cluster", "it belongs to no cluster yet", s.inCluster || s.bootstraps && awaitsLeader}
-	if s.replacedErr != nil {
-		cluster = readinessCheck{"cluster", s.replacedErr.Error(), false}
+	if s.clusterGoneErr != nil {
+		cluster = readinessCheck{"cluster", s.clusterGoneErr.Error(), false}
 	}
 	return []readinessCheck{
 		cluster,

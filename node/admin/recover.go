@@ -31,19 +31,19 @@ const (
 //  2. Verify that no other node is running a recovery.
 //  3. Fetch the replicated state from the surviving voters, and from the node that has the newest.
 //  4. Start the new log from those states.
-//
-// A node runs one recovery at a time. It sets the flag running before it polls, and its status report shows that flag
-// to other nodes.
 type quorumRecovery struct {
 	cfg       *Config
 	pollNodes func(context.Context, *consensus.State) report.Survey
-	running   atomic.Bool
+	// running is set during a recovery, so that a node runs only one at a time. It is set before step 1, and other nodes
+	// see it in this node's status report.
+	running atomic.Bool
 }
 
-// run implements [Admin.Recover]. Without req.Cluster it is a dry run, which stops after the first step.
+// run implements [Admin.Recover]. As a confirmation, the user must give the cluster's name in req.Cluster. If that is
+// empty, this is a dry run, which stops after the first step.
 func (r *quorumRecovery) run(ctx context.Context, req api.Recover) (api.Recovery, error) {
 	s := r.cfg.Consensus.State()
-	if s.LogID == 0 {
+	if s.LogID == 0 { // the node has no Raft log
 		return api.Recovery{}, api.Conflict.Errorf(proposal.NoClusterMessage)
 	}
 	out := api.Recovery{Cluster: r.cfg.clusterName(), Node: string(r.cfg.Self.ID)}
@@ -72,8 +72,8 @@ func (r *quorumRecovery) run(ctx context.Context, req api.Recover) (api.Recovery
 			return out, errRecoveryRunning(id)
 		}
 	}
-	// StoreTime estimates how long it takes to write the job backlogs to disk. If there are any, recovery may outlast any
-	// client's timeout. Continue regardless; each step has its own limit.
+	// StoreTime estimates how long it takes to write the job backlogs to disk. With large backlogs, the recovery may take
+	// longer than any client waits, so it must continue after the client has gone. Each step still has its own timeout.
 	if consensus.StoreTime(s) > 0 {
 		ctx = context.WithoutCancel(ctx)
 	}
@@ -114,9 +114,9 @@ func checkQuorumLost(s *consensus.State, survey report.Survey) error {
 	return nil
 }
 
-// describeNodes lists all voters and roster nodes, each as an api.Left, which describes what is left of a node after the
-// loss. For those that respond, it includes the time since their last contact with a leader, which shows how stale
-// their state may be.
+// describeNodes describes all voters and roster nodes for the user. An api.Left says what remains of one node after the
+// loss of the quorum. For a node that responds, it includes the time since the last contact with a leader (Heard in its
+// report), which shows how stale its state may be.
 func describeNodes(s *consensus.State, survey report.Survey) (nodes []api.Left) {
 	voters := survey.Voters(s)
 	for _, id := range slices.Sorted(slices.Values(allNodes(s))) {
@@ -133,8 +133,8 @@ func describeNodes(s *consensus.State, survey report.Survey) (nodes []api.Left) 
 }
 
 // staleShardWarnings returns a warning for each role that has a shard of which only one of the two replicas responds.
-// That replica may be outdated: the missing one may have gone on accepting writes alone, and only the lost voters would
-// have recorded that.
+// That replica may be outdated. The cluster may have dropped it and let the other replica accept writes alone, and that
+// decision may be in log entries that only the lost voters had.
 func staleShardWarnings(s *consensus.State, survey report.Survey) (warnings []string) {
 	for _, p := range s.Pipelines {
 		for _, sh := range p.Shards {
@@ -155,7 +155,8 @@ func staleShardWarnings(s *consensus.State, survey report.Survey) (warnings []st
 // fetchStates collects the states to recover from: this node's, those of the responding voters, and the newest that any
 // node has.
 func (r *quorumRecovery) fetchStates(ctx context.Context, s *consensus.State, survey report.Survey) ([]*consensus.State, error) {
-	own, err := r.cfg.Consensus.Newest() // includes log entries that are not known to be committed
+	// Newest returns this node's state with all entries of its log applied, even those not known to be committed.
+	own, err := r.cfg.Consensus.Newest()
 	if err != nil {
 		return nil, err
 	}

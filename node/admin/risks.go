@@ -9,11 +9,13 @@ import (
 	"weir/topology"
 )
 
-// This file finds the single points of failure for `weir status`: machines and zones whose loss alone would cost the
-// quorum or stop a role. All functions are pure.
+// This file finds the risks that `weir status` reports. A risk is a single point of failure: a machine or a zone whose
+// failure alone would cost the quorum or stop a role. The functions do no I/O.
 
-// addLocationsAndRisks adds each node's machine and zone to st, along with the resulting risks. The temporary node of a
-// CLI command (topology.TagCaller) is ignored, because its pipeline ends with it anyway.
+// addLocationsAndRisks adds each node's machine and zone to st, along with the resulting risks.
+//
+// A command such as `weir run --join` adds a temporary node to the cluster, which has the tag topology.TagCaller. Such a
+// node is no risk and is ignored, because its pipeline is meant to end when the command does.
 func addLocationsAndRisks(st *api.Status, s *consensus.State, locations map[topology.NodeID]topology.Place) {
 	var live []topology.Node
 	zones := make(map[string]bool)
@@ -29,9 +31,9 @@ func addLocationsAndRisks(st *api.Status, s *consensus.State, locations map[topo
 			machines[loc.Machine] = true
 		}
 	}
-	addIfRisky := func(risk api.Risk, lost func(topology.NodeID) bool) {
-		risk.Quorum = losesQuorum(st, lost)
-		risk.Roles = lostRoles(s, live, lost)
+	addIfRisky := func(risk api.Risk, wouldFail func(topology.NodeID) bool) {
+		risk.Quorum = losesQuorum(st, wouldFail)
+		risk.Roles = stoppedRoles(s, live, wouldFail)
 		if risk.Quorum || len(risk.Roles) > 0 {
 			st.Risks = append(st.Risks, risk)
 		}
@@ -44,8 +46,8 @@ func addLocationsAndRisks(st *api.Status, s *consensus.State, locations map[topo
 	}
 }
 
-// failureDomains returns the non-empty names in a set of zones or machines, sorted. It returns nil if the set has only
-// one member, because losing that one obviously stops everything.
+// failureDomains returns the non-empty names in a set of zones or machines, sorted. It returns nil if all nodes are in
+// the same zone or on the same machine, because the risk is then too obvious to report.
 func failureDomains(set map[string]bool) []string {
 	if len(set) < 2 {
 		return nil
@@ -53,21 +55,23 @@ func failureDomains(set map[string]bool) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(set)), func(name string) bool { return name == "" })
 }
 
-// losesQuorum reports whether a majority of the voters responds at present, but would not without the lost nodes.
-func losesQuorum(st *api.Status, lost func(topology.NodeID) bool) bool {
+// losesQuorum reports whether a majority of the voters responds at present, but would not without the nodes that
+// wouldFail selects.
+func losesQuorum(st *api.Status, wouldFail func(topology.NodeID) bool) bool {
 	// VotersThere lists the voters that are present: they have responded, and can still vote.
-	remaining := slices.DeleteFunc(slices.Clone(st.VotersThere), func(id string) bool { return lost(topology.NodeID(id)) })
+	remaining := slices.DeleteFunc(slices.Clone(st.VotersThere), func(id string) bool { return wouldFail(topology.NodeID(id)) })
 	majority := len(st.Voters)/2 + 1
 	return len(st.VotersThere) >= majority && len(remaining) < majority
 }
 
-// lostRoles returns the roles, as "pipeline/role", that only lost nodes serve. Taps that are fed by `weir put` (r.Put)
-// are excluded, since any node can accept their input.
-func lostRoles(s *consensus.State, nodes []topology.Node, lost func(topology.NodeID) bool) (roles []string) {
+// stoppedRoles returns the roles, as "pipeline/role", that would stop because wouldFail selects all nodes that serve them.
+// It leaves out a tap with r.Put set. Such a tap gets its records from the command `weir put`, and any node can accept
+// them.
+func stoppedRoles(s *consensus.State, nodes []topology.Node, wouldFail func(topology.NodeID) bool) (roles []string) {
 	for _, p := range s.Pipelines {
 		for _, r := range p.Roles {
 			serves := func(n topology.Node) bool { return p.ServedBy(n, r.Name) }
-			survives := func(n topology.Node) bool { return serves(n) && !lost(n.ID) }
+			survives := func(n topology.Node) bool { return serves(n) && !wouldFail(n.ID) }
 			if !r.Put && slices.ContainsFunc(nodes, serves) && !slices.ContainsFunc(nodes, survives) {
 				roles = append(roles, p.Name+"/"+r.Name)
 			}

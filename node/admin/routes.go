@@ -13,14 +13,18 @@ type targetParams struct {
 	Role     string `query:"role" doc:"only this role"`
 }
 
-// target returns "pipeline" or "pipeline/role". api.Place has the same fields, and formats them.
+// target returns "pipeline" or "pipeline/role". It converts p to api.Place, a struct with the same fields, in order to
+// use the formatting of that type.
 func (p targetParams) target() string { return api.Place(p).Name() }
 
-// Routes registers the node's administrative HTTP routes in t. Each route declares the right (permission) that a
-// client's token must have. RightLook is the lowest: it shows only names and stats, and needs no token.
+// Routes registers the node's administrative HTTP routes in t.
 //
-// api.Add registers a route with one JSON response, whose type is an api.Answer. AddText registers one that responds
-// with plain text, and AddStream and AddEvents register routes that stream their responses.
+// Each route declares the permission, called a right, that a client's token must have. RightLook shows only names and
+// stats, and needs no token. RightRead also shows data, RightSubmit allows sending input to a pipeline, and RightAdmin
+// allows changes to pipelines and nodes.
+//
+// api.Add registers a route with one JSON response, whose body the handler returns in an api.Answer. AddText registers
+// one that responds with plain text, and AddStream and AddEvents register routes that stream their responses.
 func (a *Admin) Routes(t *api.Table) {
 	a.addMonitoringRoutes(t)
 	a.jobs.Routes(t)
@@ -29,13 +33,15 @@ func (a *Admin) Routes(t *api.Table) {
 	a.addNodeRoutes(t)
 	a.addBackupRoutes(t)
 	a.tokens.addRoutes(t)
-	a.jobs.CarbontubeRoutes(t, a) // routes that imitate the HTTP API of another system, named carbontube, for its clients
-	a.cfg.Letters.Routes(t)       // dead letters
+	// carbontube is another pipeline system. These routes imitate its HTTP API, so that its clients work with weir.
+	a.jobs.CarbontubeRoutes(t, a)
+	a.cfg.Letters.Routes(t) // dead letters
 	a.addDeprecatedRoutes(t)
 }
 
 // addMonitoringRoutes adds the read-only routes for readiness checks, metrics, bottlenecks, events, records and logs.
 func (a *Admin) addMonitoringRoutes(t *api.Table) {
+	// whyParams are the parameters of "weir why", which explains why a pipeline is not faster.
 	type whyParams struct {
 		Pipeline string `query:"pipeline" doc:"only this pipeline"`
 	}
@@ -47,6 +53,7 @@ func (a *Admin) addMonitoringRoutes(t *api.Table) {
 			return api.Reply(a.Why(ctx, in.Pipeline))
 		})
 	api.AddEvents(t, api.RightLook, "GET /v1/events", "Show what has changed in the cluster", a.events.serveEvents)
+	// a.tailer streams records and log lines to the client as they occur, like "tail -f".
 	api.AddStream(t, api.RightRead, "GET /v1/peek", "Show records that go from one role to another", a.tailer.servePeek)
 	api.AddStream(t, api.RightRead, "GET /v1/logs", "Show the log of a role, with the stderr of its programs", a.tailer.serveLogs)
 }
@@ -69,16 +76,17 @@ func (a *Admin) addPipelineRoutes(t *api.Table) {
 			return api.Reply(a.Apply(ctx, in.Body))
 		})
 	api.Add(t, api.RightAdmin, "DELETE /v1/pipelines/{pipeline}", "Remove a pipeline", asHandler(a.Remove))
+	// resetRoles makes the pipeline's sinks delete their files, and its taps their consumer group offsets.
 	api.Add(t, api.RightAdmin, "POST /v1/pipelines/{pipeline}/forget", "Remove the files and the group offsets of a removed pipeline", a.resetRoles)
 	api.Add(t, api.RightAdmin, "DELETE /v1/pipelines/{pipeline}/answers", "Drop the answers that a role has remembered", a.clearResponseCache)
 	api.Add(t, api.RightAdmin, "POST /v1/pipelines/{pipeline}/pause", "Pause a pipeline or a role",
 		func(ctx context.Context, in *targetParams) (*struct{}, error) {
-			return nil, a.Pause(ctx, in.target(), true) // pause
+			return nil, a.Pause(ctx, in.target(), true) // true pauses
 		})
 	api.Add(t, api.RightAdmin, "POST /v1/pipelines/{pipeline}/quiesce", "Wait until a paused pipeline or role has nothing in flight", a.serveQuiesce)
 	api.Add(t, api.RightAdmin, "POST /v1/pipelines/{pipeline}/resume", "Resume a pipeline or a role",
 		func(ctx context.Context, in *targetParams) (*struct{}, error) {
-			return nil, a.Pause(ctx, in.target(), false) // resume
+			return nil, a.Pause(ctx, in.target(), false) // false resumes
 		})
 }
 

@@ -27,7 +27,7 @@ func (a *Admin) Trigger(ctx context.Context, pipeline string) (api.Run, error) {
 	if err != nil {
 		return api.Run{}, err
 	}
-	if err := p.MayStart(); err != nil { // the error says why no run can start
+	if err := p.MayStart(); err != nil { // nil if a run may start now; otherwise it gives the reason
 		return api.Run{}, api.NotYet.Errorf("%v", err) // NotYet is HTTP 409 for a request that is worth retrying later.
 	}
 	number, nowMS := p.Runs.Newest().Number+1, time.Now().UnixMilli()
@@ -42,7 +42,8 @@ func (a *Admin) Trigger(ctx context.Context, pipeline string) (api.Run, error) {
 		return api.Run{}, err
 	case run.Number != number:
 		return api.Run{}, api.Unavailable.Errorf("this node lags behind the leader: weir status shows whether run %d has started", number)
-	case run.StartedMS != nowMS: // someone else started this run, so it may have missed the caller's input
+	// Someone else started this run. It may have begun before the input was ready for which the caller wants a run.
+	case run.StartedMS != nowMS:
 		return api.Run{}, api.NotYet.Errorf("run %d of pipeline %s has started meanwhile, and runs never overlap", number, pipeline)
 	}
 	return run, nil
@@ -64,14 +65,14 @@ func (a *Admin) WaitRun(ctx context.Context, pipeline string, number uint64) (ru
 // scheduledPipeline looks up a pipeline, and returns an error unless it has a schedule.
 func scheduledPipeline(s *consensus.State, name string) (consensus.Pipeline, error) {
 	p, known := s.Pipeline(name)
-	switch err := names.Check(s, name); { // names.Check accepts the name of a pipeline or of a role.
+	switch err := names.Check(s, name); { // an error unless name is that of an existing pipeline, or PIPELINE/ROLE
 	case err != nil:
 		return p, err
 	case !known:
 		return p, api.Invalid.Errorf("%s is a role: only a whole pipeline has runs", name)
 	case p.Schedule.Cron == "":
 		// Misplaced is HTTP 409 for a request that does not apply to this pipeline.
-		return p, api.Misplaced.Errorf("pipeline %s has no schedule: add the key schedule to its file, and weir apply it", name) // Misplaced is HTTP 409 for a request that does not apply here.
+		return p, api.Misplaced.Errorf("pipeline %s has no schedule: add the key schedule to its file, and weir apply it", name)
 	}
 	return p, nil
 }
@@ -84,7 +85,7 @@ func findRun(s *consensus.State, pipeline string, number uint64) (api.Run, error
 	}
 	for _, run := range p.Runs.Last { // the most recent runs
 		if run.Number == number {
-			return report.Run(run), nil
+			return report.Run(run), nil // converts the run to its API type
 		}
 	}
 	return api.Run{}, api.NotFound.Errorf("pipeline %s has no run %d among its last ones: weir status lists them", pipeline, number)
@@ -95,7 +96,8 @@ type triggerParams struct {
 	Pipeline string `path:"pipeline"`
 }
 
-// newRunAnswer is the response to starting a run. Status is 202, or 200 if the run has already ended.
+// newRunAnswer is the HTTP response of postRun, and describes the new run. Status is 202, or 200 if the run has already
+// ended.
 type newRunAnswer struct {
 	Status   int
 	Location string `header:"Location" doc:"where the run is shown"`
@@ -109,9 +111,11 @@ type getRunParams struct {
 	Wait     api.Duration `query:"wait" doc:"how long the answer may wait for the end of the run, such as 30s; at most 10m"`
 }
 
-func (a *Admin) addRunRoutes(t *api.Table) {
-	api.Add(t, api.RightSubmit, "POST /v1/pipelines/{pipeline}/runs", "Start a run of a scheduled pipeline now", a.postRun)
-	api.Add(t, api.RightRead, "GET /v1/pipelines/{pipeline}/runs/{run}", "Show a run of a scheduled pipeline", asHandler(a.getRun))
+// addRunRoutes registers the HTTP routes for runs. Each names the permission that a client needs: RightSubmit to submit
+// work, or RightRead to see data.
+func (a *Admin) addRunRoutes(routes *api.Table) {
+	api.Add(routes, api.RightSubmit, "POST /v1/pipelines/{pipeline}/runs", "Start a run of a scheduled pipeline now", a.postRun)
+	api.Add(routes, api.RightRead, "GET /v1/pipelines/{pipeline}/runs/{run}", "Show a run of a scheduled pipeline", asHandler(a.getRun))
 }
 
 // postRun is the HTTP form of Trigger.

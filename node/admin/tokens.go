@@ -21,8 +21,8 @@ import (
 const secretPrefix = "weir_"
 
 // tokenStore creates, looks up and revokes the bearer tokens of the HTTP API. Tokens are part of the replicated state,
-// so each node can verify them locally. Only the SHA-256 hash of a secret is stored. proposer reads that state, and
-// submits changes to it through Raft.
+// so each node can verify them locally. Only the SHA-256 hash of a secret is stored. proposer submits changes through
+// Raft, and proposer.Log.State returns this node's copy of the state.
 type tokenStore struct{ proposer proposal.Proposer }
 
 // addRoutes registers the token routes. Each requires the permission level api.RightAdmin.
@@ -44,8 +44,7 @@ func (ts tokenStore) findBySecret(secret string) (found api.Token, ok bool) {
 	return found, ok
 }
 
-// create serves POST /v1/tokens. Its response is the only place where the secret ever appears. api.Answer is the
-// wrapper for a response body, and api.Reply builds one unless it is given an error.
+// create serves POST /v1/tokens. Its response is the only place where the secret ever appears.
 func (ts tokenStore) create(ctx context.Context, in *struct{ Body api.NewToken }) (*api.Answer[api.Token], error) {
 	req := in.Body
 	if err := topology.CheckName(req.Name); err != nil {
@@ -69,7 +68,8 @@ func (ts tokenStore) create(ctx context.Context, in *struct{ Body api.NewToken }
 	}
 	created := toAPIToken(t)
 	created.Secret = secret
-	// Propose the token, and wait until the local state contains it.
+	// Propose the Raft command that adds the token, and wait until the local state has a token with the same secret. If
+	// that succeeds, api.Reply wraps created in an api.Answer, the type of all HTTP responses with a body.
 	return api.Reply(created, ts.proposer.Propose(ctx, consensus.Grant(t), func(s *consensus.State) bool { return slices.ContainsFunc(s.Tokens, t.Same) }))
 }
 

@@ -8,19 +8,19 @@ import (
 )
 
 const (
-	// backupFormat is the version of the Backup envelope. The state inside it is versioned separately.
+	// backupFormat is the version of a backup file's format, apart from Backup.State, which has a version of its own.
 	backupFormat = 1
 	// maxBufferedBackupBytes limits a backup that is read into memory as a whole. It fits 16 MiB of state in base64,
 	// plus the other fields.
 	maxBufferedBackupBytes = 24 << 20
 )
 
-// Backup is a snapshot of a cluster's replicated state, such as its pipelines, tokens and waiting jobs. Its JSON
-// encoding is the file that `weir cluster backup` writes.
+// Backup is a snapshot of a cluster's replicated state, such as its pipelines, API access tokens and waiting jobs. Its
+// JSON encoding is the file that `weir cluster backup` writes.
 type Backup struct {
 	Format  int    `json:"weir_backup" doc:"the version of this format"`
 	Cluster string `json:"cluster"`
-	TakenMS int64  `json:"taken_ms"`
+	TakenMS int64  `json:"taken_ms"` // when the snapshot was taken, in Unix milliseconds
 	Stale   bool   `json:"stale" doc:"no leader answered, so this is the state of the node that was asked, which may be old"`
 	State   []byte `json:"state"`
 	SHA256  string `json:"sha256" doc:"of all other fields"`
@@ -37,23 +37,24 @@ type Restored struct {
 // Sealed returns a copy of b that is ready to be written: Format and the SHA256 checksum are filled in.
 func (b Backup) Sealed() Backup {
 	b.Format = backupFormat
-	sum := b.newChecksum()
-	sum.Write(b.State)
-	b.SHA256 = fmt.Sprintf("%x", sum.Sum(nil))
+	checksum := b.newChecksum() // already covers the fields other than State and SHA256
+	checksum.Write(b.State)
+	b.SHA256 = fmt.Sprintf("%x", checksum.Sum(nil))
 	return b
 }
 
 // ReadBackup reads a backup into memory and verifies its checksum. Error messages refer to the input as name.
 func ReadBackup(r io.Reader, name string) (b Backup, err error) {
 	var state []byte
-	// ScanBackup parses the file as a stream, and hands the state to the function. It also returns any read error.
+	// ScanBackup parses the file as a stream, and passes a reader of the state to the callback. The callback can ignore a
+	// read error, because ScanBackup returns that error too.
 	b, err = ScanBackup(r, name, func(r io.Reader) { state, _ = io.ReadAll(r) })
 	b.State = state
 	return b, err
 }
 
 // readBufferedBackup is the fallback for backups that ScanBackup cannot stream, for example because a tool has
-// reordered the JSON fields. It accepts any layout, up to maxBufferedBackupBytes.
+// reordered the JSON fields. It accepts the fields in any order, but reads at most maxBufferedBackupBytes.
 func readBufferedBackup(r io.Reader, name string) (b Backup, err error) {
 	text, err := io.ReadAll(io.LimitReader(r, maxBufferedBackupBytes))
 	if err != nil {

@@ -20,14 +20,16 @@ import (
 	"github.com/danielgtaylor/huma/v2/adapters/humago"
 )
 
-// The state in a Backup can include gigabytes of waiting jobs. This file writes and reads the same JSON as
-// encoding/json would, but streams the base64 "state" field instead of holding it in memory.
+// A Backup is a snapshot of the cluster's replicated state. It is stored as a JSON object with a few metadata fields, the
+// state in base64, and a checksum. The state can include gigabytes of waiting jobs. This file therefore writes and reads
+// the same JSON as encoding/json would, but streams the "state" field instead of holding it in memory.
 
 const (
 	backupRoute = "GET /v1/cluster/backup"
 	// maxBackupStateBytes is the size of the largest state: 4 GiB of waiting jobs, plus 16 MiB for everything else.
 	maxBackupStateBytes = 4<<30 + 16<<20
-	// maxEnvelopeBytes limits the JSON before the state, and likewise the JSON after it.
+	// maxEnvelopeBytes limits the envelope, which is the JSON around the state. It applies separately to the text before the
+	// state and the text after it.
 	maxEnvelopeBytes = 4 << 10
 	// backupStallTimeout is how long a backup download may make no progress. It is long because the node first has to
 	// fetch the state from the leader.
@@ -39,7 +41,8 @@ const (
 // backupPrefix matches a backup up to the opening quote of its state, provided that the fields are in the usual order.
 var backupPrefix = regexp.MustCompile(`^\s*\{\s*"weir_backup":\s*1,\s*"cluster":[^,]*,\s*"taken_ms":[^,]*,\s*"stale":[^,]*,\s*"state":\s*"`)
 
-// newChecksum returns a hash that already covers the metadata of b. The caller writes the state to it.
+// newChecksum returns a hash that already covers the metadata of b: its format version, its cluster, when it was taken,
+// and whether it may be stale because no leader responded. The caller writes the state to the hash.
 func (b Backup) newChecksum() hash.Hash {
 	sum := sha256.New()
 	fmt.Fprintf(sum, "%d %q %d %t ", b.Format, b.Cluster, b.TakenMS, b.Stale)
@@ -62,16 +65,18 @@ func (b Backup) Stream(w io.Writer, writeState func(io.Writer) error) error {
 	return out.Flush()
 }
 
-// ScanBackup is the streaming form of ReadBackup. It passes the decoded state to readState, and leaves b.State nil. The
-// checksum is verified afterwards, so what readState has read is only valid if ScanBackup returns no error.
-func ScanBackup(r io.Reader, name string, readState func(io.Reader)) (b Backup, err error) {
+// ScanBackup reads a backup from r without holding its state in memory. It passes the decoded state to readState, and
+// leaves b.State nil. The checksum is verified afterwards, so what readState has read is only valid if ScanBackup returns
+// no error. Error messages refer to r as inputName.
+func ScanBackup(r io.Reader, inputName string, readState func(io.Reader)) (b Backup, err error) {
 	src := &stickyErrorReader{r: r}
 	in := bufio.NewReaderSize(src, backupBufferBytes)
 	start, _ := in.Peek(maxEnvelopeBytes) // src retains any error
 	prefix := string(backupPrefix.Find(start))
-	// Close the string and the object to parse the metadata. That fails if the prefix did not match.
+	// Close the string and the object to parse the metadata. That fails if the prefix did not match, for example because a
+	// tool has reordered the fields. Such a backup cannot be streamed, so it is read into memory instead.
 	if json.Unmarshal([]byte(prefix+`"}`), &b) != nil {
-		if b, err = readBufferedBackup(in, name); err == nil {
+		if b, err = readBufferedBackup(in, inputName); err == nil {
 			readState(bytes.NewReader(b.State))
 		}
 		b.State = nil
@@ -91,7 +96,7 @@ func ScanBackup(r io.Reader, name string, readState func(io.Reader)) (b Backup, 
 	err = errors.Join(err, json.Unmarshal(append([]byte(prefix), tail...), &envelope))
 	b.State, b.SHA256 = nil, envelope.SHA256
 	if err != nil || b.SHA256 != fmt.Sprintf("%x", sum.Sum(nil)) {
-		return b, errCorruptBackup(name)
+		return b, errCorruptBackup(inputName)
 	}
 	return b, nil
 }
@@ -123,19 +128,19 @@ func (u untilQuoteReader) Read(p []byte) (int, error) {
 	return u.r.Read(p[:len(next)])
 }
 
-// AddBackup registers GET /v1/cluster/backup. If check returns an error, the request is rejected. Otherwise write
-// produces the response body, by calling Backup.Stream.
-func AddBackup(t *Table, check func() error, write func(context.Context, io.Writer) error) {
-	op := t.newOperation(RightAdmin, backupRoute, "Back up the state of the cluster")
-	op.Responses["200"] = t.newResponse("OK", "application/json", reflect.TypeFor[Backup]())
-	huma.Register(t.api, op, func(context.Context, *struct{}) (*huma.StreamResponse, error) {
-		if err := check(); err != nil {
+// AddBackup adds GET /v1/cluster/backup, which needs admin permission, to the routes of the HTTP API. If precheck returns
+// an error, the request is rejected. Otherwise writeBackup produces the response body, by calling Backup.Stream.
+func AddBackup(routes *Table, precheck func() error, writeBackup func(context.Context, io.Writer) error) {
+	op := routes.newOperation(RightAdmin, backupRoute, "Back up the state of the cluster")
+	op.Responses["200"] = routes.newResponse("OK", "application/json", reflect.TypeFor[Backup]())
+	huma.Register(routes.api, op, func(context.Context, *struct{}) (*huma.StreamResponse, error) {
+		if err := precheck(); err != nil {
 			return nil, err
 		}
 		return &huma.StreamResponse{Body: func(ctx huma.Context) {
 			_, w := humago.Unwrap(ctx)
 			w.Header().Set("Content-Type", "application/json")
-			if http.NewResponseController(w).Flush() != nil || write(ctx.Context(), w) != nil {
+			if http.NewResponseController(w).Flush() != nil || writeBackup(ctx.Context(), w) != nil {
 				panic(http.ErrAbortHandler) // abort, so that the client does not mistake a partial backup for a complete one
 			}
 		}}, nil

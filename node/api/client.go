@@ -25,7 +25,8 @@ const (
 	maxResponseBytes = topology.RecordBytesCeiling/3*4 + 1<<20
 	// statusTimeout bounds Get. The node itself waits up to a second for its peers.
 	statusTimeout = 5 * time.Second
-	// requestTimeout bounds all other requests. The weir CLI has a node wait up to 10 s for a job in one request.
+	// requestTimeout bounds all other requests. It must exceed the 10 s for which the weir CLI may ask a node to delay its
+	// response until a job has ended.
 	requestTimeout = 16 * time.Second
 )
 
@@ -47,8 +48,8 @@ func (e *UnreachableError) Error() string {
 
 func (e *UnreachableError) Unwrap() error { return e.Err }
 
-// pathEscaper percent-encodes two characters that url.QueryEscape leaves, and that some servers and proxies interpret
-// differently in a path: "+" (for a space) and ".".
+// pathEscaper adapts the output of url.QueryEscape for use in a path. QueryEscape writes a space as "+" and leaves "."
+// unescaped, and some servers and proxies interpret both characters differently in a path.
 var pathEscaper = strings.NewReplacer("+", "%20", ".", "%2E")
 
 // Path builds a URL path, with an optional query, from a format. It replaces each %s with one name, escaped so that the
@@ -98,7 +99,7 @@ func Do(ctx context.Context, addr, route string, body, out any) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	// For compatibility, route may also be the bare name of a deprecated RPC-style call, which callRoute expands.
+	// For compatibility, route may also be a bare NAME, a deprecated form that callRoute expands to "POST /v1/NAME".
 	resp, err := sendRequest(ctx, addr, callRoute(route), reqBody)
 	if err != nil {
 		return err
@@ -184,7 +185,7 @@ func sendRequest(ctx context.Context, addr, route string, body io.Reader) (*http
 			return nil, context.Cause(ctx)
 		}
 		if ue, ok := errors.AsType[*url.Error](err); ok {
-			err = ue.Err // omit the URL, which is a placeholder for a Unix socket
+			err = ue.Err // omit the URL, whose host name is made up if the address is a Unix socket
 		}
 		return nil, &UnreachableError{Addr: addr, Err: err}
 	}
@@ -200,7 +201,8 @@ func sendRequest(ctx context.Context, addr, route string, body io.Reader) (*http
 	return nil, fmt.Errorf("%s at %s: %s: %.200s", route, addr, resp.Status, line)
 }
 
-// decodeProblem returns the *Error that value encodes if it is a Problem, and nil otherwise.
+// decodeProblem returns the *Error that value encodes if it is a Problem from weir, and nil otherwise. Such a Problem has
+// a Type that starts with problemPrefix, and carries the exit code that the CLI should use.
 func decodeProblem(value []byte) error {
 	var p Problem
 	if json.Unmarshal(value, &p) != nil || !strings.HasPrefix(p.Type, problemPrefix) {

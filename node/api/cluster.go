@@ -7,9 +7,9 @@ type Cluster struct {
 	Log     string `json:"log"`     // ID of its Raft log, chosen randomly at creation
 }
 
-// Recover is the request to start a new Raft log after the quorum has been lost permanently. As a confirmation, Cluster
-// must be the cluster's name, typed by the user. If it is empty, the request is a dry run that lists the surviving
-// nodes.
+// Recover is the request to start a new Raft log after the quorum has been lost permanently. To confirm it, the user
+// must type the cluster's name, also called its ID, which is sent in Cluster. If Cluster is empty, the request is a dry
+// run that only lists the surviving nodes.
 type Recover struct {
 	Cluster string `query:"cluster" required:"true" doc:"the id of the cluster, as the user has typed it"`
 }
@@ -17,14 +17,15 @@ type Recover struct {
 // Recovery is the response to Recover. It describes what remains of a cluster that has lost its quorum.
 type Recovery struct {
 	Cluster string `json:"cluster"`
-	Node    string `json:"node"` // the node on which the new log starts
-	Done    bool   `json:"done"` // false for a dry run
-	Nodes   []Left `json:"nodes"`
+	Node    string `json:"node"`  // the node on which the new log starts
+	Done    bool   `json:"done"`  // false for a dry run
+	Nodes   []Left `json:"nodes"` // the status of each node
 
 	Notes []string `json:"notes,omitempty"` // warnings about data that may be missing after the recovery
 }
 
-// Left is the status of one node in a Recovery: whether it has survived, and how recent its state is.
+// Left describes what is left of one node after the loss of the quorum: whether the node has survived, and how recent
+// its state is.
 type Left struct {
 	ID       string `json:"id"`
 	Answers  bool   `json:"answers"` // the node responded
@@ -46,8 +47,10 @@ type Evicted struct {
 
 // Drain is the request to drain a node, which makes it finish its records in flight and leave the cluster.
 type Drain struct {
-	Node  string `path:"node" doc:"- is the node that is asked"`
-	Force bool   `query:"force" doc:"also where no majority of the voters is there to replace the node"`
+	// Node is the ID of the node to drain. The value "-" stands for the node that receives the request.
+	Node string `path:"node" doc:"- is the node that is asked"`
+	// Force drains the node even if the cluster has no quorum, and so cannot move the node's vote or roles to another node.
+	Force bool `query:"force" doc:"also where no majority of the voters is there to replace the node"`
 }
 
 // Drained is the response to Drain. The node has started to drain, and Notes warns about the consequences.
@@ -57,8 +60,8 @@ type Drained struct {
 	Notes []string `json:"notes,omitempty"`
 }
 
-// Ending is a heartbeat in the response stream of GET /v1/nodes/{node}/end, with which a client waits for a draining
-// node to exit. It means that the node is still running.
+// Ending reports that a draining node is still shutting down. A client that waits for the node to exit requests
+// GET /v1/nodes/{node}/end, and receives a stream of these messages as heartbeats for as long as the node runs.
 type Ending struct {
 	Failure string `json:"failure,omitempty" doc:"what has gone wrong in its drain"`
 }

@@ -2,11 +2,13 @@ package api
 
 import "weir/node/dead"
 
-// Pick is a filter for dead letters, which are records that failed permanently and were stored for inspection or
-// replay. Name restricts it to a "PIPELINE" or "PIPELINE/ROLE", and "" means all. If IDs is not empty, each element is
-// an ID prefix that must match exactly one dead letter within Name, and only those are selected.
+// Pick is a filter that selects dead letters, the records that failed permanently and were stored for inspection or
+// replay.
 type Pick struct {
-	IDs   []string
+	// IDs, if not empty, selects individual dead letters by prefixes of their IDs. Each prefix must match exactly one of the
+	// dead letters that Name selects.
+	IDs []string
+	// Name selects the dead letters of one pipeline or role, as "PIPELINE" or "PIPELINE/ROLE". If it is empty, it selects all.
 	Name  string
 	Limit int // maximum number of results when listing
 }
@@ -33,10 +35,13 @@ type Dropped struct {
 
 // Replayed is a progress update for a replay, which sends dead letters through their pipeline again. The last update in
 // the response stream has the final counts.
+//
+// A dead letter is deleted once its record is acked. A record is also acked when it fails again, because it is then
+// stored as a new dead letter.
 type Replayed struct {
-	Letters int      `json:"letters"`           // dead letters that were acked end to end, and deleted
-	Again   int      `json:"again"`             // how many of those failed again and became new dead letters
-	Of      int      `json:"of"`                // total number of dead letters to replay
+	Letters int      `json:"letters"`           // how many dead letters have been replayed and deleted so far
+	Again   int      `json:"again"`             // how many new dead letters the replayed records have produced
+	Of      int      `json:"of"`                // how many dead letters the replay covers in total
 	Notes   []string `json:"notes,omitempty"`   // why some were not replayed
 	Silent  []string `json:"silent,omitempty"`  // nodes that did not respond
 	Partial bool     `json:"partial,omitempty"` // a node stopped or failed during the replay; Notes names it

@@ -15,7 +15,7 @@ import (
 const (
 	// statusAtEndRoute is the deprecated form of GET /v1/status/end.
 	statusAtEndRoute = "GET /v1/status?at=end"
-	// replayRoute replays dead letters. It has both a deprecated streaming handler (Flow) and a current one.
+	// replayRoute replays dead letters. A deprecated streaming handler and a current one share this route.
 	replayRoute = "POST /v1/dead/replay"
 )
 
@@ -34,8 +34,8 @@ type Call func(ctx context.Context, body []byte) (any, error)
 // Deprecated: Use a [Table].
 type Calls map[string]Call
 
-// Flow is a streaming handler for POST /v1/NAME. It reads the body as it arrives, and each call of send writes one line
-// of JSON. The response ends when the Flow returns. ctx is cancelled if the client disconnects.
+// Flow is a deprecated kind of streaming handler for POST /v1/NAME. It reads the body as it arrives, and each call of
+// send writes one line of JSON. The response ends when the Flow returns. ctx is cancelled if the client disconnects.
 //
 // Deprecated: Use [AddStream].
 type Flow func(ctx context.Context, q url.Values, body Body, send func(any) error) error
@@ -76,8 +76,8 @@ func Typed[In, Out any](f func(context.Context, In) (Out, error)) Call {
 	}
 }
 
-// AddCalls registers calls and flows. They are only served on the Unix socket, because they do not declare which
-// permission (Right) an access token would need for them.
+// AddCalls registers calls and flows. They are served only on the Unix socket. To be served over the network, a route
+// must declare which permission a client needs for it, and these handlers declare none.
 //
 // Deprecated: Use [Add] and [AddStream].
 func (t *Table) AddCalls(calls Calls, flows Flows) {
@@ -120,7 +120,8 @@ func isFlowRequest(r *http.Request) bool {
 	named := q.Has("name")
 	q.Del("name")
 	q.Del("id")
-	return len(q) == 0 && (named || r.ContentLength < 0) // the Flow would ignore other filters, and replay too much
+	// The Flow knows only these two filters. It would ignore any other, and replay dead letters that were not selected.
+	return len(q) == 0 && (named || r.ContentLength < 0)
 }
 
 // serve handles one request. Old clients expect an error in the field "error", and current ones expect a Problem, the
@@ -129,7 +130,7 @@ func (c Call) serve(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
 	body, err := io.ReadAll(io.LimitReader(r.Body, maxBodyBytes+1))
 	if len(body) > maxBodyBytes {
-		// Exit code 2 is a usage error.
+		// An API error also carries the exit code for the command that sent the request. Code 2 is a usage error.
 		err = Errorf(http.StatusRequestEntityTooLarge, 2, "request body is too large: at most %s are allowed", Size(maxBodyBytes))
 	}
 	var out any
@@ -161,7 +162,7 @@ type flowEnd struct {
 func (f Flow) serve(w http.ResponseWriter, r *http.Request) {
 	rc := http.NewResponseController(w)
 	if err := errors.Join(rc.EnableFullDuplex(), rc.SetReadDeadline(time.Time{})); err != nil {
-		Refuse(w, err) // writes an error response
+		Refuse(w, err) // sends err as the response
 		return
 	}
 	w.Header().Set("Connection", "close") // the handler may leave the body unread
@@ -184,8 +185,10 @@ func (f Flow) serve(w http.ResponseWriter, r *http.Request) {
 }
 
 // addStatusAtEndRoute registers statusAtEndRoute, which waits until the node stops and then returns its final status.
-// finalStatus is a handler of the route that replaced it. That handler first calls its send function without a value,
-// which flushes the response headers, and then with the status, which is the entire body.
+// right is the permission that the route requires.
+//
+// finalStatus is the handler of the current route, GET /v1/status/end. It calls its callback twice. The first call has
+// no status, and only flushes the response headers. The second has the status, which becomes the entire body.
 func (t *Table) addStatusAtEndRoute(right Right, finalStatus func(context.Context, *struct{}, func(...Status) error) error) {
 	auth := t.auth.forRoute(right)
 	(*t.deprecated)[statusAtEndRoute] = func(w http.ResponseWriter, r *http.Request) {

@@ -10,10 +10,11 @@ type SickNode struct {
 	Cause    string    `json:"cause" doc:"failing, hung or slow"`
 	State    SickState `json:"state" doc:"moving: its keys wait for another node; out: it gets only probes; slow; back; gone: it left the cluster"`
 	Evidence string    `json:"evidence" doc:"one line, which may quote a program's stderr"`
-	// Since is when the node was last classified as unhealthy, and Times counts its ejections from the role.
+	// Since is when the node was last classified as unhealthy.
 	Since time.Time `json:"since,omitzero" doc:"when it was last found sick"`
-	Times int       `json:"times" doc:"how often it was taken out of the role"`
-	Text  string    `json:"text" doc:"the node, what weir did, and the evidence"`
+	// Times counts how often the node has been ejected from the role.
+	Times int    `json:"times" doc:"how often it was taken out of the role"`
+	Text  string `json:"text" doc:"the node, what weir did, and the evidence"`
 }
 
 // SickState is how weir currently treats an unhealthy node.
@@ -21,7 +22,7 @@ type SickState string
 
 // The states of an unhealthy node, worst first.
 const (
-	SickMoving SickState = "moving" // ejected, but its keys have yet to move to another node
+	SickMoving SickState = "moving" // ejected, but the record keys that are routed to it have yet to move to another node
 	SickOut    SickState = "out"    // ejected, and receives only probes
 	SickSlow   SickState = "slow"   // receives less work
 	SickBack   SickState = "back"   // recovered
@@ -31,8 +32,8 @@ const (
 // Over reports whether the problem is resolved, because the node has recovered or has left the cluster.
 func (n SickNode) Over() bool { return n.State == SickBack || n.State == SickGone }
 
-// SickDisk describes a node with an unhealthy disk, which accepts neither role state nor the cached responses of roles
-// with `remember`.
+// SickDisk describes a node whose disk is unhealthy. Such a node can store neither the state of roles nor entries of the
+// response cache.
 type SickDisk struct {
 	Node  string `json:"node"`
 	Cause string `json:"cause" doc:"full, hung, or failed: only the last needs a restart of the node"`

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// BatchJobsMax is the maximum number of jobs in a JobBatch. The JSON of the entire batch is limited to twice
-// DocBytesMax.
+// BatchJobsMax is the maximum number of jobs in a JobBatch. The JSON of the entire batch is limited to 128 KiB, which is
+// twice the limit for one job's document (DocBytesMax).
 const BatchJobsMax = 1024
 
 // JobBatch is the body of a request that submits several jobs, in order.
@@ -23,7 +23,7 @@ func (b *JobBatch) UnmarshalJSON(text []byte) error {
 	return d.Decode((*body)(b))
 }
 
-// BatchJob is one job in a JobBatch. It has the same options as a Submit, the request for a single job.
+// BatchJob is one job in a JobBatch. It has the same options as a request that submits a single job.
 type BatchJob struct {
 	Doc          json.RawMessage `json:"doc" doc:"any JSON of up to 64 KiB"`
 	ID           string          `json:"id,omitempty" doc:"what is submitted twice with one id is one job; the default is random"`
@@ -51,15 +51,16 @@ type JobOutcome struct {
 // OutcomeOf converts the result of submitting a job to a JobOutcome. It omits the job's document.
 func OutcomeOf(job Job, err error) JobOutcome {
 	if err != nil {
-		return JobOutcome{Error: new(asError(err).asProblem())} // a Problem is the JSON form of an API error
+		return JobOutcome{Error: new(asError(err).asProblem())} // Problem is the form in which the HTTP API returns an error.
 	}
 	job.Doc = nil
 	return JobOutcome{Job: &job}
 }
 
-// JobsChanged is a progress update for a request that retries or cancels all jobs in some state.
+// JobsChanged is a progress update for a request that retries or cancels all jobs in some state. The response to such a
+// request is a stream of these updates, one per line.
 type JobsChanged struct {
-	// Of is the total number of jobs to change.
+	// Of is the total number of jobs to change, as in "changed 3 of 10".
 	Of      int  `json:"of" doc:"how many jobs were in the state at the start"`
 	Changed int  `json:"changed" doc:"how many were retried or cancelled so far; a job that has moved on by itself is skipped"`
 	Done    bool `json:"done" doc:"this is the last line"`

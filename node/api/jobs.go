@@ -14,7 +14,8 @@ import (
 // DocBytesMax is the maximum size of a job's document, in bytes.
 const DocBytesMax = 64 << 10
 
-// ErrBusy is returned for a job whose pipeline has a full queue. Nothing of the job has been stored.
+// ErrBusy is returned for a job whose pipeline has a full queue. Nothing of the job has been stored. Busy is one of this
+// package's error classes, like BadData, Invalid and Conflict. Each class has an HTTP status and an exit code.
 var ErrBusy = Busy.Errorf("the pipeline's buffer is busy, try again later")
 
 // Submit describes a job to submit. A job is a JSON document that a pipeline processes as one unit of work. The cluster
@@ -41,8 +42,9 @@ type Submit struct {
 	// Replace makes this job replace an existing one with the same ID. If that job is waiting, it is dropped. If it has
 	// ended, this job becomes its next attempt. If it is running, the submit fails with a Conflict.
 	Replace bool
-	// RandomID indicates that ID was generated only to make an immediate retry of the request safe. The cluster does
-	// not retain such an ID after the job has been deleted from the bounded history of ended jobs.
+	// RandomID indicates that the user did not choose ID, and that the client generated it only so that it can safely resend
+	// the request. The cluster keeps a bounded history of ended jobs. It forgets a random ID as soon as the job leaves that
+	// history, whereas it retains a chosen ID for longer.
 	RandomID bool
 }
 
@@ -58,7 +60,8 @@ func (s Submit) Check() error {
 	err := json.Unmarshal(s.Doc, &v)
 	switch {
 	case len(s.Doc) > DocBytesMax:
-		return Errorf(http.StatusRequestEntityTooLarge, 65, "the document has %d bytes, at most %d are allowed: keep it in a file or a store, "+ // 65 is the exit code for bad data, EX_DATAERR.
+		// 65 is the exit code for bad data, EX_DATAERR.
+		return Errorf(http.StatusRequestEntityTooLarge, 65, "the document has %d bytes, at most %d are allowed: keep it in a file or a store, "+
 			"and submit its place", len(s.Doc), DocBytesMax)
 	case err != nil:
 		return BadData.Errorf("the document is no JSON: %v", err)
@@ -90,8 +93,8 @@ const (
 // maxCallbackBytes is the maximum length of a callback URL.
 const maxCallbackBytes = 2 << 10
 
-// Job is a submitted job with its current state. To keep lists small and free of content, the jobs in a list omit
-// Steps, Doc, Result, Callback and Called.
+// Job is a submitted job with its current state. A list of jobs should be small and should not reveal user data, so its
+// jobs omit Steps, Doc, Result, Callback and Called.
 type Job struct {
 	ID         string          `json:"id"`
 	Pipeline   string          `json:"pipeline"`
@@ -100,14 +103,14 @@ type Job struct {
 	AcceptedMS int64           `json:"accepted_ms"`
 	EndedMS    int64           `json:"ended_ms,omitempty"`
 	Failure    *JobFailure     `json:"failure,omitempty"`
-	Partial    bool            `json:"partial,omitempty"` // the job is done, although a part of it failed
+	Partial    bool            `json:"partial,omitempty"` // the job is done, although some of its records failed
 	Skipped    []string        `json:"skipped,omitempty"` // roles that received nothing because of the failure
 	Running    []JobStep       `json:"running,omitempty"` // roles that are processing the job, and for how long
 	Steps      []JobStep       `json:"steps,omitempty"`   // roles that the job's records have passed through
 	Doc        json.RawMessage `json:"doc,omitempty"`
 	Result     json.RawMessage `json:"result,omitempty"` // set once done: an array for several results, null for none
 	Callback   string          `json:"callback,omitempty"`
-	Called     string          `json:"called,omitempty"` // outcome of the callback: its response, or why it was abandoned
+	Called     string          `json:"called,omitempty"` // outcome of the POST to Callback: its response, or why it was abandoned
 
 	AtMS     int64 `json:"at_ms,omitempty"` // earliest start time, in Unix milliseconds
 	Priority int   `json:"priority,omitempty"`
@@ -128,7 +131,7 @@ type ExistingJob struct {
 // querying the nodes.
 const JobRunning = "running"
 
-// JobStep records that a role has processed a record of a job.
+// JobStep records that a role has processed a record of a job. The role need not be a built-in step.
 type JobStep struct {
 	Role    string `json:"role"`
 	Node    string `json:"node"`
@@ -185,7 +188,7 @@ type PickJobs struct {
 // Jobs is one page of jobs, newest first. A job whose ID matches the search exactly comes before all others.
 type Jobs struct {
 	Jobs []Job `json:"jobs"`
-	More int   `json:"more"` // number of jobs beyond the limit; after the first page, an estimate if jobs come and go
+	More int   `json:"more"` // number of jobs beyond the limit; only an estimate if jobs were added or deleted since the first page
 
 	Next   string         `json:"next,omitempty" doc:"pass it as after for the next page; the last page has none"`
 	Counts map[string]int `json:"counts,omitempty" doc:"how many jobs are in each state, of all that pipeline and id select; state and limit have no effect"`

@@ -7,26 +7,27 @@ import (
 )
 
 // Lag is the amount of a tap's input that has not been acked yet, like consumer lag in Kafka. It describes either one
-// partition or the sum over several; the doc tags say "of a sum" for the latter. The zero value means that the lag is
-// unknown, which differs from a lag of 0.
+// partition or the sum over several. The zero value means that the lag is unknown, which differs from a lag of 0.
+//
+// The struct tags named "doc" appear in the OpenAPI document. There, "of a sum" means that Lag covers several partitions.
 type Lag struct {
 	Unit string `json:"unit" doc:"bytes, offsets, entries or rows"`
 	// Behind is the lag itself, in Unit.
 	Behind int64 `json:"behind" doc:"input that is not acked yet"`
 	Total  int64 `json:"total,omitempty" doc:"the whole input, the acked part included; absent if it has no end"`
 	Files  int64 `json:"files,omitempty" doc:"files or objects that are not acked to their end"`
-	// Done is the estimated part of Behind that is already stored in the sinks. A block of lines is only acked once all of
-	// them are, so the lag alone understates the progress.
+	// Done estimates how much of Behind is already stored in the sinks. A block is acked only once all its lines are
+	// stored, so the lag alone understates the progress.
 	Done int64 `json:"done,omitempty" doc:"of a sum: an estimate of the part of behind whose lines are stored, though their blocks are not acked yet"`
 
 	AckedPerSecond  float64 `json:"acked_per_s,omitempty" doc:"how fast input was acked in the last seconds"`
 	GrowthPerSecond float64 `json:"growth_per_s,omitempty" doc:"how fast the lag grows; negative while it shrinks, absent until it was measured twice"`
 	CatchUpSeconds  float64 `json:"catch_up_seconds,omitempty" doc:"when the lag will be gone at this pace; absent if never, or not known"`
-	// Far means that the tap is far behind.
+	// Far means that the tap would need more than 10 seconds to work off its lag, at the current rate of acks.
 	Far bool `json:"far,omitempty" doc:"the lag is more than the tap gets acked in 10 seconds"`
 
 	AgeSeconds float64 `json:"age_seconds" doc:"how long ago it was measured; of a sum, the oldest part"`
-	// Old means that the measurement is stale.
+	// Old means that the lag cannot be measured at present, so the other fields hold the last known values.
 	Old     bool `json:"old,omitempty" doc:"the tap's server or its node does not answer, so this is the last lag that is known"`
 	Partial bool `json:"partial,omitempty" doc:"of a sum: the lag of some partitions is not known, so the true one may be larger"`
 }

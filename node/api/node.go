@@ -7,10 +7,11 @@ type NodeDetail struct {
 	Host      Host      `json:"host"`
 	Processes []Process `json:"processes" doc:"the node itself, and then the programs that it runs"`
 	Roles     []Role    `json:"roles"`
-	Jobs      []NodeJob `json:"jobs" doc:"what its roles have in hand"`
+	// Jobs lists the jobs that the node's roles are processing.
+	Jobs []NodeJob `json:"jobs" doc:"what its roles have in hand"`
 }
 
-// Host holds the stats of a node's machine. Totals count from the machine's boot.
+// Host holds the stats of a node's machine. The CPU times and the network byte counts are totals since the machine booted.
 type Host struct {
 	Name            string  `json:"name"`
 	UptimeSeconds   int64   `json:"uptime_seconds"`
@@ -28,13 +29,13 @@ type Host struct {
 	SentBytes       uint64  `json:"sent_bytes"`
 }
 
-// Process describes the process of a node, or one that it started. Command-line arguments are omitted, because they may
+// Process describes the node's own process or one of its descendants. Command-line arguments are omitted, because they may
 // contain secrets.
 type Process struct {
 	PID          int     `json:"pid"`
-	Parent       int     `json:"parent"`
+	Parent       int     `json:"parent"` // PID of the parent process
 	Name         string  `json:"name"`
-	StartedMS    int64   `json:"started_ms"`
+	StartedMS    int64   `json:"started_ms"` // Unix milliseconds
 	CPUSeconds   float64 `json:"cpu_seconds"`
 	RSSBytes     int64   `json:"rss_bytes"`
 	VirtualBytes int64   `json:"virtual_bytes"`
@@ -45,5 +46,5 @@ type NodeJob struct {
 	ID       string `json:"id"`
 	Pipeline string `json:"pipeline"`
 	Role     string `json:"role"`
-	StartMS  int64  `json:"start_ms"`
+	StartMS  int64  `json:"start_ms"` // when the role started to process the job, in Unix milliseconds
 }

@@ -37,7 +37,7 @@ type Error struct {
 	Text   string `json:"error"` // one self-contained sentence for the user, including the remedy
 }
 
-// Refusal is a class of Error: an HTTP status code paired with an exit code.
+// Refusal is a class of Error, such as "not found". It pairs an HTTP status code with an exit code.
 type Refusal struct{ Status, Exit int }
 
 // The common error classes. Exit codes from 64 up are those of sysexits.h.
@@ -62,8 +62,8 @@ func (r Refusal) Errorf(format string, args ...any) error {
 	return Errorf(r.Status, r.Exit, format, args...)
 }
 
-// ErrLeft is the error for requests that are still in progress when their node stops, and so leaves the cluster. Exit
-// code 69 is EX_UNAVAILABLE.
+// ErrLeft is the error for requests that are still in progress when their node shuts down. Exit code 69 is
+// EX_UNAVAILABLE.
 var ErrLeft = Errorf(http.StatusServiceUnavailable, 69, "the node that was asked has left")
 
 // Errorf returns an *Error with the given HTTP status code and exit code.
@@ -79,13 +79,14 @@ func (e *Error) ExitCode() int { return e.Exit }
 // Temporary reports whether a retry of the same request may succeed, for example because the pipeline was busy or there
 // was no leader.
 //
-// One kind of 429 is not temporary. A server that has rejected too many unauthorized requests stops explaining why, and
-// responds with a 429 whose exit code is exitDenied.
+// Status 429 (Too Many Requests) is not always temporary. After too many unauthorized requests, a server responds to
+// further ones with 429 instead of explaining the rejection. Such a response has the exit code exitDenied, which means
+// that permission is lacking.
 func (e *Error) Temporary() bool {
 	return e.Status == http.StatusServiceUnavailable || e.Status == http.StatusTooManyRequests && e.Exit != exitDenied
 }
 
-// GetStatus implements huma.StatusError.
+// GetStatus implements StatusError of huma, the HTTP framework that serves the API.
 func (e *Error) GetStatus() int { return e.Status }
 
 // ContentType implements huma.ContentTypeFilter.
@@ -109,8 +110,8 @@ func (e *Error) asProblem() Problem {
 	return Problem{Type: name, Title: title, Status: e.Status, Detail: e.Text, Exit: e.Exit}
 }
 
-// errorToProblem is applied to every response body of the huma framework. It converts errors to a Problem, and returns
-// other values unchanged.
+// errorToProblem converts an error to a Problem, and returns other values unchanged. huma applies it to every response
+// body.
 func errorToProblem(v any) any {
 	switch e := v.(type) {
 	case *Error:

@@ -1,6 +1,7 @@
 package api
 
-// Schedule describes when a pipeline runs, and the outcomes of its recent runs. All times are Unix milliseconds.
+// Schedule describes when a pipeline runs, and the outcomes of its recent runs. A run is due at each time that matches
+// the cron expression. All times are Unix milliseconds.
 type Schedule struct {
 	Cron          string `json:"cron" example:"0 3 * * *"`
 	Zone          string `json:"zone" example:"Europe/Berlin"`
@@ -19,7 +20,8 @@ const (
 	RunFailed  RunState = "failed"
 )
 
-// Run is one run of a scheduled pipeline. All times are Unix milliseconds.
+// Run is one run of a scheduled pipeline. If the schedule belongs to a tap that takes jobs, each run is one job, and Job
+// is its ID. All times are Unix milliseconds.
 type Run struct {
 	Number    uint64   `json:"number" doc:"counts the runs of the pipeline, from 1"`
 	State     RunState `json:"state" enum:"running,done,failed"`

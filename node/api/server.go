@@ -13,30 +13,34 @@ import (
 
 // Limits of the HTTP server.
 const (
-	// readTimeout is how long a client may take to send its request. For the largest body, that requires 2 Mbit/s.
+	// readTimeout is how long a client may take to send its request. To send the largest body, 1 MiB, in that time, a
+	// client needs 2 Mbit/s.
 	readTimeout = 5 * time.Second
-	// writeTimeout is how long a client may take to accept one write of a response, which is 4 KiB or more.
+	// writeTimeout is how long a client may take to accept one write of a response. Because net/http buffers 4 KiB, a
+	// client must read at least that much in this time.
 	writeTimeout = 15 * time.Second
 	// idleTimeout is how long an unused connection stays open.
 	idleTimeout = time.Minute
 	// maxHeaderBytes limits the size of the request line and headers.
 	maxHeaderBytes = 16 << 10
-	// shutdownTimeout is how long pending responses may take once the server stops. Clients can wait for the node's final
-	// status, which is the cluster's status at the moment when this node stops. That takes one second to collect from the
-	// other nodes, and another to write.
+	// shutdownTimeout is how long pending responses may take once the server stops. The slowest is the final status: the
+	// status of the cluster at the moment when this node stops, for which clients can wait. Collecting it from the other
+	// nodes may take one second, and sending it another.
 	shutdownTimeout = 2 * time.Second
-	// maxExitWaiters limits the clients that may wait for the node's final status concurrently. A CLI command that
-	// supervises the node needs only one.
+	// maxExitWaiters limits the clients that may concurrently wait for this node to exit, in order to get its final status.
+	// A CLI command that supervises the node needs only one such request.
 	maxExitWaiters = 16
 )
 
-// Serve runs a node's HTTP server. It serves the routes of t on l until ctx is done, and then sends the final status to
-// the clients that are waiting for it. Serve closes l, and leaves no goroutine running. It returns nil if ctx stopped
+// Serve runs a node's HTTP server. It serves the routing table t on l until ctx is done, and then sends the final status
+// to the clients that are waiting for it. Serve closes l, and leaves no goroutine running. It returns nil if ctx stopped
 // it.
 func Serve(ctx context.Context, l net.Listener, t *Table) error {
 	srv := &http.Server{
-		Handler:                      t.rootHandler(l),
-		ErrorLog:                     log.New(t.auth, "", 0), // t.auth, which authenticates requests, also rate-limits the log lines about failed TLS handshakes
+		Handler: t.rootHandler(l),
+		// Anyone can cause a log line about a failed TLS handshake. The error log therefore goes through t.auth, which
+		// already limits the rate of log lines about rejected clients.
+		ErrorLog:                     log.New(t.auth, "", 0),
 		DisableGeneralOptionsHandler: true,
 		ReadHeaderTimeout:            readTimeout,
 		ReadTimeout:                  readTimeout,
@@ -69,29 +73,31 @@ func Serve(ctx context.Context, l net.Listener, t *Table) error {
 // addStatusRoutes registers the routes for the current and the final status. ctx is done when the node stops, which
 // also cancels the contexts of all requests.
 func (t *Table) addStatusRoutes(ctx context.Context, src Source) {
-	// Add registers a route with the permission that it requires. RightLook needs no token, and RightRead needs one. Reply
-	// wraps the result in an Answer, which is the response body.
+	// The current status holds only names and statistics, so its permission level is RightLook, which needs no token.
 	Add(t, RightLook, "GET /v1/status", "Show the cluster", func(ctx context.Context, _ *struct{}) (*Answer[Status], error) {
 		return Reply(src.Status(ctx))
 	})
+	// The final status needs a token with the permission to read data.
 	AddStream(t, RightRead, "GET /v1/status/end", "Wait until this node stops, and show its last status", finalStatusHandler(ctx, src))
-	// Also register the deprecated route for the final status, which needs no token. It gets its own handler, so that
-	// anonymous clients cannot use up the maxExitWaiters of the route above.
+	// Also register the deprecated route for the final status, which needs no token. It gets its own handler, with its own
+	// limit of maxExitWaiters, so that anonymous clients cannot lock others out of the route above.
 	t.addStatusAtEndRoute(RightLook, finalStatusHandler(ctx, src))
 }
 
 // finalStatusHandler returns a handler that waits until ctx is done, and then sends the cluster's status. It allows up
 // to maxExitWaiters concurrent requests.
 func finalStatusHandler(ctx context.Context, src Source) func(context.Context, *struct{}, func(...Status) error) error {
-	waiters := make(chan struct{}, maxExitWaiters)
+	waiterSlots := make(chan struct{}, maxExitWaiters)
 	return func(reqCtx context.Context, _ *struct{}, send func(...Status) error) error {
 		select {
-		case waiters <- struct{}{}:
-			defer func() { <-waiters }()
+		case waiterSlots <- struct{}{}:
+			defer func() { <-waiterSlots }()
 		default:
 			return Unavailable.Errorf("%d others wait for the end already", maxExitWaiters)
 		}
-		if err := send(); err != nil { // confirm the request, so that the client can go on to stop the node
+		// A send without values only starts the response. That tells the client that it is registered, and can now stop the
+		// node without missing the final status.
+		if err := send(); err != nil {
 			return err
 		}
 		<-reqCtx.Done()
@@ -109,7 +115,9 @@ func finalStatusHandler(ctx context.Context, src Source) func(context.Context, *
 // rootHandler returns the handler for all requests on l. It applies write deadlines and security headers, checks the
 // Host and Origin headers of TCP requests, and then dispatches to the route.
 func (t *Table) rootHandler(l net.Listener) http.Handler {
-	checker, _ := l.(namedListener) // knows the host names under which the node may be addressed
+	// A namedListener knows the host names under which the node may be addressed. Any other listener yields the zero value,
+	// which accepts only loopback names and the address on which the request arrived.
+	hostChecker, _ := l.(namedListener)
 	return http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
 		w := deadlineWriter{ResponseWriter: out, rc: http.NewResponseController(out)}
 		if isProxied(r) {
@@ -129,7 +137,7 @@ func (t *Table) rootHandler(l net.Listener) http.Handler {
 		h.Set("Cache-Control", "no-store")
 		h.Set("X-Accel-Buffering", "no") // otherwise nginx would buffer the event and log streams
 		if l.Addr().Network() != "unix" {
-			if err := checker.checkHostAndOrigin(r); err != nil {
+			if err := hostChecker.checkHostAndOrigin(r); err != nil {
 				t.auth.reject(w, r, err)
 				return
 			}
@@ -142,12 +150,14 @@ func (t *Table) rootHandler(l net.Listener) http.Handler {
 // response can stream indefinitely. Behind a proxy, it also makes Location headers relative.
 type deadlineWriter struct {
 	http.ResponseWriter
-	rc           *http.ResponseController
-	relativeRoot string // if not empty, replaces the leading slash of a Location header
+	rc *http.ResponseController
+	// relativeRoot is a relative URL from the request's path to the node's root, such as "./../". It replaces the leading
+	// slash of a Location header, because a proxy may have added a path prefix. It is empty without a proxy.
+	relativeRoot string
 }
 
-// statusClientClosed is a second status code that the huma framework writes if the client has disconnected in the
-// meantime. WriteHeader drops it, because net/http would log it as an error.
+// statusClientClosed is the status code that huma, the API framework, writes when a client has disconnected, even if
+// the response already has a status code. WriteHeader drops it, because net/http logs a second status code as an error.
 const statusClientClosed = 499
 
 func (w deadlineWriter) WriteHeader(status int) {

@@ -25,14 +25,14 @@ const (
 	// rejectLingerTimeout is how long the server keeps reading a rejected request. Closing a connection with unread
 	// bytes could make the client lose the response.
 	rejectLingerTimeout = 250 * time.Millisecond
-	// maxAnonymousRequests limits the concurrent requests without a token on each route. It corresponds to that many
-	// open tabs of the node's web page.
+	// maxAnonymousRequests limits the concurrent requests without a token on each route. It allows that many browser tabs
+	// to show the node's web page at the same time.
 	maxAnonymousRequests = 64
-	// anonymousPerSecond limits how many requests without a token start per second on each route; the rest wait. A
-	// single request can make this node query all the others.
+	// anonymousPerSecond limits how many requests without a token start per second on each route; the rest wait. Such
+	// requests can be expensive, because a single one can make this node query all the others.
 	anonymousPerSecond = 40
-	// maxRequestsPerToken limits the concurrent requests of one token. It leaves connections free for the request that
-	// revokes the token.
+	// maxRequestsPerToken limits the concurrent requests of one token to part of maxConns, the TCP port's connection limit.
+	// A client that abuses a token thus cannot lock out the request that revokes it.
 	maxRequestsPerToken = maxConns * 3 / 4
 	// tokenRecheckInterval is how often the token of a long-running request is verified again.
 	tokenRecheckInterval = time.Second
@@ -41,14 +41,17 @@ const (
 // authorizer enforces access control and request limits on the API's TCP port. Requests on the Unix socket bypass it,
 // because the socket's file mode protects them. Its methods may be called concurrently.
 //
-// Every route requires a Right, which is a permission level. The lowest is RightLook. Its routes show only names and
-// stats, and are open to GET requests without a token. All other routes need a bearer token that has their right. The
-// authorizer holds the state that all routes share, and each route has a routeAuthorizer.
+// Every route requires a Right, which is a permission level. The lowest is RightLook, the permission to see status.
+// Its routes show only names and stats, and are open to GET requests without a token. All other routes need a bearer
+// token whose own right, Token.Can, includes theirs. A request that is not allowed gets an error response, which the
+// function Refuse writes.
+//
+// The authorizer holds the state that all routes share, and each route has a routeAuthorizer.
 type authorizer struct {
-	tokenOf     func(secret string) (Token, bool) // looks up the token that a client presents
-	log         *slog.Logger
-	rejectLimit *rate.Limiter // limits how many rejections are logged and explained
-	unlogged    atomic.Uint64 // rejections since the last one that was logged
+	tokenOf            func(secret string) (Token, bool) // looks up the token that a client presents
+	log                *slog.Logger
+	rejectLimit        *rate.Limiter // limits how many rejections are logged and explained
+	unloggedRejections atomic.Uint64 // rejections since the last one that was logged
 
 	mu       sync.Mutex
 	inFlight map[string]int // token name -> requests being served; guarded by mu
@@ -57,9 +60,9 @@ type authorizer struct {
 // routeAuthorizer authorizes the requests for one route.
 type routeAuthorizer struct {
 	*authorizer
-	right     Right
-	anonymous atomic.Int32  // requests without a token that are being served
-	anonLimit *rate.Limiter // limits the rate at which they start
+	right        Right
+	anonInFlight atomic.Int32  // requests without a token that are being served
+	anonLimit    *rate.Limiter // limits the rate at which they start
 }
 
 func newAuthorizer(cfg Config) *authorizer {
@@ -111,8 +114,8 @@ func (a *routeAuthorizer) authorize(w http.ResponseWriter, r *http.Request, pipe
 // serveAnonymous handles a request without a token. It calls next only for a GET or HEAD without a body on an open
 // route.
 func (a *routeAuthorizer) serveAnonymous(w http.ResponseWriter, r *http.Request, next func(context.Context)) {
-	inFlight := a.anonymous.Add(1)
-	defer a.anonymous.Add(-1)
+	inFlight := a.anonInFlight.Add(1)
+	defer a.anonInFlight.Add(-1)
 	switch {
 	case a.right != RightLook:
 		a.reject(w, r, Unauthorized.Errorf("this needs a token: weir token create NAME --can %s makes one; "+
@@ -122,7 +125,9 @@ func (a *routeAuthorizer) serveAnonymous(w http.ResponseWriter, r *http.Request,
 	case inFlight > maxAnonymousRequests:
 		a.reject(w, r, Busy.Errorf("%d others ask for this without a token: try again, or send one", maxAnonymousRequests))
 	case a.anonLimit.Wait(r.Context()) != nil:
-		Refuse(w, ErrLeft) // writes the error "the node has left"; the wait fails only if the node stops or the client disconnects
+		// The wait for the rate limit fails only if the client has disconnected or the node is shutting down. ErrLeft reports
+		// the latter.
+		Refuse(w, ErrLeft)
 	default:
 		next(r.Context())
 	}
@@ -136,7 +141,7 @@ func (a *routeAuthorizer) checkToken(secret, pipeline string) error {
 		return Unauthorized.Errorf("the token is wrong, or it was revoked: weir token create makes another")
 	case t.ExpiresMS != 0 && t.ExpiresMS <= time.Now().UnixMilli():
 		return Unauthorized.Errorf("token %s has expired: weir token create makes another", t.Name)
-	case !t.Can.Includes(a.right): // Can is the token's right
+	case !t.Can.Includes(a.right):
 		return Forbidden.Errorf("token %s can %s, and this needs a token with --can %s", t.Name, t.Can, a.right)
 	case t.Pipeline != "" && t.Pipeline != pipeline && a.right != RightLook:
 		return Forbidden.Errorf("token %s is only for requests that name pipeline %s, as in ?pipeline=%[2]s or %[2]s/ID",
@@ -164,25 +169,25 @@ func (a *authorizer) reject(w http.ResponseWriter, r *http.Request, err error) {
 	}
 	w.Header().Set("Connection", "close")
 	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(rejectLingerTimeout)) // fails only if the connection is already closed
-	Refuse(w, err)                                                                         // writes the error response
+	Refuse(w, err)
 }
 
 // logRejection logs a rejected request, and reports whether it did. Above the rate limit it only counts the rejection,
 // and the next log line includes that count.
 func (a *authorizer) logRejection(peer string, attrs ...any) bool {
 	if !a.rejectLimit.Allow() {
-		a.unlogged.Add(1)
+		a.unloggedRejections.Add(1)
 		return false
 	}
-	if n := a.unlogged.Swap(0); n > 0 {
+	if n := a.unloggedRejections.Swap(0); n > 0 {
 		attrs = append(attrs, "unlogged", n)
 	}
 	a.log.With("peer", peer).Warn("request refused", attrs...)
 	return true
 }
 
-// Write receives the lines of http.Server.ErrorLog. Anyone can cause failed TLS handshakes at any rate, so those are
-// rate-limited like rejections.
+// Write makes the authorizer the destination of the HTTP server's error log (http.Server.ErrorLog). Anyone can cause
+// failed TLS handshakes at any rate, so it limits the log lines about them as it does for rejections.
 func (a *authorizer) Write(line []byte) (int, error) {
 	text := strings.TrimSpace(string(line))
 	if rest, handshake := strings.CutPrefix(text, "http: TLS handshake error from "); handshake {

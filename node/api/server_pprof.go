@@ -17,7 +17,7 @@ import (
 
 // This file serves Go profiles to clients with an admin token, under the paths and parameters of net/http/pprof. That
 // package is not used, because importing it registers unauthenticated routes on http.DefaultServeMux. One of those
-// shows the command line, where --set may contain a password.
+// shows the command line, which may contain a password as the value of a pipeline variable (--set).
 
 // profileIndex is the response body of GET /debug/pprof/.
 const profileIndex = `profile    where the CPU time goes, in the next ?seconds=30
@@ -26,8 +26,8 @@ allocs     what has allocated memory since the start
 goroutine  what each goroutine does
 `
 
-// profileRequest holds the parameters of GET /debug/pprof/{name}. Seconds is bounded because a process can only take
-// one CPU profile at a time.
+// profileRequest holds the parameters of GET /debug/pprof/{name}. A process can take only one CPU profile at a time, so
+// Seconds is bounded to keep one request from blocking all others for long.
 type profileRequest struct {
 	Name    string `path:"name" enum:"profile,heap,allocs,goroutine" doc:"profile is that of the CPU"`
 	Seconds int    `query:"seconds" default:"30" minimum:"1" maximum:"120" doc:"how long the CPU is sampled"`
@@ -45,7 +45,7 @@ type rawAnswer struct {
 // the library that serves them and generates their OpenAPI description.
 func (t *Table) addProfileRoutes() {
 	const text, binary = "text/plain", "application/octet-stream"
-	list := t.newOperation(RightAdmin, "GET /debug/pprof/", "List the profiles")
+	list := t.newOperation(RightAdmin, "GET /debug/pprof/", "List the profiles") // RightAdmin is the permission that the route requires
 	list.Responses["200"] = t.newResponse("OK", text, reflect.TypeFor[string]())
 	huma.Register(t.api, list, func(context.Context, *struct{}) (*rawAnswer, error) {
 		return &rawAnswer{text, []byte(profileIndex)}, nil
@@ -79,7 +79,7 @@ func (in *profileRequest) writeProfile(ctx context.Context, w io.Writer) error {
 		return Invalid.Errorf("a CPU profile cannot be text: leave debug out, and read it with go tool pprof")
 	}
 	if err := pprof.StartCPUProfile(w); err != nil {
-		return NotYet.Errorf("another CPU profile of this process is being taken: try again when it has ended") // NotYet is HTTP status 409
+		return NotYet.Errorf("another CPU profile of this process is being taken: try again when it has ended") // NotYet makes the response an HTTP 409 (Conflict)
 	}
 	defer pprof.StopCPUProfile()
 	_ = wait.Sleep(ctx, time.Duration(in.Seconds)*time.Second)

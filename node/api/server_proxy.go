@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// isProxied reports whether a request came through a reverse proxy. A node has to know that because a proxy can change
-// its host name, port and path prefix, which affects redirects and the same-origin check. By default nginx adds no
-// forwarding header, but it can be recognized by its use of HTTP/1.0.
+// isProxied reports whether a request came through a reverse proxy. Behind a proxy, the browser may use another host
+// name, port and path prefix than the node sees, which affects redirects and the same-origin check. By default nginx adds
+// no forwarding header, but it can be recognized by its use of HTTP/1.0.
 func isProxied(r *http.Request) bool {
 	has := func(name string) bool { return r.Header.Get(name) != "" }
 	return !r.ProtoAtLeast(1, 1) || hostLacksPort(r) ||
@@ -20,8 +20,8 @@ func isProxied(r *http.Request) bool {
 // "proxy_set_header Host $host".
 func hostLacksPort(r *http.Request) bool {
 	port := func(addr string) string { return (&url.URL{Host: addr}).Port() }
-	own := localAddr(r)
-	return own.Network() == "tcp" && port(r.Host) == "" && port(own.String()) != "80" && port(own.String()) != "443"
+	nodeAddr := localAddr(r)
+	return nodeAddr.Network() == "tcp" && port(r.Host) == "" && port(nodeAddr.String()) != "80" && port(nodeAddr.String()) != "443"
 }
 
 // relativeRoot returns the relative URL from the request's path to the node's root, such as "./../". It is correct
@@ -42,12 +42,13 @@ func (l namedListener) isSameOrigin(r *http.Request, origin string) bool {
 	if site := r.Header.Get("Sec-Fetch-Site"); site != "" { // browsers only send this header over HTTPS and to localhost
 		return site == "same-origin" || matches(r.Host)
 	}
-	forwarded, _, _ := strings.Cut(r.Header.Get("X-Forwarded-Host"), ",")
-	return matches(r.Host) || matches(forwarded) || slices.ContainsFunc(l.names, matches) || hostLacksPort(r) && hostname(u.Host) == hostname(r.Host)
+	forwardedHost, _, _ := strings.Cut(r.Header.Get("X-Forwarded-Host"), ",")
+	return matches(r.Host) || matches(forwardedHost) || slices.ContainsFunc(l.names, matches) || hostLacksPort(r) && hostname(u.Host) == hostname(r.Host)
 }
 
 // isPageScript reports whether a request is for one of the scripts of the node's web page. These are exempt from the
-// origin check: they contain no cluster data, and without them the page could not display a rejection.
+// origin check. They contain no cluster data, and the page needs them to tell the user that its API requests are being
+// rejected. /page/graph/ is not exempt, because it serves drawings of the cluster's pipelines.
 func isPageScript(r *http.Request) bool {
 	return r.Method == http.MethodGet && strings.HasPrefix(r.URL.Path, "/page/") && !strings.HasPrefix(r.URL.Path, "/page/graph/")
 }

@@ -19,8 +19,9 @@ const (
 	// maxSocketPathBytes is the longest path of a Unix socket. The path must fit into sun_path with a terminating NUL;
 	// see unix(7).
 	maxSocketPathBytes = len(syscall.RawSockaddrUnix{}.Path) - 1
-	// staleSocketTimeout is how long a socket gets to prove that a process is listening on it. It can be short, because
-	// the kernel completes a local connect immediately, and a process calls listen right after it creates a socket.
+	// staleSocketTimeout serves to tell whether a process listens on a socket, and is used in two ways. It is the timeout for
+	// connecting, which the kernel completes immediately for a local socket. It is also the age from which a socket that
+	// refuses connections may be deleted, since a process calls listen right after it creates a socket.
 	staleSocketTimeout = time.Second
 )
 
@@ -45,13 +46,13 @@ func PID(addr string) (int, error) {
 		return 0, err
 	}
 	defer c.Close()
-	rc, err := c.(*net.UnixConn).SyscallConn()
+	rawConn, err := c.(*net.UnixConn).SyscallConn()
 	if err != nil {
 		return 0, err
 	}
 	var pid int
 	var pidErr error
-	if err := rc.Control(func(fd uintptr) { pid, pidErr = platform.PeerPID(fd) }); err != nil {
+	if err := rawConn.Control(func(fd uintptr) { pid, pidErr = platform.PeerPID(fd) }); err != nil {
 		return 0, err
 	}
 	if pidErr != nil {
@@ -74,12 +75,12 @@ func Sockets() ([]string, error) {
 	if err := checkPrivateDir(dir); err != nil {
 		return nil, err
 	}
-	return slices.DeleteFunc(paths, func(path string) bool { return !probeSocket(path) }), nil
+	return slices.DeleteFunc(paths, func(path string) bool { return !checkOrRemoveSocket(path) }), nil
 }
 
-// probeSocket reports whether a process is listening on the socket at path. If none is, it deletes the socket, unless
-// that is so new that its owner may still be opening it.
-func probeSocket(path string) bool {
+// checkOrRemoveSocket reports whether a process may be listening on the socket at path. Only a refused connection proves
+// that none is. In that case it deletes the socket, unless the socket is so new that its owner may still be opening it.
+func checkOrRemoveSocket(path string) bool {
 	fi, err := os.Lstat(path)
 	if err != nil || fi.Mode()&os.ModeSocket == 0 {
 		return false

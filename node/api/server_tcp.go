@@ -15,13 +15,15 @@ import (
 
 // TCP configures the optional TCP port of a node's API. The zero value disables it.
 type TCP struct {
-	Addr      string   // host:port
-	Cert, Key string   // paths of PEM files; empty for no TLS
-	Insecure  bool     // allow a non-loopback Addr without TLS
-	Names     []string // host names that clients may use, besides the node's addresses, localhost and those in Cert
+	Addr      string // host:port
+	Cert, Key string // paths of PEM files; empty for no TLS
+	Insecure  bool   // allow a non-loopback Addr without TLS
+	// Names lists additional host names by which clients may address the node. Its own addresses, localhost and the names in
+	// Cert are always allowed.
+	Names []string
 }
 
-// Check returns an error if the settings cannot work, or would let tokens cross a network unencrypted.
+// Check returns an error if the settings cannot work, or would let the clients' bearer tokens cross a network unencrypted.
 func (c TCP) Check() error {
 	usageError := func(format string, args ...any) error { return BadRequest.Errorf(format, args...) }
 	if c.Addr == "" {
@@ -48,7 +50,7 @@ func (c TCP) Check() error {
 
 // Listen opens the port, and returns a listener for Serve. The certificate is read once, and never reloaded.
 func (c TCP) Listen() (net.Listener, error) {
-	pair, err := serverauth.LoadCertificate(c.Cert, c.Key)
+	keyPair, err := serverauth.LoadCertificate(c.Cert, c.Key)
 	if err != nil {
 		return nil, Errorf(http.StatusBadRequest, 78, "--http-cert %s with --http-key %s: %v", c.Cert, c.Key, err) // exit code 78 is EX_CONFIG
 	}
@@ -56,7 +58,7 @@ func (c TCP) Listen() (net.Listener, error) {
 	if err != nil {
 		return nil, fmt.Errorf("serve the API: %w", err)
 	}
-	return namedListener{pair.WrapListener(l), append(slices.Clone(c.Names), c.Addr), pair.Leaf}, nil
+	return namedListener{keyPair.WrapListener(l), append(slices.Clone(c.Names), c.Addr), keyPair.Leaf}, nil
 }
 
 // namedListener is a listener together with the host names under which its node may be reached. The zero value accepts
@@ -67,13 +69,13 @@ type namedListener struct {
 	cert  *x509.Certificate // nil without TLS
 }
 
-// checkHostAndOrigin rejects requests that a foreign web page may have made through the user's browser. If the page's
-// domain has been pointed at this node (DNS rebinding), that domain appears in the Host header. Any other page reveals
-// itself in the Origin header.
+// checkHostAndOrigin rejects requests that a foreign web page may have made through the user's browser. There are two
+// cases. An attacker may point the page's own domain at this node (DNS rebinding), and the Host header then names that
+// domain instead of the node. Or the page sends a cross-origin request, and the Origin header then names its site.
 func (l namedListener) checkHostAndOrigin(r *http.Request) error {
 	host := hostname(r.Host)
-	same := func(name string) bool { return host != "" && hostname(name) == host }
-	if !serverauth.IsLoopback(host) && !same(localAddr(r).String()) && !slices.ContainsFunc(l.names, same) &&
+	matchesHost := func(name string) bool { return host != "" && hostname(name) == host }
+	if !serverauth.IsLoopback(host) && !matchesHost(localAddr(r).String()) && !slices.ContainsFunc(l.names, matchesHost) &&
 		(l.cert == nil || l.cert.VerifyHostname(host) != nil) {
 		return Errorf(http.StatusMisdirectedRequest, exitDenied,
 			"host %.100q is no name of this node: ask for its address, or start the node with --http-name", host)

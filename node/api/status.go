@@ -4,9 +4,9 @@
 // serves the Table on a Unix socket, where the owning user may do everything, and on TCP, where a request passes three
 // checks:
 //
-//  1. connLimiter: is there capacity for the connection?
-//  2. namedListener: do the Host and Origin headers belong to this node?
-//  3. routeAuthorizer: does the token allow the route?
+//  1. Is there capacity for the connection? connLimiter decides that.
+//  2. Do the Host and Origin headers belong to this node? namedListener knows the node's host names.
+//  3. Does the client's access token allow the route? routeAuthorizer decides that.
 //
 // In addition to the goroutines of net/http, each request with a token has a goroutine that verifies the token
 // periodically.
@@ -69,7 +69,7 @@ type Node struct {
 	Leader      bool     `json:"leader"`
 	CPUSeconds  float64  `json:"cpu_seconds"` // used by the node's own process since it started, excluding its programs
 	RSSBytes    int64    `json:"rss_bytes"`
-	HeldBytes   int64    `json:"held_bytes"`   // memory pinned by the records in its senders' windows
+	HeldBytes   int64    `json:"held_bytes"`   // memory used by the records that the node has sent and that are not acked yet
 	MemoryBytes int64    `json:"memory_bytes"` // the limit on HeldBytes
 
 	NotRunning map[string]string `json:"not_running,omitempty"` // "pipeline/role" -> why that assigned role does not run here
@@ -85,8 +85,13 @@ type Node struct {
 type Role struct {
 	Pipeline string `json:"pipeline"`
 	Role     string `json:"role"`
-	// Kind is tap, sink, merge, or the way in which the role's program is run: each (a process for each record), line or
-	// frame (long-lived processes that exchange lines or frames), http (an endpoint), or whole (once over all input).
+	// Kind is "tap", "sink", "merge", or the way in which the role's program is run:
+	//
+	//   - "each": a process for each record
+	//   - "line": long-lived processes that exchange lines with weir
+	//   - "frame": the same, but each record is wrapped in a JSON envelope
+	//   - "http": calls to an endpoint
+	//   - "whole": one run over all input
 	Kind           string  `json:"kind"`
 	Node           string  `json:"node"`
 	Handlers       int     `json:"handlers"`        // concurrency; for a tap, the number of partitions that it reads
@@ -100,7 +105,8 @@ type Role struct {
 	// Ahead reports that a sink is ahead of the checkpoint: it may have stored the results of records that a restart would
 	// read again.
 	Ahead bool `json:"ahead,omitempty"`
-	// CallWaitMS is how long a leaving node would wait for a slow role's call in progress.
+	// CallWaitMS applies to a slow role. It is how long the node, if it were told to stop, would wait for a call that is in
+	// progress, in milliseconds.
 	CallWaitMS int64 `json:"call_wait_ms,omitempty"`
 }
 
@@ -136,10 +142,12 @@ type Edge struct {
 
 	// The following fields are only set if the edge has a key. Keys are hashed into 256 slots, each owned by one node.
 
-	Key          string         `json:"key,omitempty"`                // in the syntax of a pipeline file
-	Slots        map[string]int `json:"slots,omitempty"`              // node -> number of slots that it owns
-	WaitingSlots int            `json:"waiting_slots,omitempty"`      // slots blocked until the new owner has a link and the previous one is done
-	NoKeyLines   uint64         `json:"no_key_lines_total,omitempty"` // lines that lack the key
+	Key   string         `json:"key,omitempty"`   // in the syntax of a pipeline file
+	Slots map[string]int `json:"slots,omitempty"` // node -> number of slots that it owns
+	// WaitingSlots counts the slots whose records are held back because the slot is moving to another node. They wait until
+	// there is a link to the new owner, and the previous owner is done with the slot.
+	WaitingSlots int    `json:"waiting_slots,omitempty"`
+	NoKeyLines   uint64 `json:"no_key_lines_total,omitempty"` // lines that lack the key
 }
 
 // Pipeline is the status and progress of one pipeline.
@@ -154,7 +162,7 @@ type Pipeline struct {
 	// GoesOn is set after a failure if `weir apply` would resume the pipeline, and not start it over.
 	GoesOn     bool     `json:"goes_on,omitempty"`
 	Paused     []string `json:"paused,omitempty"` // targets for `weir resume`: the pipeline, or pipeline/role
-	Ending     []string `json:"ending,omitempty"` // edges and roles of earlier versions that still have records in flight
+	Ending     []string `json:"ending,omitempty"` // edges and roles that an update has removed, and that are still draining
 	LinesIn    uint64   `json:"lines_in"`
 	LinesOut   uint64   `json:"lines_out"`
 	BytesIn    uint64   `json:"bytes_in"`
@@ -162,21 +170,25 @@ type Pipeline struct {
 	RecordsIn  uint64   `json:"records_in"`
 	RecordsOut uint64   `json:"records_out"`
 	Duplicates uint64   `json:"duplicates"` // records that a sink dropped because it already had them
-	// Nondeterministic counts the records whose lines may have been stored twice. A sink or a stateful role accepted
-	// each of them although it already had part of a different result for the same input.
-	Nondeterministic uint64        `json:"nondeterministic,omitempty"`
-	ErrLost          uint64        `json:"err_lost,omitempty"`      // number of lines of the programs' stderr that were dropped before reaching port err
-	FailedLines      uint64        `json:"failed_lines,omitempty"`  // lines stored as dead letters since the roles started
-	Deduped          uint64        `json:"deduped,omitempty"`       // lines dropped by dedupe roles since they started
-	FailingRoles     []string      `json:"failing_roles,omitempty"` // steps and sinks in which every line has failed since they started
-	Dead             []DeadLetters `json:"dead,omitempty"`          // dead letter counts by role
-	Taps             []Tap         `json:"taps"`
-	Missing          []Missing     `json:"missing,omitempty"` // fields that most lines lack
+	// Nondeterministic counts the records whose lines may have been stored twice. That happens if a crash leaves a result
+	// half stored, and the program then produces a different result for the same input. The sink or stateful role stores
+	// the second result in full, so that no line is lost.
+	Nondeterministic uint64 `json:"nondeterministic,omitempty"`
+	// ErrLost counts the lines that programs wrote to stderr, and that were dropped instead of being emitted on the port "err".
+	ErrLost      uint64        `json:"err_lost,omitempty"`
+	FailedLines  uint64        `json:"failed_lines,omitempty"`  // lines stored as dead letters since the roles started
+	Deduped      uint64        `json:"deduped,omitempty"`       // lines dropped by dedupe roles since they started
+	FailingRoles []string      `json:"failing_roles,omitempty"` // steps and sinks in which every line has failed since they started
+	Dead         []DeadLetters `json:"dead,omitempty"`          // dead letter counts by role
+	Taps         []Tap         `json:"taps"`
+	Missing      []Missing     `json:"missing,omitempty"` // fields that most lines lack
 
-	// InSinceMS and OutSinceMS are the start times of the input and output counters, which a restart resets.
+	// InSinceMS and OutSinceMS are set after a restart has reset the counters above. They say since when the input and the
+	// output have been counted, in Unix milliseconds.
 	InSinceMS  int64 `json:"in_since_ms,omitempty" doc:"after a restart: since when the counts of its taps are complete"`
 	OutSinceMS int64 `json:"out_since_ms,omitempty" doc:"after a restart: since when the counts of its sinks are complete"`
 
+	// Lag is how much input the taps have yet to get acked, like consumer lag in Kafka.
 	Lag      []Lag     `json:"lag,omitempty" doc:"the sum over its taps, one for each unit; absent if no tap knows its lag"`
 	RoleLags []RoleLag `json:"role_lags,omitempty" doc:"one for each tap that measures its lag"`
 	Behind   bool      `json:"behind,omitempty" doc:"a tap is far behind its input, whatever the state is"`
@@ -195,8 +207,8 @@ type Pipeline struct {
 	Schedule *Schedule `json:"schedule,omitempty" doc:"absent if it has none"`
 }
 
-// Missing reports a key, a column or an aggregate's field that had no value in more than half of the lines, which
-// suggests a misspelled name.
+// Missing reports a field that the pipeline file refers to, but that had no value in more than half of the lines. That
+// suggests a misspelled name. The field may be the key of an edge, a column of a sink, or an input of an aggregate.
 type Missing struct {
 	What    string `json:"what"` // such as "the key json:id of a -> b"
 	Lines   uint64 `json:"lines"`
@@ -228,7 +240,8 @@ type Tap struct {
 	// OpenBytes is the size of an incomplete last line or multi-line event, which is left for the next run.
 	OpenBytes int64 `json:"open_bytes,omitempty" doc:"with until: end, the text that waits for the next run, since its line or event has not ended"`
 
-	// SetAside counts the invalid input items that a tap with unbounded input has skipped.
+	// SetAside counts the pieces of malformed input that a tap has skipped. A tap with unbounded input skips them instead
+	// of failing.
 	SetAside       uint64 `json:"set_aside,omitempty" doc:"bad items that an endless tap has skipped since the nodes started"`
 	SetAsideReason string `json:"set_aside_reason,omitempty" doc:"one of these items, and what is wrong with it"`
 

@@ -19,13 +19,14 @@ const (
 	ndjsonContentType = "application/x-ndjson"
 	// sseContentType is the content type of server-sent events.
 	sseContentType = "text/event-stream"
-	// TellEvery is the progress interval: the time between the updates of operations that move records, such as put and
-	// replay.
+	// TellEvery is the interval between the progress updates of a long request, such as one that puts records into a
+	// pipeline or replays dead letters.
 	TellEvery = 250 * time.Millisecond
 )
 
-// Feed is a streamed request body, which the handler reads as it arrives, possibly while it writes the response. To
-// receive one, embed Feed in the In type of AddStream. huma, the HTTP framework, calls Resolve before the handler.
+// Feed is a streamed request body, which the handler reads as it arrives, possibly while it writes the response. A route
+// that is registered with AddStream receives one by embedding Feed in the struct of its request parameters. huma, the
+// HTTP framework, then calls Resolve before the handler.
 type Feed struct {
 	io.Reader
 	rc *http.ResponseController
@@ -51,17 +52,17 @@ func (f *Feed) Stop() {
 
 var feedType = reflect.TypeFor[Feed]()
 
-// AddStream registers a route with a streamed response in the route table t. right is the permission level that a client
-// needs, and In holds the request's parameters. f calls send with values, and each value becomes one line of JSON.
-// Calling send without values writes an empty line as a keepalive. The response ends when f returns, and ctx is
-// cancelled if the client disconnects.
+// AddStream registers a route with a streamed response in the route table t. A client needs the given permission level,
+// and the struct In holds the request's parameters. handler calls send with values, and each value becomes one line of
+// JSON. Calling send without values writes an empty line as a keepalive. The response ends when handler returns, and
+// ctx is cancelled if the client disconnects.
 //
-// If f returns an error before it has sent anything, the client gets a normal error response. Later, the status code
-// has already been written, so the error becomes the last line of the stream.
+// If handler returns an error before it has sent anything, the client gets a normal error response. Later, the status
+// code has already been written, so the error becomes the last line of the stream.
 func AddStream[In, Out any](
-	t *Table, right Right, route, summary string, f func(ctx context.Context, in *In, send func(...Out) error) error,
+	t *Table, permission Right, route, summary string, handler func(ctx context.Context, in *In, send func(...Out) error) error,
 ) {
-	op := t.newOperation(right, route, summary)
+	op := t.newOperation(permission, route, summary)
 	op.Responses["200"] = t.newResponse("a JSON value a line, as they come; if the last one has the type of an error, it is why there are no more",
 		ndjsonContentType, reflect.TypeFor[Out]())
 	if field, has := reflect.TypeFor[In]().FieldByName("Feed"); has && field.Type == feedType {
@@ -89,9 +90,10 @@ func AddStream[In, Out any](
 				}
 				return http.NewResponseController(w).Flush()
 			}
-			err := f(ctx.Context(), in, send)
-			if denied, ok := errors.AsType[*Error](context.Cause(ctx.Context())); ok {
-				err = denied // the token has expired or was revoked
+			err := handler(ctx.Context(), in, send)
+			// If the client's token expires or is revoked during the request, the server cancels the context with an *Error.
+			if authErr, ok := errors.AsType[*Error](context.Cause(ctx.Context())); ok {
+				err = authErr
 			}
 			switch {
 			case err != nil && started:
@@ -107,18 +109,18 @@ func AddStream[In, Out any](
 // event sends only a keepalive.
 type SendEvent[E any] func(id string, e *E) error
 
-// AddEvents is like AddStream, but the route responds with server-sent events. f sends events until it returns. Its
-// context is cancelled if the client disconnects.
-func AddEvents[In, E any](t *Table, right Right, route, summary string, f func(context.Context, *In, SendEvent[E]) error) {
-	op := t.newOperation(right, route, summary)
+// AddEvents is like AddStream, but the route responds with server-sent events. handler sends events until it returns.
+// Its context is cancelled if the client disconnects.
+func AddEvents[In, E any](t *Table, permission Right, route, summary string, handler func(context.Context, *In, SendEvent[E]) error) {
+	op := t.newOperation(permission, route, summary)
 	op.Responses["200"] = t.newResponse("events as they come, each with this JSON as its data", sseContentType, reflect.TypeFor[E]())
 	huma.Register(t.api, op, func(_ context.Context, in *In) (*huma.StreamResponse, error) {
 		return &huma.StreamResponse{Body: func(ctx huma.Context) {
 			_, w := humago.Unwrap(ctx)
 			w.Header().Set("Content-Type", sseContentType)
 			flush := http.NewResponseController(w).Flush
-			_ = flush() // if the client has disconnected, f will notice
-			_ = f(ctx.Context(), in, func(id string, e *E) error {
+			_ = flush() // if the client has disconnected, handler will notice
+			_ = handler(ctx.Context(), in, func(id string, e *E) error {
 				text := ": nothing new\n\n"
 				if e != nil {
 					b, err := json.Marshal(e)

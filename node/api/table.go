@@ -30,7 +30,9 @@ type Table struct {
 	api  huma.API
 	auth *authorizer
 
-	deprecated *deprecatedRoutes // a pointer, so that Table remains a comparable type
+	// deprecated holds the routes that only clients of older releases use. It is a pointer, so that Table remains a
+	// comparable type.
+	deprecated *deprecatedRoutes
 }
 
 // maxBodyBytes limits the body of a request. A body may become a Raft log entry, which can hold 1 MiB.
@@ -44,8 +46,8 @@ type Config struct {
 	Log     *slog.Logger
 }
 
-// NewTable returns a Table with the routes that every node has: the OpenAPI document, liveness, status and profiles.
-// ctx must be done when the node stops.
+// NewTable returns a Table with the routes that every node has: the OpenAPI document, liveness, status and pprof
+// profiles. ctx must be done when the node stops.
 func NewTable(ctx context.Context, deps Config) *Table {
 	cfg := huma.DefaultConfig("weir", deps.Version)
 	cfg.OpenAPIPath, cfg.DocsPath, cfg.SchemasPath, cfg.CreateHooks = "", "", "", nil
@@ -57,12 +59,13 @@ func NewTable(ctx context.Context, deps Config) *Table {
 	format := huma.Format{Marshal: huma.DefaultJSONFormat.Marshal, Unmarshal: decodeBody}
 	cfg.Formats = map[string]huma.Format{"application/json": format, "json": format}
 	cfg.RejectUnknownQueryParameters = true
-	// A "problem" is the standard JSON body of an error response (RFC 9457).
+	// Convert each error to a "problem", the standard JSON body of an error response (RFC 9457).
 	cfg.Transformers = []huma.Transformer{func(_ huma.Context, _ string, v any) (any, error) { return errorToProblem(v), nil }}
 	t := &Table{mux: http.NewServeMux(), auth: newAuthorizer(deps), deprecated: &deprecatedRoutes{}}
 	t.api = humago.New(t.mux, cfg)
+	// Plain registers an ordinary http.Handler. This one catches all paths that no other route matches.
 	t.Plain("/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		// Unknown paths get a 404. Refuse writes an error as the response.
+		// Refuse writes an error as the response, here with status 404.
 		Refuse(w, NotFound.Errorf("there is no %.10s %.100s: GET /openapi.json lists what there is", r.Method, r.URL.Path))
 	}))
 	document := sync.OnceValues(t.api.OpenAPI().MarshalJSON)
@@ -107,7 +110,7 @@ func schemaName(t reflect.Type, hint string) string {
 }
 
 // Plain registers a plain http.Handler, for a route that is not part of the OpenAPI document, such as a file of the web
-// page. A GET needs no token. The pattern has the syntax of http.ServeMux.
+// UI. A GET or HEAD without a body needs no token, but other requests do. The pattern has the syntax of http.ServeMux.
 func (t *Table) Plain(pattern string, h http.Handler) {
 	auth := t.auth.forRoute(RightLook)
 	t.mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
@@ -145,7 +148,9 @@ func Add[In, Out any](t *Table, right Right, route, summary string, f func(conte
 	huma.Register(t.api, op, func(ctx context.Context, in *In) (*Out, error) {
 		out, err := f(ctx, in)
 		if _, isAPIErr := errors.AsType[*Error](err); !isAPIErr && ctx.Err() != nil && errors.Is(err, context.Cause(ctx)) {
-			err = ErrLeft // the request was canceled, because the node is stopping or the client has disconnected
+			// The request was canceled. If the client is still connected, the cause is that the node is stopping, so respond with
+			// ErrLeft, a 503 which says that the node has left the cluster.
+			err = ErrLeft
 		}
 		return out, err
 	})
@@ -183,22 +188,22 @@ func (t *Table) newOperation(right Right, route, summary string) huma.Operation 
 		op.Security = []map[string][]string{{"token": {string(right)}}}
 	}
 	if right != RightAdmin {
-		// A body is decoded before it is validated, which can take 50 times its size in memory. So only admins get the full
-		// limit, and others twice the maximum size of a job's document.
+		// A body is decoded before it is validated, which can take 50 times its size in memory, so only admins get the full
+		// limit. The limit for other routes still leaves ample room to submit a job whose document has the maximum size.
 		op.MaxBodyBytes = 2 * DocBytesMax
 	}
 	auth := t.auth.forRoute(right)
 	op.Middlewares = huma.Middlewares{func(ctx huma.Context, next func(huma.Context)) {
 		r, w := humago.Unwrap(ctx)
-		auth.authorize(w, r, pipelineParam(ctx), func(allowed context.Context) {
-			// huma reads an oversized body up to the limit before it rejects it, so that a client that is still writing
-			// receives the response. Reject only far larger bodies up front.
+		auth.authorize(w, r, pipelineParam(ctx), func(authorizedCtx context.Context) {
+			// A client that is still writing its body may miss an early response. A body that is only somewhat too large is
+			// therefore left to huma, which reads up to the limit before it rejects it. Only far larger ones are rejected here.
 			if limit := ctx.Operation().MaxBodyBytes; limit > 0 && r.ContentLength > 2*maxBodyBytes {
 				// The 2 is the exit code with which a weir command reports this error.
 				auth.reject(w, r, Errorf(http.StatusRequestEntityTooLarge, 2, "request body is too large: at most %s are allowed", Size(limit)))
 				return
 			}
-			next(huma.WithContext(ctx, allowed))
+			next(huma.WithContext(ctx, authorizedCtx))
 		})
 	}}
 	return op

@@ -4,11 +4,11 @@ import "time"
 
 // This file defines the values that `weir peek`, `weir logs` and `weir events` receive in their response streams.
 
-// Peeked is a copy of a record that passed along an edge. A Peeked without an ID only reports, in Missed, how many
-// records passed without being captured.
+// Peeked is a copy of a record that `weir peek` has captured as it passed along an edge. A Peeked without an ID holds no
+// record. It only reports, in Missed, how many records passed without being captured.
 type Peeked struct {
 	Node   string            `json:"node"`
-	ID     string            `json:"id,omitempty"` // the record's ID in hex: its root's source, generation and sequence number, and a hash of its derivation
+	ID     string            `json:"id,omitempty"` // the record's ID in hex: its root's source, generation and sequence number, and a hash of how it descends from that root
 	Key    []byte            `json:"key,omitempty"`
 	Header map[string]string `json:"header,omitempty"`
 	Body   []byte            `json:"body,omitempty"`  // truncated to 4 KiB
@@ -26,7 +26,9 @@ type LogLine struct {
 	Missed int       `json:"missed,omitempty"` // number of preceding lines that were dropped
 }
 
-// Event describes a change in the cluster. All kinds except "health" are derived from the Raft log.
+// Event describes a change in the cluster. All kinds except "health" are derived from the Raft log. An event of kind
+// "log" reports a recovery of that log, and "secret" a change of the cluster's secret. "processor" reports that an HTTP
+// worker which registers itself has become available or has gone away.
 type Event struct {
 	Index uint64    `json:"index"`         // index of the Raft log entry
 	Time  time.Time `json:"time,omitzero"` // when the reporting node saw it; zero if that was before the node joined

@@ -8,9 +8,9 @@ type Right string
 
 // The rights, lowest first.
 const (
-	RightLook   Right = "look"   // view names and stats; needs no token
+	RightLook   Right = "look"   // see status, such as names and stats, but no data; needs no token
 	RightRead   Right = "read"   // view the contents of records, jobs and logs
-	RightSubmit Right = "submit" // submit records, jobs and runs to a pipeline
+	RightSubmit Right = "submit" // submit records and jobs, and trigger runs of a scheduled pipeline
 	RightAdmin  Right = "admin"  // change pipelines, nodes and tokens
 )
 
@@ -19,10 +19,12 @@ var Rights = []Right{RightRead, RightSubmit, RightAdmin}
 
 // Includes reports whether a client with right r also has the other right.
 func (r Right) Includes(other Right) bool {
+	// RightLook is not in Rights, so its index of -1 ranks it lowest.
 	return slices.Index(Rights, r) >= slices.Index(Rights, other)
 }
 
-// TokenEnv is the environment variable with the token secret that a client sends over TCP.
+// TokenEnv is the environment variable from which a client takes the secret of its token. Tokens apply to requests over
+// TCP, as opposed to those over the node's Unix socket.
 const TokenEnv = "WEIR_TOKEN"
 
 // NewToken is the request to create a token.

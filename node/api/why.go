@@ -3,12 +3,12 @@ package api
 // Why is the response of GET /v1/why, which `weir why` displays. It has the load on the cluster, measured for half a
 // second, and the bottleneck of each pipeline. The doc tags describe the fields in the OpenAPI document.
 type Why struct {
-	// Limits has the bottlenecks. In this file, "to limit" means to be the bottleneck.
+	// Limits has the bottlenecks. Where a doc tag says that something "limits", it means that it is the bottleneck.
 	Limits []Limit    `json:"limits" doc:"one for each pipeline"`
 	Roles  []RoleLoad `json:"roles" doc:"the roles that limit first, then the busiest"`
 	Edges  []EdgeLoad `json:"edges" doc:"in the order of the roles that they lead to"`
 	Nodes  []NodeLoad `json:"nodes" doc:"those that answered, the busiest first"`
-	Silent []string   `json:"silent,omitempty" doc:"nodes that did not answer in time"`
+	Silent []string   `json:"silent,omitempty" doc:"nodes that did not answer in time"` // unresponsive nodes
 	Dead   []string   `json:"dead_nodes,omitempty" doc:"nodes that have died and were not evicted"`
 
 	// Sick and SickDisks list the unhealthy nodes and disks.
@@ -16,7 +16,7 @@ type Why struct {
 
 	SickDisks []SickDisk `json:"sick_disks,omitempty" doc:"as in the status"`
 
-	// NoCopy has the warnings about under-replicated state.
+	// NoCopy has the warnings about state that lacks a backup replica.
 	NoCopy map[string][]string `json:"no_copy,omitempty" doc:"as in the status, by pipeline"`
 }
 
@@ -30,7 +30,8 @@ type Limit struct {
 	// Text describes the bottleneck, with measurements.
 	Text   string `json:"text" doc:"what limits, with the figures"`
 	Advice string `json:"advice,omitempty" doc:"what to do"`
-	// Lags repeats the part of Text that is about the lag of taps and about watermarks.
+	// Lags repeats the part of Text that says how far the taps are behind their input, and how far the watermarks have
+	// advanced.
 	Lags string `json:"lags,omitempty" doc:"the part of text about lags and watermarks, which the status has too"`
 }
 
@@ -45,19 +46,19 @@ const (
 	CausePaused      Cause = "paused"
 	CauseNoNode      Cause = "no-node" // a role has no available node
 	CauseSlowProgram Cause = "slow-program"
-	CauseFewHandlers Cause = "few-handlers"
+	CauseFewHandlers Cause = "few-handlers" // a role waits for its program or endpoint, with less than the default concurrency
 	CauseSlowSink    Cause = "slow-sink"
 	CauseStoreAway   Cause = "store-away" // a sink's store, or that of the dead letters, is unavailable
 	CauseSlowTap     Cause = "slow-tap"
 	CauseSkewedKey   Cause = "skewed-key"
 	CauseSlowNode    Cause = "slow-node"
-	CauseSickNode    Cause = "sick-node" // a node or its disk is unhealthy
-	CauseSlowVoter   Cause = "slow-voter"
-	CauseMemory      Cause = "memory"
-	CauseRetry       Cause = "retry"
-	CauseRate        Cause = "rate" // a role is at its rate limit
-	CauseQuarantine  Cause = "quarantine"
-	CauseBranch      Cause = "branch" // a merge or an ordered role waits for slow records upstream
+	CauseSickNode    Cause = "sick-node"  // a node or its disk is unhealthy
+	CauseSlowVoter   Cause = "slow-voter" // jobs wait for the disks of the leader or of most voters
+	CauseMemory      Cause = "memory"     // a node's memory budget for records is too small
+	CauseRetry       Cause = "retry"      // a program or endpoint has asked for a retry
+	CauseRate        Cause = "rate"       // a role is at its rate limit
+	CauseQuarantine  Cause = "quarantine" // records that were on a crashed node are being retried one at a time
+	CauseBranch      Cause = "branch"     // a merge or an ordered role waits for slow records upstream
 	CauseNetworkLoss Cause = "network-loss"
 	CauseLink        Cause = "link" // records wait for the round trip of a link
 	CauseCPU         Cause = "cpu"
@@ -85,8 +86,8 @@ type EdgeLoad struct {
 	To               string  `json:"to"`
 	PerSecond        float64 `json:"records_per_s"`
 	InflightRecords  int64   `json:"inflight_records"`
-	CreditUsed       int64   `json:"credit_used"`
-	CreditLimit      int64   `json:"credit_limit"`
+	CreditUsed       int64   `json:"credit_used"`  // records that were sent, and that no handler has taken yet
+	CreditLimit      int64   `json:"credit_limit"` // CreditUsed plus the remaining credit
 	RedeliveredTotal uint64  `json:"redelivered_total"`
 	DroppedTotal     uint64  `json:"dropped_total"`
 }

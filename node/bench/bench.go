@@ -1,9 +1,10 @@
 // Package bench provides the roles with which `weir bench` measures a pipeline: a tap (source) that generates records
-// on demand, a role that copies them, and a sink that records their latency. It also provides raw QUIC and TLS streams
-// as baselines. Programs that use weir do not need this package.
+// on demand, a role that copies them, and a sink that records their latency. As a baseline, it also measures plain QUIC
+// and TLS streams: the functions PourQUIC and PourTLS write as fast as they can to a server, Raw, which discards the
+// bytes. Programs that use weir do not need this package.
 //
-//	Tap ──> Copy ──> … ──> Sink     through nodes, like any pipeline
-//	PourQUIC, PourTLS ───> Raw      bytes over one stream, without weir
+//	Tap ──> Copy ──> … ──> Sink    through nodes, like any pipeline
+//	PourQUIC, PourTLS ───> Raw     bytes over one stream, without weir
 //
 // The package starts no process and prints nothing. Its only goroutines are those of Raw, which Raw.Run waits for.
 package bench
@@ -25,7 +26,7 @@ const (
 	// maxLatencySamples is how many latencies, of 8 bytes each, a Sink stores until they are fetched.
 	maxLatencySamples = 1 << 20
 	// minRandomDataBytes is the minimum size of the data from which NewTap slices records. It is many times the size of the
-	// largest batch, so that no record repeats within a batch.
+	// largest batch that a link sends, so that compression finds no repeated record within a batch.
 	minRandomDataBytes = 8 << 20
 )
 
@@ -37,7 +38,8 @@ func Copy() stream.Handler {
 }
 
 // Tap is a load generator. It produces records of a fixed size while a call of Run is in progress, and is idle
-// otherwise. It has one partition, and never ends by itself.
+// otherwise. It has one partition, and never ends by itself. The records come from its reader, a tapReader, which the
+// node calls on another goroutine than that of Run.
 type Tap struct {
 	data        []byte // record bodies are consecutive slices of this
 	recordBytes int

@@ -18,16 +18,17 @@ import (
 )
 
 const (
-	// rawWriteBytes and rawReadBytes are the sizes of each write and read on a raw stream. They match what weir's links
-	// use. In measurements, sizes above 64 KiB brought no further gain.
+	// rawWriteBytes and rawReadBytes are the sizes of each write and read on a raw stream, which is plain QUIC or TLS
+	// without weir's protocol. They match what weir's links use. In measurements, sizes above 64 KiB brought no further gain.
 	rawWriteBytes = 128 << 10
 	rawReadBytes  = 64 << 10
 	// rawOverheadTimeout bounds the time that a raw stream spends on anything but sending: its handshake and its shutdown.
 	rawOverheadTimeout = 5 * time.Second
 )
 
-// Raw is the server for the baseline measurements of `weir bench`, which show how fast QUIC and TLS are without weir.
-// It listens on loopback with mutual TLS 1.3, reads each stream to its end, and acknowledges it with one byte.
+// Raw is the server for the baseline measurements of `weir bench`, which show the raw speed of QUIC and TLS without weir.
+// It listens on loopback with mutual TLS 1.3, reads each stream to its end, and acknowledges it with one byte. The
+// clients, PourQUIC and PourTLS, send data to it as fast as they can and measure the throughput.
 //
 // The QUIC baseline is quic-go with its default settings (a nil Config) on a *net.UDPConn, with one connection and one
 // bidirectional stream. The TLS baseline is crypto/tls over one TCP connection.
@@ -49,16 +50,16 @@ func ListenRaw() (*Raw, error) {
 	if err != nil {
 		return nil, fmt.Errorf("listen for a raw QUIC stream: %w", err)
 	}
-	udp := &quic.Transport{Conn: socket}
-	q, err := udp.Listen(conf, nil)
+	transport := &quic.Transport{Conn: socket}
+	q, err := transport.Listen(conf, nil)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("listen for a raw QUIC stream: %w", err), socket.Close())
 	}
 	t, err := tls.Listen("tcp", "127.0.0.1:0", conf)
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("listen for a raw TLS stream: %w", err), udp.Close(), socket.Close())
+		return nil, errors.Join(fmt.Errorf("listen for a raw TLS stream: %w", err), transport.Close(), socket.Close())
 	}
-	return &Raw{udp, q, t}, nil
+	return &Raw{transport, q, t}, nil
 }
 
 // QUIC returns the address of the QUIC listener, for the client function PourQUIC.

@@ -6,13 +6,14 @@ import (
 	"strings"
 )
 
-// pipelineAlias presents the dead letters of one pipeline under another pipeline name than the one with which they are
-// stored. The zero value changes nothing.
+// pipelineAlias presents the dead letters of one pipeline under a different pipeline name than they are stored with.
+// `weir run --join` needs that, because the cluster knows the pipeline by a new name in each run, while the dead letters
+// of all runs are stored under the name in the pipeline file. The zero value changes nothing.
 type pipelineAlias struct{ stored, shown string }
 
-// Alias makes the store return and accept the dead letters of pipeline stored under the name shown, and hides those of
-// all other pipelines. It must be called directly after Open.
-func (s *Store) Alias(stored, shown string) { s.alias = pipelineAlias{stored, shown} }
+// Alias makes the Store present the pipeline storedName as shownName, both in the dead letters that it returns and in
+// those that it accepts. It hides the dead letters of all other pipelines. Alias must be called directly after Open.
+func (s *Store) Alias(storedName, shownName string) { s.alias = pipelineAlias{storedName, shownName} }
 
 // renameIfVisible replaces the pipeline name of a stored dead letter with the alias. It returns false if the dead letter
 // is hidden.
@@ -38,8 +39,8 @@ func (a pipelineAlias) toStored(letters []Letter) []Letter {
 	return letters
 }
 
-// mapCounts returns a copy of the counts, which are keyed by pipeline/role, with the alias applied.
-func (a pipelineAlias) mapCounts(stored map[string]int) map[string]int {
+// renameCounts takes the numbers of dead letters by "pipeline/role", and returns a copy with the alias applied.
+func (a pipelineAlias) renameCounts(stored map[string]int) map[string]int {
 	if a.shown == "" {
 		return maps.Clone(stored)
 	}

@@ -5,8 +5,8 @@
 // record of the same role is one dead letter, however often the role fails on it. Only the disk bounds the number of
 // dead letters, and the limits of a record bound the size of each.
 //
-// The package starts no goroutines except those of bbolt's batched transactions, which exit with the calls that started
-// them.
+// The package runs nothing in the background. bbolt starts goroutines to batch transactions, but they exit when the
+// calls that started them return.
 package dead
 
 import (
@@ -38,7 +38,7 @@ type Letter struct {
 	Node     string            `json:"node"`             // the node that made the record a dead letter
 	Keeper   string            `json:"keeper,omitempty"` // the node whose disk stores the dead letter
 	From     string            `json:"from,omitempty"`   // the upstream role
-	Port     string            `json:"port,omitempty"`   // set if Role emitted the record on this port, which has no edge
+	Port     string            `json:"port,omitempty"`   // set if the record is an output of Role that had nowhere to go, because this port has no edge
 	Attempts int               `json:"attempts"`
 	Reason   string            `json:"reason"`
 	Stderr   string            `json:"stderr,omitempty"` // the end of the program's stderr
@@ -51,8 +51,9 @@ type Letter struct {
 	Fork string `json:"fork,omitempty"`
 	// Trail is the sequence path of such a record.
 	Trail []byte `json:"trail,omitempty"`
-	// Part marks an entry that is not a dead letter, but another branch's result. The merge stores it, so that a replay
-	// of the failed branch can complete the merge. Parts are neither listed nor counted. See stream.Letter.
+	// Part marks an entry that has not failed itself. When one branch of a fork fails, the merge stores the results of the
+	// other branches, its parts, here. A replay of the failed branch can then complete the merge. Parts are neither listed
+	// nor counted as dead letters.
 	Part bool `json:"part,omitempty"`
 }
 
@@ -70,7 +71,7 @@ func (l Letter) Of() string { return l.Pipeline + "/" + l.Role }
 type Filter struct {
 	Name   string `json:"name,omitempty"`   // PIPELINE, or PIPELINE/ROLE
 	Prefix string `json:"prefix,omitempty"` // a prefix of the dead letter's ID
-	Record string `json:"record,omitempty"` // a prefix of the record's ID; a short one selects all records of a source
+	Record string `json:"record,omitempty"` // a prefix of the record's ID, which starts with the ID of the partition that it comes from
 	Limit  int    `json:"limit,omitempty"`  // return only this many, the newest; 0 means no limit
 
 	BeforeMS int64 `json:"before_ms,omitempty"` // only those older than this Unix time in milliseconds; 0 means no limit
@@ -88,8 +89,8 @@ var ErrNone = errors.New("there is no such dead letter: it was replayed or dropp
 // ErrDamaged is returned when the data on disk is corrupt.
 var ErrDamaged = errors.New("the file is damaged")
 
-// preferredID returns the preferred ID of a dead letter. If a different record already has it, the following numbers are
-// tried.
+// preferredID derives a dead letter's ID from its pipeline, role and record. The ID is only preferred, because the hash
+// may collide with that of another dead letter. The Store then tries the following numbers.
 func (l *Letter) preferredID() uint64 {
 	h := sha256.Sum256([]byte(l.Pipeline + "\x00" + l.Role + "\x00" + l.Record))
 	return binary.BigEndian.Uint64(h[:])
@@ -123,27 +124,27 @@ func (l *Letter) truncateTexts() {
 
 // Encode serializes the content as one JSON line with the key and headers, followed by the raw body.
 func (c Content) Encode() []byte {
-	head := [][]byte{c.Key} // as bytes, because JSON strings would replace invalid UTF-8
+	keyAndHeaders := [][]byte{c.Key} // as bytes, because JSON strings would replace invalid UTF-8
 	for name, value := range c.Header {
-		head = append(head, []byte(name), []byte(value))
+		keyAndHeaders = append(keyAndHeaders, []byte(name), []byte(value))
 	}
-	b, _ := json.Marshal(head) // encoding byte slices cannot fail
+	b, _ := json.Marshal(keyAndHeaders) // encoding byte slices cannot fail
 	return append(append(b, '\n'), c.Body...)
 }
 
 // Decode parses the result of Encode. The returned body points into b.
 func Decode(b []byte) (Content, error) {
 	line, body, ok := bytes.Cut(b, []byte{'\n'})
-	var head [][]byte
-	if err := json.Unmarshal(line, &head); err != nil || !ok || len(head)%2 == 0 {
+	var keyAndHeaders [][]byte
+	if err := json.Unmarshal(line, &keyAndHeaders); err != nil || !ok || len(keyAndHeaders)%2 == 0 {
 		return Content{}, fmt.Errorf("%w: a record", ErrDamaged)
 	}
-	c := Content{Key: head[0], Body: body}
-	for i := 1; i < len(head); i += 2 {
+	c := Content{Key: keyAndHeaders[0], Body: body}
+	for i := 1; i < len(keyAndHeaders); i += 2 {
 		if c.Header == nil {
 			c.Header = make(map[string]string)
 		}
-		c.Header[string(head[i])] = string(head[i+1])
+		c.Header[string(keyAndHeaders[i])] = string(keyAndHeaders[i+1])
 	}
 	return c, nil
 }

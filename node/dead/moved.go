@@ -8,25 +8,27 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// A node can hand its dead letters over to another node's store. The original store then retains the metadata of the
-// newest ones, without their records. After a restart, the node loads its newest dead letters, so that its roles
-// recognize redelivered records that have already become dead letters.
+// A record may be redelivered after it has become a dead letter, and should not be tried again then. A role therefore
+// remembers its most recent dead letters, and after a restart it loads them from the node's Store (Store.Newest).
+//
+// That must still work if the node has moved its dead letters to another node's store. The original store therefore
+// retains the metadata of the newest moved dead letters, without their records.
 
-// maxMovedEntries is how many moved dead letters a store retains, which is as many as the inlet of a role tracks.
+// maxMovedEntries is how many moved dead letters a store retains. A role remembers no more dead letters than this.
 const maxMovedEntries = 4096
 
 // bucketMoved maps a dead letter's time and ID (see timeKey) to its metadata as JSON. It is created on first use, and
 // older releases ignore it.
 var bucketMoved = []byte("moved")
 
-// Moved deletes dead letters that another store has taken over. Unlike Drop, it keeps their metadata, so that Newest
-// still lists them.
+// Moved reports to the store that another one has taken over these dead letters. It deletes their records, but keeps
+// their metadata, so that Store.Newest still lists them.
 func (s *Store) Moved(letters []Letter) error {
 	ids := make([]string, len(letters))
 	for i, l := range letters {
 		ids[i] = l.ID
 	}
-	// The store may show a pipeline under an alias. toStored restores the name under which its dead letters are stored.
+	// Callers may know a pipeline under another name than the one in the store. toStored translates it back.
 	_, err := s.deleteLetters(ids, func(tx *bbolt.Tx) error { return recordMoved(tx, s.alias.toStored(letters)) })
 	return err
 }
@@ -38,6 +40,7 @@ func recordMoved(tx *bbolt.Tx, letters []Letter) error {
 		return err
 	}
 	for _, l := range letters {
+		// Only what identifies the dead letter is needed, so omit the fields that may be large.
 		l.Stderr = ""
 		l.Key = ""
 		l.Header = nil
@@ -57,8 +60,8 @@ func recordMoved(tx *bbolt.Tx, letters []Letter) error {
 	return err
 }
 
-// forEachMoved calls visit for each moved dead letter, except those that were retired (replayed or dropped) or are
-// stored here again.
+// forEachMoved calls visit for each moved dead letter. It skips those that have since been stored here again, and the
+// retired ones, which a user has replayed or dropped.
 func forEachMoved(tx *bbolt.Tx, visit func(Letter)) error {
 	moved := tx.Bucket(bucketMoved)
 	if moved == nil {

@@ -7,8 +7,9 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// A dead letter is retired once it has been replayed or dropped. The store remembers its ID, so that it does not
-// reappear: another node may have a copy, and the same record may fail once more.
+// A dead letter is retired once it has been replayed or dropped. The store remembers its ID, and does not store a dead
+// letter with that ID again. Otherwise it could reappear, either from another node that has a copy, or because the same
+// record is redelivered and fails once more.
 
 // maxRetiredIDs is how many retired IDs a store keeps. They take about 100 MiB of its file.
 const maxRetiredIDs = 1 << 20
@@ -19,14 +20,15 @@ var (
 	bucketRetiredOrder = []byte("retired-order") // big-endian sequence number -> ID
 )
 
-// Retire deletes dead letters, prevents them from being stored again, and returns how many of them existed. It accepts
-// the IDs of dead letters that only other stores have.
+// Retire deletes dead letters, prevents them from being stored again, and returns how many of them existed. ids may
+// include dead letters that only other stores have, and those are marked as retired too. All of this happens in one
+// transaction.
 func (s *Store) Retire(ids ...string) (int, error) {
-	return s.deleteLetters(ids, func(tx *bbolt.Tx) error { return recordRetired(tx, ids, maxRetiredIDs) })
+	return s.deleteLetters(ids, func(tx *bbolt.Tx) error { return addRetiredIDs(tx, ids, maxRetiredIDs) })
 }
 
-// recordRetired adds ids to the retired set, and evicts the oldest IDs beyond limit.
-func recordRetired(tx *bbolt.Tx, ids []string, limit uint64) error {
+// addRetiredIDs adds ids to the retired set, and evicts the oldest IDs beyond limit.
+func addRetiredIDs(tx *bbolt.Tx, ids []string, limit uint64) error {
 	set, err := tx.CreateBucketIfNotExists(bucketRetired)
 	if err != nil {
 		return err

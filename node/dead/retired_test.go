@@ -35,6 +35,6 @@ func TestRetire(t *testing.T) {
 		if again != id || err != nil || len(held) != want || s.Counts()["p/r"] != want || !slices.Equal(retired, []string{id, "elsewhere"}[want:]) {
 			t.Errorf("put again as %s, %v: the store has %v, and has retired %v", again, err, held, retired)
 		}
-		must(s.db.Update(func(tx *bbolt.Tx) error { return recordRetired(tx, []string{"newer"}, 2) }))
+		must(s.db.Update(func(tx *bbolt.Tx) error { return addRetiredIDs(tx, []string{"newer"}, 2) }))
 	}
 }

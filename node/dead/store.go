@@ -31,7 +31,8 @@ const (
 	groupCommitDelay = time.Millisecond
 )
 
-// The buckets of the file. The values in bucketLetters and bucketRecords start with a checksum.
+// The buckets of the file. A dead letter is stored in two pieces: its metadata is a Letter, and the key, headers and body
+// of the record that failed are a Content. The values in bucketLetters and bucketRecords start with a checksum.
 var (
 	bucketLetters = []byte("letters") // ID -> Letter as JSON
 	bucketRecords = []byte("records") // ID -> Content
@@ -55,8 +56,10 @@ var ErrGone = errors.New("was removed or replaced while its node ran: put it bac
 // concurrent use.
 type Store struct {
 	db       *bbolt.DB
-	fileInfo os.FileInfo   // identifies the open file, to detect its removal
-	alias    pipelineAlias // optional; translates between the pipeline name in the file and the one that callers see
+	fileInfo os.FileInfo // identifies the open file, to detect its removal
+	// alias is optional, and lets a later run find its dead letters although its pipeline has another name. If it is set,
+	// callers see only the dead letters of one pipeline, under the name that they use. Those of others are invisible.
+	alias pipelineAlias
 
 	mu     sync.Mutex
 	counts map[string]int // number of dead letters by pipeline/role; protected by mu
@@ -138,10 +141,11 @@ func (s *Store) loadCounts() error {
 		}
 		return tx.Bucket(bucketLetters).ForEach(func(id, _ []byte) error {
 			l, err := readLetter(tx, id)
-			// The store also holds parts. When one branch of a fork fails, the merge stores the other branches' results here, so
-			// that a replay can complete. An entry with Part set is such a result, and is not counted as a dead letter.
+			// Not every entry is a dead letter. When one branch of a fork fails, the merge stores the outputs of the other
+			// branches here, so that it has all its parts when the failed record is replayed. These entries have Part set, and
+			// are not counted.
 			if !l.Part {
-				s.counts[l.Of()]++ // Of returns pipeline/role
+				s.counts[l.Of()]++ // Of returns the name of the role that failed, as pipeline/role
 			}
 			return err
 		})
@@ -151,8 +155,10 @@ func (s *Store) loadCounts() error {
 // Close closes the file.
 func (s *Store) Close() error { return s.db.Close() }
 
-// Put stores a dead letter, unless the same record already has one or its ID is retired. An ID is retired once its dead
-// letter has been replayed or dropped. Put returns the ID once the dead letter is durable in the file at the store's
+// Put stores a dead letter, unless the same record already has one or its ID is retired. The store remembers the IDs of
+// replayed and dropped dead letters as retired, so that they do not reappear if the record fails once more.
+//
+// Put returns the ID once the dead letter is durable. It fails with ErrGone if the file is no longer at the store's
 // path. A failed Put may be retried.
 func (s *Store) Put(l Letter, c Content) (id string, err error) {
 	ids, err := s.PutAll([]Letter{l}, []Content{c})
@@ -212,7 +218,7 @@ func assignID(tx *bbolt.Tx, l *Letter) (id string, isNew bool, err error) {
 	for n := l.preferredID(); ; n++ { // ends soon, because hash collisions are rare
 		id = formatID(n)
 		switch other, err := readLetter(tx, []byte(id)); {
-		case errors.Is(err, ErrNone):
+		case errors.Is(err, ErrNone): // no dead letter has this ID
 			return id, !isRetired(tx, id), nil
 		case err != nil:
 			return id, false, err
@@ -238,7 +244,7 @@ func (s *Store) List(f Filter) (letters []Letter, more int, err error) {
 // store.
 func (s *Store) Each(f Filter, visit func(Letter)) error {
 	return s.db.View(func(tx *bbolt.Tx) error {
-		if len(f.Prefix) == idDigits { // a complete ID needs no scan
+		if len(f.Prefix) == idDigits { // f.Prefix is a prefix of the ID, and a complete ID needs no scan
 			l, err := readLetter(tx, []byte(f.Prefix))
 			if errors.Is(err, ErrNone) {
 				return nil
@@ -261,8 +267,8 @@ func (s *Store) Each(f Filter, visit func(Letter)) error {
 	})
 }
 
-// Newest returns the n newest dead letters, newest first. It includes those that were handed over to another store, of
-// which this store retains the metadata.
+// Newest returns the n newest dead letters, newest first. A node can move its dead letters to the store of another node,
+// in which case this store retains their metadata. Newest includes those moved dead letters.
 func (s *Store) Newest(n int) (letters []Letter, err error) {
 	err = s.db.View(func(tx *bbolt.Tx) error {
 		cursor := tx.Bucket(bucketTimes).Cursor()
@@ -304,16 +310,17 @@ func (s *Store) Get(id string) (l Letter, c Content, err error) {
 	return l, c, err
 }
 
-// Drop deletes dead letters, and returns how many of them existed.
+// Drop deletes dead letters without retiring their IDs, and returns how many of them existed. Entries with Part set are
+// deleted too, but not counted.
 func (s *Store) Drop(ids ...string) (int, error) {
 	return s.deleteLetters(ids, func(*bbolt.Tx) error { return nil })
 }
 
 // deleteLetters implements Drop, and also calls inSameTx within its transaction.
 func (s *Store) deleteLetters(ids []string, inSameTx func(*bbolt.Tx) error) (int, error) {
-	var deletedRoles []string
+	var rolesOfDeleted []string
 	err := s.db.Batch(func(tx *bbolt.Tx) error {
-		deletedRoles = deletedRoles[:0]
+		rolesOfDeleted = rolesOfDeleted[:0]
 		for _, id := range ids {
 			l, err := readLetter(tx, []byte(id))
 			if errors.Is(err, ErrNone) {
@@ -328,7 +335,7 @@ func (s *Store) deleteLetters(ids []string, inSameTx func(*bbolt.Tx) error) (int
 				return err
 			}
 			if !l.Part {
-				deletedRoles = append(deletedRoles, l.Of())
+				rolesOfDeleted = append(rolesOfDeleted, l.Of())
 			}
 		}
 		return inSameTx(tx)
@@ -336,17 +343,17 @@ func (s *Store) deleteLetters(ids []string, inSameTx func(*bbolt.Tx) error) (int
 	if err != nil {
 		return 0, err
 	}
-	for _, role := range deletedRoles {
+	for _, role := range rolesOfDeleted {
 		s.adjustCount(role, -1)
 	}
-	return len(deletedRoles), nil
+	return len(rolesOfDeleted), nil
 }
 
 // Counts returns the number of dead letters by pipeline/role.
 func (s *Store) Counts() map[string]int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.alias.mapCounts(s.counts)
+	return s.alias.renameCounts(s.counts)
 }
 
 func (s *Store) adjustCount(role string, n int) {
@@ -361,7 +368,7 @@ func timeKey(l *Letter) []byte {
 	return append(binary.BigEndian.AppendUint64(nil, uint64(l.TimeMS)), l.ID...)
 }
 
-// readLetter returns the metadata of a dead letter, or ErrNone.
+// readLetter returns the metadata of a dead letter, or ErrNone if there is none with that ID.
 func readLetter(tx *bbolt.Tx, id []byte) (l Letter, err error) {
 	value := tx.Bucket(bucketLetters).Get(id)
 	if value == nil {

@@ -7,10 +7,13 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// Ticket is the record ID that a replay has assigned to a dead letter. A replay sends dead letters into the pipeline
-// again, and numbers them as a tap would: by a source ID, a generation, and a sequence number. If the replay is
-// interrupted, the next one reuses the ID, so that sinks can deduplicate the record. A ticket is never sent to another
-// node's Store, and is deleted with its dead letter.
+// Ticket is the record ID under which a dead letter is replayed, that is, sent into the pipeline again. It is distinct
+// from the dead letter's own ID, the string that is its key in the Store.
+//
+// A replay numbers its records as a tap does: Source and Gen correspond to a tap's partition and generation, and Seq is
+// the sequence number. The ticket is stored with the dead letter. If a replay is interrupted, the next one therefore
+// sends the same record ID, and sinks can drop the duplicate. A ticket is deleted with its dead letter, and is not
+// copied when the dead letter moves to another node.
 type Ticket struct {
 	Source uint64 `json:"source"`
 	Gen    uint64 `json:"gen"`
@@ -23,11 +26,11 @@ type letterWithTicket struct {
 	Ticket Ticket `json:"ticket"`
 }
 
-// Issue assigns consecutive tickets, starting with first, to the dead letters with the given ids, and returns once they
-// are durable. The sequence number for a dead letter that no longer exists is left unused.
-func (s *Store) Issue(first Ticket, ids []string) error {
+// Issue assigns tickets with consecutive sequence numbers, starting with first, to the dead letters in letterIDs. It
+// returns once the tickets are durable. The sequence number for a dead letter that no longer exists is left unused.
+func (s *Store) Issue(first Ticket, letterIDs []string) error {
 	return s.db.Update(func(tx *bbolt.Tx) error {
-		for i, id := range ids {
+		for i, id := range letterIDs {
 			l, err := readLetter(tx, []byte(id))
 			if errors.Is(err, ErrNone) { // the dead letter no longer exists
 				continue

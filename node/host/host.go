@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// maxProcesses limits how many of a node's processes are inspected, since a program may fork without limit.
+	// maxProcesses limits how many descendants of this process are inspected, since a program may fork without limit.
 	maxProcesses = 1024
 	// minIdleFraction is the fraction of its time that a machine must be idle to count as having spare CPU.
 	minIdleFraction = 0.15
@@ -31,16 +31,16 @@ func Machine(dir string) api.Host {
 	if disk := new(unix.Statfs_t); unix.Statfs(dir, disk) == nil {
 		h.DiskBytes, h.DiskFreeBytes = disk.Blocks*uint64(disk.Bsize), disk.Bavail*uint64(disk.Bsize)
 	}
-	addSystemStats(&h)
+	addSystemStats(&h) // uptime, load average, memory and network traffic; on Linux only
 	return h
 }
 
 // Processes returns this process, followed by its descendants.
 func Processes() []api.Process { return listProcesses() }
 
-// MeasureCPU samples CPU usage for d, or longer on a busy machine. used is the average number of CPUs that this
-// process and its programs used meanwhile. saturated reports that they cannot get more, because the machine has no
-// spare CPU or their container's quota is exhausted.
+// MeasureCPU samples CPU usage for d. On a busy machine it may wake up late, and then measures over the longer period.
+// used is the average number of CPUs that this process and its programs used meanwhile. saturated reports that they
+// cannot get more, because the machine has no spare CPU or their container's quota is exhausted.
 func MeasureCPU(d time.Duration) (used float64, saturated bool) {
 	startedAt, cpuBefore := time.Now(), processTreeCPUSeconds()
 	busy, idle := machineCPUSeconds()
@@ -48,6 +48,8 @@ func MeasureCPU(d time.Duration) (used float64, saturated bool) {
 	elapsed := time.Since(startedAt)
 	used = max(processTreeCPUSeconds()-cpuBefore, 0) / elapsed.Seconds()
 	busyNow, idleNow := machineCPUSeconds()
-	quota := float64(platform.WorkerCount()) // the number of CPUs that may be used, which the Go runtime derives from the cgroup
+	// WorkerCount is the number of goroutines that can usefully run in parallel. It is based on GOMAXPROCS, which the Go
+	// runtime derives from the cgroup's CPU quota.
+	quota := float64(platform.WorkerCount())
 	return used, idleNow-idle < minIdleFraction*(busyNow-busy+idleNow-idle) || used > (1-minIdleFraction)*quota
 }

@@ -85,7 +85,7 @@ func readProcessTree() (all []procfs.ProcStat) {
 // childPIDs returns the children of p. Linux lists them separately for each thread.
 func childPIDs(p procfs.ProcStat) (pids []int) {
 	if p.NumThreads == 1 {
-		return platform.ChildPIDs(p.PID, p.PID)
+		return platform.ChildPIDs(p.PID, p.PID) // The ID of the main thread equals the PID.
 	}
 	threads, _ := procfs.AllThreads(p.PID) // fails only if the process has exited
 	for _, thread := range threads {
@@ -98,6 +98,7 @@ func childPIDs(p procfs.ProcStat) (pids []int) {
 // exited.
 func processTreeCPUSeconds() (seconds float64) {
 	for _, p := range readProcessTree() {
+		// CUTime and CSTime are the user and system time of the children that have exited and that p has waited for.
 		seconds += p.CPUTime() + float64(p.CUTime+p.CSTime)/clockTicksPerSecond
 	}
 	return seconds

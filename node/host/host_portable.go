@@ -11,17 +11,19 @@ import (
 	"weir/node/api"
 )
 
-// addSystemStats does nothing, because POSIX has no interface for uptime, load average, memory or network traffic.
+// addSystemStats does nothing, because POSIX has no interface for uptime, load average, memory or network traffic. This
+// file collects a machine's statistics on systems other than Linux. The build tag portable lets tests run it on Linux too.
 func addSystemStats(*api.Host) {}
 
 // machineCPUSeconds returns zeros, because there is no portable source for the busy and idle time of the CPUs.
 func machineCPUSeconds() (busy, idle float64) { return 0, 0 }
 
-// listProcesses implements Processes with ps. It walks the process tree breadth first, up to maxProcesses.
+// listProcesses returns this process, followed by its descendants in breadth-first order. It stops at maxProcesses,
+// because a program may fork without limit.
 func listProcesses() (all []api.Process) {
 	var queue []platform.Process
 	children := make(map[int][]platform.Process)
-	for _, p := range platform.Processes() {
+	for _, p := range platform.Processes() { // runs ps, to list all processes of the machine
 		if p.PID == os.Getpid() {
 			queue = append(queue, p)
 		} else {

@@ -7,7 +7,8 @@ import "weir/internal/jobs"
 const (
 	// HeaderJob is the header that holds the ID of the job to which a record belongs.
 	HeaderJob = jobs.HeaderJob
-	// WriteBytes is the recommended batch size for the Sink: the number of bytes of results in one Write.
+	// WriteBytes is the recommended batch size, in bytes, for one call of Sink.Write. That many bytes of results fit into
+	// one entry of the Raft log.
 	WriteBytes = jobs.WriteBytes
 )
 
@@ -18,8 +19,9 @@ type (
 	// Sink is a stream.Sink that commits each JSON value in a record as a result of the record's job. As with Tap, use the
 	// zero value.
 	Sink = jobs.Sink
-	// Log is the cluster's Raft log. It has three methods of consensus.Consensus: State, Propose, and Moved, which signals
-	// the next change of the state.
+	// Log is the interface to the cluster's Raft log, in which jobs are stored. Its method State returns the replicated
+	// state, Propose appends a command, and Moved notifies the caller of the next change of that state.
+	// consensus.Consensus implements it.
 	Log = jobs.Log
 	// Hands is a tracker of the jobs that are in progress on a node. Its method Handler wraps a role's handler to track
 	// that role's jobs, and All lists them as Work values.
@@ -30,11 +32,13 @@ type (
 )
 
 var (
-	// NumberOf returns the number of a record's job, or 0 if the record belongs to no job.
+	// NumberOf returns the sequence number of a record's job, or 0 if the record belongs to no job. Unlike the job's ID,
+	// the number is new for each attempt to run the job.
 	NumberOf = jobs.NumberOf
-	// Stamp returns a function that builds the headers of a role's outputs. That function copies the job's headers from the
-	// input, and adds the role's timing for the job.
+	// Stamp returns a function that adds job headers to each output of a role. That function copies the headers that
+	// identify the job from the input record, and adds one that says when the role started on it and how long it took.
 	Stamp = jobs.JobHeaderHook
-	// Failed wraps a function that stores dead letters, so that it also records the failure of their jobs.
+	// Failed wraps a function that stores dead letters. When a record of a job becomes a dead letter, the returned
+	// function also marks that job as failed in the Raft log.
 	Failed = jobs.WithJobFailures
 )

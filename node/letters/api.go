@@ -37,11 +37,12 @@ type selectionParams struct {
 	IDs       []string `query:"id,explode" doc:"only the letters whose ids begin so; may be repeated"`
 }
 
-// toPick converts the parameters to an api.Pick, which selects dead letters by ID, or by pipeline and role.
-func (s selectionParams) toPick() api.Pick { return api.Pick{IDs: s.IDs, Name: s.Name()} }
+// toFilter converts the parameters to an api.Pick, the filter that selects dead letters by ID, or by pipeline and role.
+func (s selectionParams) toFilter() api.Pick { return api.Pick{IDs: s.IDs, Name: s.Name()} }
 
-// Routes adds the dead-letter endpoints of the HTTP API to t. Any node can serve them: it forwards each request to the
-// owners, which are the nodes that store the dead letters, and combines their responses.
+// Routes adds the dead-letter endpoints of the HTTP API to t, each with the permission that a client needs (RightRead or
+// RightAdmin). Any node can serve them: it forwards each request to the owners, which are the nodes that store the dead
+// letters, and combines their responses.
 func (ls *Letters) Routes(t *api.Table) {
 	api.Add(t, api.RightRead, "GET /v1/dead", "List dead letters", func(ctx context.Context, in *struct {
 		api.Place
@@ -56,7 +57,7 @@ func (ls *Letters) Routes(t *api.Table) {
 		return api.Reply(ls.Show(ctx, api.Pick{IDs: []string{in.ID}, Name: in.Name()}))
 	})
 	api.Add(t, api.RightAdmin, "DELETE /v1/dead", "Drop dead letters", func(ctx context.Context, in *selectionParams) (*api.Answer[api.Dropped], error) {
-		return api.Reply(ls.Drop(ctx, in.toPick()))
+		return api.Reply(ls.Drop(ctx, in.toFilter()))
 	})
 	api.AddStream(t, api.RightAdmin, "POST /v1/dead/replay", "Replay dead letters",
 		func(ctx context.Context, in *struct {
@@ -64,7 +65,7 @@ func (ls *Letters) Routes(t *api.Table) {
 			IDs      []string `query:"id,explode" doc:"only the letters whose ids begin so; may be repeated"`
 			BeforeMS int64    `query:"before_ms" minimum:"0" doc:"without id: only the letters that are older than this time, in Unix milliseconds"`
 		}, send func(...api.Replayed) error) error {
-			return ls.replayBefore(ctx, selectionParams{in.Place, in.IDs}.toPick(), in.BeforeMS, send)
+			return ls.replayBefore(ctx, selectionParams{in.Place, in.IDs}.toFilter(), in.BeforeMS, send)
 		})
 }
 
@@ -102,15 +103,19 @@ func (ls *Letters) List(ctx context.Context, p api.Pick) (api.Letters, error) {
 // respond, including those outside the roster.
 func (ls *Letters) listOnAllNodes(ctx context.Context, f dead.Filter) (lists map[topology.NodeID]listResponse, unreachable []topology.NodeID) {
 	s := ls.State()
-	// Each response also names, in Absent, the nodes outside the roster that may store dead letters.
+	// Send the request to all nodes in the roster. A node that has left the roster may still have dead letters on its disk,
+	// and each response lists the nodes of that kind that its sender knows of (Absent).
 	lists, unreachable = peers.AskAll[listResponse](ctx, ls.Peers, ls.Peers.Roster(), "dead/list", f, requestTimeout)
 	for _, l := range lists {
 		unreachable = append(unreachable, l.Absent...)
 	}
+	// A node that did not respond matters only if it could have dead letters.
 	unreachable = slices.DeleteFunc(unreachable, func(id topology.NodeID) bool {
 		_, responded := lists[id]
-		node, admitted := s.Node(id)
-		diskless := admitted && !node.Disk && s.Rules > 0          // Release 0.1.0, with feature version (Rules) 0, does not report whether it has a disk.
+		node, inRoster := s.Node(id)
+		// Trust Disk only if the cluster's feature version (Rules) is above 0. At version 0 a node may run release 0.1.0, which
+		// does not report whether it has a disk.
+		diskless := inRoster && !node.Disk && s.Rules > 0
 		storesNone := node.Ephemeral() && !ls.Keeps(id)            // Keeps reports whether the node has announced that it stores dead letters.
 		return responded || diskless || storesNone || s.GaveUp(id) // GaveUp: the node was declared lost
 	})
@@ -161,14 +166,15 @@ func (ls *Letters) Drop(ctx context.Context, p api.Pick) (out api.Dropped, err e
 // findOwners returns the nodes that store the dead letters which p selects, each with the IDs that it stores. If p
 // selects by name instead of by ID, the ID lists are nil.
 func (ls *Letters) findOwners(ctx context.Context, p api.Pick) (owners map[topology.NodeID][]string, unreachable []string, err error) {
-	// When one branch of a fork fails, the merge stores the outputs of the other branches. Move those and the dead letter to
-	// one node, so that they are dropped or replayed together.
+	// When a record fails in one branch of a fork, the merge stores the outputs of the other branches like dead letters,
+	// possibly on another node. They must be dropped or replayed together with the dead letter, so collectForks first moves
+	// them all to one node.
 	ls.collectForks(ctx, p.Name)
 	if len(p.IDs) > 0 {
 		owners, err = ls.resolveIDs(ctx, p)
 		return owners, nil, err
 	}
-	lists, missing := ls.listOnAllNodes(ctx, dead.Filter{Name: p.Name, Limit: 1})
+	lists, unresponsive := ls.listOnAllNodes(ctx, dead.Filter{Name: p.Name, Limit: 1})
 	owners = make(map[topology.NodeID][]string)
 	for id, l := range lists {
 		if len(l.Letters) > 0 {
@@ -178,7 +184,7 @@ func (ls *Letters) findOwners(ctx context.Context, p api.Pick) (owners map[topol
 	if len(owners) == 0 && p.Name != "" {
 		err = names.Check(ls.State(), p.Name)
 	}
-	return owners, nodeNames(missing), err
+	return owners, nodeNames(unresponsive), err
 }
 
 // resolveIDs expands the ID prefixes in p to full IDs, and returns them by the node that stores them.
@@ -210,7 +216,7 @@ func (ls *Letters) resolveIDs(ctx context.Context, p api.Pick) (map[topology.Nod
 			return nil, api.NotFound.Errorf("there is no dead letter %s: it was replayed or dropped, or never was", prefix)
 		case len(ids) > 1:
 			shown := strings.Join(ids[:min(len(ids), maxAmbiguousIDs)], ", ")
-			return nil, api.Misplaced.Errorf("%s begins several dead letters: %s", prefix, shown)
+			return nil, api.Misplaced.Errorf("%s begins several dead letters: %s", prefix, shown) // Misplaced gives HTTP status 409.
 		}
 		for _, node := range nodesByID[ids[0]] { // Two nodes may store the same dead letter.
 			if !slices.Contains(owners[node], ids[0]) {
@@ -228,7 +234,8 @@ func nodeNames(ids []topology.NodeID) (names []string) {
 	return names
 }
 
-// Of returns the number of dead letters, across the cluster, among the records of one generation of a source.
+// Of counts the dead letters in the cluster whose records have the same source and generation as id. The other fields of
+// id are ignored.
 func (ls *Letters) Of(ctx context.Context, id stream.ID) (count int) {
 	lists, _ := ls.listOnAllNodes(ctx, dead.Filter{Record: sourcePrefix(id.Source, id.Gen), Limit: 1})
 	for _, l := range lists {
@@ -259,9 +266,10 @@ func (ls *Letters) replayBefore(ctx context.Context, p api.Pick, beforeMS int64,
 		out := api.Replayed{Silent: slices.Clone(unreachable)}
 		for _, owner := range slices.Sorted(maps.Keys(progress)) {
 			r := progress[owner]
-			// Letters counts the replayed dead letters, Again those that failed once more, and Of all that are to be replayed. Notes
-			// says why some were not replayed, and Partial that a node stopped or failed during the replay.
+			// Sum up how many dead letters were replayed (Letters), how many of those failed again (Again), and how many there are to
+			// replay in all (Of).
 			out.Letters, out.Again, out.Of = out.Letters+r.Letters, out.Again+r.Again, out.Of+r.Of
+			// Notes says why some were not replayed. Partial is set if a node stopped or failed during the replay.
 			out.Notes, out.Partial = append(out.Notes, r.Notes...), out.Partial || r.Partial
 		}
 		return out

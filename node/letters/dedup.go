@@ -22,23 +22,26 @@ import (
 //
 // A copy is only ever deleted in favor of one on a lower node ID, so the last copy survives. Nodes compare when dead
 // letters are added or removed, when the roster changes, and before a replay. In one round, a node sends the IDs that
-// need comparing to every other node with a disk. A node replays nothing until all nodes with a disk in its roster have
-// responded. Only a majority can change the roster, so of two nodes that cannot reach each other, at most one replays.
+// need comparing to every other node with a disk.
+//
+// A node replays nothing until all nodes with a disk in its roster have responded. If two nodes cannot reach each other,
+// one can therefore replay only after the other was removed from the roster. That takes a majority of the voters, which
+// at most one of the two can reach, so they never both replay.
 //
 // A node that is ephemeral or leaving moves its dead letters to another node. That is called a handover.
 
 const (
 	// maxCompareIDs limits the IDs in one request.
 	maxCompareIDs = 4096
-	// minCompareInterval is the minimum time between two rounds of Run. compareRetryDelay is the time after a round in
-	// which a node did not respond.
+	// minCompareInterval is the minimum time between two rounds of Run. compareRetryDelay is how long to wait before
+	// repeating a round in which a node did not respond.
 	minCompareInterval, compareRetryDelay = 100 * time.Millisecond, time.Second
 	// briefCompareTimeout is how long a user's request, such as one to list dead letters, waits for a round. It is a third
 	// of that request's own timeout.
 	briefCompareTimeout = requestTimeout / 3
-	// agreementTimeout is how long a replay waits for another node to respond or to be removed from the roster, which
+	// replayCompareTimeout is how long a replay waits for another node to respond or to be removed from the roster, which
 	// takes a few seconds for a dead node.
-	agreementTimeout = 10 * time.Second
+	replayCompareTimeout = 10 * time.Second
 )
 
 // inventory says which of some dead letter IDs a node stores or has retired. It is both the request and the response
@@ -48,12 +51,13 @@ type inventory struct {
 	Held      []string        `json:"held,omitempty"` // the IDs that the node stores
 	Retired   []string        `json:"retired,omitempty"`
 	Replaying []string        `json:"replaying,omitempty"` // only in a response
-	// Stamp counts the node's handovers so far. An inventory from before a handover lists copies that the node no longer
-	// has, so the receiver of the handover must not delete its own in favor of them.
+	// Stamp is the sequence number of the node's latest handover when it made the inventory. If a handover has followed,
+	// the inventory lists copies that the node no longer has, and the node that received them must not delete its own in
+	// favor of those.
 	Stamp handoverSeq `json:"stamp,omitzero"`
 }
 
-// pendingComparisons, the type of Letters.backlog, tracks what this node has yet to compare with other nodes.
+// pendingComparisons tracks what this node has yet to compare with other nodes.
 type pendingComparisons struct {
 	idsChanged chan struct{} // signals that Letters.changedIDs is not empty
 	lock       chan struct{} // capacity 1; held during a round, and protects the fields below
@@ -112,31 +116,33 @@ func (ls *Letters) retire(ids []string) (int, error) {
 // compareRound sends the IDs that need comparing to every other node that has a disk. It reports whether all of them
 // responded.
 func (ls *Letters) compareRound(ctx context.Context) bool {
-	b := &ls.uncompared
-	if wait.Acquire(ctx, b.lock) != nil {
+	todo := &ls.uncompared
+	if wait.Acquire(ctx, todo.lock) != nil {
 		return false
 	}
-	defer func() { <-b.lock }()
+	defer func() { <-todo.lock }()
 	ls.mu.Lock()
 	changed := ls.changedIDs
 	ls.changedIDs = nil
 	ls.mu.Unlock()
 	epoch := ls.State().Epoch
-	if epoch != b.epoch || len(changed) > 0 {
-		defer ls.announce(ctx, epoch != b.epoch) // Deferred, so that an unresponsive node cannot delay the comparison.
+	if epoch != todo.epoch || len(changed) > 0 {
+		// After the round, announce for which roles this node stores dead letters. That is deferred, so that an
+		// unresponsive node cannot delay the comparison. The last argument says whether the roster has changed.
+		defer ls.announce(ctx, epoch != todo.epoch)
 	}
-	if epoch != b.epoch { // This node or another may have been away, so compare everything.
+	if epoch != todo.epoch { // This node or another may have been away, so compare everything.
 		all, err := ls.Store.IDs()
 		if changed = append(changed, all...); err == nil {
-			b.epoch = epoch
+			todo.epoch = epoch
 		}
 	}
 	due := make(map[topology.NodeID][]string)
 	for _, id := range ls.peersWithDisk() {
-		due[id] = slices.Compact(slices.Sorted(slices.Values(slices.Concat(b.pending[id], changed))))
+		due[id] = slices.Compact(slices.Sorted(slices.Values(slices.Concat(todo.pending[id], changed))))
 	}
-	b.pending, _ = ls.compareAll(ctx, due)
-	return len(b.pending) == 0 && b.epoch == epoch
+	todo.pending, _ = ls.compareAll(ctx, due)
+	return len(todo.pending) == 0 && todo.epoch == epoch
 }
 
 // compareBriefly runs a round with a short timeout, for a request that is waiting. Run finishes whatever remains.
@@ -148,8 +154,8 @@ func (ls *Letters) compareBriefly(ctx context.Context) {
 	}
 }
 
-// peersWithDisk returns the other nodes that have a disk. It returns none on the node of a command that runs its own
-// pipeline (OwnPipeline), because no other node has copies of its dead letters.
+// peersWithDisk returns the other nodes that have a disk. OwnPipeline is set if this is the temporary node of a CLI
+// command that runs a pipeline. Such a node alone stores that pipeline's dead letters, so the result is then empty.
 func (ls *Letters) peersWithDisk() (ids []topology.NodeID) {
 	if ls.OwnPipeline != "" {
 		return nil
@@ -200,7 +206,9 @@ func (ls *Letters) compareWith(ctx context.Context, node topology.NodeID, ids []
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	theirs, err = peers.AskOne[inventory](ctx, ls.Peers, node, "dead/compare", ours)
-	if peers.Unknown(err) { // The node runs an older release. Its upgrade will change the roster, and so trigger a round.
+	// The node runs an older release, which does not know this RPC. Its upgrade will change the roster, and so trigger
+	// a round.
+	if peers.Unknown(err) {
 		return theirs, nil
 	}
 	if err == nil {
@@ -209,7 +217,8 @@ func (ls *Letters) compareWith(ctx context.Context, node topology.NodeID, ids []
 	return theirs, err
 }
 
-// handleCompare applies another node's inventory, and responds with this node's inventory of the IDs that it holds.
+// handleCompare applies another node's inventory. It responds with this node's inventory of the IDs that the other node
+// stores.
 func (ls *Letters) handleCompare(_ context.Context, theirs inventory) (ours inventory, err error) {
 	if len(theirs.Held)+len(theirs.Retired) > maxCompareIDs {
 		return ours, api.BadRequest.Errorf("compare at most %d dead letters at once", maxCompareIDs)
@@ -251,7 +260,7 @@ func (ls *Letters) applyInventory(theirs inventory) (replaying []string, err err
 		return nil, errStaleInventory
 	}
 	if len(copies) > 0 {
-		_, dropErr = ls.Store.Drop(copies...)
+		_, dropErr = ls.Store.Drop(copies...) // unlike Retire, Drop deletes only this node's copies
 	}
 	return replaying, errors.Join(err, dropErr)
 }
@@ -268,7 +277,7 @@ func (ls *Letters) compareBeforeReplay(ctx context.Context, ids []string) (repla
 		if len(unanswered) == 0 {
 			return replaying, nil
 		}
-		if time.Since(start) >= agreementTimeout {
+		if time.Since(start) >= replayCompareTimeout {
 			return nil, api.Unavailable.Errorf("node %s does not answer, and may replay the same letters: replay again when it is back, "+
 				"or when the cluster has a leader and has given it up", slices.Min(slices.Collect(maps.Keys(unanswered))))
 		}
@@ -278,10 +287,10 @@ func (ls *Letters) compareBeforeReplay(ctx context.Context, ids []string) (repla
 	}
 }
 
-// claimForReplay takes the dead letters that a replay request has locked on this node. It returns those that this node
-// must replay, and adds them to ls.replaying. busy counts those that another node is replaying. The rest were
-// duplicates, and have been deleted.
-func (ls *Letters) claimForReplay(ctx context.Context, locked []lockedLetter) (claimed []lockedLetter, busy int, err error) {
+// selectForReplay decides which dead letters this node must replay. locked lists the candidates, which a replay request
+// has reserved on this node against other requests. The selected ones are also added to ls.replaying.
+// replayedElsewhere counts those that another node is replaying. The rest were duplicates, and have been deleted.
+func (ls *Letters) selectForReplay(ctx context.Context, locked []lockedLetter) (selected []lockedLetter, replayedElsewhere int, err error) {
 	if len(locked) == 0 {
 		return nil, 0, nil
 	}
@@ -301,10 +310,10 @@ func (ls *Letters) claimForReplay(ctx context.Context, locked []lockedLetter) (c
 	defer ls.mu.Unlock()
 	for _, l := range locked {
 		if _, stored := slices.BinarySearch(held, l.id); elsewhere[l.id] {
-			busy += l.letterCount()
+			replayedElsewhere += l.letterCount() // 1, or 0 for an output of a fork's branch that is only stored along with a dead letter
 		} else if stored {
-			ls.replaying[l.id], claimed = true, append(claimed, l)
+			ls.replaying[l.id], selected = true, append(selected, l)
 		}
 	}
-	return claimed, busy, nil
+	return selected, replayedElsewhere, nil
 }

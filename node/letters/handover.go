@@ -19,16 +19,17 @@ import (
 // between leaves two copies. Deduplication (dedup.go) later reduces them to one: nodes compare their inventories, the
 // lists of IDs that they store, and delete the surplus copies.
 //
-// Deduplication must not delete the receiver's copy in favor of the one that the sender is about to delete. The sender
-// therefore omits the batch from its inventories. The receiver in turn ignores any inventory that the sender took
-// before its last batch.
+// Deduplication could lose a dead letter during a handover: the receiver might delete its copy as surplus, just as the
+// sender deletes the other. The sender therefore omits the batch in transfer from its inventories. An inventory from before
+// the transfer still lists the batch, so the receiver ignores any that is older than the last batch that it got.
 
 const (
 	// lockedLetterTimeout is how long a departing node waits for dead letters that a replay or a drop has locked.
 	lockedLetterTimeout = 2 * time.Second
-	// handoverPollInterval is how often it checks for those, and for writes in progress.
+	// handoverPollInterval is how often a departing node checks for locked dead letters, and for writes in progress.
 	handoverPollInterval = 10 * time.Millisecond
-	// failureExitDelay is how long a node stays up after a failed handover, so that the client of its drain is notified.
+	// failureExitDelay is how long a node stays up after a failed handover, so that the API client that asked it to leave can
+	// be told of the failure.
 	failureExitDelay = time.Second
 )
 
@@ -41,7 +42,7 @@ var errStaleInventory = errors.New("the node has handed letters over since it wa
 // handoverSeq is a sequence number that orders a node's inventories relative to the batches that it hands over.
 type handoverSeq struct {
 	Boot   uint64 `json:"boot"`
-	Groups uint64 `json:"groups"` // the number of batch transfers started in that boot
+	Groups uint64 `json:"groups"` // the number of batches whose transfer the node has started in that boot
 }
 
 func (s handoverSeq) before(o handoverSeq) bool {
@@ -55,7 +56,8 @@ type handoverRequest struct {
 	Letters []wireLetter    `json:"letters,omitempty"`
 }
 
-// ExpectHeir records that a client relies on Leave to hand all dead letters over to a successor.
+// ExpectHeir makes the handover mandatory. It is called when an API client has asked this node to leave, and relies on Leave
+// to move all dead letters to a successor.
 func (ls *Letters) ExpectHeir() { ls.handoverExpected.Store(true) }
 
 // Stranded returns a channel that is closed when a required handover has failed: ExpectHeir was called, and Leave has
@@ -86,12 +88,12 @@ func (ls *Letters) Leave(ctx context.Context) {
 			_ = wait.Sleep(ctx, failureExitDelay) // The node exits in any case.
 		}
 	}
-	// Tell all nodes for which roles this one still stores dead letters. ls.backlog is the pending work of deduplication,
-	// not a job backlog, and its lock ensures that no older announcement is in flight.
+	// Tell all nodes for which roles this one still stores dead letters. Deduplication sends such announcements too, under the
+	// lock in ls.uncompared. Holding that lock ensures that no older announcement is in flight.
 	if moved > 0 && wait.Acquire(ctx, ls.uncompared.lock) == nil {
 		defer func() { <-ls.uncompared.lock }()
 		ls.uncompared.handedOverAll = err == nil
-		ls.announce(ctx, true) // true: announce as if the roster had changed
+		ls.announce(ctx, true) // true: send it even if the roles have not changed
 	}
 }
 
@@ -182,9 +184,9 @@ func (ls *Letters) handOver(ctx context.Context, successors []topology.NodeID) (
 
 // transferAll moves dead letters to another node until none is left.
 func (ls *Letters) transferAll(ctx context.Context, to topology.NodeID) (moved int, _ error) {
-	// A ticket stores the record ID that an interrupted replay gave a dead letter, so that the next replay can reuse it and
-	// sinks can drop the duplicate. Tickets are not handed over. The error is ignored, because Store.IDs below reports a
-	// broken store.
+	// A replay stores the record ID that it gives each dead letter, as a ticket. If it is interrupted, the next replay reuses
+	// those IDs, so that sinks can drop the duplicates. Tickets are not handed over, so warn if there are any. The error is
+	// ignored, because Store.IDs below reports a broken store.
 	if tickets, _ := ls.Store.Tickets(); len(tickets) > 0 {
 		ls.Log.Warn("dead letters of an interrupted replay are handed over: the next replay may deliver them twice", "letters", len(tickets))
 	}
@@ -259,16 +261,16 @@ func (ls *Letters) endTransfer() {
 	ls.inTransfer = nil
 }
 
-// takeInventory returns which of the IDs this node stores, omitting the batch in transfer. It also returns which are
-// retired, that is, were replayed or dropped here.
-func (ls *Letters) takeInventory(ids []string) (ours inventory, err error) {
+// takeInventory returns which of the IDs this node stores (Held), omitting the batch in transfer. It also returns which were
+// replayed or dropped here (Retired).
+func (ls *Letters) takeInventory(ids []string) (inv inventory, err error) {
 	ls.mu.Lock()
-	ours = inventory{Node: ls.Self, Stamp: ls.handoverSeq}
+	inv = inventory{Node: ls.Self, Stamp: ls.handoverSeq}
 	inTransfer := ls.inTransfer
 	ls.mu.Unlock()
-	ours.Held, ours.Retired, err = ls.Store.Find(ids)
-	ours.Held = slices.DeleteFunc(ours.Held, func(id string) bool { return inTransfer[id] })
-	return ours, err
+	inv.Held, inv.Retired, err = ls.Store.Find(ids)
+	inv.Held = slices.DeleteFunc(inv.Held, func(id string) bool { return inTransfer[id] })
+	return inv, err
 }
 
 // handleHandover stores dead letters that another node is about to delete.
@@ -276,6 +278,8 @@ func (ls *Letters) handleHandover(ctx context.Context, req handoverRequest) (non
 	if ls.OwnPipeline != "" {
 		return none, api.Conflict.Errorf("node %s keeps only the dead letters of its own run", ls.Self)
 	}
+	// Remember the batch's sequence number, so that deduplication ignores the sender's older inventories. dedupLock ensures that
+	// deduplication is not deleting copies at this moment.
 	if err := wait.Acquire(ctx, ls.dedupLock); err != nil {
 		return none, err
 	}

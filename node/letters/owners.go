@@ -18,23 +18,25 @@ import (
 //
 // A node that leaves gracefully first tries a handover: it moves its dead letters, in batches, to a node that stays.
 //
-// An owner counts as absent if it left with dead letters, or if it died, because it may have stored one at the last
-// moment. It stays absent until it returns or is evicted. An ephemeral node seldom stores any, so it counts as absent
-// only if it has announced some.
+// The warning names the absent owners. A node is one if it left without handing over all its dead letters. A node that
+// died is one even if it had announced none, because it may have stored one at the last moment. Either stays absent until
+// it returns or is evicted. An ephemeral node seldom stores any, so it counts as absent only if it has announced some.
 
 // ownerAnnouncement lists the roles for which a node stores dead letters, as sorted "pipeline/role" strings.
 type ownerAnnouncement struct {
 	Node  topology.NodeID `json:"node"`
 	Roles []string        `json:"roles"`
 
-	// Emptied, if nonzero, is the boot number in which the node handed over all its dead letters before leaving.
+	// Emptied is nonzero if the node is leaving, and has handed over all its dead letters. It is the node's boot number.
 	Emptied uint64 `json:"emptied,omitempty"`
 }
 
 // ownerTracker is what a node knows about the nodes that have a disk. Its methods may be called concurrently.
 type ownerTracker struct {
-	mu             sync.Mutex                   // protects the fields below
-	ownerBoots     map[topology.NodeID]uint64   // boot numbers of nodes that were in the roster and did not leave gracefully
+	mu sync.Mutex // protects the fields below
+	// ownerBoots has the boot number of each node that may store dead letters without having announced them. Those are
+	// the nodes that were seen in the roster, are not ephemeral, and have not left gracefully.
+	ownerBoots     map[topology.NodeID]uint64
 	announcedRoles map[topology.NodeID][]string // the roles for which each node has dead letters
 
 	lastHandover     map[topology.NodeID]handoverSeq // the last batch that each node handed over to this one
@@ -47,7 +49,8 @@ func (t *ownerTracker) observeRoster(s *consensus.State) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, n := range s.Roster {
-		// Skip the temporary node of a CLI command (TagCaller), because its pipeline ends with it.
+		// Skip ephemeral nodes. Also skip the temporary node of a CLI command, which has the tag TagCaller, because its
+		// pipeline ends with it.
 		if n.Disk && isPersistent(n) && !slices.Contains(n.Tags, topology.TagCaller) {
 			t.ownerBoots[n.ID] = n.Boot
 		}
@@ -108,6 +111,7 @@ func (ls *Letters) Absent(name string) []topology.NodeID {
 	matches := func(role string) bool { return name == "" || strings.HasPrefix(role+"/", name+"/") }
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	// Start with the possible owners, except those that handed over all their dead letters in their latest boot.
 	ids := slices.DeleteFunc(slices.Collect(maps.Keys(t.ownerBoots)), func(id topology.NodeID) bool { return t.handedOverInBoot[id] >= max(t.ownerBoots[id], 1) })
 	for id, roles := range t.announcedRoles {
 		if slices.ContainsFunc(roles, matches) && !slices.Contains(ids, id) {
@@ -121,10 +125,8 @@ func (ls *Letters) Absent(name string) []topology.NodeID {
 }
 
 // announce tells all nodes for which roles this node stores dead letters, if that or the roster has changed. It is
-// enough that one node receives it, because a listing asks every node who is absent.
-//
-// The caller must hold ls.backlog.lock. ls.backlog has nothing to do with jobs: it tracks what this node has yet to
-// tell other nodes about its dead letters.
+// enough that one node receives it, because a listing asks every node who is absent. The temporary node of a CLI command
+// announces nothing. The caller must hold ls.uncompared.lock.
 func (ls *Letters) announce(ctx context.Context, rosterChanged bool) {
 	self, _ := ls.State().Node(ls.Self)
 	if slices.Contains(self.Tags, topology.TagCaller) {

@@ -24,22 +24,26 @@ type listResponse struct {
 	Letters []dead.Letter `json:"letters"`
 	More    int           `json:"more"` // how many more match the filter
 
-	// Absent has the nodes outside the roster that may store dead letters, as far as the responding node knows.
+	// Absent has the nodes that may still store dead letters but cannot be asked, because they are not in the roster. It
+	// lists only those that the responding node knows of.
 	Absent []topology.NodeID `json:"absent,omitempty"`
 }
 
-// Answers returns the handlers for requests from other nodes, by request name. Dead letters are spread over the disks
+// Answers returns the RPC handlers for requests from other nodes, by request name. Dead letters are spread over the disks
 // of several nodes, so the node that serves a user's request forwards it to these handlers on each of them.
+//
+// Several nodes may also have a copy of one dead letter. They compare their lists of IDs, in order to remove such
+// duplicates and to spread deletions.
 func (ls *Letters) Answers() map[string]peers.Answer {
 	// peers.Once adapts a handler that sends a single response. A replay streams several.
 	return map[string]peers.Answer{
 		// Store a dead letter, list those on this node, or fetch one.
 		"dead/keep": peers.Once(ls.handleStore), "dead/list": peers.Once(ls.handleList), "dead/get": peers.Once(ls.handleGet),
-		// Delete dead letters, replay them, or exchange lists of IDs to find duplicates.
+		// Delete dead letters, replay them, or compare lists of IDs.
 		"dead/drop": peers.Once(ls.handleDrop), "dead/replay": ls.handleReplay, "dead/compare": peers.Once(ls.handleCompare),
-		// Store several dead letters, or learn for which roles another node stores some.
+		// Store several dead letters, or record another node's announcement of the roles for which it stores some.
 		"dead/keep-all": peers.Once(ls.handleStoreBatch), "dead/announce": peers.Once(ls.owners.handleAnnouncement),
-		// Move all that is stored for a fork to one node, or take over dead letters that another node is about to delete.
+		// Move all that is stored for a fork to one node, or accept the dead letters that another node hands over.
 		"dead/unite": peers.Once(ls.handleCollect), "dead/inherit": peers.Once(ls.handleHandover),
 	}
 }
@@ -49,7 +53,7 @@ func (ls *Letters) handleList(ctx context.Context, f dead.Filter) (resp listResp
 	if ls.Store == nil {
 		return resp, nil
 	}
-	// Compare IDs with the other nodes first, under a short timeout, so that duplicates stored there are not counted.
+	// Compare lists of IDs with the other nodes first, under a short timeout, so that no duplicates are counted.
 	ls.compareBriefly(ctx)
 	f.Limit = min(cmp.Or(f.Limit, maxListedLetters), maxListedLetters)
 	resp.Letters, resp.More, err = ls.Store.List(f)
@@ -78,12 +82,12 @@ func (ls *Letters) handleDrop(_ context.Context, sel letterSelector) (resp api.D
 	defer ls.unlock(locked)
 	resp.Busy = busy
 	if len(locked) > 0 {
-		resp.Letters, err = ls.retire(idsOf(locked)) // deletes them here now, and on other nodes at the next comparison
+		resp.Letters, err = ls.retire(idsOf(locked)) // deletes them here now; other nodes delete their copies when they next compare IDs
 	}
 	return resp, err
 }
 
-// lockedLetter describes a dead letter that a drop or a replay has reserved. It holds only a few fields, because entire
+// lockedLetter describes a dead letter that a drop or a replay has locked. It holds only a few fields, because entire
 // dead letters are large.
 type lockedLetter struct {
 	id   string
@@ -100,9 +104,9 @@ func newLockedLetter(l dead.Letter) lockedLetter {
 	return lockedLetter{l.ID, runner.Key{Pipeline: l.Pipeline, Role: l.Role}, l.Fork, l.Trail, l.Part}
 }
 
-// lockSelected reserves the selected dead letters, so that nobody else replays or drops them, and returns them oldest
-// first. It also reserves the other stored records of the same forks for which includeRelated is true. busy is the
-// number of dead letters that were already reserved.
+// lockSelected locks the selected dead letters, so that nobody else replays or drops them, and returns them oldest first.
+// If one of them belongs to a fork, it also locks the fork's other stored records for which includeRelated is true. busy
+// is the number of dead letters that another request had already locked.
 func (ls *Letters) lockSelected(sel letterSelector, includeRelated func(dead.Letter) bool) (locked []lockedLetter, busy int, err error) {
 	if ls.Store == nil {
 		return nil, 0, nil
@@ -135,8 +139,8 @@ func (ls *Letters) lockSelected(sel letterSelector, includeRelated func(dead.Let
 	return locked, busy, nil
 }
 
-// lockAll reserves dead letters that are given newest first, as the store lists them. It returns those that it has
-// reserved, oldest first, and the number that were already reserved.
+// lockAll locks dead letters that are given newest first, as the store lists them. It returns those that it has locked,
+// oldest first, and the number that were already locked.
 func (ls *Letters) lockAll(all []lockedLetter) (locked []lockedLetter, busy int) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -164,7 +168,7 @@ func (ls *Letters) unlock(locked []lockedLetter) {
 	defer ls.mu.Unlock()
 	for _, l := range locked {
 		delete(ls.locked, l.id)
-		delete(ls.replaying, l.id)
+		delete(ls.replaying, l.id) // the subset of the locked dead letters that a replay has claimed
 	}
 }
 

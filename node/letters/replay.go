@@ -40,7 +40,7 @@ const (
 // If a record failed in a branch of a fork, the merge has stored the parts from the other branches. They are replayed
 // and deleted together with the dead letter.
 type localReplay struct {
-	letters     *Letters
+	letters     *Letters               // this node's service for dead letters, with their store
 	tickets     map[string]dead.Ticket // left by interrupted replays, by dead letter ID
 	ackReceived chan struct{}          // signals that acked is not empty
 
@@ -60,15 +60,16 @@ func (ls *Letters) handleReplay(ctx context.Context, in json.RawMessage, send fu
 	if ls.Store == nil {
 		return send(api.Replayed{})
 	}
-	// Lock the dead letters and all their stored parts. busy counts those that another request has locked.
-	locked, busy, err := ls.lockSelected(sel, func(dead.Letter) bool { return true })
+	// Lock the selected dead letters, and everything else that is stored for their forks. inUse counts the dead letters that
+	// another request has locked.
+	locked, inUse, err := ls.lockSelected(sel, func(dead.Letter) bool { return true })
 	if err != nil {
 		return err
 	}
 	defer ls.unlock(locked)
-	// Several nodes may have a copy of a dead letter. This node replays those in claimed, and elsewhere counts those that
-	// another node is replaying.
-	claimed, elsewhere, err := ls.claimForReplay(ctx, locked)
+	// Several nodes may have a copy of a dead letter, and only one of them must replay it. claimed has those that this node
+	// replays, and elsewhere counts those that another node is replaying.
+	claimed, elsewhere, err := ls.selectForReplay(ctx, locked)
 	if err != nil {
 		return err
 	}
@@ -77,33 +78,34 @@ func (ls *Letters) handleReplay(ctx context.Context, in json.RawMessage, send fu
 		return err
 	}
 	r := &localReplay{letters: ls, tickets: tickets, ackReceived: make(chan struct{}, 1)}
-	busy += elsewhere
-	r.stats.Of = busy // Of is the total number of dead letters to replay.
+	inUse += elsewhere
+	r.stats.Of = inUse // Of is the total, as in "3 of 10 replayed".
 	for _, l := range claimed {
 		r.stats.Of += l.letterCount() // 1 for a dead letter, and 0 for a stored part
 	}
-	if busy > 0 {
-		r.warnf("%d are being replayed or dropped already", busy)
+	if inUse > 0 {
+		r.warnf("%d are being replayed or dropped already", inUse)
 	}
 	if err := send(r.progress()); err != nil { // Report the total now, in case this node exits soon.
 		return err
 	}
-	roles, forks := make(map[runner.Key][]string), make(map[string][]lockedLetter)
+	// Group the dead letters by role. Those from within a fork are grouped by pipeline instead.
+	idsByRole, forked := make(map[runner.Key][]string), make(map[string][]lockedLetter)
 	for _, l := range claimed {
 		if l.fork != "" {
-			forks[l.role.Pipeline] = append(forks[l.role.Pipeline], l)
+			forked[l.role.Pipeline] = append(forked[l.role.Pipeline], l)
 		} else {
-			roles[l.role] = append(roles[l.role], l.id)
+			idsByRole[l.role] = append(idsByRole[l.role], l.id)
 		}
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var group sync.WaitGroup
-	for _, key := range slices.SortedFunc(maps.Keys(roles), runner.Key.Compare) {
-		group.Go(func() { r.replayRole(ctx, key, roles[key]) }) // runs until all records are acked, or ctx is done
+	for _, key := range slices.SortedFunc(maps.Keys(idsByRole), runner.Key.Compare) {
+		group.Go(func() { r.replayRole(ctx, key, idsByRole[key]) }) // runs until all records are acked, or ctx is done
 	}
-	for _, pipeline := range slices.Sorted(maps.Keys(forks)) {
-		group.Go(func() { r.replayForks(ctx, pipeline, forks[pipeline]) })
+	for _, pipeline := range slices.Sorted(maps.Keys(forked)) {
+		group.Go(func() { r.replayForks(ctx, pipeline, forked[pipeline]) })
 	}
 	finished := make(chan struct{})
 	go func() { // exits when the group has finished
@@ -142,24 +144,25 @@ func (r *localReplay) replayRole(ctx context.Context, key runner.Key, ids []stri
 }
 
 // inject sends a record into the pipeline for each dead letter, and counts those that fail again. The records enter
-// through a runner.Injection, a temporary source with its own links to the role. Dead letters whose tickets have the
-// same source and generation share an injection, and those without tickets get a new one. wrapReader may replace the
-// reader of these records.
+// through a runner.Injection, a temporary source with its own links to the role.
+//
+// A ticket has the source ID and generation of the injection that issued it. One injection resumes each such generation,
+// and a new one sends the dead letters that have no tickets. wrapReader may replace the reader of these records.
 func (r *localReplay) inject(ctx context.Context, key runner.Key, ids []string, wrapReader func(*letterReader) stream.Reader) {
-	ticketSources := make(map[uint64]bool) // the source IDs of interrupted replays, which a new injection must avoid
+	resumableSources := make(map[uint64]bool) // the source IDs of interrupted replays, which a new injection must avoid
 	for _, t := range r.tickets {
-		ticketSources[t.Source] = true
+		resumableSources[t.Source] = true
 	}
 	var sources []stream.ID
 	for _, g := range groupByGeneration(ids, r.tickets) {
 		// g.partial means that the generation also has dead letters that were not selected for this replay.
-		injection := &runner.Injection{Pipeline: key.Pipeline, Role: key.Role, ID: g.id, Partial: g.partial, Resumable: &ticketSources}
+		injection := &runner.Injection{Pipeline: key.Pipeline, Role: key.Role, ID: g.id, Partial: g.hasUnselected, Resumable: &resumableSources}
 		lr := &letterReader{replay: r, injection: injection, replayGeneration: g}
 		injection.Reader = wrapReader(lr)
 		err := r.letters.Runner.Inject(ctx, injection)
 		r.deleteAcked()
-		if err == nil && !g.partial && lr.next == len(g.letterIDs) {
-			r.letters.Runner.Replayed(injection) // deletes the replay's entries from the output journals
+		if err == nil && !g.hasUnselected && lr.next == len(g.letterIDs) {
+			r.letters.Runner.Replayed(injection) // The generation is finished, so delete its entries from the output journals.
 		}
 		if injection.Port != "" { // The injection has started.
 			sources = append(sources, injection.ID)
@@ -173,8 +176,8 @@ func (r *localReplay) inject(ctx context.Context, key runner.Key, ids []string, 
 		}
 	}
 	for _, id := range sources {
-		// A record that failed again is now a dead letter with this replay's source and generation. Of counts those on all
-		// nodes.
+		// A record that failed again is now a dead letter with this injection's source and generation. letters.Of counts the
+		// dead letters of that generation on all nodes.
 		failedAgain := r.letters.Of(context.WithoutCancel(ctx), id)
 		r.mu.Lock()
 		r.stats.Again += failedAgain
@@ -250,7 +253,7 @@ func (r *localReplay) warnf(format string, args ...any) {
 }
 
 // letterReader is the stream.Reader for one replayGeneration, a sequence of dead letters that are sent under one source
-// ID and generation. A position is an index into ids, and equals the record's sequence number.
+// ID and generation. A position is an index into the generation's letterIDs, and equals the record's sequence number.
 type letterReader struct {
 	*replayGeneration
 	replay    *localReplay
@@ -258,7 +261,8 @@ type letterReader struct {
 	next      int
 }
 
-// Next returns the record of the next dead letter. In a new generation, it first stores the tickets of each batch.
+// Next returns the record of the next dead letter. The dead letters of a new generation, whose id is still zero, have no
+// tickets. Next stores these before it returns the records, for maxBatchLetters dead letters at a time.
 func (lr *letterReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
 	seq, store := lr.next, lr.replay.letters.Store
 	if seq == len(lr.letterIDs) {

@@ -16,8 +16,8 @@ import (
 // shares one transaction, and one request if another node stores it. There is no background writer: the goroutine of
 // one of the waiting dead letters stores the batch.
 
-// maxBatchLetters and maxBatchBytes limit a batch. IDs are random, so a transaction touches about 10 KiB of pages for
-// each dead letter.
+// maxBatchLetters and maxBatchBytes limit a batch. Dead letters have random IDs, so they land on different pages of the
+// store's database, and a transaction touches about 10 KiB for each.
 const (
 	maxBatchLetters = 1024
 	maxBatchBytes   = 4 << 20
@@ -28,17 +28,17 @@ var errNoStorageNode = errors.New("no node has a data dir: start one of this clu
 
 // pendingWrite is a dead letter that is waiting to be stored.
 type pendingWrite struct {
-	wireLetter
-	done chan struct{} // closed when id or err is set
-	id   string
-	err  error
+	wireLetter               // the dead letter with its encoded record
+	done       chan struct{} // closed when id or err is set
+	id         string
+	err        error
 }
 
 // tryStore makes one attempt to store a dead letter, and returns its ID.
 //
-// A pipeline belongs either to the cluster or to a CLI command such as "weir run --join". Such a command has its own
-// temporary node, which stores all dead letters of its pipeline and no others. On that node, ls.OwnPipeline names the
-// pipeline. Messages call the command the pipeline's caller.
+// A pipeline belongs either to the cluster or to a CLI command such as "weir run --join", which error messages call the
+// pipeline's caller. Such a command has its own temporary node, which stores all dead letters of its pipeline and no
+// others. On that node, ls.OwnPipeline names the pipeline.
 func (ls *Letters) tryStore(ctx context.Context, letter wireLetter) (id string, err error) {
 	cliNode, err := ls.commandNodeOf(letter.Letter.Pipeline)
 	if err != nil {
@@ -47,9 +47,10 @@ func (ls *Letters) tryStore(ctx context.Context, letter wireLetter) (id string, 
 	if cliNode != "" && cliNode != ls.Self {
 		reqCtx, cancel := context.WithTimeout(ctx, storeTimeout)
 		defer cancel()
-		return peers.AskOne[string](reqCtx, ls.Peers, cliNode, "dead/keep", letter)
+		return peers.AskOne[string](reqCtx, ls.Peers, cliNode, "dead/keep", letter) // an RPC, which handleStore serves
 	}
 	w := &pendingWrite{wireLetter: letter, done: make(chan struct{})}
+	// Queue the write, and wait until this or another goroutine has stored its batch, or until ctx is done.
 	ls.writeQueue.Do(ctx, w, w.done, func(batch []*pendingWrite) { ls.commitBatch(ctx, batch) })
 	if !wait.Poll(w.done) { // Poll checks the channel without blocking.
 		return "", context.Cause(ctx)
@@ -69,7 +70,7 @@ func (ls *Letters) commandNodeOf(pipeline string) (topology.NodeID, error) {
 	if !known && pipeline != topology.FirstPass(pipeline) {
 		return "", errors.New("the run of its caller has ended")
 	}
-	return p.Owner, nil
+	return p.Owner, nil // the node of the command, if there is one
 }
 
 // newBatchLimiter returns a function that accepts writes until a batch is full. It always accepts the first one.
@@ -115,15 +116,15 @@ func (ls *Letters) storeAnywhere(ctx context.Context, letters []wireLetter) (ids
 	}
 	err = errNoStorageNode
 	tried := map[topology.NodeID]bool{ls.Self: true, "": true}
-	for _, to := range nodes {
-		if _, admitted := s.Node(to); tried[to] || !admitted {
+	for _, peer := range nodes {
+		if _, inRoster := s.Node(peer); tried[peer] || !inRoster {
 			continue
 		}
-		tried[to] = true
-		ids, peerErr := ls.storeOnPeer(ctx, to, letters)
+		tried[peer] = true
+		ids, peerErr := ls.storeOnPeer(ctx, peer, letters)
 		if peerErr == nil {
 			ls.mu.Lock()
-			ls.lastOwner = to
+			ls.lastOwner = peer
 			ls.mu.Unlock()
 			return ids, nil
 		}
@@ -139,6 +140,7 @@ func (ls *Letters) storeOnPeer(ctx context.Context, to topology.NodeID, letters 
 	if len(letters) > 1 {
 		reqCtx, cancel := context.WithTimeout(ctx, storeTimeout)
 		defer cancel()
+		// peers.Unknown reports that the peer's release lacks this RPC.
 		if ids, err = peers.AskOne[[]string](reqCtx, ls.Peers, to, "dead/keep-all", letters); !peers.Unknown(err) {
 			return ids, err
 		}
@@ -155,7 +157,7 @@ func (ls *Letters) storeOnPeer(ctx context.Context, to topology.NodeID, letters 
 	return ids, nil
 }
 
-// handleStore stores one dead letter on this node.
+// handleStore serves the RPC "dead/keep", which stores one dead letter on this node.
 func (ls *Letters) handleStore(ctx context.Context, letter wireLetter) (id string, err error) {
 	ids, err := ls.handleStoreBatch(ctx, []wireLetter{letter})
 	if err != nil {
@@ -164,14 +166,15 @@ func (ls *Letters) handleStore(ctx context.Context, letter wireLetter) (id strin
 	return ids[0], nil
 }
 
-// handleStoreBatch stores dead letters on this node. It rejects them if the node has no store or is leaving, or if it
-// belongs to a CLI command that runs another pipeline. An ephemeral node also rejects the cluster's dead letters while
-// some persistent node can store them.
+// handleStoreBatch stores dead letters on this node, for itself or for the RPC "dead/keep-all". It rejects them if the
+// node has no store or is about to leave, or if it belongs to a CLI command that runs another pipeline. An ephemeral node
+// also rejects the cluster's dead letters while some persistent node can store them.
 func (ls *Letters) handleStoreBatch(_ context.Context, batch []wireLetter) (ids []string, err error) {
 	isOtherPipeline := func(w wireLetter) bool { return ls.OwnPipeline != "" && w.Letter.Pipeline != ls.OwnPipeline }
 	if ls.Store == nil || slices.ContainsFunc(batch, isOtherPipeline) {
 		return nil, errNoStorageNode
 	}
+	// candidateSuccessors returns the other nodes that can store the cluster's dead letters.
 	if ls.Ephemeral && ls.OwnPipeline == "" && len(ls.candidateSuccessors(isPersistent)) > 0 || !ls.beginWrite() {
 		return nil, errNoStorageNode
 	}

@@ -19,27 +19,28 @@ const (
 	// minReportedOutage is how long a link must have been failing before status reports it. It equals stream.Silence, the
 	// time after which a link that carries nothing is closed.
 	minReportedOutage = stream.Silence
-	// maxFailureGap is the longest time between two errors that count as the same outage. It exceeds one attempt plus
-	// the backoff before it.
+	// maxFailureGap is the longest time between two errors that count as the same outage. It exceeds one attempt to open the
+	// link plus the backoff before that attempt.
 	maxFailureGap = 3 * maxRetryDelay
 	// maxReportedLinks limits the failing links that status lists for a role, because a person reads the list.
 	maxReportedLinks = 3
 )
 
 // linkFailure records why a link does not open or carries no data. Links reconnect on their own, so a lasting failure
-// would only look like a stalled pipeline. The Opener tracks failures so that weir status can explain the stall.
+// would only look like a stalled pipeline. The Opener, which opens this node's outgoing links, tracks their failures so
+// that weir status can explain the stall.
 type linkFailure struct {
 	firstAt, lastAt time.Time // the first and the last error of this outage
 	reason          string
 }
 
-// sourceRole identifies the role at which links start.
-type sourceRole struct{ pipeline, role string }
+// sendingRole identifies the role at which links start.
+type sendingRole struct{ pipeline, role string }
 
-func sourceRoleOf(l topology.Link) sourceRole { return sourceRole{l.Pipeline, l.Edge.From} }
+func sendingRoleOf(l topology.Link) sendingRole { return sendingRole{l.Pipeline, l.Edge.From} }
 
 func (op *Opener) setFailureLocked(l topology.Link, f linkFailure) {
-	from := sourceRoleOf(l)
+	from := sendingRoleOf(l)
 	if op.failures[from] == nil {
 		op.failures[from] = make(map[topology.Link]linkFailure)
 	}
@@ -53,26 +54,26 @@ func (op *Opener) markOpening(l topology.Link, now time.Time) {
 	op.setFailureLocked(l, linkFailure{now, now, "it does not open"})
 }
 
-// recordFailure records why a link failed. start is when the attempt started.
+// recordFailure records why a link failed. start is when this attempt to open and use the link started.
 func (op *Opener) recordFailure(l topology.Link, err error, start, now time.Time) {
 	// A link closes with ErrSilent once it has carried nothing for the duration stream.Silence.
 	silent := errors.Is(err, stream.ErrSilent)
 	reason := op.explainFailure(l.To, err)
 	op.mu.Lock()
-	f := op.failures[sourceRoleOf(l)][l]
-	isNew := now.Sub(f.lastAt) > maxFailureGap
+	f := op.failures[sendingRoleOf(l)][l]
+	isNewOutage := now.Sub(f.lastAt) > maxFailureGap
 	switch {
 	case silent:
 		f.firstAt = now.Add(-stream.Silence)
-	case isNew && now.Sub(start) > maxRetryDelay: // The link worked until now.
+	case isNewOutage && now.Sub(start) > maxRetryDelay: // An attempt that lasted this long is taken to have worked until now.
 		f.firstAt = now
-	case isNew:
+	case isNewOutage:
 		f.firstAt = start
 	}
 	f.lastAt, f.reason = now, reason
 	op.setFailureLocked(l, f)
 	op.mu.Unlock()
-	if silent && isNew {
+	if silent && isNewOutage {
 		op.cfg.Log.Warn("link carries nothing, its records go to other nodes", "link", l.Edge, "peer", l.To, "why", reason)
 	}
 }
@@ -81,15 +82,16 @@ func (op *Opener) recordFailure(l topology.Link, err error, start, now time.Time
 func (op *Opener) clearFailure(l topology.Link) {
 	op.mu.Lock()
 	defer op.mu.Unlock()
-	from := sourceRoleOf(l)
+	from := sendingRoleOf(l)
 	delete(op.failures[from], l)
 	if len(op.failures[from]) == 0 {
 		delete(op.failures, from)
 	}
 }
 
-// Troubles describes the links of a role that do not work although gossip considers their peers alive. edges has the
-// stats of the role's edges. Links of lossy edges are listed separately, because the role does not wait for them.
+// Troubles returns messages for weir status about the links of a role that do not work although gossip considers their
+// peers alive. edges has the stats of the role's edges. Links of lossy edges are listed separately, because the role does
+// not wait for them. Troubles also forgets the failures of links that work again.
 func (op *Opener) Troubles(pipeline, role string, edges []stream.EdgeStats) (lossless, lossy []string) {
 	now := time.Now()
 	alive := make(map[topology.NodeID]bool)
@@ -98,9 +100,9 @@ func (op *Opener) Troubles(pipeline, role string, edges []stream.EdgeStats) (los
 	}
 	op.mu.Lock()
 	defer op.mu.Unlock()
-	failures := op.failures[sourceRole{pipeline, role}]
+	failures := op.failures[sendingRole{pipeline, role}]
 	for l, f := range failures {
-		// Carrying lists the peers whose links are responding.
+		// Carrying lists the peers to which the edge has a working link.
 		works := func(st stream.EdgeStats) bool { return st.Edge == l.Edge && slices.Contains(st.Carrying, l.To) }
 		list := &lossless
 		if slices.ContainsFunc(edges, func(st stream.EdgeStats) bool { return st.Edge == l.Edge && st.Lossy }) {
@@ -132,15 +134,15 @@ func (op *Opener) explainFailure(to topology.NodeID, err error) string {
 // PathHint returns advice about the MTU of the path to an address: the packet size that QUIC needs, and the path's
 // limit if the kernel knows it.
 func PathHint(addr string) string {
-	need := mux.PathBytesMin(addr)
-	if size := platform.PathMTU(addr); size > 0 && size < need {
-		return fmt.Sprintf("the path carries packets of %d bytes, and QUIC needs %d: raise its MTU", size, need)
+	minMTU := mux.PathBytesMin(addr)
+	if mtu := platform.PathMTU(addr); mtu > 0 && mtu < minMTU {
+		return fmt.Sprintf("the path carries packets of %d bytes, and QUIC needs %d: raise its MTU", mtu, minMTU)
 	}
-	return fmt.Sprintf("does every part of the path carry packets of %d bytes (MTU)?", need)
+	return fmt.Sprintf("does every part of the path carry packets of %d bytes (MTU)?", minMTU)
 }
 
 // TooNarrow reports whether the kernel knows that the MTU of the path to an address is too small for QUIC.
 func TooNarrow(addr string) bool {
-	size := platform.PathMTU(addr)
-	return size > 0 && size < mux.PathBytesMin(addr)
+	mtu := platform.PathMTU(addr)
+	return mtu > 0 && mtu < mux.PathBytesMin(addr)
 }

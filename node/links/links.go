@@ -40,17 +40,18 @@ type Config struct {
 	Hooks   *stream.Hooks // for the simulator; may be nil
 	Log     *slog.Logger
 
-	// Resting reports whether the node is in idle mode, in which it holds no records and so sends no heartbeats. It returns
-	// nil while the node is active, and otherwise a channel that is closed when idle mode ends. If Resting is nil, the node
-	// has no idle mode.
+	// Resting tells whether the node is in idle mode, in which it holds no records and so needs no heartbeats. It returns
+	// nil while the node is active. In idle mode, it returns a channel that is closed when that mode ends. If the field
+	// itself is nil, the node has no idle mode.
 	Resting func() <-chan struct{}
 
-	// FirstRelease reports whether a node runs release 0.1.0, which encodes records differently. A nil function means
-	// that none does.
+	// FirstRelease reports whether a node runs weir's first release, 0.1.0, which encodes records differently. A nil function
+	// means that none does.
 	FirstRelease func(context.Context, topology.NodeID) (bool, error)
 }
 
-// BugDeaf is a planted bug that the simulator must find: heartbeats never detect a dead peer.
+// BugDeaf is a planted bug that the simulator must find: the node is deaf to the death of its peers, because it
+// exchanges no heartbeats with them.
 const BugDeaf stream.Bug = "heartbeat that never fires"
 
 // Opener opens the links that start at this node, and tracks their failures. Its methods may be called concurrently.
@@ -59,21 +60,22 @@ type Opener struct {
 	generation atomic.Uint64 // counts connection attempts, so that a receiver can reject an attempt older than one it has seen
 
 	mu       sync.Mutex
-	failures map[sourceRole]map[topology.Link]linkFailure // protected by mu
+	failures map[sendingRole]map[topology.Link]linkFailure // protected by mu
 }
 
 // New returns the Opener for a node.
 func New(cfg Config) *Opener {
-	return &Opener{cfg: cfg, failures: make(map[sourceRole]map[topology.Link]linkFailure)}
+	return &Opener{cfg: cfg, failures: make(map[sendingRole]map[topology.Link]linkFailure)}
 }
 
 // Set manages a group of links, and the heartbeats with their peers. A node has one Set for the links of its roles. It
 // has another for each temporary source of records, which is a `weir put` or a replay of dead letters. A Set must not
 // be used concurrently.
 type Set struct {
-	opener     *Opener
-	group      sync.WaitGroup
-	links      map[topology.Link]*managedLink // includes drained links, because a reopened link waits for the old one to close
+	opener *Opener
+	group  sync.WaitGroup
+	// links keeps the entry of a link even after Drain, so that Open can wait for the old goroutine before it reopens the link.
+	links      map[topology.Link]*managedLink
 	heartbeats map[topology.NodeID]context.CancelFunc
 }
 
@@ -97,8 +99,8 @@ func (s *Set) Open(ctx context.Context, o *stream.Outlet, l topology.Link) {
 	previous := s.links[l]
 	ml := &managedLink{drain: make(chan struct{}), done: make(chan struct{})}
 	s.links[l] = ml
-	// Tell the outlet that a link of this edge is being opened. Otherwise it would assume that the first node to connect
-	// is the only node of the downstream role.
+	// Want registers with the outlet that a link of this edge is expected. The outlet compares downstream nodes to find
+	// unhealthy ones, and would otherwise take the first node that connects for the only node of its role.
 	unregister := o.Want(l.Edge)
 	s.group.Go(func() { // runs until the link is drained or ctx is done
 		defer close(ml.done)
@@ -176,7 +178,7 @@ func (op *Opener) reconnectLoop(ctx context.Context, o *stream.Outlet, l topolog
 		start := time.Now()
 		err := op.connectAndServe(ctx, o, l, drain)
 		if errors.Is(err, stream.ErrDrained) {
-			// Sometimes is a coverage probe: it reports to the simulator that a rare branch was taken.
+			// Sometimes reports to the simulator that a rare branch was taken, so that it can measure its coverage.
 			op.cfg.Hooks.Sometimes("a link is drained")
 			op.cfg.Log.Debug("link drained", "link", l.Edge, "peer", l.To)
 			return
@@ -190,7 +192,8 @@ func (op *Opener) reconnectLoop(ctx context.Context, o *stream.Outlet, l topolog
 		delay := backoff.Next()
 		op.recordFailure(l, err, start, time.Now())
 		if errors.Is(err, stream.ErrSilent) {
-			// The peer has not responded, so large packets may be getting lost. On loopback, Narrow switches to smaller ones.
+			// The peer has not responded, so large packets may be getting lost. Connections over loopback use larger packets than
+			// others, and Narrow makes them fall back to small ones. It has no effect elsewhere.
 			op.cfg.Mux.Narrow(l.To, op.cfg.AddrOf(l.To))
 		}
 		op.cfg.Log.Info("link broken, trying again", "link", l.Edge, "peer", l.To, "after", delay, "err", err)
@@ -224,11 +227,14 @@ func (op *Opener) connectAndServe(ctx context.Context, o *stream.Outlet, l topol
 	defer cancel()
 	heartbeats.Go(func() { // runs until cancel
 		select {
-		case <-drain: // The set may have stopped its heartbeats with this peer.
+		// The Set stops its heartbeats with a peer as soon as it wants no link to it. A draining link still waits for acks, and
+		// must notice if the peer dies, so it runs heartbeats of its own.
+		case <-drain:
 			_ = op.cfg.Mux.Beat(ctx, l.To, op.cfg.AddrOf(l.To)) // If the peer is dead, this breaks the link.
 		case <-ctx.Done():
 		}
 	})
+	// Hello is the link's first message. The receiver uses Boot and Generation to reject an outdated attempt.
 	hello := stream.Hello{Link: l, Boot: op.cfg.Self.Boot, Generation: op.generation.Add(1), Epoch: s.Epoch, FirstRelease: isFirstRelease}
 	return o.Serve(ctx, conn, hello, drain)
 }
@@ -241,8 +247,8 @@ func (op *Opener) FirstRelease(ctx context.Context, peer topology.NodeID) (bool,
 	return op.cfg.FirstRelease(ctx, peer)
 }
 
-// Beat exchanges heartbeats with a peer until ctx is done. It retries a dead peer with backoff, because each attempt
-// costs a handshake if another node has taken over the address.
+// Beat exchanges heartbeats with a peer until ctx is done. It retries a dead peer with backoff, because attempts can be
+// expensive: if another node now listens at the peer's address, each one performs a QUIC handshake before it fails.
 func (op *Opener) Beat(ctx context.Context, id topology.NodeID) {
 	if op.cfg.Hooks.Has(BugDeaf) {
 		<-ctx.Done()

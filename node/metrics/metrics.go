@@ -1,6 +1,6 @@
-// Package metrics exports the status reports of nodes in the Prometheus text format. It keeps no counters of its own,
-// so a scrape costs one report, and a record costs nothing. Label values are the names of nodes, pipelines and roles,
-// so the cluster state bounds their cardinality.
+// Package metrics exports the status reports of nodes in the Prometheus text format. It keeps no counters of its own, but
+// derives all values from those reports at each scrape, and so adds no work for each record. Label values are the names
+// of nodes, pipelines and roles, so the cluster state bounds their cardinality.
 //
 // Programs that use weir do not need this package.
 package metrics
@@ -34,8 +34,8 @@ type Scrape struct {
 	Members []gossip.Member
 	Reports map[topology.NodeID]report.Node
 
-	// Pipelines are the pipelines of the cluster-wide status. The field is nil if the node has not queried the other
-	// nodes.
+	// Pipelines has the status of each pipeline, as "weir status" shows it. That takes the reports of all nodes, so the field
+	// is nil if this node has not queried the others.
 	Pipelines []api.Pipeline
 }
 
@@ -111,8 +111,8 @@ var (
 	tapFarBehind = newDesc("tap_behind", "1 if the tap is far behind its input.", "node", "pipeline", "role")
 )
 
-// Metrics of unhealthy nodes. The label node is the sender that made the finding, peer is the node that it found
-// unhealthy, and role is the role that the peer runs.
+// Metrics of unhealthy nodes. A node evaluates the health of the nodes that it sends records to. The label "node" names
+// that sending node, "peer" the one that it found unhealthy, and "role" the role that the peer runs.
 var (
 	peerUnhealthy = newDesc("peer_sick", "1 while the peer is sick, and 0 after that.", "node", "pipeline", "role", "peer", "cause")
 	peerEjections = newDesc("peer_taken_out_total", "How often the peer was taken out of its role.", "node", "pipeline", "role", "peer")
@@ -131,9 +131,9 @@ func (s Scrape) Collect(ch chan<- prometheus.Metric) {
 	out.counter(leaderChanges, float64(max(s.State.Elections, 1)-1))
 	states := map[gossip.State]int{gossip.StateAlive: 0, gossip.StateDead: 0, gossip.StateLeft: 0}
 	for _, m := range s.Members {
-		// Count a dead node as having left if it was ephemeral or has been declared lost, so that it triggers no alert.
-		unexpected := !slices.Contains(m.Tags, topology.TagEphemeral) && !s.State.GaveUp(m.ID)
-		if m.State == gossip.StateDead && !unexpected {
+		// Count a dead node as having left if it was ephemeral or has been declared lost (GaveUp), so that it triggers no alert.
+		expectedAlive := !slices.Contains(m.Tags, topology.TagEphemeral) && !s.State.GaveUp(m.ID)
+		if m.State == gossip.StateDead && !expectedAlive {
 			m.State = gossip.StateLeft
 		}
 		states[m.State]++
@@ -176,7 +176,8 @@ func (out sampleWriter) writePipeline(p consensus.Pipeline) {
 		consensus.JobDone: 0, consensus.JobFailed: 0, consensus.JobTimedOut: 0, consensus.JobCancelled: 0,
 	}
 	ready := p.Jobs.Backlog.Ready()
-	// Accepted jobs are those in progress (Open), and those in the backlog that are due (Ready). The rest are due later.
+	// The state "accepted" covers the jobs in progress (Open), and those in the backlog that are due (Ready). The rest of the
+	// backlog is "scheduled" for a later time.
 	states[consensus.JobAccepted] = len(p.Jobs.Open) + ready
 	states[consensus.JobScheduled] = p.Jobs.Backlog.Len() - ready
 	for _, job := range p.Jobs.Ended {
@@ -197,6 +198,7 @@ func (out sampleWriter) writeNode(s *consensus.State, n report.Node) {
 	for peer, path := range n.Paths {
 		out.gauge(quicRTT, path.RTT.Seconds(), id, string(peer))
 	}
+	// Refused returns the roles that the node was assigned but cannot run, as "pipeline/role".
 	for name := range report.Refused(s, n) {
 		pipeline, role, _ := strings.Cut(name, "/")
 		out.gauge(roleRejected, 1, id, pipeline, role)
@@ -206,7 +208,9 @@ func (out sampleWriter) writeNode(s *consensus.State, n report.Node) {
 		key := [2]string{r.Pipeline, r.Role}
 		roles[key] = r.Plus(roles[key]) // sums the counters
 	}
-	unhealthy := make(map[string][]api.SickNode) // by pipeline, because several edges may lead to one role
+	// Several edges may lead to one role, and each reports its unhealthy peers. Merge those reports for each pipeline, so that
+	// no sample is written twice.
+	unhealthy := make(map[string][]api.SickNode)
 	for _, r := range roles {
 		out.writeRole(id, r)
 		out.writeTapLag(id, r)
@@ -248,7 +252,9 @@ func (out sampleWriter) writeRole(node string, r report.Role) {
 		out.counter(callsTotal, float64(r.Calls.Made), node, r.Pipeline, r.Role, "made")
 		out.counter(callsTotal, float64(r.Calls.Repeated), node, r.Pipeline, r.Role, "repeated")
 		out.counter(callsTotal, float64(r.Calls.Remembered), node, r.Pipeline, r.Role, "remembered")
-		if r.Calls.Reused > 0 { // One node may discard a result that another reuses, so only the sums can be subtracted.
+		// Repeated counts the calls whose results were discarded, and Reused those among them whose results a retry could use
+		// after all. That retry may be on another node, so only the sums over all nodes can be subtracted from each other.
+		if r.Calls.Reused > 0 {
 			out.counter(callsTotal, float64(r.Calls.Reused), node, r.Pipeline, r.Role, "reused")
 		}
 	}
@@ -269,7 +275,8 @@ func (out sampleWriter) writeTapLag(node string, r report.Role) {
 	if failed {
 		return
 	}
-	// Behind is the input that is not acked yet. Far means that this is more than the tap gets acked in 10 seconds.
+	// Behind is the amount of input that is not acked yet. Far is set if the tap would need more than 10 seconds for that
+	// amount at its current rate.
 	out.gauge(tapLag, float64(lag.Behind), node, r.Pipeline, r.Role, lag.Unit)
 	out.boolGauge(tapFarBehind, lag.Far, node, r.Pipeline, r.Role)
 	if lag.Total > 0 {
@@ -280,19 +287,22 @@ func (out sampleWriter) writeTapLag(node string, r report.Role) {
 	}
 }
 
-// writeLatency writes the latency histogram of an edge, with one bucket for each power of 4 from 64 µs to 67 s. These
-// are also bounds of the edge's own, finer buckets, so the counts are exact. The sum counts each record at the upper
-// bound of its bucket, which overestimates by up to 25%.
-func (out sampleWriter) writeLatency(counts map[int]uint64, labels []string) {
+// writeLatency writes the latency histogram of an edge. The edge measures with fine buckets: countsByBucket maps the index
+// of each to its count, and stream.BucketMax gives its upper bound in microseconds.
+//
+// The exported histogram is coarser, with one bucket for each power of 4 from 64 µs to 67 s. No fine bucket straddles one
+// of these bounds, so the counts are exact. The sum takes each latency to be the upper bound of its fine bucket, which
+// overestimates by up to 25%.
+func (out sampleWriter) writeLatency(countsByBucket map[int]uint64, labels []string) {
 	var count, micros uint64
-	for i, n := range counts {
+	for i, n := range countsByBucket {
 		count += n
 		micros += n * stream.BucketMax(i)
 	}
 	buckets := make(map[float64]uint64)
 	for bound := uint64(1 << 6); bound <= 1<<26; bound *= 4 {
 		var below uint64
-		for i, n := range counts {
+		for i, n := range countsByBucket {
 			if stream.BucketMax(i) < bound {
 				below += n
 			}

@@ -35,6 +35,7 @@ func Check(s *consensus.State, name string) error {
 	if _, known := s.Pipeline(pipeline); known {
 		text = fmt.Sprintf("pipeline %s has no role %s", pipeline, role)
 	}
+	// Suggest the name with the most similar spelling. But if name is a role without its pipeline, suggest the full name.
 	suggestion := spec.Nearest(name, names)
 	if i := slices.IndexFunc(names, func(known string) bool { return strings.HasSuffix(known, "/"+name) }); i >= 0 {
 		suggestion = names[i]
@@ -62,7 +63,7 @@ func Role(s *consensus.State, name string) (role string, err error) {
 		return role, Check(s, name)
 	}
 	for _, p := range s.Pipelines {
-		// Whole includes the roles that an update has removed but that are still draining.
+		// p.Whole() is the pipeline together with the roles that an update has removed but that are still draining.
 		if _, has := p.Whole().Role(name); has {
 			return name, nil
 		}
@@ -70,7 +71,8 @@ func Role(s *consensus.State, name string) (role string, err error) {
 	return "", api.NotFound.Errorf("there is no role %s", name)
 }
 
-// NoNode returns the "not found" error for a node name. It suggests names from the roster and from others.
+// NoNode returns the error for a node name that is not in the roster. The message suggests a similar name, or lists the
+// known ones. Those are the nodes of the roster, plus any that the caller passes in others.
 func NoNode(s *consensus.State, name string, others ...topology.NodeID) error {
 	var names []string
 	for _, id := range others {
@@ -93,14 +95,14 @@ func NoNode(s *consensus.State, name string, others ...topology.NodeID) error {
 	return api.NotFound.Errorf("%s", text)
 }
 
-// At is a reference to one edge of a pipeline.
+// At identifies an edge and the pipeline that it belongs to.
 type At struct {
 	Pipeline string        `json:"pipeline"`
 	Edge     topology.Edge `json:"edge"`
 }
 
-// Edge looks up an edge by its endpoints, written as in a graph: from is "role" or "role.port", and to is "role". from
-// may be prefixed with "pipeline/".
+// Edge looks up the edge "from -> to", for a user who wants to peek at its records. from is "role" or "role.port", and
+// may be prefixed with "pipeline/". to is "role".
 func Edge(s *consensus.State, from, to string) (At, error) {
 	pipeline, source, qualified := strings.Cut(from, "/")
 	if !qualified {
@@ -116,8 +118,8 @@ func Edge(s *consensus.State, from, to string) (At, error) {
 		for _, e := range p.Whole().Graph.Edges {
 			all = append(all, p.Name+"/"+e.String())
 			if r, _ := p.Role(e.From); e.Source() == source && e.To == to {
-				// A tap that is fed by weir put runs on no node. Misplaced is the error class for a request that does not apply to
-				// this pipeline (HTTP 409).
+				// r.Put marks a tap that gets its records from the command "weir put". No node runs such a tap, so there is no node
+				// on which to observe the edge. api.Misplaced (HTTP 409) is the error for a request that does not fit the pipeline.
 				if r.Put {
 					return At{}, api.Misplaced.Errorf(
 						"role %s runs on no node, since it takes its records from weir put: peek at an edge after it", e.From)

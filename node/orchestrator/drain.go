@@ -14,9 +14,8 @@ import (
 // Once every node involved has seen the change and reports nothing in flight, finishDraining proposes the command
 // Settle, which deletes them.
 func (o *Orchestrator) finishDraining(ctx context.Context) {
-	// Here, Ledger is the Raft log, and not a read history.
-	s := o.cfg.Ledger.State()
-	// Select the pipelines for which Ends is true: those that are being removed, or that have leaving roles or edges.
+	s := o.cfg.Ledger.State() // Ledger is the Raft log.
+	// Select the draining pipelines. Ends reports whether a pipeline is being removed, or has leaving roles or edges.
 	draining := slices.DeleteFunc(slices.Clone(s.Pipelines), func(p consensus.Pipeline) bool { return !p.Ends() })
 	if len(draining) == 0 {
 		return
@@ -41,17 +40,17 @@ func (o *Orchestrator) finishDraining(ctx context.Context) {
 	}
 }
 
-// nodesWithRecords returns the nodes that may hold records of p. In general that is every node, because any node can
-// accept records from `weir put`.
+// nodesWithRecords returns the nodes that may hold records of p. In general that is every node, because a user can push
+// records into a pipeline through any node, with the command `weir put`.
 //
 // The exception concerns client nodes, the temporary nodes with which commands such as `weir run --join` join the
-// cluster. A pipeline that belongs to such a node, p.Owner, does not wait for the client nodes of other commands: in a
-// busy cluster, one of those is always starting or has just gone.
+// cluster. If p belongs to such a command, whose node is then p.Owner, the client nodes of other commands are left out.
+// In a busy cluster one of those is always starting or has just gone, so waiting for all their reports might never end.
 func nodesWithRecords(s *consensus.State, p consensus.Pipeline) (ids []topology.NodeID) {
 	graph := p.Whole() // includes the leaving roles and edges
 	for _, n := range s.Roster {
-		otherClient := p.Owner != "" && n.ID != p.Owner && isClientNode(s, n.ID)
-		// Another command's node still counts if it serves a role, or if a role accepts `weir put`.
+		otherClient := p.Owner != "" && n.ID != p.Owner && isCallerNode(s, n.ID)
+		// Another command's node still counts if it serves a role of p, or if p has a role that accepts `weir put` (r.Put).
 		if !otherClient || slices.ContainsFunc(graph.Roles, func(r topology.Role) bool { return r.Put || graph.ServedBy(n, r.Name) }) {
 			ids = append(ids, n.ID)
 		}
@@ -85,12 +84,12 @@ func isDrained(p consensus.Pipeline, reports []report.Node) bool {
 			if _, has := graph.Role(role.Role); role.Pipeline != p.Name || !has { // A role that has been deleted may still be reported.
 				continue
 			}
-			// A leaving tap must be Over, which means that it has finished reading and all its records are acked.
+			// Leaves reports whether a role is leaving. A tap is Over when it has finished reading and all its records are acked.
 			if role.Tap && p.Leaves(role.Role) && !role.Over {
 				return false
 			}
 			for _, e := range role.Edges {
-				// The exception is for a leaving role whose edge is lossy, or that is downstream of a lossy edge.
+				// Records in flight on a leaving edge delay the removal, unless the role is leaving too and they may be dropped.
 				if isLeaving(e) && e.InflightRecords > 0 && !(p.Leaves(role.Role) && (e.Lossy || graph.BehindLossy(role.Role))) {
 					return false
 				}

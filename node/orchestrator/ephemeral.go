@@ -10,13 +10,13 @@ import (
 	"weir/topology"
 )
 
-// ephemeralTimeout is how long an ephemeral node may be missing from the roster, the log's list of nodes, before it is
-// declared lost. A new leader restarts this wait.
+// ephemeralTimeout is how long an ephemeral node may be missing from the roster before it is declared lost. A new leader
+// restarts this wait.
 const ephemeralTimeout = time.Minute
 
 // ephemeralNode is the leader's record of an ephemeral node.
 type ephemeralNode struct {
-	boot         uint64    // its incarnation number
+	boot         uint64    // the node's boot number, which increases with each restart
 	lastSeenAt   time.Time // when it was last in the roster, or when this leader first learned of it
 	declaredLost bool      // tracked here because the log remembers only a limited number of lost nodes
 }
@@ -25,7 +25,7 @@ type ephemeralNode struct {
 // node, such as a spot instance, may disappear for good. Other nodes are expected to return, so the cluster waits for
 // the data on them until an administrator evicts them.
 func (o *Orchestrator) expireEphemeralNodes(ctx context.Context, members map[topology.NodeID]memberInfo, now time.Time) {
-	s := o.cfg.Ledger.State() // cfg.Ledger is the Raft log here, not a read history, and cfg.Log is the logger.
+	s := o.cfg.Ledger.State() // cfg.Ledger is the Raft log.
 	o.trackEphemeralNodes(s, members, now)
 	for id, e := range o.ephemerals {
 		m, inGossip := members[id]
@@ -80,7 +80,7 @@ func (o *Orchestrator) declareLost(ctx context.Context, s *consensus.State, id t
 			}
 		}
 	}
-	return o.cfg.Ledger.Propose(ctx, consensus.GiveUp(id, boot))
+	return o.cfg.Ledger.Propose(ctx, consensus.GiveUp(id, boot)) // GiveUp is the command that declares a node lost.
 }
 
 // LostWith returns the reason why a pipeline must fail if a node is declared lost, or "" if it need not. A pipeline
@@ -88,8 +88,9 @@ func (o *Orchestrator) declareLost(ctx context.Context, s *consensus.State, id t
 func LostWith(p consensus.Pipeline, id topology.NodeID) string {
 	for _, c := range p.Claims {
 		r, _ := p.Role(c.Role)
-		// A whole-input role claims its spool on each node as a partition. Such a claim is local to its holder, unlike a
-		// Shared one, which any node of the role could take over. A role that has shards uses no spool.
+		// A whole-input role reads its results from its spool on each node, and holds a claim for each spool, as a tap does for a
+		// partition. The claim is not Shared, so no other node can take it over, and it is Done once all results are acked. A
+		// role that has shards uses no spool.
 		if c.Holder == id && r.Kind == topology.KindWhole && !c.Shared && !c.Done && p.Failed == nil && len(p.ShardsOf(c.Role)) == 0 {
 			return fmt.Sprintf("role %s: node %s was evicted, and the lines that it held are lost: weir apply starts the run again", c.Role, id)
 		}

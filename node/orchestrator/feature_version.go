@@ -16,10 +16,10 @@ import (
 // on any node. The feature version, State.Rules, determines which commands the log may contain. Once it is raised,
 // older releases can no longer take part.
 //
-// Nodes announce their version by gossip, so it is unknown for a voter that gossip has not seen, and for a node of the
-// roster whose current incarnation it has not seen. If skipUnseen is set, such nodes are assumed to support the version.
+// Each node announces by gossip which version it supports. Gossip may not have seen a voter at all, or only an earlier
+// incarnation of a node of the roster. Such an unseen node makes AllKnow return false, unless skipUnseen is set.
 func AllKnow(version int, s *consensus.State, members []gossip.Member, skipUnseen bool) bool {
-	seen := clusterMembers(members, s.LogID)
+	seen := clusterMembers(members, s.LogID) // by ID, without the nodes that belong to another Raft log
 	for _, n := range s.Roster {
 		if skipUnseen && seen[n.ID].node.Boot < n.Boot {
 			seen[n.ID] = memberInfo{node: n, featureVersion: version}
@@ -33,7 +33,8 @@ func AllKnow(version int, s *consensus.State, members []gossip.Member, skipUnsee
 	return allSupport(version, s, seen)
 }
 
-// NewFeature returns the description of a feature that p uses and that requires release 0.4.0, or "" if there is none.
+// NewFeature checks whether p uses a feature that is new in release 0.4.0. It returns the feature's description for an
+// error message, or "" if p uses none.
 func NewFeature(p topology.Pipeline) string {
 	switch {
 	case p.Schedule.Cron != "":
@@ -44,12 +45,11 @@ func NewFeature(p topology.Pipeline) string {
 	return ""
 }
 
-// CheckRelease rejects a pipeline that uses a NewFeature, unless all nodes are known to support it. It may be called on
-// any node.
+// CheckRelease rejects a pipeline that uses a feature of release 0.4.0, unless all nodes are known to support it. It may
+// be called on any node.
 func CheckRelease(p topology.Pipeline, s *consensus.State, members []gossip.Member) error {
 	feature := NewFeature(p)
-	// RulesQueue is the feature version of release 0.4.0, which adds job backlogs and schedules. The final false makes
-	// AllKnow count the nodes that gossip has not seen as unsupported.
+	// RulesQueue is the feature version of release 0.4.0, which adds job backlogs and schedules.
 	if feature == "" || s.Rules >= consensus.RulesQueue || AllKnow(consensus.RulesQueue, s, members, false) {
 		return nil
 	}
@@ -59,14 +59,15 @@ func CheckRelease(p topology.Pipeline, s *consensus.State, members []gossip.Memb
 // targetFeatureVersion returns the feature version that the cluster should have.
 //
 // A pipeline that accepts jobs needs RulesQueue, so the version is raised as soon as the pipeline exists. Waiting for
-// its first job could be too late: a voter may be dead by then, with no node remembering which version it supports.
+// its first job could be too late. A voter may have died by then, and once gossip has forgotten it, no node can tell
+// whether it supports the version.
 //
-// If the jobs of one pipeline use up the space that others need, the cluster needs the newest version, which reserves
-// space for each pipeline.
+// The State has limited space for jobs. If the jobs of one pipeline use up the space that others need, NeedsReserves is
+// true. The cluster then needs the newest version, which reserves space for each pipeline.
 func targetFeatureVersion(s *consensus.State, members map[topology.NodeID]memberInfo) int {
 	takesJobs := func(p consensus.Pipeline) bool { return jobs.HasJobTap(p.Pipeline) }
 	switch {
-	case s.NeedsReserves() && allSupport(consensus.NewestRules(), s, members): // NeedsReserves: pipelines need reserved job capacity.
+	case s.NeedsReserves() && allSupport(consensus.NewestRules(), s, members):
 		return consensus.NewestRules()
 	case s.Rules < consensus.RulesQueue && slices.ContainsFunc(s.Pipelines, takesJobs) && allSupport(consensus.RulesQueue, s, members):
 		return consensus.RulesQueue
@@ -100,7 +101,7 @@ func allSupport(version int, s *consensus.State, members map[topology.NodeID]mem
 		}
 	}
 	return !slices.ContainsFunc(slices.Concat(nodeIDs(s.Roster), s.Voters), func(id topology.NodeID) bool {
-		known, _ := s.Node(id)
-		return members[id].featureVersion < version || members[id].node.Boot < known.Boot
+		inRoster, _ := s.Node(id)
+		return members[id].featureVersion < version || members[id].node.Boot < inRoster.Boot
 	})
 }

@@ -6,8 +6,10 @@ import (
 	"weir/topology"
 )
 
-// groupStartTimeout is how long the leader waits for all the nodes that were launched as a group with it.
-// Config.Together is the size of that group, or 0 if there is none. A node that takes longer has probably died.
+// One command may start several nodes at the same time. These form a launch group, whose size is Config.Together, and
+// the leader adds them to the roster together.
+//
+// groupStartTimeout is how long the leader waits for the rest of its group. A node that takes longer has probably died.
 const groupStartTimeout = 5 * time.Second
 
 // isAwaitingGroup reports whether this node was launched in a group, and the rest of the group may still be starting.
@@ -15,12 +17,13 @@ func (o *Orchestrator) isAwaitingGroup(now time.Time) bool {
 	return o.cfg.Together > 0 && now.Sub(o.startedAt) < groupStartTimeout
 }
 
-// admissionBaseline returns the members against which new nodes are checked. The orchestrator periodically compares the
-// members with the roster, and adds a node only if its entry is unchanged from this baseline. Normally the baseline is
-// the members at the previous comparison, so a node must be seen twice.
+// admissionBaseline returns the snapshot of gossip members that decides which new nodes are added to the roster. The
+// orchestrator checks the members periodically, and adds another node only if the baseline has the same information about
+// it. Normally the baseline is the members of the previous check, so a node must be seen twice.
 //
-// While a group is starting, the baseline is nil until the last node has appeared, so no other node is added. Then it is
-// the current members, so all are added immediately. No record thus flows before every node has found the cluster.
+// While a launch group is starting, the baseline is nil until its last node has appeared, so none of the others is added.
+// After that it is the current members, so all are added immediately. Links connect only nodes in the roster, so no record
+// flows before every node has found the cluster.
 func (o *Orchestrator) admissionBaseline(members map[topology.NodeID]memberInfo, now time.Time) map[topology.NodeID]memberInfo {
 	switch {
 	case !o.isAwaitingGroup(now):

@@ -17,8 +17,8 @@ import (
 // Once the set of voters needs no other change:
 //
 //  1. The leader transfers the leadership to a voter whose failure has a lower lossImpact than its own.
-//  2. If every voter is the only node of some role, the leader first adds a voter that is not. The regular voter
-//     selection then removes one of the others.
+//  2. If every voter is the only node of some role, no transfer would help. The leader then first promotes a node with
+//     a lower impact. That makes one voter too many, so the regular voter selection (chooseVoters) removes an old one.
 //
 // The impact depends only on the roster and the pipelines in the log, so all leaders agree on it. Each step lowers the
 // leader's impact, and a tie changes nothing. Placement therefore terminates, and its result is stable until the roster
@@ -52,15 +52,15 @@ const (
 	impactStopsPartitions
 	// impactStopsRole means that the node is the only node of a role.
 	impactStopsRole
-	// impactLeaving is for a node that has left the roster. It makes that node the worst choice.
-	impactLeaving
+	// impactNotInRoster is for a node that has left the roster. It makes that node the worst choice.
+	impactNotInRoster
 )
 
 // lossImpactOf returns the worst impact that the failure of a node has on any pipeline.
 func lossImpactOf(s *consensus.State, id topology.NodeID) lossImpact {
 	node, admitted := s.Node(id)
 	if !admitted {
-		return impactLeaving
+		return impactNotInRoster
 	}
 	impact := impactNone
 	for _, p := range s.Pipelines {
@@ -87,11 +87,13 @@ func lossImpactOf(s *consensus.State, id topology.NodeID) lossImpact {
 	return impact
 }
 
-// hasFinished reports whether a pipeline has read all its input and has no schedule, so that no records depend on its
-// nodes. A tap that cannot reread its input has no claims, and never counts as finished.
+// hasFinished reports whether a pipeline has read all its input and will not run again, so that no records depend on
+// its nodes. The log shows the end of input only by marking the claim of a partition as done. A tap that cannot reread
+// its input has no claims, so a pipeline with such a tap never counts as finished.
 func hasFinished(p consensus.Pipeline) bool {
 	lacksClaims := func(r topology.Role) bool { return r.Kind.Reads() && len(p.Partitions(r.Name)) == 0 }
 	isOpen := func(c consensus.Claim) bool { return !c.Done }
+	// Schedule.Reads reports whether a cron schedule starts further runs of the pipeline.
 	return len(p.Claims) > 0 && !p.Schedule.Reads() && !slices.ContainsFunc(p.Claims, isOpen) && !slices.ContainsFunc(p.Roles, lacksClaims)
 }
 
@@ -132,9 +134,9 @@ func betterLeaders(s *consensus.State, self topology.NodeID, available func(topo
 	return better, nil
 }
 
-// nextPlacement returns the next step of leader placement: a leadership transfer, or one additional voter. The change
-// is empty if there is no better leader.
-func (o *Orchestrator) nextPlacement(s *consensus.State, members map[topology.NodeID]memberInfo, now time.Time) consensus.Change {
+// choosePlacementStep returns the next step of leader placement: a leadership transfer, or one additional voter. The
+// change is empty if there is no better leader.
+func (o *Orchestrator) choosePlacementStep(s *consensus.State, members map[topology.NodeID]memberInfo, now time.Time) consensus.Change {
 	// storeLost has the nodes that have lost their stored Raft state.
 	alive, _, storeLost, unresponsive := o.classifyNodes(s, members, now)
 	available := func(id topology.NodeID) bool {
@@ -142,15 +144,18 @@ func (o *Orchestrator) nextPlacement(s *consensus.State, members map[topology.No
 	}
 	voters, nonVoters := betterLeaders(s, o.cfg.Self, available)
 	for _, id := range nonVoters[:min(len(nonVoters), maxNewVoterCandidates)] {
-		if members[id].featureVersion <= consensus.RulesQueue { // RulesQueue is the feature version of release 0.4.0.
-			continue // a leader of release 0.4.0 selects voters by other criteria, and could undo the change
+		// Skip a node that still runs release 0.4.0, whose feature version is RulesQueue. As the leader it would select voters
+		// by other criteria, and could undo the change.
+		if members[id].featureVersion <= consensus.RulesQueue {
+			continue
 		}
-		// Predict what voter selection does next. It removes the new voter again if the quorum would otherwise tolerate
-		// the loss of fewer disks, zones or machines, and then there is no point in adding it.
+		// Adding the node makes one voter too many, so predict which one voter selection removes next. It removes the new
+		// voter again if the quorum would otherwise tolerate the loss of fewer disks, zones or machines. Add the node only if
+		// the selection instead removes another voter, or offers the node the leadership.
 		withNewVoter := *s
 		withNewVoter.Voters = append(slices.Clone(s.Voters), id)
-		next := o.chooseVoters(&withNewVoter, alive, nil, storeLost, unresponsive, o.cfg.Voters)
-		if next.Remove != "" && next.Remove != id || slices.Contains(next.Transfer, id) {
+		followUp := o.chooseVoters(&withNewVoter, alive, nil, storeLost, unresponsive, o.cfg.Voters)
+		if followUp.Remove != "" && followUp.Remove != id || slices.Contains(followUp.Transfer, id) {
 			return consensus.Change{Add: []topology.NodeID{id}}
 		}
 	}
@@ -160,7 +165,8 @@ func (o *Orchestrator) nextPlacement(s *consensus.State, members map[topology.No
 // steppedDownRecently reports whether a node gave up the leadership because it performed badly, less than
 // stepDownExclusionPeriod ago.
 func steppedDownRecently(s *consensus.State, id topology.NodeID, now time.Time) bool {
-	// s.Recent lists the latest elections, oldest first. An election has a Reason only if the leader before stepped down.
+	// s.Recent lists the latest elections, oldest first. An election has a Reason only if the previous leader stepped down
+	// because it was unhealthy.
 	for i := 1; i < len(s.Recent); i++ {
 		next := s.Recent[i]
 		if s.Recent[i-1].Leader == id && next.Reason != "" && now.Sub(time.UnixMilli(next.CommittedMS)) < stepDownExclusionPeriod {
@@ -170,13 +176,14 @@ func steppedDownRecently(s *consensus.State, id topology.NodeID, now time.Time) 
 	return false
 }
 
-// placeLeader returns the step of leader placement to take now, which is empty during the backoff. It leaves out nodes
-// that are draining, have a slow disk, or do not respond to a request for their status report.
-func (o *Orchestrator) placeLeader(ctx context.Context, s *consensus.State, members map[topology.NodeID]memberInfo, now time.Time) consensus.Change {
+// duePlacementStep returns the step of leader placement to take now, and schedules the next attempt. The step is empty
+// during the backoff. It leaves out nodes that are draining, have a slow disk, or do not respond to a request for their
+// status report.
+func (o *Orchestrator) duePlacementStep(ctx context.Context, s *consensus.State, members map[topology.NodeID]memberInfo, now time.Time) consensus.Change {
 	if now.Before(o.nextPlacementAt) {
 		return consensus.Change{}
 	}
-	c := o.nextPlacement(s, members, now)
+	c := o.choosePlacementStep(s, members, now)
 	targets := slices.Concat(c.Add, c.Transfer)
 	if len(targets) == 0 {
 		return c

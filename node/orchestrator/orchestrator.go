@@ -6,8 +6,8 @@
 //
 //   - keeps the roster, the log's list of nodes, in step with gossip, and chooses the voters (this file);
 //   - decides whether a voter that has stopped keeps its vote (voters_stopped.go);
-//   - moves the leadership away from nodes that the flow of records depends on, which is called leader placement
-//     (leader_placement.go);
+//   - hands the leadership to another voter if the leader's own failure would also stop the flow of records, which is
+//     called leader placement (leader_placement.go);
 //   - assigns shared partitions, those that any node of a tap can read, to nodes (partitions_assign.go);
 //   - assigns shards to nodes (shards_placement.go);
 //   - removes the roles and edges that a new version of a pipeline lacks, once they have drained (drain.go);
@@ -16,7 +16,8 @@
 //   - declares absent ephemeral nodes lost (ephemeral.go);
 //   - raises the cluster's feature version (feature_version.go).
 //
-// Run starts a goroutine for each node that it probes, and waits for all of them.
+// Before the leader evicts a node that appears to be dead, it probes it: it sends the node a request directly, and waits
+// for a response. Run starts a goroutine for each probe, and waits for all of them.
 package orchestrator
 
 import (
@@ -51,7 +52,8 @@ const (
 	// unseenNodeGrace is how long a new leader waits before it probes the nodes in the roster that gossip does not
 	// know. It allows for several gossip exchanges.
 	unseenNodeGrace = 15 * time.Second
-	// restartGrace is how long a voter may be missing after a restart of the entire cluster.
+	// restartGrace is how long a new leader waits for a voter, or for a node with a replicated shard, that gossip does not
+	// know. After a restart of the entire cluster, the nodes come back one by one.
 	restartGrace = 5 * time.Second
 	// voterResponseTimeout is how long a live voter may take to respond to its leader, which sends about ten requests in
 	// that time.
@@ -110,7 +112,9 @@ type Config struct {
 type Orchestrator struct {
 	cfg       Config
 	startedAt time.Time
-	progress  atomic.Uint64 // counts the operations started; if it stalls, the leader steps down
+	// progress counts the operations that Run has started, such as rounds and proposals. If it stops growing, Run is
+	// stuck, and the leader steps down.
+	progress atomic.Uint64
 
 	// The remaining fields are used only by Run.
 	leaderSince       time.Time                      // zero unless this node is the leader
@@ -119,8 +123,8 @@ type Orchestrator struct {
 	promotionFailedAt map[topology.NodeID]time.Time  // when a node last failed to become a voter
 	holderDownSince   map[topology.NodeID]time.Time  // since when the holder of a shared partition has been unreachable
 	problemSince      map[pipelineProblem]time.Time  // since when a CLI command's pipeline has been ownerless or unable to start
-	// offerWaitSince is since when the leader has waited for each offer. An offer is the log entry by which a node states
-	// that it can run a role and host its shards.
+	// A node announces in the log that it can run a role and host its shards, which is called an offer. offerWaitSince
+	// holds the time at which the leader began to wait for each offer that is still missing.
 	offerWaitSince   map[pendingOffer]time.Time
 	membersChangedAt time.Time // when gossip or the roster last changed
 	stableWaitSince  time.Time // when the wait for stable membership started
@@ -133,7 +137,7 @@ type Orchestrator struct {
 	nextPlacementAt  time.Time
 	placementBackoff wait.Backoff
 
-	jobTakeoverTerm uint64 // the last Raft term in which this node reassigned the previous leader's job partitions
+	jobTakeoverTerm uint64 // the last Raft term in which takeOverJobs has run
 
 	runReports   report.History // reports from the nodes of scheduled runs
 	runsPolledAt time.Time      // when the nodes of all scheduled runs were last polled
@@ -149,7 +153,7 @@ func New(cfg Config) *Orchestrator {
 	}
 	cfg.Voters = cmp.Or(cfg.Voters, defaultVoters)
 	o := &Orchestrator{cfg: cfg, startedAt: time.Now(), placementBackoff: wait.Backoff{Min: minPlacementBackoff, Max: maxPlacementBackoff}}
-	o.installProgressCounters()
+	o.installProgressCounters() // makes each proposal and each fetch of reports increment o.progress
 	return o
 }
 
@@ -177,7 +181,9 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 		case <-nextRound:
 		case <-membersChanged:
 		case <-changed:
-			if wasLeader { // Otherwise the change may mean that this node has just become the leader.
+			// A leader reacts to a change only by assigning new shards, and leaves the rest to the next tick. Any other node goes
+			// on, because the change may have made it the leader.
+			if wasLeader {
 				o.placeNewShards(ctx)
 				continue
 			}
@@ -212,8 +218,10 @@ func (o *Orchestrator) reconcile(ctx context.Context, now time.Time) {
 	}
 	s := o.cfg.Ledger.State()
 	members := clusterMembers(o.cfg.Members.Members(), s.LogID)
-	o.takeOverJobs(ctx, members) // reassigns the job partitions that the previous leader was reading, if it does not respond
-	// The baseline is normally the members of the previous round. It differs while a launch group is starting.
+	// If the previous leader does not respond, give the partitions of jobs taps that it was reading to other nodes.
+	o.takeOverJobs(ctx, members)
+	// A node is admitted once it appears unchanged in both members and the baseline, which is normally the members of the
+	// previous round. While a launch group is starting, admissionBaseline holds all its nodes back until the last appears.
 	toAdmit := nodesToAdmit(s, members, o.admissionBaseline(members, now), o.cfg.Self)
 	if len(toAdmit) > 0 || o.prevMembers != nil && (s.Epoch != o.prevEpoch || !maps.EqualFunc(members, o.prevMembers, sameMember)) {
 		o.membersChangedAt = now
@@ -236,14 +244,15 @@ func (o *Orchestrator) reconcile(ctx context.Context, now time.Time) {
 	o.checkOwnedPipelines(ctx, members, now)
 	o.finishDraining(ctx)
 	o.reconcileSchedules(ctx)
-	if o.isMembershipStable(now) {
+	if o.finishStabilityWait(now) {
 		o.reconcileVoters(ctx, members, now)
 	}
 }
 
-// isMembershipStable reports whether gossip and the roster have been unchanged for voterChangeDelay, or the wait for
-// that has timed out. If so, it restarts the wait.
-func (o *Orchestrator) isMembershipStable(now time.Time) bool {
+// finishStabilityWait reports whether the wait for stable membership is over, so that the voters may be changed. It is
+// over if gossip and the roster have been unchanged for voterChangeDelay, or after maxVoterChangeDelay. In that case, the
+// next wait begins.
+func (o *Orchestrator) finishStabilityWait(now time.Time) bool {
 	if now.Sub(o.membersChangedAt) < voterChangeDelay && now.Sub(o.stableWaitSince) < maxVoterChangeDelay {
 		return false
 	}
@@ -287,15 +296,15 @@ func (o *Orchestrator) confirmDead(ctx context.Context, maybeDead []topology.Nod
 	return dead
 }
 
-// reconcileVoters changes the voters until they are as desired, or a change fails. It does not pause between changes,
-// because the intermediate, even number of voters loses its quorum more easily.
+// reconcileVoters changes the voters until they are as desired, or a change fails. It does not pause between changes.
+// Replacing a voter takes two of them, and in between the number of voters is even, which loses a quorum more easily.
 func (o *Orchestrator) reconcileVoters(ctx context.Context, members map[topology.NodeID]memberInfo, now time.Time) {
 	for range 2 * consensus.VotersMax { // enough to replace every voter
 		o.progress.Add(1)
 		s := o.cfg.Ledger.State()
 		c := o.nextVoterChange(s, members, now)
 		if len(c.Add) == 0 && c.Remove == "" && len(c.Transfer) == 0 {
-			c = o.placeLeader(ctx, s, members, now)
+			c = o.duePlacementStep(ctx, s, members, now)
 		}
 		switch {
 		case len(c.Add) > 0:
@@ -320,17 +329,17 @@ func (o *Orchestrator) reconcileVoters(ctx context.Context, members map[topology
 
 // nextVoterChange returns the next change to the voters, not counting leader placement.
 func (o *Orchestrator) nextVoterChange(s *consensus.State, members map[topology.NodeID]memberInfo, now time.Time) consensus.Change {
-	alive, left, storeLost, unresponsive := o.classifyNodes(s, members, now)
-	return o.chooseVoters(s, alive, votersToRemove(s, members, left, now), storeLost, unresponsive, targetVoterCount(s, members, alive, left, o.cfg.Voters))
+	alive, left, raftStateLost, unresponsive := o.classifyNodes(s, members, now)
+	return o.chooseVoters(s, alive, votersToRemove(s, members, left, now), raftStateLost, unresponsive, targetVoterCount(s, members, alive, left, o.cfg.Voters))
 }
 
 // chooseVoters selects the voters, and spreads them over zones and machines. Nodes that were launched as a group belong
 // to a single run on one machine, so there is no point in spreading them.
-func (o *Orchestrator) chooseVoters(s *consensus.State, alive, toRemove, storeLost, unresponsive map[topology.NodeID]bool, target int) consensus.Change {
+func (o *Orchestrator) chooseVoters(s *consensus.State, alive, toRemove, raftStateLost, unresponsive map[topology.NodeID]bool, target int) consensus.Change {
 	if o.cfg.Together > 0 {
-		return consensus.ChooseVoters(s, o.cfg.Self, alive, toRemove, storeLost, unresponsive, target)
+		return consensus.ChooseVoters(s, o.cfg.Self, alive, toRemove, raftStateLost, unresponsive, target)
 	}
-	return consensus.SpreadVoters(s, o.cfg.Self, o.cfg.Places(), alive, toRemove, storeLost, unresponsive, target)
+	return consensus.SpreadVoters(s, o.cfg.Self, o.cfg.Places(), alive, toRemove, raftStateLost, unresponsive, target)
 }
 
 // transferLeadership tries the candidates in order, until one of them takes over.
@@ -349,33 +358,33 @@ func (o *Orchestrator) transferLeadership(ctx context.Context, candidates []topo
 // voters that have lost their raft state, and the voters that are not responding. A node whose promotion has failed
 // does not count as alive for a while, so that another node is tried.
 func (o *Orchestrator) classifyNodes(s *consensus.State, members map[topology.NodeID]memberInfo, now time.Time) (
-	alive, left, storeLost, unresponsive map[topology.NodeID]bool,
+	alive, left, raftStateLost, unresponsive map[topology.NodeID]bool,
 ) {
 	alive, left = map[topology.NodeID]bool{o.cfg.Self: true}, make(map[topology.NodeID]bool)
-	storeLost, unresponsive = make(map[topology.NodeID]bool), make(map[topology.NodeID]bool)
+	raftStateLost, unresponsive = make(map[topology.NodeID]bool), make(map[topology.NodeID]bool)
 	for id, m := range members {
 		listed, _ := s.Node(id)
 		switch departed := m.state == gossip.StateLeft || s.HasLeft(id, m.node.Boot); {
 		// The previous leader admitted a newer incarnation of the node, which gossip has not reported here yet.
 		case departed && listed.Boot > m.node.Boot:
-			alive[id] = s.Votes(id)
+			alive[id] = s.Votes(id) // Keep its vote if it has one, but do not make it a voter yet.
 		case departed:
 			left[id] = true
 		case m.state == gossip.StateAlive || now.Sub(o.probedAliveAt[id]) < probeValidity:
 			// A client node is the temporary node of a CLI command. It will soon be gone, so it is never made a voter.
-			alive[id] = s.Votes(id) || now.Sub(o.promotionFailedAt[id]) >= probeValidity && !isClientNode(s, id)
+			alive[id] = s.Votes(id) || now.Sub(o.promotionFailedAt[id]) >= probeValidity && !isCallerNode(s, id)
 		}
 	}
 	for _, id := range s.Voters {
 		var respondedAt time.Time
-		respondedAt, storeLost[id] = o.cfg.Electorate.Answered(id)
-		storeLost[id] = storeLost[id] || s.GaveUp(id) // A voter that was declared lost counts too.
+		respondedAt, raftStateLost[id] = o.cfg.Electorate.Answered(id)
+		raftStateLost[id] = raftStateLost[id] || s.GaveUp(id) // A voter that was declared lost counts too.
 		unresponsive[id] = id != o.cfg.Self && time.Since(respondedAt) > voterResponseTimeout+o.cfg.Slack()
 		if _, seen := members[id]; !seen && (now.Sub(respondedAt) < restartGrace || now.Sub(o.leaderSince) < restartGrace) {
 			alive[id] = true // When a cluster restarts, its nodes come back one by one.
 		}
 	}
-	return alive, left, storeLost, unresponsive
+	return alive, left, raftStateLost, unresponsive
 }
 
 // clusterMembers returns the members that belong to the log with logID, or to no log yet.
@@ -397,8 +406,8 @@ func nodesToAdmit(s *consensus.State, members, prev map[topology.NodeID]memberIn
 	for id, m := range members {
 		known, ok := s.Node(id)
 		if s.Rules == 0 { // The feature version is 0, so nodes of release 0.1.0 may be present.
-			// Ignore a difference in Disk alone. Release 0.1.0 lacks that field, so it would not raise the epoch for such an
-			// entry, and its State would diverge.
+			// Release 0.1.0 lacks the field Disk. If an entry changed only that field, newer nodes would raise the epoch and
+			// such nodes would not, so their States would diverge. Therefore ignore a difference in Disk alone.
 			known.Disk = m.node.Disk
 		}
 		switch {
@@ -430,8 +439,9 @@ func limitToOneEntry(nodes []topology.Node) []topology.Node {
 }
 
 // nodesToEvict returns the nodes in the roster that have left gracefully, and those that may be dead. leaderFor is how
-// long this node has been the leader. After a grace period, nodes that gossip does not know may be dead too. The grace
-// period is shorter if a shard could continue without the node.
+// long this node has been the leader. A node that gossip does not know may be dead too, but a new leader first gives it
+// a grace period to appear. That period is shorter for a node with a replicated shard, because the shard's other replica
+// could take over.
 func nodesToEvict(s *consensus.State, members map[topology.NodeID]memberInfo, self topology.NodeID,
 	leaderFor time.Duration) (left, maybeDead []topology.NodeID) {
 	for _, n := range s.Roster {

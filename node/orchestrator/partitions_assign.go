@@ -12,23 +12,23 @@ import (
 )
 
 // defaultTakeoverDelay is how long the node that reads a partition, its holder, may be unreachable before the partition
-// is reassigned to another node, unless the role sets `takeover`. A node that is alive but cut off stops reading 6 s
-// after its last contact with a leader.
+// is reassigned to another node, unless the role sets `takeover`. A holder that is alive but cut off stops reading 6 s
+// after its last contact with a leader, so it has stopped before another node starts.
 const defaultTakeoverDelay = 10 * time.Second
 
 // jobsTakeoverDelay replaces defaultTakeoverDelay for `tap: jobs`, where clients are waiting. It is safe even if the
-// old holder is still alive: both nodes produce records with the same IDs, and those under the older claim are
-// rejected.
+// old holder is still reading: both nodes produce records with the same IDs, and downstream nodes reject those that
+// were read under the older claim.
 const jobsTakeoverDelay = time.Second
 
 // assignPartitions distributes shared partitions over the nodes that can read them, much like a Kafka group
 // coordinator. A shared partition is a part of a tap's input that any node of the tap's role can read. It is assigned
 // through a claim in the log, which names the holder and acts as a fencing token.
-//
-// Before that, it retires, that is, stops waiting for, the partitions that only a node which was declared lost could read.
 func (o *Orchestrator) assignPartitions(ctx context.Context, members map[topology.NodeID]memberInfo, now time.Time) {
+	// First deal with the partitions that were local to a node which has been declared lost. No other node can read them, so
+	// they are retired, which means that their pipelines stop waiting for them.
 	o.retirePartitions(ctx, members)
-	s := o.cfg.Ledger.State() // This Ledger is the Raft log, not a read history.
+	s := o.cfg.Ledger.State() // cfg.Ledger is the Raft log.
 	// A node is alive if gossip says so, or if it has recently responded to a direct ping from the orchestrator.
 	alive := func(id topology.NodeID) bool {
 		return id == o.cfg.Self || members[id].state == gossip.StateAlive || now.Sub(o.probedAliveAt[id]) < probeValidity
@@ -84,7 +84,7 @@ func planAssignments(s *consensus.State, p consensus.Pipeline, alive func(topolo
 			continue
 		}
 		held := make(map[topology.NodeID][]consensus.Claim) // claims of the eligible nodes
-		var restarted, unassigned []consensus.Claim
+		var renewed, unassigned []consensus.Claim
 		for _, c := range p.Claims {
 			if c.Role != r.Name || !c.Shared || c.Done {
 				continue
@@ -95,12 +95,12 @@ func planAssignments(s *consensus.State, p consensus.Pipeline, alive func(topolo
 			case i >= 0: // The holder has restarted. Renew the claim for its new boot number.
 				c.Boot = eligible[i].Boot
 				held[c.Holder] = append(held[c.Holder], c)
-				restarted = append(restarted, c)
+				renewed = append(renewed, c)
 			case c.Holder == "" || s.HasLeft(c.Holder, c.Boot) || isClaimExpired(s, p, r, c, downFor):
 				unassigned = append(unassigned, c)
 			}
 		}
-		claims = append(claims, balancePartitions(eligible, held, restarted, unassigned)...)
+		claims = append(claims, balancePartitions(eligible, held, renewed, unassigned)...)
 	}
 	return claims
 }
@@ -119,7 +119,8 @@ func isClaimExpired(s *consensus.State, p consensus.Pipeline, r topology.Role, c
 }
 
 // balancePartitions assigns each unassigned partition to the node that holds the fewest. It then moves partitions until
-// the nodes' counts differ by at most one. It appends the new claims to claims, and updates held.
+// the nodes' counts differ by at most one. claims has the claims that are already due to be proposed, and the result is
+// that list with the new ones added. held is updated to match.
 func balancePartitions(eligible []topology.Node, held map[topology.NodeID][]consensus.Claim, claims, unassigned []consensus.Claim) []consensus.Claim {
 	byHeld := func(a, b topology.Node) int { return cmp.Compare(len(held[a.ID]), len(held[b.ID])) }
 	for {
@@ -130,6 +131,7 @@ func balancePartitions(eligible []topology.Node, held map[topology.NodeID][]cons
 			c, unassigned = unassigned[0], unassigned[1:]
 		case len(from) >= len(held[least.ID])+2:
 			c, held[most.ID] = from[len(from)-1], from[:len(from)-1]
+			// The partition moves, so drop any claim that was about to be proposed for its present holder.
 			claims = slices.DeleteFunc(claims, func(g consensus.Claim) bool { return g.Partition == c.Partition && g.Role == c.Role })
 		default:
 			return claims

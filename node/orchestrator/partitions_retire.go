@@ -10,13 +10,14 @@ import (
 )
 
 // retirePartitions stops pipelines from waiting for input that was local to a node that has been declared lost, such as
-// files on its disk. No other node can read those partitions, so it retires them: their claims move from the pipeline's
-// active claims to a separate list. That requires the newest feature version (Rules), so nothing is retired while any node
-// runs an older release.
+// files on its disk. No other node can read those partitions. To retire one is to move its claim from the pipeline's
+// Claims to its Retired list, so that the pipeline can finish without that partition.
 func (o *Orchestrator) retirePartitions(ctx context.Context, members map[topology.NodeID]memberInfo) {
 	s := o.cfg.Ledger.State() // Ledger is the Raft log.
 	for _, p := range s.Pipelines {
 		claims := claimsToRetire(s, p)
+		// Retiring needs the newest feature version, NewestRules. If the cluster's version, s.Rules, is lower, the command raises
+		// it, so nothing is retired until all nodes support the newest one.
 		if len(claims) == 0 || s.Rules < consensus.NewestRules() && !allSupport(consensus.NewestRules(), s, members) {
 			continue
 		}
@@ -33,19 +34,20 @@ func (o *Orchestrator) retirePartitions(ctx context.Context, members map[topolog
 	}
 }
 
-// claimsToRetire returns the claims on the local input of nodes that have been declared lost. If p.Owner is set, a CLI
-// command has started the pipeline and waits for it. Such a pipeline keeps those claims, because the command must not
-// succeed with only part of its input.
+// claimsToRetire returns the claims on the local input of nodes that have been declared lost. It returns none if p.Owner
+// is set, which means that a CLI command has started the pipeline and waits for its result. The pipeline could finish
+// once the claims are retired, and the command would then succeed with only part of its input.
 func claimsToRetire(s *consensus.State, p consensus.Pipeline) (claims []consensus.Claim) {
 	if p.Owner != "" {
 		return nil
 	}
 	for _, c := range p.Claims {
-		// Shared means that other nodes can read the partition too. Orphaned means that the claim's node was declared lost.
+		// Skip a shared partition, which other nodes can read too. s.Orphaned reports whether the node that holds the claim was
+		// declared lost.
 		if c.Shared || !s.Orphaned(c) {
 			continue
 		}
-		// Look the role up in the complete graph, which includes the roles that are draining.
+		// p.Whole returns the pipeline including the removed roles that are still draining.
 		if role, _ := p.Whole().Role(c.Role); role.Kind == topology.KindTap {
 			claims = append(claims, c)
 		}

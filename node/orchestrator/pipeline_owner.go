@@ -13,17 +13,17 @@ import (
 	"weir/topology"
 )
 
-// A command such as `weir pipe --join` joins a cluster as a temporary node, and runs a pipeline that lives only as long
-// as the command does. That node is the pipeline's owner (see topology.Pipeline.Owner). This file cleans up after
-// owners that have disappeared, and fails owned pipelines that could otherwise wait forever for a node.
+// A command such as `weir pipe --join` joins a cluster as a temporary node, which is called a caller. It runs a pipeline
+// that lives only as long as the command does, and its node is that pipeline's owner (see topology.Pipeline.Owner). This
+// file cleans up after owners that have disappeared, and fails owned pipelines that could otherwise wait forever for a node.
 
 const (
-	// ownerGrace is how long an owner may be missing from the roster, the log's list of nodes, before its pipeline is
+	// ownerGracePeriod is how long an owner may be missing from the roster, the log's list of nodes, before its pipeline is
 	// removed. A new leader restarts this wait.
-	ownerGrace = 10 * time.Second
-	// unstartableGrace is how long a role may be unable to start on any node before its pipeline fails. More nodes may
-	// be about to join.
-	unstartableGrace = 3 * time.Second
+	ownerGracePeriod = 10 * time.Second
+	// startGracePeriod is how long a role may be unable to start on any node before its pipeline fails. The wait is needed
+	// because a node that can start it may be about to join.
+	startGracePeriod = 3 * time.Second
 	// exitUnstartable is the exit code of such a pipeline: EX_CONFIG, as for a program that cannot be executed.
 	exitUnstartable = 78
 )
@@ -31,6 +31,8 @@ const (
 // checkOwnedPipelines removes the pipelines whose owner is gone, and fails the owned pipelines that cannot start.
 func (o *Orchestrator) checkOwnedPipelines(ctx context.Context, members map[topology.NodeID]memberInfo, now time.Time) {
 	s, prev := o.cfg.Ledger.State(), o.problemSince // Ledger is the Raft log.
+	// problemSince holds the time at which each problem was first seen. It is rebuilt on each call, so that a problem which
+	// has gone away is forgotten.
 	o.problemSince = make(map[pipelineProblem]time.Time)
 	problemAge := func(key pipelineProblem) time.Duration {
 		o.problemSince[key] = cmp.Or(prev[key], now)
@@ -41,16 +43,16 @@ func (o *Orchestrator) checkOwnedPipelines(ctx context.Context, members map[topo
 			continue
 		}
 		if _, inRoster := s.Node(p.Owner); inRoster {
-			if reason := o.unstartableReason(ctx, s, p); reason != "" && problemAge(pipelineProblem{p.Created, true}) >= unstartableGrace {
-				_ = o.cfg.Ledger.Propose(ctx, consensus.Fail(p.Name, reason, exitUnstartable)) // The next round retries.
+			if reason := o.unstartableReason(ctx, s, p); reason != "" && problemAge(pipelineProblem{p.Created, true}) >= startGracePeriod {
+				_ = o.cfg.Ledger.Propose(ctx, consensus.Fail(p.Name, reason, exitUnstartable)) // On an error, the next call tries again.
 			}
 			continue
 		}
 		// An owner that is draining has left the roster, but is still working.
 		m, known := members[p.Owner]
 		absent := !known || m.state != gossip.StateAlive
-		// Remove the pipeline immediately if gossip or the log shows that the owner has left, and otherwise after ownerGrace.
-		if absent && (m.state == gossip.StateLeft || s.HasLeft(p.Owner, m.node.Boot) || problemAge(pipelineProblem{p.Created, false}) >= ownerGrace) {
+		// Remove the pipeline immediately if gossip or the log shows that the owner has left, and otherwise after the grace period.
+		if absent && (m.state == gossip.StateLeft || s.HasLeft(p.Owner, m.node.Boot) || problemAge(pipelineProblem{p.Created, false}) >= ownerGracePeriod) {
 			o.removeOwnerlessPipeline(ctx, p, m)
 		}
 	}
@@ -70,8 +72,8 @@ func (o *Orchestrator) removeOwnerlessPipeline(ctx context.Context, p consensus.
 		err = o.cfg.Ledger.Propose(ctx, consensus.GiveUp(p.Owner, owner.node.Boot)) // GiveUp declares this incarnation of the node lost.
 	}
 	cmd := consensus.Remove(p.Name, p.Version)
-	// Removed means that an earlier removal is still waiting for in-flight records, whose sinks are gone with the owner.
-	// The command Settle deletes the pipeline without waiting further.
+	// p.Removed means that the pipeline was removed earlier and is still draining. That cannot finish, because its sinks ran on
+	// the owner. The command Settle deletes the pipeline without waiting further.
 	if p.Removed {
 		cmd = consensus.Settle(p.Name, p.Version)
 	}
@@ -93,13 +95,14 @@ func (o *Orchestrator) unstartableReason(ctx context.Context, s *consensus.State
 			continue
 		}
 		var ids []topology.NodeID
-		// A role that already has partitions or shards has started somewhere.
+		// A whole-input role gets shards, or a partition for its output, only once it has started somewhere.
 		canRun := len(p.Partitions(r.Name)) > 0 || len(p.ShardsOf(r.Name)) > 0
 		for _, n := range s.Roster {
 			// Consider the nodes that agree to run shipped commands (TagExec), and lack none of the tags that the role requires.
 			if slices.Contains(n.Tags, topology.TagExec) && r.Lacks(n) == "" {
 				ids = append(ids, n.ID)
-				// A node that serves the role shows that it can start, except for a whole-input role.
+				// A node that cannot start a role records that in the log, and ServedBy is then false. Nodes do not record it for a
+				// whole-input role, so ServedBy proves nothing there.
 				canRun = canRun || r.Kind != topology.KindWhole && p.ServedBy(n, r.Name)
 			}
 		}
@@ -116,9 +119,9 @@ func (o *Orchestrator) unstartableReason(ctx context.Context, s *consensus.State
 	return ""
 }
 
-// isClientNode reports whether a node is the temporary node of a command, even before or after its pipeline exists.
+// isCallerNode reports whether a node is the temporary node of a command, even before or after its pipeline exists.
 // Such a node is never made a voter, since it will soon be gone.
-func isClientNode(s *consensus.State, id topology.NodeID) bool {
+func isCallerNode(s *consensus.State, id topology.NodeID) bool {
 	n, _ := s.Node(id)
 	// A command tags its node with TagCaller.
 	return slices.Contains(n.Tags, topology.TagCaller) || slices.ContainsFunc(s.Pipelines, func(p consensus.Pipeline) bool { return p.Owner == id })

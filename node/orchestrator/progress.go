@@ -9,14 +9,15 @@ import (
 	"weir/topology"
 )
 
-// Steps returns a progress counter. The orchestrator runs a reconciliation loop, and the counter is the number of loop
-// iterations, Raft proposals, fetches of the nodes' status reports and voter changes that it has started. If the counter
-// stalls on a leader, the orchestrator is stuck, and package consensus makes the leader step down. Steps is safe for
-// concurrent use.
+// Steps returns how many steps the orchestrator has started, as a sign that it is making progress. A step is an iteration
+// of its main loop, a Raft proposal, a fetch of the nodes' status reports, or a change of the voters. If the count stops
+// growing on a leader, the orchestrator is stuck, and package consensus makes that node give up its leadership. Steps is
+// safe for concurrent use.
 func (o *Orchestrator) Steps() uint64 { return o.progress.Load() }
 
-// installProgressCounters wraps the dependencies in the config so that each proposal and each fetch of reports counts
-// as progress. Counting only loop iterations would not do, because one iteration can contain any number of these.
+// installProgressCounters wraps the Raft log (cfg.Ledger) and the function that fetches status reports, so that each
+// proposal and each fetch counts as progress. Counting only loop iterations would not do: one iteration can contain any
+// number of these, and so may take long although nothing is stuck.
 func (o *Orchestrator) installProgressCounters() {
 	o.cfg.Ledger = proposalCountingLog{o.cfg.Ledger, &o.progress}
 	reports := o.cfg.Reports

@@ -12,8 +12,11 @@ import (
 	"weir/topology"
 )
 
-// runPollInterval is how often the nodes of a scheduled run are polled while the log still shows unfinished partitions.
-// Only the nodes know whether such a partition is still being read, or has been abandoned.
+// A pipeline with a cron schedule reads its input once at each start time. That is called a run.
+//
+// runPollInterval is how often the nodes of a run are polled while the Raft log still shows unfinished partitions. The log
+// alone cannot tell whether the run is over, because a partition stays unfinished forever if its node has restarted with
+// a different path.
 const runPollInterval = 2 * time.Second
 
 // reconcileSchedules drives the pipelines that have a cron schedule. It ends the runs that are over, and starts those
@@ -37,10 +40,13 @@ func dueCommand(p consensus.Pipeline, now time.Time) (_ consensus.Command, due b
 	}
 	schedule, err := cron.Parse(p.Schedule.Cron, p.Schedule.Zone)
 	switch {
-	case err != nil: // The node that applied the pipeline may have a newer time zone database.
+	// The schedule was valid on the node that applied the pipeline, but this node's time zone database may be older and lack
+	// the zone. Fail the pipeline, unless it has already failed.
+	case err != nil:
 		return consensus.Fail(p.Name, err.Error(), 1), p.Failed == nil // exit code 1
 	case !hasNext:
-		from := max(now.UnixMilli(), p.Runs.Newest().StartedMS) // The previous leader's clock may have been ahead.
+		// The previous leader's clock may have been ahead. Never choose a time before the start of the last run.
+		from := max(now.UnixMilli(), p.Runs.Newest().StartedMS)
 		// Arm records the first start time of a new or changed schedule.
 		return state.Arm(p, schedule.Next(time.UnixMilli(from)).UnixMilli()), true
 	}
@@ -48,15 +54,15 @@ func dueCommand(p consensus.Pipeline, now time.Time) (_ consensus.Command, due b
 	return state.StartDue(p, latest.UnixMilli(), schedule.Next(latest).UnixMilli(), now.UnixMilli()), true
 }
 
-// endCompletedRuns ends the runs that have failed or finished. Runs that consist of jobs are ended by the state machine
-// itself.
+// endCompletedRuns ends the runs that have failed or finished. A schedule may also submit a job at each start time, instead
+// of running the pipeline's taps. The Raft state machine itself ends such a run when the job ends.
 func (o *Orchestrator) endCompletedRuns(ctx context.Context) {
 	s := o.cfg.Ledger.State()
 	pollAll := time.Since(o.runsPolledAt) >= runPollInterval
 	var toPoll []consensus.Pipeline
 	for _, p := range s.Pipelines {
 		switch {
-		// Reads is false for a schedule that submits jobs instead of running the pipeline's taps.
+		// Reads is true if the schedule runs the pipeline's taps.
 		case !p.Schedule.Reads() || !p.Runs.Running():
 		case p.Failed != nil:
 			o.proposeRunChange(ctx, state.EndRun(p, time.Now().UnixMilli(), "")) // The pipeline's failure serves as the reason.
@@ -72,6 +78,7 @@ func (o *Orchestrator) endCompletedRuns(ctx context.Context) {
 		o.runsPolledAt = time.Now()
 	}
 	for _, p := range toPoll {
+		// Unstartable returns a reason if a role has failed to start, and no other node can do its work.
 		if reason := reports.Unstartable(s, p); reason != "" {
 			o.proposeRunChange(ctx, consensus.Fail(p.Name, reason, 1))
 		} else if reports.RunFinished(s, p) {
@@ -80,17 +87,18 @@ func (o *Orchestrator) endCompletedRuns(ctx context.Context) {
 	}
 }
 
-// finishRun ends a run that appears to be finished. It fetches the reports again, because a role may have reported just
-// before it produced its last dead letter.
+// finishRun ends a run that appears to be finished. Its result depends on whether there were dead letters. The nodes
+// report at different moments, so a role may have produced its last dead letter just after its report. finishRun therefore
+// fetches the reports again.
 func (o *Orchestrator) finishRun(ctx context.Context, name string) {
 	s := o.cfg.Ledger.State()
 	p, _ := s.Pipeline(name)
 	if reports := o.fetchRunReports(ctx, s, p); reports.RunFinished(s, p) {
-		// A run fails if it has skipped any input, such as unreadable files. RunLacks returns the reason and the exit code for
-		// that, or zero values if nothing was skipped.
-		skippedInput := reports.RunLacks(s, p)
-		c := state.EndRun(p, time.Now().UnixMilli(), skippedInput.Reason)
-		c.Run.ExitCode = skippedInput.ExitCode
+		// A run fails if its output is incomplete, because files were unreadable or lines became dead letters. RunLacks returns
+		// the reason and the exit code for that, or zero values if the output is complete.
+		failure := reports.RunLacks(s, p)
+		c := state.EndRun(p, time.Now().UnixMilli(), failure.Reason)
+		c.Run.ExitCode = failure.ExitCode
 		o.proposeRunChange(ctx, c)
 	}
 }
@@ -104,7 +112,7 @@ func (o *Orchestrator) fetchRunReports(ctx context.Context, s *consensus.State, 
 			ids = append(ids, n.ID)
 		}
 	}
-	// Cache the reports, and fill in the last known report of each node that did not respond.
+	// Keep caches the new reports, and adds the last known report of each node that did not respond.
 	return o.runReports.Keep(s, o.cfg.Reports(ctx, ids))
 }
 

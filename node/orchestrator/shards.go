@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// initialPlacementTimeout is how long new shards wait for all the nodes that their role expects. Nodes that come
-	// later get shards through rebalancing.
+	// initialPlacementTimeout is how long the leader waits for all nodes of a role to become available before it assigns
+	// the role's new shards. Nodes that come later get shards through rebalancing.
 	initialPlacementTimeout = 3 * time.Second
 	// hostOfferTimeout is how long a restarted node keeps its replicas without a new offer. An offer is the log entry by
 	// which a node states that it can run a role and host its shards.
@@ -22,29 +22,31 @@ const (
 // pendingOffer identifies an offer that the leader is waiting for.
 type pendingOffer struct {
 	shardSetID uint64          // identifies the role's shards by the log index at which they were created
-	node       topology.NodeID // "" stands for all the nodes that the role expects
+	node       topology.NodeID // "" while the leader waits for all nodes of the role, before it assigns new shards
 }
 
-// reconcileShards moves each shard, a partition of a stateful role's state, one step towards the nodes that should hold
-// it. shardPlanner makes the decisions for each role, and reconcileShards proposes them.
+// reconcileShards moves each shard one step towards the nodes that should hold it. shardPlanner makes the decisions for
+// each role, and reconcileShards proposes them.
 func (o *Orchestrator) reconcileShards(ctx context.Context, now time.Time) {
+	// waitedFor returns how long the leader has been waiting for an offer, and starts the timer on the first call. The map
+	// is rebuilt each time, which drops the timers of offers that the planner no longer asks about.
 	prev := o.offerWaitSince
 	o.offerWaitSince = make(map[pendingOffer]time.Time)
 	waitedFor := func(offer pendingOffer) time.Duration {
 		o.offerWaitSince[offer] = cmp.Or(prev[offer], now)
-		return now.Sub(o.offerWaitSince[offer]) - o.cfg.Slack() // Slack is extra time while this machine is overloaded.
+		return now.Sub(o.offerWaitSince[offer]) - o.cfg.Slack() // Slack discounts time lost to overload of this machine.
 	}
-	responds := o.newCachingProber(ctx)
+	isReachable := o.newReachabilityCheck(ctx)
 	// Visit every pipeline that can have shards. That includes the response cache, which is stored like a pipeline. In
 	// this package, cfg.Ledger is the Raft log, and cfg.Places returns the zone and machine of each node.
 	for _, p := range o.cfg.Ledger.State().Sharded() {
 		for _, shard := range p.Shards {
-			// Shard 0 stands for its role, so that each role is planned once.
+			// The planner handles all shards of a role together, so run it only for shard 0 of each role.
 			if shard.Number > 0 {
 				continue
 			}
 			pl := shardPlanner{state: o.cfg.Ledger.State(), pipeline: p, role: shard.Role,
-				locations: o.cfg.Places(), waitedFor: waitedFor, responds: responds}
+				locations: o.cfg.Places(), waitedFor: waitedFor, responds: isReachable}
 			changes := pl.planChanges()
 			if len(changes) == 0 {
 				continue
@@ -72,14 +74,16 @@ func (o *Orchestrator) placeNewShards(ctx context.Context) {
 	}
 }
 
-// newCachingProber returns a function that reports whether a node responds. It probes each node at most once.
-func (o *Orchestrator) newCachingProber(ctx context.Context) func(topology.NodeID) bool {
+// newReachabilityCheck returns a function that reports whether a node responds to a request. The function caches its
+// results, so it contacts each node at most once.
+func (o *Orchestrator) newReachabilityCheck(ctx context.Context) func(topology.NodeID) bool {
 	results := map[topology.NodeID]bool{o.cfg.Self: true}
 	return func(id topology.NodeID) bool {
 		if _, probed := results[id]; !probed {
 			ctx, cancel := context.WithTimeout(ctx, ProbeWait+o.cfg.Slack())
 			defer cancel()
-			o.progress.Add(1) // shows that the leader is not stalled, so that it does not step down
+			// A leader steps down if this counter stops growing. Waiting for a dead node must not look like such a stall.
+			o.progress.Add(1)
 			results[id] = o.cfg.Ledger.Probe(ctx, id) == nil
 		}
 		return results[id]

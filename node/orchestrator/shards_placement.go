@@ -12,10 +12,11 @@ import (
 // shardPlanner decides which nodes should hold the shards of one stateful role. It does no I/O of its own. The
 // orchestrator runs it in each iteration of its loop, and proposes the resulting changes to the Raft log.
 //
+// A node that can run the role and hold its shards says so in a log entry, called an offer. The node is then a host of the
+// role, and Pipeline.Host returns its offer.
+//
 // Each shard has an owner, which serves it, and usually a backup, which has everything that the owner has committed. It
-// may also have a candidate, a node that is still copying the state. A node becomes eligible for shards by recording an
-// offer in the log, which states that it can run the role. Such a node is a host of the role, and Pipeline.Host returns
-// its offer. Moving a shard takes several iterations:
+// may also have a candidate, a node that is still copying the state. Moving a shard takes several iterations:
 //
 //  1. ShardCopy makes the target the candidate.
 //  2. When the copy is complete, the owner reports it, and the candidate becomes the backup.
@@ -27,10 +28,10 @@ type shardPlanner struct {
 	pipeline  consensus.Pipeline
 	role      string
 	locations map[topology.NodeID]topology.Place
-	waitedFor func(pendingOffer) time.Duration // how long the leader has been waiting for an offer
-	// responds probes a node. Before a shard drops one of its two replicas, the planner checks that the other responds.
-	// Nodes that die together are evicted one by one, so the one still in the roster may be dead too, and the evicted one
-	// may be the one that returns.
+	waitedFor func(pendingOffer) time.Duration // how long the leader has waited for a node's offer, or for all offers if no node is given
+	// responds probes a node. Before a shard gives up a replica whose node has left the roster, the planner checks that the
+	// other replica's node responds. Being in the roster does not prove that, because nodes that die together are evicted one
+	// by one. If both are dead, the shard must keep both, since either may be the one that returns.
 	responds func(topology.NodeID) bool
 
 	// countLoad sets the remaining fields.
@@ -53,7 +54,7 @@ func (pl *shardPlanner) planChanges() (changes []consensus.ShardChange) {
 		c := consensus.ShardChange{Kind: kind, Number: sh.Number, Epoch: sh.Epoch, Replica: consensus.Replica{Node: id}}
 		switch kind {
 		case consensus.ShardPlace:
-			if pl.pipeline.Copies(pl.role) > 1 { // The role wants more than one replica, so choose the first candidate too.
+			if pl.pipeline.Copies(pl.role) > 1 { // Copies is the desired number of replicas. With more than one, choose the first candidate too.
 				c.Candidate = pl.bestCopyTarget(consensus.Shard{Owner: c.Replica})
 				pl.backups[c.Candidate]++
 			}
@@ -99,10 +100,10 @@ func (pl *shardPlanner) countLoad() {
 // nextChange returns the most urgent change for a shard, and the node that it applies to. An empty node ID means that
 // there is nothing to do. Besides ShardCopy and ShardSwap, the changes are:
 //
-//   - ShardPlace sets the owner. It is possible only until an owner has created a store for the shard.
-//   - ShardDrop removes a backup or candidate, and marks its node as failed.
-//   - ShardLost removes a replica without marking its node as failed. If that replica is the owner, the backup succeeds
-//     it. Despite the name, the shard itself is lost (sh.Lost) only if no replica remains.
+//   - ShardPlace sets the owner. It is possible only until an owner has created the shard's key-value store.
+//   - ShardDrop removes a backup or candidate that has failed. Its node is recorded in sh.Dropped, and is then avoided.
+//   - ShardLost removes a replica without recording its node. If that replica is the owner, the backup succeeds it.
+//     Despite the name, the shard itself is lost (sh.Lost) only if no replica remains.
 func (pl *shardPlanner) nextChange(sh consensus.Shard) (consensus.ShardChangeKind, topology.NodeID) {
 	owner, backup := sh.Owner.Node, sh.Backup.Node
 	hasStore, ownerStays := sh.Owner.Store != 0, pl.mayKeepReplica(sh, owner)
@@ -114,9 +115,9 @@ func (pl *shardPlanner) nextChange(sh consensus.Shard) (consensus.ShardChangeKin
 		}
 	case pl.pipeline.Failed != nil: // The nodes of a failed pipeline do not copy state.
 	case !hasStore:
-		// The first placement waits for the offers of all nodes of the role, up to a timeout. sh.Born, the log index at which
-		// the role's shards were created, serves as their ID.
-		if !ownerStays && (owner != "" || pl.allHostsOffered() || pl.waitedFor(pendingOffer{shardSetID: sh.Born}) >= initialPlacementTimeout) {
+		// The first placement waits for the offers of all nodes of the role, up to a timeout. The wait is tracked under sh.Born,
+		// the log index at which the role's shards were created, which is the same for all of them.
+		if !ownerStays && (owner != "" || pl.readyForFirstPlacement() || pl.waitedFor(pendingOffer{shardSetID: sh.Born}) >= initialPlacementTimeout) {
 			return consensus.ShardPlace, pl.bestOwner(pl.eligible)
 		}
 	case backup != "" && !pl.inRoster(backup):
@@ -140,13 +141,13 @@ func (pl *shardPlanner) nextChange(sh consensus.Shard) (consensus.ShardChangeKin
 // log's list of nodes. If the shard has no backup, its pipeline then fails.
 func (pl *shardPlanner) shouldAbandonOwner(sh consensus.Shard) bool {
 	backup := sh.Backup.Node
-	// Emitted means that the shard's input has ended and all its output is acked. Leave the pipeline finished, unless the
-	// backup can take over and finish it again.
+	// Emitted means that the shard's input has ended and all its output is acked. Giving up the owner could then only turn a
+	// finished pipeline into a failed one, so do it only if the backup can take over.
 	if pl.pipeline.Emitted(sh) {
 		return slices.Contains(pl.eligible, backup) && pl.responds(backup)
 	}
-	// The backup's offer says that it is draining, and no node is eligible. So all nodes are stopping, and the owner may
-	// still be emitting its last rows.
+	// If the backup is draining (Leaving) and no node is eligible, all nodes are stopping. The owner has then left the roster
+	// in an orderly way, and may still be emitting its last output.
 	if h, _ := pl.pipeline.Host(pl.role, backup); h.Leaving && len(pl.eligible) == 0 {
 		return false
 	}
@@ -171,7 +172,7 @@ func (pl *shardPlanner) nextRebalanceChange(sh consensus.Shard) (consensus.Shard
 	var (
 		singleReplica = pl.pipeline.Copies(pl.role) == 1
 		best          = pl.bestCopyTarget(sh)
-		// sh.Dropped is the node that was most recently removed from this shard for failing, and is avoided.
+		// Prefer a backup that is farther from the owner, unless that node has recently failed as a replica (sh.Dropped).
 		bestIsFarther = best != sh.Dropped && pl.distance(owner, best) > pl.distance(owner, backup)
 		leastLoaded   = pl.bestOwner(pl.nodesWithoutReplica(sh))
 	)
@@ -180,7 +181,7 @@ func (pl *shardPlanner) nextRebalanceChange(sh consensus.Shard) (consensus.Shard
 		return consensus.ShardSwap, backup
 	case singleReplica && backup != "":
 		if pl.responds(owner) {
-			return consensus.ShardLost, backup // Unlike ShardDrop, this does not mark the node as failed, so it may get the shard again.
+			return consensus.ShardLost, backup // Remove the surplus backup. Unlike after ShardDrop, its node is not avoided later.
 		}
 	case !singleReplica && best != "" && (!pl.mayKeepReplica(sh, backup) || bestIsFarther):
 		return consensus.ShardCopy, best
@@ -211,9 +212,9 @@ func (pl *shardPlanner) mayKeepReplica(sh consensus.Shard, id topology.NodeID) b
 	return pl.inRoster(id) && pl.waitedFor(pendingOffer{sh.Born, id}) < hostOfferTimeout
 }
 
-// allHostsOffered reports whether there are enough eligible nodes to give each shard its own owner, and every node of
-// the role has made its offer.
-func (pl *shardPlanner) allHostsOffered() bool {
+// readyForFirstPlacement reports whether there are enough eligible nodes to give each shard its own owner, and every node
+// of the role has made its offer.
+func (pl *shardPlanner) readyForFirstPlacement() bool {
 	graph := pl.pipeline.Whole() // includes the roles that are draining
 	return len(pl.eligible) >= len(pl.pipeline.ShardsOf(pl.role)) && !slices.ContainsFunc(pl.state.Roster, func(n topology.Node) bool {
 		_, offered := pl.pipeline.Host(pl.role, n.ID)

@@ -10,16 +10,17 @@ import (
 
 // This file decides what happens to the vote of a node that shuts down cleanly. Such a node is usually being restarted,
 // so it stays a voter, like one that has crashed, until another node replaces it. Removing it would shrink three voters
-// to one, because their number is kept odd. The failure of that voter would then leave two healthy nodes without a
-// quorum.
+// to one, because their number is kept odd. If that last voter then failed, the other two nodes would have no quorum,
+// even though both were running again.
 //
 // The number of voters shrinks only in these cases:
 //
-//  1. The stopped voter has no data directory, so it cannot return with its raft state.
-//  2. A voter is shutting down, and the remaining nodes would not be a majority of the voters. The voter delays its exit
-//     until enough voters have been removed to make them one. Had it crashed instead, the quorum would have been lost.
-//  3. Two of five voters have been stopped for stoppedVoterGracePeriod. Without them, the other three can tolerate a
-//     failure again.
+//  1. The stopped voter has no data directory, or is ephemeral, so it cannot return with its raft state.
+//  2. A voter is shutting down, and the nodes that keep running would not be a majority of the voters. The voter delays
+//     its exit until so many voters have been removed that these nodes are a majority. Had it crashed instead, the
+//     quorum would have been lost.
+//  3. Two of five voters have been stopped for stoppedVoterGracePeriod. The other three are a bare majority of five, but
+//     can tolerate a failure again once the two are removed.
 
 const (
 	// stoppedVoterGracePeriod is how long two of five voters may be stopped before they count as permanently removed.
@@ -34,18 +35,18 @@ const (
 func votersToRemove(s *consensus.State, members map[topology.NodeID]memberInfo, stopped map[topology.NodeID]bool,
 	now time.Time) map[topology.NodeID]bool {
 	toRemove := make(map[topology.NodeID]bool)
-	var expired []topology.NodeID
+	var longStopped []topology.NodeID
 	for _, id := range s.Voters {
 		switch m := members[id]; {
 		case !stopped[id]:
-		case !m.node.Disk || m.node.Ephemeral():
+		case !m.node.Disk || m.node.Ephemeral(): // case 1; Disk means that the node has a data directory
 			toRemove[id] = true
-		case m.state != gossip.StateAlive && now.Sub(m.since) >= stoppedVoterGracePeriod:
-			expired = append(expired, id)
+		case m.state != gossip.StateAlive && now.Sub(m.since) >= stoppedVoterGracePeriod: // since is when gossip saw the node enter this state
+			longStopped = append(longStopped, id)
 		}
 	}
-	if len(expired) >= 2 && len(s.Voters)-len(expired) >= minFaultTolerantVoters {
-		for _, id := range expired {
+	if len(longStopped) >= 2 && len(s.Voters)-len(longStopped) >= minFaultTolerantVoters {
+		for _, id := range longStopped {
 			toRemove[id] = true
 		}
 	}
@@ -53,12 +54,13 @@ func votersToRemove(s *consensus.State, members map[topology.NodeID]memberInfo, 
 }
 
 // targetVoterCount returns how many voters the cluster should have, which is normally the configured number. While a
-// voter is leaving, it is capped at the largest number of which the remaining live nodes are a majority (case 2 above).
+// voter is shutting down, it is capped at the largest number of which the remaining nodes are a majority (case 2 above).
+// Those are the nodes that are alive, not shutting down, and not ephemeral.
 func targetVoterCount(s *consensus.State, members map[topology.NodeID]memberInfo, alive, stopped map[topology.NodeID]bool, configured int) int {
-	live, voterIsLeaving := 0, false
+	remaining, voterIsLeaving := 0, false
 	for id, isAlive := range alive {
-		if node, admitted := s.Node(id); isAlive && !stopped[id] && !node.Ephemeral() && (admitted || s.Votes(id)) {
-			live++
+		if node, inRoster := s.Node(id); isAlive && !stopped[id] && !node.Ephemeral() && (inRoster || s.Votes(id)) {
+			remaining++
 		}
 	}
 	for _, id := range s.Voters {
@@ -68,5 +70,5 @@ func targetVoterCount(s *consensus.State, members map[topology.NodeID]memberInfo
 	if !voterIsLeaving {
 		return configured
 	}
-	return min(configured, max(2*live-1, 0))
+	return min(configured, max(2*remaining-1, 0))
 }

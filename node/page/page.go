@@ -22,26 +22,28 @@ var embeddedFiles embed.FS
 // files may change between releases.
 func Files() fs.FS { return embeddedFiles }
 
-// contentSecurityPolicy restricts the page to resources and requests of its own node, and forbids framing it.
+// contentSecurityPolicy lets the page load from and connect to only its own node, and forbids embedding it in an iframe.
 const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
-// wideLayout and narrowLayout are the dimensions for drawing a graph, in pixels. They leave space for the statistics
-// that the page shows in the boxes and on the edges. The fields are:
+// wideScreenDimensions and narrowScreenDimensions are the sizes, in pixels, with which a pipeline's graph is drawn. Each
+// role is a box, and each of its ports (named outputs) a smaller box. The sizes leave space for the statistics that the
+// page shows in the boxes and on the edges. The fields are:
 //
+//   - Down: whether edges run from top to bottom, instead of from left to right.
 //   - Box and Port: the height of a role's box and of a port's box.
-//   - Row: the distance from a role to its port.
-//   - Char: the width of a character.
+//   - Row: the vertical distance between a role's box and the box of a port below it.
+//   - Char and Padding: the width of a character, and the space on each side of a name.
 //   - Least: the minimum width of a role's box.
-//   - Gutter: the gap between columns or levels.
-//   - Down: whether edges run from top to bottom.
+//   - Gutter: the gap between consecutive roles, in the direction of the edges.
+//   - Margin: the blank space around the drawing.
 var (
-	wideLayout   = topology.Measures{Row: 56, Box: 60, Port: 22, Char: 7.9, Padding: 12, Least: 132, Gutter: 130, Margin: 4}
-	narrowLayout = topology.Measures{Down: true, Box: 60, Port: 22, Char: 7.9, Padding: 12, Least: 132, Gutter: 76, Margin: 4}
+	wideScreenDimensions   = topology.Measures{Row: 56, Box: 60, Port: 22, Char: 7.9, Padding: 12, Least: 132, Gutter: 130, Margin: 4}
+	narrowScreenDimensions = topology.Measures{Down: true, Box: 60, Port: 22, Char: 7.9, Padding: 12, Least: 132, Gutter: 76, Margin: 4}
 )
 
-// Handler serves the page at /, its files under /page/, and the layout of a pipeline's graph as JSON at
-// /page/graph/PIPELINE. With ?narrow, the layout is for a narrow screen. graph returns the graph of a pipeline, or
+// Handler serves the page at /, its files under /page/, and the coordinates for drawing a pipeline's graph as JSON at
+// /page/graph/PIPELINE. With ?narrow, the coordinates are for a narrow screen. graph returns the graph of a pipeline, or
 // false if there is no such pipeline, and may be called concurrently.
 func Handler(graph func(pipeline string) (topology.Graph, bool)) http.Handler {
 	static, err := fs.Sub(embeddedFiles, "static")
@@ -57,9 +59,9 @@ func Handler(graph func(pipeline string) (topology.Graph, bool)) http.Handler {
 			http.NotFound(w, r)
 			return
 		}
-		m := wideLayout
+		m := wideScreenDimensions
 		if r.URL.Query().Has("narrow") {
-			m = narrowLayout
+			m = narrowScreenDimensions
 		}
 		w.Header().Set("Content-Type", "application/json")
 		// Picture computes the positions of the boxes and lines. Encoding fails only if the client has disconnected.

@@ -13,11 +13,11 @@ import (
 )
 
 const (
-	// FollowEvery is the interval of two periodic tasks. Follow starts its RPC on nodes that are new in the roster. Await
-	// sends an empty keep-alive response, to detect a caller that has disconnected.
+	// FollowEvery is how often Follow looks for nodes that are new in the roster. It is also how often Await, at the other
+	// end of the RPC, sends an empty keep-alive response to detect a caller that has disconnected.
 	FollowEvery = time.Second
-	// FollowedMax is the maximum number of values that are buffered for a slow client. Further values are dropped and
-	// counted: if Follow stopped reading instead, it would block other calls to the same peers.
+	// FollowedMax is the maximum number of values that Follow buffers for a slow client. Further values are dropped and
+	// counted. Follow cannot stop reading instead, because that would block other calls to the same peers.
 	FollowedMax = 1024
 )
 
@@ -48,12 +48,13 @@ func (f *followBuffer[T]) takeAll() (values []T, dropped uint64) {
 	return values, dropped
 }
 
-// Follow merges a stream of values from every node in the roster, as weir logs and weir peek need. It makes the named
-// RPC to each node, and passes the values to deliver as they arrive, along with the number that it had to drop.
+// Follow receives a stream of values, such as log lines, from each node in the roster, and merges these streams for a
+// client of weir logs or weir peek. It sends request to each node in the RPC rpcName, and passes the values to deliver as
+// they arrive, along with the number that it had to drop.
 //
 // If forever is set, Follow also calls nodes that join or come back, and runs until ctx is done. Otherwise it returns
 // after the last response. It fails if this node or a peer has reached its limit of concurrent Follow calls.
-func Follow[T any](ctx context.Context, ps *Peers, name string, in any, forever bool, deliver func(values []T, missed uint64) error) error {
+func Follow[T any](ctx context.Context, ps *Peers, rpcName string, request any, forever bool, deliver func(values []T, dropped uint64) error) error {
 	select {
 	case ps.followSemaphore <- struct{}{}:
 		defer func() { <-ps.followSemaphore }()
@@ -75,8 +76,8 @@ func Follow[T any](ctx context.Context, ps *Peers, name string, in any, forever 
 			}
 			calling[id] = true
 			group.Go(func() { // stopped by cancel
-				// Ask makes the RPC with the request in, and passes each response, a JSON array of values, to the function.
-				err := ps.Ask(ctx, id, name, in, func(b json.RawMessage) error {
+				// Ask makes the RPC, and passes each response, a JSON array of values, to the function.
+				err := ps.Ask(ctx, id, rpcName, request, func(b json.RawMessage) error {
 					var vs []T
 					err := json.Unmarshal(b, &vs)
 					for _, v := range vs {
@@ -84,12 +85,12 @@ func Follow[T any](ctx context.Context, ps *Peers, name string, in any, forever 
 					}
 					return err
 				})
-				// Each class of API error has its own exit code, Exit. The class Busy means that the peer has reached its limit.
+				// An error of the class Busy means that the peer has reached its limit. The class is recognized by its exit code.
 				if apiErr, ok := errors.AsType[*api.Error](err); ok && apiErr.Exit == api.Busy.Exit {
 					cancel(err) // fail, or the client would silently miss all of this node's values
 					return
 				} else if err != nil {
-					ps.cfg.Log.Debug("call ended early", "peer", id, "call", name, "err", err)
+					ps.cfg.Log.Debug("call ended early", "peer", id, "call", rpcName, "err", err)
 				}
 				select {
 				case callDone <- id:
@@ -123,8 +124,8 @@ func Follow[T any](ctx context.Context, ps *Peers, name string, in any, forever 
 	return deliver(f.takeAll())
 }
 
-// Await blocks until valuesAdded is closed. It is for handlers that serve Follow: while it waits, it sends empty
-// keep-alive responses, which fail once the caller has disconnected.
+// Await is for the RPC handlers that Follow calls. It blocks until valuesAdded is closed, which signals that the handler
+// has more to send. Meanwhile it sends empty keep-alive responses, which fail once the caller has disconnected.
 func Await(ctx context.Context, valuesAdded <-chan struct{}, send func(any) error) error {
 	tick := time.Tick(FollowEvery)
 	for {

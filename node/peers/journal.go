@@ -2,9 +2,9 @@ package peers
 
 import "sync"
 
-// Journal is a bounded in-memory buffer of the most recent values of a feed, such as log lines. Unlike weir's
-// crash-recovery journals, it is never written to disk. Values have sequence numbers, so each reader can keep its own
-// cursor, find out how many values it has missed, and wait for more. A Journal is safe for concurrent use.
+// Journal is a bounded in-memory buffer of a node's most recent log lines or events. Unlike weir's crash-recovery
+// journals, it is never written to disk. Values have sequence numbers, so each reader can keep its own cursor, find out
+// how many values it has missed, and wait for more. A Journal is safe for concurrent use.
 type Journal[T any] struct {
 	capacity int
 
@@ -14,9 +14,9 @@ type Journal[T any] struct {
 	added  chan struct{} // closed and replaced by each Add
 }
 
-// NewJournal returns a Journal that retains at most size values.
-func NewJournal[T any](size int) *Journal[T] {
-	return &Journal[T]{capacity: size, added: make(chan struct{})}
+// NewJournal returns a Journal that retains at most capacity values.
+func NewJournal[T any](capacity int) *Journal[T] {
+	return &Journal[T]{capacity: capacity, added: make(chan struct{})}
 }
 
 // Add appends values atomically, so that a reader sees them together. When the journal is full, Add drops the oldest
@@ -35,15 +35,15 @@ func (j *Journal[T]) Add(vs ...T) {
 	j.added = make(chan struct{})
 }
 
-// After returns the retained values from sequence number n on. missed counts the values from n on that were already
-// dropped. next is the n for the following call, and more is closed when another value is added.
-func (j *Journal[T]) After(n uint64) (vs []T, missed, next uint64, more <-chan struct{}) {
+// After returns the retained values whose sequence numbers are at least from. missed is the number of such values that
+// have already been dropped. To continue reading, the caller waits until added is closed, and then passes next to After.
+func (j *Journal[T]) After(from uint64) (values []T, missed, next uint64, added <-chan struct{}) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	first := j.next - uint64(len(j.values))
-	if n < first {
-		missed = first - n
-		n = first
+	if from < first {
+		missed = first - from
+		from = first
 	}
-	return append(vs, j.values[n-first:]...), missed, j.next, j.added
+	return append(values, j.values[from-first:]...), missed, j.next, j.added
 }

@@ -4,8 +4,10 @@
 //	caller → {"name": "dead/list", "in": {…}}
 //	peer   → {"out": {…}}, …, then {"error": {…}} if the call failed, then the end of the stream
 //
-// Most calls are short. Long-running calls, such as those with which Follow streams logs or records from all nodes to
-// a client, have their own connections and limits.
+// The functions whose names begin with Ask make calls, and an Answer is the handler that serves one.
+//
+// Most calls are short. Long-running calls have their own connections and limits. The function Follow makes such calls
+// to all nodes, in order to stream their logs or records to a client.
 //
 // A handler runs in the goroutine of its stream. AskAll and Follow start one goroutine for each peer, and wait for
 // all of them.
@@ -40,8 +42,8 @@ const (
 	// maxShortCalls is how many short calls a node serves concurrently. It allows for all other nodes requesting this node's
 	// status report at the same time.
 	maxShortCalls = 256
-	// AnswerWait is the timeout for a peer to send its request, and to read each response. It allows for the largest
-	// message on a slow connection.
+	// AnswerWait is the I/O timeout of the node that serves a call: how long the caller may take to send its request, and
+	// to read each response. It allows for the largest message on a slow connection.
 	AnswerWait = 30 * time.Second
 )
 
@@ -77,7 +79,8 @@ type Peers struct {
 // New returns the Peers of a node.
 func New(cfg Config) *Peers { return &Peers{cfg, make(chan struct{}, maxFollowClients)} }
 
-// Once adapts a function with one typed argument and one result to a handler that sends a single response.
+// Once returns a handler that responds exactly once. The handler decodes the call's argument, passes it to f, and sends
+// the result.
 func Once[In, Out any](f func(context.Context, In) (Out, error)) Answer {
 	return func(ctx context.Context, in json.RawMessage, send func(any) error) error {
 		var v In
@@ -149,7 +152,7 @@ func (ps *Peers) Handle(handlers map[string]Answer) func(context.Context, mux.Pe
 // unknownCallText is the part of the error message by which nodes of every release report a call that has no handler.
 const unknownCallText = "knows no call"
 
-// Unknown reports whether a call failed because the peer runs a release that does not support it.
+// Unknown reports whether err says that the call is unknown to the peer, because the peer runs an older release.
 func Unknown(err error) bool {
 	apiErr, ok := errors.AsType[*api.Error](err)
 	return ok && strings.Contains(apiErr.Text, unknownCallText)
@@ -248,16 +251,17 @@ func (ps *Peers) Roster() (ids []topology.NodeID) {
 }
 
 const (
-	// maxFollowClients is how many clients may stream logs or records through one node (see Follow). mux.LastingMax is the
-	// limit on long-running streams to one peer. A third of those is left for dead-letter replays, and for the calls of
-	// clients that have just disconnected.
+	// maxFollowClients is how many clients may stream logs or records through one node with Follow. Each of them needs a
+	// long-running stream to every peer, and the transport allows mux.LastingMax such streams per peer. Clients may use two
+	// thirds of those. The rest is for dead-letter replays, and for the calls of clients that have just disconnected.
 	maxFollowClients = mux.LastingMax * 2 / 3
 	// maxLongCalls is how many long-running calls a node serves concurrently: enough for the Follow clients of eight nodes.
 	maxLongCalls = 8 * maxFollowClients
 )
 
-// longRunningCalls lists the calls that stay open for as long as a client is watching. They have their own connections
-// and limits at both ends, so that they never cause a short call to be rejected or delayed.
+// longRunningCalls lists the calls that stay open for as long as a client is watching. They stream a node's logs, stream
+// copies of the records on an edge ("peek"), wait for a node to exit ("end"), or replay dead letters. They have their own
+// connections and limits at both ends, so that they never cause a short call to be rejected or delayed.
 var longRunningCalls = map[string]bool{"logs": true, "peek": true, "end": true, "dead/replay": true}
 
 // openStream opens the stream for a call, on the connection that suits its duration.

@@ -12,13 +12,15 @@ import (
 	"weir/internal/base/platform"
 )
 
-// Size is the capacity, in bytes, to which pipes are enlarged. It holds the largest block that a tap produces, so that
-// neither side waits for the other. In a measurement, `cat` of 512 KiB took 0.87 ms, against 0.98 ms with the default
-// 64 KiB of pipe(7). Size is also the maximum for an unprivileged user (/proc/sys/fs/pipe-max-size).
+// Size is the capacity, in bytes, to which pipes are enlarged. The largest block that a tap produces then fits, so the
+// writer does not have to wait for the reader. In a measurement, passing 512 KiB through cat took 0.87 ms, against
+// 0.98 ms with the default capacity of 64 KiB. Size is also the maximum for an unprivileged user
+// (/proc/sys/fs/pipe-max-size).
 const Size = 1 << 20
 
 // Grow enlarges a long-lived pipe to Size, if a permit is free in a semaphore that all of the user's processes share.
-// Otherwise the pipe stays as it is, which is only slower. The permit is released when f is garbage collected.
+// Otherwise the pipe stays as it is, which is only slower. The permit is released when f is garbage collected. For the
+// pipes of a child process, use a Lease instead, which is released explicitly.
 func Grow(f any) {
 	file, ok := f.(*os.File)
 	if !ok {
@@ -53,9 +55,10 @@ func withFD(f any, fn func(fd uintptr)) {
 	}
 }
 
-// maxLargePipePermits is the size of two semaphores that all processes of a user share. One counts Leases, each for two
-// pipes, and the other counts the pipes that Grow has enlarged. Together those pipes hold 24 MiB. That is well below the
-// 64 MiB after which Linux gives tiny pipes to every program of the user (pipe-user-pages-soft).
+// maxLargePipePermits is the number of permits in each of two semaphores that all processes of a user share. In one, a
+// permit covers a pipe that the function Grow has enlarged. In the other, it covers the stdin and stdout of a child
+// process. That allows 24 pipes of 1 MiB, which is well below the 64 MiB after which Linux gives tiny pipes to every
+// program of the user (pipe-user-pages-soft).
 const maxLargePipePermits = 8
 
 // Lease is a permit to enlarge the stdin and stdout pipes of one child process. A nil Lease enlarges nothing, which is

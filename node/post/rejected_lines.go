@@ -15,9 +15,9 @@ import (
 // 4 KiB (see stream.Out).
 const maxLineNumbersBytes = 1 << 10
 
-// Refused is the set of rejected lines of a block. When a destination rejects a block because of a few bad lines, Sift
-// finds those by bisection, so that all other lines are delivered and only the bad ones become a dead letter. The zero
-// value is empty.
+// Refused is the set of rejected lines of a block. When a destination rejects a block because of a few bad lines, the
+// method Sift finds those by bisection, so that all other lines are delivered and only the bad ones become a dead
+// letter. The zero value is empty.
 type Refused struct {
 	lines    [][]byte
 	ranges   [][2]int // first and last line number, from 1, of each run of consecutive rejected lines
@@ -26,18 +26,19 @@ type Refused struct {
 
 // Sift delivers as many of the lines as possible, and adds the rejected ones to r.
 //
-// try must deliver lines[lo:hi] atomically. If it returns a stream.Poison, it has delivered none of them, and Sift
-// tries each half separately. Any other error aborts Sift. One bad line among n costs 2·log2(n) calls of try, and no
+// deliver must deliver lines[lo:hi] atomically. If it returns a stream.Poison, it has delivered none of them, and Sift
+// tries each half separately. Any other error aborts Sift. One bad line among n costs 2·log2(n) calls of deliver, and no
 // number of bad lines costs more than 2n.
 //
-// firstIndex is the zero-based index of lines[0] within its block. batchErr is the error if all the lines together have
-// already been rejected, or nil if they have not been tried yet.
-func (r *Refused) Sift(lines [][]byte, firstIndex int, batchErr error, try func(lo, hi int) error) error {
-	// The callback returns true to have its range split in half.
+// firstIndex is the zero-based index of lines[0] within its block. allLinesErr is the error if the caller has already
+// tried all the lines together, in which case Sift does not repeat that call. Otherwise it is nil.
+func (r *Refused) Sift(lines [][]byte, firstIndex int, allLinesErr error, deliver func(lo, hi int) error) error {
+	// The callback returns true if its range was rejected. Search then calls it for each half, unless the range is a
+	// single line.
 	return bisect.Search(0, len(lines), func(lo, hi int) (bool, error) {
-		err := batchErr
+		err := allLinesErr
 		if err == nil || hi-lo < len(lines) {
-			err = try(lo, hi)
+			err = deliver(lo, hi)
 		}
 		if !stream.IsPoison(err) {
 			return false, err

@@ -28,9 +28,11 @@ const longWriteThreshold = 3 * time.Second
 func (v Survey) unhealthyNodes(s *consensus.State, p consensus.Pipeline) []api.SickNode {
 	all := v.senderFindings(s, p.Name)
 	for _, e := range p.Ejected {
-		// A node that cannot start a role ejects itself, so there may be no sender that knows about it. Its report gives the
-		// reason in Idle. Setting Over marks the finding as past, so that any finding from a sender takes precedence.
+		// A node that cannot start a role ejects itself, so there may be no sender that knows about it. Add a finding for each
+		// ejection in the log. Its evidence comes from the field Idle of the node's report, which says why a role is not running.
 		evidence := cmp.Or(v.Last[e.Node].Idle[p.Name+"/"+e.Role], "weir logs "+e.Role+" says why")
+		// The finding counts as one ejection (Times). It is marked as already over, so that Merge prefers any finding from a
+		// sender.
 		all = append(all, healthreport.FromFinding(e.Role,
 			health.Finding{Node: string(e.Node), Cause: health.CauseFailing, Evidence: evidence, Over: true, Times: 1}))
 	}
@@ -38,16 +40,17 @@ func (v Survey) unhealthyNodes(s *consensus.State, p consensus.Pipeline) []api.S
 	for i, n := range all {
 		id := topology.NodeID(n.Node)
 		if _, inRoster := s.Node(id); !inRoster {
-			all[i] = healthreport.WithState(api.SickGone, n) // has left the cluster
+			all[i] = healthreport.WithState(api.SickGone, n) // the node has left the cluster
 		} else if _, ejected := p.Ejection(n.Role, id); ejected {
-			all[i] = healthreport.WithState(api.SickOut, n) // ejected
+			all[i] = healthreport.WithState(api.SickOut, n) // the node is ejected
 		}
 	}
 	return all
 }
 
-// isReplaced reports whether node id is ejected from a role, and another node that is not ejected serves that role.
-func isReplaced(s *consensus.State, p consensus.Pipeline, all []api.SickNode, role string, id topology.NodeID) bool {
+// isEjectedAndReplaced reports whether node id is ejected from a role, and another node that is not ejected serves that
+// role.
+func isEjectedAndReplaced(s *consensus.State, p consensus.Pipeline, all []api.SickNode, role string, id topology.NodeID) bool {
 	isEjected := func(id topology.NodeID) bool {
 		return slices.ContainsFunc(all, func(n api.SickNode) bool { return n.Role == role && n.Node == string(id) && n.State == api.SickOut })
 	}
@@ -73,9 +76,9 @@ func (v Survey) senderFindings(s *consensus.State, pipeline string) (all []api.S
 // are none.
 func (v Survey) describeLongWrites(s *consensus.State, pipeline string) string {
 	var texts []string
-	// Hung is how long the role's current write has been running.
 	for _, node := range s.Roster {
 		for _, r := range v.Last[node.ID].Roles {
+			// r.Hung is how long the role's current write has been running.
 			if r.Pipeline == pipeline && r.Hung >= longWriteThreshold && v.Answered[node.ID] {
 				texts = append(texts, fmt.Sprintf("a write of role %s on node %s has lasted %v", r.Role, node.ID, r.Hung.Truncate(time.Second)))
 			}
@@ -100,7 +103,8 @@ func (v Survey) SickDisks() (all []api.SickDisk) {
 func (v Survey) AwaitedDisk(s *consensus.State, p consensus.Pipeline, role string) (api.SickDisk, bool) {
 	for _, disk := range v.SickDisks() {
 		id := topology.NodeID(disk.Node)
-		owns := func(sh consensus.Shard) bool { return sh.Owner.Node == id && !p.Emitted(sh) } // Emitted reports that the shard has no output left to send.
+		// A shard no longer needs its disk once it has emitted all its output, and that output is acked.
+		owns := func(sh consensus.Shard) bool { return sh.Owner.Node == id && !p.Emitted(sh) }
 		if slices.ContainsFunc(p.ShardsOf(role), owns) || v.cachesResponses(p.Name, role) && storesResponseCache(s, p, id) {
 			return disk, true
 		}
@@ -111,7 +115,8 @@ func (v Survey) AwaitedDisk(s *consensus.State, p consensus.Pipeline, role strin
 // cachesResponses reports whether any node reports that the role uses the response cache.
 func (v Survey) cachesResponses(pipeline, role string) bool {
 	for _, r := range v.roleReports(pipeline) {
-		if r.Role == role && r.Remembers && !r.Past { // A Past report only has the counters of earlier incarnations of the role.
+		// Remembers is set for a role with `remember`. Past marks a report that only has the counters of earlier incarnations.
+		if r.Role == role && r.Remembers && !r.Past {
 			return true
 		}
 	}
@@ -121,18 +126,20 @@ func (v Survey) cachesResponses(pipeline, role string) bool {
 // storesResponseCache reports whether the response cache that p uses is on the disk of node id.
 func storesResponseCache(s *consensus.State, p consensus.Pipeline, id topology.NodeID) bool {
 	switch {
-	case p.Owner != "": // the node of the CLI command that runs p has the cache
+	case p.Owner != "": // p belongs to a CLI command, whose node p.Owner has the cache
 		return id == p.Owner
-	case s.Answers != nil: // the cluster-wide cache
+	case s.Answers != nil: // Answers is the cluster-wide response cache, which is stored in shards
 		return slices.ContainsFunc(s.Answers.Shards, func(sh consensus.Shard) bool { return sh.Owner.Node == id })
 	}
 	return true // the nodes of `weir run` and `weir up` share one data directory
 }
 
-// describeCacheWaits describes the roles that have stopped making calls, because an unhealthy disk could not store the
-// responses.
+// describeCacheWaits describes the roles with `remember` that have stopped calling their program or endpoint, because an
+// unhealthy disk could not store the responses.
 func (v Survey) describeCacheWaits(s *consensus.State, p consensus.Pipeline) (reasons []string) {
-	afterLossy := p.LossyRoles() // the roles downstream of a lossy edge, which hold up nothing else
+	// Leave out the roles downstream of a lossy edge. That edge drops records when they stall, so the rest of the pipeline
+	// does not wait for them.
+	afterLossy := p.LossyRoles()
 	for _, r := range p.Roles {
 		disk, waits := v.AwaitedDisk(s, p, r.Name)
 		if waits && v.cachesResponses(p.Name, r.Name) && !afterLossy[r.Name] {

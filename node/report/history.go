@@ -19,8 +19,11 @@ type History struct {
 	last map[topology.NodeID]Node
 }
 
-// Keep updates the cache with the fresh reports, and returns a Survey: those reports, and the last reports of all other
-// nodes. It discards the role reports of removed pipelines, and those from other runs of a scheduled pipeline.
+// Keep stores the fresh reports in the cache. It returns a Survey, which holds the latest report of every node and says
+// which nodes have responded this time.
+//
+// Keep also discards what the cache holds about removed pipelines. Of a pipeline that runs repeatedly on a schedule, it
+// retains only the reports of the current run.
 func (h *History) Keep(s *consensus.State, fresh map[topology.NodeID]Node) Survey {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -37,7 +40,7 @@ func (h *History) Keep(s *consensus.State, fresh map[topology.NodeID]Node) Surve
 		h.last[id] = r
 	}
 	for id, r := range h.last {
-		// Fold the counters of a node that was declared lost into the pseudo-node.
+		// GaveUp means that the node was declared lost. Replace its report by adding its counters to those of evictedNodesID.
 		if !responded[id] && s.GaveUp(id) && !slices.ContainsFunc(r.Roles, provesCompletion) {
 			h.last[evictedNodesID] = h.last[evictedNodesID].plusPastCounters(r)
 			delete(h.last, id)
@@ -57,24 +60,26 @@ func (h *History) Keep(s *consensus.State, fresh map[topology.NodeID]Node) Surve
 // reports would otherwise pile up as ephemeral nodes come and go.
 const evictedNodesID topology.NodeID = "evicted nodes"
 
-// provesCompletion reports whether r is a finished tap, or a sink that has opened its output. Such a report must be
-// retained in full, because it may be the evidence that a pipeline has finished.
+// provesCompletion reports whether r may be needed to show that its pipeline has finished. A pipeline counts as finished
+// only if its taps report that they are done, and its sinks that they have opened their output (Begun). Such a report
+// must therefore be retained in full.
 func provesCompletion(r Role) bool { return r.Tap && r.Done || !r.Tap && r.Begun }
 
 // plusPastCounters returns the pseudo-node r with the counters of a node incarnation that has ended added to it.
-func (r Node) plusPastCounters(past Node) Node {
+func (r Node) plusPastCounters(incarnation Node) Node {
 	roles := slices.Clone(r.Roles)
-	for _, o := range past.Roles {
-		// Copy only the counters, and mark the copy as Past. Dups counts dropped duplicates, Others the records that were
-		// redelivered with different content, and ErrLost dropped lines of stderr.
-		o = Role{Past: true, Pipeline: o.Pipeline, Role: o.Role, Tap: o.Tap, Edges: o.Edges, Fields: o.Fields, FailedLines: o.FailedLines,
-			Records: o.Records, Lines: o.Lines, Bytes: o.Bytes, Written: o.Written, Dups: o.Dups, Others: o.Others, ErrLost: o.ErrLost, Round: o.Round,
-			Calls: o.Calls, Deduped: o.Deduped, Times: stream.Times{Busy: o.Times.Busy}}
-		i := slices.IndexFunc(roles, func(r Role) bool { return r.Pipeline == o.Pipeline && r.Role == o.Role && r.Round == o.Round })
+	for _, old := range incarnation.Roles {
+		// Copy only the counters, and set Past, which marks them as those of an ended incarnation. Dups counts the duplicates
+		// that a sink dropped. Others counts the records that were redelivered to it with different content. ErrLost counts the
+		// dropped lines of a program's stderr.
+		old = Role{Past: true, Pipeline: old.Pipeline, Role: old.Role, Tap: old.Tap, Edges: old.Edges, Fields: old.Fields, FailedLines: old.FailedLines,
+			Records: old.Records, Lines: old.Lines, Bytes: old.Bytes, Written: old.Written, Dups: old.Dups, Others: old.Others, ErrLost: old.ErrLost, Round: old.Round,
+			Calls: old.Calls, Deduped: old.Deduped, Times: stream.Times{Busy: old.Times.Busy}}
+		i := slices.IndexFunc(roles, func(r Role) bool { return r.Pipeline == old.Pipeline && r.Role == old.Role && r.Round == old.Round })
 		if i < 0 {
-			roles = append(roles, o)
+			roles = append(roles, old)
 		} else {
-			roles[i] = roles[i].Plus(o)
+			roles[i] = roles[i].Plus(old)
 		}
 	}
 	return Node{Roles: roles}

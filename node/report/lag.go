@@ -8,16 +8,17 @@ import (
 	"weir/node/api"
 )
 
-// Measuring is the text in api.Tap.LagError while the first measurement of a partition's lag is in progress.
+// Measuring is not an error, but stands in the field api.Tap.LagError until the first measurement of a partition's lag
+// has completed.
 const Measuring = "no answer yet"
 
 // Estimate returns l with CatchUpSeconds filled in. A lag is the amount of a tap's input that is not acked yet, and
 // l.Behind is that amount. For bounded input, whose size is l.Total, the estimate is based on the ack rate. For unbounded
-// input it is based on the rate at which the lag shrinks. l.Old marks a stale measurement, which gives no estimate.
+// input it is based on the rate at which the lag shrinks.
 func Estimate(l api.Lag) api.Lag {
 	l.CatchUpSeconds = 0
 	switch {
-	case l.Old:
+	case l.Old: // the measurement is stale, so it gives no estimate
 		l.AckedPerSecond, l.GrowthPerSecond = 0, 0
 	case l.Partial: // some partitions are not measured, so the true lag is unknown
 	case l.Total > 0 && l.AckedPerSecond > 0:
@@ -28,8 +29,9 @@ func Estimate(l api.Lag) api.Lag {
 	return l
 }
 
-// Lag returns the total lag of the partitions that the role's node measures. Each api.Tap describes one partition.
-// failed reports that the lag of one of them is unknown, or that its measurement returned an error.
+// Lag returns the total lag of the partitions in r, which is one node's report on a tap. Each element of r.Taps describes
+// one partition, and those that the node does not measure are left out. failed reports that the lag of one of the others
+// is unknown, or that its measurement returned an error.
 func (r Role) Lag() (sum api.Lag, failed bool) {
 	measured := slices.DeleteFunc(slices.Clone(r.Taps), func(t api.Tap) bool { return !t.Lag.Known() && t.LagError == "" })
 	if sums := sumLags(measured); len(sums) > 0 {
@@ -60,7 +62,7 @@ func sumLags(taps []api.Tap) (sums []api.Lag) {
 		sum.Files += l.Files
 		sum.AckedPerSecond += l.AckedPerSecond
 		sum.GrowthPerSecond += l.GrowthPerSecond
-		// Far marks a lag that is large enough to report as far behind. The sum is Far, or stale, if any partition is.
+		// Far is set if a lag is more than the tap gets acked in 10 seconds. The sum is Far, or stale, if any partition is.
 		sum.Far, sum.Old, sum.AgeSeconds = sum.Far || l.Far, sum.Old || l.Old, max(sum.AgeSeconds, l.AgeSeconds)
 	}
 	for i, sum := range sums {
@@ -72,21 +74,23 @@ func sumLags(taps []api.Tap) (sums []api.Lag) {
 	return sums
 }
 
-// mergeLag copies the lag that a node reported for a partition into sum, unless sum already has a better one. A fresh
-// lag is better than a stale one, and among equals the partition's current reader wins. fresh reports whether the node
-// has just responded.
-func mergeLag(sum *api.Tap, t api.Tap, node string, fresh bool) {
-	if !fresh && t.Lag.Known() {
-		t.Lag.Old, t.LagError = true, fmt.Sprintf("node %s does not answer", node)
-		t.Lag = Estimate(t.Lag)
+// mergeLag helps to combine the reports of several nodes on the same partition. It copies the lag that node has reported
+// into merged, unless merged already has a better one. A current lag is better than a stale one. Among equals, the lag
+// from merged.Node wins, which is the node that now reads the partition.
+//
+// responded says whether node has responded to the latest poll. If not, its report is an earlier one, and counts as stale.
+func mergeLag(merged *api.Tap, reported api.Tap, node string, responded bool) {
+	if !responded && reported.Lag.Known() {
+		reported.Lag.Old, reported.LagError = true, fmt.Sprintf("node %s does not answer", node)
+		reported.Lag = Estimate(reported.Lag)
 	}
-	switch prev := sum.Lag; {
-	case !t.Lag.Known():
-		if !prev.Known() && fresh {
-			sum.LagError = max(sum.LagError, t.LagError) // max picks the same error in any order of nodes
+	switch prev := merged.Lag; {
+	case !reported.Lag.Known():
+		if !prev.Known() && responded {
+			merged.LagError = max(merged.LagError, reported.LagError) // max picks the same error in any order of nodes
 		}
-	case !prev.Known(), prev.Old && !t.Lag.Old, prev.Old == t.Lag.Old && node == sum.Node:
-		sum.Lag, sum.LagError = t.Lag, t.LagError
+	case !prev.Known(), prev.Old && !reported.Lag.Old, prev.Old == reported.Lag.Old && node == merged.Node:
+		merged.Lag, merged.LagError = reported.Lag, reported.LagError
 	}
 }
 

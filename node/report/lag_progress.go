@@ -7,9 +7,9 @@ import (
 	"weir/topology"
 )
 
-// Blocks holds a tap's progress counters. They relate its lag, the input that is not acked yet, to its lines, so that
-// progress can be estimated within a block (a record of many lines). They are reported by taps that read bounded input
-// as blocks or entire files. Amounts are in the unit of the lag, such as bytes.
+// Blocks holds the progress counters of a tap that reads bounded input as blocks of many lines, or as entire files. The
+// tap's lag, the input that is not acked yet, is measured in a unit such as bytes. These counters relate that unit to
+// lines, so that progress can be estimated within a block. An amount is a quantity in the unit of the lag.
 type Blocks struct {
 	InFlight int64  `json:"in_flight"` // amount that is read but not acked
 	Read     int64  `json:"read"`      // amount that is read
@@ -24,20 +24,23 @@ func (b Blocks) Plus(o Blocks) Blocks {
 // refineProgress improves the progress and the remaining time in the status of a pipeline that has one tap with bounded
 // input. The Survey holds the status reports of all nodes.
 //
-// The lag only shrinks when an entire block is acked. With a slow role downstream, that can take an hour, and a single
-// late line holds back the tap's position. So lines that have reached the sinks are counted as done. The estimate is
-// exact if every line produces one result, and is otherwise off by at most the records in flight.
-func (v Survey) refineProgress(out *api.Pipeline, p topology.Pipeline) {
-	// Only bounded input has a Total, and Old marks a stale measurement.
-	if len(out.RoleLags) != 1 || len(out.Lag) != 1 || out.Lag[0].Total == 0 || out.Lag[0].Old {
+// The lag only shrinks when an entire block is acked. With a slow role downstream, that can take an hour, and one
+// unfinished line keeps its whole block from being acked. refineProgress therefore counts the lines that have reached the
+// sinks as done. The estimate is exact if every line produces one result, and is otherwise off by at most the records in
+// flight.
+func (survey Survey) refineProgress(status *api.Pipeline, p topology.Pipeline) {
+	// RoleLags has the lag of each tap, and Lag their sum for each unit. Total, the size of the input, is 0 for unbounded
+	// input. Old marks a stale measurement.
+	if len(status.RoleLags) != 1 || len(status.Lag) != 1 || status.Lag[0].Total == 0 || status.Lag[0].Old {
 		return
 	}
 	var blocks Blocks
 	var elapsed time.Duration
-	for _, r := range v.roleReports(p.Name) {
+	for _, r := range survey.roleReports(p.Name) {
 		blocks = blocks.Plus(r.Blocks)
-		// A tap's timers stop once it has read everything, which can be long before the end, so consider the sinks'
-		// timers too.
+		// Find how long the pipeline has been running. Times says how long a role's handlers have been busy, blocked or idle,
+		// summed over all of them. A tap stops counting once it has read everything, which can be long before the end, so
+		// consider the sinks too.
 		role, _ := p.Role(r.Role)
 		if r.Blocks.Lines > 0 || role.Kind == topology.KindSink {
 			elapsed = max(elapsed, (r.Times.Busy+r.Times.Blocked+r.Times.Idle)/time.Duration(max(r.Times.Handlers, 1)))
@@ -52,21 +55,22 @@ func (v Survey) refineProgress(out *api.Pipeline, p topology.Pipeline) {
 	if blocks.Lines == 0 || sinks == 0 {
 		return
 	}
-	lag := out.Lag[0]
-	perLine := float64(blocks.Read) / float64(blocks.Lines)
-	// Estimate the input lines that are finished: those written or deduplicated per sink, plus those that failed.
-	stored := min((out.LinesOut+out.Duplicates)/sinks+out.FailedLines, out.LinesIn)
+	lag := status.Lag[0]
+	amountPerLine := float64(blocks.Read) / float64(blocks.Lines)
+	// Estimate how many input lines are finished. Assume that every sink gets every line, and either writes it or drops it
+	// as a duplicate. Lines that have failed are finished too.
+	finishedLines := min((status.LinesOut+status.Duplicates)/sinks+status.FailedLines, status.LinesIn)
 	// Behind is the amount of input that is not acked, and Done is the part of it that is already stored. Estimate Done as
 	// the amount in flight, minus the size of the lines that are not stored yet. It stays below Behind, so that only the
 	// final ack shows 100 %.
-	lag.Done = min(blocks.InFlight-int64(float64(out.LinesIn-stored)*perLine), lag.Behind-1)
+	lag.Done = min(blocks.InFlight-int64(float64(status.LinesIn-finishedLines)*amountPerLine), lag.Behind-1)
 	if lag.Done <= 0 {
 		return
 	}
-	if out.State == "running" && stored > 0 {
-		lag.CatchUpSeconds = float64(lag.Behind-lag.Done) / (float64(stored) * perLine) * elapsed.Seconds()
+	if status.State == "running" && finishedLines > 0 {
+		lag.CatchUpSeconds = float64(lag.Behind-lag.Done) / (float64(finishedLines) * amountPerLine) * elapsed.Seconds()
 	}
-	out.Lag[0] = lag
-	out.RoleLags[0].Lag = lag
-	out.RoleLags[0].Text = describeLag(out.RoleLags[0])
+	status.Lag[0] = lag
+	status.RoleLags[0].Lag = lag
+	status.RoleLags[0].Text = describeLag(status.RoleLags[0])
 }

@@ -17,18 +17,19 @@ import (
 // for their reports. v.Last has the latest report of each node, and v.Answered the nodes that responded to this poll.
 // Pipeline adds up the counters of all roles, and derives the pipeline's state. The first of these that applies wins:
 //
-//	failed      the replicated state records a failure
-//	finished    all taps are done, and all sinks have opened their output
-//	ending      the pipeline is being removed
-//	paused      the pipeline or one of its roles is paused
-//	scheduled   the pipeline is between two runs of its schedule
-//	waiting     a role that the taps depend on runs nowhere, or is waiting for something
-//	running     none of the above
+//	failed     the replicated state records a failure
+//	finished   all taps are done, and all sinks have opened their output
+//	ending     the pipeline is being removed
+//	paused     the pipeline or one of its roles is paused
+//	scheduled  the pipeline is between two runs of its schedule
+//	waiting    a role whose acks the taps need runs nowhere, or is waiting for something
+//	running    none of the above
 //
-// A wait, below, is a message that says what a role is waiting for. unreachable has one for each role whose nodes do not
-// respond.
+// The reason for the state "waiting" is built from messages that each say what one role is waiting for. The caller
+// provides some of them in unreachable, one for each role whose nodes do not respond.
 func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, unreachable []string) api.Pipeline {
-	// Ending lists the parts that are draining, Dead the dead letter counts, and Sick the unhealthy nodes.
+	// Ending lists the roles and edges that are draining, Missing the fields that most lines lack, Dead the dead letter
+	// counts, and Sick the unhealthy nodes.
 	out := api.Pipeline{
 		Name: p.Name, Version: p.Version, Graph: p.Graph.String(), Roles: p.Graph.Roles(), State: "running", Paused: Paused(p), Ending: drainingParts(p),
 		Taps: v.partitionStatus(s, p), Missing: v.missingFields(p.Pipeline), Dead: v.deadLetterCounts(s, p.Name),
@@ -39,11 +40,13 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, unreachable [
 	out.Calls = v.roleCalls(p.Pipeline)
 	out.Shards = Shards(s, p)
 	out.NoCopy = describeUnderReplicated(p, out.Shards) // the shards that lack a backup
-	// terminals collects the taps, sinks and whole-input roles whose reports count as evidence that the pipeline has finished.
-	terminals, unfinished := make(map[string]bool), slices.ContainsFunc(out.Taps, func(t api.Tap) bool { return !t.Done })
-	waits := slices.Concat(describeUnread(s, p), unreachable, v.describeCacheWaits(s, p))
+	// The pipeline has finished once every tap, sink and whole-input role is in confirmed, and nothing has set unfinished.
+	// A role is added to confirmed when some node has a report of it that can be trusted for this purpose.
+	confirmed, unfinished := make(map[string]bool), slices.ContainsFunc(out.Taps, func(t api.Tap) bool { return !t.Done })
+	// describeUnread names the partitions and shards that no node is reading.
+	blockingWaits := slices.Concat(describeUnread(s, p), unreachable, v.describeCacheWaits(s, p))
 	afterLossy := p.LossyRoles()
-	var minorWaits []string // waits that block no other role
+	var harmlessWaits []string // messages about waiting that holds up no other role
 	for id, r := range v.roleReports(p.Name) {
 		_, inRoster := s.Node(id)
 		// A node that has just responded counts even outside the roster, because its report may be newer than s.
@@ -56,39 +59,42 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, unreachable [
 			continue
 		}
 		if inRoster {
-			minorWaits = append(minorWaits, prefixWithNode(id, r.LossyLinks)...) // problems with the links of lossy edges
+			harmlessWaits = append(harmlessWaits, prefixWithNode(id, r.LossyLinks)...) // problems with the links of lossy edges
 		}
 		switch {
-		case !inRoster && !v.Answered[id]: // the node has departed, so its waits no longer matter
-		// A wait blocks no other role if the role is downstream of a lossy edge, or if this node is ejected and others have
-		// replaced it. The exception is an ejected node that cannot yet store its dead letters, which DeadWaits then explains.
-		case afterLossy[r.Role], r.DeadWaits == "" && isReplaced(s, p, out.Sick, r.Role, id):
-			minorWaits = append(minorWaits, r.waitReasons(id, inRoster)...)
+		case !inRoster && !v.Answered[id]: // the node has departed, so what it was waiting for no longer matters
+		// A waiting role holds up no other if it is downstream of a lossy edge, or if this node is ejected and others have
+		// replaced it. An ejected node still matters while it cannot store its dead letters. r.DeadWaits then has the reason.
+		case afterLossy[r.Role], r.DeadWaits == "" && isEjectedAndReplaced(s, p, out.Sick, r.Role, id):
+			harmlessWaits = append(harmlessWaits, r.waitReasons(id, inRoster)...)
 		default:
-			waits = append(waits, r.waitReasons(id, inRoster)...)
+			blockingWaits = append(blockingWaits, r.waitReasons(id, inRoster)...)
 		}
 		switch {
 		case !known:
-		case r.Tap && !active && !r.Done && !v.claimedSinceStart(p, r.Role, id): // the node may not have checked for new input yet
+		// A departed node's tap is not done, and the node has claimed no partitions since its last start. It may never have
+		// checked for new input, so its report proves nothing.
+		case r.Tap && !active && !r.Done && !v.claimedSinceStart(p, r.Role, id):
 		case r.Tap && !r.Done && v.isPermanentlyLost(s, p, id): // The node was declared lost before it had read its input to the end.
 		case r.Tap:
-			terminals[r.Role] = true
+			confirmed[r.Role] = true
 			unfinished = unfinished || active && !r.Done // the tap may know partitions that are not in the Raft log yet
 		case role.Kind == topology.KindSink:
 			if r.Begun { // the sink has opened its output
-				terminals[r.Role] = true
+				confirmed[r.Role] = true
 			}
 			unfinished = unfinished || active && !r.Begun
 		}
 	}
 	needed, lossy := splitLossy(p.Pipeline)
-	switch reason := cmp.Or(v.describeNotRunning(s, needed), strings.Join(waits, "; ")); {
-	case p.Failed != nil: // GoesOn says whether the next apply resumes the pipeline or starts it over
+	switch reason := cmp.Or(v.describeNotRunning(s, needed), strings.Join(blockingWaits, "; ")); {
+	case p.Failed != nil:
+		// GoesOn says whether the next `weir apply` resumes the pipeline from its positions, instead of starting it over.
 		out.State, out.Reason, out.ExitCode, out.GoesOn = "failed", p.Failed.Reason, p.Failed.ExitCode, s.GoesOn(p)
-	case len(terminals) > 0 && len(terminals) == countTerminals(p.Pipeline) && !unfinished && !p.BetweenRuns():
+	case len(confirmed) > 0 && len(confirmed) == countSourcesAndSinks(p.Pipeline) && !unfinished && !p.BetweenRuns():
 		out.State = "finished"
 	case p.Removed:
-		out.State, out.Reason = "ending", strings.Join(append([]string{"it is removed when nothing is in flight"}, waits...), "; ")
+		out.State, out.Reason = "ending", strings.Join(append([]string{"it is removed when nothing is in flight"}, blockingWaits...), "; ")
 	case len(out.Paused) > 0:
 		out.State = "paused"
 		out.Reason = "weir resume " + strings.Join(out.Paused, ", weir resume ")
@@ -99,7 +105,7 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, unreachable [
 	default:
 		// Explain what a running pipeline is doing. Among other things, a whole-input role may be collecting its input, and a
 		// sink may be buffering records for an upload.
-		out.Reason = cmp.Or(v.describeNotRunning(s, lossy), strings.Join(minorWaits, "; "), v.describeStartFailures(s, p), v.describeLongWrites(s, p.Name),
+		out.Reason = cmp.Or(v.describeNotRunning(s, lossy), strings.Join(harmlessWaits, "; "), v.describeStartFailures(s, p), v.describeLongWrites(s, p.Name),
 			v.describeRateLimited(p), v.describeCollecting(p), v.describeBuffering(p))
 	}
 	out.InSinceMS, out.OutSinceMS = v.countedSince(p)
@@ -108,7 +114,8 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, unreachable [
 	return out
 }
 
-// failingRoles returns the sorted names of the roles that have failed lines, and no successful line on any node.
+// failingRoles returns the sorted names of the roles in which some lines have failed, and no line has succeeded on any
+// node.
 func (v Survey) failingRoles(pipeline string) []string {
 	failed := make(map[string]bool)
 	succeeded := make(map[string]bool)
@@ -135,7 +142,8 @@ func splitLossy(p topology.Pipeline) (needed, lossy topology.Pipeline) {
 
 // describeNotRunning describes the roles of p that run on no node, and why. It returns "" if all of them run.
 func (v Survey) describeNotRunning(s *consensus.State, p topology.Pipeline) string {
-	// Count the nodes that have failed to start a role (Unfit) as serving it, because they report the specific reason.
+	// p.Unfit lists the nodes that have failed to start a role. Clear it, so that such a role does not count as unserved.
+	// Those nodes report a more specific reason, which notRunningReasons returns.
 	p.Unfit = nil
 	if unserved := Unserved(s, p); len(unserved) > 0 {
 		return "no node serves " + strings.Join(unserved, ", ")
@@ -166,10 +174,11 @@ func addCounters(out *api.Pipeline, kind topology.Kind, r Role) {
 // notRunningReasons returns the reasons that nodes report for each role which some of them serve, but none runs.
 func (v Survey) notRunningReasons(s *consensus.State, p topology.Pipeline) (all []string) {
 	stored, _ := s.Pipeline(p.Name)
-	// An orphaned shard is one that has no replica in the roster. AwaitedFor then names the node that it waits for.
-	isOrphaned := func(sh consensus.Shard) bool { return AwaitedFor(stored, sh, s.Roster) != "" }
+	// AwaitedFor is not empty if a shard has no replica in the roster, and must wait for one to come back.
+	awaitsReplica := func(sh consensus.Shard) bool { return AwaitedFor(stored, sh, s.Roster) != "" }
 	for _, role := range p.Roles {
-		if slices.ContainsFunc(stored.ShardsOf(role.Name), isOrphaned) { // The role's nodes are only standing by. The real cause, the orphaned shard, is reported separately.
+		// Skip a role that has such a shard. Its nodes are only standing by, and the shard is reported separately.
+		if slices.ContainsFunc(stored.ShardsOf(role.Name), awaitsReplica) {
 			continue
 		}
 		runs := false
@@ -213,8 +222,8 @@ func drainingParts(p consensus.Pipeline) (parts []string) {
 	return parts
 }
 
-// countTerminals returns the number of roles at which records originate or end: taps, sinks and whole-input roles.
-func countTerminals(p topology.Pipeline) (n int) {
+// countSourcesAndSinks returns the number of roles at which records originate or end: taps, sinks and whole-input roles.
+func countSourcesAndSinks(p topology.Pipeline) (n int) {
 	for _, r := range p.Roles {
 		if r.Kind.Reads() || r.Kind.Ends() {
 			n++
@@ -245,7 +254,7 @@ func (v Survey) missingFields(p topology.Pipeline) (all []api.Missing) {
 		sums = fieldpath.SumCounts(sums, r.fieldCounts(p))
 	}
 	for _, c := range sums {
-		if c.Most() {
+		if c.Most() { // the field is missing from more than half of the lines
 			all = append(all, api.Missing{What: c.What, Lines: c.Lines, Missing: c.Missing, Near: c.Near}) // Near is a similar name that did occur
 		}
 	}
@@ -271,11 +280,11 @@ func (r Role) fieldCounts(p topology.Pipeline) (counts []fieldpath.Count) {
 	return counts
 }
 
-// deadLetterCounts counts the dead letters of a pipeline by role, on all nodes that have not been evicted.
+// deadLetterCounts counts the dead letters of a pipeline by role, on all nodes that have not been declared lost.
 func (v Survey) deadLetterCounts(s *consensus.State, pipeline string) (all []api.DeadLetters) {
 	dead := make(map[string]int)
 	for id, last := range v.Last {
-		if s.GaveUp(id) {
+		if s.GaveUp(id) { // the node was declared lost
 			continue
 		}
 		for role, n := range last.Dead {

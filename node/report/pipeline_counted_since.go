@@ -7,43 +7,44 @@ import (
 	"weir/topology"
 )
 
-// restartGapThreshold serves to detect restarts in pipelines whose checkpoints cannot show one: those without checkpoints,
-// and those that read on a schedule. A tap or sink counts as restarted if it started this much later than the earliest.
+// restartGapThreshold is used to guess whether a tap or sink has restarted, when its report does not show that. It counts
+// as restarted if it started this much later than the first of the pipeline's taps and sinks.
 const restartGapThreshold = 5 * time.Second
 
 // countedSince returns the times from which a pipeline's totals of records read and written have been counted. The
 // counters live in the memory of each node, so a restart resets them, and the status would otherwise suggest that records
-// were lost. v holds the latest status report of each node.
+// were lost. survey holds the latest status report of each node.
 //
-// The results are the latest start of a tap and the latest start of a sink, in Unix milliseconds. Both are 0 if no tap
-// or sink has started in the middle of the pipeline's work.
-func (v Survey) countedSince(p consensus.Pipeline) (inMS, outMS int64) {
-	var firstMS int64
+// The results are the latest start of a tap and the latest start of a sink, in Unix milliseconds. Both are 0 if all taps
+// and sinks have been running from the beginning, so that the totals are complete.
+func (survey Survey) countedSince(p consensus.Pipeline) (lastTapMS, lastSinkMS int64) {
+	var firstStartMS int64
 	resumed := false
-	for _, r := range v.roleReports(p.Name) {
+	for _, r := range survey.roleReports(p.Name) {
 		role, _ := p.Role(r.Role)
 		switch {
 		case r.StartedMS == 0:
 			continue
 		case role.Kind == topology.KindTap:
-			inMS = max(inMS, r.StartedMS)
+			lastTapMS = max(lastTapMS, r.StartedMS)
 		case role.Kind == topology.KindSink:
-			outMS = max(outMS, r.StartedMS)
+			lastSinkMS = max(lastSinkMS, r.StartedMS)
 		default:
 			continue
 		}
-		if firstMS == 0 || r.StartedMS < firstMS {
-			firstMS = r.StartedMS
+		if firstStartMS == 0 || r.StartedMS < firstStartMS {
+			firstStartMS = r.StartedMS
 		}
-		resumed = resumed || r.Resumed // the pipeline had already acked input when r started
+		resumed = resumed || r.Resumed // the pipeline had already acked input when this role started on its node
 	}
-	// r.Resumed says nothing in two cases. A pipeline without claims has no checkpoints to resume from. One whose taps read on
-	// a schedule (Schedule.Reads) resumes from a checkpoint in every run.
+	// The Resumed flags cannot reveal a restart in two cases, so compare the start times instead. A pipeline without claims
+	// has no checkpoints, so the flags are never set. A pipeline whose runs are started by a cron schedule (Schedule.Reads)
+	// resumes from a checkpoint in every run, so they are set even without a restart.
 	if len(p.Claims) == 0 || p.Schedule.Reads() {
-		resumed = max(inMS, outMS)-firstMS > restartGapThreshold.Milliseconds()
+		resumed = max(lastTapMS, lastSinkMS)-firstStartMS > restartGapThreshold.Milliseconds()
 	}
 	if !resumed {
 		return 0, 0
 	}
-	return inMS, outMS
+	return lastTapMS, lastSinkMS
 }

@@ -5,9 +5,11 @@ import (
 	"weir/internal/idlereason"
 )
 
-// Refused returns the roles that node n was assigned but cannot run, as a map from "pipeline/role" to the reason. A node
-// with such a role fails its readiness probe. Pipelines that have failed or are being removed do not count, since a
-// failed one runs nowhere. Nor does a pipeline with an Owner: it belongs to one CLI command, which reports its problems.
+// Refused returns the roles that node n is expected to run but cannot, as a map from "pipeline/role" to the reason. A
+// node with such a role fails its readiness probe.
+//
+// Pipelines that have failed or are being removed are left out, because no node is expected to start their roles. So is
+// a pipeline with an Owner: it belongs to one CLI command, which reports its problems itself.
 func Refused(s *consensus.State, n Node) map[string]string {
 	reasons := make(map[string]string)
 	entry, _ := s.Node(n.ID)
@@ -17,10 +19,11 @@ func Refused(s *consensus.State, n Node) map[string]string {
 		}
 		for _, r := range p.Roles {
 			name := p.Name + "/" + r.Name
-			// A role is assigned to the node if the node serves it, or lacks none of the tags that the role requires. A shipped role
-			// also reaches the nodes that lack those tags, but they are not expected to run it.
+			// The node is expected to run a role if its roster entry lists the role, or if it has all tags that the role requires.
+			// Lacks returns a missing tag, or "". The tags matter because a shipped role is sent to nodes without them too.
 			assigned := entry.Serves(p.Name, r.Name) || r.Lacks(entry) == ""
-			if assigned && idlereason.IsNodeFault(n.Idle[name]) { // Idle has the reason why a role does not run
+			// n.Idle says why a role is not running. Count only the reasons for which somebody has to fix this node.
+			if assigned && idlereason.IsNodeFault(n.Idle[name]) {
 				reasons[name] = n.Idle[name]
 			}
 		}

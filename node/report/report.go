@@ -45,7 +45,7 @@ type Node struct {
 	Recovers bool          `json:"recovers,omitempty"` // the node is running a recovery from the loss of the quorum
 
 	LogWrite time.Duration `json:"log_write,omitempty"` // how long a voter takes to write a Raft entry to disk
-	SickDisk api.SickDisk  `json:"sick_disk,omitzero"`  // set if its disk is unhealthy and accepts no role state
+	SickDisk api.SickDisk  `json:"sick_disk,omitzero"`  // set if its disk is unhealthy, so that roles may not store their state there
 
 	Epoch    uint64            `json:"epoch"`              // epoch of the replicated state that its roles and links reflect
 	Draining bool              `json:"draining,omitempty"` // the node is finishing its work in order to leave
@@ -64,9 +64,10 @@ type Path = mux.Path
 type Role struct {
 	// Halted means that a slow role starts no new calls, because its node or its run is stopping.
 	Halted bool `json:"halted,omitempty"`
-	// Ahead means that a sink may be ahead of the checkpoint: it has stored results of records that a restart would reread.
+	// Ahead means that a sink may have stored the results of records beyond the checkpoint. A restart would read those
+	// records again.
 	Ahead bool `json:"ahead,omitempty"`
-	// CallWait is how long a leaving node would wait for a slow role's call in progress.
+	// CallWait is how long the node, if it were told to stop, would wait for a slow role's calls in progress.
 	CallWait time.Duration `json:"call_wait,omitempty"`
 
 	Pipeline    string    `json:"pipeline"`
@@ -75,8 +76,8 @@ type Role struct {
 	Taps        []api.Tap `json:"taps,omitempty"`
 	Tap         bool      `json:"tap,omitempty"`
 	Done        bool      `json:"done,omitempty"`  // tap: all of its input is read and acked
-	Over        bool      `json:"over,omitempty"`  // tap: stopped; it will read nothing more on this node, and everything is acked
-	Begun       bool      `json:"begun,omitempty"` // sink: its output is open for the current run
+	Over        bool      `json:"over,omitempty"`  // tap: it will read nothing more on this node, even if input remains, and all that it read is acked
+	Begun       bool      `json:"begun,omitempty"` // sink: it has opened its output for the current run
 	Records     uint64    `json:"records,omitempty"`
 	Lines       uint64    `json:"lines,omitempty"`
 	Bytes       uint64    `json:"bytes,omitempty"`    // bytes read or received
@@ -84,7 +85,7 @@ type Role struct {
 	Buffered    uint64    `json:"buffered,omitempty"` // sink: records held until the file or object that contains them is complete
 	Dups        uint64    `json:"dups,omitempty"`     // sink: duplicate records dropped
 	Deduped     uint64    `json:"deduped,omitempty"`  // lines dropped by a dedupe step
-	Others      uint64    `json:"others,omitempty"`   // sink: records that were redelivered with different content, and so were written again
+	Others      uint64    `json:"others,omitempty"`   // sink: redelivered records that were written again, because their content had changed
 	Waits       string    `json:"waits,omitempty"`    // why the role is retrying something
 	Idle        string    `json:"idle,omitempty"`     // why its tap has no input
 	DeadWaits   string    `json:"buries,omitempty"`   // why its dead letters have not been stored yet
@@ -97,15 +98,15 @@ type Role struct {
 	Gathers  string `json:"gathers,omitempty"` // whole-input role: when its program will run
 
 	LossyLinks []string `json:"lossy_links,omitempty"` // like Links, but for its lossy edges
-	ErrLost    uint64   `json:"err_lost,omitempty"`    // lines of stderr that did not reach port err
+	ErrLost    uint64   `json:"err_lost,omitempty"`    // lines of its program's stderr that could not be emitted on the port "err"
 
 	Hung time.Duration `json:"hung,omitempty"` // sink: duration of the current write, once that reaches 1 s
 
-	Blocks Blocks `json:"blocks,omitzero"` // tap: counters from which its progress within a block is estimated
+	Blocks Blocks `json:"blocks,omitzero"` // tap: how much it has read, for estimating how far the unacked blocks have got
 
-	Watermark *api.Watermark `json:"watermark,omitempty"` // Role and Text are left empty
+	Watermark *api.Watermark `json:"watermark,omitempty"` // for a role with windows; the fields Watermark.Role and Watermark.Text are left empty
 
-	Fields []fieldpath.Count `json:"fields,omitempty"` // how often its columns or aggregate fields were missing
+	Fields []fieldpath.Count `json:"fields,omitempty"` // for each JSON field that the role reads: how many lines lacked it
 
 	Interpreted []string `json:"interpreted,omitempty"` // parts of its jq filters that are interpreted instead of compiled
 
@@ -119,7 +120,7 @@ type Role struct {
 	Calls     responsecache.Calls `json:"calls,omitzero"`      // calls to its program or endpoint
 	Remembers bool                `json:"remembers,omitempty"` // the role caches responses, and makes no call whose response cannot be stored
 
-	Round uint64 `json:"round,omitempty"` // for a pipeline with a cron schedule: the run that this report belongs to
+	Round uint64 `json:"round,omitempty"` // for a pipeline with a cron schedule: identifies the scheduled run that this report belongs to
 
 	StartedMS int64 `json:"started_ms,omitempty"` // when the role started, and with it its counters, in Unix milliseconds
 	Resumed   bool  `json:"resumed,omitempty"`    // the pipeline had already acked input when the role started
@@ -130,7 +131,8 @@ type Role struct {
 // Taken returns the number of records that a tap has read, or that any other role has handled.
 func (r Role) Taken() uint64 {
 	if r.Tap {
-		return r.Handled + r.Records // a whole-input role does both
+		// A whole-input role handles its input, and also acts as a tap that reads its program's output. Count both.
+		return r.Handled + r.Records
 	}
 	return r.Handled
 }
@@ -142,7 +144,7 @@ type Edge struct {
 	Nacked  uint64          `json:"nacked,omitempty"`
 	Latency map[int]uint64  `json:"latency,omitempty"`    // bucket of the stream package's latency histogram -> records
 	Keys    fieldpath.Count `json:"keys,omitzero"`        // keyed edge: how many lines lacked the key
-	Cramped Cramped         `json:"cramped,omitzero"`     // a link that is limited by memory, if any
+	Cramped Cramped         `json:"cramped,omitzero"`     // a link of this edge whose throughput is limited by memory, if any
 	Sick    []api.SickNode  `json:"sick_nodes,omitempty"` // unhealthy nodes of the receiving role
 
 	Blocked time.Duration `json:"blocked,omitempty"` // total time during which at least one emitter waited for the edge
@@ -195,7 +197,9 @@ func (e *Edge) merge(o Edge, inRoster bool) {
 		e.CreditLimit += o.CreditLimit
 		e.SuspectRecords += o.SuspectRecords
 		e.RetryRecords += o.RetryRecords
-		e.WaitingSlots = max(e.WaitingSlots, o.WaitingSlots) // every sender has the same slots
+		// WaitingSlots counts the slots of a keyed edge whose records must wait for the slot's owner. All senders route to the
+		// same slots, so a sum would count a slot several times.
+		e.WaitingSlots = max(e.WaitingSlots, o.WaitingSlots)
 		e.Cramped = cmp.Or(e.Cramped, o.Cramped)
 	}
 	e.Sick = healthreport.Merge(e.Sick, o.Sick)

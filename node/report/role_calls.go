@@ -16,12 +16,12 @@ const (
 )
 
 // roleCalls returns, for `weir status`, how many calls each expensive role has made to its program or HTTP endpoint, in
-// graph order. It adds up the status reports of all nodes, which v holds. A role is expensive if it is slow, has a rate
-// limit, or caches its responses with `remember`.
-func (v Survey) roleCalls(p topology.Pipeline) (all []api.RoleCalls) {
+// graph order. It adds up the status reports of all nodes, which the Survey holds. A role is expensive if it is slow, has
+// a rate limit, or caches its responses with `remember`.
+func (survey Survey) roleCalls(p topology.Pipeline) (all []api.RoleCalls) {
 	sums := make(map[string]responsecache.Calls)
 	busy := make(map[string]time.Duration)
-	for _, r := range v.roleReports(p.Name) {
+	for _, r := range survey.roleReports(p.Name) {
 		sums[r.Role] = sums[r.Role].Plus(r.Calls)
 		busy[r.Role] += r.Times.Busy
 	}
@@ -31,10 +31,12 @@ func (v Survey) roleCalls(p topology.Pipeline) (all []api.RoleCalls) {
 		if !MakesCalls(role.Kind) {
 			continue
 		}
+		// Made counts the calls that took place, and Remembered those that were avoided because their result was stored.
 		slow := sum.Made > 0 && busy[name] >= max(minBusyTime, time.Duration(sum.Made)*slowCallThreshold)
-		if slow || sum.Remembered > 0 || role.Settings["remember"] != "" || role.Settings["rate"] != "" { // Remembered counts cache hits
-			// Repeated counts the calls whose results were discarded, or whose records were redelivered. Reused counts those among
-			// them whose result a retry could use after all. Reused can be the greater if the node that discarded them has restarted.
+		if slow || sum.Remembered > 0 || role.Settings["remember"] != "" || role.Settings["rate"] != "" {
+			// Work out how many calls were made more than once. sum.Repeated is too high, because it counts a call as soon as its
+			// result is discarded or its record redelivered. Subtract sum.Reused, the discarded results that a retry could use after
+			// all. A restart resets a node's counters, so Reused may exceed Repeated.
 			repeated := min(sum.Repeated-min(sum.Reused, sum.Repeated), sum.Made)
 			all = append(all, api.RoleCalls{Role: name, Made: sum.Made, Repeated: repeated, Remembered: sum.Remembered})
 		}

@@ -18,8 +18,9 @@ import (
 // new input. So the decision also needs a Survey, the result of polling all nodes for their status reports.
 // Survey.Last holds the latest report of each node.
 
-// CannotStart returns the message prefix with which a node reports that it could not create a role for the current
-// run. The message goes into Node.Idle, which gives the reason for each role that is not running.
+// CannotStart returns the prefix of the message with which a node reports that it could not create a role for the
+// current run. A node's report has such messages in its map Idle, which gives the reason for each role that is not
+// running.
 func CannotStart(p consensus.Pipeline) string {
 	return fmt.Sprintf("it cannot start for run %d", p.Runs.Newest().Number)
 }
@@ -30,25 +31,30 @@ func TakesPart(n topology.Node, p consensus.Pipeline) bool {
 }
 
 // RunFinished reports whether all input of the current run has been read and acked. It is false while a node of p has
-// not responded to the poll (v.Answered), or while a part of p is draining (p.Ends).
+// not responded to the poll, or while p or a part of it is draining, which p.Ends reports.
 func (v Survey) RunFinished(s *consensus.State, p consensus.Pipeline) bool {
 	unresponsive := func(n topology.Node) bool { return TakesPart(n, p) && !v.Answered[n.ID] }
-	isActiveSource := func(r topology.Role) bool { return r.Kind.Reads() && !v.sourceEnded(s, p, r) } // Reads is true of taps and whole-input roles
+	// Kind.Reads is true of the roles at which records originate: taps and whole-input roles. sourceEnded reports whether
+	// all partitions of such a role are done. For the current run, that first requires hasJoinedRun.
+	isActiveSource := func(r topology.Role) bool { return r.Kind.Reads() && !v.sourceEnded(s, p, r) }
 	return p.Runs.Running() && !p.Ends() && !slices.ContainsFunc(s.Roster, unresponsive) && !slices.ContainsFunc(p.Roles, isActiveSource)
 }
 
 // hasJoinedRun reports whether role r has started for the current run on at least one node, and on every node that may
 // have input of its own.
 func (v Survey) hasJoinedRun(s *consensus.State, p consensus.Pipeline, r topology.Role) bool {
-	// Round is a counter that changes with each run of the pipeline, so it shows which run a role was started for.
-	inRun := func(o Role) bool { return o.Pipeline == p.Name && o.Role == r.Name && o.Round == p.Round() }
+	// All roles restart for each run. Round counts those restarts, so it shows which run a role was started for.
+	inRun := func(reported Role) bool {
+		return reported.Pipeline == p.Name && reported.Role == r.Name && reported.Round == p.Round()
+	}
 	started := false
 	for _, n := range s.Roster {
 		switch {
 		case slices.ContainsFunc(v.Last[n.ID].Roles, inRun):
 			started = true
-		// Unless the role is Shared, each of its nodes has partitions of its own, and so must start it. The exception is a
-		// spare node, for which MayServe fails because the role already has all the nodes that it may have.
+		// A role is Shared if all its nodes see the same input. Otherwise each node has input of its own, and so must start
+		// the role. The exception is a standby node of a role that has reached its limit of nodes. MayServe returns an error
+		// for such a node.
 		case p.ServedBy(n, r.Name) && !r.Shared && p.MayServe(r, n.ID) == nil:
 			return false
 		}
@@ -77,8 +83,8 @@ func (v Survey) Unstartable(s *consensus.State, p consensus.Pipeline) string {
 	return ""
 }
 
-// RunLacks checks whether a finished run lacks any output, because files were unreadable or lines failed. It returns
-// the Failure to record for such a run, or the zero Failure if the run is complete.
+// RunLacks checks whether the output of a finished run is incomplete, because files were unreadable or lines failed. It
+// returns the Failure to record for such a run, or the zero Failure if the output is complete.
 func (v Survey) RunLacks(s *consensus.State, p consensus.Pipeline) consensus.Failure {
 	status := v.Pipeline(s, p, nil)
 	for _, t := range status.Taps {
@@ -101,8 +107,8 @@ func Schedule(p consensus.Pipeline) *api.Schedule {
 		Cron: p.Schedule.Cron, Zone: cmp.Or(p.Schedule.Zone, "UTC"), NextMS: p.Runs.NextMS, LastSuccessMS: p.Runs.SucceededMS, Runs: []api.Run{},
 	}
 	for _, r := range slices.Backward(p.Runs.Last) {
-		// The run has submitted a job, whose failure reason may quote its document. Hide that reason, because the status can
-		// be read without an API token.
+		// Some schedules submit a job in each run, instead of letting taps read. The reason why such a job failed may quote its
+		// document. Hide that reason, because the status can be read without an API token.
 		if r.Job != "" && r.State == state.RunFailed {
 			r.Reason = "its job did not succeed"
 		}

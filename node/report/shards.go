@@ -14,11 +14,12 @@ import (
 func Shards(s *consensus.State, p consensus.Pipeline) (all []api.Shard) {
 	for _, sh := range p.Shards {
 		out := api.Shard{
+			// A shard's output is read like a partition of a tap, and Partition is the name that it has as such.
 			Role: sh.Role, Number: sh.Number, Partition: sh.Partition(),
 			Owner: string(sh.Owner.Node), Backup: string(sh.Backup.Node), Candidate: string(sh.Candidate),
 		}
 		for _, r := range []consensus.Replica{sh.Owner, sh.Backup} {
-			if _, inRoster := s.Node(r.Node); inRoster && !sh.Lost { // Lost: the last replica was lost
+			if _, inRoster := s.Node(r.Node); inRoster && !sh.Lost { // a shard is marked Lost once its last replica is gone for good
 				out.Copies++
 			}
 		}
@@ -31,7 +32,8 @@ func Shards(s *consensus.State, p consensus.Pipeline) (all []api.Shard) {
 func describeUnderReplicated(p consensus.Pipeline, shards []api.Shard) (msgs []string) {
 	lastRole := ""
 	for _, sh := range shards {
-		// sh.Copies is the actual number of replicas, and p.Copies the desired one.
+		// Report a shard that has one replica (sh.Copies) although more are desired (p.Copies). Report each role only once, and
+		// nothing for a pipeline that has failed.
 		if sh.Copies != 1 || sh.Role == lastRole || p.Copies(sh.Role) == 1 || p.Failed != nil {
 			continue
 		}
@@ -52,7 +54,9 @@ func describeUnderReplicated(p consensus.Pipeline, shards []api.Shard) (msgs []s
 // unavailableHost returns a node that could hold a replica of the shard if it were not unhealthy or leaving, or "" if
 // there is none.
 func unavailableHost(p consensus.Pipeline, sh api.Shard) string {
-	for _, h := range p.Hosts { // A host is a node that serves a role with shards. Leaving means that it accepts no replicas.
+	// p.Hosts lists the nodes that serve a role with shards. Leaving is set on any that accepts no replicas at present,
+	// whether it is shutting down or unhealthy.
+	for _, h := range p.Hosts {
 		if h.Role == sh.Role && h.Leaving && string(h.Node) != sh.Owner {
 			return string(h.Node)
 		}
@@ -60,16 +64,17 @@ func unavailableHost(p consensus.Pipeline, sh api.Shard) string {
 	return ""
 }
 
-// AwaitedFor returns the nodes that a shard is waiting for, such as "a or b". One of them must come back before the
-// shard can continue. It returns "" if the shard is not waiting, which is so in three cases:
+// AwaitedFor returns the nodes that a shard is waiting for, such as "a or b", because all its replicas are on nodes that
+// have left the roster. One of them must come back before the shard can continue. AwaitedFor returns "" if the shard is
+// not waiting, which is so in three cases:
 //
-//   - The shard has no state yet, because its owner has not created a store (Owner.Store is 0).
+//   - The shard has no state yet, because its owner has not created its key-value store (Owner.Store is 0).
 //   - All its output is acked (Emitted), and no more input is to come.
 //   - It has a replica on a node in the roster.
 func AwaitedFor(p consensus.Pipeline, sh consensus.Shard, roster []topology.Node) string {
 	hasReplica := func(n topology.Node) bool { return n.ID == sh.Owner.Node || n.ID == sh.Backup.Node }
 	switch {
-	case sh.Owner.Store == 0, p.Emitted(sh) && !hasUnreadUpstream(p, sh.Role), slices.ContainsFunc(roster, hasReplica):
+	case sh.Owner.Store == 0, p.Emitted(sh) && !hasUnfinishedUpstream(p, sh.Role), slices.ContainsFunc(roster, hasReplica):
 		return ""
 	case sh.Backup.Node == "":
 		return string(sh.Owner.Node)
@@ -77,8 +82,8 @@ func AwaitedFor(p consensus.Pipeline, sh consensus.Shard, roster []topology.Node
 	return fmt.Sprintf("%s or %s", sh.Owner.Node, sh.Backup.Node)
 }
 
-// hasUnreadUpstream reports whether any partition upstream of a role is unfinished.
-func hasUnreadUpstream(p consensus.Pipeline, role string) bool {
+// hasUnfinishedUpstream reports whether any partition upstream of a role is unfinished.
+func hasUnfinishedUpstream(p consensus.Pipeline, role string) bool {
 	upstream := p.Upstream(role)
 	return slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool { return !c.Done && slices.Contains(upstream, c.Role) })
 }

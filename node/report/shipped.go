@@ -10,9 +10,9 @@ import (
 	"weir/topology"
 )
 
-// Arriving is the reason that a node reports for not running a shipped role whose files have not reached it yet. Such
-// reasons are listed by role in Node.Idle. A shipped role is one whose definition (Spec) the cluster distributes, so
-// that nodes can run it without a pipeline file of their own.
+// Arriving means that the files of a shipped role have not reached a node yet. It is one of the reasons in Node.Idle,
+// the map in which a node reports why its roles are not running. A shipped role is one whose definition the cluster
+// distributes, in the field Spec, so that nodes can run it without a pipeline file of their own.
 const Arriving = idlereason.AwaitingFiles
 
 // describeStartFailures describes the nodes that cannot start a role which is shipped to them, and why. It returns ""
@@ -21,7 +21,8 @@ func (v Survey) describeStartFailures(s *consensus.State, p consensus.Pipeline) 
 	var reasons []string
 	for _, r := range p.Roles {
 		for _, n := range s.Roster {
-			// MayServe returns an error for a node that is only a standby for the role. Such a node is not expected to run it.
+			// Some roles run on only a fixed number of nodes. MayServe returns an error for all other nodes, which are not expected
+			// to run the role.
 			if reason := v.Last[n.ID].Idle[p.Name+"/"+r.Name]; r.Spec != "" && idlereason.IsPermanent(reason) && p.MayServe(r, n.ID) == nil {
 				reasons = append(reasons, fmt.Sprintf("role %s does not run on %s: %s", r.Name, n.ID, reason))
 			}
@@ -37,12 +38,13 @@ func (v Survey) rolesOfNode(s *consensus.State, n topology.Node) []string {
 	for _, r := range v.Last[n.ID].Roles {
 		p, _ := s.Pipeline(r.Pipeline)
 		role, _ := p.Whole().Role(r.Role) // Whole includes removed roles that are still draining
-		// A role is shipped as a definition (Spec) or as a shell command (Sh). Put marks the tap that `weir put` writes to,
-		// which is never assigned to a node. Serves is true for the roles that the node was started with.
+		// A role is shipped either as a definition, in Spec, or as a shell command, in Sh. Put is true for a tap whose records
+		// come from the command `weir put`. No node of the cluster runs such a tap, so it is not listed. Nor are the roles that
+		// the node was started with, for which Serves is true, because n.Roles already has them.
 		if (role.Spec != "" || role.Sh != "") && !role.Put && !n.Serves(r.Pipeline, r.Role) {
 			shipped = append(shipped, r.Pipeline+"/"+r.Role)
 		}
 	}
 	slices.Sort(shipped)
-	return append([]string{}, slices.Concat(n.Roles, shipped)...)
+	return append([]string{}, slices.Concat(n.Roles, shipped)...) // never nil, even if the node has no roles
 }

@@ -52,8 +52,8 @@ func (v Survey) Status(s *consensus.State, self topology.NodeID, members []gossi
 	for _, p := range s.Pipelines {
 		var unreachable []string
 		if !quorum { // without a leader, nothing removes dead nodes from the roster
-			// Consider only the roles whose acks the taps wait for, which excludes those downstream of a lossy edge. p.Whole is
-			// the pipeline together with its removed roles that are still draining.
+			// Consider only the roles whose acks the taps wait for. Those downstream of a lossy edge cannot block the pipeline,
+			// because the edge drops records. p.Whole is the pipeline together with its removed roles that are still draining.
 			needed, _ := splitLossy(p.Whole())
 			for _, role := range Deserted(s, needed, v.Answered) { // roles none of whose nodes responded
 				unreachable = append(unreachable, fmt.Sprintf("no node of role %s answers", role))
@@ -65,7 +65,7 @@ func (v Survey) Status(s *consensus.State, self topology.NodeID, members []gossi
 }
 
 // Voters returns the voters that responded and can still vote. A node that has lost its Raft state responds under the
-// same name, but has lost its vote.
+// same node ID, but no longer reports the Raft server ID under which s.Servers lists it, and so has lost its vote.
 func (v Survey) Voters(s *consensus.State) []string {
 	voters := []string{}
 	for _, server := range s.Servers {
@@ -78,24 +78,25 @@ func (v Survey) Voters(s *consensus.State) []string {
 }
 
 // nodeStatus lists the nodes in the roster, and the members that only gossip knows, sorted by ID.
-func (v Survey) nodeStatus(s *consensus.State, self topology.NodeID, all []gossip.Member) []api.Node {
+func (v Survey) nodeStatus(s *consensus.State, self topology.NodeID, memberList []gossip.Member) []api.Node {
 	members := make(map[topology.NodeID]gossip.Member)
-	ids := make(map[topology.NodeID]topology.Node)
-	for _, m := range all {
+	listed := make(map[topology.NodeID]topology.Node)
+	for _, m := range memberList {
 		members[m.ID] = m
-		// Omit the temporary node of a CLI command once it has left, or every such command would leave a row.
+		// A CLI command such as `weir run --join` joins the cluster as a temporary node, which has the tag TagCaller. Omit such
+		// a node once it has left, or the list would grow with every command.
 		isExitedCLI := m.State == gossip.StateLeft && slices.Contains(m.Tags, topology.TagCaller)
 		departed := m.State == gossip.StateDead || m.State == gossip.StateLeft && slices.Contains(m.Tags, topology.TagEphemeral)
-		evicted := departed && s.GaveUp(m.ID) // declared lost
-		if !isExitedCLI && !evicted {
-			ids[m.ID] = topology.Node{ID: m.ID, Addr: m.Addr, Roles: m.Roles, Tags: m.Tags}
+		declaredLost := departed && s.GaveUp(m.ID) // the cluster has stopped waiting for the node, as after `weir cluster evict`
+		if !isExitedCLI && !declaredLost {
+			listed[m.ID] = topology.Node{ID: m.ID, Addr: m.Addr, Roles: m.Roles, Tags: m.Tags}
 		}
 	}
 	for _, node := range s.Roster {
-		ids[node.ID] = node
+		listed[node.ID] = node
 	}
-	nodes := make([]api.Node, 0, len(ids))
-	for id, node := range ids {
+	nodes := make([]api.Node, 0, len(listed))
+	for id, node := range listed {
 		last := v.Last[id]
 		out := api.Node{
 			ID: string(id), Addr: node.Addr, Roles: v.rolesOfNode(s, node), Tags: node.Tags, State: "alive",
@@ -136,13 +137,15 @@ func (v Survey) Roles(s *consensus.State) []api.Role {
 					if r.Past || r.Pipeline != p.Name || r.Role != name {
 						continue
 					}
-					// Ahead is set for a sink that may have stored the results of records beyond their tap's checkpoint.
+					// Ahead is set for a sink that may have stored the results of records beyond their tap's checkpoint. Halted is set for
+					// a slow role that starts no new calls, and CallWait is how long a stopping node would wait for a call in progress.
 					out := api.Role{
 						Pipeline: p.Name, Role: name, Kind: string(role.Kind), Node: string(node.ID),
 						Handlers: r.Times.Handlers, BusySeconds: r.Times.Busy.Seconds(),
 						BlockedSeconds: r.Times.Blocked.Seconds(), IdleSeconds: r.Times.Idle.Seconds(), RecordsTotal: r.Handled,
 						Halted: r.Halted, Ahead: r.Ahead, CallWaitMS: r.CallWait.Milliseconds(),
 					}
+					// Taps and sinks have no handlers. They count their records in Records instead of Handled.
 					if r.Tap || role.Kind == topology.KindSink {
 						out.RecordsTotal = r.Records
 					}
@@ -163,7 +166,7 @@ func (v Survey) edgeStatus(s *consensus.State) []api.Edge {
 			sum := Edge{Edge: api.Edge{Pipeline: p.Name, From: edge.Source(), To: edge.To}, Latency: make(map[int]uint64)}
 			if key, ok := full.Key(edge); ok {
 				sum.Key, sum.Slots = key.String(), make(map[string]int)
-				for _, node := range p.OwnersOf(edge.To, s.Roster) {
+				for _, node := range p.OwnersOf(edge.To, s.Roster) { // the owner of each slot
 					sum.Slots[string(node)]++
 				}
 			}
@@ -172,7 +175,7 @@ func (v Survey) edgeStatus(s *consensus.State) []api.Edge {
 				for _, role := range r.Roles {
 					for _, e := range role.Edges {
 						if e.Pipeline == sum.Pipeline && e.From == sum.From && e.To == sum.To {
-							sum.merge(e, inRoster)
+							sum.merge(e, inRoster) // A node outside the roster contributes only its cumulative counters, and no gauges.
 						}
 					}
 				}
@@ -183,7 +186,7 @@ func (v Survey) edgeStatus(s *consensus.State) []api.Edge {
 					latency[i] = n
 				}
 			}
-			sum.P99US = int64(stream.Quantile(&latency, 0.99))
+			sum.P99US = int64(stream.Quantile(&latency, 0.99)) // the 99th percentile of the latency, in microseconds
 			sum.CompressionRatio = float64(sum.BatchBytesTotal) / float64(max(sum.WireBytesTotal, 1))
 			sums = append(sums, sum.Edge)
 		}
@@ -216,7 +219,8 @@ func Unserved(s *consensus.State, p topology.Pipeline) (roles []string) {
 		case slices.ContainsFunc(s.Roster, func(n topology.Node) bool { return p.ServedBy(n, r.Name) }):
 		case isListed:
 			roles = append(roles, fmt.Sprintf("role %s with --tag %s", r.Name, strings.Join(r.Needs, " --tag ")))
-		case r.Spec != "": // The role's definition is shipped, so any node that allows that could serve it.
+		// The Raft log has the role's definition (Spec), so any node that was started with --allow-exec could serve the role.
+		case r.Spec != "":
 			roles = append(roles, fmt.Sprintf("role %s with %s", r.Name, strings.Join(append([]string{"--allow-exec"}, r.Needs...), " --tag ")))
 		default:
 			roles = append(roles, "role "+r.Name)

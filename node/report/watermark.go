@@ -9,13 +9,13 @@ import (
 )
 
 // roleWatermarks returns the event-time watermark of each role that computes windows over unbounded input, for
-// `weir status`. A Survey holds the status reports that were collected from all nodes. Only those of nodes that
-// responded to the latest poll (v.Answered) are used.
-func (v Survey) roleWatermarks(p consensus.Pipeline) (all []api.Watermark) {
+// `weir status`. A Survey holds the last status report of every node, and Answered says which nodes responded to the
+// latest poll. Only their reports are used.
+func (survey Survey) roleWatermarks(p consensus.Pipeline) (all []api.Watermark) {
 	byRole := make(map[string]api.Watermark)
-	for id, r := range v.roleReports(p.Name) {
-		// A report with Past set summarizes earlier incarnations of a node, and has only counters.
-		if r.Watermark != nil && !r.Past && v.Answered[id] {
+	for id, r := range survey.roleReports(p.Name) {
+		// Skip a report with Past set. It only sums up the counters of a node's earlier incarnations.
+		if r.Watermark != nil && !r.Past && survey.Answered[id] {
 			byRole[r.Role] = *r.Watermark
 		}
 	}
@@ -28,7 +28,8 @@ func (v Survey) roleWatermarks(p consensus.Pipeline) (all []api.Watermark) {
 	return all
 }
 
-// describeWatermark formats a watermark as a sentence, including the input that holds it back and the late lines.
+// describeWatermark formats a watermark as a sentence. The watermark advances with the slowest of the role's inputs, so
+// the sentence names that input, w.HeldBy. It also counts the late lines, which arrived after their window had closed.
 func describeWatermark(w api.Watermark) string {
 	text := "role " + w.Role + " has no watermark yet"
 	if w.Time != "" {
@@ -37,7 +38,7 @@ func describeWatermark(w api.Watermark) string {
 	if w.HeldBy != "" {
 		text += ", and is held back by " + w.HeldBy
 	}
-	if w.Silent { // the input in HeldBy has produced no line yet
+	if w.Silent { // the slowest input has produced no line yet
 		text += ", from which no line has come (the window's key idle limits that wait)"
 	}
 	if w.Late > 0 {

@@ -20,15 +20,20 @@ import (
 	"weir/topology"
 )
 
-// A caller is the node of a command that runs its own pipeline, such as weir run --join. The cluster deletes that
-// pipeline, including its checkpoints, when the command exits. So that the command can resume later, a caller with a
-// data directory also stores the pipeline's claims (with their positions) and opened sink files in a local file.
-// Before its roles start, it proposes the file's content to the Raft log of whichever cluster it has joined.
+// A command such as "weir run --join" starts a temporary node, and adds its own pipeline to a cluster. The cluster deletes
+// that pipeline, including its checkpoints, when the command exits. So that the command can resume later, its node also
+// stores two things in a file in its data directory, if it has one:
+//
+//   - The pipeline's claims. Each includes the checkpoint of its partition.
+//   - The list of output files that the sinks have opened, to which a later run must append.
+//
+// Before its roles start, the node proposes the file's content to the Raft log of whichever cluster it has joined.
 
 // positionFileVersion is the version of the file format.
 const positionFileVersion = 1
 
-// savedPositions is the content of the file. The numbers of its claims are meaningful only for their order.
+// savedPositions is the content of the file. A claim gets a new number when it is restored, so the saved numbers only
+// determine the order in which the claims are restored.
 type savedPositions struct {
 	Version int                 `json:"version"`
 	Claims  []consensus.Claim   `json:"claims"`
@@ -37,7 +42,7 @@ type savedPositions struct {
 
 type partitionKey struct{ role, partition string }
 
-// positionFile maintains a caller's file of positions. Its methods may be called concurrently. restore,
+// positionFile maintains the file of a command's temporary node. Its methods may be called concurrently. restore,
 // recordCheckpoint and save do nothing on a nil receiver.
 type positionFile struct {
 	path, pipeline string
@@ -91,7 +96,7 @@ func (f *positionFile) load(p consensus.Pipeline) (saved savedPositions, _ error
 	}
 	saved.Claims = slices.DeleteFunc(saved.Claims, func(c consensus.Claim) bool {
 		r, exists := p.Role(c.Role)
-		return !exists || !r.Kind.Reads() // Reads: the role is a tap, or has output of its own to read
+		return !exists || !r.Kind.Reads() // Reads holds for a source of records: a tap, or a whole-input role.
 	})
 	slices.SortStableFunc(saved.Claims, func(a, b consensus.Claim) int { return cmp.Compare(a.Number, b.Number) })
 	return saved, nil
@@ -114,7 +119,7 @@ func (f *positionFile) proposeSaved(ctx context.Context) error {
 		}
 	}
 	for _, savedClaim := range saved.Claims {
-		savedClaim.Holder, savedClaim.Boot = f.self.ID, f.self.Boot
+		savedClaim.Holder, savedClaim.Boot = f.self.ID, f.self.Boot // This node, with its boot number, now holds the claim.
 		if err := f.proposeClaim(ctx, savedClaim); err != nil {
 			return fmt.Errorf("resume %s: %w", savedClaim.Partition, err)
 		}
@@ -130,8 +135,8 @@ func (f *positionFile) proposeSaved(ctx context.Context) error {
 }
 
 // proposeClaim restores a saved claim in three steps. It claims the partition, proposes the saved position as a
-// checkpoint, and claims the partition again. The last step is needed because a node that is not a voter learns of a
-// checkpoint only when the partition is next claimed.
+// checkpoint, and claims the partition again. The last step is needed because this node may be an observer. Observers are
+// not sent each checkpoint, and see the latest one only when the partition is next claimed.
 func (f *positionFile) proposeClaim(ctx context.Context, saved consensus.Claim) error {
 	var current consensus.Claim
 	claim := func() error {
@@ -149,14 +154,16 @@ func (f *positionFile) proposeClaim(ctx context.Context, saved consensus.Claim) 
 	checkpoint := newCheckpoint(Key{f.pipeline, saved.Role}, saved, saved.Next, saved.Position)
 	checkpoint.Done, checkpoint.Ledger = saved.Done, saved.Ledger // Ledger is the read history.
 	err := f.proposeAndWait(ctx, consensus.Checkpoints(checkpoint), nil)
-	// Next is the sequence number of the first unacked record. If it is 0, nothing is acked, and the position is the end of
-	// the first record, which identifies the input. A checkpoint does not store that position, but the Begin command does.
+	// saved.Next is the sequence number of the first unacked record. If it is 0, nothing is acked, and saved.Position has a
+	// different meaning: it is the position after the first record, by which the tap recognizes its input. The log ignores
+	// such a position in a checkpoint, and accepts it only in a Begin command.
 	if err == nil && saved.Next == 0 && len(saved.Position) > 0 {
 		err = f.proposeAndWait(ctx, consensus.Begin(f.pipeline, saved), nil)
 	}
 	if err == nil {
 		err = claim()
 	}
+	// If the claim comes back without the saved position or read history, the replicated state had no capacity for them.
 	if err == nil && (!bytes.Equal(current.Position, saved.Position) || !bytes.Equal(current.Ledger, saved.Ledger)) {
 		return exitcode.Errorf(exitcode.Busy, "the cluster has no room for its position: run this again when other pipelines have ended")
 	}
@@ -181,8 +188,9 @@ func (f *positionFile) replicatedPipeline() consensus.Pipeline {
 	return p
 }
 
-// recordCheckpoint applies a checkpoint by the same rules as the log. A checkpoint whose Next is 0 carries the position
-// of the first record, which identifies the input.
+// recordCheckpoint updates the local copy of a claim with a checkpoint, as the Raft log would. It ignores a checkpoint of
+// another generation (Gen). A checkpoint whose Next is 0 acks nothing, and carries the position after the first record,
+// by which the tap recognizes its input.
 func (f *positionFile) recordCheckpoint(cp consensus.Checkpoint) {
 	if f == nil {
 		return
@@ -258,7 +266,8 @@ func (f *positionFile) encode() []byte {
 	for _, c := range p.Retired.Claims { // the claims of partitions that no longer exist
 		delete(f.claims, partitionKey{c.Role, c.Partition})
 	}
-	if len(p.Opened) > len(f.opened) { // The cluster may already have deleted the pipeline.
+	// Keep the longer list. The one in the log is empty if the cluster has already deleted the pipeline.
+	if len(p.Opened) > len(f.opened) {
 		f.opened = p.Opened
 	}
 	claims := slices.SortedFunc(maps.Values(f.claims), func(a, b consensus.Claim) int {

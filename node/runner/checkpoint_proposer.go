@@ -26,9 +26,11 @@ const maxBatchHistoryBytes = 128 << 10
 // of each partition, and proposes them in batches once per checkpointInterval. While there is no leader, they stay
 // pending. Its methods may be called concurrently.
 type checkpointProposer struct {
-	log          *slog.Logger
-	propose      func(context.Context, consensus.Command) error
-	positionFile *positionFile // a local file in which checkpoints are saved as well; may be nil
+	log     *slog.Logger
+	propose func(context.Context, consensus.Command) error
+	// positionFile also saves the checkpoints on the local disk, for a command such as "weir run --join", whose pipeline
+	// the cluster deletes when the command exits. It is nil on other nodes, and its methods then do nothing.
+	positionFile *positionFile
 
 	checkpointAdded chan struct{}      // signals that pending is not empty
 	partitionDone   chan struct{}      // signals that a partition has finished, so run skips its pause
@@ -48,8 +50,8 @@ func newCheckpointProposer(propose func(context.Context, consensus.Command) erro
 	}
 }
 
-// newCheckpoint returns the checkpoint of the partition that is read under claim c. next is the sequence number of the
-// first unacked record.
+// newCheckpoint returns the checkpoint of the partition that is read under claim c. key names the tap and its pipeline,
+// and next is the sequence number of the first unacked record.
 func newCheckpoint(key Key, c consensus.Claim, next uint64, position []byte) consensus.Checkpoint {
 	return consensus.Checkpoint{
 		Pipeline: key.Pipeline, Role: key.Role, Partition: c.Partition, Claim: c.Number, Gen: c.Gen, Next: next, Position: position,
@@ -60,17 +62,17 @@ func newCheckpoint(key Key, c consensus.Claim, next uint64, position []byte) con
 func (p *checkpointProposer) add(cp consensus.Checkpoint) {
 	p.positionFile.recordCheckpoint(cp)
 	p.mu.Lock()
-	p.pending[checkpointKey{cp.Pipeline, cp.Role, cp.Partition}] = p.mergedLocked(cp)
+	p.pending[checkpointKey{cp.Pipeline, cp.Role, cp.Partition}] = p.mergeWithPendingLocked(cp)
 	p.mu.Unlock()
 	wait.Notify(p.checkpointAdded)
-	if cp.Done {
+	if cp.Done { // The partition was read to its end.
 		wait.Notify(p.partitionDone)
 	}
 }
 
-// mergedLocked combines cp with the pending checkpoint of the same partition, claim and generation, so that no progress
-// is lost.
-func (p *checkpointProposer) mergedLocked(cp consensus.Checkpoint) consensus.Checkpoint {
+// mergeWithPendingLocked returns cp combined with the pending checkpoint of the same partition, claim and generation,
+// so that no progress is lost.
+func (p *checkpointProposer) mergeWithPendingLocked(cp consensus.Checkpoint) consensus.Checkpoint {
 	old, ok := p.pending[checkpointKey{cp.Pipeline, cp.Role, cp.Partition}]
 	if !ok || old.Claim != cp.Claim || old.Gen != cp.Gen {
 		return cp
@@ -91,7 +93,7 @@ func (p *checkpointProposer) requeue(batch []consensus.Checkpoint) {
 	for _, cp := range batch {
 		key := checkpointKey{cp.Pipeline, cp.Role, cp.Partition}
 		if newer, ok := p.pending[key]; !ok || newer.Claim == cp.Claim && newer.Gen == cp.Gen {
-			p.pending[key] = p.mergedLocked(cp)
+			p.pending[key] = p.mergeWithPendingLocked(cp)
 		}
 	}
 	wait.Notify(p.checkpointAdded)
@@ -161,7 +163,8 @@ func splitIntoBatches(all []consensus.Checkpoint) (batches [][]consensus.Checkpo
 }
 
 // lastCommitted returns the last checkpoint that the log accepted under a claim, or the zero value if there is none.
-// Callers cannot use the cluster state for this, because checkpoints do not reach the state of a non-voting node.
+// Callers cannot read it from the cluster state. To save traffic, the log entries with routine checkpoints are not sent
+// to non-voting nodes, so the state of such a node has outdated checkpoints.
 func (p *checkpointProposer) lastCommitted(key Key, c consensus.Claim) consensus.Checkpoint {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -178,7 +181,8 @@ func (p *checkpointProposer) dropPipeline(pipeline string) {
 	maps.DeleteFunc(p.committed, func(key checkpointKey, _ consensus.Checkpoint) bool { return key.pipeline == pipeline })
 }
 
-// resendCommitted proposes the last accepted checkpoints again, because a recovered log may have lost them.
+// resendCommitted proposes the last accepted checkpoints again. It is needed after the cluster has lost its quorum and
+// started a new log from a surviving node's state, which may lack them.
 func (p *checkpointProposer) resendCommitted() {
 	p.mu.Lock()
 	committed := slices.Collect(maps.Values(p.committed))

@@ -15,19 +15,21 @@ import (
 )
 
 const (
-	// A draining node checks whether it has finished with a backoff from minDrainPollInterval to drainPollInterval. The
-	// first interval is short because idle links close immediately.
+	// A draining node polls its roles to see whether they have finished. The interval grows from minDrainPollInterval to
+	// drainPollInterval. The first one is short because links without records in flight close immediately.
 	minDrainPollInterval = time.Millisecond
 	drainPollInterval    = 20 * time.Millisecond
-	// DrainQuiet is the drain timeout for a role whose records are stuck because a node is missing. A drain timeout is how
-	// long a node that is shutting down waits for a role before it gives up on it. A node that restarts is usually back by
-	// then, and docker stop allows 10 s.
+	// DrainQuiet is how long a draining node waits for a role whose records are stuck because another node is missing. A
+	// missing node that is only restarting is usually back within that time. The wait also fits into the 10 s that
+	// "docker stop" allows.
 	DrainQuiet = 8 * time.Second
-	// DrainIdle is the drain timeout for a role that is not stuck but finishes no record. It equals the default time for
-	// which a long-running program may be silent before it is killed. Afterwards, other nodes reread or resend the records.
+	// DrainIdle is how long a draining node waits for a role that is not stuck but finishes no record. If the wait times
+	// out, other nodes reread or resend the records. The value is the default time for which a long-running program may be
+	// silent before it is killed.
 	DrainIdle = worker.DeadlineDefault
-	// DrainLost is the drain timeout that replaces DrainIdle for a tap that cannot reread its input, whose records would
-	// be lost. It equals the default time for which a program may be silent if it is started once for each record.
+	// DrainLost is the longer wait that replaces DrainIdle for a tap that cannot reread its input, because giving up loses
+	// its records. The value is the default time for which a program may be silent in "mode: each", which starts a process
+	// for each record.
 	DrainLost = worker.DeadlineEach
 	// lossyDrainTimeout is how long a draining node waits for its lossy edges after it has finished everything else.
 	lossyDrainTimeout = time.Second
@@ -39,14 +41,15 @@ const (
 )
 
 // Drain finishes the node's work before a graceful shutdown. It returns when all records that this node has read are
-// acked, and no other node sends to it. It does not wait for roles that have timed out, nor for those whose records are
-// waiting at a halted role, which starts no more calls (Runner.Block marks them).
+// acked, and no other node sends to it. It does not wait for roles that have timed out. Nor does it wait for roles
+// whose records are queued at a halted role downstream, since a halted role starts no more work.
 //
 //  1. The node's shards move to other nodes.
-//  2. The node leaves the roster, so that it gets no more records. While its taps have unacked records, it does so only
-//     if other nodes can take over those taps and serve all its roles, because the records may be routed back here.
-//  3. The node drains the links of each finished role. The node at the other end may be leaving too, and be waiting
-//     for that.
+//  2. The node leaves the roster, so that it gets no more records. Unacked records of its own taps may still need one
+//     of its other roles, though. While there are such records, it therefore leaves only if other nodes can take over
+//     those taps and serve all its roles.
+//  3. The node drains the outgoing links of each finished role. The node at the other end may be leaving too, and
+//     cannot finish until those links have closed.
 //
 // Meanwhile each role that aggregates its input in time windows closes its open window, and Drain waits for the result.
 //
@@ -54,8 +57,8 @@ const (
 // LeaveTimeout, by which time the nodes that send to this one have stopped too.
 func (rn *Runner) Drain(ctx context.Context) error {
 	rn.awaitShardsMoved(ctx)
-	// Fail each pipeline whose state exists only on this node. The last node skips this: nobody is left to learn of a
-	// failure, which would only stop roles that can still finish.
+	// If a role has stored input or results only on this node, they are about to be lost, so mark its pipeline as failed.
+	// The last node skips this: nobody is left to learn of a failure, which would only stop roles that can still finish.
 	if len(rn.Consensus.State().Roster) > 1 {
 		rn.failIfStateLost(ctx)
 	}
@@ -63,7 +66,7 @@ func (rn *Runner) Drain(ctx context.Context) error {
 	defer rn.failIfWindowsLost(ctx)
 	var leaveErr error // why the Raft log did not accept the departure
 	roles := make(map[*roleRunner]*drainProgress)
-	// Injected records come from weir put or from a replay of dead letters, instead of from a running tap.
+	// Injected records come from "weir put" or from a replay of dead letters, instead of from a running tap.
 	injectionProgress := newDrainProgress(0)
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
@@ -73,7 +76,7 @@ func (rn *Runner) Drain(ctx context.Context) error {
 	backoff := wait.Backoff{Min: minDrainPollInterval, Max: drainPollInterval}
 	for {
 		s := rn.Consensus.State()
-		reading, receiving, done := rn.classifyRoles(s, roles)
+		busyTaps, receiving, done := rn.classifyRoles(s, roles)
 		// Wait for injected records for as long as they keep being acked.
 		injecting := rn.injections.isBusy() && injectionProgress.observe(rn.injections.ackedRecords()) <= DrainIdle
 		if injecting {
@@ -81,13 +84,13 @@ func (rn *Runner) Drain(ctx context.Context) error {
 		}
 		// flushing has the roles that are still emitting a time window. leaveBlockers has those that must finish before the node
 		// leaves the roster.
-		leaveBlockers, flushing := rn.flushWindows(s, roles, reading, receiving, injecting, leaveErr != nil)
-		if reading = append(reading, leaveBlockers...); len(flushing) == 0 && (leaveErr != nil || len(reading) == 0 && len(receiving) == 0 && !injecting) {
+		leaveBlockers, flushing := rn.flushWindows(s, roles, busyTaps, receiving, injecting, leaveErr != nil)
+		if busyTaps = append(busyTaps, leaveBlockers...); len(flushing) == 0 && (leaveErr != nil || len(busyTaps) == 0 && len(receiving) == 0 && !injecting) {
 			return leaveErr
 		}
 		if _, inRoster := s.Node(rn.Self.ID); !inRoster {
 			rn.requestLinkDrain(ctx, done)
-		} else if leaveResult == nil && leaveErr == nil && len(receiving) > 0 && !injecting && (len(reading) == 0 || rn.othersCanTakeOver(s, reading)) {
+		} else if leaveResult == nil && leaveErr == nil && len(receiving) > 0 && !injecting && (len(busyTaps) == 0 || rn.othersCanTakeOver(s, busyTaps)) {
 			leaveResult = make(chan error, 1) // buffered, because Drain may have returned
 			wg.Go(func() { leaveResult <- rn.Withdraw(ctx) })
 		}
@@ -104,12 +107,12 @@ func (rn *Runner) Drain(ctx context.Context) error {
 
 // classifyRoles updates the progress of all roles and sorts them into three groups: taps with unacked records, roles
 // that other nodes still send to, and roles that have finished or timed out. A role may be in none of the groups.
-func (rn *Runner) classifyRoles(s *consensus.State, roles map[*roleRunner]*drainProgress) (reading, receiving, done []*roleRunner) {
+func (rn *Runner) classifyRoles(s *consensus.State, roles map[*roleRunner]*drainProgress) (busyTaps, receiving, done []*roleRunner) {
 	for _, rr := range rn.allRoles() {
 		if roles[rr] == nil {
 			roles[rr] = newDrainProgress(rr.finishedRecords())
 		}
-		// Does any node other than this one have a link to the role?
+		// Fed reports whether any node other than the given one has a link to the role.
 		hasSenders := rr.inlet != nil && rr.inlet.Fed(rn.Self.ID)
 		if hasSenders || rr.isBusy() {
 			roles[rr].busyAt = time.Now()
@@ -123,19 +126,20 @@ func (rn *Runner) classifyRoles(s *consensus.State, roles map[*roleRunner]*drain
 				receiving = append(receiving, rr)
 			}
 		case rr.cfg.Tap != nil && (rr.isBusy() || lossy):
-			reading = append(reading, rr)
+			busyTaps = append(busyTaps, rr)
 		case hasSenders || lossy:
 			receiving = append(receiving, rr)
 		case !rr.isBusy() && (rr.inlet == nil || !rr.inlet.Fed("")): // No node has a link to it, not even this one.
 			done = append(done, rr)
 		}
 	}
-	for _, rr := range slices.Concat(reading, receiving) {
+	for _, rr := range slices.Concat(busyTaps, receiving) {
+		// A halted role is not stalled while a call that it has already started may still be running.
 		if time.Since(roles[rr].progressAt) >= time.Duration(rr.halt.callTimeout.Load()) {
 			roles[rr].warnIfStalled(rn.Log, rr.key.Pipeline+"/"+rr.key.Role, rr.drainTimeout())
 		}
 	}
-	return reading, receiving, done
+	return busyTaps, receiving, done
 }
 
 // requestLinkDrain asks Runner.Run to drain the links that start at these roles.
@@ -152,17 +156,18 @@ func (rn *Runner) requestLinkDrain(ctx context.Context, roles []*roleRunner) {
 // othersCanTakeOver reports whether other nodes can resume the partitions of these taps, and serve all roles of this
 // node.
 func (rn *Runner) othersCanTakeOver(s *consensus.State, taps []*roleRunner) bool {
-	// Other nodes can resume only a shared tap, whose input they see too.
+	// Other nodes can resume a tap only if it is Shared, which means that they see the same input.
 	return !slices.ContainsFunc(taps, func(rr *roleRunner) bool { return !rr.caps.Shared }) &&
 		!slices.ContainsFunc(rn.allRoles(), func(rr *roleRunner) bool {
 			p, _ := s.Pipeline(rr.key.Pipeline)
+			// p.Whole is the pipeline including the removed roles that are still draining.
 			return rr.ctx.Err() == nil && !Served(s, p.Whole(), rr.key.Role, rn.Self.ID)
 		})
 }
 
 // drainProgress tracks one role while its node drains.
 type drainProgress struct {
-	finished       uint64    // number of finished records
+	numFinished    uint64
 	progressAt     time.Time // when finished last changed
 	stuck          bool
 	unstuckAt      time.Time // the last time at which the role was not stuck
@@ -175,12 +180,12 @@ type drainProgress struct {
 
 func newDrainProgress(finished uint64) *drainProgress {
 	now := time.Now()
-	return &drainProgress{finished: finished, progressAt: now, unstuckAt: now, warnedAt: now, busyAt: now}
+	return &drainProgress{numFinished: finished, progressAt: now, unstuckAt: now, warnedAt: now, busyAt: now}
 }
 
 // observe records the current count of finished records, and returns for how long that count has not changed.
 func (p *drainProgress) observe(finished uint64) time.Duration {
-	if finished != p.finished {
+	if finished != p.numFinished {
 		before := *p
 		*p = *newDrainProgress(finished)
 		p.busyAt = before.busyAt
@@ -228,24 +233,22 @@ func (rr *roleRunner) drainTimeout() time.Duration {
 	if rr.caps.ReadsOnce || rr.isComputingWindow() {
 		base = DrainLost
 	}
-	// Deadline is the handler's limit for making no progress, and Patience is the role's configured drain timeout.
-	// callTimeout is how long the calls that a halted role has already started may take.
+	// Deadline is how long the role's handler may make no progress before its records fail. Patience is the drain timeout
+	// in the role's configuration. callTimeout is how long the calls that a halted role has already started may take.
 	return max(base, rr.cfg.Deadline, rr.cfg.Patience, time.Duration(rr.halt.callTimeout.Load()))
 }
 
 // isStuck reports whether the records of a role are waiting for a missing node. That is so if an edge of the role, or
-// of a role downstream, has no link or leads to a role that no node serves. Records that can be neither resent nor
-// reread never count as stuck, because this node has to finish them.
-//
-// This node may have left the roster and still have its links. Edges from the port "dead" are ignored, because few
-// records take them.
+// of a role downstream, has no link or leads to a role that no node serves. Edges from the port "dead" are ignored,
+// because few records take them. Records that can be neither resent nor reread never count as stuck, because this node
+// has to finish them.
 func (rn *Runner) isStuck(s *consensus.State, rr *roleRunner) bool {
 	if rr.inlet == nil && rr.caps.ReadsOnce {
 		return false
 	}
 	p, _ := s.Pipeline(rr.key.Pipeline)
-	full := p.Whole()
-	served := func(role string) bool { return Served(s, full, role, "") }
+	pipeline := p.Whole()
+	served := func(role string) bool { return Served(s, pipeline, role, "") }
 	downstream := []string{rr.key.Role}
 	for i := 0; i < len(downstream); i++ {
 		local := rn.findRole(Key{p.Name, downstream[i]})
@@ -255,10 +258,12 @@ func (rn *Runner) isStuck(s *consensus.State, rr *roleRunner) bool {
 		if local != nil && local.state != nil && local.state.Stalled() != "" {
 			return true
 		}
-		for _, e := range full.Graph.Out(downstream[i]) {
+		for _, e := range pipeline.Graph.Out(downstream[i]) {
 			to := rn.findRole(Key{p.Name, e.To})
-			// The edges of the role itself (i == 0) were checked through its outlet above. Further downstream, an edge to a role
-			// that no node in the roster serves is stuck, unless both its roles run here and no node in the roster serves either.
+			// The edges of the role itself (i == 0) were checked through its outlet above. Further downstream, an edge is stuck
+			// if no node in the roster serves its target. There is one exception, because this node keeps its links after leaving
+			// the roster. If both roles of the edge run here, and no node in the roster serves its upstream role either, the
+			// records cross the edge within this node.
 			if i > 0 && e.Port != topology.PortDead && !served(e.To) && (local == nil || to == nil || served(e.From)) {
 				return true
 			}
@@ -275,7 +280,7 @@ func (rn *Runner) Withdraw(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, LeaveTimeout)
 	defer cancel()
 	hasLeft := func(s *consensus.State) bool { _, inRoster := s.Node(rn.Self.ID); return !inRoster }
-	// true marks the departure as graceful.
+	// The argument true marks the eviction as a graceful departure.
 	if err := rn.Consensus.ProposeUntil(ctx, consensus.Evict(true, rn.Self.ID), hasLeft); err != nil {
 		return fmt.Errorf("leave the roster: %w", err)
 	}

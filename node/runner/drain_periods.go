@@ -14,11 +14,12 @@ import (
 // sink, and emits its results like a tap, by reading them from its state. To stop reading therefore means to stop
 // emitting.
 //
-// A periodic role collects its input in windows, and emits a result for each. Before the node leaves, such a role closes
-// its open window and emits the result, so it keeps reading after the pipeline's taps have stopped. If state would be
-// lost with the node, the pipeline is failed.
+// A role with state is periodic if it emits results before its input ends. Typically it collects the input of one period
+// of time, a window, and then emits a result for it. Before the node leaves, such a role closes its open window and emits
+// the result, so it keeps reading after the pipeline's taps have stopped. If state would be lost with the node, the
+// pipeline is failed.
 
-// emitsWindows reports whether this is a periodic role that is still reading its output.
+// emitsWindows reports whether this is a periodic role that has not been told to stop emitting its results.
 func (rr *roleRunner) emitsWindows() bool {
 	return rr.state != nil && rr.state.Periodic() && rr.readCtx.Err() == nil
 }
@@ -28,7 +29,7 @@ func (rr *roleRunner) isComputingWindow() bool {
 	if !rr.emitsWindows() {
 		return false
 	}
-	// Waits reports the role's phase. WholeRuns is the phase in which the program of a whole-input role is running.
+	// The second result of Waits says when the stored input will be processed. It is WholeRuns while the program is running.
 	_, phase, _ := rr.state.Waits()
 	return phase == stream.WholeRuns
 }
@@ -36,8 +37,9 @@ func (rr *roleRunner) isComputingWindow() bool {
 // pendingWork reports whether a role with state has lines in its open window, and whether it has closed windows whose
 // results are not acked.
 func (rr *roleRunner) pendingWork() (hasInput, hasResults bool) {
-	// Holds reports both for what is still in the state. Query it before the sources, which read the results from there. A
-	// result is counted as read before it leaves the state, so this order misses none.
+	// Holds answers both questions for what is still in the state. The sources below count the results that have been read
+	// from there but are not acked. Call Holds first: a result that leaves the state between the two checks has by then been
+	// counted by its source, whereas in the opposite order both checks could miss it.
 	hasInput, hasResults = rr.state.Holds()
 	rr.mu.Lock()
 	defer rr.mu.Unlock()
@@ -47,9 +49,7 @@ func (rr *roleRunner) pendingWork() (hasInput, hasResults bool) {
 }
 
 // flushWindows closes the window of each periodic role that will receive no more records, and stops its reading once the
-// result is acked. Drain calls it repeatedly. reading lists the taps with unacked records, and receiving the roles that
-// other nodes still send to. isPutOrReplaying means that weir put or a replay of dead letters is still sending records.
-// cannotLeave means that the node has failed to leave the roster, so records will keep coming.
+// result is acked. The node calls it repeatedly while it drains.
 //
 // Normally a window is closed once the node has left the roster, because records then stop coming. In two cases it is
 // also closed before that:
@@ -57,17 +57,21 @@ func (rr *roleRunner) pendingWork() (hasInput, hasResults bool) {
 //   - The results may pass through another node and back to this one, which is impossible once it has left.
 //   - The role's state is in shards (hasMovableState), which the leader may take from a node that has left.
 //
-// flushing has the periodic roles that have not finished. leaveBlockers has those that the node must wait for before it
-// leaves the roster.
+// unackedTaps lists the taps with unacked records, and receiving the roles that other nodes still send to.
+// isPutOrReplaying means that the command "weir put" or a replay of dead letters is still sending records. cannotLeave
+// means that the node has failed to leave the roster, so records will keep coming.
+//
+// unfinished has the periodic roles that have not finished. leaveBlockers has those among them that the node must wait
+// for before it leaves the roster.
 func (rn *Runner) flushWindows(s *consensus.State, roles map[*roleRunner]*drainProgress,
-	reading, receiving []*roleRunner, isPutOrReplaying, cannotLeave bool) (leaveBlockers, flushing []*roleRunner) {
+	unackedTaps, receiving []*roleRunner, isPutOrReplaying, cannotLeave bool) (leaveBlockers, unfinished []*roleRunner) {
 	for _, rr := range rn.allRoles() {
 		progress := roles[rr]
 		if progress == nil {
 			continue
 		}
-		// A role is abandoned if the drain has stopped waiting for it. A role with shards may turn out not to be periodic only
-		// after it has started.
+		// A role with shards counts as periodic until it has started and knows better, so check again on every call. A role is
+		// abandoned if the drain has stopped waiting for it.
 		if !rr.emitsWindows() || progress.abandoned {
 			rr.stopReading()
 			continue
@@ -75,15 +79,17 @@ func (rn *Runner) flushWindows(s *consensus.State, roles map[*roleRunner]*drainP
 		p, _ := s.Pipeline(rr.key.Pipeline)
 		upstream := p.Upstream(rr.key.Role)
 		isUpstream := func(o *roleRunner) bool { return o.key.Pipeline == p.Name && slices.Contains(upstream, o.key.Role) }
-		tapsActive := isPutOrReplaying || slices.ContainsFunc(reading, isUpstream)
+		tapsActive := isPutOrReplaying || slices.ContainsFunc(unackedTaps, isUpstream)
 		receives := slices.Contains(receiving, rr) || slices.ContainsFunc(receiving, isUpstream)
 		upstreamEmits := slices.ContainsFunc(rn.allRoles(), func(o *roleRunner) bool { return isUpstream(o) && o.emitsWindows() })
 		_, inRoster := s.Node(rn.Self.ID)
 		switch closeEarly := receives && (cannotLeave || inRoster && (rr.hasMovableState() || rn.resultsReturnHere(s, p, rr))); {
+		// Upstream roles on this node may still produce records for the window, so leave it open for now.
 		case tapsActive || upstreamEmits && (!receives || cannotLeave):
 		case closeEarly:
 			if !progress.windowClosed && isClosed(rr.ready) {
-				// A step with state produces output for as long as it receives records, so limit the wait.
+				// A role with shards and no open window, such as dedupe, produces output for as long as it receives records. Its output
+				// might never be all acked, so limit the wait.
 				if hasInput, _ := rr.state.Holds(); !hasInput && rr.hasMovableState() {
 					progress.outputDeadline = time.Now().Add(LeaveTimeout)
 				}
@@ -102,9 +108,9 @@ func (rn *Runner) flushWindows(s *consensus.State, roles map[*roleRunner]*drainP
 			}
 			leaveBlockers = append(leaveBlockers, rr)
 		}
-		flushing = append(flushing, rr)
+		unfinished = append(unfinished, rr)
 	}
-	return leaveBlockers, flushing
+	return leaveBlockers, unfinished
 }
 
 // resultsReturnHere reports whether the results of a role may pass through another node on their way to a role of this
@@ -128,9 +134,12 @@ func (rn *Runner) failIfStateLost(ctx context.Context) {
 	}
 }
 
-// failIfWindowsLost fails each pipeline in which a periodic role, after emitting what it could, still has input or results
-// that would be lost with this node. No other node can take over such a role, so its pipeline also fails if an upstream
-// tap is still running after LeaveTimeout.
+// failIfWindowsLost is called after the periodic roles have emitted what they could. It fails a pipeline if such a role
+// has state that is deleted with this node, and one of two things is true:
+//
+//   - The role still has input or results, which would be lost.
+//   - An upstream tap on another node is still running after a short wait (LeaveTimeout). No other node can take over the
+//     role, so that tap's records would have nowhere to go.
 func (rn *Runner) failIfWindowsLost(ctx context.Context) {
 	for _, rr := range rn.allRoles() {
 		if rr.state == nil || !rr.state.Periodic() || !rr.hasVolatileState() {
@@ -166,7 +175,8 @@ func (rr *roleRunner) hasVolatileState() bool {
 	claimed := slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool {
 		return c.Role == rr.key.Role && c.Holder == rr.Self.ID && (!c.Done || rr.hasPendingOutput(c.Partition))
 	})
-	// Kept means that the state survives a restart of the node.
+	// Kept means that the state survives a restart of the node. isInputDone looks at the role's tap half, and so reports that
+	// all results have been read and acked.
 	return rr.state != nil && !rr.state.Kept() && claimed && !rr.isInputDone() && rr.ctx.Err() == nil
 }
 

@@ -13,7 +13,8 @@ import (
 // ForgetOutput deletes the earlier output of a pipeline on this node, for weir apply --from-start. That command removes
 // the pipeline first, so ForgetOutput waits until the pipeline's roles have exited. It then has the taps and sinks of
 // the given roles delete what they have stored outside the data directory, and returns their messages for the user.
-// Only weir itself calls it.
+//
+// The method is exported for the node's HTTP API. Programs that use weir do not need it.
 func (rn *Runner) ForgetOutput(ctx context.Context, pipeline string, roles []string) (messages []string, _ error) {
 	for rn.hasPipeline(pipeline) {
 		if err := wait.Sleep(ctx, minRetryDelay); err != nil {
@@ -21,6 +22,7 @@ func (rn *Runner) ForgetOutput(ctx context.Context, pipeline string, roles []str
 		}
 	}
 	for _, name := range roles {
+		// A node's configuration names a role either as ROLE, for any pipeline, or as PIPELINE/ROLE.
 		i := slices.IndexFunc(rn.Roles, func(c Role) bool { return c.Name == name || c.Name == pipeline+"/"+name })
 		if i < 0 {
 			continue
@@ -29,9 +31,10 @@ func (rn *Runner) ForgetOutput(ctx context.Context, pipeline string, roles []str
 		if !canClear {
 			clearer, canClear = rn.Roles[i].Tap.(connector.StateClearer)
 		}
-		// inUse reports whether p uses the role that this node has configured as rn.Roles[i].
+		// Another pipeline may use the same configured role, rn.Roles[i], in which case its output must stay. inUse reports
+		// whether pipeline p does.
 		inUse := func(p consensus.Pipeline) bool {
-			r, has := p.Whole().Role(name) // includes roles that an update has removed, but that are still draining
+			r, has := p.Whole().Role(name) // Whole includes the roles that an update has removed, but that are still draining
 			return has && rn.configuredIndex(p, r) == i
 		}
 		switch {

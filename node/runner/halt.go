@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	// haltLeaseTimeout is how long a role stays halted after the last request. A node that is shutting down requests the
-	// halt, and needs less time than this to leave. If the entire run ends with it, the role never resumes. If only that
-	// node was stopped, the lease expires and the role resumes.
+	// haltLeaseTimeout is how long a role stays halted after the last halt request. Such requests come from a node that is
+	// shutting down, which needs less time than this to leave. If the entire run ends with that node, the role never
+	// resumes. If only that node was stopped, the role resumes after this timeout.
 	haltLeaseTimeout = 15 * time.Second
 	// journalSyncTimeout is how long one Halt request waits for halted roles to write their output journals.
 	journalSyncTimeout = 500 * time.Millisecond
@@ -31,18 +31,21 @@ const (
 // as requests to a model. Such a role halts instead: it finishes the calls that it has started, and starts no more.
 // Its remaining records go to other nodes, or are read again by the next run.
 type haltState struct {
-	blocked     atomic.Bool  // the role's records wait at a halted role downstream, so a draining node does not wait for their acks
-	callTimeout atomic.Int64 // how long the calls in flight may plausibly take, in nanoseconds
+	// blocked is set if the role's records are queued at a halted role downstream. They will not be acked, so a draining
+	// node does not wait for them.
+	blocked     atomic.Bool
+	callTimeout atomic.Int64 // how long a drain waits for the calls in flight, in nanoseconds
 
-	mu        sync.Mutex
-	lease     *time.Timer // nil until the first halt request; protected by mu
-	runEnding bool        // a request said that the entire run is ending; protected by mu
+	mu          sync.Mutex
+	resumeTimer *time.Timer // resumes the role; nil until the first halt request; protected by mu
+	runEnding   bool        // a request said that the entire run is ending; protected by mu
 }
 
-// Haltable returns the roles of a pipeline that can halt without losing any record.
+// Haltable returns the roles of a pipeline that can halt without losing any record. A halt leaves records unprocessed,
+// so the next run must be able to get them again from their source, which is a tap or a role with state.
 func (rn *Runner) Haltable(p consensus.Pipeline) []string {
-	full := p.Whole() // the complete pipeline, including the roles that are draining
-	hasState := slices.ContainsFunc(full.Roles, func(r topology.Role) bool { return r.Kind == topology.KindWhole })
+	full := p.Whole()                                                                                               // the complete pipeline, including the roles that are draining
+	hasState := slices.ContainsFunc(full.Roles, func(r topology.Role) bool { return r.Kind == topology.KindWhole }) // KindWhole covers all roles with state.
 	takesJobs := jobs.HasJobTap(full)
 	// A node's Disk field says that it has a data directory.
 	hasDisk := rn.Self.Disk || slices.ContainsFunc(rn.Consensus.State().Roster, func(n topology.Node) bool { return n.Disk })
@@ -50,7 +53,7 @@ func (rn *Runner) Haltable(p consensus.Pipeline) []string {
 	case p.Failed != nil:
 		return nil
 	// A pipeline with an Owner belongs to a command such as weir run --join. Its state and jobs are deleted when that
-	// command exits.
+	// command exits, so the next run would not find them.
 	case p.Owner != "" && (hasState || takesJobs):
 		return nil
 	case takesJobs && !hasDisk: // The jobs exist only in memory.
@@ -58,8 +61,9 @@ func (rn *Runner) Haltable(p consensus.Pipeline) []string {
 	}
 	// The callback reports whether the next run could read the records of a source again.
 	return quiesce.HaltableRoles(full, func(r topology.Role) bool {
-		claimed := len(p.Partitions(r.Name)) > 0 // A tap that cannot reread its input makes no claims.
-		return claimed && (r.Kind != topology.KindWhole || rn.Self.Disk)
+		// A tap claims partitions in the Raft log only if it can reread its input. A role with state also needs a disk.
+		canReread := len(p.Partitions(r.Name)) > 0
+		return canReread && (r.Kind != topology.KindWhole || rn.Self.Disk)
 	})
 }
 
@@ -70,8 +74,9 @@ func (rn *Runner) Halt(ctx context.Context, req quiesce.HaltRequest) (resp quies
 	defer cancel()
 	roles := slices.DeleteFunc(rn.allRoles(), func(rr *roleRunner) bool { return rr.key.Pipeline != req.Pipeline || rr.ctx.Err() != nil })
 	for _, rr := range roles {
-		// cfg.Version is set only for a role whose calls may be expensive. Once any role has halted (req.Begun), the other
-		// roles get the request too, so that merges do not time out on missing parts.
+		// Only a role whose calls may be expensive can halt, and only such a role has a cfg.Version. But once some role has
+		// halted (req.Begun), the cheap roles are notified too. Otherwise a merge would time out while it waits for the
+		// outputs of the halted role.
 		if slices.Contains(req.Roles, rr.key.Role) && (rr.cfg.Version != nil || req.Begun) {
 			rr.renewHalt(req.Ends) // Ends: the entire run is ending
 		}
@@ -93,16 +98,16 @@ func (rn *Runner) Halt(ctx context.Context, req quiesce.HaltRequest) (resp quies
 		default:
 			resp.Open = append(resp.Open, rr.key.Role) // not halted
 		}
-		// The Works fields are set while a role is still processing records. In a halted role, that means calls in flight,
-		// which resp.Calls reports.
+		// st.Works means that the role is still processing records, and resp.Works that any role is. A halted role that is
+		// still processing has calls in flight, which sets the flag resp.Calls.
 		resp.Works = resp.Works || st.Works
 		if st.Works && st.Halt != stream.HaltNone {
 			resp.Calls = true
 			longest, _ := rr.inlet.LongestCall()
 			resp.Longest = max(resp.Longest, longest)
 		}
-		// resp.Buffers reports a sink with records that it has not stored yet. The requester sets req.Stores once all other
-		// work has stopped, to have those records flushed.
+		// The flag resp.Buffers means that a sink has buffered records. req.Stores is a request to flush them, which the
+		// requesting node makes once all other work has stopped.
 		if rr.input != nil && slices.ContainsFunc(rr.input.Handlers(), func(h *stream.SinkHandler) bool { return h.RecordsUnstored() > 0 }) {
 			resp.Buffers = true
 			if req.Stores {
@@ -119,11 +124,11 @@ func (rr *roleRunner) renewHalt(runEnding bool) {
 	h := &rr.halt
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.lease == nil {
-		h.lease = time.AfterFunc(haltLeaseTimeout, func() { rr.inlet.Halt(stream.HaltNone) })
-		context.AfterFunc(rr.ctx, func() { h.lease.Stop() })
+	if h.resumeTimer == nil {
+		h.resumeTimer = time.AfterFunc(haltLeaseTimeout, func() { rr.inlet.Halt(stream.HaltNone) })
+		context.AfterFunc(rr.ctx, func() { h.resumeTimer.Stop() })
 	}
-	h.lease.Reset(haltLeaseTimeout)
+	h.resumeTimer.Reset(haltLeaseTimeout)
 	h.runEnding = h.runEnding || runEnding
 	if h.runEnding {
 		rr.inlet.Halt(stream.HaltHolding)
@@ -154,17 +159,20 @@ func (rn *Runner) Reads(pipeline string) bool {
 		slices.ContainsFunc(rn.allRoles(), func(rr *roleRunner) bool { return rr.key.Pipeline == pipeline && rr.cfg.Tap != nil })
 }
 
-// Block marks roles of a pipeline as blocked: their records are held up by a halted role, so the node's drain must not
-// wait for them. sources has the taps and the roles with state among them, and others has the rest. longest is the
-// duration of the longest call so far.
-func (rn *Runner) Block(pipeline string, sources, others map[string]bool, longest time.Duration) {
-	rn.injections.markBlocked(pipeline, sources)
+// Block marks roles of a pipeline as blocked: their records may be queued at a halted role, so the node's drain must not
+// wait for them.
+//
+// stuckInCluster holds the roles that are blocked according to the reports of all nodes, and all of them are marked.
+// stuckLocally holds those that are blocked according to this node alone. Of these, sources (taps and roles with state)
+// are not marked. longest is the duration of the longest call so far.
+func (rn *Runner) Block(pipeline string, stuckInCluster, stuckLocally map[string]bool, longest time.Duration) {
+	rn.injections.markBlocked(pipeline, stuckInCluster)
 	for _, rr := range rn.allRoles() {
 		if rr.key.Pipeline != pipeline {
 			continue
 		}
 		rr.halt.callTimeout.Store(int64(2 * longest))
-		if sources[rr.key.Role] || rr.cfg.Tap == nil && others[rr.key.Role] {
+		if stuckInCluster[rr.key.Role] || rr.cfg.Tap == nil && stuckLocally[rr.key.Role] {
 			rr.halt.blocked.Store(true)
 		}
 	}
@@ -179,23 +187,25 @@ type slowCallConfig struct {
 // configureSlowCalls allows a role with expensive calls to halt. As soon as some node can store an output journal, it also
 // gives the role one, so that a redelivered record does not repeat its call.
 func (rr *roleRunner) configureSlowCalls() {
-	if rr.calls.fingerprint == nil || rr.calls.hasJournal {
+	if rr.slowCalls.fingerprint == nil || rr.slowCalls.hasJournal {
 		return
 	}
 	var journal responsecache.Journal
-	// rr.Answers stores both output journals and response caches. A role with a response cache (cfg.Remembers) needs no
-	// journal. The call with a zero fingerprint only tests whether a journal is available.
+	// rr.Answers is the store for both output journals and response caches. A role with a response cache (cfg.Remembers)
+	// needs no journal. Computing the fingerprint reads the role's files, so first test with a zero fingerprint whether a
+	// journal is available at all.
 	if !rr.cfg.Remembers && rr.Answers != nil && rr.Answers.Journal(rr.key.Pipeline, rr.key.Role, [16]byte{}) != nil {
-		journal = rr.Answers.Journal(rr.key.Pipeline, rr.key.Role, rr.calls.fingerprint()) // Computing the fingerprint reads the role's files.
+		journal = rr.Answers.Journal(rr.key.Pipeline, rr.key.Role, rr.slowCalls.fingerprint())
 	}
-	rr.calls.hasJournal = journal != nil
+	rr.slowCalls.hasJournal = journal != nil
 	quota, handler := rr.cfg.CallQuota, rr.cfg.Handler
-	// WatchCalls lets the inlet halt and use the journal while calls are slow. With a response cache, or with the quota
-	// of calls that --limit sets, they count as slow however long they take.
+	// WatchCalls makes the inlet time the handler's calls. It obeys halt requests and uses the journal only while they are
+	// slow. The second argument treats them as slow regardless of their duration. That applies to a role with a response
+	// cache, and to one whose number of calls is limited by the flag --limit.
 	rr.inlet.WatchCalls(journal, rr.cfg.Remembers || quota != nil)
 	if quota != nil {
 		rr.inlet.LimitCalls(func() int64 {
-			// Calls that are known to repeat earlier ones do not count against the quota.
+			// Calls that are known for certain to repeat earlier ones do not count against the quota.
 			return quota.Left(int64(callStats(handler).Made) - int64(rr.inlet.Repeats().Certain()))
 		})
 	}
@@ -207,7 +217,9 @@ func (rr *roleRunner) reportHalt(out *report.Role) {
 	out.Calls = out.Calls.Plus(rr.inlet.Repeats().Calls())
 	out.Calls.Remembered += rr.inlet.Recalled() // calls that were avoided because the output journal had their outputs
 	out.Halted = rr.inlet.Halted()
-	out.Ahead = rr.inlet.Ahead() // A sink may have results of records that a restart would read again.
+	// Ahead is set if the role's sink may have stored results beyond the tap's checkpoint, whose records a restart would
+	// read again.
+	out.Ahead = rr.inlet.Ahead()
 	longest, slow := rr.inlet.LongestCall()
 	if slow {
 		out.CallWait = max(rr.drainTimeout(), 2*longest) // how long to wait for the calls in flight

@@ -10,15 +10,16 @@ import (
 	"weir/node/api"
 )
 
-// A node whose disk is full or hung cannot host shards, the movable units of a role's state. It withdraws its offer to
-// host them, so the leader moves its shards away as it does for a drain. The node renews the offer when the disk works
-// again.
+// The leader places shards, the movable units of a role's state, only on nodes that have offered to host them. A node
+// whose disk is full or hung takes back its offer, so the leader moves its shards away as if the node were shutting
+// down. The node renews the offer when the disk works again.
 
-// watchDisk keeps diskUnhealthy up to date until ctx is done. The flag stays set for longer each time, because a disk
-// that is almost full may fill up again with each new replica. The backoff is the one that an ejected node uses.
+// watchDisk sets rn.diskUnhealthy while the disk is full or hung, until ctx is done. A disk that is almost full may
+// recover when the shards leave, and fill up again when they return. The flag therefore stays set for a minimum time,
+// which grows with each failure, by the same backoff that an ejected node uses.
 func (rn *Runner) watchDisk(ctx context.Context) {
 	var backoff ejectionBackoff
-	// Stores hosts this node's shards. Its Waits method reports that writes are stalled on a full or hung disk.
+	// rn.Stores is the component that stores this node's shards. Its method Waits reports whether writes are stalled.
 	isHealthy := func() bool { return !rn.Stores.Waits() }
 	for wait.Until(ctx, rn.Stores.Changed, rn.Stores.Waits) == nil {
 		backoff.extend(time.Now())
@@ -34,7 +35,8 @@ func (rn *Runner) watchDisk(ctx context.Context) {
 	}
 }
 
-// diskProblem describes why this node cannot store state or cached responses. It returns the zero value if it can.
+// diskProblem returns the status entry for an unhealthy disk, which says why this node cannot store state or cached
+// responses. It returns the zero value if the disk is healthy.
 func (rn *Runner) diskProblem() api.SickDisk {
 	var problem store.DiskStatus
 	if rn.Stores != nil {
@@ -49,7 +51,7 @@ func (rn *Runner) diskProblem() api.SickDisk {
 		disk.Text = fmt.Sprintf("the disk of node %s is full", disk.Node)
 	case store.DiskHung:
 		disk.Text = fmt.Sprintf("the disk of node %s hangs", disk.Node)
-	case store.DiskFailed:
+	case store.DiskFailed: // Broken returns the disk's error.
 		disk.Text = fmt.Sprintf("the disk of node %s has failed: %v", disk.Node, rn.Stores.Broken())
 	default:
 		return api.SickDisk{}

@@ -20,11 +20,12 @@ const (
 	// minEjectionDelay and maxEjectionDelay bound how long a node stays ejected. The delay doubles each time.
 	minEjectionDelay = 2 * time.Second
 	maxEjectionDelay = time.Minute
-	// backoffResetDelay is how long a node must work before the delay returns to its minimum. It must exceed the half
-	// minute that detecting a hung write can take, or a node that is still broken would count as working.
+	// backoffResetDelay is how long a reinstated node must go without another ejection before the delay returns to its
+	// minimum. It must exceed the half minute that detecting a hung write can take. Otherwise the delay of a node that is
+	// still broken would be reset before its next ejection.
 	backoffResetDelay = 2 * time.Minute
-	// ejectionReviewInterval is how often a node reviews ejections while it waits for something that does not change
-	// the cluster state.
+	// ejectionReviewInterval is how often reviewEjections is called while it waits for something that causes no change in
+	// the cluster state, such as the end of a delay.
 	ejectionReviewInterval = 500 * time.Millisecond
 )
 
@@ -49,18 +50,20 @@ func (b *ejectionBackoff) extend(now time.Time) {
 
 // allUpgraded reports whether all nodes run a release that supports ejections and shards.
 func (env *nodeEnv) allUpgraded(s *consensus.State) bool {
-	// Upgraded checks the releases of all nodes. With false, a node that gossip has not seen yet counts as not upgraded.
+	// The second argument of Upgraded says whether to skip the nodes that gossip has not seen yet, whose release is unknown.
+	// Here they count as not upgraded.
 	return env.Upgraded != nil && env.Upgraded(s, false)
 }
 
-// canEject reports whether slots may move away from an unhealthy node. Unlike allUpgraded, it trusts nodes that gossip
-// has not seen yet. Otherwise each joining node would briefly pin all slots to their owners.
+// canEject reports whether slots may move away from an unhealthy node, which requires that all nodes support ejections.
+// Unlike allUpgraded, it skips the nodes that gossip has not seen yet. Otherwise each joining node would briefly prevent
+// all slots from moving.
 func (env *nodeEnv) canEject(s *consensus.State) bool {
 	return hasSlots(s) && env.Upgraded != nil && env.Upgraded(s, true)
 }
 
-// hasSlots reports whether any role has slots from which a node could be ejected. If none has, a state change does not
-// need to scan all members.
+// hasSlots reports whether any role has slots from which a node could be ejected. Callers check it first, so that a
+// cluster without slots does not check the release of every node on each change of the state.
 func hasSlots(s *consensus.State) bool {
 	return slices.ContainsFunc(s.Pipelines, func(p consensus.Pipeline) bool {
 		full := p.Whole() // including the removed roles and edges that are still draining
@@ -69,14 +72,14 @@ func hasSlots(s *consensus.State) bool {
 	})
 }
 
-// pinRoutes marks the routes whose slots must stay with their owners, because no node can be ejected from the target
-// role. It modifies routes and returns it.
+// pinRoutes sets Pinned on the routes whose slots must stay with their owners, because no node can be ejected from the
+// downstream role. A route describes how an edge distributes its records. pinRoutes modifies routes and returns it.
 func pinRoutes(routes map[topology.Edge]topology.Route, s *consensus.State, p consensus.Pipeline, canEject bool) map[topology.Edge]topology.Route {
 	full := p.Whole()
 	for e, route := range routes {
 		to, _ := full.Role(e.To)
-		// The slots of a whole-input role never move. Those of any other keyed edge, which has Owners, can move only if ejection
-		// is possible and at least two nodes serve the role.
+		// The slots of a whole-input role never move. Those of any other keyed edge can move only if ejection is possible and at
+		// least two nodes serve the role. route.Owners is nil if the edge is not keyed.
 		route.Pinned = to.Kind == topology.KindWhole || route.Owners != nil && (!canEject || countServingNodes(full, e.To, s.Roster) < 2)
 		routes[e] = route
 	}
@@ -101,7 +104,9 @@ func (rn *Runner) reviewEjections(ctx context.Context, s *consensus.State) (poll
 			switch {
 			case ejected && rn.canRejoin(key, e.Index):
 				due = append(due, consensus.Reinstate(p.Name, e))
-			case ejected, keyed && !upgraded: // Gossip may not have reported a new node's release yet.
+			// Check again later if this node must stay ejected for now, or if some node does not count as upgraded. In the latter
+			// case, gossip may just not have reported a new node's release yet.
+			case ejected, keyed && !upgraded:
 				pollAgain = true
 			case keyed && rn.startFailed[key] && s.MayEject(p.Name, r.Name, rn.Self.ID):
 				due = append(due, consensus.Withdraw(p.Name, r.Name, rn.Self)) // a withdrawal after a failed start
@@ -126,8 +131,8 @@ func (rn *Runner) reviewEjections(ctx context.Context, s *consensus.State) (poll
 
 // peerEjections returns an ejection for each unhealthy node whose slots a sender on this node wants to move.
 func (rn *Runner) peerEjections(s *consensus.State) (ejections []consensus.Command) {
-	// Besides the roles, the injections have outlets too. An injection is a temporary source of records from outside the
-	// taps: those of weir put, or replayed dead letters.
+	// Collect all outlets on this node. Besides those of the roles, there is one for each injection, which is a temporary
+	// source that sends records into a pipeline without a tap, for "weir put" or to replay dead letters.
 	outlets := rn.injections.outlets()
 	for _, rr := range rn.allRoles() {
 		if rr.outlet != nil && rr.ctx.Err() == nil {
@@ -161,6 +166,7 @@ func (reg *injectionRegistry) outlets() map[*stream.Outlet]string {
 }
 
 // canRejoin reports whether the delay after an ejection has passed, and this node knows of no failure in the role.
+// The first call for an ejection, which is identified by its index in the Raft log, starts that delay.
 func (rn *Runner) canRejoin(key Key, ejectionIndex uint64) bool {
 	b := rn.backoffs[key]
 	if b.ejectionIndex != ejectionIndex {
@@ -175,8 +181,9 @@ func (rn *Runner) canRejoin(key Key, ejectionIndex uint64) bool {
 		return false
 	case rr == nil || rr.inlet == nil:
 		return true
-	// The role was stopped here, because it is an ordered role that another node now runs. This node can be its standby once
-	// the role has exited, unless it has withdrawn after a failure of its sink and may not restart the role yet.
+	// The role has been stopped here. That happens to an ordered role, which runs on one node at a time, when another node
+	// takes it over. This node may rejoin, and so become eligible to take it over again, once the role has exited here. The
+	// exception is a role that has withdrawn after a failure of its sink, and may not be restarted yet.
 	case rr.ctx.Err() != nil:
 		return isClosed(rr.exited) && rr.activeWithdrawal() == nil
 	}

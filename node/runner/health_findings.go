@@ -10,7 +10,8 @@ import (
 	"weir/topology"
 )
 
-// maxQueuedFindings is how many findings may wait for NextFindings. It allows one for each link of the largest edge.
+// maxQueuedFindings is how many findings may wait for NextFindings. That allows one for each link of an edge that
+// connects 16 nodes with 16 others, with a link for each pair.
 const maxQueuedFindings = 256
 
 // healthFinding is a change in how a sender on this node rates the health of a downstream node. Findings are queued so
@@ -21,12 +22,12 @@ type healthFinding struct {
 	edge     topology.Edge
 }
 
-// healthCallback returns the OnHealth callback for an outlet. The callback runs under the outlet's lock, so it only
-// signals other goroutines.
+// healthCallback returns the function through which an outlet of the pipeline reports its findings. The function runs
+// under the outlet's lock, so it only signals other goroutines.
 func (env *nodeEnv) healthCallback(pipeline string) func(topology.Edge, health.Finding) {
 	return func(e topology.Edge, f health.Finding) {
-		// f.Move is set if the unhealthy node owns slots of a keyed edge, which must move to other nodes. Wake the runner to
-		// propose the node's ejection.
+		// f.Move is set if the unhealthy node owns slots of a keyed edge. Those slots can move only if the cluster ejects
+		// the node, so wake the runner's main loop, which proposes that.
 		if f.Move {
 			wait.Notify(env.reconcileDue)
 		}
@@ -41,6 +42,7 @@ func (env *nodeEnv) healthCallback(pipeline string) func(topology.Edge, health.F
 // returns none if ctx is done first. Only one goroutine may call it.
 func (rn *Runner) NextFindings(ctx context.Context) map[string][]api.SickNode {
 	found := make(map[string][]api.SickNode)
+	// Take all findings that are queued. If there are none, wait for one.
 	for range max(len(rn.findings), 1) {
 		select {
 		case f := <-rn.findings:

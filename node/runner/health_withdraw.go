@@ -15,8 +15,8 @@ import (
 // A sink that fails on this node can withdraw, which leaves its role to other nodes, so that one bad machine does not
 // fail the pipeline. The node ejects itself from the role through the Raft log, and retries after a backoff.
 //
-// withdrawal is the cause with which the context of such a role is canceled. Only the goroutine of Runner.Run uses the
-// flags.
+// withdrawal is the cause with which a role's context is canceled when the role withdraws. It embeds the sink's error.
+// Only the goroutine of Runner.Run uses backoffExtended and expired.
 type withdrawal struct {
 	error
 	backoffExtended bool // the delay before the role's next start has been increased for this withdrawal
@@ -34,19 +34,21 @@ func (rr *roleRunner) activeWithdrawal() *withdrawal {
 	return nil
 }
 
-// tryWithdraw stops the role on this node because of err, if other nodes can do its work. The log never ejects the last
-// node of a role, so an error that occurs on all nodes still fails the pipeline.
+// tryWithdraw stops the role on this node because of err, if other nodes can do its work. The Raft state machine rejects
+// the ejection of a role's last node, so an error that occurs on all nodes still fails the pipeline.
 func (rr *roleRunner) tryWithdraw(err error) {
 	if err == nil || rr.ctx.Err() != nil {
 		return
 	}
 	ejected := false
-	// A role may start before its node is in the roster. Wait until this incarnation has joined, or has left again.
+	// A role may start before its node is in the roster, but only a node in the roster can be ejected. Wait until the state
+	// lists this incarnation of the node (isStateCurrent), or says that it has already left the cluster.
 	_ = wait.Until(rr.ctx, rr.Consensus.Changed, func() bool {
 		s := rr.Consensus.State()
 		return isStateCurrent(s, rr.Self) || s.HasLeft(rr.Self.ID, rr.Self.Boot)
 	})
-	// Propose the ejection until the log has it, the log would not allow it, or some node is too old to support it.
+	// Propose the ejection until it is committed, the state machine would reject it, or some node's release is too old to
+	// support ejections.
 	_ = rr.Consensus.ProposeUntil(rr.ctx, consensus.Withdraw(rr.key.Pipeline, rr.key.Role, rr.Self), func(s *consensus.State) bool {
 		p, _ := s.Pipeline(rr.key.Pipeline)
 		_, ejected = p.Ejection(rr.key.Role, rr.Self.ID)
@@ -60,8 +62,10 @@ func (rr *roleRunner) tryWithdraw(err error) {
 	}
 }
 
-// checkWithdrawal returns an error while a role that has withdrawn may not start again. rr may be nil.
-func (rn *Runner) checkWithdrawal(rr *roleRunner) error {
+// enforceWithdrawalBackoff returns an error while a role that has withdrawn may not start again. The first call after a
+// withdrawal extends the role's backoff. Once that has passed, or the node is no longer ejected, it marks the withdrawal as
+// expired. rr may be nil.
+func (rn *Runner) enforceWithdrawalBackoff(rr *roleRunner) error {
 	w := rr.activeWithdrawal()
 	if w == nil {
 		return nil
@@ -72,7 +76,8 @@ func (rn *Runner) checkWithdrawal(rr *roleRunner) error {
 		backoff.extend(time.Now())
 		rn.backoffs[rr.key] = backoff
 	}
-	p, _ := rn.Consensus.State().Pipeline(rr.key.Pipeline) // The caller's state may be older than the ejection.
+	// Read the latest state, because the one that the caller is acting on may be from before the ejection.
+	p, _ := rn.Consensus.State().Pipeline(rr.key.Pipeline)
 	if _, ejected := p.Ejection(rr.key.Role, rn.Self.ID); ejected && time.Now().Before(backoff.retryAt) {
 		return w
 	}
@@ -80,8 +85,9 @@ func (rn *Runner) checkWithdrawal(rr *roleRunner) error {
 	return nil
 }
 
-// withLocalFlushErrors wraps a buffered sink so that a failed Flush counts as a problem of this node. Otherwise the
-// senders would fail the run before the node could withdraw.
+// withLocalFlushErrors wraps a buffered sink, one that stores its records only in Flush, so that a failed Flush is marked
+// as local: possibly specific to this machine. Other nodes get to try the records after a local error. An unmarked error
+// would tell the upstream senders to fail the run, before this node could withdraw.
 func withLocalFlushErrors(sink stream.Sink) stream.Sink {
 	if buffered, ok := sink.(stream.BufferedSink); ok {
 		return localErrorSink{sink, buffered}
@@ -103,7 +109,7 @@ func (s localErrorSink) Flush(ctx context.Context, all bool) (int, error) {
 	return remaining, err
 }
 
-// Refused forwards to the wrapped sink, which reports the lines of a record that it has rejected.
+// Refused returns the lines of r that the wrapped sink has rejected. The wrapper would otherwise hide this optional method.
 func (s localErrorSink) Refused(r *stream.Record) stream.FailedLines {
 	return connector.RejectedLines(s.BufferedSink, r)
 }

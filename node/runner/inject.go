@@ -22,20 +22,24 @@ import (
 
 const (
 	// InjectionsMax is how many injections into one role a node runs concurrently. An injection is a temporary source of
-	// records: those of weir put, or replayed dead letters. Each reserves one of the ports "put-1", "put-2" and so on.
-	// These names are reused, because receivers remember every source and link for a while.
+	// records: those that a user sends with the command "weir put", or replayed dead letters.
+	//
+	// To keep its edges distinct from those of other injections, each one reserves a port name: "put-1", "put-2" and so on.
+	// Receivers remember every source and link for a while, and a new name for each injection would make that memory grow.
+	// The names are therefore reused.
 	InjectionsMax = 16
 	// maxInjectionLinks is the number of a role's nodes to which an injection opens links on an edge without a key.
 	maxInjectionLinks = 8
 	// finalLowWaterTimeout is how long the links may take to deliver the last low-water mark after all records are acked.
 	finalLowWaterTimeout = time.Second
-	// replayClaim is the claim number of replayed dead letters. Unlike a real claim, it is not a fencing token. Being
-	// nonzero, it only tells slow roles that the records may be delivered again.
+	// replayClaim is the claim number of replayed dead letters. Unlike a real claim, it is not a fencing token. It only has
+	// to be nonzero, because a slow role uses its output journal only for records with a claim: it assumes that other
+	// records are never delivered again. An interrupted replay does deliver its records again.
 	replayClaim = 1
 )
 
-// MergeAgain is the advice in error messages about dead letters that cannot be replayed, because their merge lacks the
-// other parts.
+// MergeAgain is the advice that ends an error message about dead letters that cannot be replayed. Those come from one
+// branch of a fork, and the merge does not have the outputs of the other branches.
 const MergeAgain = "drop the letters and give their records to a tap again, or start over with --from-start"
 
 // forkReader is implemented by the Reader of an Injection that replays forked records, which were copied to several
@@ -48,13 +52,14 @@ type forkReader interface{ Pieces() []stream.Letter }
 // weir put, or replayed dead letters. It has its own outlet and links, and makes no checkpoints. Runner.Inject runs it.
 type Injection struct {
 	Pipeline string
-	Tap      string // the tap that weir put writes to, whose edges the records take; if empty, they enter at Role
+	Tap      string // the tap that "weir put" writes to, whose edges the records take; if empty, they enter at Role
 	Role     string
 	Reader   stream.Reader
 	Partial  bool // Reader skips some records, which a later injection with the same ID will send
 
-	// Resumable has the source IDs of interrupted injections, which may be resumed later. A new injection avoids these IDs,
-	// because sinks remember only a few generations of each source. It is a pointer so that Injection stays comparable.
+	// Resumable has the source IDs of interrupted injections, which may be resumed later. A new injection avoids these IDs.
+	// Sinks deduplicate only a few generations of each source, so new generations under the same ID could make them forget
+	// what the interrupted injection has delivered. Resumable is a pointer so that Injection stays comparable.
 	Resumable *map[uint64]bool
 
 	// Port is the port of the injection's edges, and is unique among concurrent injections into a role. Inject sets it.
@@ -65,7 +70,7 @@ type Injection struct {
 	// The remaining fields are protected by injectionRegistry.mu. outlet and source are nil until Inject has created them.
 	outlet  *stream.Outlet
 	source  *stream.Source
-	blocked bool // the records are waiting at a halted role
+	blocked bool // the records wait at a role that starts no more calls, so the node's drain must not wait for them
 }
 
 // injectionRegistry tracks the injections of a node.
@@ -77,7 +82,7 @@ type injectionRegistry struct {
 	portsInUse map[string]bool // by "pipeline/role#port"
 	running    map[*Injection]context.CancelFunc
 	stopped    bool                // the node is leaving, and accepts no more injections
-	totals     map[Key]report.Role // stats of finished injections, by put tap
+	totals     map[Key]report.Role // stats of finished injections, by the pipeline and tap that "weir put" wrote to
 }
 
 func newInjectionRegistry(env *nodeEnv) *injectionRegistry {
@@ -278,7 +283,8 @@ func (rn *Runner) Inject(ctx context.Context, in *Injection) error {
 		pieces = r.Pieces
 	}
 	// Slack extends timeouts on an overloaded node. Share is the outlet's part of the node's memory budget, computed as if
-	// the injection were one more role. A partial injection sends no low-water marks, since it skips records.
+	// the injection were one more role. A partial injection sends no low-water marks, because a mark would declare the
+	// skipped records acked too.
 	outlet := stream.NewOutlet(stream.OutletConfig{
 		Slack: reg.Slack, Pieces: pieces,
 		Pipeline: in.Pipeline, Role: in.Tap, Budget: reg.Budget, NoLowWater: in.Partial,
@@ -323,8 +329,8 @@ func (rn *Runner) Inject(ctx context.Context, in *Injection) error {
 }
 
 // syncLoop keeps the injection's edges and links in line with the cluster state, until syncCtx is done or the pipeline
-// accepts no more records. The links stay open until ctx is done.
-func (reg *injectionRegistry) syncLoop(ctx, syncCtx context.Context, in *Injection, linkSet *links.Set) error {
+// accepts no more records. The links stay open until linksCtx is done.
+func (reg *injectionRegistry) syncLoop(linksCtx, syncCtx context.Context, in *Injection, linkSet *links.Set) error {
 	for {
 		changed := reg.Consensus.Changed()
 		s := reg.Consensus.State()
@@ -336,7 +342,7 @@ func (reg *injectionRegistry) syncLoop(ctx, syncCtx context.Context, in *Injecti
 			return api.Unavailable.Errorf("%v: bring them again", errUndeliverable)
 		}
 		in.source.Pause(p.Paused || slices.Contains(p.PausedRoles, in.Tap))
-		linkSet.Want(ctx, in.outlet, reg.wantedLinks(s, p, in)) // opens and closes links to match
+		linkSet.Want(linksCtx, in.outlet, reg.wantedLinks(s, p, in)) // opens and closes links to match
 		select {
 		case <-changed:
 		case <-syncCtx.Done():
@@ -348,12 +354,14 @@ func (reg *injectionRegistry) syncLoop(ctx, syncCtx context.Context, in *Injecti
 // updateEdges gives the outlet the pipeline's current edges. It reports false if records remain on an edge that was
 // removed or changed.
 func (in *Injection) updateEdges(s *consensus.State, p consensus.Pipeline, canEject bool) bool {
-	// If the cluster cannot eject a node from the target role, pinRoutes fixes each slot of the route to its owner.
 	from, _ := p.Role(in.Tap)
+	// Tell the outlet which node owns each slot of a keyed edge. If unhealthy nodes cannot be ejected from the downstream
+	// role, pinRoutes marks the route so that its slots never move to another node.
 	in.outlet.Route(pinRoutes(in.routes(s, p), s, p, canEject))
 	if !in.outlet.Revise(in.edges(p), from.Send) { // replaces the outlet's edges
 		return false
 	}
+	// Closing returns the edges that the outlet has removed, but that still hold records.
 	closing := in.outlet.Closing()
 	for i := range closing {
 		closing[i].Port = "" // The graph has this edge without the injection's port.
@@ -373,7 +381,8 @@ func (reg *injectionRegistry) wantedLinks(s *consensus.State, p consensus.Pipeli
 		}
 		var ids []topology.NodeID
 		for _, node := range s.Roster {
-			// Spare reports that a link must stay unused, because the role is pinned to other nodes or cannot run on this one.
+			// Skip standby links, which Spare reports. Such a link leads to a node that lists the role but does not run it, because
+			// the role is assigned to other nodes or cannot start there.
 			if full.ServedBy(node, e.To) && !s.Spare(topology.Link{Pipeline: p.Name, Edge: e, To: node.ID}) {
 				ids = append(ids, node.ID)
 			}

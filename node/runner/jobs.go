@@ -12,8 +12,8 @@ import (
 	"weir/topology"
 )
 
-// jobTap is implemented by jobs.Tap and by taps that wrap one. Such a tap is built before the Raft log is available, and
-// is only a placeholder. The interface is therefore not among the optional methods of real taps (connector.TapCapabilities).
+// jobTap is implemented by jobs.Tap and by taps that wrap one. Jobs are stored in the Raft log, which is not available
+// yet when roles are built. Such a tap is therefore only a placeholder, which bindJobs replaces with the real tap.
 type jobTap interface {
 	// In returns the real tap, which reads the jobs of a pipeline from the Raft log.
 	In(log jobs.Log, pipeline string) stream.Tap
@@ -23,17 +23,18 @@ type jobTap interface {
 // are stored. It applies to roles with "tap: jobs" or "sink: result", and returns other roles unchanged.
 func (rn *Runner) bindJobs(p consensus.Pipeline, cfg Role) Role {
 	if t, ok := cfg.Tap.(jobTap); ok {
-		cfg.Tap = t.In(jobLog{rn.Consensus, rn}, p.Name)
+		cfg.Tap = t.In(jobTapCluster{rn.Consensus, rn}, p.Name)
 	}
 	if s, ok := cfg.Sink.(*jobs.Sink); ok {
-		cfg.Sink = s.In(rn.Consensus, p.Name) // the real sink, which commits results to the log
+		cfg.Sink = s.In(rn.Consensus, p.Name) // In returns the real sink, which commits results to the log.
 	}
 	return cfg
 }
 
-// jobStampFunc returns a function that records in a job's headers that it has passed this role. It returns nil if the
-// pipeline takes no jobs.
-func (env *nodeEnv) jobStampFunc(p consensus.Pipeline, role string) func(*stream.Record, map[string]string, time.Time) map[string]string {
+// jobHeaderFunc returns a function that computes the headers of a role's output. It copies the job's headers from the
+// input record, and adds one that says when and on which node the role processed the job. jobHeaderFunc returns nil if
+// the pipeline takes no jobs.
+func (env *nodeEnv) jobHeaderFunc(p consensus.Pipeline, role string) func(*stream.Record, map[string]string, time.Time) map[string]string {
 	if !jobs.HasJobTap(p.Pipeline) {
 		return nil
 	}
@@ -49,18 +50,21 @@ func (env *nodeEnv) wrapJobHandler(p consensus.Pipeline, role string, h stream.H
 	return env.Jobs.Handler(env.Consensus, p.Name, role, h)
 }
 
-// maxStatefulBatchBytes limits the batches of a step with state. A dedupe needs about 200 bytes of memory for each
-// line.
+// maxStatefulBatchBytes limits the batches of a step with state, whose memory grows with the lines in a batch. The step
+// `dedupe`, for example, needs about 200 bytes for each line.
 const maxStatefulBatchBytes = 1 << 20
 
-// A job cannot finish before its entire batch has been passed on, and the Raft log has space for only a few results of
-// unfinished jobs. A handler therefore gets one job at a time, and the result sink as many as fit into one Raft command.
+// batchLimits returns the most records and bytes that a role may process in one batch. 0 means the default limit.
+//
+// Jobs need small batches. No record is acked before the outputs of its entire batch have been sent, so no job in the
+// batch can finish until then. Meanwhile the Raft log has to hold the results of those unfinished jobs, and it has space
+// for only a few. A handler therefore gets one job at a time, and the result sink as many as fit into one Raft command.
 func batchLimits(p consensus.Pipeline, r topology.Role, cfg Role) (records, bytes int) {
 	if step.KindOfRole(r).Stateful {
 		return 0, maxStatefulBatchBytes
 	}
 	if _, isResultSink := cfg.Sink.(*jobs.Sink); isResultSink {
-		return consensus.NewsMax, jobs.WriteBytes // the most job updates in one command, and the size of one write
+		return consensus.NewsMax, jobs.WriteBytes // the most job results that one Raft command can hold, and their total size
 	}
 	if cfg.Handler != nil && jobs.HasJobTap(p.Pipeline) {
 		return 1, 0
@@ -68,15 +72,15 @@ func batchLimits(p consensus.Pipeline, r topology.Role, cfg Role) (records, byte
 	return 0, 0
 }
 
-// deadLetterFunc returns the function that stores the dead letters of a pipeline, or nil if they cannot be stored. If a
-// CLI command such as weir run is running the pipeline, p.Owner is that command's own node, called the caller. The
-// dead letters can then be stored only there.
+// deadLetterFunc returns the function that stores the dead letters of a pipeline, or nil if they cannot be stored.
 func (env *nodeEnv) deadLetterFunc(p consensus.Pipeline) func(context.Context, stream.Letter) error {
+	// If a CLI command such as "weir run" is running the pipeline, p.Owner is that command's own node, called the caller.
+	// The dead letters can then be stored only there, and only if the caller has a data directory.
 	if p.Owner != "" {
 		owner, _ := env.Consensus.State().Node(p.Owner)
-		// The caller has the tag TagKeeps if it has a data directory. DeadOfCaller sends dead letters to it.
+		// The caller advertises its data directory with the tag TagKeeps.
 		if slices.Contains(owner.Tags, topology.TagKeeps) {
-			return env.DeadOfCaller
+			return env.DeadOfCaller // sends a dead letter to the caller
 		}
 		return nil
 	}

@@ -29,9 +29,10 @@ func (rn *Runner) HandleLink(ctx context.Context, p mux.Peer, c net.Conn) {
 		rn.Log.Debug("link not accepted", "peer", p.ID, "err", err)
 		return
 	}
-	// A peer that runs the first release, 0.1.0, encodes records differently.
+	// Find out whether the peer runs weir's first release, 0.1.0, which encodes records differently.
 	if l.FirstRelease, err = rn.Links.FirstRelease(ctx, p.ID); err != nil {
-		_ = l.Refuse(wire.CodeStale, err.Error()) // CodeStale asks the peer to retry, which it does even if the rejection is lost.
+		// Reject the link with CodeStale, which asks the peer to retry. It does so even if the rejection is lost.
+		_ = l.Refuse(wire.CodeStale, err.Error())
 		return
 	}
 	rr, err := rn.awaitLinkTarget(ctx, l, p.ID)
@@ -50,14 +51,15 @@ func (rn *Runner) HandleLink(ctx context.Context, p mux.Peer, c net.Conn) {
 	// link to the old inlet instead of connecting to the new one.
 	defer context.AfterFunc(rr.linkContext(), cancel)()
 	var heartbeats sync.WaitGroup
-	// Whole returns the pipeline's definition including its draining roles and edges.
+	// An injection link feeds records into a pipeline from outside its running roles. The records are either replayed dead
+	// letters, or lines that a user pushes with the command weir put. pipeline.Whole returns the pipeline including the roles
+	// and edges that are still draining.
 	if pipeline, _ := rn.Consensus.State().Pipeline(l.Pipeline); isInjectionLink(pipeline.Whole(), l.From) {
-		// An injection feeds records into a pipeline from outside its running roles: from weir put, or from a dead-letter
-		// replay. Its link is not in the layout, so nothing else would detect the death of its sender. Beat exchanges
-		// heartbeats with the sender until cancel.
+		// An injection link is not in the layout, so nothing else would detect the death of its sender. Beat exchanges heartbeats
+		// with the sender until serveCtx is canceled.
 		heartbeats.Go(func() { rn.Links.Beat(serveCtx, p.ID) })
 	}
-	// If the role has restarted on this node, the barrier holds the link back until the role's earlier links have closed.
+	// If the role has restarted on this node, barrier.enter blocks until the links from before the restart have closed.
 	if rr.barrier.enter(serveCtx) {
 		err = rr.inlet.Serve(serveCtx, l, p.ID)
 		rr.barrier.leave()
@@ -74,7 +76,7 @@ var errStaleState = errors.New("this node's state is behind: ask again")
 
 // awaitLinkTarget returns the running role that a link leads to. It waits up to catchUpTimeout for the role to start,
 // or for a newer cluster state if the sender has one.
-func (rn *Runner) awaitLinkTarget(ctx context.Context, l *stream.Incoming, from topology.NodeID) (*roleRunner, error) {
+func (rn *Runner) awaitLinkTarget(ctx context.Context, l *stream.Incoming, sender topology.NodeID) (*roleRunner, error) {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 	for {
@@ -83,9 +85,10 @@ func (rn *Runner) awaitLinkTarget(ctx context.Context, l *stream.Incoming, from 
 		rn.mu.Unlock()
 		stateChanged := rn.Consensus.Changed()
 		s := rn.Consensus.State()
-		err := rn.validateLink(s, l, from)
+		err := rn.validateLink(s, l, sender)
 		rr := rn.findRole(Key{l.Pipeline, l.To})
-		// The role must be running, and belong to the same run of the pipeline as the sender. If not, it may start soon.
+		// The role must be running. If the pipeline runs on a schedule, the role and the sender must also be in the same one of
+		// those runs. Otherwise keep waiting, because the role may start soon.
 		if err == nil && rr != nil && rr.inlet != nil && rr.ctx.Err() == nil && rr.isInSameRun(s, l.Epoch) {
 			return rr, nil
 		}
@@ -103,7 +106,7 @@ func (rn *Runner) awaitLinkTarget(ctx context.Context, l *stream.Incoming, from 
 }
 
 // validateLink returns an error unless s contains the link's edge, and the nodes at both ends serve their roles.
-func (rn *Runner) validateLink(s *consensus.State, l *stream.Incoming, from topology.NodeID) error {
+func (rn *Runner) validateLink(s *consensus.State, l *stream.Incoming, sender topology.NodeID) error {
 	p, ok := s.Pipeline(l.Pipeline)
 	full := p.Whole() // includes the draining roles and edges
 	switch {
@@ -118,11 +121,11 @@ func (rn *Runner) validateLink(s *consensus.State, l *stream.Incoming, from topo
 	}
 	ends := []endpoint{{rn.Self.ID, l.To}}
 	if edge := l.Edge(); isInjectionLink(full, l.From) {
-		if err := validateInjectionLink(s, full, edge, from); err != nil {
+		if err := validateInjectionLink(s, full, edge, sender); err != nil {
 			return err
 		}
 	} else {
-		ends = append(ends, endpoint{from, l.From})
+		ends = append(ends, endpoint{sender, l.From})
 		if !slices.ContainsFunc(full.Graph.Edges, func(e topology.Edge) bool {
 			return e.From == edge.From && e.Port == edge.Port && e.To == edge.To
 		}) {
@@ -137,23 +140,24 @@ func (rn *Runner) validateLink(s *consensus.State, l *stream.Incoming, from topo
 	return nil
 }
 
-// isInjectionLink reports whether a link that starts at the role from carries the records of a dead-letter replay or of
-// weir put. The link of a replay starts at no role, and that of weir put starts at a tap with Put set.
-func isInjectionLink(p topology.Pipeline, from string) bool {
-	tap, _ := p.Role(from)
-	return from == "" || tap.Put
+// isInjectionLink reports whether a link that starts at fromRole carries the records of a dead-letter replay or of weir
+// put. The link of a replay starts at no role. That of weir put starts at a tap that no node serves, and whose field Put
+// is set.
+func isInjectionLink(p topology.Pipeline, fromRole string) bool {
+	role, _ := p.Role(fromRole)
+	return fromRole == "" || role.Put
 }
 
 // validateInjectionLink validates the link of a dead-letter replay or of weir put. Its sender must be in the roster, but
 // need not serve a role.
-func validateInjectionLink(s *consensus.State, p topology.Pipeline, edge topology.Edge, from topology.NodeID) error {
+func validateInjectionLink(s *consensus.State, p topology.Pipeline, edge topology.Edge, sender topology.NodeID) error {
 	to, has := p.Role(edge.To)
 	switch {
 	case !has || to.Kind == topology.KindTap:
 		return fmt.Errorf("pipeline %s has no role %s that takes records", p.Name, edge.To)
 	case edge.From != "" && !slices.ContainsFunc(p.Graph.Out(edge.From), func(e topology.Edge) bool { return e.To == edge.To }):
 		return fmt.Errorf("pipeline %s has no edge %s -> %s", p.Name, edge.From, edge.To)
-	case !isInRoster(s, from):
+	case !isInRoster(s, sender):
 		return errors.New("the node that brings records is not in the roster")
 	}
 	return nil

@@ -8,34 +8,36 @@ import (
 // linkBarrier keeps the incoming links of a restarted role from overlapping with those from before the restart. Each
 // start of the role on this node is called an incarnation here, and has its own inlet.
 //
-// When a link is reopened, the inlet shuts out the link's previous stream. It can do that only for streams that it has
-// seen itself. A new inlet therefore serves links only once the links of all earlier inlets have closed.
+// A receiver must never read two streams of the same link concurrently. When a sender reopens a link, the inlet therefore
+// closes the link's previous stream. It cannot close a stream that an earlier inlet is still reading, so a new inlet
+// serves links only once the links of all earlier inlets have closed.
 type linkBarrier struct {
-	// previousDone is the done channel of the previous incarnation, or nil for the first. done is closed when the links
-	// of this incarnation and of all earlier ones have closed.
-	previousDone, done chan struct{}
+	// allLinksClosed is closed when the links of this incarnation and of all earlier ones have closed. earlierLinksClosed is
+	// the same channel of the previous incarnation, or nil if there is none.
+	earlierLinksClosed, allLinksClosed chan struct{}
 
-	mu     sync.Mutex
-	closed bool // the role has stopped and admits no more links; protected by mu
-	links  sync.WaitGroup
+	mu        sync.Mutex
+	stopped   bool // the role has stopped and admits no more links; protected by mu
+	openLinks sync.WaitGroup
 }
 
-// initLinkBarrier orders the role's links after those of its previous incarnation, which may be nil.
+// initLinkBarrier sets up the barrier of rr, which runs one incarnation of a role. previous ran the incarnation before it,
+// and is nil for the first.
 func (rr *roleRunner) initLinkBarrier(previous *roleRunner) {
 	b := &rr.barrier
-	b.done = make(chan struct{})
+	b.allLinksClosed = make(chan struct{})
 	if previous != nil {
-		b.previousDone = previous.barrier.done
+		b.earlierLinksClosed = previous.barrier.allLinksClosed
 	}
 	rr.group.Go(func() { // exits after rr.ctx is done, which also closes the links
-		defer close(b.done)
+		defer close(b.allLinksClosed)
 		<-rr.ctx.Done()
 		b.mu.Lock()
-		b.closed = true
+		b.stopped = true
 		b.mu.Unlock()
-		b.links.Wait()
-		if b.previousDone != nil {
-			<-b.previousDone
+		b.openLinks.Wait()
+		if b.earlierLinksClosed != nil {
+			<-b.earlierLinksClosed
 		}
 	})
 }
@@ -43,19 +45,20 @@ func (rr *roleRunner) initLinkBarrier(previous *roleRunner) {
 // enter waits for the links of earlier incarnations to close, and reports whether a new link may be served. If so, the
 // caller must call leave afterwards.
 func (b *linkBarrier) enter(ctx context.Context) bool {
-	if b.previousDone != nil {
+	if b.earlierLinksClosed != nil {
 		select {
-		case <-b.previousDone:
+		case <-b.earlierLinksClosed:
 		case <-ctx.Done():
 			return false
 		}
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if !b.closed {
-		b.links.Add(1)
+	if !b.stopped {
+		b.openLinks.Add(1)
 	}
-	return !b.closed
+	return !b.stopped
 }
 
-func (b *linkBarrier) leave() { b.links.Done() }
+// leave reports that a link which enter has admitted is closed.
+func (b *linkBarrier) leave() { b.openLinks.Done() }

@@ -2,16 +2,16 @@ package runner
 
 import "weir/node/internal/quiesce"
 
-// Quiesce helps a pause wait until its records have come to rest. It reports how many records of a paused pipeline or
-// role are still in flight on this node, and makes sinks that buffer records flush them. The admin API polls it until
-// all nodes report none.
+// Quiesce reports how many records of a paused pipeline or role are still in flight on this node, and asks sinks that
+// buffer records to flush them. After a pause, the admin API calls it on all nodes, repeatedly, until none is in flight.
 func (rn *Runner) Quiesce(req quiesce.InFlightRequest) quiesce.InFlightResponse {
-	// Behind means that this node's roles have not seen the pause yet. PausedAt is the log index of the pause.
+	// req.PausedAt is the index of the Raft log entry that began the pause. The response sets Behind if this node's roles do
+	// not reflect that entry yet.
 	resp := quiesce.InFlightResponse{Behind: rn.reconciledIndex.Load() < req.PausedAt, Records: make(map[string]int)}
 	for _, rr := range rn.allRoles() {
 		if req.Covers(rr.key.Pipeline, rr.key.Role) && !isClosed(rr.exited) {
-			resp.Records[rr.key.Role] = rr.quiesce(req.Role == "") // Without a role, the entire pipeline is paused.
-			resp.Progress += rr.finishedRecords()
+			resp.Records[rr.key.Role] = rr.flushAndCountInFlight(req.Role == "") // Without a role, the entire pipeline is paused.
+			resp.Progress += rr.finishedRecords()                                // lets the caller detect any activity between two calls
 		}
 	}
 	// An injection feeds records into the pipeline in place of a tap: those from `weir put`, or replayed dead letters.
@@ -23,13 +23,17 @@ func (rn *Runner) Quiesce(req quiesce.InFlightRequest) quiesce.InFlightResponse 
 	return resp
 }
 
-// quiesce returns how many records the role has in flight. The output of a role with an inlet counts only if the entire
-// pipeline is paused. Otherwise that output may be waiting at a merge for records that the pause holds back.
-func (rr *roleRunner) quiesce(pipelinePaused bool) (records int) {
+// flushAndCountInFlight returns how many records the role has in flight, and asks buffering sinks to flush.
+//
+// The unacked outputs of a role with an inlet count only if the entire pipeline is paused. If only this role is paused,
+// an output may be waiting at a downstream merge for another part, which the pause holds back. The count would then never
+// reach zero.
+func (rr *roleRunner) flushAndCountInFlight(pipelinePaused bool) (records int) {
 	if rr.inlet != nil {
 		records = rr.inlet.Quiesce()
 	}
-	// rr.input is set for a role that stores its input, such as a sink. Count the records that it has yet to store.
+	// In a sink or a role with state, the inlet passes its records to rr.input, which stores them. Count those that are not
+	// stored yet.
 	if rr.input != nil {
 		for _, h := range rr.input.Handlers() {
 			records = max(records, h.RecordsUnstored())
@@ -51,7 +55,9 @@ func (rr *roleRunner) unackedRecords() (records int) {
 		case p.run == nil || p.run.source == nil: // The partition is not being read.
 		case rr.paused:
 			records += p.run.source.InFlight()
-		default: // The source emits the stored output of a role with state.
+		// Pausing a pipeline pauses only its taps. A source that still runs belongs to a role with state, and reads that role's
+		// stored output. InFlight never returns 0 for a running source, so use its counters.
+		default:
 			st := p.run.source.Stats()
 			records += int(st.Read - st.Acked)
 		}

@@ -7,25 +7,29 @@ import (
 	"weir/stream/wire"
 )
 
-// A shard stores its output until that is acked, and a tap reads it as a partition. After a cluster recovery, a shard
-// may resume from an outdated replica. The lost, newer replica may already have used the next sequence numbers for
-// different output, so sinks would drop the new rows as duplicates. It is possible that none of the surviving nodes
-// knows whether that happened. Every shard therefore switches to a new generation, which gives its output new record IDs:
+// A shard stores its output until that is acked. Its role sends the output downstream by acting as a tap, for which each
+// shard's output is one partition. After a cluster recovery, a shard may resume from an outdated replica. The lost, newer
+// replica may already have used the next sequence numbers for different output, so sinks would drop the new output as
+// duplicates. It is possible that none of the surviving nodes knows whether that happened. Every shard therefore
+// switches to a new generation, which gives its output new record IDs:
 //
-//  1. The shard takes no input until its stored output is acked. That output has the same numbers in all replicas.
-//  2. It continues in a generation whose ID is the recovery index: the first log index after the recovery (State.Began).
+//  1. The shard takes no input until its stored output is acked. That output has the same sequence numbers in all
+//     replicas, so it can safely keep its IDs.
+//  2. It continues in a generation whose ID is the recovery index, the first Raft log index after the recovery.
 
-// needsNewGeneration reports whether the output of a partition is still in a generation from before the last recovery.
-// rr.recoveryIndex is 0 if the cluster was never recovered. A role has movable state if it keeps its state in shards.
+// needsNewGeneration reports whether a shard's output, the given partition, is still in a generation from before the last
+// recovery.
 func (rr *roleRunner) needsNewGeneration(partition string) bool {
+	// rr.recoveryIndex is 0 if the cluster was never recovered. Only state that is kept in shards can move between nodes.
 	if rr.recoveryIndex == 0 || !rr.hasMovableState() {
 		return false
 	}
 	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
 	shards := p.ShardsOf(rr.key.Role)
-	// The shard saves the low-water mark of its output with its state, along with the recovery index at that time.
+	// The shard saves the low-water mark of its output with its state, along with the recovery index at that time. The shard
+	// has already switched if the mark was saved since the last recovery, or is in the new generation.
 	mark, markRecoveryIndex := rr.loadMark(partition)
-	// A shard that was created (Born) after the recovery has no outdated replica.
+	// Born is the log index at which a shard was created. One that was created after the recovery has no outdated replica.
 	return len(shards) > 0 && shards[0].Born < rr.recoveryIndex && markRecoveryIndex < rr.recoveryIndex && mark.Gen != rr.recoveryIndex
 }
 
@@ -50,7 +54,7 @@ func (t *tapRunner) limitToStoredOutput(readCtx context.Context, run *partitionR
 		return readCtx
 	}
 	readCtx, stop := context.WithCancel(readCtx)
-	t.group.Go(func() { // runs at most until run.ctx is done
+	t.group.Go(func() { // ends at the latest when this read of the partition does, which cancels run.ctx
 		defer stop()
 		for {
 			// The second result says whether the shard has output that was not read yet.
@@ -65,15 +69,17 @@ func (t *tapRunner) limitToStoredOutput(readCtx context.Context, run *partitionR
 
 // switchGeneration saves a low-water mark that starts the new generation at the acked position, and restarts the read.
 //
-// The new generation must also get into the Raft log. For that, the mark is saved with the recovery index 0, as if it
-// predated the recovery. The restarted read then assumes that the recovery has dropped the mark's generation from the
-// log, and proposes it.
+// The new generation must also get into the Raft log, and the restarted read does that. When a read starts, it proposes
+// the generation of the saved mark if the log has another one and the mark is older than the last recovery.
+// switchGeneration triggers this by saving the mark with the recovery index 0, which makes it look that old.
 func (t *tapRunner) switchGeneration(run *partitionRun) error {
-	if t.role.readCtx.Err() != nil { // Some output may be unread, so leave this to the shard's next owner.
+	// If the role was told to stop reading, as in a drain, some output may be unread. Leave the switch to the shard's next owner.
+	if t.role.readCtx.Err() != nil {
 		return nil
 	}
 	// Sometimes reports to the simulator that a rare branch was reached.
 	t.role.Hooks.Sometimes("the output of a shard begins a generation after a recovery")
+	// The first argument is the recovery index to store with the mark.
 	err := t.saveMarkAt(0, run, wire.LowWater{Gen: t.role.recoveryIndex, Next: max(run.acked.Next, 1), Position: run.acked.Position})
 	if err != nil {
 		return err

@@ -21,8 +21,9 @@ import (
 // its running taps: the records of weir put, or replayed dead letters. No node serves the tap that weir put writes to,
 // so that tap is reported by the nodes that have run an injection for it.
 func (rn *Runner) Report(r *report.Node) {
+	// r.Idle maps each role that this node serves but is not running to the reason.
 	r.Epoch, r.Draining, r.Idle = rn.reconciledEpoch.Load(), rn.draining.Load(), rn.idleReasonsByName()
-	r.SickDisk = rn.diskProblem()
+	r.SickDisk = rn.diskProblem() // why this node's disk cannot store state, if it cannot
 	// Programs maps each role to a hash of its program.
 	r.Programs = make(map[string]string)
 	for _, role := range rn.Roles {
@@ -30,10 +31,12 @@ func (rn *Runner) Report(r *report.Node) {
 			r.Programs[role.Name] = role.Program
 		}
 	}
-	rn.addAdoptedPrograms(r.Programs) // the roles that take their settings from a pipeline in the Raft log
+	// Some roles take their settings from a pipeline in the Raft log. Add their hashes under the key "pipeline/role".
+	rn.addAdoptedPrograms(r.Programs)
 	for _, rr := range rn.allRoles() {
-		// Omit roles that are not allowed to run, so that the end of the run does not wait for them.
-		if _, idle := r.Idle[rr.key.Pipeline+"/"+rr.key.Role]; !idle && !rr.isFromFailedRun() {
+		// The end of a run waits for the roles that appear in reports, so omit those that are not going to run: the idle ones,
+		// and those that a failure of an earlier run has stopped.
+		if _, idle := r.Idle[rr.key.Pipeline+"/"+rr.key.Role]; !idle && !rr.isLeftOverFromFailedRun() {
 			r.Roles = append(r.Roles, rr.report())
 		}
 	}
@@ -46,9 +49,11 @@ type successReporter interface{ Succeeded() bool }
 // interpretedReporter is a handler that knows which parts of its jq filters are interpreted instead of compiled.
 type interpretedReporter interface{ Interpreted() []string }
 
+// report returns the status of one role on this node. Here and below, each field or method whose name ends in Waits
+// gives the reason why something is waiting or retrying, or "" if nothing is.
 func (rr *roleRunner) report() report.Role {
-	// DeadWaits is why dead letters cannot be stored yet. Round identifies the current run of a pipeline with a cron
-	// schedule. Remembers means that the role has a response cache, and Resumed that it continues an earlier run.
+	// DeadWaits is why the role's dead letters cannot be stored yet. Round identifies the current run of a pipeline with a
+	// cron schedule. Remembers means that the role has a response cache, and Resumed that it continues an earlier run.
 	out := report.Role{
 		Pipeline: rr.key.Pipeline, Role: rr.key.Role, Tap: rr.cfg.Tap != nil, DeadWaits: rr.DeadWaits(rr.key.Pipeline, rr.key.Role),
 		Round: rr.scheduledRunID, Remembers: rr.cfg.Remembers, StartedMS: rr.startedAt.UnixMilli(), Resumed: rr.resumed,
@@ -59,13 +64,15 @@ func (rr *roleRunner) report() report.Role {
 			out.Edges = append(out.Edges, report.NewEdge(rr.key.Pipeline, st))
 		}
 		out.LacksMemory = rr.outlet.LacksMemory()
-		out.Links, out.LossyLinks = rr.Links.Troubles(rr.key.Pipeline, rr.key.Role, stats) // links that do not work, although their peers are alive
+		// Report a message for each link that carries no records although its peer is alive. Lossy edges have their own list.
+		out.Links, out.LossyLinks = rr.Links.Troubles(rr.key.Pipeline, rr.key.Role, stats)
 	}
-	if rr.input != nil { // the role is a sink, or has state
+	// rr.input stores the records that a sink or a role with state receives. Other roles have none.
+	if rr.input != nil {
 		rr.reportInput(&out)
 	}
 	if h, ok := rr.cfg.Handler.(stream.HandlerWaiter); ok {
-		out.Waits = h.Waits() // Throughout, Waits is the reason why something is waiting or retrying, or "".
+		out.Waits = h.Waits()
 	}
 	if h, ok := rr.cfg.Handler.(successReporter); ok {
 		out.NoSuccess = !h.Succeeded()
@@ -74,7 +81,7 @@ func (rr *roleRunner) report() report.Role {
 		out.Interpreted = h.Interpreted()
 	}
 	if h, ok := rr.cfg.Handler.(stream.StderrCounter); ok {
-		out.ErrLost = h.ErrLost() // stderr lines that could not be emitted
+		out.ErrLost = h.ErrLost() // not an error, but the number of stderr lines that could not be emitted
 	}
 	out.Calls = callStats(rr.cfg.Handler)
 	if c, ok := rr.cfg.Handler.(fieldpath.MissingCounter); ok {
@@ -85,16 +92,18 @@ func (rr *roleRunner) report() report.Role {
 		// Times is how long the handlers have been busy, blocked and idle.
 		out.Times, out.Handled, out.Bytes, out.Dead = rr.inlet.Times(), st.Handled, st.Bytes, st.Dead
 		out.FailedLines = rr.failedLines.Load()
-		out.Hung = st.Hung // how long a sink's current write has been running, if it is slow
+		// Once a sink's current write has taken a second or more, Hung is its duration so far.
+		out.Hung = st.Hung
 		rr.reportHalt(&out)
-		// Stuck describes the handlers that have missed their deadline. Report them only once they keep the role from taking
-		// records (Hangs).
+		// Stuck counts the handlers that have missed their deadline and not returned. That matters only if st.Hangs is set,
+		// which means that all handlers are stuck, so that the role takes no more records.
 		if st.Hangs {
 			out.Stuck = st.Stuck
 		}
-		out.Waits, out.RateLimited = cmp.Or(out.Waits, st.Waits), st.Rests // Rests: records are waiting for the rate limit
+		// st.Rests is true if records are waiting for the role's rate limit.
+		out.Waits, out.RateLimited = cmp.Or(out.Waits, st.Waits), st.Rests
 	}
-	// caps holds the optional methods of the role's tap. Idle explains why it has nothing to read.
+	// rr.caps holds the capabilities, or optional methods, of the role's tap. Its Idle explains why the tap has no input.
 	if rr.caps.Idle != nil {
 		out.Idle = rr.caps.Idle()
 	}
@@ -118,23 +127,26 @@ func (rr *roleRunner) reportInput(out *report.Role) {
 		out.Records += st.Records
 		out.Lines += st.Lines
 		out.Dups += st.Duplicates
-		out.Others += st.Nondeterministic // redelivered with different content
+		out.Others += st.Nondeterministic // records that were written again, because they were redelivered with other content
 		out.Waits = cmp.Or(out.Waits, st.Waits)
 		out.Written += h.BytesWritten()
 		out.Buffered += h.RecordsBuffered()
 		out.NoSuccess = out.Lines == 0 && out.Dups == 0
-		out.Begun = isClosed(rr.ready) // The output is open.
+		out.Begun = isClosed(rr.ready) // The sink has opened its file or other destination for this run.
 	}
 }
 
 // reportState adds to the report how much input a role with state has collected, and what it is waiting for.
 func (rr *roleRunner) reportState(out *report.Role) {
 	var problem string
-	out.Gathered, out.Gathers, problem = rr.state.Waits() // bytes collected, and when they will be processed
+	// A role with state returns two more results: how many bytes of input it has collected (Gathered), and a text that says
+	// when they will be processed (Gathers).
+	out.Gathered, out.Gathers, problem = rr.state.Waits()
 	out.Waits = cmp.Or(out.Waits, problem)
 	out.Deduped = rr.state.Dropped()
 	if mark := rr.state.Watermark(); mark != nil {
-		// HeldBy names the input that holds the watermark back, and Late counts the lines that arrived after their window closed.
+		// HeldBy names the input that holds the watermark back, and Silent means that this input has produced no line yet.
+		// Late counts the lines that arrived after their window closed.
 		out.Watermark = &api.Watermark{HeldBy: mark.HeldBy, Silent: mark.Silent, Late: mark.Late}
 		if !mark.Time.IsZero() {
 			out.Watermark.Time = mark.Time.Format(time.RFC3339Nano)
@@ -145,10 +157,13 @@ func (rr *roleRunner) reportState(out *report.Role) {
 // reportTap adds to the report what the role has read, in total and for each partition.
 func (rr *roleRunner) reportTap(out *report.Role) {
 	out.Times = out.Times.Plus(rr.outlet.Times())
-	out.Done, out.Over = rr.isInputDone(), rr.hasStoppedReading() // Over: this node will read nothing more
+	// Done means that all input has been read and acked, by any node. Over means only that this node will read nothing more,
+	// and that what it has read is acked.
+	out.Done, out.Over = rr.isInputDone(), rr.hasStoppedReading()
 	rr.mu.Lock()
 	defer rr.mu.Unlock()
 	out.Waits = cmp.Or(out.Waits, rr.claimRejection, rr.blockedReason)
+	// The node's lease on its claims expires when it cannot reach a leader, which may then give them to another node.
 	if rr.leaseExpired && !rr.paused {
 		out.Waits = cmp.Or(out.Waits, "no leader is heard, and another node may read its shared partitions by now")
 	}
@@ -159,18 +174,20 @@ func (rr *roleRunner) reportTap(out *report.Role) {
 	for _, p := range rr.partitions {
 		st := p.stats()
 		tapStats := api.Tap{Partition: p.name, Read: st.Read, Acked: st.Acked, Done: p.done, Idle: out.Idle}
-		// A tap that can find more input in a finished partition also counts its files. corrected subtracts those that the
-		// tap has counted twice.
+		// Rereads is set for a tap whose finished partitions may receive more input, and such a tap counts the files that it
+		// reads. A file that is open when its partition changes nodes is counted twice, so corrected subtracts one count.
 		if tap := rr.caps.Rereads; tap != nil {
-			tapStats.Files = p.counts.corrected(tap.Input(p.localName))
+			tapStats.Files = p.counts.correctedCounts(tap.Input(p.localName))
 		}
 		if rr.caps.Unreadable != nil {
 			tapStats.Files.Unreadable, tapStats.Unreadable = rr.caps.Unreadable(p.localName)
 		}
 		if rr.caps.OpenBytes != nil && p.done {
-			tapStats.OpenBytes = rr.caps.OpenBytes() // incomplete lines at the end of the input, which are left for the next run
+			// If the input ends within a line or a multi-line event, the tap leaves that text for the next run. Report its size.
+			tapStats.OpenBytes = rr.caps.OpenBytes()
 		}
-		tapStats.SetAside, tapStats.SetAsideReason = p.skipped.Stats() // bad input that was skipped
+		// SetAside counts the malformed items of input that the tap has skipped.
+		tapStats.SetAside, tapStats.SetAsideReason = p.skipped.Stats()
 		tapStats.Lag, tapStats.LagError = p.lag.status(st, p.done)
 		// Lag.Far flags a partition that is far behind. Clear the flag if the lag is only what a downstream sink has buffered
 		// and not yet acked.
@@ -178,7 +195,8 @@ func (rr *roleRunner) reportTap(out *report.Role) {
 			tapStats.Lag.Far = false
 		}
 		if p.run != nil { // this node is reading the partition
-			out.Blocks = out.Blocks.Plus(p.lag.lastBlocks()) // counters for estimating the progress within large blocks
+			// Blocks holds the counters from which the status estimates how much of a large block has been processed.
+			out.Blocks = out.Blocks.Plus(p.lag.lastBlocks())
 		}
 		out.Taps = append(out.Taps, tapStats)
 		out.Records += st.Read
@@ -196,7 +214,8 @@ func (reg *injectionRegistry) markStarted(in *Injection, o *stream.Outlet, s *st
 
 // addToTotals adds the counters of a finished injection to those of earlier ones, and discards its gauges.
 func (reg *injectionRegistry) addToTotals(in *Injection) {
-	// Only an injection for weir put has a tap. A replay of dead letters uses edges that are in no graph, and is not reported.
+	// An injection for weir put is reported under the tap that it writes to. A replay of dead letters has no tap, and sends
+	// directly to a role. The pipeline's graph has no edge for that, so a replay is not reported.
 	if in.Tap == "" {
 		return
 	}
@@ -217,7 +236,7 @@ func (reg *injectionRegistry) addToTotals(in *Injection) {
 	reg.totals[key] = r
 }
 
-// report returns a report for each put tap, covering finished and running injections.
+// report returns a report for each tap that weir put has written to, covering finished and running injections.
 func (reg *injectionRegistry) report() (reports []report.Role) {
 	reg.mu.Lock()
 	all := maps.Clone(reg.totals)
@@ -245,7 +264,9 @@ func (in *Injection) report() report.Role {
 	r := report.Role{Pipeline: in.Pipeline, Role: in.Tap, Tap: true, Records: st.Read, Lines: st.Lines, Bytes: st.Bytes}
 	r.Times, r.LacksMemory = in.outlet.Times(), in.outlet.LacksMemory()
 	for _, st := range in.outlet.Stats() {
-		st.Edge.Port = "" // The injection sends from a port of its own, which the edge in the graph does not have.
+		// Concurrent injections tell their edges apart by port names such as "put-1". Remove the name, so that the edge equals
+		// the one in the pipeline's graph.
+		st.Edge.Port = ""
 		r.Edges = append(r.Edges, report.NewEdge(in.Pipeline, st))
 	}
 	return r

@@ -19,6 +19,8 @@ func callStats(h stream.Handler) responsecache.Calls {
 func (sw *swappableHandler) Calls() responsecache.Calls {
 	sw.mu.Lock()
 	defer sw.mu.Unlock()
+	// pastCalls covers the replaced handlers that have exited. versions holds the current handler, and the replaced ones
+	// that are still finishing their records.
 	sum := sw.pastCalls
 	for _, v := range sw.versions {
 		sum = sum.Plus(callStats(v.Handler))

@@ -7,12 +7,13 @@ import (
 	"weir/stream"
 )
 
-// AnswerFlow handles the RPC that asks how far the records of a pipeline have advanced on this node. A windowing step
-// uses the result to tell an idle partition from one whose records are delayed on their way. The state.Flow has:
-//   - a Head for each source with unacked records, which says how far that source is read and acked;
-//   - a Cursor for each source from which an ordered role with state awaits a record, with that record's sequence number.
+// AnswerFlow handles the RPC that asks for a state.Flow: a snapshot of how far the records of a pipeline have advanced on
+// this node. A step that aggregates by time window uses it to tell an idle partition from one whose records are delayed
+// on their way. The snapshot has two lists:
+//   - Heads says, for each source with unacked records, how far it has been read and acked.
+//   - Cursors says, for each role with state that takes its input in source order, which record of each source it needs next.
 func (rn *Runner) AnswerFlow(_ context.Context, pipeline string) (flow state.Flow, _ error) {
-	add := func(role string, source *stream.Source) {
+	addSource := func(role string, source *stream.Source) {
 		// next is the ID of the source's next record, and acked is its low-water mark. blocked means that the source's outlet
 		// is waiting for credit or memory.
 		next, acked, blocked := source.Head()
@@ -20,22 +21,22 @@ func (rn *Runner) AnswerFlow(_ context.Context, pipeline string) (flow state.Flo
 			flow.Heads = append(flow.Heads, state.SourceProgress{Role: role, Source: next.Source, Gen: next.Gen, Acked: acked, Next: next.Seq, Blocked: blocked})
 		}
 	}
-	for source, tapName := range rn.injections.putSources(pipeline) {
-		add(tapName, source)
+	for source, tapName := range rn.injections.sourcesOfPutCommands(pipeline) {
+		addSource(tapName, source)
 	}
-	for _, rr := range rn.allRoles() {
-		if rr.key.Pipeline != pipeline || rr.ctx.Err() != nil {
+	for _, role := range rn.allRoles() {
+		if role.key.Pipeline != pipeline || role.ctx.Err() != nil {
 			continue
 		}
-		for _, source := range rr.activeSources() {
-			add(rr.key.Role, source)
+		for _, source := range role.activeSources() {
+			addSource(role.key.Role, source)
 		}
-		if rr.state == nil {
+		if role.state == nil { // The role has no state.
 			continue
 		}
-		// An ordered role holds records back until these source records arrive.
-		for _, id := range rr.inlet.Awaited() {
-			flow.Cursors = append(flow.Cursors, state.RoleProgress{Role: rr.key.Role, Source: id.Source, Gen: id.Gen, Next: id.Seq})
+		// A role that takes its input in order holds back later records until the awaited ones arrive. Other roles await none.
+		for _, id := range role.inlet.Awaited() {
+			flow.Cursors = append(flow.Cursors, state.RoleProgress{Role: role.key.Role, Source: id.Source, Gen: id.Gen, Next: id.Seq})
 		}
 	}
 	return flow, nil
@@ -53,16 +54,18 @@ func (rr *roleRunner) activeSources() (all []*stream.Source) {
 	return all
 }
 
-// putSources returns the source of each `weir put` command that is pushing records into a pipeline, mapped to the name
-// of its tap. The registry tracks all injections, which are temporary sources that bring in records from outside the
-// running taps. The other injections replay dead letters, and have no tap.
-func (reg *injectionRegistry) putSources(pipeline string) map[*stream.Source]string {
+// sourcesOfPutCommands returns the source of each `weir put` command that is pushing records into a pipeline, mapped to
+// the name of its tap.
+//
+// The registry tracks this node's injections, which are temporary sources of records. An injection either serves
+// `weir put`, or replays dead letters. The latter kind has no tap, and is left out.
+func (reg *injectionRegistry) sourcesOfPutCommands(pipeline string) map[*stream.Source]string {
 	reg.mu.Lock()
 	defer reg.mu.Unlock()
 	taps := make(map[*stream.Source]string)
-	for in := range reg.running {
-		if in.Pipeline == pipeline && in.Tap != "" && in.source != nil {
-			taps[in.source] = in.Tap
+	for inj := range reg.running {
+		if inj.Pipeline == pipeline && inj.Tap != "" && inj.source != nil {
+			taps[inj.source] = inj.Tap
 		}
 	}
 	return taps

@@ -15,20 +15,20 @@ import (
 // exception is a whole-input role (package node/whole), which has a Sink that stores its input and a Tap that emits its
 // results.
 //
-// Fields that are "set by the assembler" are filled in by package internal/assemble, when weir builds the role from a
-// pipeline file.
+// Fields marked "set by weir" are filled in when weir builds the role from a pipeline file.
 type Role struct {
 	Name         string // "role" matches that role in any pipeline, and "pipeline/role" in only one
 	Capacity     int    // how many records are processed concurrently; 0 means 50
 	HandlerLoops int    // how many calls of Handler run concurrently; 0 means up to Capacity
-	// Procs is the number of operating system processes that do the Handler's work, if each of them takes several records
-	// at a time. 0 means that the calls of Handler do the work themselves.
+	// Procs is the number of child processes to which the Handler passes records, if each of them takes several records at a
+	// time. It is used to measure utilization and to size credit. 0 means that the calls of Handler do the work themselves.
 	Procs    int
 	Attempts int // how often a record may fail before it becomes a dead letter; 0 means 3
 	// Backoff is how long a record waits between two attempts. The zero value means 1.5 s to 10 s.
 	Backoff stream.Backoff
 	// Pauses is the total retry delay: the time that a record may spend waiting between attempts, across all roles. It
-	// matters for a Tap that cannot reread its input. When its node drains, such a Tap waits this much longer for acks.
+	// matters for a Tap that cannot reread its input, whose unacked records would be lost. When its node drains, such a Tap
+	// waits this much longer for acks.
 	Pauses time.Duration
 	// Deadline is how long a Handler may make no progress before its records fail (see stream.InletConfig). 0 means no
 	// limit.
@@ -40,57 +40,60 @@ type Role struct {
 	Rate     stream.Rate    // for a Handler: the limit for all nodes of the role together; zero means none
 	Gather   *stream.Gather // for a Handler or Sink: which records it assembles, to merge or order them; may be nil
 	Sharing  stream.Sharing // for a Handler: how other nodes may steal its work
-	Program  string         // a hash of what the role runs, so that the command "weir plan" can compare nodes; empty if unknown
-	Handler  stream.Handler
-	Tap      stream.Tap
-	Sink     stream.Sink
-	// Digests returns the hashes of the program's files by name, for weir plan. It is nil if there are no such files.
+	// Program is a hash of what the role runs, or empty if that is unknown. Nodes report it, so that the command "weir plan"
+	// can tell whether they run the program that a pipeline file specifies.
+	Program string
+	Handler stream.Handler
+	Tap     stream.Tap
+	Sink    stream.Sink
+	// Digests returns the hashes of the program's files by name, for "weir plan". It is nil if there are no such files.
 	// Any goroutine may call it.
 	Digests func() map[string]string
-	// Remembers means that the Handler needs a response cache. It is set by the assembler.
+	// Remembers means that the role has the setting `remember`, so its Handler needs a response cache. It is set by weir.
 	Remembers bool
-	// Version returns a hash of everything that determines the Handler's outputs. It is non-nil only if calls may be
-	// expensive. Such a role has an output journal, and when its node leaves, it finishes only the calls that it has
-	// started. Version is set by the assembler.
+	// Version returns a hash of everything that determines the Handler's outputs, so that stored outputs are reused only by
+	// an identical Handler. It is non-nil only if calls may be expensive. Such a role has an output journal, and when its
+	// node leaves, it finishes only the calls that it has started. Version is set by weir.
 	Version func() [16]byte
 	// Generation is the first generation of each partition of a Tap, or 0 for a random one. A caller that runs a pipeline
 	// several times can pass the same value each time, so that the same input gets the same record IDs. The caller must
 	// have chosen that value at random, and the Tap must be able to read its input again.
 	Generation uint64
-	// Counted describes the stateful roles downstream of a Tap, which would count its lines twice if it reread them. It is
-	// set by the assembler.
+	// Counted describes the roles downstream of a Tap that accumulate its lines, such as an aggregate. If the Tap reread its
+	// input, they would count those lines twice. It is set by weir.
 	Counted connector.DownstreamAccumulators
 	// Pruning decides whether the JSON fields that no later step reads may be removed from the blocks of a Tap. If it is
-	// nil, blocks stay complete. It is set by the assembler.
+	// nil, blocks stay complete. It is set by weir.
 	Pruning *fieldprune.Gate
 	// Quota limits the lines that a Tap may read in a run with --limit. nil means no limit.
 	Quota *linelimit.TapQuota
 	// CallQuota limits the lines for which a Handler may make calls in a run with --limit. nil means no limit. The
 	// caller ends the run when the quota is used up.
 	CallQuota *linelimit.CallQuota
-	// With lists companion roles, which every node of this role also serves, such as the one that adds up an aggregate's
-	// partial sums.
+	// With lists further roles that a node serves whenever it serves this one. For example, an aggregate comes with a second
+	// role that adds up its partial sums.
 	With []Role
-	// Dir is the directory of the pipeline file. If that directory is moved, a Sink keeps appending to its file there.
-	// It is set by the assembler.
+	// Dir is the directory of the pipeline file. A Sink's file is also recognized by its path relative to Dir, so that the
+	// Sink keeps appending to the file after that directory has been moved. Dir is set by weir.
 	Dir string
-	// Adopt reconfigures the role: it returns the role with the settings that a pipeline has in the cluster. If it is nil,
-	// the role runs as it is. Only one goroutine calls it.
+	// Adopt rebuilds the role with the settings that the Raft log has for it, which may differ from those in this node's
+	// pipeline file. If Adopt is nil, the role runs as it is. Only one goroutine calls it.
 	Adopt func(topology.Pipeline, topology.Role) (Role, error)
-	// Premises returns the role's start-up dependencies: a summary of what it derives from a pipeline when it starts.
-	// The role restarts when the summary changes. It is set by the assembler.
+	// Premises encodes as a string those properties of the pipeline that the role reads only when it starts. The node
+	// restarts the role when an edit of the pipeline changes that string. It is set by weir.
 	Premises func(topology.Pipeline) string
-	// Cut builds the role's Tap and Sink for the framing that records names, "line" or "block". It is nil if the role has
-	// only one way to split its input into records. Only one goroutine calls it.
+	// Cut builds the role's Tap and Sink for a framing. Its argument is the value of the pipeline file's key `records`:
+	// "line" or "block". Cut is nil if the role has only one way to split its input into records. Only one goroutine calls it.
 	Cut func(records string) (stream.Tap, stream.Sink, error)
 	// Shard opens a stateful role on one shard, a key-value store that may be replicated. If Shard is set, Tap and Sink are
 	// optional. They are used only if the role started without shards, or runs alongside nodes of older releases. Shard is
-	// set by the assembler.
+	// set by weir.
 	Shard shardhost.Open
 }
 
 // applyFraming makes a tap split its input into lines or blocks as the Raft log says, regardless of this node's
-// pipeline file. A merge relies on the line framing in the log, and stored positions are valid for only one framing.
+// pipeline file. If the log says lines, a merge downstream may depend on getting one line per record. Also, the stored
+// positions are valid only for the framing with which they were made.
 func (cfg *Role) applyFraming(r topology.Role) (err error) {
 	// r.Records is the framing in the log. A tap that cannot reread its input is never switched to blocks.
 	if cfg.Cut != nil && (r.Records == "line" || r.Records == "block" && !connector.TapCapabilitiesOf(cfg.Tap).ReadsOnce) {

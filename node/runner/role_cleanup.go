@@ -7,37 +7,40 @@ import (
 	"weir/consensus"
 )
 
-// cleanUpRemoved releases what the runner holds for removed pipelines and roles. Without it, every run on a cluster
-// would add to the memory of its nodes, and to each of their reports.
+// cleanUpRemoved releases what the runner holds for removed pipelines and roles. Without it, every pipeline that has ever
+// run on a cluster would add to the memory of its nodes, and to the status reports that they send.
 //
 // The first call cancels the roles of a removed pipeline, and a later call deletes them once they have exited.
 func (rn *Runner) cleanUpRemoved(s *consensus.State) {
-	for _, rr := range rn.allRoles() {
-		if _, has := s.Pipeline(rr.key.Pipeline); !has && rr.ctx.Err() == nil {
-			rn.Log.Info("role ends", "pipeline", rr.key.Pipeline, "role", rr.key.Role)
-			rr.cancel(fmt.Errorf("pipeline %s was removed", rr.key.Pipeline))
-			rn.checkpoints.dropPipeline(rr.key.Pipeline)
-			// Answers is the store of both response caches and output journals. Its method Removed deletes this node's journal
-			// entries for the pipeline, in the background.
+	for _, role := range rn.allRoles() {
+		if _, has := s.Pipeline(role.key.Pipeline); !has && role.ctx.Err() == nil {
+			rn.Log.Info("role ends", "pipeline", role.key.Pipeline, "role", role.key.Role)
+			role.cancel(fmt.Errorf("pipeline %s was removed", role.key.Pipeline))
+			rn.checkpoints.dropPipeline(role.key.Pipeline)
+			// The field Answers is the store that holds response caches and output journals. Notify it that the pipeline was
+			// removed, so that it deletes this node's journal entries for the pipeline, in the background.
 			if rn.Answers != nil {
-				rn.Answers.Removed(rr.key.Pipeline)
+				rn.Answers.Removed(role.key.Pipeline)
 			}
 		}
 	}
 	rn.mu.Lock()
 	defer rn.mu.Unlock()
-	for key, rr := range rn.roles {
+	for key, role := range rn.roles {
 		if _, has := s.Pipeline(key.Pipeline); has {
 			continue
 		}
 		select {
-		case <-rr.exited:
+		case <-role.exited:
 			delete(rn.roles, key)
 			delete(rn.settings, key)
-		default: // Keep it: the next role that uses the same tap or sink must wait for it to exit.
+		// The role is still running. Keep it in rn.roles, where a new role with the same tap or sink finds it and waits for it
+		// to exit.
+		default:
 		}
 	}
-	// Forget this node's proposals to host shards of roles that can no longer have any here.
+	// A node offers to store the shards of the roles that it serves. Forget the offers that no longer apply, such as those
+	// for removed roles.
 	rn.pruneOffersLocked(s)
 	removed := func(key Key) bool {
 		p, _ := s.Pipeline(key.Pipeline)
@@ -46,5 +49,6 @@ func (rn *Runner) cleanUpRemoved(s *consensus.State) {
 		return !has
 	}
 	maps.DeleteFunc(rn.idleReasons, func(key Key, _ string) bool { return removed(key) })
+	// checkedVersions holds, for each role, the last version of its pipeline in which this node could build it.
 	maps.DeleteFunc(rn.checkedVersions, func(key Key, _ uint64) bool { return removed(key) })
 }

@@ -13,10 +13,10 @@ import (
 func TestRolesOfRemovedPipelinesAreDropped(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	rn := &Runner{roles: make(map[Key]*roleRunner), settings: make(map[Key]settingsHistory)}
+	rn := &Runner{roles: make(map[Key]*roleRunner), settings: make(map[Key]settingsSnapshots)}
 	for key, ended := range map[Key]bool{{"kept", "ended"}: true, {"removed", "ended"}: true, {"removed", "closing"}: false} {
 		rn.roles[key] = &roleRunner{key: key, ctx: ctx, exited: make(chan struct{})}
-		rn.settings[key] = settingsHistory{}
+		rn.settings[key] = settingsSnapshots{}
 		if ended {
 			close(rn.roles[key].exited)
 		}

@@ -16,15 +16,15 @@ import (
 
 // roleChanges describes how a new cluster state affects a running role.
 type roleChanges struct {
-	shardsMoved     bool  // the node owns a different set of the role's shards
-	nextRunStarted  bool  // the pipeline's schedule has started another run
-	rejection       error // why the node may not serve the role: other nodes took it first; nil if it may
-	undeliverable   bool  // the role has records that the new pipeline version cannot deliver
-	programErr      error // why the role cannot switch to a newly shipped program without a restart; nil if it need not restart
-	settingsChanged bool  // the role must restart to get the pipeline's settings
+	shardsMoved      bool  // the node owns a different set of the role's shards
+	nextRunStarted   bool  // the pipeline's schedule has started another run
+	rejection        error // set if the role runs on a fixed number of nodes, and other nodes have filled it
+	undeliverable    bool  // the role has records that the new pipeline version cannot deliver
+	programSwitchErr error // why the role cannot switch to a newly shipped program without a restart; nil if it need not restart
+	settingsChanged  bool  // the role's settings have changed in a way that requires a restart
 }
 
-// roleAction is what the runner does with a running role.
+// roleAction is what the runner does with a running role. The string values are only labels.
 type roleAction string
 
 const (
@@ -45,39 +45,40 @@ func decideRoleAction(c roleChanges) (roleAction, error) {
 		return restartWithWarning, errUndeliverable
 	case c.rejection != nil:
 		return stopRole, c.rejection
-	case c.programErr != nil, c.settingsChanged:
-		return restartWithWarning, cmp.Or(c.programErr, errSettingsChanged)
+	case c.programSwitchErr != nil, c.settingsChanged:
+		return restartWithWarning, cmp.Or(c.programSwitchErr, errSettingsChanged)
 	}
 	return keepRunning, nil
 }
 
-// errUndeliverable reports records that can never be delivered. The leader removes an edge once the pipeline's nodes
-// report that it is empty. It asks only those in the roster, so a node that was away may still have records on it.
+// errUndeliverable reports records that can never be delivered. When an edit removes an edge, the leader waits until
+// the nodes report that the edge is empty, and only then deletes it. But it asks only the nodes in the roster, so a
+// node that was out of the roster at the time may still have records for that edge.
 var errUndeliverable = errors.New("records are on an edge that was removed or changed, and the cluster did not know of them")
 
-// hasUndeliverable reports whether the cluster has already removed one of the closing edges. These are the edges that
-// take no new records but still hold some.
-func hasUndeliverable(closing []topology.Edge, p consensus.Pipeline) bool {
+// hasUndeliverable reports whether the cluster has already deleted one of closingEdges. These are edges that an edit has
+// removed or changed, and on which this node still has records.
+func hasUndeliverable(closingEdges []topology.Edge, p consensus.Pipeline) bool {
 	// p.Leaving has the edges that the cluster is still draining.
-	return slices.ContainsFunc(closing, func(e topology.Edge) bool { return !slices.Contains(p.Leaving.Edges, e) })
+	return slices.ContainsFunc(closingEdges, func(e topology.Edge) bool { return !slices.Contains(p.Leaving.Edges, e) })
 }
 
 // storageFacts is what a node knows about the state storage of a role that it has built.
 type storageFacts struct {
-	canShard   bool // the role can store its state in replicated shards
-	canSpool   bool // the role can store its state in local spool files
-	hasShards  bool // the Raft log lists shards for the role
-	hasSpool   bool // the Raft log says that the role started with spool files
-	hasOldNode bool // the cluster has a node whose release may not support shards
+	canShard        bool // the role can store its state in replicated shards
+	canSpool        bool // the role can store its state in local spool files
+	hasShards       bool // the Raft log lists shards for the role
+	hasSpool        bool // the Raft log says that the role started with spool files
+	hasPreShardNode bool // the cluster has a node whose release may not support shards
 }
 
 // storageKind is where a role stores its state.
 type storageKind string
 
 const (
-	// storageUnchanged means that there is nothing to choose: the role cannot use shards, or lacks the storage that the
-	// Raft log requires.
-	storageUnchanged storageKind = "no choice"
+	// storageNotChosen means that there is nothing to choose: the role cannot use shards, or cannot use the kind of storage
+	// with which it has started according to the Raft log.
+	storageNotChosen storageKind = "no choice"
 	storageSpool     storageKind = "spool"
 	storageShards    storageKind = "shards" // the node offers to host shards, and the leader decides where they are placed
 )
@@ -93,12 +94,12 @@ var (
 func decideStorage(f storageFacts) (storageKind, error) {
 	switch {
 	case !f.canShard && !f.hasShards:
-		return storageUnchanged, nil
+		return storageNotChosen, nil
 	case !f.canShard, f.hasSpool && !f.canSpool:
-		return storageUnchanged, errStorageMismatch
-	case f.hasSpool, f.hasOldNode && f.canSpool:
+		return storageNotChosen, errStorageMismatch
+	case f.hasSpool, f.hasPreShardNode && f.canSpool:
 		return storageSpool, nil
-	case f.hasOldNode:
+	case f.hasPreShardNode:
 		return storageShards, errOldRelease
 	case !f.hasShards:
 		return storageShards, errShardsUnplaced

@@ -21,7 +21,7 @@ func TestDecideRoleAction(t *testing.T) {
 		"others were first":           {roleChanges{rejection: taken}, stopRole, taken},
 		"it has missed a version":     {roleChanges{undeliverable: true}, restartWithWarning, errUndeliverable},
 		"its pipeline was made again": {roleChanges{undeliverable: true, rejection: taken}, restartWithWarning, errUndeliverable},
-		"another program is shipped":  {roleChanges{programErr: errProgramReplaced}, restartWithWarning, errProgramReplaced},
+		"another program is shipped":  {roleChanges{programSwitchErr: errProgramReplaced}, restartWithWarning, errProgramReplaced},
 		"it has other settings":       {roleChanges{settingsChanged: true}, restartWithWarning, errSettingsChanged},
 	} {
 		if got, why := decideRoleAction(c.changes); got != c.want || !errors.Is(why, c.cause) {
@@ -36,13 +36,13 @@ func TestDecideStorage(t *testing.T) {
 		want storageKind
 		why  error
 	}{
-		"a handler":                   {storageFacts{}, storageUnchanged, nil},
-		"spool files only":            {storageFacts{canSpool: true, hasSpool: true}, storageUnchanged, nil},
-		"the log has shards":          {storageFacts{canSpool: true, hasShards: true}, storageUnchanged, errStorageMismatch},
-		"a step where files were":     {storageFacts{canShard: true, hasSpool: true}, storageUnchanged, errStorageMismatch},
+		"a handler":                   {storageFacts{}, storageNotChosen, nil},
+		"spool files only":            {storageFacts{canSpool: true, hasSpool: true}, storageNotChosen, nil},
+		"the log has shards":          {storageFacts{canSpool: true, hasShards: true}, storageNotChosen, errStorageMismatch},
+		"a step where files were":     {storageFacts{canShard: true, hasSpool: true}, storageNotChosen, errStorageMismatch},
 		"it has begun with files":     {storageFacts{canShard: true, canSpool: true, hasSpool: true}, storageSpool, nil},
-		"a total beside older nodes":  {storageFacts{canShard: true, canSpool: true, hasOldNode: true}, storageSpool, nil},
-		"a step beside older nodes":   {storageFacts{canShard: true, hasOldNode: true}, storageShards, errOldRelease},
+		"a total beside older nodes":  {storageFacts{canShard: true, canSpool: true, hasPreShardNode: true}, storageSpool, nil},
+		"a step beside older nodes":   {storageFacts{canShard: true, hasPreShardNode: true}, storageShards, errOldRelease},
 		"the leader has yet to place": {storageFacts{canShard: true, canSpool: true}, storageShards, errShardsUnplaced},
 		"it is placed":                {storageFacts{canShard: true, canSpool: true, hasShards: true}, storageShards, nil},
 	} {

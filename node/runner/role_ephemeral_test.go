@@ -25,7 +25,7 @@ func TestEphemeralNodeDefersToPersistentNodes(t *testing.T) {
 	} {
 		r := topology.Role{Name: "sort", Kind: c.kind, Nodes: 1}
 		p := consensus.Pipeline{Pipeline: topology.Pipeline{Name: "p", Roles: []topology.Role{r}}, Claims: []consensus.Claim{{Role: "sort", Holder: c.holder}}}
-		err := deferToPersistentNodes(&consensus.State{Roster: []topology.Node{c.self, c.other}}, p, r, c.self)
+		err := checkEphemeralMayClaim(&consensus.State{Roster: []topology.Node{c.self, c.other}}, p, r, c.self)
 		if (err != nil) != c.yields || err != nil && idlereason.IsPermanent(err.Error()) {
 			t.Errorf("%s: got %v, want it to yield: %v", name, err, c.yields)
 		}

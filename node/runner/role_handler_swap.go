@@ -16,7 +16,7 @@ type swappableHandler struct {
 	mu       sync.Mutex        // protects the fields below
 	versions []*handlerVersion // oldest first; the last one receives new batches
 
-	pastCalls responsecache.Calls // counts of the program or endpoint calls that exited versions have made
+	pastCalls responsecache.Calls // the calls to programs or endpoints that were made by handlers no longer in versions
 }
 
 // handlerVersion is one of the successive handlers of a swappableHandler.
@@ -59,15 +59,15 @@ func (sw *swappableHandler) Handle(ctx context.Context, b *stream.Batch) error {
 	return v.Handle(ctx, b)
 }
 
-// Run runs the handlers one after another. A long-running program therefore starts only after its previous version has
-// exited, which may hold a lock or a port.
+// Run runs the handlers one after another, oldest first. A long-running program therefore starts only after its
+// previous version has exited. That matters because the previous version may hold a file lock or a TCP port.
 func (sw *swappableHandler) Run(ctx context.Context) error {
 	for {
 		v := sw.oldestHandler()
 		runCtx, stop := context.WithCancelCause(ctx)
 		var group sync.WaitGroup
 		if h, ok := v.Handler.(stream.HandlerRunner); ok {
-			group.Go(func() { _ = h.Run(runCtx) }) // runs until stop, and only returns its cause
+			group.Go(func() { _ = h.Run(runCtx) }) // runs until stop is called; its error only repeats the cause of that
 		}
 		select {
 		case <-v.drained:
@@ -92,7 +92,7 @@ func (sw *swappableHandler) oldestHandler() *handlerVersion {
 	return sw.versions[0]
 }
 
-// NumberedPorts forwards to the running handler, if that is a portNumberer.
+// NumberedPorts forwards to the running handler. It returns nil unless that handler is a portNumberer.
 func (sw *swappableHandler) NumberedPorts() []string {
 	if h, ok := sw.oldestHandler().Handler.(portNumberer); ok {
 		return h.NumberedPorts()
@@ -100,8 +100,9 @@ func (sw *swappableHandler) NumberedPorts() []string {
 	return nil
 }
 
-// portNumberer is a handler whose outputs are numbered port by port, in the order of the returned ports, instead of in the
-// order of emission. The number of an output is part of its record ID.
+// A portNumberer is a handler that changes how the outputs of a record are numbered. An output's number is part of its
+// record ID, and normally follows the order of emission. The outputs of a portNumberer are instead numbered as if it had
+// emitted all those for the first port in NumberedPorts, then all those for the second, and so on.
 type portNumberer interface{ NumberedPorts() []string }
 
 // Waits returns why the running handler cannot work at present, or "". It implements stream.HandlerWaiter.
@@ -112,7 +113,8 @@ func (sw *swappableHandler) Waits() string {
 	return ""
 }
 
-// ErrLost returns how many stderr lines the running program could not emit. It implements stream.StderrCounter.
+// ErrLost returns how many lines of the running program's stderr were dropped instead of being emitted as records. It
+// implements stream.StderrCounter.
 func (sw *swappableHandler) ErrLost() uint64 {
 	if h, ok := sw.oldestHandler().Handler.(stream.StderrCounter); ok {
 		return h.ErrLost()
@@ -120,7 +122,8 @@ func (sw *swappableHandler) ErrLost() uint64 {
 	return 0
 }
 
-// Missing returns how often input lines have lacked each field path. It implements fieldpath.MissingCounter.
+// Missing returns, for each JSON field that the running handler looks up, how many input lines have lacked it. It
+// implements fieldpath.MissingCounter.
 func (sw *swappableHandler) Missing() []fieldpath.Count {
 	if h, ok := sw.oldestHandler().Handler.(fieldpath.MissingCounter); ok {
 		return h.Missing()
@@ -136,5 +139,6 @@ func (sw *swappableHandler) Interpreted() []string {
 	return nil
 }
 
-// BlockMax returns the block size limit in bytes, which is the same for all versions.
+// BlockMax returns the size in bytes of the largest block that the handler accepts, or 0 if the setting "record-max"
+// applies. The size is the same for all versions.
 func (sw *swappableHandler) BlockMax() int { return maxBlockBytes(sw.oldestHandler().Handler) }

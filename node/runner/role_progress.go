@@ -7,8 +7,8 @@ import (
 )
 
 // isBusy reports whether the role has unacked records on its links, or is a tap that is still reading. Lossy edges do
-// not count, and a stopped role is never busy. Drain, Halt and status reports use this and the other checks in this
-// file to tell whether a role has work left.
+// not count, and a stopped role is never busy. This and the other checks in this file tell whether a role has work left,
+// for status reports and for a node that is draining or halting.
 func (rr *roleRunner) isBusy() bool {
 	if rr.outlet == nil || rr.ctx.Err() != nil {
 		return false
@@ -17,8 +17,9 @@ func (rr *roleRunner) isBusy() bool {
 	if slices.ContainsFunc(edges, func(e stream.EdgeStats) bool { return e.Inflight > 0 && !e.Lossy }) {
 		return true
 	}
-	// A source may be holding one record while it waits for a link. The node may leave without delivering that record, if
-	// the tap can read it again. A tap whose capabilities (caps) include ReadsOnce cannot.
+	// The source that reads a partition may have read one record that it cannot send, because the edge has no link. A node
+	// that is shutting down need not wait for that record, provided that the tap can read it again later. That is impossible
+	// if the tap's capabilities (caps) say that its input can be read only once.
 	mayDropWaitingRecord := !rr.caps.ReadsOnce && slices.ContainsFunc(edges, isDisconnected)
 	rr.mu.Lock()
 	defer rr.mu.Unlock()
@@ -27,7 +28,7 @@ func (rr *roleRunner) isBusy() bool {
 			return false
 		}
 		st := p.run.source.Stats()
-		// A source counts as busy unless its only unacked record is such a waiting record.
+		// A source that is still running counts as busy, unless it has exactly one unacked record and that record may be dropped.
 		return st.Read-st.Acked != 1 || !mayDropWaitingRecord
 	})
 }
@@ -57,14 +58,16 @@ func (rr *roleRunner) finishedRecords() (n uint64) {
 	return n
 }
 
-// isInputDone reports whether every partition that this node can see has been read to its end, by any node, and acked.
+// isInputDone reports whether every partition that the tap has listed on this node has been read to its end, by any node,
+// and acked.
 func (rr *roleRunner) isInputDone() bool {
 	rr.mu.Lock()
 	defer rr.mu.Unlock()
-	if rr.awaitsPartitionsLocked() { // The tap has no partitions left, but may get new ones.
+	if rr.awaitsPartitionsLocked() { // The tap has no partitions at present, but may get new ones.
 		return false
 	}
-	// hasListed is set once the tap has listed its partitions. Only a role with state can have pending output.
+	// hasListed is set once the tap has listed its partitions. The output of a role with state is read in partitions too.
+	// Such a partition is not done while the role holds lines that it has not passed on (hasPendingOutput).
 	return rr.hasListed && !slices.ContainsFunc(rr.partitions, func(p *tapPartition) bool { return !p.done || rr.hasPendingOutput(p.name) })
 }
 
@@ -72,6 +75,7 @@ func (rr *roleRunner) isInputDone() bool {
 func (rr *roleRunner) hasStoppedReading() bool {
 	rr.mu.Lock()
 	defer rr.mu.Unlock()
+	// readCtx is cancelled when the node starts to drain. Until then, the tap would read any partition that appears.
 	if rr.awaitsPartitionsLocked() && rr.readCtx.Err() == nil {
 		return false
 	}

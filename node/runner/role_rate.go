@@ -6,12 +6,12 @@ import (
 	"weir/topology"
 )
 
-// updateRateLimits sets the rate limit of each local role of a pipeline. A role's configured rate applies to the
-// cluster as a whole, so each of its nodes gets an equal share.
+// updateRateLimits sets the rate limit of each role of a pipeline that runs on this node. The "rate" in the pipeline file
+// is a limit for all nodes of the role together, so each of them gets an equal share.
 func (rn *Runner) updateRateLimits(s *consensus.State, p topology.Pipeline) {
-	for _, rr := range rn.allRoles() {
-		if rr.key.Pipeline == p.Name && rr.cfg.Rate.PerSecond > 0 {
-			rr.inlet.SetRate(ratePerNode(rr.cfg.Rate, p, rr.key.Role, s.Roster))
+	for _, role := range rn.allRoles() {
+		if role.key.Pipeline == p.Name && role.cfg.Rate.PerSecond > 0 {
+			role.inlet.SetRate(ratePerNode(role.cfg.Rate, p, role.key.Role, s.Roster))
 		}
 	}
 }

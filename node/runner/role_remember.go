@@ -8,7 +8,8 @@ import (
 	"weir/internal/responsecache"
 )
 
-// errNoCacheNode explains why a role with `remember` cannot start: no node can store its response cache.
+// errNoCacheNode explains why a role with `remember` cannot start. Its response cache needs at least one node with a data
+// directory, and no node may run a release that lacks the cache.
 var errNoCacheNode = errors.New("it has remember, which needs a node with --data-dir, and none of an older release")
 
 // attachResponseCache gives the handler of a role with `remember` access to its response cache, which lets it reuse the
@@ -18,8 +19,9 @@ func (env *nodeEnv) attachResponseCache(key Key, cfg Role) error {
 	if !ok || !cfg.Remembers {
 		return nil
 	}
-	// env.Answers is the node's store of response caches, and its Memory method opens the cache of one role. The
-	// fingerprint is a hash of everything that determines the role's outputs.
+	// The handler opens its cache by calling open with a fingerprint, a hash of everything besides the input line that
+	// determines a response. env.Answers is the store of all response caches. Its method Memory returns the cache of one
+	// role, or nil if no node can store it.
 	open := func(fingerprint [16]byte, maxAge time.Duration) responsecache.Memory {
 		return env.Answers.Memory(key.Pipeline, key.Role, fingerprint, maxAge)
 	}
@@ -31,8 +33,8 @@ func (env *nodeEnv) attachResponseCache(key Key, cfg Role) error {
 	return nil
 }
 
-// ForgetAnswers deletes the cached responses of a role, and those stored under the given role fingerprints. If the
-// store is unavailable, it waits.
+// ForgetAnswers deletes the cached responses of a role. It also deletes those stored under the given fingerprints, which
+// the role may have used while it had another name. If the store is unavailable, it waits.
 func (rn *Runner) ForgetAnswers(ctx context.Context, key Key, fingerprints ...[16]byte) error {
 	return rn.Answers.Forget(ctx, key.Pipeline, key.Role, fingerprints...)
 }

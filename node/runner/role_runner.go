@@ -25,9 +25,9 @@ import (
 // routeInputs is what the routes of a role depend on. A route says how an outgoing edge distributes records, such as
 // which node owns each slot. The routes are recomputed only when these inputs change.
 type routeInputs struct {
-	epoch    uint64
-	claims   int  // the number of claims in the pipeline
-	canEject bool // whether unhealthy nodes may be ejected from roles
+	epoch     uint64
+	numClaims int  // the number of claims, which matters because claims decide the nodes of a whole-input role
+	canEject  bool // whether unhealthy nodes may be ejected from roles
 }
 
 // roleRunner is one incarnation of a role on this node. It connects the role's tap, handler or sink to the data path:
@@ -37,15 +37,17 @@ type routeInputs struct {
 // When a role restarts, Runner replaces its roleRunner with a new one.
 type roleRunner struct {
 	*nodeEnv
-	key      Key
-	cfg      Role
-	caps     connector.TapCapabilities // capabilities of cfg.Tap
-	shipment *shipment                 // for a shipped role, the fetched files of its newest handler; used only by Runner.Run
-	outlet   *stream.Outlet            // nil for a sink
-	inlet    *stream.Inlet             // nil for a tap
-	input    state.Input               // stores the incoming records of a sink or a role with state; otherwise nil
-	state    state.Role                // nil unless the role has state
-	lag      *lagMeter                 // nil unless the role has a tap that can measure its lag
+	key  Key
+	cfg  Role
+	caps connector.TapCapabilities // the capabilities of cfg.Tap: its optional methods and properties
+	// shipment holds the files that were fetched for a shipped role. If the handler has been replaced while the role ran,
+	// they are those of the newest one. Used only by Runner.Run.
+	shipment *shipment
+	outlet   *stream.Outlet // nil for a sink
+	inlet    *stream.Inlet  // nil for a tap
+	input    state.Input    // stores the incoming records of a sink or a role with state; otherwise nil
+	state    state.Role     // nil unless the role has state
+	lag      *lagMeter      // nil unless the role has a tap that can measure its lag
 
 	// shardsChanged reports whether the Raft log assigns this node other shards than the role started with.
 	shardsChanged func(consensus.Pipeline) bool
@@ -63,36 +65,42 @@ type roleRunner struct {
 
 	failedLines atomic.Uint64 // lines in the dead letters that the role has stored
 
-	createdIndex   uint64      // log index at which the pipeline was created
-	scheduledRunID uint64      // identifies the scheduled run; 0 without a schedule
-	recoveryIndex  uint64      // first log index after the last cluster recovery (State.Began) when the role started
+	createdIndex   uint64 // log index at which the pipeline was created
+	scheduledRunID uint64 // for a pipeline that runs on a schedule, changes with each run; otherwise 0
+	// recoveryIndex is the first log index after the latest recovery of the cluster, or 0 if there was none. It is copied
+	// from State.Began when the role starts.
+	recoveryIndex  uint64
 	appliedVersion uint64      // the pipeline version whose edges the outlet has; used only by Runner.Run
 	appliedRoutes  routeInputs // the inputs of the outlet's routes; used only by Runner.Run
 
 	startedAt time.Time
 	resumed   bool // the pipeline had already acked input at startedAt
 
-	deps  startupDeps    // what the role derived from its pipeline at its start; used only by Runner.Run
-	calls slowCallConfig // settings for a slow role
-	halt  haltState      // whether a slow role has stopped starting new calls
+	deps      startupDeps    // what the role derived from its pipeline at its start; used only by Runner.Run
+	slowCalls slowCallConfig // settings for a slow role
+	halt      haltState      // whether a slow role has stopped starting new calls
 
 	// mu protects the fields below.
-	mu              sync.Mutex
-	inboundCtx      context.Context // lifetime of the incoming links
-	cancelInbound   context.CancelFunc
-	partitions      []*tapPartition    // only for a role with a tap
-	hasListed       bool               // the tap has listed its partitions
-	retiredStats    stream.SourceStats // totals of the partitions that were dropped
-	paused          bool
-	prevRunFinished *bool  // whether the previous run had finished; nil until an up-to-date state is seen
-	leaseExpired    bool   // no leader is reachable, so another node may have taken over this node's partitions
-	readFailed      bool   // a partition cannot be read
-	claimRejection  string // why the log accepts no claim, or ""
-	blockedReason   string // why the first record of a partition is held back, or ""
+	mu            sync.Mutex
+	inboundCtx    context.Context // lifetime of the incoming links
+	cancelInbound context.CancelFunc
+	partitions    []*tapPartition    // only for a role with a tap
+	hasListed     bool               // the tap has listed its partitions
+	retiredStats  stream.SourceStats // totals of the partitions that have been removed from partitions
+	paused        bool
+	// prevRunFinished says whether the tap had read all its input in an earlier run. It is nil until the node has seen an
+	// up-to-date cluster state.
+	prevRunFinished *bool
+	// leaseExpired is set when the node has not heard from a leader for so long that it cannot rely on its claims. Another
+	// node may have taken over its partitions.
+	leaseExpired   bool
+	readFailed     bool   // a partition cannot be read
+	claimRejection string // why the Raft log rejects this node's claims of partitions, or ""
+	blockedReason  string // why the tap cannot send its first record yet, such as a missing leader, or ""
 }
 
-// maxBlockBytes returns the size of the largest block that a handler accepts regardless of record-max, or 0 if
-// record-max applies.
+// maxBlockBytes returns the size of the largest block that a handler accepts regardless of "record-max", the pipeline's
+// limit on the size of a record. It returns 0 if that limit applies.
 func maxBlockBytes(h stream.Handler) int {
 	if limiter, ok := h.(interface{ BlockMax() int }); ok {
 		return limiter.BlockMax()
@@ -106,7 +114,8 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *consensus.State, p cons
 	rr := &roleRunner{nodeEnv: env, key: Key{p.Name, r.Name}, cfg: cfg, createdIndex: p.Created, exited: make(chan struct{}), ready: make(chan struct{})}
 	rr.scheduledRunID = p.Round()
 	rr.startedAt = time.Now()
-	// A pipeline whose taps read on a schedule never counts as resumed.
+	// A claim with Next > 0 has a checkpoint, so some input was acked. A pipeline whose taps read on a schedule never counts
+	// as resumed.
 	rr.resumed = !p.Schedule.Reads() && slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool { return c.Next > 0 })
 	rr.recoveryIndex = s.Began
 	rr.openState(p, r)
@@ -114,8 +123,8 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *consensus.State, p cons
 	caps := connector.TapCapabilitiesOf(cfg.Tap)
 	rr.caps = caps
 	if caps.ReadsOnce {
-		// The tap cannot reread its input, so a drain that times out loses records. Raise the drain timeout (Patience) to at
-		// least DrainLost, and add the time that records may spend waiting for retries (Pauses).
+		// The tap cannot reread its input, so a drain that times out loses records. Raise Patience, the drain timeout, to at
+		// least DrainLost, the longer default for such taps. Add Pauses, the time that a record may spend waiting for retries.
 		rr.cfg.Patience = max(cfg.Patience, DrainLost) + cfg.Pauses
 	}
 	if caps.Lags != nil {
@@ -125,16 +134,14 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *consensus.State, p cons
 	rr.readCtx, rr.stopReading = context.WithCancel(rr.ctx)
 	rr.resetInboundLinks()
 	if cfg.Sink == nil || cfg.Tap != nil {
-		// Some of the field names need explaining:
-		//   - Slack extends timeouts while this process is starved of CPU.
-		//   - Twin is the role name that goes into the IDs of outputs.
-		//   - Share is the outlet's memory limit.
-		//   - Stamp records in a job's headers that the job has passed this role.
-		//   - Awaited means that a client waits for each ack, so buffering sinks must not delay it.
+		// The outlet derives the IDs of outputs from the name in Twin. That is the role's own name, except that interchangeable
+		// roles after "send: split" use a common one, so that an output has the same ID whichever of them produces it.
 		rr.outlet = stream.NewOutlet(stream.OutletConfig{
-			Slack:    env.Slack,
+			Slack:    env.Slack, // extends timeouts while this process is starved of CPU
 			Pipeline: p.Name, Role: r.Name, Twin: sendsplit.CanonicalRole(p.Pipeline, r.Name), Budget: env.Budget,
-			Share: rr.memoryShare(), RecordMax: p.RecordMax, BlockMax: caps.BlockMax, Hooks: env.Hooks, Stamp: env.jobStampFunc(p, r.Name),
+			// Share is the outlet's memory limit. Stamp adds a header to a job's records, which says that it has passed this role.
+			Share: rr.memoryShare(), RecordMax: p.RecordMax, BlockMax: caps.BlockMax, Hooks: env.Hooks, Stamp: env.jobHeaderFunc(p, r.Name),
+			// Awaited means that a client waits for each ack, as for a job, so sinks must not delay acks by buffering.
 			Awaited: caps.Awaited || r.Jobs != nil, Fail: rr.failPipeline, OnHealth: env.healthCallback(p.Name),
 		})
 	}
@@ -142,8 +149,8 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *consensus.State, p cons
 		rr.applyPipeline(s, p, r)
 		return rr
 	}
-	// Claim looks up the newest fencing token of a source, Dead stores a dead letter, and Linger is how long a sink waits
-	// for a batch to grow.
+	// The inlet calls Claim to look up the newest fencing token of a source, and Dead to store a dead letter. Linger is how
+	// long a sink waits for a batch to grow.
 	in := stream.InletConfig{
 		Role: r.Name, Handler: env.wrapJobHandler(p, r.Name, cfg.Handler), Capacity: cfg.Capacity, HandlerLoops: cfg.HandlerLoops, Procs: cfg.Procs,
 		Outlet: rr.outlet, Attempts: cfg.Attempts, Backoff: cfg.Backoff.OrDefault(), Deadline: cfg.Deadline, Claim: env.claimNumber, Gather: cfg.Gather,
@@ -161,9 +168,9 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *consensus.State, p cons
 	}
 	in.BatchRecords, in.BatchBytes = batchLimits(p, r, cfg)
 	rr.inlet = stream.NewInlet(in)
-	rr.calls.fingerprint = cfg.Version // identifies the handler whose outputs are stored for reuse
+	rr.slowCalls.fingerprint = cfg.Version // identifies the handler, so that only its own stored outputs are reused
 	rr.loadDeadLetters(p)
-	rr.inlet.SetRate(cfg.Rate) // until updateRateLimits sets this node's share
+	rr.inlet.SetRate(cfg.Rate) // the entire rate limit at first; updateRateLimits later divides it among the nodes
 	rr.applyPipeline(s, p, r)
 	return rr
 }
@@ -177,7 +184,7 @@ func (rr *roleRunner) loadDeadLetters(p consensus.Pipeline) {
 	}
 	// DeadBefore returns the role's dead letters from before the restart.
 	for _, l := range rr.DeadBefore(p.Name, rr.key.Role) {
-		rr.inlet.Remember(l)
+		rr.inlet.Remember(l) // If the record arrives again, it stays a dead letter.
 	}
 }
 
@@ -196,26 +203,30 @@ func (rr *roleRunner) applyPipeline(s *consensus.State, p consensus.Pipeline, r 
 		rr.appliedRoutes = routes
 	}
 	if rr.outlet != nil && rr.appliedVersion != p.Version {
-		// Replace the outlet's edges by those that still accept records.
+		// Give the outlet the edges that still accept new records. Whole returns the pipeline including the edges that are
+		// draining, and Closed is true for those that accept none.
 		open := slices.DeleteFunc(p.Whole().Graph.Out(r.Name), p.Closed)
-		if !rr.outlet.Revise(open, r.Send) {
+		if !rr.outlet.Revise(open, r.Send) { // fails if an edge in use would change its key, or whether it is lossy
 			return false
 		}
 		rr.appliedVersion = p.Version
 	}
-	if p.Leaves(r.Name) || r.Kind == topology.KindTap && p.BetweenRuns() { // Leaves: the role is being removed
+	// Stop reading if the role is being removed (Leaves), or if it is a tap that must wait for the next scheduled run.
+	if p.Leaves(r.Name) || r.Kind == topology.KindTap && p.BetweenRuns() {
 		rr.stopReading()
 	}
 	if rr.input != nil {
 		// Downstream of a lossy edge, records may arrive after their source records were acked. Have the input accept them.
 		rr.input.TakeLate(p.Whole().BehindLossy(r.Name))
 	}
-	rr.setPaused(p.Pauses(r))
+	rr.setPaused(p.Pauses(r)) // Pauses reports whether the user has paused the role.
 	rr.configureSlowCalls()
 	if rr.outlet == nil {
 		return true
 	}
-	if rr.caps.ReadsOnce || rr.state != nil { // A restart may not bring these records back, so move them off removed edges.
+	// Closing returns the removed edges that still hold records. A tap that cannot reread its input, or a role with state,
+	// may be unable to produce those records again after a restart, so move them to an open edge.
+	if rr.caps.ReadsOnce || rr.state != nil {
 		for _, e := range rr.outlet.Closing() {
 			if !slices.Contains(p.Leaving.Edges, e) { // The cluster no longer drains this edge.
 				rr.outlet.Redirect(e)
@@ -260,7 +271,8 @@ func (rr *roleRunner) memoryShare() int64 {
 		return 0
 	}
 	shares := len(rr.Roles)
-	// Roles come from the log if the node runs shell commands from it (Exec), or if one node (Home) runs all of a pipeline.
+	// Roles come from the log if the node is allowed to run shell commands from it (Exec is set). They also do if the
+	// pipeline calls HTTP workers that register themselves, in which case its Home node runs all its roles.
 	if p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline); rr.Exec != nil || p.Home != "" {
 		shares += expectedDynamicRoles
 	}
@@ -313,6 +325,8 @@ func (rr *roleRunner) runInlet() error {
 	}
 	close(rr.ready)
 	if rr.input != nil {
+		// After a recovery of the cluster, a shard must deliver its stored output and start a new generation before it accepts
+		// input. Otherwise new output could reuse the IDs of output that was lost.
 		if err := rr.awaitNewGenerations(); err != nil {
 			return err
 		}

@@ -11,20 +11,22 @@ import (
 // said to adopt them. This file decides when a role must restart because weir apply has changed either those settings,
 // or something else that the role derived from the pipeline when it started: its startup dependencies.
 
-// ProgramBehind marks an outdated role in a node's report. The report normally has a hash of what each role runs, and has
-// this value instead if the role still runs with the settings of an earlier pipeline version.
+// ProgramBehind marks an outdated role in a node's status report. For each role, the report normally has a "program
+// hash", a hash of what the role runs. It has this value instead if the role still runs with the settings of an earlier
+// pipeline version.
 const ProgramBehind = "behind"
 
 // errSettingsChanged is the cancellation cause of a role that restarts to pick up new settings.
 var errSettingsChanged = errors.New("the pipeline has other settings for it")
 
-// settingsHistory lets the runner detect that the settings of a running role have changed.
-type settingsHistory struct {
+// settingsSnapshots lets the runner detect that the settings of a running role have changed.
+type settingsSnapshots struct {
 	atStart, latest topology.Role // the role's definition when it started, and in the last state that was checked
 }
 
 // adoptFunc returns the function that rebuilds a role with the pipeline's settings (Role.Adopt). It returns nil if the
-// role has none or is not configured on this node, or if one node (Pipeline.Home) runs the entire pipeline.
+// role has no such function or is not configured on this node. It also returns nil for a pipeline with a Home, which is
+// a single node that runs all its roles.
 func (rn *Runner) adoptFunc(p consensus.Pipeline, r topology.Role) func(topology.Pipeline, topology.Role) (Role, error) {
 	if i := rn.configuredIndex(p, r); i >= 0 && p.Home == "" {
 		return rn.Roles[i].Adopt
@@ -32,22 +34,24 @@ func (rn *Runner) adoptFunc(p consensus.Pipeline, r topology.Role) func(topology
 	return nil
 }
 
-// needsNewSettings reports whether a running role must restart to pick up new settings. After a restart, upstream roles
-// resend what it had not acked.
+// needsNewSettings reports whether a running role must restart to pick up new settings, and remembers r so that each
+// change is checked only once. After a restart, upstream roles resend what the role had not acked.
 //
 // Only a role with a Handler restarts for this reason. Taps, sinks and whole-input roles keep their settings until
-// their node restarts, unless startupDepsChanged applies. So does a role whose program is incompatible with the new
-// settings, which allows its nodes to be replaced one at a time.
+// their node restarts, unless startupDepsChanged applies. If the new settings are incompatible with the program that
+// the role has on this node, the role keeps running with the old ones, so that its nodes can be replaced one at a time.
 func (rn *Runner) needsNewSettings(rr *roleRunner, p consensus.Pipeline, r topology.Role) bool {
 	rn.mu.Lock()
-	history, tracked := rn.settings[rr.key]
+	snapshots, tracked := rn.settings[rr.key]
 	if tracked {
-		rn.settings[rr.key] = settingsHistory{history.atStart, r}
+		rn.settings[rr.key] = settingsSnapshots{snapshots.atStart, r}
 	}
 	rn.mu.Unlock()
-	if !tracked || rr.cfg.Handler == nil || r.Settings == nil || r.SameSettings(history.latest) || r.SameSettings(history.atStart) {
+	if !tracked || rr.cfg.Handler == nil || r.Settings == nil || r.SameSettings(snapshots.latest) || r.SameSettings(snapshots.atStart) {
 		return false
 	}
+	// Rebuild the role only to find out whether that works. p.Whole is the pipeline's definition, including any removed
+	// roles and edges that are still draining.
 	cfg, err := rn.adoptFunc(p, r)(p.Whole(), r)
 	if err == nil {
 		err = rn.checkCompatible(rr.key, r, cfg)
@@ -61,26 +65,29 @@ func (rn *Runner) needsNewSettings(rr *roleRunner, p consensus.Pipeline, r topol
 // startupDeps records what a role derived from its pipeline when it started, and the pipeline version against which
 // that was last checked.
 type startupDeps struct {
-	summary     string // a summary of the derived values, as computed by the role's function Premises
+	summary     string // the derived values as a string, which the role's function Premises computes
 	version     uint64
-	storedPlan  string // Pipeline.Basis: what the pipeline's positions, state and output depend on
+	storedPlan  string // Pipeline.Basis, a description of the settings that the positions, state and output depend on
 	wasDraining bool   // parts of earlier pipeline versions were still draining
 }
 
 // startupDepsChanged reports whether a role must restart because what it derives from the pipeline differs from what it
-// derived at its start. It reports false until the edges of earlier versions have drained, because resent records would
-// take the new edges as well.
+// derived at its start. It notes in rr.deps which version it has checked.
+//
+// The result is false until the edges of earlier versions have drained. A restart causes unacked records to be sent
+// again, and a record that is still on an old edge would then travel along the new edges as well.
 func (rn *Runner) startupDepsChanged(rr *roleRunner, p consensus.Pipeline, r topology.Role) bool {
 	prev := rr.deps
-	// Ends reports that some part of the pipeline is draining.
+	// p.Ends reports whether some part of the pipeline is draining.
 	if rr.cfg.Premises == nil || p.Ends() || prev.version == p.Version && prev.storedPlan == p.Basis && !prev.wasDraining {
 		return false
 	}
 	rr.deps = startupDeps{summary: prev.summary, version: p.Version, storedPlan: p.Basis}
-	if rr.cfg.Premises(p.Whole()) == prev.summary { // Whole includes the parts of earlier versions that are still draining.
+	if rr.cfg.Premises(p.Whole()) == prev.summary {
 		return false
 	}
-	// Do not restart a role that could not adopt the new settings. A role that was shipped with the pipeline adopts none.
+	// Do not restart a role that could not adopt the new settings. That cannot happen to a shipped role, because the node
+	// builds such a role from its definition in the Raft log, and does not adopt anything.
 	if adopt := rn.adoptFunc(p, r); adopt != nil && !rn.usesShippedRole(p, r) {
 		if _, err := adopt(p.Whole(), r); err != nil {
 			rn.Log.Warn("role keeps its earlier settings until its node starts again", "pipeline", p.Name, "role", r.Name, "why", err)
@@ -95,14 +102,14 @@ func (rn *Runner) startupDepsChanged(rr *roleRunner, p consensus.Pipeline, r top
 func (rn *Runner) addAdoptedPrograms(programs map[string]string) {
 	rn.mu.Lock()
 	defer rn.mu.Unlock()
-	for key, history := range rn.settings {
+	for key, snapshots := range rn.settings {
 		rr := rn.roles[key]
 		switch name := key.Pipeline + "/" + key.Role; {
 		case rr.ctx.Err() != nil:
-		case history.atStart.Settings != nil && history.latest.Settings != nil && !history.atStart.SameSettings(history.latest):
+		case snapshots.atStart.Settings != nil && snapshots.latest.Settings != nil && !snapshots.atStart.SameSettings(snapshots.latest):
 			programs[name] = ProgramBehind
 		default:
-			programs[name] = rr.cfg.Program
+			programs[name] = rr.cfg.Program // the role's program hash
 		}
 	}
 }

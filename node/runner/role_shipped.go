@@ -19,15 +19,16 @@ import (
 )
 
 // A shipped role is one whose definition (its Spec) is in the Raft log, and whose files a node fetches from the cluster
-// through Config.Receive. The node therefore needs no pipeline file of its own. This file fetches such roles in the
-// background, and switches a running role over when a new version is shipped.
+// by calling Config.Receive. The node therefore needs no pipeline file of its own. This file fetches such roles in the
+// background, and switches a running role over when a new version is shipped. Each version is tracked by a shipment.
 //
 // Except for Digests, only the goroutine of Runner.Run calls the Runner methods in this file.
 
 // A node that cannot start a shipped role retries with this backoff, because someone may install what is missing.
 const minFetchRetryDelay, maxFetchRetryDelay = 500 * time.Millisecond, 10 * time.Second
 
-// Maker is a factory that builds a role of a pipeline.
+// Maker is a factory for roles. It turns a topology.Role, the description in the Raft log, into a Role, which has the
+// handler, tap or sink that this node runs.
 type Maker = func(topology.Pipeline, topology.Role) (Role, error)
 
 var (
@@ -51,15 +52,15 @@ type shipment struct {
 
 // fetchResult is what Config.Receive returned.
 type fetchResult struct {
-	maker   Maker
-	release func()
-	err     error
+	maker        Maker  // builds the role from the fetched files
+	releaseFiles func() // allows the files to be deleted
+	err          error
 }
 
 // unref drops one reference. The last one releases the files.
 func (sh *shipment) unref() {
 	if sh.refs.Add(-1) == 0 && sh.result.Load() != nil && sh.result.Load().err == nil {
-		sh.result.Load().release()
+		sh.result.Load().releaseFiles()
 	}
 }
 
@@ -76,8 +77,8 @@ func (sh *shipment) build(p topology.Pipeline, r topology.Role) (Role, error) {
 }
 
 // makeSwappable wraps the handler of a shipped role in a swappableHandler, so that a later version can replace it while
-// the role runs. The channel replaced is closed once that has happened and the handler's files are no longer needed.
-// makeSwappable leaves cfg unchanged if sh is nil or the role has no handler.
+// the role runs. The returned channel is closed when this handler has been replaced and has exited, so that its files are
+// no longer needed. makeSwappable leaves cfg unchanged if sh is nil or the role has no handler.
 func (sh *shipment) makeSwappable(cfg Role) (_ Role, replaced <-chan struct{}) {
 	if sh != nil && cfg.Handler != nil {
 		sw := new(swappableHandler)
@@ -96,6 +97,7 @@ func (rn *Runner) usesShippedRole(p consensus.Pipeline, r topology.Role) bool {
 // ensureShipment returns the shipment for the current version of a role, and starts fetching it if it is new. It
 // returns nil if the role is not shipped to this node.
 func (rn *Runner) ensureShipment(ctx context.Context, p consensus.Pipeline, r topology.Role) *shipment {
+	// r.Records is the role's framing: whether its records are lines or blocks.
 	key, wanted := Key{p.Name, r.Name}, shipmentID{p.Created, r.Spec, p.BundleOf(r), r.Records}
 	if sh := rn.shipments[key]; sh != nil && sh.shipmentID == wanted && rn.usesShippedRole(p, r) {
 		return sh
@@ -123,6 +125,8 @@ func (rn *Runner) ensureShipment(ctx context.Context, p consensus.Pipeline, r to
 			}
 			sh.result.Store(&fetchResult{maker, release, err})
 			wait.Notify(rn.reconcileDue)
+			// Other nodes take over the work of a node that cannot start the role. A whole-input role is exempt, because it stays on
+			// the nodes that first claimed it.
 			if r.Kind != topology.KindWhole {
 				rn.proposeCanStart(ctx, key, err == nil)
 			}
@@ -138,7 +142,7 @@ func (rn *Runner) ensureShipment(ctx context.Context, p consensus.Pipeline, r to
 // proposeCanStart records in the log whether this node can start a role. It returns when the cluster state agrees, or
 // ctx is done.
 func (env *nodeEnv) proposeCanStart(ctx context.Context, key Key, canStart bool) {
-	// The command consensus.Unfit adds this node to p.Unfit, the nodes that cannot start a shipped role, or removes it.
+	// p.Unfit lists the nodes that cannot start a shipped role. The command of the same name adds this node, or removes it.
 	_ = env.Consensus.ProposeUntil(ctx, consensus.Unfit(key.Pipeline, key.Role, env.Self.ID, !canStart), func(s *consensus.State) bool {
 		p, exists := s.Pipeline(key.Pipeline)
 		return !exists || slices.Contains(p.Unfit, topology.Unfit{Role: key.Role, Node: env.Self.ID}) != canStart
@@ -149,7 +153,8 @@ func (env *nodeEnv) proposeCanStart(ctx context.Context, key Key, canStart bool)
 // returns the reason, and upstream roles then resend what the role had not acked.
 //
 // The role keeps running while the new files are being fetched, and usually afterwards too (see tryHotSwap). A
-// whole-input role never restarts here, because it has acked its input. It picks up the newest program for each run.
+// whole-input role never restarts here, because it has acked its input, and nobody would resend that. It picks up the
+// newest program each time that it runs one.
 func (rn *Runner) switchProgram(rr *roleRunner, sh *shipment, p consensus.Pipeline, r topology.Role) error {
 	switch {
 	case rr.shipment == sh, rr.cfg.Handler == nil, rn.draining.Load():
@@ -177,8 +182,8 @@ func (rr *roleRunner) tryHotSwap(sh *shipment, p consensus.Pipeline, r topology.
 		return false
 	}
 	rr.retainShipment(sh, sw.swap(cfg.Handler))
-	// cfg.Version computes the fingerprint of the new program, under which a slow role's outputs are journaled.
-	rr.calls = slowCallConfig{fingerprint: cfg.Version}
+	// A slow role journals its outputs under a fingerprint of its program, which cfg.Version computes. Switch to the new one.
+	rr.slowCalls = slowCallConfig{fingerprint: cfg.Version}
 	rr.configureSlowCalls()
 	rr.Log.Info("role goes on with the new program", "pipeline", p.Name, "role", r.Name)
 	return true
@@ -216,11 +221,12 @@ func (rn *Runner) cancelUnusedShipments(s *consensus.State) {
 	})
 }
 
-// Digests returns the file hashes (Role.Digests) of a pipeline's roles that come from this node's own pipeline file, by
-// role. Any goroutine may call it.
+// Digests returns the hashes of the files that a pipeline's programs consist of, by role and then by file name. It covers
+// only the roles from this node's own pipeline file, and not shipped ones. Any goroutine may call it.
 func (rn *Runner) Digests(pipeline string) map[string]map[string]string {
 	all := make(map[string]map[string]string)
 	for _, r := range rn.Roles {
+		// A name of the form "pipeline/role" belongs to one pipeline, and a plain name to all. Skip those of other pipelines.
 		if role := strings.TrimPrefix(r.Name, pipeline+"/"); r.Digests != nil && !strings.Contains(role, "/") {
 			all[role] = r.Digests()
 		}

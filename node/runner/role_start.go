@@ -14,12 +14,13 @@ import (
 
 // This file starts and restarts roles. It collects the facts for the pure decisions in role_decide.go, and carries them
 // out. Only the goroutine of Runner.Run calls its functions.
+//
+// A topology.Role, r, is a role's definition in the Raft log. A Role is what this node builds from it: the actual tap,
+// sink or handler. A Maker is a function that does the building. A shipment, sh, is one version of a shipped role,
+// whose files this node is fetching or has fetched. sh is nil for a role that is not shipped.
 
 // reconcileRole makes one role match the cluster state s. If the role is running, it applies the new version of its
 // pipeline, and restarts or stops the role if needed. Otherwise it starts the role if this node serves it.
-//
-// A shipment (sh) is the version of a shipped role whose files this node is fetching or has fetched. A maker is a
-// function that builds a role.
 func (rn *Runner) reconcileRole(ctx context.Context, s *consensus.State, p consensus.Pipeline, r topology.Role) {
 	key := Key{p.Name, r.Name}
 	running, sh := rn.findRole(key), rn.ensureShipment(ctx, p, r)
@@ -36,31 +37,32 @@ func (rn *Runner) reconcileRole(ctx context.Context, s *consensus.State, p conse
 			return
 		}
 	}
-	maker := rn.makerFor(p, r)
-	// A role of a scheduled pipeline may have to wait until the next scheduled run begins.
-	if maker == nil || ctx.Err() != nil || rn.mustWaitForRun(s, p, r) {
+	build := rn.makerFor(p, r)
+	// If the pipeline runs on a schedule, as with cron, the role may have to wait until the next run begins.
+	if build == nil || ctx.Err() != nil || rn.mustWaitForRun(s, p, r) {
 		rn.mu.Lock()
 		defer rn.mu.Unlock()
 		delete(rn.idleReasons, key)
 		return
 	}
-	// rejection is why this node should not run the role: other nodes have claimed it first, or it is left to nodes that
-	// are not ephemeral.
-	rejection := cmp.Or(p.MayServe(r, rn.Self.ID), deferToPersistentNodes(s, p, r, rn.Self))
-	cfg, err := rn.prepareRole(maker, s, p, r, rejection)
+	// rejection is why this node should not run the role, or nil. The role may be limited to some number of nodes and have
+	// them all already. Or this node is ephemeral, and leaves a role with state to nodes that will keep their disks.
+	rejection := cmp.Or(p.MayServe(r, rn.Self.ID), checkEphemeralMayClaim(s, p, r, rn.Self))
+	built, err := rn.prepareRole(build, s, p, r, rejection)
 	if err != nil {
 		harmless := errors.Is(err, rejection) || errors.Is(err, errStillFetching) || errors.Is(err, errShardsUnplaced)
-		rn.startFailed[key] = !harmless && sh == nil // For a shipped role, the goroutine that fetches it reports failures to the log.
+		// The failure of a shipped role is not noted here, because the goroutine that fetches it records that in the Raft log.
+		rn.startFailed[key] = !harmless && sh == nil
 		rn.setIdleReason(ctx, key, err, harmless)
 		return
 	}
-	rn.launchRole(ctx, cfg, sh, s, p, r)
+	rn.launchRole(ctx, built, sh, s, p, r)
 }
 
 // updateRunningRole applies s to a running role as far as that is possible without a restart, and returns the changes
 // that remain. sh is nil unless the role is shipped.
 func (rn *Runner) updateRunningRole(rr *roleRunner, sh *shipment, s *consensus.State, p consensus.Pipeline, r topology.Role) roleChanges {
-	// Round is a counter that changes with each scheduled run.
+	// p.Round changes with each run of a pipeline that has a schedule.
 	c := roleChanges{shardsMoved: rr.shardsChanged(p), nextRunStarted: rr.scheduledRunID != p.Round(), rejection: p.MayServe(r, rn.Self.ID)}
 	if c.shardsMoved || c.nextRunStarted {
 		return c
@@ -70,67 +72,75 @@ func (rn *Runner) updateRunningRole(rr *roleRunner, sh *shipment, s *consensus.S
 	if c.undeliverable || c.rejection != nil {
 		return c
 	}
-	c.programErr = rn.switchProgram(rr, sh, p, r)
-	c.settingsChanged = c.programErr == nil && !rn.draining.Load() && (sh == nil && rn.needsNewSettings(rr, p, r) || rn.startupDepsChanged(rr, p, r))
+	c.programSwitchErr = rn.switchProgram(rr, sh, p, r)
+	c.settingsChanged = c.programSwitchErr == nil && !rn.draining.Load() && (sh == nil && rn.needsNewSettings(rr, p, r) || rn.startupDepsChanged(rr, p, r))
 	return c
 }
 
 // prepareRole builds and validates a role, or returns why it cannot run at present.
 //
-// rejection is why the Raft log does not let this node serve the role, if it does not. In two cases the role is built
-// anyway, to find out whether this node could run it:
+// If rejection is not nil, it says why this node should not run the role. In two cases the role is built anyway, once
+// for each version of the pipeline, to find out whether this node could run it:
 //
-//   - The role has shards, and the node must know this before it volunteers to host them (needsOfferCheck).
-//   - The node is the standby of an ordered role. It builds each version once, so that a rolling upgrade learns that the
-//     standby cannot take over before the active node is stopped.
-func (rn *Runner) prepareRole(maker Maker, s *consensus.State, p consensus.Pipeline, r topology.Role, rejection error) (Role, error) {
+//   - The role has shards. A node offers to host them only if it can build the role, and needsOfferCheck reports that
+//     it has yet to try.
+//   - The role is an ordered role, which runs on one node, and this node is a standby for it. If the standby could not
+//     take over, a rolling upgrade must learn that before it stops the active node.
+func (rn *Runner) prepareRole(build Maker, s *consensus.State, p consensus.Pipeline, r topology.Role, rejection error) (Role, error) {
 	key := Key{p.Name, r.Name}
-	if err := rn.checkWithdrawal(rn.findRole(key)); err != nil {
+	if err := rn.enforceWithdrawalBackoff(rn.findRole(key)); err != nil {
 		return Role{}, err
 	}
-	unchecked := r.Gather == topology.GatherOrder && rn.checkedVersions[key] != p.Version
-	if rejection != nil && !unchecked && !rn.needsOfferCheck(p, r.Name) {
+	needsStandbyCheck := r.Gather == topology.GatherOrder && rn.checkedVersions[key] != p.Version // GatherOrder marks an ordered role.
+	if rejection != nil && !needsStandbyCheck && !rn.needsOfferCheck(p, r.Name) {
 		return Role{}, rejection
 	}
-	cfg, err := rn.buildRole(maker, p, r)
+	built, err := rn.buildRole(build, p, r)
 	if err == nil {
-		err = cmp.Or(rn.checkCompatible(key, r, cfg), cfg.applyFraming(r))
+		err = cmp.Or(rn.checkCompatible(key, r, built), built.applyFraming(r))
 	}
 	if err == nil {
 		rn.checkedVersions[key] = p.Version
-		err = cmp.Or(rn.chooseStorage(s, p, r, &cfg), rejection)
+		err = cmp.Or(rn.chooseStorage(s, p, r, &built), rejection)
 	}
-	return cfg, err
+	return built, err
 }
 
 // launchRole starts a role, replacing its previous incarnation if there was one. sh is nil unless the role is shipped.
-func (rn *Runner) launchRole(ctx context.Context, cfg Role, sh *shipment, s *consensus.State, p consensus.Pipeline, r topology.Role) {
+func (rn *Runner) launchRole(ctx context.Context, built Role, sh *shipment, s *consensus.State, p consensus.Pipeline, r topology.Role) {
 	key := Key{p.Name, r.Name}
-	rn.drainRoleLinks(key) // The previous incarnation's links have closed, but the layout may still list them.
-	// Connect a tap or sink of jobs to the Raft log, and wrap a shipped handler so that a new version can replace it without
-	// a restart. replaced is closed when that happens.
-	cfg, replaced := sh.makeSwappable(rn.bindJobs(p, cfg))
-	rr, all := newRoleRunner(ctx, rn.nodeEnv, s, p, r, cfg), rn.allRoles()
-	rr.enablePartStorage(p) // lets a merge store the parts of a record whose other branch has produced a dead letter
-	// Record what the role depends on at its start, so that it can be restarted if that changes. Premises summarizes what
-	// the role derives from the pipeline, including its draining roles and edges (Whole). Basis is the stored plan, and Ends
-	// reports whether any part of the pipeline is draining.
-	if cfg.Premises != nil {
-		rr.deps = startupDeps{cfg.Premises(p.Whole()), p.Version, p.Basis, p.Ends()}
+	// The previous incarnation's links have closed, but the layout may still list them. Remove them, so that they are
+	// opened again.
+	rn.drainRoleLinks(key)
+	// If the role reads jobs or stores their results, bindJobs connects it to the Raft log. makeSwappable wraps a shipped
+	// handler so that a new version can replace it without a restart. replaced is closed when that happens.
+	built, replaced := sh.makeSwappable(rn.bindJobs(p, built))
+	rr, otherRoles := newRoleRunner(ctx, rn.nodeEnv, s, p, r, built), rn.allRoles()
+	// If one branch of a fork turns a record into a dead letter, let the merge store what the other branches delivered, so
+	// that a replay can complete the record.
+	rr.enablePartStorage(p)
+	// Record what the role has derived from the pipeline, so that it can be restarted if that changes. The role's function
+	// Premises returns a summary of those values.
+	if built.Premises != nil {
+		// Whole returns the pipeline including its draining roles and edges, and Ends reports whether it has any. Basis is the
+		// pipeline's stored plan.
+		rr.deps = startupDeps{built.Premises(p.Whole()), p.Version, p.Basis, p.Ends()}
 	}
-	rr.initLinkBarrier(rn.findRole(key)) // orders the new links after those of the previous incarnation
-	// Keep the shipped files for as long as the role runs. The exception is a whole-input role, which has no Handler, in a
-	// long-running pipeline, which has no Owner. Such a role acquires its files for each run instead.
-	if sh != nil && (cfg.Handler != nil || p.Owner != "") {
+	// The new incarnation must not accept links until all those of the previous one have closed.
+	rr.initLinkBarrier(rn.findRole(key))
+	// Keep the shipped files for as long as the role runs. The exception is a whole-input role (it has no Handler) in a
+	// long-running pipeline (no command's node is its Owner). Such a role acquires its files each time its program runs.
+	if sh != nil && (built.Handler != nil || p.Owner != "") {
 		rr.retainShipment(sh, replaced)
 	}
 	rn.mu.Lock()
 	delete(rn.idleReasons, key)
 	delete(rn.settings, key)
 	rn.roles[key] = rr
-	// If the role takes its settings from the pipeline, remember them in order to detect changes.
+	// A local role with an Adopt function takes its settings from the pipeline in the Raft log. Remember them, in order to
+	// detect changes.
 	if sh == nil && rn.adoptFunc(p, r) != nil {
-		rn.settings[key] = settingsHistory{r, r}
+		rn.settings[key] = settingsSnapshots{r, r}
 	}
 	close(rn.rolesChanged)
 	rn.rolesChanged = make(chan struct{})
@@ -141,9 +151,11 @@ func (rn *Runner) launchRole(ctx context.Context, cfg Role, sh *shipment, s *con
 		rr.stopReading()
 	}
 	rn.group.Go(func() { // runs until ctx is done, the pipeline fails, or a new version removes the role
-		for _, other := range all {
-			if other.key == key || cfg.Handler == nil && other.cfg.Name == cfg.Name {
-				<-other.exited // The other role uses the same tap or sink.
+		// Wait for the previous incarnation to exit. A role without a Handler is a tap or a sink, which only one role can use
+		// at a time, so also wait for any role that has used it in another pipeline.
+		for _, other := range otherRoles {
+			if other.key == key || built.Handler == nil && other.cfg.Name == built.Name {
+				<-other.exited
 			}
 		}
 		rr.run()
@@ -167,21 +179,23 @@ func (rn *Runner) setIdleReason(ctx context.Context, key Key, reason error, harm
 	}
 }
 
-// makerFor returns the factory for a role on this node, or nil if the node does not serve the role.
+// makerFor returns the Maker that builds a role on this node, or nil if the node does not serve the role.
 func (rn *Runner) makerFor(p consensus.Pipeline, r topology.Role) func(topology.Pipeline, topology.Role) (Role, error) {
 	i := rn.configuredIndex(p, r)
 	switch {
-	// Home is set if the pipeline uses HTTP workers that register themselves. That one node then runs all its roles.
+	// A pipeline of HTTP workers that register themselves runs entirely on one node, its Home. rn.Process builds the roles
+	// that call those workers.
 	case p.Home == rn.Self.ID:
 		return rn.Process
 	case p.Home != "":
 		return nil
 	case rn.usesShippedRole(p, r):
 		return rn.shipments[Key{p.Name, r.Name}].build
-	// The pipeline is a one-off run that another node (Owner) has started. A local role could match it only by name.
+	// The pipeline belongs to a command such as `weir run` on another node, its Owner. A local role with the same name is
+	// unrelated, so this node takes part only if the log holds the role's shell command (r.Sh).
 	case p.Owner != "" && p.Owner != rn.Self.ID && r.Sh == "":
 		return nil
-	case i >= 0 && rn.Roles[i].Adopt != nil: // Adopt applies the pipeline's settings to the local role.
+	case i >= 0 && rn.Roles[i].Adopt != nil: // Adopt returns the local role with the settings that it has in the log.
 		return rn.Roles[i].Adopt
 	case i >= 0:
 		return func(topology.Pipeline, topology.Role) (Role, error) { return rn.Roles[i], nil }
@@ -193,26 +207,29 @@ func (rn *Runner) makerFor(p consensus.Pipeline, r topology.Role) func(topology.
 
 // configuredIndex returns the index of a role in Config.Roles, or -1.
 func (rn *Runner) configuredIndex(p consensus.Pipeline, r topology.Role) int {
-	// A command may run its pipeline several times under suffixed names. FirstPass strips the suffix.
-	full := topology.FirstPass(p.Name) + "/" + r.Name
-	return slices.IndexFunc(rn.Roles, func(c Role) bool { return c.Name == r.Name || c.Name == full })
+	// A command that runs its pipeline several times adds a suffix to the pipeline's name after the first time. FirstPass
+	// returns the name without that suffix.
+	qualified := topology.FirstPass(p.Name) + "/" + r.Name
+	return slices.IndexFunc(rn.Roles, func(c Role) bool { return c.Name == r.Name || c.Name == qualified })
 }
 
-// checkCompatible returns an error if this node cannot run a role. Its role of that name may be of another kind, the
-// node may lack a required tag, or the same tap or sink may be in use for another pipeline.
-func (rn *Runner) checkCompatible(key Key, r topology.Role, cfg Role) error {
-	// Both must agree on whether the role is a source of records (Reads), and whether records terminate at it (Ends).
-	if r.Kind.Reads() != (cfg.Tap != nil || cfg.Shard != nil) || r.Kind.Ends() != (cfg.Sink != nil || cfg.Shard != nil) {
+// checkCompatible returns an error if this node cannot run a role. The role that it has built may be of another kind
+// than r, the node may lack a required tag, or the same tap or sink may be in use for another pipeline.
+func (rn *Runner) checkCompatible(key Key, r topology.Role, built Role) error {
+	// r and built must agree on whether the role is a source of records (Reads), and whether records terminate at it (Ends).
+	// A role with shards is both, because it stores its input and reads its output back.
+	if r.Kind.Reads() != (built.Tap != nil || built.Shard != nil) || r.Kind.Ends() != (built.Sink != nil || built.Shard != nil) {
 		return fmt.Errorf("this node has another kind of role than the cluster's %s", r.Kind)
 	}
-	if (r.Gather != "") != (cfg.Gather != nil) {
+	// Gather is set for a merge or an ordered role.
+	if (r.Gather != "") != (built.Gather != nil) {
 		return errors.New("the cluster's role merges or keeps an order, and this node's does not, or the reverse: start the node with the same file")
 	}
 	if tag := r.Lacks(rn.Self); tag != "" {
 		return fmt.Errorf("it needs %s, which this node has not: start it with --tag %s", tag, tag)
 	}
 	for _, other := range rn.allRoles() {
-		if cfg.Handler == nil && other.cfg.Name == cfg.Name && other.key != key && other.ctx.Err() == nil {
+		if built.Handler == nil && other.cfg.Name == built.Name && other.key != key && other.ctx.Err() == nil {
 			return fmt.Errorf("it is at work for pipeline %s", other.key.Pipeline)
 		}
 	}

@@ -7,8 +7,10 @@ import (
 )
 
 // updateWorkStealing tells each local role of a pipeline whether idle nodes may take over its records. That requires
-// another node that serves the role, and no keyed or lossy incoming edge. A key ties records to one node. With work
-// stealing, a node accepts fewer records in advance, and a lossy edge would drop those that it does not accept.
+// another node that serves the role, and rules out two kinds of incoming edge:
+//
+//   - A keyed edge, because all records of a key must go to the same node.
+//   - A lossy edge. With work stealing, a node accepts fewer records in advance, and such an edge would drop the rest.
 func (rn *Runner) updateWorkStealing(p topology.Pipeline, roster []topology.Node) {
 	var index *topology.Index
 	for _, r := range p.Roles {
@@ -28,9 +30,11 @@ func (rn *Runner) updateWorkStealing(p topology.Pipeline, roster []topology.Node
 	}
 }
 
-// Hungry reports whether the handler could work on more records than it has. A swappableHandler wraps the handler of a
-// role whose program can be replaced, and holds both versions during the replacement. The oldest version is the one
-// whose processes are running, so it gives the answer.
+// Hungry reports whether one of the role's processes has read all its input and wants more. Work stealing uses that to
+// tell whether the node is idle.
+//
+// A swappableHandler wraps the handler of a role whose program can be replaced. During a replacement it holds both the
+// old and the new handler. Hungry asks the old one, since that is the one whose processes are running.
 func (sw *swappableHandler) Hungry() bool {
 	h, ok := sw.oldestHandler().Handler.(interface{ Hungry() bool })
 	return !ok || h.Hungry()

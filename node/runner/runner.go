@@ -1,9 +1,10 @@
 // Package runner runs a node's share of all pipelines: its roles, and the links that start at them. Programs that use
 // weir do not need this package.
 //
-// The runner works like a controller. Its input is the cluster state (consensus.State), which is the result of applying
-// the Raft log. For each new state, such as the one after weir apply, Runner.reconcile starts and stops roles, and
-// opens and drains links. In this package "the log" always means the Raft log.
+// The runner keeps making what runs on the node match what should run. Its input is the cluster state
+// (consensus.State), which is the result of applying the Raft log. For each new state, such as the one after
+// "weir apply", Runner.reconcile starts and stops roles, and opens and drains links. In this package "the log" always
+// means the Raft log.
 //
 // The files are grouped by prefix:
 //
@@ -45,8 +46,8 @@ import (
 // Config holds what a Runner needs from its node.
 type Config struct {
 	Self topology.Node
-	// Owner is the prefix of the names of the partitions that only this node can see, such as local files. A later node with
-	// the same prefix may resume them.
+	// Owner is the name under which this node owns the partitions that only it can see, such as local files. The names of
+	// those partitions start with it. A later node with the same Owner may resume them.
 	Owner     string
 	DataDir   string // empty if the node has no data directory
 	Roles     []Role
@@ -54,7 +55,7 @@ type Config struct {
 	Links     *links.Opener
 	Stores    *shardhost.Host // hosts the shards of roles with state; nil if no role sets Shard
 	Budget    *stream.Budget  // limits the memory of the records in flight on this node
-	// Slack returns the timeout extension: how much longer to wait because this process is being scheduled late.
+	// Slack returns how much to add to timeouts, because the machine is overloaded and schedules this process late.
 	Slack func() time.Duration
 	// Dead stores a dead letter. If it is nil, the pipeline fails instead.
 	Dead func(context.Context, stream.Letter) error
@@ -62,24 +63,24 @@ type Config struct {
 	DeadWaits func(pipeline, role string) string
 	// Layout is called with each newly computed layout, which is the set of links that this node takes part in.
 	Layout func(epoch uint64, layout topology.Layout)
-	// DeadBefore returns the dead letters that a role produced before it started, oldest first. It may be nil.
+	// DeadBefore returns the dead letters that a role produced before it was restarted, oldest first. It may be nil.
 	DeadBefore func(pipeline, role string) []stream.Letter
-	// DeadOfCaller stores a dead letter on the pipeline's caller, which is the node of the command that runs it.
+	// DeadOfCaller stores a dead letter on the pipeline's caller. The caller is the node inside the command, such as
+	// "weir run", that is running the pipeline.
 	DeadOfCaller func(context.Context, stream.Letter) error
 	// PositionsFile and OwnPipeline are set only on a pipeline's caller. OwnPipeline names that pipeline, and the file stores
 	// its read positions. If PositionsFile is empty, only the Raft log has them.
 	PositionsFile, OwnPipeline string
 	// Answers stores the response caches (for `remember`) and the output journals of roles. It may be nil.
 	Answers *cachestore.Service
-	// Expected has, by role, the number of nodes that start together with this one.
+	// Expected has, by role, the number of nodes that are launched together with this one. Taps wait for them to join.
 	Expected map[string]int
 	// Older reports whether a node runs a release before 0.4.0. A nil function means that none does.
 	Older func(topology.NodeID) bool
-	// Upgraded reports whether all nodes support at least the feature version consensus.RulesQueue. With skipUnseen, it
-	// ignores nodes that gossip has not seen yet. A nil function means false.
+	// Upgraded reports whether all nodes run a release that supports shards, ejections, job backlogs and schedules. With
+	// skipUnseen, it ignores nodes that gossip has not seen yet. A nil function means false.
 	Upgraded func(s *consensus.State, skipUnseen bool) bool
-	// KnowNewestRules reports whether all nodes support the newest feature version (consensus.NewestRules). A nil
-	// function means false.
+	// KnowNewestRules reports whether all nodes support the newest feature version. A nil function means false.
 	KnowNewestRules func(*consensus.State) bool
 	// InputEnded reports whether a role has received all of its input.
 	InputEnded func(ctx context.Context, pipeline, role string) bool
@@ -91,17 +92,18 @@ type Config struct {
 	// Receive fetches the files of a shipped role, which may take a long time, and returns a function that builds the role.
 	// The files remain until release is called. If Receive is nil, the node runs no shipped roles.
 	Receive func(context.Context, topology.Pipeline, topology.Role) (maker Maker, release func(), err error)
-	// Process builds a role of a pipeline that runs entirely on this node. Such a node is called the pipeline's Home.
+	// Process builds a role of a pipeline whose roles all run on this one node, which is called the pipeline's Home.
 	Process func(topology.Pipeline, topology.Role) (Role, error)
 	Hooks   *stream.Hooks // for the simulator; may be nil
 	Log     *slog.Logger
 }
 
-// BugEpochGen is a planted bug that the simulator must find: sources use the pipeline's version as their generation.
+// BugEpochGen is a planted bug that the simulator must find: sources use the pipeline's version as their generation,
+// instead of a random number.
 const BugEpochGen stream.Bug = "epoch for generation"
 
 // nodeEnv holds the configuration and services that all roles and injections of a node share. An injection is a
-// temporary source of records: one weir put, or one replay of dead letters.
+// temporary source of records: those that a user sends with the command "weir put", or replayed dead letters.
 type nodeEnv struct {
 	Config
 	Jobs            jobs.WorkTracker // tracks the jobs that this node's roles are working on
@@ -119,7 +121,7 @@ type nodeEnv struct {
 // links. Its exported methods may be called concurrently.
 type Runner struct {
 	*nodeEnv
-	injections *injectionRegistry // temporary sources: weir put, and replays of dead letters
+	injections *injectionRegistry // temporary sources: "weir put", and replays of dead letters
 
 	reconciledEpoch atomic.Uint64 // epoch of the last state that roles and links match
 	reconciledIndex atomic.Uint64 // log index of that state
@@ -128,21 +130,23 @@ type Runner struct {
 
 	proposingEjections atomic.Bool   // a Raft proposal that ejects nodes from roles or readmits them is in flight
 	offersChanged      chan struct{} // wakes offerLoop, which sends the leader this node's offer: the roles whose shards it can host
-	offerOverdue       atomic.Bool   // an offer has been held back too long, because the releases of other nodes are not known yet
-	diskUnhealthy      atomic.Bool   // the disk is full or hung, or was a moment ago
+	// offerOverdue is set if this node has waited too long to send its offer. It may send one only when it knows that the
+	// releases of all nodes support shards.
+	offerOverdue  atomic.Bool
+	diskUnhealthy atomic.Bool // the disk is full or hung, or was a moment ago
 
 	// mu protects the fields in this group.
 	mu sync.Mutex
 	// roles includes stopped roles, whose stats are reported until their pipeline is removed.
 	roles        map[Key]*roleRunner
-	rolesChanged chan struct{}           // closed and replaced when a role starts
-	idleReasons  map[Key]string          // why a role that this node serves is not running
-	settings     map[Key]settingsHistory // for the roles that take their settings from the cluster's copy of the pipeline
+	rolesChanged chan struct{}             // closed and replaced when a role starts
+	idleReasons  map[Key]string            // why a role that this node serves is not running
+	settings     map[Key]settingsSnapshots // for the roles that take their settings from the cluster's copy of the pipeline
 	// shardOffers has the roles whose shards this node can host, each with the pipeline version that was checked.
 	shardOffers map[Key]uint64
 
 	// The remaining fields are used only by the goroutine of Run.
-	lastState       *consensus.State
+	lastState       *consensus.State // the state of the previous pass of Run, without its jobs, so as not to keep them in memory
 	layout          topology.Layout
 	links           *links.Set
 	shipments       map[Key]*shipment       // the files of shipped roles that this node is fetching or has fetched
@@ -162,7 +166,7 @@ func (k Key) Compare(other Key) int {
 // New returns a Runner that does nothing until Run is called.
 func New(cfg Config) *Runner {
 	env := &nodeEnv{
-		Config: cfg, checkpoints: newCheckpointProposer(cfg.proposeCheckpoints, cfg.Log),
+		Config: cfg, checkpoints: newCheckpointProposer(cfg.checkpointAndTrimJournals, cfg.Log),
 		findings: make(chan healthFinding, maxQueuedFindings), reconcileDue: make(chan struct{}, 1),
 	}
 	env.positionFile = newPositionFile(cfg)
@@ -170,7 +174,7 @@ func New(cfg Config) *Runner {
 	return &Runner{
 		nodeEnv: env, injections: newInjectionRegistry(env), links: cfg.Links.NewSet(),
 		drainRequests: make(chan Key), roles: make(map[Key]*roleRunner), rolesChanged: make(chan struct{}), idleReasons: make(map[Key]string),
-		settings: make(map[Key]settingsHistory), shipments: make(map[Key]*shipment), startFailed: make(map[Key]bool), backoffs: make(map[Key]ejectionBackoff),
+		settings: make(map[Key]settingsSnapshots), shipments: make(map[Key]*shipment), startFailed: make(map[Key]bool), backoffs: make(map[Key]ejectionBackoff),
 		shardOffers: make(map[Key]uint64), offersChanged: make(chan struct{}, 1), checkedVersions: make(map[Key]uint64),
 		lastState: jobs.StripJobs(cfg.Consensus.State()),
 	}
@@ -255,8 +259,10 @@ func (rn *Runner) reconcile(ctx context.Context, s *consensus.State) {
 		return // A departing node keeps its links until they are drained.
 	}
 	layout := topology.ComputeFor(live, s.Roster, rn.Self.ID)
-	rn.Layout(s.Epoch, layout) // reported before filtering by claims, which change within an epoch
-	// Spare links lead to or from a node that is not running its role, such as a standby.
+	// Report the layout now, while it depends only on the epoch. The filter below also depends on claims, which change
+	// within an epoch.
+	rn.Layout(s.Epoch, layout)
+	// Drop the standby links, which Spare reports. They lead to or from a node that serves its role but is not running it.
 	layout.Links = slices.DeleteFunc(layout.Links, s.Spare)
 	open, drain := topology.Diff(rn.layout, layout)
 	if rn.draining.Load() { // Nodes that left the roster may be draining too, and still need their links with this one.
@@ -362,7 +368,8 @@ func (rn *Runner) allRoles() []*roleRunner {
 func (rn *Runner) StopReading() bool {
 	first := !rn.draining.Swap(true)
 	for _, rr := range rn.allRoles() {
-		if !rr.emitsWindows() { // A role that must still emit the result of a time window reads that result like a tap, so it keeps reading.
+		// A role that aggregates time windows reads its own results like a tap. It must keep reading to emit its last window.
+		if !rr.emitsWindows() {
 			rr.stopReading()
 		}
 	}

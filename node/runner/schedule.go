@@ -12,16 +12,19 @@ import (
 	"weir/topology"
 )
 
-// A pipeline with a schedule runs repeatedly, like a cron job. All roles restart for each run, so to connectors a run
-// looks like a restart of all nodes. Between runs the taps read nothing, while the other roles stay up to process
-// replayed dead letters.
+// A pipeline with a schedule runs repeatedly, like a cron job. All roles restart for each run, so taps and sinks need no
+// special support: they behave as they would after a restart of all nodes. Between runs the taps read nothing, while
+// the other roles stay up to process replayed dead letters.
+//
+// A second kind of schedule only submits jobs, and has no runs. Schedule.Reads tells the two apart: it is true only for
+// a schedule with runs, during which the taps read.
 
 var errNextRun = errors.New("the pipeline begins another run")
 
-// mustWaitForRun reports whether a role must not start before the next run. A tap also waits for an up-to-date cluster
-// state, because one loaded from disk may show a run that ended long ago.
+// mustWaitForRun reports whether a role must not start yet. All roles wait for the pipeline's first run, and a tap also
+// waits between runs. A tap waits for an up-to-date cluster state too, because a state that was loaded from disk may
+// show a run as in progress that ended long ago.
 func (rn *Runner) mustWaitForRun(s *consensus.State, p consensus.Pipeline, r topology.Role) bool {
-	// Schedule.Reads is true if the schedule starts runs in which the taps read, and false if it submits jobs or is absent.
 	if !p.Schedule.Reads() {
 		return false
 	}
@@ -29,11 +32,11 @@ func (rn *Runner) mustWaitForRun(s *consensus.State, p consensus.Pipeline, r top
 	return len(p.Runs.Last) == 0 || r.Kind == topology.KindTap && (p.BetweenRuns() || !isStateCurrent(s, rn.Self))
 }
 
-// buildRole creates a role with the factory maker, and attaches its response cache. In a scheduled pipeline, it starts
-// errors with the text from report.CannotStart. The leader recognizes that text, and ends the run if no other node can
-// start the role either.
-func (rn *Runner) buildRole(maker Maker, p consensus.Pipeline, r topology.Role) (Role, error) {
-	cfg, err := maker(p.Whole(), r)
+// buildRole creates a role with factory, and attaches its response cache. In a pipeline with scheduled runs, an error
+// gets the prefix that report.CannotStart returns. The leader finds that prefix in this node's status report, and ends
+// the run if no other node can start the role either.
+func (rn *Runner) buildRole(factory Maker, p consensus.Pipeline, r topology.Role) (Role, error) {
+	cfg, err := factory(p.Whole(), r) // Whole returns the pipeline including the removed roles that are still draining.
 	if err == nil {
 		err = rn.attachResponseCache(Key{p.Name, r.Name}, cfg)
 	}
@@ -41,17 +44,18 @@ func (rn *Runner) buildRole(maker Maker, p consensus.Pipeline, r topology.Role) 
 	case !p.Schedule.Reads(), errors.Is(err, errStillFetching): // errStillFetching only means that the role's shipped files have not arrived yet.
 	case err != nil:
 		err = fmt.Errorf("%s: %w", report.CannotStart(p), err)
-	case r.Kind == topology.KindWhole && !rn.Self.Disk:
+	case r.Kind == topology.KindWhole && !rn.Self.Disk: // a whole-input role on a node without a data directory
 		err = fmt.Errorf("%s: it keeps its input from run to run, so its node needs --data-dir", report.CannotStart(p))
 	}
 	return cfg, err
 }
 
-// isInSameRun reports whether this role and an upstream sender belong to the same scheduled run. The role must be of the
-// pipeline's current run, which p.Round identifies, and s must be at least as new as the sender's state, whose epoch is
-// senderEpoch.
+// isInSameRun reports whether this role belongs to the same scheduled run as an upstream node that opens a link to it.
+// senderEpoch is the epoch of that node's cluster state.
 func (rr *roleRunner) isInSameRun(s *consensus.State, senderEpoch uint64) bool {
 	p, _ := s.Pipeline(rr.key.Pipeline)
+	// p.Round() is the ID of the current run according to s. If s is older than the sender's state, the sender may already
+	// be in a later run.
 	return rr.scheduledRunID == p.Round() && (!p.Schedule.Reads() || s.Epoch >= senderEpoch)
 }
 
@@ -62,7 +66,7 @@ func (rr *roleRunner) recordRunHadDeadLetter(ctx context.Context) error {
 		return nil
 	}
 	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
-	// FlawRun records a deferred failure in Runs.Flaw: the run continues, and is reported as failed when it ends.
+	// The command stores a deferred failure, called a flaw: the run continues, but is reported as failed when it ends.
 	cmd := state.FlawRun(p, consensus.Failure{Reason: "lines failed: see weir dead list", ExitCode: exitcode.Data})
 	return rr.Consensus.ProposeUntil(ctx, cmd, func(s *consensus.State) bool {
 		latest, _ := s.Pipeline(p.Name)
@@ -70,9 +74,9 @@ func (rr *roleRunner) recordRunHadDeadLetter(ctx context.Context) error {
 	})
 }
 
-// isFromFailedRun reports whether the role was stopped by a failure that has since been cleared, and will not be
-// replaced before the next run.
-func (rr *roleRunner) isFromFailedRun() bool {
+// isLeftOverFromFailedRun reports whether the role was stopped by the failure of a run, and the pipeline is now waiting
+// for the next run and no longer marked as failed. Such a role stays stopped until that run replaces it.
+func (rr *roleRunner) isLeftOverFromFailedRun() bool {
 	if rr.ctx.Err() == nil {
 		return false
 	}

@@ -21,14 +21,14 @@ type sinkInput struct {
 }
 
 func newSinkInput(rr *roleRunner) sinkInput {
-	// withLocalFlushErrors marks a failed flush as a problem of this node, so that it withdraws instead of failing the run.
+	// Mark a failed flush as a problem of this node, so that the node withdraws from the role instead of failing the run.
 	cfg := stream.SinkHandlerConfig{Sink: withLocalFlushErrors(rr.cfg.Sink), Log: rr.Log.With("role", rr.key.Role), Hooks: rr.Hooks}
 	return sinkInput{stream.NewSinkHandler(cfg), rr}
 }
 
 func (in sinkInput) Attach(inlet *stream.InletConfig) {
 	inlet.Handler = in.SinkHandler
-	inlet.OnLowWater = in.ForgetBelow // The sink may discard the IDs below each new low-water mark.
+	inlet.OnLowWater = in.ForgetBelow // The sink may remove the IDs below each new low-water mark from its dedup set.
 	inlet.OnFlush = in.OnFlush()
 }
 
@@ -49,7 +49,7 @@ func (in sinkInput) Run(ctx context.Context) error {
 
 func (in sinkInput) Handlers() []*stream.SinkHandler { return []*stream.SinkHandler{in.SinkHandler} }
 
-// Missing returns how often lines have lacked each field path that the sink reads.
+// Missing returns, for each JSON field that the sink reads, how many lines did not have it.
 func (in sinkInput) Missing() []fieldpath.Count {
 	if counter, ok := in.role.cfg.Sink.(fieldpath.MissingCounter); ok {
 		return counter.Missing()
@@ -59,13 +59,15 @@ func (in sinkInput) Missing() []fieldpath.Count {
 
 func (in sinkInput) Close() error { return in.role.cfg.Sink.Close() }
 
-// openFile starts a file sink. The sink empties its file unless the Raft log says that this run of the pipeline has
-// already opened it. The log is updated after the sink has started, and before it accepts a record. A sink that is
-// killed at any moment therefore neither keeps the output of another run, nor loses any output of this one.
+// openFile starts a file sink. The first start in a run of the pipeline must empty the file, and later starts must not, so
+// the Raft log records which files the run has opened. That entry is written after the sink has emptied the file, and
+// before it accepts a record. If the sink is killed before the entry is written, emptying the file again loses nothing.
+// If it is killed afterwards, the file contains only the output of this run.
 //
-// The log identifies a file by role and path, both absolute and relative to the pipeline file. It does not use the
-// node, because a node without a data directory has a new name after a restart. Files with the same path on two
-// machines thus count as one, and the later one may not be emptied. A path that contains {node} avoids that.
+// The log identifies a file by its role and its absolute path. It also stores the path relative to the pipeline file,
+// which still matches after their directory is moved. It does not store the node, because a node without a data directory
+// has a new name after a restart. Files with the same path on two machines thus count as one, so the machine that starts
+// later might keep its file's old content. A path that contains {node} avoids that.
 func (in sinkInput) openFile(sink stream.FileSink) error {
 	rr := in.role
 	path, err := filepath.Abs(sink.Path())
@@ -75,18 +77,18 @@ func (in sinkInput) openFile(sink stream.FileSink) error {
 	file := sinkFile{rr.key.Role, path, rr.cfg.Dir}
 	var opened bool
 	var rejection error
-	isDecided := func(s *consensus.State) bool {
+	isOpenedOrRejected := func(s *consensus.State) bool {
 		p, _ := s.Pipeline(rr.key.Pipeline)
 		if opened = file.wasOpened(p); !opened {
 			rejection = p.MayOpen() // fails if the pipeline has reached its limit of opened files
 		}
 		return opened || rejection != nil
 	}
-	// Wait until the state settles the question, or is known to be recent because it mentions this incarnation of the node.
-	// A state loaded from disk may lack the files that the node's previous incarnation opened.
+	// The local state may have been loaded from disk, and lack the files that the node's previous incarnation opened. So
+	// conclude that the file is new only from a recent state, which is one that mentions this incarnation of the node.
 	for {
 		changed := rr.Consensus.Changed()
-		if s := rr.Consensus.State(); isDecided(s) || isStateCurrent(s, rr.Self) || s.HasLeft(rr.Self.ID, rr.Self.Boot) {
+		if s := rr.Consensus.State(); isOpenedOrRejected(s) || isStateCurrent(s, rr.Self) || s.HasLeft(rr.Self.ID, rr.Self.Boot) {
 			break
 		}
 		select {
@@ -98,10 +100,12 @@ func (in sinkInput) openFile(sink stream.FileSink) error {
 	if rejection != nil {
 		return rejection
 	}
-	// Insist retries while the sink's store is unavailable.
+	// Insist retries the function, with backoff, while the sink's destination is unavailable.
 	err = in.Insist(rr.ctx, func() error {
-		err := sink.Begin(rr.ctx, !opened)                                // The second argument tells the sink to empty the file.
-		if _, isOSError := errors.AsType[syscall.Errno](err); isOSError { // Damaged output is not specific to this machine, and must still fail the run.
+		err := sink.Begin(rr.ctx, !opened) // The second argument tells the sink to empty the file.
+		// An error from the operating system may be specific to this machine, so let other nodes try. Any other error, such as
+		// damaged output, must fail the run.
+		if _, isOSError := errors.AsType[syscall.Errno](err); isOSError {
 			rr.tryWithdraw(err)
 		}
 		return err
@@ -123,7 +127,7 @@ func (in sinkInput) openFile(sink stream.FileSink) error {
 func (in sinkInput) proposeFileOpened(file sinkFile) error {
 	rr := in.role
 	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
-	entry, missing := file.missingOpening(p)
+	entry, missing := file.missingOpening(p) // the entry that the log still needs for this file
 	if !missing {
 		return nil
 	}
@@ -136,6 +140,6 @@ func (in sinkInput) proposeFileOpened(file sinkFile) error {
 		}
 		return logged || rejection != nil
 	})
-	// The position file is this node's local copy of the log's checkpoints and opened files.
+	// A node may keep a copy of the log's checkpoints and opened files on its own disk, in positionFile. Update that too.
 	return errors.Join(err, rejection, rr.positionFile.save())
 }

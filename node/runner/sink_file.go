@@ -14,8 +14,9 @@ import (
 // two apart, the Raft log has an entry, a consensus.Opening, for each file that the pipeline has opened. This file
 // computes and looks up those entries. It is pure.
 //
-// An entry identifies its file by two hashes. Opening.File covers the absolute path, and is what every release looks
-// for. Opening.By covers the relative path, and so still matches after the directory is moved.
+// An entry identifies its file by two hashes. The field File is a hash of the absolute path, which all releases use. The
+// field By, despite its name, is a hash of the path relative to the pipeline file's directory. It still matches after that
+// directory is moved. Releases up to 0.4.0 stored a random number in By.
 
 // sinkFile identifies the output file of a role. path is absolute. dir is the directory of the pipeline file, or "".
 type sinkFile struct{ role, path, dir string }
@@ -30,13 +31,15 @@ func (f sinkFile) relativePath() string {
 	return f.path
 }
 
-// missingOpening returns the entry that the log still needs for the file, if any. Releases up to 0.4.0 stored a random
-// number in By, so a file that they opened gets a second entry, with the hash of the relative path in both fields.
+// missingOpening returns the entry that the log still needs for the file, if any.
 func (f sinkFile) missingOpening(p consensus.Pipeline) (_ consensus.Opening, missing bool) {
 	ours := consensus.Opening{File: f.hash(f.path), By: f.hash(f.relativePath())}
 	if _, logged := p.OpenedBy(ours.File); !logged { // looks up the entry by its File
 		return ours, true
 	}
+	// The log has an entry for the absolute path, but if an old release wrote it, its By is useless. The file then needs a
+	// second entry for its relative path, provided that it lies within f.dir and so would move with it. That entry has the
+	// same hash in both fields, since an entry with the absolute hash exists already.
 	ours.File = ours.By
 	return ours, !f.hasRelativeEntry(p) && filepath.IsLocal(f.relativePath())
 }
@@ -48,16 +51,18 @@ func (f sinkFile) hasRelativeEntry(p consensus.Pipeline) bool {
 }
 
 // wasOpened reports whether this run of the pipeline has opened the file, either at its present path or before its
-// directory was moved. If a release up to 0.4.0 opened it, the log has only the hash of the old absolute path. The names
-// of a file tap's partitions contain the old paths of its input, so wasOpened tries each of their parent directories as
-// the old directory.
+// directory was moved.
 func (f sinkFile) wasOpened(p consensus.Pipeline) bool {
 	if _, logged := p.OpenedBy(f.hash(f.path)); logged || f.hasRelativeEntry(p) {
 		return true
 	}
+	// If a release up to 0.4.0 opened the file before a move, the log has only the hash of the old absolute path, so the old
+	// directory must be guessed. The names of a file tap's partitions contain the old paths of its input. Try each of their
+	// parent directories, except those within the present directory, where a match would be a different file.
 	tried := make(map[string]bool)
 	for _, c := range p.Claims {
-		// A partition's name may list several absolute paths, separated by spaces. Take the first.
+		// progressOfClaim yields the partition's name without the prefix that names its node. The name may list several absolute
+		// paths, separated by spaces. Take the first.
 		dir, _, _ := strings.Cut(progressOfClaim(c).Partition, " /")
 		for ; filepath.IsAbs(dir) && !tried[dir]; dir = filepath.Dir(dir) {
 			tried[dir] = true

@@ -18,20 +18,20 @@ const (
 	maxInputPollInterval = time.Second
 	// localInputPollInterval is added to the interval for the role's own node, which responds in microseconds.
 	localInputPollInterval = 4 * time.Millisecond
-	// upstreamWaitPerRole, times the number of roles in the pipeline, limits the extra wait while the Raft log shows
-	// unfinished input.
+	// Before each poll, the role also waits while the Raft log shows that an upstream partition is unfinished. That wait is
+	// limited to upstreamWaitPerRole times the number of roles in the pipeline.
 	upstreamWaitPerRole = 5 * time.Millisecond
 )
 
-// startOutputMonitor prepares one output partition of a role with state for reading. Such a role, for example an
-// aggregate, stores its input like a sink, and emits its results through a tap. run is this node's current reading of
-// the partition.
+// resumeAndMonitorOutput prepares to read the output of a role with state. Such a role, for example an aggregate, stores
+// its input like a sink, and emits its results through a tap, which has partitions like any other. run is this node's
+// current attempt to read one of those partitions.
 //
-// The function waits until the role's store is open, and finds the position at which to resume. That is the checkpoint
-// in the Raft log or the saved mark, a low-water mark that the role keeps with its own state, whichever is later. It
-// then starts a goroutine that tells the tap when the input has ended, and lets it delete the results that are
-// checkpointed in the log.
-func (t *tapRunner) startOutputMonitor(run *partitionRun) error {
+// The function waits until the role's store is open, and finds the position at which to resume. There are two
+// candidates, and the later one wins: the checkpoint in the Raft log, and the low-water mark that the role has saved with
+// its own state, which this file calls the saved mark. The function then starts a goroutine that tells the tap when the
+// input has ended, and lets it delete the results that are checkpointed in the log.
+func (t *tapRunner) resumeAndMonitorOutput(run *partitionRun) error {
 	select {
 	case <-t.role.ready:
 	case <-t.role.readCtx.Done():
@@ -39,8 +39,9 @@ func (t *tapRunner) startOutputMonitor(run *partitionRun) error {
 	case <-run.ctx.Done():
 		return context.Cause(run.ctx)
 	}
-	markSaved, err := t.resumeFromSavedMark(run)
-	// Start no goroutine while the output is still in a generation from before the last cluster recovery.
+	isMarkCurrent, err := t.resumeFromSavedMark(run)
+	// After a cluster recovery, the role first emits only its stored output, and then restarts the read in a new generation.
+	// The goroutine is not started until that restart.
 	if err != nil || t.role.needsNewGeneration(run.part.name) {
 		return err
 	}
@@ -51,12 +52,13 @@ func (t *tapRunner) startOutputMonitor(run *partitionRun) error {
 	savedNext := run.part.lowWater.Next
 	t.group.Go(func() { // runs until run.ctx is done
 		for start, inputEnded := time.Now(), false; ; {
-			// Mark the partition as unfinished again if more input has arrived. Do not do so once the input has ended, because
-			// that proposal could overtake the checkpoint that marks the partition as done.
-			if markSaved && !inputEnded {
+			// If more input has arrived, record in the log that the partition is unfinished again. Do not do so once the input has
+			// ended, because that proposal could overtake the checkpoint which records that the partition is done.
+			if isMarkCurrent && !inputEnded {
 				t.reopenClaim(run)
 			}
-			// Ending returns a function that signals the end of the input, unless more records arrive before it is called.
+			// signalEnd tells the tap that the input has ended. It does nothing if records have arrived since this call of Ending,
+			// because the poll may have missed them.
 			signalEnd := tap.Ending()
 			if inputEnded = t.pollInputEnded(run); inputEnded {
 				signalEnd()
@@ -79,8 +81,9 @@ func (t *tapRunner) startOutputMonitor(run *partitionRun) error {
 // emptySkipper is the tap of a role that would emit a result even for empty input, unless SkipEmpty is called.
 type emptySkipper interface{ SkipEmpty() }
 
-// hasEarlierRun reports whether an earlier run of the pipeline's schedule has finished. The role's state may then be
-// empty only because the cluster was restored from a backup, so it should not emit a result for empty input.
+// hasEarlierRun reports whether the pipeline runs on a schedule and has finished at least once. The role has then had
+// input before. If its state is empty nonetheless, the cluster may have been restored from a backup, and a result for
+// empty input would be wrong.
 func (rr *roleRunner) hasEarlierRun() bool {
 	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
 	// Delivered is set on a claim once a scheduled run has finished after reading its partition.
@@ -88,8 +91,8 @@ func (rr *roleRunner) hasEarlierRun() bool {
 }
 
 // awaitUpstream waits while the log has unfinished partitions upstream, so that the polling of hundreds of roles does
-// not take CPU from the records. The wait is bounded, because only polling the nodes finds a partition that its tap
-// has abandoned.
+// not take CPU from the records. The wait is bounded, because a partition may stay unfinished in the log forever, as when
+// its tap has restarted with a different path. Only a poll of the nodes reveals that the input has ended in that case.
 func (t *tapRunner) awaitUpstream(ctx context.Context) error {
 	rr := t.role
 	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
@@ -122,7 +125,8 @@ func (t *tapRunner) pollInputEnded(run *partitionRun) bool {
 	rr, s := t.role, t.role.Consensus.State()
 	p, _ := s.Pipeline(rr.key.Pipeline)
 	rr.mu.Lock()
-	// Remember the generations that this poll covers, as a checksum that changes when an upstream tap starts a new one.
+	// Remember a checksum of the upstream generations that this poll covers. If an upstream tap starts a new generation
+	// later, the checksum no longer matches, and the partition is read again.
 	run.part.upstreamGenChecksum = upstreamGenSum(p, rr.key.Role)
 	rr.mu.Unlock()
 	return rr.InputEnded(run.ctx, rr.key.Pipeline, rr.key.Role)
@@ -144,29 +148,30 @@ func (t *tapRunner) sleep(ctx context.Context, d time.Duration) error {
 // recovery can roll the log back to such a position. The role therefore saves its low-water mark, below which all
 // results are acked, next to its state before it deletes anything. It resumes from the higher of the two positions.
 
-// savedMarkHeaderBytes is the size of a saved mark without its position. It has three big-endian uint64s: the first log
-// index after the last cluster recovery (State.Began), the generation, and the sequence number of the next record.
+// savedMarkHeaderBytes is the size of a saved mark without its position. It has three big-endian uint64s: the recovery
+// index, the generation, and the sequence number of the next record. The recovery index, State.Began, is the first log
+// index after the last cluster recovery, and so identifies that recovery.
 const savedMarkHeaderBytes = 3 * 8
 
 // saveMark stores a low-water mark next to the role's state.
 func (t *tapRunner) saveMark(run *partitionRun, mark wire.LowWater) error {
 	recoveryIndex := t.role.Consensus.State().Began
-	// A role whose state can move between nodes uses the index that it started with. If that differs from the current
-	// one, the role is about to restart.
+	// A role whose state can move between nodes restarts after a recovery. Until it has done so, its marks still belong to
+	// the time before the recovery, so it uses the index that it started with.
 	if t.role.hasMovableState() {
 		recoveryIndex = t.role.recoveryIndex
 	}
 	return t.saveMarkAt(recoveryIndex, run, mark)
 }
 
-// saveMarkAt is saveMark with an explicit State.Began, the index that identifies the last cluster recovery.
+// saveMarkAt is saveMark with an explicit recovery index.
 func (t *tapRunner) saveMarkAt(recoveryIndex uint64, run *partitionRun, mark wire.LowWater) error {
 	b, _ := binary.Append(nil, binary.BigEndian, []uint64{recoveryIndex, mark.Gen, mark.Next}) // cannot fail: the size is fixed
 	// Note stores a few bytes of metadata with the state, and Noted returns them.
 	return t.role.state.Tap(run.part.name).Note(append(b, mark.Position...))
 }
 
-// loadMark returns the saved low-water mark, and State.Began at the time it was saved. Both are zero if there is none.
+// loadMark returns the saved mark, and the recovery index at the time it was saved. Both are zero if there is none.
 func (rr *roleRunner) loadMark(partition string) (mark wire.LowWater, recoveryIndex uint64) {
 	b := rr.state.Tap(partition).Noted()
 	if len(b) < savedMarkHeaderBytes {
@@ -176,9 +181,9 @@ func (rr *roleRunner) loadMark(partition string) (mark wire.LowWater, recoveryIn
 	return mark, binary.BigEndian.Uint64(b)
 }
 
-// resumeFromSavedMark makes the role resume from its saved mark if that is ahead of the log. It reports whether the
-// saved mark is the newest one afterwards.
-func (t *tapRunner) resumeFromSavedMark(run *partitionRun) (saved bool, err error) {
+// resumeFromSavedMark makes the role resume from its saved mark if that is ahead of the log's checkpoint. It then tries
+// to save the position at which the role resumes as the new mark, and reports whether it has done so.
+func (t *tapRunner) resumeFromSavedMark(run *partitionRun) (isMarkCurrent bool, err error) {
 	mark, recoveryIndex := t.role.loadMark(run.part.name)
 	// A recovery since the mark was saved has rolled the log back to another generation. Propose the mark's generation, so
 	// that its results are not delivered twice.
@@ -186,12 +191,13 @@ func (t *tapRunner) resumeFromSavedMark(run *partitionRun) (saved bool, err erro
 		return false, t.restoreGeneration(run, consensus.Claim{Gen: mark.Gen})
 	}
 	run.part.lowWater = newestLowWater(run.claim, run.part.lowWater, mark)
-	// leaderless means that the partition is read without waiting any longer for a Raft leader.
+	// Save nothing in a generation that is about to be replaced. Nor is a leaderless run's position saved: no Raft leader has
+	// confirmed its claim, so the position may be out of date.
 	return !run.leaderless && !t.role.needsNewGeneration(run.part.name) && t.saveMark(run, run.part.lowWater) == nil, nil
 }
 
 // reopenClaim clears the partition's done flag in the log if the role has received more input. That also clears the
-// claim's position, so the saved mark must be up to date.
+// checkpoint in the log, and leaves only the saved mark to resume from. Call it only if that mark is up to date.
 func (t *tapRunner) reopenClaim(run *partitionRun) {
 	rr := t.role
 	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
@@ -201,9 +207,11 @@ func (t *tapRunner) reopenClaim(run *partitionRun) {
 }
 
 // hasNewWork reports whether a partition has new input. For a periodic role, which emits a result for each period of
-// time, unread results count too. For other roles they do not, because such a role also has unread results while it
-// merely skips over old ones after a restart. Marking it as unfinished then would do harm: an upstream tap that starts
-// while the role is unfinished refuses to read a replaced input again.
+// time, unread results count too.
+//
+// Any other role may have unread results merely because it is skipping over old ones after a restart, and must not
+// appear unfinished for that reason. An upstream tap would conclude that the role still holds the tap's earlier lines.
+// If its input had been replaced, it would then fail instead of reading it, to keep lines from being counted twice.
 func (rr *roleRunner) hasNewWork(partition string) bool {
 	tap := rr.state.Tap(partition)
 	hasInput, hasResults := tap.Holds()

@@ -14,15 +14,15 @@ import (
 	"weir/topology"
 )
 
-// A role with state can store that state in shards, which the leader places on nodes and can move (see Role.Shard). The
-// leader chooses only among nodes that have an offer in the Raft log, which says that they can run the role.
+// A role with state can store that state in shards, which the leader places on nodes and can move. To become eligible, a
+// node writes an offer to the Raft log: an entry that declares that this node can run the role and host its shards.
 //
 // A node runs such a role only while it owns shards, and restarts the role whenever its set of shards changes. Senders
 // then redeliver what was not acked, as they do after a crash.
 
 const (
-	// minOfferRetryDelay and maxOfferRetryDelay bound the backoff between attempts to make an offer. Polling is needed
-	// because an offer may be waiting for gossip, which does not change the cluster state.
+	// minOfferRetryDelay and maxOfferRetryDelay bound the backoff between attempts to make an offer. A node holds its offers
+	// back until gossip shows that all nodes support shards. The cluster state does not change then, so the node must poll.
 	minOfferRetryDelay = 20 * time.Millisecond
 	maxOfferRetryDelay = 500 * time.Millisecond
 	// releaseDiscoveryTimeout is how long an offer waits to learn which release of weir each node runs, since old releases
@@ -32,11 +32,13 @@ const (
 	shardMoveTimeout = 2 * LeaveTimeout
 )
 
-// chooseStorage decides whether a newly built role uses shards or local spool files. It registers an offer in the first
-// case, and clears cfg.Shard in the second. It returns an error if the role cannot run at present.
+// chooseStorage decides whether a newly built role uses shards or local spool files. For shards, it has offerLoop make an
+// offer. For spool files, it clears cfg.Shard, the function that opens the role on a shard. It returns an error if the
+// role cannot run at present.
 func (rn *Runner) chooseStorage(s *consensus.State, p consensus.Pipeline, r topology.Role, cfg *Role) error {
+	// A role that can use spool files has a Tap, through which it emits its results.
 	facts := storageFacts{canShard: cfg.Shard != nil, canSpool: cfg.Tap != nil, hasShards: len(p.ShardsOf(r.Name)) > 0, hasSpool: p.Spooled(r.Name)}
-	facts.hasOldNode = facts.canShard && !facts.hasShards && rn.hasPreShardNode(s)
+	facts.hasPreShardNode = facts.canShard && !facts.hasShards && rn.hasPreShardNode(s)
 	kind, err := decideStorage(facts)
 	switch kind {
 	case storageSpool:
@@ -53,12 +55,13 @@ func (rn *Runner) chooseStorage(s *consensus.State, p consensus.Pipeline, r topo
 	return err
 }
 
-// hasPreShardNode reports whether the cluster has a node whose release may not support shards. A role that starts
-// without shards is never replicated, so a node whose release is merely unknown counts only once
-// releaseDiscoveryTimeout has passed (offerOverdue).
+// hasPreShardNode reports whether the cluster has a node whose release may not support shards. Such a node makes a role
+// start with spool files, and the role's state is then never replicated. To avoid that needlessly, a node whose release
+// is merely unknown counts only after releaseDiscoveryTimeout, when offerLoop sets offerOverdue.
 func (rn *Runner) hasPreShardNode(s *consensus.State) bool {
 	predatesShards := func(n topology.Node) bool { return rn.Older != nil && rn.Older(n.ID) }
 	// isStateCurrent is false if s does not list this incarnation of the node, and so may be far behind the log.
+	// allUpgraded is true if all nodes are known to support shards.
 	return isStateCurrent(s, rn.Self) && !rn.allUpgraded(s) && (slices.ContainsFunc(s.Roster, predatesShards) || rn.offerOverdue.Load())
 }
 
@@ -72,12 +75,12 @@ func (rn *Runner) needsOfferCheck(p consensus.Pipeline, role string) bool {
 
 // offerLoop keeps this node's offers in the log up to date, until ctx is done.
 func (rn *Runner) offerLoop(ctx context.Context) {
-	dueSince := time.Now()
+	pendingSince := time.Now()
 	for backoff := (wait.Backoff{Min: minOfferRetryDelay, Max: maxOfferRetryDelay}); ctx.Err() == nil; {
 		changed, storesChanged := rn.Consensus.Changed(), rn.Stores.Changed() // Stores hosts this node's shards.
 		s := rn.Consensus.State()
-		due := rn.pendingOffers(s)
-		if len(due) == 0 {
+		pending := rn.pendingOffers(s)
+		if len(pending) == 0 {
 			backoff.Reset()
 			rn.offerOverdue.Store(false)
 			select {
@@ -86,15 +89,15 @@ func (rn *Runner) offerLoop(ctx context.Context) {
 			case <-rn.offersChanged:
 			case <-ctx.Done():
 			}
-			dueSince = time.Now()
+			pendingSince = time.Now()
 			continue
 		}
 		if !rn.allUpgraded(s) {
-			due = nil
-			rn.offerOverdue.Store(time.Since(dueSince) > releaseDiscoveryTimeout+rn.Slack())
+			pending = nil
+			rn.offerOverdue.Store(time.Since(pendingSince) > releaseDiscoveryTimeout+rn.Slack())
 			wait.Notify(rn.reconcileDue) // Gossip may have revealed a node with an older release.
 		}
-		for _, cmd := range due {
+		for _, cmd := range pending {
 			if rn.Consensus.Propose(ctx, cmd) != nil {
 				break
 			}
@@ -105,54 +108,57 @@ func (rn *Runner) offerLoop(ctx context.Context) {
 
 // pendingOffers returns the commands that bring this node's offers in s up to date. An offer that is marked as leaving
 // asks the leader to move shards away.
-func (rn *Runner) pendingOffers(s *consensus.State) (due []consensus.Command) {
+func (rn *Runner) pendingOffers(s *consensus.State) (pending []consensus.Command) {
 	if !isStateCurrent(s, rn.Self) {
 		return nil
 	}
-	broken := rn.Stores.Broken() != nil
+	diskBroken := rn.Stores.Broken() != nil
 	unavailable := rn.draining.Load() || rn.diskUnhealthy.Load()
 	// The response cache has a shard too. The cluster state lists it as a pseudo-pipeline, s.Answers.
 	if s.Answers != nil {
 		h, isHost := s.Answers.Host(consensus.AnswersName, rn.Self.ID)
-		leaving := unavailable || broken
+		leaving := unavailable || diskBroken
 		if isHost && h.Leaving != leaving {
-			due = append(due, consensus.Offer(consensus.AnswersName, consensus.AnswersName, rn.Self, leaving))
+			pending = append(pending, consensus.Offer(consensus.AnswersName, consensus.AnswersName, rn.Self, leaving))
 		}
 	}
 	rn.mu.Lock()
 	defer rn.mu.Unlock()
 	for _, key := range slices.SortedFunc(maps.Keys(rn.shardOffers), Key.Compare) {
 		p, _ := s.Pipeline(key.Pipeline)
-		// If a node with a broken disk is the only host, it takes the role, so that the run fails with the disk's error. Takers
-		// returns the hosts that can accept a replica.
+		// A node with a broken disk leaves the role only if another node can host it. Otherwise it keeps its offer, so that the
+		// run fails with the disk's error. Takers returns the nodes that can accept a replica.
 		hasOtherHost := slices.ContainsFunc(p.Takers(key.Role), func(id topology.NodeID) bool { return id != rn.Self.ID })
-		leaving := unavailable || broken && hasOtherHost
+		leaving := unavailable || diskBroken && hasOtherHost
 		if h, offered := p.Host(key.Role, rn.Self.ID); p.Failed == nil && (!offered || h.Leaving != leaving) {
-			due = append(due, consensus.Offer(key.Pipeline, key.Role, rn.Self, leaving))
+			pending = append(pending, consensus.Offer(key.Pipeline, key.Role, rn.Self, leaving))
 		}
 	}
-	return due
+	return pending
 }
 
 // pruneOffersLocked drops the offers for roles that cannot have shards on this node.
 func (rn *Runner) pruneOffersLocked(s *consensus.State) {
 	maps.DeleteFunc(rn.shardOffers, func(key Key, _ uint64) bool {
 		p, _ := s.Pipeline(key.Pipeline)
-		r, _ := p.Whole().Role(key.Role)                                                                     // Whole is the definition including draining roles.
-		return r.Kind != topology.KindWhole || p.Spooled(key.Role) || !p.Whole().ServedBy(rn.Self, key.Role) // KindWhole covers all roles with state.
+		r, _ := p.Whole().Role(key.Role) // Whole returns the pipeline including its draining roles.
+		// Every role with state has the kind KindWhole, a name that is unrelated to the method Whole.
+		return r.Kind != topology.KindWhole || p.Spooled(key.Role) || !p.Whole().ServedBy(rn.Self, key.Role)
 	})
 }
 
 // awaitShardsMoved waits until other nodes have taken over the replicas of this draining node, as far as they can.
 func (rn *Runner) awaitShardsMoved(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, DrainLost) // DrainLost is the longest of the drain timeouts.
+	// DrainLost, the longest of the drain timeouts, serves as the overall limit.
+	ctx, cancel := context.WithTimeout(ctx, DrainLost)
 	defer cancel()
 	for progressAt := time.Now(); ; {
 		s := rn.Consensus.State()
-		// Until the log knows that this node is leaving, the node may be assigned more shards.
-		unannounced := rn.Stores != nil && len(s.Roster) > 1 && time.Since(progressAt) < maxOfferRetryDelay && len(rn.pendingOffers(s)) > 0
+		// Wait briefly for the offers that mark this node as leaving. Until they are in the log, the leader may assign the node
+		// more shards.
+		leaveOfferPending := rn.Stores != nil && len(s.Roster) > 1 && time.Since(progressAt) < maxOfferRetryDelay && len(rn.pendingOffers(s)) > 0
 		// HandsOver reports whether the node still has a replica that could move.
-		if !isStateCurrent(s, rn.Self) || !unannounced && !s.HandsOver(rn.Self.ID) {
+		if !isStateCurrent(s, rn.Self) || !leaveOfferPending && !s.HandsOver(rn.Self.ID) {
 			return
 		}
 		if isCopyingShard(s, rn.Self.ID) && rn.Consensus.Quorum() {
@@ -179,6 +185,7 @@ func isCopyingShard(s *consensus.State, id topology.NodeID) bool {
 // role uses shards or spool files.
 func (rr *roleRunner) openState(p consensus.Pipeline, r topology.Role) {
 	if rr.cfg.Shard == nil {
+		// The role was started without shards, so any shard that the log lists for it is a change.
 		rr.shardsChanged = func(p consensus.Pipeline) bool { return len(p.ShardsOf(r.Name)) > 0 }
 		if rr.cfg.Sink != nil {
 			rr.input = newSinkInput(rr)
@@ -199,6 +206,7 @@ func (rr *roleRunner) openState(p consensus.Pipeline, r topology.Role) {
 	})
 	rr.shardsChanged = func(p consensus.Pipeline) bool { return !shards.Current(p) }
 	rr.input, rr.state = shards, shards
+	// The shards store the role's input, so no sink is needed. They also act as the tap from which its output is read.
 	rr.cfg.Tap, rr.cfg.Sink = shards, nil
 }
 

@@ -21,11 +21,12 @@ const (
 	// minRetryDelay and maxRetryDelay bound the backoff between two proposals to the Raft log.
 	minRetryDelay = 100 * time.Millisecond
 	maxRetryDelay = 5 * time.Second
-	// maxPartitions limits the partitions of a tap on one node, unless it is a stream.GrowingTap.
+	// maxPartitions limits the partitions of a tap on one node. It does not apply to a growing tap, which is one that can
+	// gain partitions while it is being read.
 	maxPartitions = 64
-	// leaseTimeout is how long a node keeps reading a shared partition, one that any node of the role could read, after its
-	// last contact with a leader. The leader waits longer than this before it reassigns the partition, by a margin that
-	// exceeds clock drift.
+	// leaseTimeout applies to a shared partition, one that any node of the role could read. A node holds such a partition on a
+	// lease, which expires this long after its last contact with a leader. The leader waits longer than this before it
+	// reassigns the partition, by a margin that exceeds clock drift.
 	leaseTimeout = 6 * time.Second
 	// leaseCheckInterval is how often the node checks whether that lease has expired.
 	leaseCheckInterval = 250 * time.Millisecond
@@ -40,33 +41,38 @@ const reasonNoLeader = "it reads nothing before a leader has noted who reads: a 
 var (
 	errClaimLost   = errors.New("the partition is another node's")
 	errRestartRead = errors.New("the partition begins again")
-	// errPositionUnconfirmed ends a read that started without a leader. The input seems to have been replaced, but that
-	// may be only because the position is old.
+	// errPositionUnconfirmed ends a read that started without a leader, and found that its position does not match the
+	// input. The input may have been replaced, or this node's copy of the position may be out of date. Only a leader can tell.
 	errPositionUnconfirmed = errors.New("the position waits for a leader")
 )
 
 // tapRunner reads the partitions of one tap role on this node. Its loop lists the partitions, proposes claims for them
-// to the Raft log, and starts a goroutine for each one that this node may read. A partitionRun, or run, is one attempt
-// to read a partition under one claim.
+// to the Raft log, and starts a goroutine for each one that this node may read. In this file, "the log" is the Raft log,
+// and a "logged" partition is one that has a claim there. A partitionRun is one attempt to read a partition under one
+// claim. Methods whose names end in Locked need role.mu.
 //
 // A partition is shared if all nodes of the role can read it, as with Kafka. The leader then assigns it to one node.
-// Any other partition, such as a local file, is local to one node. role.caps holds the tap's capabilities: Shared, and
-// optional interfaces that are nil if the tap lacks them. Methods whose names end in Locked need role.mu.
+// Any other partition, such as a local file, is local to one node. role.caps holds the tap's capabilities: whether its
+// partitions are shared, and optional interfaces that are nil if the tap lacks them.
 //
-// A tap that cannot reread its input makes no claims, and starts afresh whenever its node starts. A local partition is
+// A tap that cannot reread its input has no position to resume from, and so makes no claims. A local partition is
 // claimed once, and then needs no leader. A shared partition pauses when the node has had no contact with a leader for
 // leaseTimeout, since another node may then have it.
 //
 // A node that restarts while there is no leader resumes under its old claim, unless another node may have the
-// partition. A tap that reads a glob of files waits for a leader instead: the node may have saved an old position, and
-// files read since then may have been deleted.
+// partition. A tap that reads a glob of files waits for a leader instead. The node's own copy of the position may be out
+// of date, and refer to files that were deleted after they had been read.
 type tapRunner struct {
-	role                 *roleRunner
-	usesLoggedPartitions bool // the partitions were taken from the log
+	role                    *roleRunner
+	adoptedLoggedPartitions bool // the partitions in the log have replaced those that the tap listed
 
-	migrated bool // the partitions from before an edit of the tap's path are all finished
+	// migrated is set once no partition from before an edit of the tap is left to finish. Such an edit, for example of the
+	// tap's path, can give the partitions new names.
+	migrated bool
 
-	lastDeletionCheck deletionCheck // the last search for partitions that the server has deleted; used only by listPartitions, then relistLoop
+	// lastDeletionCheck describes the last search for partitions whose input was deleted on the tap's server. It needs no
+	// lock, because listPartitions has finished with it before relistLoop starts.
+	lastDeletionCheck deletionCheck
 
 	group        sync.WaitGroup
 	runEnded     chan *partitionRun
@@ -84,6 +90,7 @@ func (t *tapRunner) run(ctx context.Context) error {
 	defer t.group.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	// Wait for the nodes that were launched together with this one, so that keys do not move between nodes once records flow.
 	t.awaitExpectedNodes()
 	t.startedAt = time.Now()
 	if err := t.syncPartitionScheme(ctx); err != nil {
@@ -102,12 +109,14 @@ func (t *tapRunner) run(ctx context.Context) error {
 	if t.role.caps.Shared {
 		leaseTick = time.Tick(leaseCheckInterval)
 	}
-	var lateInput <-chan struct{} // signals that a role with state has received records after its input ended
+	// A role with state emits its results through a tap, so it has a tapRunner too. lateInput signals that such a role has
+	// received records after its input ended, which gives that tap more to read.
+	var lateInput <-chan struct{}
 	if t.role.state != nil {
 		lateInput = t.role.state.Late()
 	}
-	var retry <-chan time.Time // ends the backoff after a proposal
-	backoff, stopped := wait.Backoff{Min: minRetryDelay, Max: maxRetryDelay}, t.role.readCtx.Done()
+	var retry <-chan time.Time                                                                             // ends the backoff after a proposal
+	backoff, readingStopped := wait.Backoff{Min: minRetryDelay, Max: maxRetryDelay}, t.role.readCtx.Done() // readCtx ends when the node drains
 	for {
 		changed := t.role.Consensus.Changed()
 		if err := t.checkPartitionScheme(t.role.Consensus.State()); err != nil {
@@ -121,11 +130,11 @@ func (t *tapRunner) run(ctx context.Context) error {
 			t.claimPending = false
 		case <-leaseTick:
 		case <-lateInput:
-		case <-stopped:
-			stopped = nil
+		case <-readingStopped:
+			readingStopped = nil
 		case err := <-t.claimResult:
 			if t.recordClaimResult(err); err == nil {
-				backoff.Reset() // The minimum delay is enough for the cluster state to show the claims.
+				backoff.Reset() // Still wait for the minimum delay, so that the claims appear in the cluster state before reconcile repeats them.
 			}
 			retry = time.After(backoff.Next())
 		case err := <-relistErr:
@@ -143,11 +152,13 @@ func (t *tapRunner) run(ctx context.Context) error {
 	}
 }
 
-// syncPartitionScheme tells the tap which partitions the log has for its role, so that the tap splits its input in the
-// same way. It waits for an up-to-date cluster state, because one loaded from disk may lack the claims.
+// syncPartitionScheme makes the tap use the same partition scheme as the other nodes of its role, that is, the same
+// division of its input into partitions. It waits for an up-to-date cluster state, because one loaded from disk may lack
+// the claims that show that scheme.
 func (t *tapRunner) syncPartitionScheme(ctx context.Context) error {
 	rr := t.role
-	// Conform makes a tap adopt the partitions in the log. Only a tap that can split its input in several ways has it.
+	// Conform makes a tap adopt the partitions in the log. It is nil unless the tap can divide its input in several ways. Its
+	// second argument says whether the role has a node with an old release, which cannot adapt to the others.
 	if rr.caps.Conform == nil {
 		return nil
 	}
@@ -175,8 +186,8 @@ func (t *tapRunner) findOldReleaseNode(s *consensus.State, p consensus.Pipeline)
 	return ""
 }
 
-// checkPartitionScheme returns an error if a node with an old release has split the input that this node reads as one
-// partition. The old node cannot adapt, so the input would be read twice.
+// checkPartitionScheme returns an error if this node reads the input as one partition, while a node with an old release
+// has divided it into several. The old node cannot adapt, so the input would be read twice.
 func (t *tapRunner) checkPartitionScheme(s *consensus.State) error {
 	rr := t.role
 	if rr.caps.Conform == nil {
@@ -203,7 +214,8 @@ func (t *tapRunner) checkPartitionScheme(s *consensus.State) error {
 func (t *tapRunner) listPartitions(ctx context.Context) error {
 	names, err := t.role.cfg.Tap.Partitions(ctx)
 	p, _ := t.role.Consensus.State().Pipeline(t.role.key.Pipeline)
-	// Rereads is set for a tap whose finished partitions may get more input, and Growing if its partitions can change.
+	// The listing may fail because input that an earlier run has read is gone. That is tolerated if the tap keeps a read
+	// history (Rereads) and its set of partitions is fixed (not Growing). The partitions then come from the log.
 	if err != nil && t.role.caps.Rereads != nil && t.role.caps.Growing == nil && len(p.Partitions(t.role.key.Role)) > 0 {
 		t.role.Log.Warn("input that an earlier run has begun is not there", "role", t.role.key.Role, "err", err)
 		names, err = append(names, t.otherLoggedPartitions(p, names)...), nil
@@ -212,8 +224,9 @@ func (t *tapRunner) listPartitions(ctx context.Context) error {
 		t.role.failOnError(ctx, err)
 		return err
 	}
-	// To retire a partition is to record in the log that it will not be read again. Deleted is set if the tap can tell
-	// which partitions its server has deleted. A growing tap leaves this to relistLoop, so that reading need not wait.
+	// To retire a partition is to record in the log that it will not be read again. Deleted is set if the tap can tell which
+	// partitions were deleted on its server. If the tap watches for new partitions (Grows), relistLoop retires them in the
+	// background instead, so that reading need not wait.
 	if t.role.caps.Deleted != nil && !t.role.caps.Growing.Grows() {
 		t.retireDeleted(ctx, names)
 	}
@@ -226,20 +239,20 @@ func (t *tapRunner) listPartitions(ctx context.Context) error {
 
 // useLoggedPartitionsLocked takes partitions from the log, for two kinds of taps:
 //
-//   - A shared tap that reads a glob adds the logged partitions that its own listing lacks, because their files were
-//     deleted, or appeared later.
-//   - A tap whose listing may differ at each start has a caps.Keeper, which selects the logged partitions that are still
-//     valid. These replace the listed ones, and the tap reads nothing before that.
+//   - A shared tap that reads a glob adds the logged partitions that its own listing lacks. Their files were deleted
+//     before this node listed the glob, or were created afterwards and listed by another node.
+//   - Some taps may divide their input differently at each start. Such a tap has caps.Keeper, whose method Keep selects
+//     the logged partitions that are still valid. These replace the listed ones, and the tap reads nothing before that.
 func (t *tapRunner) useLoggedPartitionsLocked(p consensus.Pipeline) {
 	if t.role.caps.Shared && t.role.caps.Rereads != nil && t.role.caps.Keeper == nil {
 		t.addPartitionsLocked(t.otherLoggedPartitions(p, nil))
 	}
-	if t.role.caps.Keeper == nil || t.usesLoggedPartitions {
+	if t.role.caps.Keeper == nil || t.adoptedLoggedPartitions {
 		return
 	}
 	if names := t.role.caps.Keeper.Keep(p.Partitions(t.role.key.Role)); len(names) > 0 {
 		t.setPartitionsLocked(names)
-		t.usesLoggedPartitions = true
+		t.adoptedLoggedPartitions = true
 	}
 }
 
@@ -257,10 +270,13 @@ func (t *tapRunner) setPartitionsLocked(names []string) {
 	t.role.partitions = nil
 	for _, localName := range names {
 		p := &tapPartition{name: localName, localName: localName}
-		prefix := t.role.Owner + ":" // role.Owner identifies this node, or a later one that sees the same files.
-		if t.role.input != nil {     // The role has state, and reads the input that it has stored itself. No other node has that input.
+		// role.Owner identifies this node's local files. A later node that has the same Owner may resume the partition.
+		prefix := t.role.Owner + ":"
+		// A role with state reads the input that it has stored itself, which no later node will have.
+		if t.role.input != nil {
 			prefix = string(t.role.Self.ID) + ":"
 		}
+		// The prefix is also omitted for a role whose state is in shards, because those can move to other nodes.
 		if !t.role.caps.Shared && !t.role.hasMovableState() && !strings.HasPrefix(localName, prefix) {
 			p.name = prefix + localName
 		}
@@ -276,11 +292,11 @@ func (t *tapRunner) reconcile(ctx context.Context) {
 	p, _ := s.Pipeline(rr.key.Pipeline)
 	expired := t.isLeaseExpired(s, p)
 	leaderless := !expired && time.Since(t.startedAt) > leaderlessReadDelay && !rr.Consensus.Quorum()
-	var want []consensus.Claim
+	var toPropose []consensus.Claim
 	rr.mu.Lock()
 	t.useLoggedPartitionsLocked(p)
 	t.dropRetiredLocked(p)
-	t.takeOverRestoredLocked(p) // adopts the local partitions of former nodes, after a restore from backup
+	t.takeOverRestoredLocked(p) // after a restore from backup, takes over the local partitions of nodes that no longer exist
 	// An edit of the tap may have renamed its partitions. The previous ones must be finished before the current ones start.
 	migrating := t.addPreviousLocked(s, p)
 	for _, part := range rr.partitions {
@@ -288,36 +304,37 @@ func (t *tapRunner) reconcile(ctx context.Context) {
 			continue
 		}
 		c, inLog := t.claimFor(p, part)
-		t.syncPartitionLocked(s, p, part, c, inLog)
+		t.reconcilePartitionLocked(s, p, part, c, inLog)
 		facts := partitionFacts{
 			self: rr.Self, state: s, caps: rr.caps, partition: part, input: t.inputStats(part),
-			claim: c, hasState: rr.state != nil, claimInLog: inLog, leaderless: leaderless, stopped: rr.readCtx.Err() != nil,
+			claim: c, isStatefulRole: rr.state != nil, claimInLog: inLog, leaderless: leaderless, stopped: rr.readCtx.Err() != nil,
 		}
 		if part.isPrevious {
+			// A partition from before the edit is finished without the capabilities of the edited tap.
 			facts.caps = connector.TapCapabilities{Shared: c.Shared}
 		}
-		if c, wanted := t.applyDecisionLocked(ctx, facts); wanted {
-			want = append(want, c)
+		if c, mustPropose := t.applyDecisionLocked(ctx, facts); mustPropose {
+			toPropose = append(toPropose, c)
 		}
 	}
 	changed := rr.leaseExpired != expired
 	rr.leaseExpired = expired
-	if len(want) == 0 {
+	if len(toPropose) == 0 {
 		rr.claimRejection = ""
 	}
-	rr.syncSourcePauseLocked()
+	rr.syncSourcePauseLocked() // pauses or resumes reading, now that leaseExpired may have changed
 	rr.mu.Unlock()
 	if changed && expired {
 		// Sometimes reports to the simulator that a rare branch was reached.
 		rr.Hooks.Sometimes("a shared partition is not read without a leader")
 		rr.Log.Warn("no leader is heard: shared partitions are not read, another node may have them", "role", rr.key.Role)
 	}
-	if len(want) == 0 || t.claimPending {
+	if len(toPropose) == 0 || t.claimPending {
 		return
 	}
 	t.claimPending = true
 	t.group.Go(func() { // bounded by ctx and the timeout of Propose
-		err := rr.Consensus.Propose(ctx, consensus.Claims(rr.key.Pipeline, want...))
+		err := rr.Consensus.Propose(ctx, consensus.Claims(rr.key.Pipeline, toPropose...))
 		select {
 		case t.claimResult <- err:
 		case <-ctx.Done():
@@ -325,9 +342,9 @@ func (t *tapRunner) reconcile(ctx context.Context) {
 	})
 }
 
-// applyDecisionLocked has the pure function decidePartition choose what to do with a partition, and does it. If wanted
-// is true, the caller must propose the claim.
-func (t *tapRunner) applyDecisionLocked(ctx context.Context, facts partitionFacts) (_ consensus.Claim, wanted bool) {
+// applyDecisionLocked has the pure function decidePartition choose what to do with a partition, and does it. If
+// mustPropose is true, the caller must propose the returned claim.
+func (t *tapRunner) applyDecisionLocked(ctx context.Context, facts partitionFacts) (_ consensus.Claim, mustPropose bool) {
 	c, part := facts.claim, facts.partition
 	switch decidePartition(facts) {
 	case doStop:
@@ -338,7 +355,7 @@ func (t *tapRunner) applyDecisionLocked(ctx context.Context, facts partitionFact
 		part.doneClaim = c.Number
 	case doCheckForInput:
 		part.run = t.startRun(ctx, &partitionRun{part: part, claim: c}, t.checkForNewInput)
-	case doRestoreGeneration: // A recovery has dropped the partition's generation from the log, so propose it again.
+	case doRestoreGeneration: // A cluster recovery has dropped the partition's generation from the log, so propose it again.
 		last := part.lastClaim
 		part.run = t.startRun(ctx, &partitionRun{part: part, claim: c}, func(run *partitionRun) error { return t.restoreGeneration(run, last) })
 	case doRead:
@@ -349,17 +366,19 @@ func (t *tapRunner) applyDecisionLocked(ctx context.Context, facts partitionFact
 		part.lastClaim = c
 	case doReadLeaderless:
 		t.role.Hooks.Sometimes("a partition is read on without a leader")
-		// The position in the cluster state may be old. Before is the number of the previous claim. Setting it makes the run
-		// ask the downstream nodes for their low-water marks, as it does after a takeover.
+		// The position in the cluster state may be out of date. A reader that takes over from an earlier claim, whose number is
+		// in Before, first asks the downstream nodes for their low-water marks. Set Before, so that this reader does so too.
 		c.Before = c.Number
 		part.run = t.startRun(ctx, &partitionRun{part: part, claim: c, leaderless: true}, t.readPartition)
-	case doRefreshPosition: // The partition is finished. A new claim brings its newest position to all nodes.
-		part.staleClaim = c.Number
+	// The partition is finished, but this node may have missed its last checkpoint. A new claim brings the newest position to
+	// all nodes. staleClaim remembers the claim whose position cannot be trusted.
+	case doRefreshPosition:
+		part.firstDoneClaim = c.Number
 		fallthrough
 	case doClaim:
 		c.Holder = facts.self.ID
 		c.Boot = facts.self.Boot
-		// Heir is set on a local partition after a restore from backup. This node becomes its successor.
+		// After a restore from backup, Heir names the node that takes over another node's local partition. That is now this node.
 		if c.Heir != "" {
 			c.Heir = t.role.Owner
 		}
@@ -398,16 +417,17 @@ func (t *tapRunner) claimFor(p consensus.Pipeline, part *tapPartition) (c consen
 		return c, true
 	}
 	gen := cmp.Or(t.role.cfg.Generation, t.role.generationID(p))
-	// The field All tells the log to skip the claim if the role already has other partitions, so that only one node's
-	// listing is adopted. Partitions from before an edit of the tap would count as such others, so All stays unset if there
-	// are any.
-	all := t.role.caps.Keeper != nil && len(t.previousClaims(p)) == 0
-	return consensus.Claim{Role: t.role.key.Role, Partition: part.name, Shared: t.role.caps.Shared, Gen: gen, All: all}, false
+	// The field All marks the claim as part of a complete listing. The log skips such a claim if the role already has other
+	// partitions, so that only one node's listing is adopted. Partitions from before an edit of the tap would always cause
+	// that, so All stays unset if there are any.
+	listsAll := t.role.caps.Keeper != nil && len(t.previousClaims(p)) == 0
+	return consensus.Claim{Role: t.role.key.Role, Partition: part.name, Shared: t.role.caps.Shared, Gen: gen, All: listsAll}, false
 }
 
 // isLeaseExpired reports whether the leader may have given this node's shared partitions to another node.
 func (t *tapRunner) isLeaseExpired(s *consensus.State, p consensus.Pipeline) bool {
 	r, _ := p.Whole().Role(t.role.key.Role) // Whole includes the roles that are draining.
+	// With "takeover: never" in the pipeline file, the leader does not reassign the partitions of an unresponsive node.
 	if !t.role.caps.Shared || r.Takeover == topology.TakeoverNever {
 		return false
 	}

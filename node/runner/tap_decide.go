@@ -11,26 +11,29 @@ import (
 // decision.
 //
 // A node may read a partition while it holds its claim, a fencing token in the Raft log whose number rises with each
-// new holder. A generation is one pass over a partition's input, and is part of every record ID. The leader assigns
-// shared partitions, which all nodes of the role can see. A node claims its local partitions itself.
+// new holder. The leader assigns shared partitions, which all nodes of the role can see. A node claims its local
+// partitions itself. A partition is finished, or done, once it is read to its end and all its records are acked.
 
 // partitionAction is what a node does next about a partition.
 type partitionAction string
 
 const (
 	doNothing partitionAction = "nothing"
-	// doStop stops reading, because the log has another claim.
+	// doStop stops reading, because the log has a different claim than the one under which this node reads.
 	doStop partitionAction = "stop"
 	// doMarkDone records locally that the partition is finished.
 	doMarkDone partitionAction = "finish"
-	// doRefreshPosition claims a finished partition, because a new claim brings its newest position to all nodes.
+	// doRefreshPosition claims a finished partition in order to learn its final position. Not all nodes receive every
+	// checkpoint, but a new claim brings the newest position to all of them.
 	doRefreshPosition partitionAction = "refresh"
 	// doCheckForInput checks whether a finished partition has received more input.
 	doCheckForInput partitionAction = "look again"
-	// doRestoreGeneration proposes a generation again that the log lost in a cluster recovery.
+	// doRestoreGeneration proposes the generation that this node last read again, because a cluster recovery has rolled the
+	// log back to before it.
 	doRestoreGeneration partitionAction = "restore"
 	doRead              partitionAction = "read"
-	// doReadLeaderless reads under the claim of this node's previous incarnation, because there is no leader.
+	// doReadLeaderless reads under the claim of this node's previous incarnation, because there is no leader to grant a new
+	// one.
 	doReadLeaderless partitionAction = "read alone"
 	// doClaim proposes this node as the holder.
 	doClaim partitionAction = "claim"
@@ -47,30 +50,32 @@ type partitionFacts struct {
 	input     stream.Input  // the tap's description of the partition's files
 	claim     consensus.Claim
 
-	hasState   bool // the role is not a plain tap, but emits the output of its stored state
-	claimInLog bool // the claim comes from the log, and is not just one to propose
-	leaderless bool // waiting for a leader timed out, and no other node can have taken the partition
-	stopped    bool // the tap must not start any more reads
+	isStatefulRole bool // the role is not a plain tap, but emits the output of its stored state
+	claimInLog     bool // the claim comes from the log, and is not just one to propose
+	leaderless     bool // waiting for a leader timed out, and no other node can have taken the partition
+	stopped        bool // the tap must not start any more reads
 }
 
 // decidePartition returns what the node does next. The first matching case wins.
 func decidePartition(f partitionFacts) partitionAction {
 	c, partition := f.claim, f.partition
 	var (
-		// finished is never set for a role with state, which finds out by itself whether it has more output. Nor is it if a
-		// cluster recovery has lost the generation that this node last read (genRolledBack).
-		finished = f.claimInLog && c.Done && !f.hasState && !partition.genRolledBack
-		// Rereads marks a tap whose finished partitions may get more input. A watched partition keeps waiting for more files.
+		// A role with state never counts as finished, because it finds out by itself whether it has more output. Nor does a
+		// partition whose last generation has to be restored after a recovery.
+		finished = f.claimInLog && c.Done && !f.isStatefulRole && !partition.genRolledBack
+		// A tap has the capability Rereads if its finished partitions may get more input. The node checks for that once, or
+		// continually if the input is Watched, which means that the tap keeps waiting for new files.
 		mayGetMore = f.caps.Rereads != nil && (!partition.checkedForInput || f.input.Watched)
-		// Without a read history (Ledger), the search for new input starts from the position. Not all nodes receive every
-		// checkpoint, so this node's copy may be old. staleClaim is the claim under which the node first saw the partition
-		// done. Only a later claim is sure to have brought the newest position.
-		positionMayBeOld = len(c.Ledger) == 0 && (partition.staleClaim == 0 || partition.staleClaim == c.Number)
+		// If the claim has no read history in Ledger, the check for new input starts from the position, which may be old on this
+		// node. doRefreshPosition records the number of the present claim in staleClaim, and proposes a new one. The position
+		// is up to date once that new claim has arrived.
+		positionMayBeOld = len(c.Ledger) == 0 && (partition.firstDoneClaim == 0 || partition.firstDoneClaim == c.Number)
 		sameNodeID       = f.claimInLog && c.Holder == f.self.ID
 		ours             = sameNodeID && c.Boot == f.self.Boot
-		// lostClaim is the number of the newest claim that this node has lost, or 0.
-		claimLost = c.Number <= partition.lostClaim
-		// The claim predates the last cluster recovery: its number is a log index, and Began is the first one after that.
+		// lostClaim is the number of the newest claim under which this node had to stop reading, for example because it was
+		// fenced off. It is 0 if there is none.
+		wasFenced = c.Number <= partition.lostClaim
+		// A claim's number is a log index, and Began is the index at which the log restarted in the last cluster recovery.
 		predatesRecovery = c.Number < f.state.Began
 		takenOver        = partition.lostClaim > 0 && isInRoster(f.state, c.Holder) && (c.Holder != f.self.ID || c.Boot > f.self.Boot)
 	)
@@ -88,13 +93,15 @@ func decidePartition(f partitionFacts) partitionAction {
 		return doRefreshPosition
 	case finished:
 		return doCheckForInput
-	case ours && !claimLost && partition.genRolledBack:
+	case ours && !wasFenced && partition.genRolledBack:
 		return doRestoreGeneration
-	case ours && !claimLost, f.caps.ReadsOnce:
+	case ours && !wasFenced, f.caps.ReadsOnce:
 		return doRead
-	// If the partition has several files, those read since the saved position may have been deleted, so it waits for a leader.
-	case sameNodeID && !claimLost && f.leaderless && !f.input.Several:
+	// A partition that consists of several files must wait for a leader. The position that this node has saved may be old,
+	// and the files that were read after it may have been deleted.
+	case sameNodeID && !wasFenced && f.leaderless && !f.input.Several:
 		return doReadLeaderless
+	// The node has stopped reading under a claim from before the recovery, and needs one in the new log.
 	case ours && predatesRecovery:
 		return doClaim
 	case f.caps.Shared && !f.claimInLog:
@@ -102,8 +109,11 @@ func decidePartition(f partitionFacts) partitionAction {
 	// The partition is left over from before an edit of the tap (isPrevious), and another node of the role finishes it.
 	case partition.isPrevious && f.claimInLog && c.Holder != f.self.ID && isHolderActive(f.state, c):
 		return doNothing
-	// Do not claim in these cases. If the claim is ours but lost, a newer one is on its way. A shared partition is assigned
-	// by the leader. With takenOver, another node or a later incarnation of this one is reading.
+	// Do not claim in these cases:
+	//
+	//   - The claim looks like ours, but we were fenced off, so a newer claim is yet to reach this node.
+	//   - The partition is shared, so the leader assigns it.
+	//   - Another node, or a later incarnation of this one, has taken the partition over.
 	case ours, f.caps.Shared, takenOver:
 		return doNothing
 	}

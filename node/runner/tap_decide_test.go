@@ -20,7 +20,7 @@ func TestDecidePartition(t *testing.T) {
 		return func(s *partitionFacts) { s.partition.run = &partitionRun{claim: consensus.Claim{Number: claim}} }
 	}
 	seenDone := func(claim uint64) func(*partitionFacts) {
-		return func(s *partitionFacts) { s.partition.staleClaim = claim }
+		return func(s *partitionFacts) { s.partition.firstDoneClaim = claim }
 	}
 	var (
 		ours         = claimed("a", 2)
@@ -32,7 +32,7 @@ func TestDecidePartition(t *testing.T) {
 		shared  = func(s *partitionFacts) { s.caps.Shared = true }
 		once    = func(s *partitionFacts) { s.caps.ReadsOnce = true }
 		rereads = func(s *partitionFacts) { s.caps.Rereads = struct{ stream.RereadTap }{} }
-		whole   = func(s *partitionFacts) { s.hasState = true }
+		whole   = func(s *partitionFacts) { s.isStatefulRole = true }
 		watched = func(s *partitionFacts) { s.input.Watched = true }
 		glob    = func(s *partitionFacts) { s.input.Several = true }
 
@@ -111,7 +111,7 @@ func TestPartitionMustFinishAgainUnderNewerClaim(t *testing.T) {
 		{consensus.Claim{Number: 7, Holder: "a", Boot: 2}, false},
 		{consensus.Claim{Number: 9, Holder: "b", Boot: 2}, false},
 	} {
-		if got := part.mustFinishAgain(c.claim, self); got != c.again {
+		if got := part.mustReadToEndAgain(c.claim, self); got != c.again {
 			t.Errorf("under %+v it reads again: %v", c.claim, got)
 		}
 	}

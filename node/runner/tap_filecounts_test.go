@@ -21,10 +21,10 @@ func TestFileCountsDeductRecountedFiles(t *testing.T) {
 		"moved before done is logged": {true, consensus.Claim{Gen: 1, Number: 6}, api.Files{New: 2, Passed: 1}},
 		"moved after done is logged":  {true, consensus.Claim{Gen: 1, Number: 6, Done: true}, api.Files{New: 3}},
 	} {
-		f := fileCounts{lastClaim: consensus.Claim{Gen: 1, Number: 5}, lastDone: tc.done, openFiles: stream.Input{New: 1}}
+		f := fileCountCorrector{lastClaim: consensus.Claim{Gen: 1, Number: 5}, lastDone: tc.done, openFiles: stream.Input{New: 1}}
 		f.observeClaim(tc.now)
 		f.observeClaim(tc.now)
-		if got := f.corrected(stream.Input{Files: 3, New: 3}); got != tc.want {
+		if got := f.correctedCounts(stream.Input{Files: 3, New: 3}); got != tc.want {
 			t.Errorf("%s: %+v, want %+v", name, got, tc.want)
 		}
 	}

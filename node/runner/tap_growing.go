@@ -13,10 +13,11 @@ import (
 // can change while it runs, as that of a Kafka topic can.
 const relistInterval = 2 * time.Second
 
-// checkPartitionCount returns an error if a tap has more partitions than the limit for its kind.
+// checkPartitionCount returns an error if a tap has too many partitions. A growing tap has a higher limit than others.
 func (t *tapRunner) checkPartitionCount(names []string) error {
 	switch {
-	case t.role.caps.Growing == nil && len(names) > maxPartitions: // caps holds the tap's optional capabilities; Growing is nil unless it is a growing tap
+	// caps holds the optional interfaces that the tap implements. caps.Growing is nil unless it is a growing tap.
+	case t.role.caps.Growing == nil && len(names) > maxPartitions:
 		return fmt.Errorf("the tap has %d partitions, at most %d are read", len(names), maxPartitions)
 	case len(names) > stream.GrowingPartitionsMax:
 		return &stream.ConfigError{Err: fmt.Errorf("the tap has %d partitions, at most %d are read", len(names), stream.GrowingPartitionsMax)}
@@ -58,7 +59,8 @@ func (t *tapRunner) addPartitionsLocked(names []string) (added int) {
 	}
 	for _, name := range names {
 		if !has[name] {
-			// All nodes see the same partitions of a growing tap, so the cluster's name for one equals the tap's own (localName).
+			// name is the partition's name in the Raft log, and localName the tap's own. They differ only for a partition that just
+			// one node can read, whereas all nodes see the same partitions of a growing tap.
 			t.role.partitions = append(t.role.partitions, &tapPartition{name: name, localName: name})
 			added++
 		}
@@ -67,13 +69,13 @@ func (t *tapRunner) addPartitionsLocked(names []string) (added int) {
 }
 
 // passStoredPositions gives a growing tap the positions that the Raft log has for its partitions. It is called before a
-// partition without a position is opened. From them, the tap can tell whether that partition appeared later than the
-// others, and choose where to start reading it.
+// partition without a position is opened. From the positions of the others, the tap can tell whether that partition
+// appeared later than they did, and choose where to start reading it.
 func (t *tapRunner) passStoredPositions() {
 	p, _ := t.role.Consensus.State().Pipeline(t.role.key.Pipeline)
 	for _, c := range p.Claims {
-		// Rereads is set for a tap that reads files and keeps a read history. Such a tap gets only the positions of partitions
-		// that it still has. For any other partition, Input returns the zero value.
+		// caps.Rereads is set for a tap that reads files and keeps a read history. Such a tap is given only the positions of
+		// partitions that it still has. Its method Input describes a partition, and returns the zero value if that is gone.
 		if c.Role == t.role.key.Role && len(c.Position) > 0 && (t.role.caps.Rereads == nil || t.role.caps.Rereads.Input(c.Partition) != stream.Input{}) {
 			t.role.caps.Growing.Beside(c.Position) // Beside passes the tap the position of a sibling partition
 		}

@@ -16,15 +16,17 @@ import (
 // the first sequence number of that generation that has not been sent.
 const highWaterFileBytes = 16
 
-// trackHighWater configures a source to publish its high-water mark, the sequence number up to which it has sent
-// records. The mark feeds a statistic: how many calls to programs and HTTP endpoints were repeated. After a crash of
-// the tap, downstream roles know that a record below the mark was sent before, and count their calls for it as
-// repeated. trackHighWater does nothing if no role of the pipeline makes such calls, or if the tap cannot read its
-// input again.
+// trackHighWater makes a source, which reads one partition of a tap, send its high-water mark downstream. Unlike in
+// Kafka, that is the first sequence number that the source has not sent yet.
 //
-// With a data directory, the mark is also stored in a file, in case all nodes crash. The file is not synced, and errors
-// are ignored, because only a statistic depends on it. Call stop when the source has returned. It removes the file, so
-// that only a crash leaves one behind.
+// The mark serves only to count how many calls to programs and HTTP endpoints were repeated. Downstream roles keep the
+// last mark in memory. When the tap crashes and reads its input again, they know that a record below the mark was sent
+// before, and count their calls for it as repeated. trackHighWater does nothing if no role of the pipeline makes such
+// calls, or if the tap cannot read its input again.
+//
+// If all nodes crash, no role has the mark any more, so a node with a data directory also stores it in a file. The file
+// is not synced, and errors are ignored, because only a statistic depends on it. Call stop when the source has
+// returned. It removes the file, so that only a crash leaves one behind.
 func (rr *roleRunner) trackHighWater(cfg *stream.SourceConfig) (stop func()) {
 	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
 	if rr.caps.ReadsOnce || !slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return report.MakesCalls(r.Kind) }) {
@@ -35,8 +37,9 @@ func (rr *roleRunner) trackHighWater(cfg *stream.SourceConfig) (stop func()) {
 		return func() {}
 	}
 	path := filepath.Join(rr.DataDir, "high-water", fmt.Sprintf("%016x", cfg.ID))
-	if saved, _ := os.ReadFile(path); len(saved) == highWaterFileBytes && binary.BigEndian.Uint64(saved) == cfg.Gen {
-		cfg.HighWater = binary.BigEndian.Uint64(saved[8:])
+	// Restore the mark from before a crash, unless it belongs to another generation, whose records are numbered differently.
+	if stored, _ := os.ReadFile(path); len(stored) == highWaterFileBytes && binary.BigEndian.Uint64(stored) == cfg.Gen {
+		cfg.HighWater = binary.BigEndian.Uint64(stored[8:])
 	}
 	_ = os.MkdirAll(filepath.Dir(path), 0o700)
 	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600)
@@ -44,6 +47,7 @@ func (rr *roleRunner) trackHighWater(cfg *stream.SourceConfig) (stop func()) {
 		return func() {}
 	}
 	cfg.OnHighWater = func(next uint64) {
+		// While the source resends old records, next is below the restored mark. The stored mark must not move back.
 		_, _ = file.WriteAt(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, cfg.Gen), max(next, cfg.HighWater)), 0)
 	}
 	return func() {

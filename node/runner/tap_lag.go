@@ -23,8 +23,8 @@ import (
 const (
 	// lagTimeout is how long a round may take.
 	lagTimeout = 5 * time.Second
-	// The time between rounds is at least lagIntervalFactor times the duration of a round, so that measuring takes at
-	// most a tenth of the time. maxLagInterval caps that delay.
+	// After a round has started, the next one waits for lagIntervalFactor times the duration of a round, so that measuring
+	// takes at most a tenth of the time. maxLagInterval caps that wait.
 	lagIntervalFactor = 10
 	maxLagInterval    = 10 * time.Second
 	// A round that takes less than fastLagRound may be repeated after minLagInterval, so that the progress display of a
@@ -36,11 +36,11 @@ const (
 )
 
 // MeasureLag has the taps measure their lag for the next reports, unless their last result is younger than maxAge. It
-// waits at most timeout for them, and not at all for a tap whose round has already been running for that long.
+// waits at most timeout for them. It does not wait for a round that started more than timeout ago.
 func (rn *Runner) MeasureLag(maxAge, timeout time.Duration) {
 	var rounds []<-chan struct{}
-	for _, rr := range rn.allRoles() {
-		if done := rr.lag.request(maxAge, timeout); done != nil {
+	for _, role := range rn.allRoles() {
+		if done := role.lag.request(maxAge, timeout); done != nil {
 			rounds = append(rounds, done)
 		}
 	}
@@ -89,7 +89,7 @@ func (m *lagMeter) run(ctx context.Context, round func(context.Context) error) {
 		cancel()
 		took := time.Since(start)
 		if err != nil {
-			took = fastLagRound // Retry soon, because the server may come back.
+			took = fastLagRound // Count a failed round as a short one, so that the next comes soon. The server may be back by then.
 		}
 		m.mu.Lock()
 		m.duration, prev = min(took, cmp.Or(prev, took)), took
@@ -124,35 +124,37 @@ func (m *lagMeter) request(maxAge, timeout time.Duration) <-chan struct{} {
 // measureLags runs one round. It measures the partitions that this node is responsible for, and returns the first
 // error.
 func (t *tapRunner) measureLags(ctx context.Context) error {
-	rr, s := t.role, t.role.Consensus.State()
-	p, _ := s.Pipeline(rr.key.Pipeline)
+	role, s := t.role, t.role.Consensus.State()
+	p, _ := s.Pipeline(role.key.Pipeline)
 	claims := make(map[*tapPartition]consensus.Claim)
 	sources := make(map[*tapPartition]*stream.Source)
-	rr.mu.Lock()
-	for _, part := range rr.partitions {
-		c, _ := p.Claim(rr.key.Role, part.name)
+	role.mu.Lock()
+	for _, part := range role.partitions {
+		c, _ := p.Claim(role.key.Role, part.name)
 		c.Done = c.Done || part.done
-		// Partitions from before an edit of the tap are not measured.
+		// A previous partition is one that an edit of the tap has replaced. Those are not measured.
 		if !part.isPrevious && t.shouldMeasure(s, p, c) {
 			claims[part] = c
 			if part.run != nil && part.run.source != nil {
 				sources[part] = part.run.source
-				// Count what the source has completed while a slow record holds back its low-water mark.
+				// One slow record holds back the low-water mark, and would make the lag seem not to shrink. Measure instead from where
+				// the mark would be if the acks so far had arrived in order.
 				part.lag.advanceAck(part.run.source.Progress())
 			}
 		} else {
 			part.lag.clearLag()
 		}
 	}
-	rr.mu.Unlock()
+	role.mu.Unlock()
 	var group errgroup.Group
 	group.SetLimit(maxLagConcurrency)
 	for part, c := range claims {
-		// caps holds the tap's optional interfaces. Lags is the one that measures lag, and Rereads the one for second runs.
-		lags := rr.caps.Lags
+		// caps holds the tap's optional interfaces. Lags is the one that measures lag. Rereads is set if the tap keeps a read
+		// history.
+		lags := role.caps.Lags
 		// Measure only new input. Beyond returns a tap that skips what the partition's read history (Ledger) covers.
-		if rr.caps.Rereads != nil {
-			lags = connector.TapCapabilitiesOf(rr.caps.Rereads.Beyond(c.Ledger)).Lags
+		if role.caps.Rereads != nil {
+			lags = connector.TapCapabilitiesOf(role.caps.Rereads.Beyond(c.Ledger)).Lags
 		}
 		if lags == nil {
 			continue
@@ -167,7 +169,8 @@ func (t *tapRunner) measureLags(ctx context.Context) error {
 			}
 			err := part.lag.measure(c, lagAfter)
 			if err == nil && sources[part] != nil {
-				// Also measure how much input was read and how many lines it had, so that the status can express the lag in lines.
+				// The lag may be in another unit than lines, such as bytes. Also measure how much input was read and how many lines it
+				// had, so that the status can convert the lag to lines.
 				part.lag.measureBlocks(sources[part], lagAfter)
 			}
 			return err
@@ -176,9 +179,11 @@ func (t *tapRunner) measureLags(ctx context.Context) error {
 	return group.Wait()
 }
 
-// shouldMeasure reports whether this node measures the lag of a partition. If the tap is Shared, all nodes of the role
-// see the same partitions, and the holder of the claim measures each. One without a holder is measured by the first node
-// of the role, so that sums over all nodes count it once. Otherwise each node measures its own partitions.
+// shouldMeasure reports whether this node measures the lag of a partition. Each partition must be measured by one node, so
+// that a sum over all nodes counts it once. Normally each node has its own partitions, and measures those.
+//
+// If the tap is Shared, all nodes of the role see the same partitions. A partition is then measured by the holder of its
+// claim or, if no node of the roster holds it, by the first node in the roster that serves the role.
 func (t *tapRunner) shouldMeasure(s *consensus.State, p consensus.Pipeline, c consensus.Claim) bool {
 	if !t.role.caps.Shared || isInRoster(s, c.Holder) {
 		return !t.role.caps.Shared || c.Holder == t.role.Self.ID

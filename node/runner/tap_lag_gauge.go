@@ -13,11 +13,13 @@ import (
 )
 
 const (
-	// The ack rate and the growth rate are computed over one to two times trendWindow. Samples older than maxTrendAge
-	// say nothing about the present, and are discarded.
+	// A partition's lag is the input that is not acked yet. The ack rate is how fast input gets acked, and the growth rate is
+	// how fast the lag changes. Both are computed over one to two times trendWindow. Samples older than maxTrendAge say
+	// nothing about the present, and are discarded.
 	trendWindow = 5 * time.Second
 	maxTrendAge = 30 * time.Second
-	// minGrowthWindow is how long a lag must rise without any ack to count as growing, because acks may come in bursts.
+	// Acks may come in bursts, and the lag rises between two bursts even if the pipeline keeps up. So if no ack has arrived
+	// between two samples, they must be minGrowthWindow apart to give a growth rate.
 	minGrowthWindow = 2 * time.Second
 	// ackRateInterval is how often the ack rate is recomputed, which costs an extra call to the tap.
 	ackRateInterval = 2 * time.Second
@@ -30,9 +32,9 @@ const (
 	farBehindBytes    = 16 << 10
 )
 
-// lagGauge tracks the lag of one partition, which is the input that is not acked yet, and how fast it changes. Status
-// uses it to show a backlog and to estimate the remaining time. Its methods may be called concurrently, except that
-// only one call of measure may run at a time.
+// lagGauge tracks the lag of one partition, and how fast it changes. Status reports use it to show how far the tap is
+// behind and to estimate the remaining time. Its methods may be called concurrently, except that only one call of measure
+// may run at a time.
 type lagGauge struct {
 	mu       sync.Mutex       // protects all fields
 	acked    ackSample        // the newest
@@ -43,8 +45,8 @@ type lagGauge struct {
 	measuringSince time.Time // zero unless a measurement is running
 	err            error     // from the last measurement
 
-	// blocks lets status convert the lag into lines if the tap reads blocks. measureBlocks sets it. It is zero if the input
-	// is unbounded, or if the tap reads single messages from a server.
+	// blocks holds the figures with which a status report converts the lag into lines, if the tap reads blocks of lines.
+	// measureBlocks sets it. It is zero if the input is unbounded, or if the tap reads single messages from a server.
 	blocks report.Blocks
 }
 
@@ -60,7 +62,7 @@ type lagSample struct {
 	acked               wire.LowWater
 	takenAt, ackRateAt  time.Time
 	ackRate, growthRate float64
-	done                bool // the entire generation is acked
+	done                bool // the partition has been read to its end, and all of it is acked
 }
 
 // trend retains an earlier value of a series, from which to compute a rate. Once the series is long enough, older is
@@ -80,15 +82,16 @@ func (tr *trend[T]) add(v T, now time.Time, reset bool) {
 	}
 }
 
-// recordAck records the progress of the partition's source.
+// recordAck records the partition's current low-water mark.
 func (g *lagGauge) recordAck(mark wire.LowWater) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.recordAckLocked(mark)
 }
 
-// advanceAck is like recordAck, but only moves forward within the same generation. Its mark is where the low-water mark
-// would be if all acks had arrived in order, so that one slow record does not hide the source's progress.
+// advanceAck is like recordAck, but ignores a mark that is not ahead of the last one in the same generation. One slow
+// record holds back the true low-water mark, and would hide all progress. The caller therefore passes the mark that the
+// partition would have reached if its acks had arrived in order.
 func (g *lagGauge) advanceAck(mark wire.LowWater) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -118,6 +121,7 @@ func (g *lagGauge) measure(c consensus.Claim, lagAfter func(stream.Position) (st
 	last, acked, oldAck := g.last, g.acked, g.ackTrend.older
 	g.measuringSince = now
 	g.mu.Unlock()
+	// Measure from the claim's checkpoint or from the last recorded mark, whichever is further ahead.
 	cur := lagSample{acked: newestLowWater(c, acked.LowWater), takenAt: now, done: c.Done}
 	if c.Done && last.done && last.acked.Gen == c.Gen {
 		cur.Lag = last.Lag
@@ -129,7 +133,9 @@ func (g *lagGauge) measure(c consensus.Claim, lagAfter func(stream.Position) (st
 	case err != nil, c.Done, cur.Behind == 0, oldAck.Gen != c.Gen, oldAck.Next >= cur.acked.Next, now.Sub(acked.takenAt) > maxTrendAge:
 	case now.Sub(last.ackRateAt) < ackRateInterval:
 		cur.ackRate, cur.ackRateAt = last.ackRate, last.ackRateAt
-	default: // Both lags are measured against the present input, so their difference is what was acked.
+	// Query the lag after an older mark too. Both queries see the input at its present size, so their difference is the amount
+	// that was acked between the two marks.
+	default:
 		if oldLag, err := lagAfter(ackedPosition(oldAck.LowWater)); err == nil && now.After(oldAck.takenAt) {
 			cur.ackRate, cur.ackRateAt = float64(max(oldLag.Behind-cur.Behind, 0))/now.Sub(oldAck.takenAt).Seconds(), now
 		}
@@ -177,8 +183,8 @@ func (g *lagGauge) lastBlocks() report.Blocks {
 	return g.blocks
 }
 
-// ackedPosition returns the position up to which everything is acked, or nil before the first ack. Until then, a
-// low-water mark may hold the position of the first record.
+// ackedPosition returns the position up to which everything is acked, or nil before the first ack. Until that ack,
+// mark.Position must not be used: it may already be set, but then refers to the first record, which is still unacked.
 func ackedPosition(mark wire.LowWater) stream.Position {
 	if mark.Next == 0 {
 		return nil
@@ -197,6 +203,8 @@ func (g *lagGauge) status(st stream.SourceStats, done bool) (_ api.Lag, staleRea
 		return api.Lag{Unit: string(cur.Unit), Total: cur.Total}, ""
 	case g.err != nil:
 		staleReason = fmt.Sprintf("%.300s", g.err.Error())
+	// A measurement is running. The last result is stale if this one is slow, or if the result is older than the longest
+	// pause between two measurements (maxLagInterval) can explain.
 	case !g.measuringSince.IsZero() && (time.Since(g.measuringSince) > slowMeasurementDelay || age > maxLagInterval+slowMeasurementDelay):
 		staleReason = report.Measuring
 	}
@@ -209,7 +217,7 @@ func (g *lagGauge) status(st stream.SourceStats, done bool) (_ api.Lag, staleRea
 			threshold = min(threshold, int64(farBehindLines*st.Bytes/st.Lines))
 		}
 	}
-	// Far means that the partition is far behind, and Old that the measurement is stale.
+	// Far means that the partition is far behind, and Old that the measurement is stale. Estimate adds the time to catch up.
 	return report.Estimate(api.Lag{
 		Unit: string(cur.Unit), Behind: cur.Behind, Total: cur.Total, Files: cur.Files, AckedPerSecond: cur.ackRate, GrowthPerSecond: cur.growthRate,
 		Far: cur.Behind >= threshold && float64(cur.Behind) > cur.ackRate*farBehindDuration.Seconds(), AgeSeconds: age.Seconds(), Old: staleReason != "",
@@ -222,12 +230,12 @@ func (g *lagGauge) status(st stream.SourceStats, done bool) (_ api.Lag, staleRea
 func (g *lagGauge) isLagInFlight(st stream.SourceStats) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	cur, records, read := g.last, st.Read-min(st.Acked, st.Read), max(st.Lines, st.Read)
+	cur, inFlight, amountRead := g.last, st.Read-min(st.Acked, st.Read), max(st.Lines, st.Read)
 	if g.acked.Gen == cur.acked.Gen && g.acked.Next > cur.acked.Next { // Some records were acked after the measurement.
-		records += g.acked.Next - cur.acked.Next
+		inFlight += g.acked.Next - cur.acked.Next
 	}
 	if cur.Unit == stream.LagBytes {
-		read = st.Bytes
+		amountRead = st.Bytes
 	}
-	return cur.Total == 0 && float64(cur.Behind) <= 2*float64(records)*float64(read)/float64(max(st.Read, 1))
+	return cur.Total == 0 && float64(cur.Behind) <= 2*float64(inFlight)*float64(amountRead)/float64(max(st.Read, 1))
 }

@@ -21,9 +21,11 @@ import (
 //  1. The tap finishes the previous partitions that are incomplete, so that their histories cover all that was read.
 //  2. Only then does it claim its own partitions, whose histories are derived from the previous ones.
 //
-// Because of this order, claim numbers tell which of two reads is the later one. The connector's part of the work is
-// behind the interface connector.PositionMigrator. The role's caps, the optional capabilities of its tap, hold that
-// migrator in the field Heir.
+// Each new claim gets a higher number. So if two partitions cover the same input, this order ensures that the one with
+// the higher claim number has read it later.
+//
+// The connector's part of the work is behind the interface connector.PositionMigrator. A role lists the optional
+// capabilities of its tap in the field caps, and caps.Heir is the migrator, or nil if the tap has none.
 //
 // A tap or a claim is Shared if all nodes of the role see the same input. Otherwise the input is local to one node, and
 // the log names each partition NODE:PARTITION.
@@ -34,7 +36,7 @@ func progressOfClaim(c consensus.Claim) connector.PartitionProgress {
 	if !c.Shared {
 		_, progress.Partition, _ = strings.Cut(c.Partition, ":")
 	}
-	if !c.Done || len(c.Ledger) == 0 {
+	if !c.Done || len(c.Ledger) == 0 { // The read history of a finished partition covers all of it, so no position is needed.
 		progress.Position = c.Position
 		progress.Acked = c.Next > 0 // Next is the sequence number of the first unacked record.
 	}
@@ -45,19 +47,20 @@ func progressOfClaim(c consensus.Claim) connector.PartitionProgress {
 // Files that only another node can see count as a different input, whatever they contain.
 func (t *tapRunner) previousClaims(p consensus.Pipeline) (claims []consensus.Claim) {
 	role := t.role
-	// A role with an inlet is not a real tap, but a role with state that reads its own stored output. That output is never
-	// migrated.
+	// A role with state, such as an aggregate, is also run as a tap, in order to read its own stored output. Unlike a real
+	// tap, it has an inlet. Its output is never migrated.
 	if role.caps.Heir == nil || role.inlet != nil {
 		return nil
 	}
 	for _, c := range p.Claims {
-		// In a claim, Heir names the node that took the partition over after a restore from backup. role.Owner is this node's
-		// name.
+		// role.Owner is the NODE in the names of this node's local partitions. c.Heir is unrelated to the migrator: it names the
+		// node that took the partition over after a restore from backup.
 		visible := c.Shared || role.caps.Shared || c.Heir == role.Owner || strings.HasPrefix(c.Partition, role.Owner+":")
 		if c.Role != role.key.Role || !visible {
 			continue
 		}
 		// The migrator says whether the partition is one that the tap still has (RelationCurrent), or one from before an edit.
+		// A partition that the tap still has counts as previous too, if the edit has changed whether the tap is shared.
 		relation := role.caps.Heir.Classify(connector.PartitionProgress{Partition: progressOfClaim(c).Partition})
 		if relation == connector.RelationPrevious || relation == connector.RelationCurrent && c.Shared != role.caps.Shared {
 			claims = append(claims, c)
@@ -68,8 +71,8 @@ func (t *tapRunner) previousClaims(p consensus.Pipeline) (claims []consensus.Cla
 }
 
 // addPreviousLocked adds the unfinished previous partitions to the role, and reports whether the tap's own partitions
-// must wait for any. A node migrates only once. Otherwise it would also finish the partitions of a node that started
-// later with a different pipeline file, since those look like previous ones too.
+// must wait for any. Once there are none left, it stops looking. Another node may start later with a different pipeline
+// file, and this node would otherwise mistake that node's partitions for previous ones, and finish them.
 func (t *tapRunner) addPreviousLocked(s *consensus.State, p consensus.Pipeline) (mustWait bool) {
 	if t.migrated {
 		return false
@@ -83,7 +86,7 @@ func (t *tapRunner) addPreviousLocked(s *consensus.State, p consensus.Pipeline) 
 			t.role.partitions = append(t.role.partitions, &tapPartition{name: c.Partition, localName: progressOfClaim(c).Partition, isPrevious: true})
 		}
 	}
-	t.migrated = !mustWait && isStateCurrent(s, t.role.Self)
+	t.migrated = !mustWait && isStateCurrent(s, t.role.Self) // A state that was loaded from disk may be old, and lack some claims.
 	return mustWait
 }
 
@@ -94,8 +97,8 @@ func progressAt(run *partitionRun, mark wire.LowWater) connector.PartitionProgre
 }
 
 // selectTap returns the tap that reads the claim's generation from a low-water mark on. It returns nil for a previous
-// generation that cannot be resumed. If migration changes the read history, it starts a new generation instead, and
-// returns errRestartRead.
+// generation that cannot be resumed, such as one that has not started, or whose claim or tap is shared. If migration
+// changes the read history, selectTap starts a new generation instead, and returns errRestartRead.
 func (t *tapRunner) selectTap(run *partitionRun, from wire.LowWater) (stream.Tap, error) {
 	migrator, started := t.role.caps.Heir, from.Position != nil
 	if migrator == nil || t.role.inlet != nil {
@@ -128,7 +131,7 @@ func (t *tapRunner) selectTap(run *partitionRun, from wire.LowWater) (stream.Tap
 }
 
 // migrateHistory extends a partition's read history by what the role has read of the same input under previous claims.
-// If history is not empty, it already covers the claims that are older than the claim of run.
+// A history that is not empty already includes the claims that are older than run.claim, so only newer ones are merged.
 func (t *tapRunner) migrateHistory(run *partitionRun, history []byte) ([]byte, error) {
 	migrator, s := t.role.caps.Heir, t.role.Consensus.State()
 	// The cluster's feature version may be too old to store read histories.
@@ -136,17 +139,17 @@ func (t *tapRunner) migrateHistory(run *partitionRun, history []byte) ([]byte, e
 		return history, nil
 	}
 	p, _ := s.Pipeline(t.role.key.Pipeline)
-	var later []connector.PartitionProgress
+	var toMerge []connector.PartitionProgress
 	for _, c := range t.previousClaims(p) {
 		if len(history) == 0 || c.Number > run.claim.Number {
-			later = append(later, progressOfClaim(c))
+			toMerge = append(toMerge, progressOfClaim(c))
 		}
 	}
 	own := connector.PartitionProgress{Partition: run.part.localName, Ledger: history}
-	if len(later) == 0 && migrator.Classify(own) != connector.RelationPrevious {
+	if len(toMerge) == 0 && migrator.Classify(own) != connector.RelationPrevious {
 		return history, nil
 	}
-	return migrator.MergeHistories(run.ctx, t.role.cfg.Dir, own, later)
+	return migrator.MergeHistories(run.ctx, t.role.cfg.Dir, own, toMerge)
 }
 
 // closePreviousAt ends a previous generation at a low-water mark, without reading the rest of it.
@@ -158,10 +161,11 @@ func (t *tapRunner) closePreviousAt(run *partitionRun, mark wire.LowWater) error
 	return t.commitFinalHistory(run, history)
 }
 
-// concludePreviousRead records the outcome of resuming a previous generation, whose source has stopped with err.
+// concludePreviousRead records the outcome of resuming a previous generation. err is the error, if any, with which the
+// reading has stopped.
 func (t *tapRunner) concludePreviousRead(run *partitionRun, reader stream.LedgerReader, err error) error {
 	switch {
-	case errors.Is(err, stream.ErrReset):
+	case errors.Is(err, stream.ErrReset): // The input that the generation was reading no longer exists.
 		return t.closePreviousAt(run, run.acked)
 	case err != nil || !run.source.Stats().Done:
 		return err
@@ -174,8 +178,9 @@ func (t *tapRunner) concludePreviousRead(run *partitionRun, reader stream.Ledger
 	return t.commitFinalHistory(run, history)
 }
 
-// commitFinalHistory passes the final read history of a previous generation on to the log. If the partition still
-// belongs to the tap, its next generation starts.
+// commitFinalHistory stores the final read history of a previous generation. If the tap still has the partition, the
+// history goes into the Raft log with the start of the next generation. Otherwise it is left in run, which is marked as
+// done, and the runner writes it to the log later.
 func (t *tapRunner) commitFinalHistory(run *partitionRun, history []byte) error {
 	if !run.part.isPrevious {
 		return t.startGeneration(run, t.nextGenerationID(), history)

@@ -17,29 +17,35 @@ import (
 // of the partition's records. A low-water mark holds the sequence number (Next) below which all records of a generation
 // are acked, and the tap's position there.
 //
-// roleRunner.mu protects all fields except the names, isPrevious, lowWater, firstRecord, lag and skipped.
+// roleRunner.mu protects all fields except name, localName, isPrevious, lowWater, firstRecord, lag and skipped.
 type tapPartition struct {
 	name      string // the name in the Raft log; prefixed with the node's name if only this node can read it
 	localName string // the name that the tap uses
 
-	isPrevious bool // an edit of the tap has replaced this partition, which only has to finish its generation
-	claimSeen  bool // this node has seen the claim; tracked only for taps whose partitions can be deleted
+	isPrevious bool // the partition dates from before an edit of the tap, and is read only to finish its generation
+	// claimSeen is set once the Raft log has had a claim on the partition, so that a missing claim can be told from one that
+	// was never made. It is tracked only for taps whose partitions can be deleted.
+	claimSeen bool
 
-	run       *partitionRun      // nil unless this node is working on the partition
-	pastStats stream.SourceStats // totals of earlier runs
+	run       *partitionRun      // the current attempt to read the partition; nil unless this node is working on it
+	pastStats stream.SourceStats // totals of earlier attempts
 	lostClaim uint64             // number of the newest claim that this node has lost
 	done      bool               // some node has read it to its end, and all records are acked
 
-	doneGen             uint64          // the generation that is done
-	doneClaim           uint64          // number of the claim under which it finished
-	upstreamGenChecksum uint64          // for a role with state: checksum of the upstream taps' generations at the end of its input
-	checkedForInput     bool            // since it started, this node has checked the done partition for new input, or need not check
-	staleClaim          uint64          // number of the claim under which this node first saw it done; that claim's position may be out of date
-	lastClaim           consensus.Claim // under which this node last read it; zero if the log has a newer generation
-	recoveryIndex       uint64          // first log index after the last cluster recovery (State.Began), as last seen
-	genRolledBack       bool            // a recovery has rolled the log back to before the generation of lastClaim
+	doneGen   uint64 // the generation that is done
+	doneClaim uint64 // number of the claim under which it finished
+	// upstreamGenChecksum is used if the partition is the output of a role with state. It is a checksum of the generations
+	// of the upstream taps when the role's input ended. If the checksum changes, there is new input.
+	upstreamGenChecksum uint64
+	checkedForInput     bool // since it started, this node has checked the done partition for new input, or need not check
+	// firstDoneClaim is the number of the claim under which this node first saw the partition done. Not every node receives
+	// every checkpoint, so only a later claim is sure to carry the final position.
+	firstDoneClaim uint64
+	lastClaim      consensus.Claim // the claim under which this node last read it; zero if the log has a newer generation
+	recoveryIndex  uint64          // first log index after the last cluster recovery (State.Began), as last seen
+	genRolledBack  bool            // a recovery has rolled the log back to before the generation of lastClaim
 
-	counts fileCounts // keeps a file from being counted twice when the partition moves to another node
+	counts fileCountCorrector // the files read, for the status; avoids counting one twice when the partition moves to another node
 
 	// lowWater is the newest low-water mark that this node has reached in the partition, and may be ahead of the log. Only the
 	// reading goroutine uses it.
@@ -55,9 +61,10 @@ type tapPartition struct {
 // resumePoint returns the low-water mark from which to read under claim c. That is the newest of three marks: the one in
 // the claim, the one that downstream nodes report, and this node's own.
 //
-// If nothing is acked yet, it falls back on firstRecord. After a cluster recovery, the log may have the generation but
-// not the position that identifies its input. A different input would then be read under the same record IDs, and sinks
-// would drop it as duplicates.
+// If nothing is acked yet, the mark's position is the end of the first record, which serves to detect replaced input.
+// After a cluster recovery, the log may have the generation but not that position. resumePoint then returns the copy in
+// firstRecord. Without it, a different input could be read under the same record IDs, and sinks would drop it as
+// duplicates.
 func (p *tapPartition) resumePoint(c consensus.Claim, downstream wire.LowWater) wire.LowWater {
 	from := newestLowWater(c, downstream, p.lowWater)
 	switch {
@@ -97,22 +104,23 @@ type partitionRun struct {
 	acked      wire.LowWater // how far the generation is acked
 	history    []byte        // read history to store in the log; empty if the log is up to date
 	done       bool          // the partition is read to its end, and all records are acked
-	openFiles  stream.Input  // the files that were open when the run ended, for the count of files in the status
-	err        error         // why the run ended
+	openFiles  stream.Input  // how many files were open when the attempt ended, for the status
+	err        error         // why the attempt ended
 }
 
-// reopenAndVerify opens a partition at its start. first is where its first record ended when it was read before. If
-// that no longer holds, the input has been replaced, and an error is returned.
-func reopenAndVerify(ctx context.Context, tap stream.Tap, name string, first stream.Position) (stream.Reader, error) {
-	// Some taps can verify the input and reopen it at its start in one call, the method Again of the capability Comparer.
+// reopenAndVerify opens a partition at its start. firstRecordEnd is the position after its first record, from an earlier
+// read. If the tap rejects that position, the input has been replaced, and an error is returned.
+func reopenAndVerify(ctx context.Context, tap stream.Tap, name string, firstRecordEnd stream.Position) (stream.Reader, error) {
+	// A tap that implements Comparer has the method Again, which does both: it verifies the input, and reopens it at its start.
 	if t := connector.TapCapabilitiesOf(tap).Comparer; t != nil {
-		return t.Again(ctx, name, first)
+		return t.Again(ctx, name, firstRecordEnd)
 	}
 	r, err := tap.Open(ctx, name, nil) // Open before checking, to detect an input that is replaced in between.
 	if err != nil {
 		return nil, err
 	}
-	check, err := tap.Open(ctx, name, first)
+	// Opening at a position makes the tap verify that the position belongs to the current input.
+	check, err := tap.Open(ctx, name, firstRecordEnd)
 	if err == nil {
 		err = check.Close()
 	}
@@ -123,8 +131,9 @@ func reopenAndVerify(ctx context.Context, tap stream.Tap, name string, first str
 	return r, nil
 }
 
-// mustFinishAgain reports whether the log gave this node a newer claim before it received the checkpoint that marks the
-// partition done. The log ignores that checkpoint, so the node must read to the end once more.
-func (p *tapPartition) mustFinishAgain(c consensus.Claim, self topology.Node) bool {
+// mustReadToEndAgain reports whether the log gave this node a newer claim before it received the checkpoint that marks
+// the partition done. That checkpoint carries the older claim, so the log ignores it. The node must read to the end
+// once more, under the new claim.
+func (p *tapPartition) mustReadToEndAgain(c consensus.Claim, self topology.Node) bool {
 	return !c.Done && c.Number > p.doneClaim && c.Holder == self.ID && c.Boot == self.Boot
 }

@@ -18,18 +18,19 @@ import (
 )
 
 const (
-	// downstreamMarkTimeout is how long a tap waits for its links before it resumes a partition. Downstream nodes may
-	// know a newer low-water mark than the Raft log.
+	// downstreamMarkTimeout is how long a tap waits for its links to open before it resumes a partition. When a link opens,
+	// its receiver reports the low-water mark that it knows, which may be newer than the checkpoint in the Raft log.
 	downstreamMarkTimeout = time.Second
 	// linkPollInterval is how often the tap counts its links meanwhile.
 	linkPollInterval = 10 * time.Millisecond
-	// sufficientLinks is how many links of an edge end the wait. A node opens only that many to a role with many nodes.
+	// sufficientLinks is the number of open links at which the tap stops waiting for more on the same edge. If the
+	// downstream role has many nodes, this node links to only that many of them, so waiting for all would be futile.
 	sufficientLinks = 8
 )
 
 // startRun starts a partitionRun, which is one attempt to read a partition under one claim. It calls work in a new
 // goroutine, and sends run to t.runEnded afterwards. If work returns errRestartRead, that is no failure: the tap's main
-// loop, reconcile, checks the claim again and starts another run.
+// loop checks the claim again and starts another run.
 func (t *tapRunner) startRun(ctx context.Context, run *partitionRun, work func(*partitionRun) error) *partitionRun {
 	run.ctx, run.cancel = context.WithCancelCause(ctx)
 	t.group.Go(func() { // runs until the partition ends, run.cancel is called, or ctx is done
@@ -43,60 +44,66 @@ func (t *tapRunner) startRun(ctx context.Context, run *partitionRun, work func(*
 	return run
 }
 
-// readPartition reads one partition of a tap under a claim, the fencing token that gives this node the partition:
+// readPartition reads one partition of a tap, for which this node holds the claim:
 //
 //  1. It finds the newest low-water mark, below which all records are acked. The mark may come from the Raft log, from
 //     this node, or from downstream nodes.
 //  2. It opens the partition at that mark, and runs a stream.Source that turns each new mark into a checkpoint.
-//  3. When the source stops, it updates the read history (Claim.Ledger), which says what input has been read.
+//  3. When the source stops, it updates the read history, which claims and checkpoints store in their field Ledger.
 //
-// A record's ID contains its generation, which names one pass over one input, and sinks drop IDs that they have seen.
-// So if the input turns out to have been replaced (stream.ErrReset), reading must restart in a new generation.
+// A mark consists of Next, the sequence number of the first unacked record, and Position, where that record starts. If
+// Next is 0, Position is instead where the first record ends, which serves to recognize the input.
+//
+// A record's ID contains its generation and its sequence number, and sinks drop IDs that they have seen. If the input
+// turns out to have been replaced (stream.ErrReset), reading must restart in a new generation, to get unused IDs.
 func (t *tapRunner) readPartition(run *partitionRun) error {
-	rr, c := t.role, run.claim
-	// A role with state acts as a tap for its own stored output. The monitor tells that tap when the role's input has ended.
-	if rr.state != nil {
-		if err := t.startOutputMonitor(run); err != nil {
+	role, c := t.role, run.claim
+	// A role with state emits its stored output through a tap. Start the goroutine that tells this tap when the role's own
+	// input has ended.
+	if role.state != nil {
+		if err := t.resumeAndMonitorOutput(run); err != nil {
 			return err
 		}
 	}
-	if err := rr.positionFile.save(); err != nil {
+	// A command such as "weir run --join" keeps a local copy of its claims and positions, because the cluster deletes them
+	// when the command exits. On any other node, save does nothing.
+	if err := role.positionFile.save(); err != nil {
 		return err
 	}
-	id := stream.SourceID(rr.key.Pipeline, rr.key.Role, run.part.name)
+	id := stream.SourceID(role.key.Pipeline, role.key.Role, run.part.name)
 	from := run.part.resumePoint(c, t.downstreamLowWater(run.ctx, c, id))
 	if run.acked = (wire.LowWater{Gen: c.Gen}); from.Next > 0 {
 		run.acked = from
 	}
 	cfg := stream.SourceConfig{
-		ID: id, Gen: c.Gen, Partition: run.part.localName, Outlet: rr.outlet, Budget: rr.Budget,
-		Claim: c.Number, Next: from.Next, Position: from.Position, ReceiptsDir: rr.receiptsDir(), Quota: rr.cfg.Quota,
+		ID: id, Gen: c.Gen, Partition: run.part.localName, Outlet: role.outlet, Budget: role.Budget,
+		Claim: c.Number, Next: from.Next, Position: from.Position, ReceiptsDir: role.receiptsDir(), Quota: role.cfg.Quota,
 	}
 	if cfg.Quota != nil {
-		defer cfg.Quota.AfterSpent(rr.stopReading)() // stop when the quota of --limit is used up
+		defer cfg.Quota.AfterSpent(role.stopReading)() // stop when the quota of --limit is used up
 	}
 	var readerCaps connector.ReaderCapabilities // set once the partition is open
-	// rr.caps has the tap's optional capabilities. ReadsOnce means that it cannot read a record again, and so has no
-	// checkpoints. Rereads is set if a finished partition may get more input, and Growing if new partitions may appear.
-	if !rr.caps.ReadsOnce {
+	// role.caps holds the tap's optional capabilities. A tap with ReadsOnce cannot read a record again, and so has no
+	// checkpoints.
+	if !role.caps.ReadsOnce {
 		cfg.OnLowWater = func(mark wire.LowWater) {
 			run.part.lowWater, run.acked = mark, mark
 			run.part.lag.recordAck(run.source.Progress())
-			checkpoint := newCheckpoint(rr.key, c, mark.Next, mark.Position)
+			checkpoint := newCheckpoint(role.key, c, mark.Next, mark.Position)
 			if readerCaps.Acks != nil {
 				readerCaps.Acks.Acked(mark.Position)
 			}
-			// Some readers supply a read history of the acked input at each checkpoint.
+			// Some readers supply an interim read history at each checkpoint, which covers the input that is acked so far.
 			if readerCaps.Interim != nil {
 				history := readerCaps.Interim()
 				checkpoint.Ledger = history[:min(len(history), consensus.LedgerBytesMax)]
 			}
-			rr.checkpoints.add(checkpoint)
+			role.checkpoints.add(checkpoint)
 		}
 	}
-	// An edit of the tap may leave a previous generation to finish (run.isPrevious), under the tap's old settings. selectTap
-	// returns the tap for this run's generation, or nil if it is a previous one that cannot be resumed. closePreviousAt
-	// then ends that generation without reading the rest.
+	// If the user has edited the tap, a generation that began before the edit may have to be finished under the old
+	// settings. Such a generation is called previous. selectTap sets run.isPrevious, and returns the tap with the right
+	// settings. It returns nil for a previous generation that cannot be resumed, which then ends without reading the rest.
 	tap, err := t.selectTap(run, from)
 	if err = cmp.Or(context.Cause(run.ctx), err); err != nil {
 		return err // If the claim was lost meanwhile, another node may have the partition open.
@@ -104,61 +111,68 @@ func (t *tapRunner) readPartition(run *partitionRun) error {
 	if tap == nil {
 		return t.closePreviousAt(run, from)
 	}
-	// The guard fails the read if the input restarts while an aggregate downstream still holds its lines.
-	rereadCheck := t.newRereadGuard(run)
+	// If a file changes and the reader starts it over, an aggregate downstream may count its lines twice. rereadGuard wraps
+	// the reader to fail the read instead. It is nil if there is no such risk.
+	rereadGuard := t.newRereadGuard(run)
 	err = t.openReader(run, tap, &cfg)
 	// A previous generation also ends here if its input was replaced.
 	if run.isPrevious && errors.Is(err, stream.ErrReset) {
 		return t.closePreviousAt(run, from)
 	}
-	if errors.Is(err, stream.ErrReset) && (cfg.Position != nil || rr.caps.Rereads != nil) {
+	// caps.Rereads is set for a tap that keeps a read history, because a finished partition may get more input.
+	if errors.Is(err, stream.ErrReset) && (cfg.Position != nil || role.caps.Rereads != nil) {
 		if gen := t.nextGenerationID(); gen != c.Gen {
 			return t.handleInputReset(run, gen, err)
 		}
-		cfg.Next, cfg.Position = 0, nil // reached only with the planted bug BugEpochGen
+		// A new generation always has another ID, unless the simulator has switched on a planted bug that reuses the old one.
+		cfg.Next, cfg.Position = 0, nil
 		cfg.Reader, err = tap.Open(run.ctx, run.part.localName, nil)
 	}
 	if _, retryable := stream.RetryAfter(err); retryable {
 		t.setBlockedReason(err.Error())
 		defer t.setBlockedReason("")
-		return cmp.Or(t.sleep(run.ctx, minRetryDelay), errRestartRead) // reconcile checks the claim again.
+		return cmp.Or(t.sleep(run.ctx, minRetryDelay), errRestartRead) // The main loop checks the claim again.
 	}
 	if err != nil {
 		return err
 	}
 	if cfg.Next == 0 {
-		cfg.Position = nil // The position was the end of the first record, which only reopenAndVerify needs.
+		cfg.Position = nil // The position was the end of the first record, and only served to verify the input.
 	} else {
 		// Sometimes reports branch coverage to the simulator.
-		rr.Hooks.Sometimes("a partition is read on")
-		rr.Log.Info("a partition is read on", "role", rr.key.Role, "partition", run.part.name, "next", cfg.Next)
+		role.Hooks.Sometimes("a partition is read on")
+		role.Log.Info("a partition is read on", "role", role.key.Role, "partition", run.part.name, "next", cfg.Next)
 	}
 	run.part.lag.recordAck(run.acked)
 	readerCaps = connector.ReaderCapabilitiesOf(cfg.Reader)
-	if rereadCheck != nil {
-		rereadCheck.Reader = cfg.Reader
-		cfg.Reader = rereadCheck
+	if rereadGuard != nil {
+		rereadGuard.Reader = cfg.Reader
+		cfg.Reader = rereadGuard
 	}
-	// Publish how far the source has read, so that calls repeated after a crash can be counted.
-	defer rr.trackHighWater(&cfg)()
+	// Publish how far the source has sent records. After a crash, downstream roles can then count the calls that they repeat.
+	defer role.trackHighWater(&cfg)()
 	source := stream.NewSource(cfg)
-	rr.mu.Lock()
-	source.Pause(rr.paused || rr.leaseExpired)
+	role.mu.Lock()
+	// The lease expires while no leader is reachable, because another node may then have taken over the partition.
+	source.Pause(role.paused || role.leaseExpired)
 	run.source = source
-	rr.mu.Unlock()
-	readCtx := run.part.skipped.NewContext(rr.readCtx, rr.Log.With("pipeline", rr.key.Pipeline, "role", rr.key.Role))
+	role.mu.Unlock()
+	// Through this context, the reader counts and logs the malformed input that it skips.
+	readCtx := run.part.skipped.NewContext(role.readCtx, role.Log.With("pipeline", role.key.Pipeline, "role", role.key.Role))
+	// After a cluster recovery, a role with state finishes its stored output, and then continues in a new generation. In
+	// that case, limitToStoredOutput ends the read once that output has been read.
 	err = errors.Join(source.Run(run.ctx, t.limitToStoredOutput(readCtx, run)), cfg.Reader.Close())
-	// After a cluster recovery, a role with state finishes its stored output, and then continues in a new generation.
-	if err == nil && rr.needsNewGeneration(run.part.name) {
+	if err == nil && role.needsNewGeneration(run.part.name) {
 		return t.switchGeneration(run)
 	}
 	if readerCaps.Files != nil {
+		// Note the files that the next reader will open again, so that the status does not count them twice.
 		run.openFiles = readerCaps.Files.CountedFiles(run.acked.Position)
 	}
 	if run.isPrevious {
 		return t.concludePreviousRead(run, readerCaps.Ledger, err)
 	}
-	if err = t.concludeRead(run, readerCaps.Ledger, from.Position != nil, err); errors.Is(err, stream.ErrReset) && !rr.caps.ReadsOnce {
+	if err = t.concludeRead(run, readerCaps.Ledger, from.Position != nil, err); errors.Is(err, stream.ErrReset) && !role.caps.ReadsOnce {
 		return t.handleInputReset(run, t.nextGenerationID(), err)
 	}
 	return err
@@ -166,6 +180,8 @@ func (t *tapRunner) readPartition(run *partitionRun) error {
 
 // openReader opens the partition at the position in cfg, and sets cfg.Reader.
 func (t *tapRunner) openReader(run *partitionRun, tap stream.Tap, cfg *stream.SourceConfig) (err error) {
+	// If nothing is acked yet, the position is the end of the first record. Start at the beginning, after checking that the
+	// first record still ends there.
 	if cfg.Next == 0 && cfg.Position != nil {
 		cfg.Reader, err = reopenAndVerify(cfg.Quota.Opening(run.ctx), tap, run.part.localName, cfg.Position)
 		return err
@@ -173,6 +189,7 @@ func (t *tapRunner) openReader(run *partitionRun, tap stream.Tap, cfg *stream.So
 	if !t.role.caps.ReadsOnce && cfg.Next == 0 {
 		cfg.OnFirst = func(ctx context.Context, first stream.Position) error { return t.commitFirstPosition(ctx, run, first) }
 	}
+	// caps.Growing is set for a tap that may get new partitions while it runs.
 	if t.role.caps.Growing != nil && cfg.Position == nil {
 		t.passStoredPositions() // gives the tap the positions in the Raft log, to choose where a new partition starts
 	}
@@ -187,12 +204,13 @@ func (t *tapRunner) commitFirstPosition(ctx context.Context, run *partitionRun, 
 	if len(end) == 0 {
 		return nil // The tap has no positions.
 	}
-	rr := t.role
+	role := t.role
 	defer t.setBlockedReason("")
 	c := run.claim
 	c.Position = bytes.Clone(end)
 	for backoff := (wait.Backoff{Min: minRetryDelay, Max: maxRetryDelay}); ; {
-		err := rr.Consensus.Propose(ctx, consensus.Begin(rr.key.Pipeline, c))
+		// consensus.Begin builds the Raft command that stores the position.
+		err := role.Consensus.Propose(ctx, consensus.Begin(role.key.Pipeline, c))
 		if err == nil {
 			break
 		}
@@ -200,24 +218,26 @@ func (t *tapRunner) commitFirstPosition(ctx context.Context, run *partitionRun, 
 			return err
 		}
 		if _, ok := errors.AsType[consensus.Refusal](err); ok {
-			return errRestartRead // reconcile checks the claim again.
+			return errRestartRead // The log has rejected the command, so the main loop must check the claim again.
 		}
 		t.setBlockedReason(reasonNoLeader)
-		rr.Log.Debug("start of a partition not proposed, trying again", "err", err)
+		role.Log.Debug("start of a partition not proposed, trying again", "err", err)
 	}
-	rr.positionFile.recordCheckpoint(newCheckpoint(rr.key, c, 0, c.Position))
-	if err := rr.positionFile.save(); err != nil {
+	role.positionFile.recordCheckpoint(newCheckpoint(role.key, c, 0, c.Position))
+	if err := role.positionFile.save(); err != nil {
 		return err
 	}
 	// leaderless means that the run started without a leader to confirm its claim, because waiting for one timed out.
 	if run.leaderless {
 		return errRestartRead // The claim came from an old state, so this generation may have started with another input.
 	}
-	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
+	p, _ := role.Consensus.State().Pipeline(role.key.Pipeline)
 	logged, _ := p.Claim(c.Role, c.Partition)
 	if logged.Number == c.Number && logged.Gen == c.Gen && logged.Next == 0 && len(logged.Position) > 0 && !bytes.Equal(logged.Position, end) {
-		if rr.caps.Growing != nil {
-			return errRestartRead // A growing tap's first position is where it starts, and the earlier one wins.
+		if role.caps.Growing != nil {
+			// For a tap that may get new partitions, the stored position is where reading starts, and says nothing about the input.
+			// Start over from the one that was stored first.
+			return errRestartRead
 		}
 		// An earlier run has logged a different input for this generation.
 		return fmt.Errorf("%w: it began with another record", stream.ErrReset)
@@ -236,7 +256,7 @@ func (t *tapRunner) setBlockedReason(reason string) {
 // downstreamLowWater returns the highest low-water mark that downstream nodes know for a source, if it was read under
 // an earlier claim. It waits up to downstreamMarkTimeout for the links to those nodes.
 func (t *tapRunner) downstreamLowWater(ctx context.Context, c consensus.Claim, source uint64) (mark wire.LowWater) {
-	if c.Before == 0 { // There was no earlier claim.
+	if c.Before == 0 { // Before is the number of the previous claim, so there was none.
 		return mark
 	}
 	for range int(downstreamMarkTimeout / linkPollInterval) {
@@ -252,8 +272,8 @@ func (t *tapRunner) downstreamLowWater(ctx context.Context, c consensus.Claim, s
 }
 
 // hasEnoughLinks reports whether each edge has links to all downstream nodes, or to sufficientLinks of them. One link
-// is enough for a tap of jobs: the log knows which jobs have finished, and jobs must not wait for a link to the node
-// that read them last.
+// is enough for a tap of jobs. It needs no mark from downstream, because the log knows which jobs have finished, and
+// waiting for a link to the node that read the jobs last would only delay them.
 func (t *tapRunner) hasEnoughLinks() bool {
 	s := t.role.Consensus.State()
 	p, _ := s.Pipeline(t.role.key.Pipeline)
@@ -262,10 +282,12 @@ func (t *tapRunner) hasEnoughLinks() bool {
 		enough = 1
 	}
 	return !slices.ContainsFunc(t.role.outlet.Stats(), func(e stream.EdgeStats) bool {
-		// Leave out the nodes that are not expected to get records (Spare): standbys, and nodes that have withdrawn from the role.
+		// Leave out the nodes to which a link would be a spare that stays unused: the standby nodes of a role that is tied to
+		// another node, and nodes that have withdrawn from the role.
 		receivers := slices.DeleteFunc(slices.Clone(s.Roster), func(n topology.Node) bool {
 			return s.Spare(topology.Link{Pipeline: p.Name, Edge: e.Edge, From: t.role.Self.ID, To: n.ID})
 		})
+		// p.Whole is the pipeline including the roles that an edit has removed, and that are still draining.
 		return e.Links < min(countServingNodes(p.Whole(), e.Edge.To, receivers), enough)
 	})
 }
@@ -279,16 +301,16 @@ func (t *tapRunner) nextGenerationID() uint64 {
 // handleInputReset starts a new generation of a partition, because its input is not the one that was read before. cause
 // is the error that revealed this.
 func (t *tapRunner) handleInputReset(run *partitionRun, gen uint64, cause error) error {
-	rr, history := t.role, run.claim.Ledger
+	role, history := t.role, run.claim.Ledger
 	if run.leaderless {
 		return errPositionUnconfirmed
 	}
 	if len(run.history) > 0 {
 		history = run.history
 	}
-	rr.Hooks.Sometimes("a partition begins again")
+	role.Hooks.Sometimes("a partition begins again")
 	// A routine reset is part of the tap's normal operation, rather than a sign that the input has changed.
-	routine := rr.caps.Rereads != nil && connector.IsRoutineReset(cause)
+	routine := role.caps.Rereads != nil && connector.IsRoutineReset(cause)
 	// Without a read history, the partition would be read from its start and hit the same reset again. So wait until the log
 	// can store one.
 	if routine {
@@ -296,22 +318,25 @@ func (t *tapRunner) handleInputReset(run *partitionRun, gen uint64, cause error)
 			return err
 		}
 	}
-	if rr.caps.Rereads == nil || !rr.Consensus.State().KeepsLedgers() {
-		if run.acked.Next > 0 && rr.feedsPendingResult() {
-			// An aggregate downstream would count the lines twice, so fail instead. Counted.Twice builds that error.
-			return rr.cfg.Counted.Twice(cause.Error())
+	// Without a read history, the partition must be read again from its start. Either the tap keeps no history, or the
+	// cluster's feature version is too old to store one.
+	if role.caps.Rereads == nil || !role.Consensus.State().KeepsLedgers() {
+		if run.acked.Next > 0 && role.feedsPendingResult() {
+			// An aggregate downstream would count the acked lines twice. Fail instead, with an error that says so.
+			return role.cfg.Counted.Twice(cause.Error())
 		}
-		rr.Log.Warn("a partition is read from its start, as a new generation: its input is not the one that was read before",
-			"role", rr.key.Role, "partition", run.part.name, "read", run.acked.Next, "err", cause)
+		role.Log.Warn("a partition is read from its start, as a new generation: its input is not the one that was read before",
+			"role", role.key.Role, "partition", run.part.name, "read", run.acked.Next, "err", cause)
 		return t.startGeneration(run, gen, nil)
 	}
 	if routine {
-		rr.Log.Info("a partition is read on, as a new generation", "role", rr.key.Role, "partition", run.part.name, "err", cause)
+		role.Log.Info("a partition is read on, as a new generation", "role", role.key.Role, "partition", run.part.name, "err", cause)
 	} else {
-		rr.Log.Warn("the input has changed while it was read: what was not acked is read anew, and may come twice",
-			"role", rr.key.Role, "partition", run.part.name, "read", run.acked.Next, "err", cause)
+		role.Log.Warn("the input has changed while it was read: what was not acked is read anew, and may come twice",
+			"role", role.key.Role, "partition", run.part.name, "read", run.acked.Next, "err", cause)
 	}
-	history, err := rr.caps.Rereads.Ledger(run.ctx, run.part.localName, history, run.acked.Position)
+	// Extend the read history up to the last acked position, so that the new generation skips what is acked.
+	history, err := role.caps.Rereads.Ledger(run.ctx, run.part.localName, history, run.acked.Position)
 	if err != nil {
 		return err
 	}
@@ -321,18 +346,20 @@ func (t *tapRunner) handleInputReset(run *partitionRun, gen uint64, cause error)
 // startGeneration stores the next generation of a partition in the log, with its read history. On success it returns
 // errRestartRead.
 func (t *tapRunner) startGeneration(run *partitionRun, gen uint64, history []byte) error {
-	rr, c := t.role, run.claim
+	role, c := t.role, run.claim
 	if bytes.Equal(history, c.Ledger) {
 		history = nil // The log already has it.
 	}
-	rr.mu.Lock()
+	role.mu.Lock()
+	// Forget the claim of the old generation, and whether a cluster recovery had removed that generation from the log.
 	run.part.lastClaim, run.part.genRolledBack = consensus.Claim{}, false
-	rr.mu.Unlock()
+	role.mu.Unlock()
 	ctx, cancel := context.WithCancel(run.ctx)
 	defer cancel()
-	defer context.AfterFunc(rr.readCtx, cancel)()
-	err := rr.Consensus.ProposeUntil(ctx, consensus.Continue(rr.key.Pipeline, c, gen, history), func(s *consensus.State) bool {
-		p, _ := s.Pipeline(rr.key.Pipeline)
+	defer context.AfterFunc(role.readCtx, cancel)()
+	// Propose the new generation, and wait until the local state shows it or the claim has changed.
+	err := role.Consensus.ProposeUntil(ctx, consensus.Continue(role.key.Pipeline, c, gen, history), func(s *consensus.State) bool {
+		p, _ := s.Pipeline(role.key.Pipeline)
 		logged, _ := p.Claim(c.Role, c.Partition)
 		return logged.Number != c.Number || logged.Gen != c.Gen // An earlier incarnation of this node may have been first.
 	})
@@ -345,8 +372,8 @@ func (t *tapRunner) startGeneration(run *partitionRun, gen uint64, history []byt
 // handleRunEnded records the outcome of a partitionRun. If the run failed, it fails the pipeline and returns the error,
 // which stops the tap.
 func (t *tapRunner) handleRunEnded(ctx context.Context, run *partitionRun) error {
-	rr, part := t.role, run.part
-	rr.mu.Lock()
+	role, part := t.role, run.part
+	role.mu.Lock()
 	done := run.err == nil && run.done
 	part.pastStats = part.stats()
 	part.run = nil
@@ -360,26 +387,26 @@ func (t *tapRunner) handleRunEnded(ctx context.Context, run *partitionRun) error
 		part.doneClaim = run.claim.Number
 	}
 	restarting := errors.Is(run.err, errRestartRead) || context.Cause(run.ctx) == errRestartRead
-	failed := run.err != nil && !lost && !restarting && !(rr.readCtx.Err() != nil && errors.Is(run.err, context.Canceled))
-	rr.readFailed = rr.readFailed || failed
-	if !rr.caps.ReadsOnce && !lost && (done || len(run.history) > 0) {
-		cp := newCheckpoint(rr.key, run.claim, run.acked.Next, run.acked.Position)
+	failed := run.err != nil && !lost && !restarting && !(role.readCtx.Err() != nil && errors.Is(run.err, context.Canceled))
+	role.readFailed = role.readFailed || failed
+	if !role.caps.ReadsOnce && !lost && (done || len(run.history) > 0) {
+		cp := newCheckpoint(role.key, run.claim, run.acked.Next, run.acked.Position)
 		cp.Done, cp.Ledger = done, run.history
 		// Add the checkpoint under mu: whoever sees that reading has ended may flush the checkpoints and stop the node.
-		rr.checkpoints.add(cp)
+		role.checkpoints.add(cp)
 	}
-	rr.mu.Unlock()
+	role.mu.Unlock()
 	switch {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	case lost:
-		rr.Log.Info("a partition is read by another node, or by a later start of this one",
-			"role", rr.key.Role, "partition", part.name, "claim", run.claim.Number)
+		role.Log.Info("a partition is read by another node, or by a later start of this one",
+			"role", role.key.Role, "partition", part.name, "claim", run.claim.Number)
 	case failed:
 		saveCtx, cancel := context.WithTimeout(ctx, LeaveTimeout)
 		defer cancel()
-		rr.checkpoints.flush(saveCtx) // The nodes may be stopped as soon as the pipeline has failed.
-		rr.failOnError(ctx, run.err)
+		role.checkpoints.flush(saveCtx) // The nodes may be stopped as soon as the pipeline has failed.
+		role.failOnError(ctx, run.err)
 		return run.err
 	}
 	return nil

@@ -11,8 +11,8 @@ import (
 // receiptsDir returns the directory for the tap's ack receipts, or "" if it stores none.
 //
 // A receipt records that a record beyond the checkpoint is already acked, so that it is not sent again after a restart.
-// That helps only if a later run reads the same records again, which a tap with the capability ReadsOnce cannot. The tap
-// that emits a pipeline's jobs needs no receipts, because the Raft log knows which jobs have finished.
+// A tap that cannot read a record twice (ReadsOnce) has no use for receipts. Neither has the tap that emits a pipeline's
+// jobs, because the Raft log knows which jobs have finished.
 func (rr *roleRunner) receiptsDir() string {
 	s := rr.Consensus.State()
 	p, _ := s.Pipeline(rr.key.Pipeline)
@@ -20,9 +20,11 @@ func (rr *roleRunner) receiptsDir() string {
 	if role, _ := p.Role(rr.key.Role); rr.DataDir == "" || rr.caps.ReadsOnce || role.Jobs != nil || mustResendInOrder(p.Whole(), rr.key.Role) {
 		return ""
 	}
-	hasState := func(r topology.Role) bool { return r.Kind == topology.KindWhole } // the kind of all roles with state
+	// In the graph, every role with state has the kind KindWhole, even if it is not a whole-input role.
+	hasState := func(r topology.Role) bool { return r.Kind == topology.KindWhole }
 	// A recovery from the loss of the quorum may lose the state of a role, and the records that built it must then be sent
-	// again, in spite of their receipts. So use a new directory, named after Began, the first log index after the recovery.
+	// again, in spite of their receipts. Each recovery therefore gets a new, empty directory. It is named after s.Began, the
+	// first log index after the latest recovery, which is 0 if there has been none.
 	if s.Began > 0 && slices.ContainsFunc(p.Roles, hasState) {
 		return filepath.Join(rr.DataDir, "receipts", strconv.FormatUint(s.Began, 10))
 	}
@@ -30,9 +32,9 @@ func (rr *roleRunner) receiptsDir() string {
 }
 
 // mustResendInOrder reports whether a tap must resend all records after its checkpoint, including acked ones. That is
-// so if a keyed or ordered role lies downstream: where the last write wins, resending only an old record would
-// overwrite a newer one. The search stops at roles with state, which drop the records that they already have. The
-// function is pure.
+// so if a downstream role depends on their order, because it has a keyed edge or takes its input in the order of the tap
+// (GatherOrder). If such a role keeps the last value that it gets, resending only an old record would overwrite a newer
+// one. The search stops at roles with state, which drop the records that they already have. The function is pure.
 func mustResendInOrder(p topology.Pipeline, tap string) bool {
 	hasState := func(name string) bool {
 		r, _ := p.Role(name)

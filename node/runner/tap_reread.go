@@ -17,10 +17,11 @@ import (
 //
 // In this file, t.role.caps holds the capabilities of the tap. caps.Rereads is its stream.RereadTap, or nil.
 // caps.Shared means that all nodes of the role see the same partitions. A partitionRun is one attempt to read a
-// partition under one claim.
+// partition under one claim. startGeneration stores a new generation in the log, and on success returns errRestartRead,
+// which ends the current attempt so that the next one reads that generation.
 //
-// The output of a role with state is also read through a tap, but that tap starts no new generations. When an upstream
-// tap does, the role's output continues in its existing one.
+// The output of a role with state is also read through a tap, but more input gives that tap no new generation. If an
+// upstream tap starts one, the output that results from it is simply appended to the role's current generation.
 
 // watchInterval is how often a watched partition is polled for more input.
 const watchInterval = 250 * time.Millisecond
@@ -28,22 +29,25 @@ const watchInterval = 250 * time.Millisecond
 // reasonAwaitingUpgrade is the status text of a tap that cannot read new input until the log supports read histories.
 const reasonAwaitingUpgrade = "it reads new input when all nodes run this release"
 
-// inputStats describes the files of a partition. It returns the zero value if the tap has none.
+// inputStats returns the number of a partition's files, and whether it is watched. It returns the zero value if the tap
+// is no stream.RereadTap.
 func (t *tapRunner) inputStats(part *tapPartition) stream.Input {
 	if t.role.caps.Rereads == nil {
 		return stream.Input{}
 	}
-	return t.role.caps.Rereads.Input(part.localName)
+	return t.role.caps.Rereads.Input(part.localName) // localName is the tap's own name for the partition, without a node's prefix.
 }
 
-// syncPartitionLocked corrects this node's view of a partition where the cluster state contradicts it. In particular,
+// reconcilePartitionLocked corrects this node's view of a partition where the cluster state contradicts it. In particular,
 // it clears part.done if there may be more to read. c is the partition's claim, and inLog says whether the log has one.
-func (t *tapRunner) syncPartitionLocked(s *consensus.State, p consensus.Pipeline, part *tapPartition, c consensus.Claim, inLog bool) {
+func (t *tapRunner) reconcilePartitionLocked(s *consensus.State, p consensus.Pipeline, part *tapPartition, c consensus.Claim, inLog bool) {
 	// A tap that cannot read a record again has no claims.
 	if t.role.caps.ReadsOnce {
 		return
 	}
-	part.counts.observeClaim(c)
+	part.counts.observeClaim(c) // keeps files from being counted twice after the partition has moved
+	// Record once whether the tap had finished before this start of the role. isStateCurrent rules out a state that was
+	// loaded from disk, and may be far behind the log.
 	if t.role.prevRunFinished == nil && isStateCurrent(s, t.role.Self) {
 		t.role.prevRunFinished = new(tapHasFinished(p, t.role.key.Role))
 	}
@@ -53,6 +57,8 @@ func (t *tapRunner) syncPartitionLocked(s *consensus.State, p consensus.Pipeline
 		part.recoveryIndex, part.done = s.Began, false
 		// A jobs tap is exempt. Its input is stored in the log itself, so a job that the rollback has lost is never read again.
 		role, _ := p.Role(t.role.key.Role)
+		// The generation of this node's last claim was rolled back if the log has no claim, or has one that is no newer and names
+		// another generation.
 		part.genRolledBack = role.Jobs == nil && part.lastClaim.Number > 0 && (!inLog || c.Number <= part.lastClaim.Number && c.Gen != part.lastClaim.Gen)
 		if part.genRolledBack && part.run != nil {
 			part.run.cancel(errRestartRead)
@@ -61,9 +67,9 @@ func (t *tapRunner) syncPartitionLocked(s *consensus.State, p consensus.Pipeline
 	if inLog && !c.Done && isStateCurrent(s, t.role.Self) {
 		part.checkedForInput = true // The read in progress will find any new input.
 	}
-	// If the log gave this node a newer claim before it received the final checkpoint, it ignores that checkpoint. The node
-	// must then read to the end once more.
-	if part.mustFinishAgain(c, t.role.Self) {
+	// The log ignores a checkpoint that was made under an outdated claim. If that has happened to this node's final checkpoint,
+	// because the node had been given a newer claim meanwhile, the node must read to the end once more.
+	if part.mustReadToEndAgain(c, t.role.Self) {
 		part.done = false
 	}
 	// There is also more to read if a role with state has new output or new upstream input, or if the log has a different
@@ -90,7 +96,9 @@ func upstreamGenSum(p consensus.Pipeline, role string) (sum uint64) {
 // checkForNewInput starts another generation of a finished partition, if the partition has unread input.
 func (t *tapRunner) checkForNewInput(run *partitionRun) (err error) {
 	c, history := run.claim, run.claim.Ledger
-	if len(history) == 0 && c.Next > 0 { // The partition was read by a release without read histories.
+	// If records are acked (Next > 0) but there is no history, the partition was read by a release without read histories.
+	// Have the tap derive one from the checkpoint's position.
+	if len(history) == 0 && c.Next > 0 {
 		if history, err = t.role.caps.Rereads.Ledger(run.ctx, run.part.localName, nil, c.Position); err != nil {
 			return err
 		}
@@ -107,8 +115,8 @@ func (t *tapRunner) checkForNewInput(run *partitionRun) (err error) {
 }
 
 // finishGeneration ends a generation whose records are all acked. It starts the next one if the partition is watched,
-// or if checkUnread is set and there is unread input. The read history is stored only if the cluster's feature version
-// supports that, which KeepsLedgers reports.
+// or if checkUnread is set and there is unread input. It also sets run.history, the read history that is to be written to
+// the log, provided that the cluster's feature version supports read histories (KeepsLedgers).
 func (t *tapRunner) finishGeneration(run *partitionRun, history []byte, checkUnread bool) (err error) {
 	history = history[:min(len(history), consensus.LedgerBytesMax)]
 	if !bytes.Equal(history, run.claim.Ledger) && t.role.Consensus.State().KeepsLedgers() {
@@ -182,19 +190,21 @@ func (t *tapRunner) mergeSiblingHistories(run *partitionRun) error {
 	return nil
 }
 
-// concludeRead records what a source has read, after it has stopped with err. reader is nil if it keeps no read
-// history. resumed means that an earlier reader started the generation, so new files may have appeared since.
-func (t *tapRunner) concludeRead(run *partitionRun, reader stream.LedgerReader, resumed bool, err error) error {
+// concludeRead is called when reading a partition has stopped with err, and saves the read history. If the partition was
+// read to its end, it also finishes the generation, which may start the next one. historyReader is the tap's reader if
+// that keeps a read history, and otherwise nil. resumed means that an earlier attempt started the generation, so new
+// files may have appeared since.
+func (t *tapRunner) concludeRead(run *partitionRun, historyReader stream.LedgerReader, resumed bool, err error) error {
 	done := err == nil && run.source.Stats().Done
-	if reader == nil || run.ctx.Err() != nil {
+	if historyReader == nil || run.ctx.Err() != nil {
 		if done && resumed && t.role.caps.Rereads != nil {
 			run.claim.Next, run.claim.Position = run.acked.Next, run.acked.Position
 			return t.checkForNewInput(run)
 		}
-		run.done = done && reader == nil
+		run.done = done && historyReader == nil
 		return err
 	}
-	history, historyErr := reader.Ledger(run.ctx, run.acked.Position, done)
+	history, historyErr := historyReader.Ledger(run.ctx, run.acked.Position, done)
 	switch {
 	case historyErr != nil && err == nil:
 		return historyErr
@@ -206,8 +216,8 @@ func (t *tapRunner) concludeRead(run *partitionRun, reader stream.LedgerReader, 
 	return err
 }
 
-// restoreGeneration proposes the generation that this node read last to a log that was rolled back. Otherwise
-// everything that was read since the log's generation would be delivered twice.
+// restoreGeneration is called after a recovery has rolled back the log. It writes the generation that this node read last
+// to the log again. Otherwise everything that was read since the log's older generation would be delivered twice.
 func (t *tapRunner) restoreGeneration(run *partitionRun, last consensus.Claim) error {
 	t.role.Hooks.Sometimes("the log has forgotten a generation")
 	return t.startGeneration(run, last.Gen, last.Ledger)

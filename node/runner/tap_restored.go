@@ -10,30 +10,32 @@ import (
 // partition is local if only one node can read it, such as a file on that node's disk.
 //
 // In the Raft log, a local partition is named NODE:NAME, where NAME is the tap's own name for it (localName). Nodes may
-// have different names after a restore. The first node that claims such a partition becomes its successor (Claim.Heir).
-// If a node with the old name returns, it takes the partition back, and the successor starts one of its own.
+// have different names after a restore, so a partition's NODE may no longer exist. Another node whose tap has the same
+// NAME then continues from that partition's checkpoint, and the first to claim it is recorded as its successor
+// (Claim.Heir). If a node with the old name returns, it takes the partition back, and the successor starts one of its own.
 func (t *tapRunner) takeOverRestoredLocked(p consensus.Pipeline) {
-	rr := t.role
-	// Skip a tap whose partitions every node can read (Shared), a tap that cannot resume (ReadsOnce), and a role with state,
-	// which has an inlet.
-	if rr.caps.Shared || rr.caps.ReadsOnce || rr.inlet != nil {
+	role := t.role
+	// There is nothing to take over if every node can read the tap's partitions (Shared), or if the tap cannot resume
+	// (ReadsOnce). A tapRunner also reads the results of a role with state. Such a role has an inlet, and is skipped too.
+	if role.caps.Shared || role.caps.ReadsOnce || role.inlet != nil {
 		return
 	}
-	prefix := rr.Owner + ":" // Owner is this node's name in partition names.
-	for i, part := range rr.partitions {
-		name := prefix + strings.TrimPrefix(part.localName, prefix)
-		if _, known := p.Claim(rr.key.Role, name); !known {
+	prefix := role.Owner + ":" // Owner is the NODE part for this node.
+	for i, part := range role.partitions {
+		logName := prefix + strings.TrimPrefix(part.localName, prefix)
+		if _, known := p.Claim(role.key.Role, logName); !known {
 			for _, c := range p.Claims {
-				_, localName, _ := strings.Cut(c.Partition, ":")
-				// The partition is available if it has no successor yet (Vacant), or this node already is that.
-				if c.Role == rr.key.Role && prefix+localName == name && (c.Heir == consensus.Vacant || c.Heir == rr.Owner) {
-					name = c.Partition
+				_, claimedName, _ := strings.Cut(c.Partition, ":")
+				// The partition is available if it has no successor yet (Vacant), or if this node already is its successor.
+				if c.Role == role.key.Role && prefix+claimedName == logName && (c.Heir == consensus.Vacant || c.Heir == role.Owner) {
+					logName = c.Partition
 				}
 			}
 		}
-		// Rename the partition, unless it is being read (run) or is left over from before an edit of the tap (isPrevious).
-		if name != part.name && part.run == nil && !part.isPrevious {
-			rr.partitions[i] = &tapPartition{name: name, localName: part.localName, pastStats: part.pastStats}
+		// Switch to that name, unless this node is reading the partition (run is set), or the partition is only being finished
+		// because a change to the tap's settings has replaced it (isPrevious).
+		if logName != part.name && part.run == nil && !part.isPrevious {
+			role.partitions[i] = &tapPartition{name: logName, localName: part.localName, pastStats: part.pastStats}
 		}
 	}
 }

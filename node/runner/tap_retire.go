@@ -25,12 +25,13 @@ type deletionCheck struct {
 	checkedAt time.Time
 }
 
-// retireDeleted retires the partitions in the log that are missing from listed, and that the server confirms as
-// deleted. It returns when the cluster state reflects that, or the attempt has failed. Calls must not be concurrent.
+// retireDeleted retires the partitions that the server confirms as deleted. listed holds the partitions that the tap has
+// just listed, and the server is asked only about those in the log that are missing from it. retireDeleted returns when
+// the cluster state reflects the change, or the attempt has failed. Calls must not be concurrent.
 func (t *tapRunner) retireDeleted(ctx context.Context, listed []string) {
-	rr := t.role
+	role := t.role
 	// caps holds the tap's optional capabilities. Deleted asks the server which of some partitions it has deleted.
-	if rr.caps.Deleted == nil {
+	if role.caps.Deleted == nil {
 		return
 	}
 	claims, names := t.retirableClaims(listed)
@@ -42,49 +43,51 @@ func (t *tapRunner) retireDeleted(ctx context.Context, listed []string) {
 		return
 	}
 	t.lastDeletionCheck = deletionCheck{names, time.Now()}
-	deleted := rr.caps.Deleted(ctx, names)
+	deleted := role.caps.Deleted(ctx, names)
 	claims = slices.DeleteFunc(claims, func(c consensus.Claim) bool { return !slices.Contains(deleted, c.Partition) })
-	for batch := range slices.Chunk(claims, consensus.CheckpointsMax) {
+	for batch := range slices.Chunk(claims, consensus.CheckpointsMax) { // CheckpointsMax is how many claims fit into one log entry.
 		t.lastDeletionCheck = deletionCheck{} // The next call retries whatever remains, without waiting for the interval.
 		if err := t.proposeRetire(ctx, batch); err != nil {
-			rr.Log.Debug("partitions not retired, trying again", "role", rr.key.Role, "err", err)
+			role.Log.Debug("partitions not retired, trying again", "role", role.key.Role, "err", err)
 			return
 		}
 	}
 	if len(deleted) > 0 {
-		rr.Log.Warn("partitions are retired, since their input was deleted", "role", rr.key.Role, "partitions", len(deleted), "first", deleted[0])
+		role.Log.Warn("partitions are retired, since their input was deleted", "role", role.key.Role, "partitions", len(deleted), "first", deleted[0])
 	}
 }
 
 // canRetire reports whether all nodes run a release that supports retired partitions.
 func (t *tapRunner) canRetire() bool {
 	s := t.role.Consensus.State()
-	// Rules is the cluster's feature version. KnowNewestRules checks whether all nodes support the newest one.
+	// Retiring needs the newest feature version. Either the cluster has it already (s.Rules), or all nodes support it, which
+	// KnowNewestRules checks.
 	return s.Rules >= consensus.NewestRules() || t.role.KnowNewestRules != nil && t.role.KnowNewestRules(s)
 }
 
 // retirableClaims returns the claims that this node may retire, and the names of their partitions. Only partitions that
-// are missing from listed qualify. If a node is still reading one, only that node retires it, and only once all records
-// that it has read are acked, because nobody could read them again.
+// are missing from listed qualify. If a node is still reading one, retiring it is normally left to that node. That node
+// waits until all records that it has read are acked, because with the input deleted, nobody could read them again.
 func (t *tapRunner) retirableClaims(listed []string) (claims []consensus.Claim, names []string) {
-	rr, s := t.role, t.role.Consensus.State()
-	p, _ := s.Pipeline(rr.key.Pipeline)
+	role, s := t.role, t.role.Consensus.State()
+	p, _ := s.Pipeline(role.key.Pipeline)
 	keep := make(map[string]bool, len(listed))
 	for _, name := range listed {
 		keep[name] = true
 	}
-	rr.mu.Lock()
-	for _, part := range rr.partitions {
+	role.mu.Lock()
+	for _, part := range role.partitions {
 		if part.run != nil && part.run.source != nil { // this node is reading the partition
 			stats := part.run.source.Stats()
 			keep[part.name] = keep[part.name] || stats.Read > stats.Acked
 		}
 	}
-	rr.mu.Unlock()
+	role.mu.Unlock()
 	for _, c := range p.Claims {
-		// Grows reports whether the tap keeps listing its partitions while it runs.
-		eligible := c.Holder == rr.Self.ID || c.Done || !isHolderActive(s, c) || !rr.caps.Growing.Grows()
-		if c.Role == rr.key.Role && c.Shared && eligible && !keep[c.Partition] {
+		// Grows reports whether the tap keeps listing its partitions while it runs. If it does not, the node that holds the claim
+		// would not notice the deletion, so any node may retire the partition.
+		eligible := c.Holder == role.Self.ID || c.Done || !isHolderActive(s, c) || !role.caps.Growing.Grows()
+		if c.Role == role.key.Role && c.Shared && eligible && !keep[c.Partition] {
 			claims = append(claims, c)
 			names = append(names, c.Partition)
 		}
@@ -95,11 +98,11 @@ func (t *tapRunner) retirableClaims(listed []string) (claims []consensus.Claim, 
 // proposeRetire returns when the cluster state no longer has the claims. The leader may reassign one meanwhile, so each
 // attempt uses the newest claim numbers.
 func (t *tapRunner) proposeRetire(ctx context.Context, claims []consensus.Claim) error {
-	rr := t.role
-	ctx, cancel := context.WithTimeout(ctx, maxRetryDelay)
+	role := t.role
+	ctx, cancel := context.WithTimeout(ctx, maxRetryDelay) // The longest delay between retries also serves as the timeout.
 	defer cancel()
 	for {
-		p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
+		p, _ := role.Consensus.State().Pipeline(role.key.Pipeline)
 		var remaining []consensus.Claim
 		for _, c := range claims {
 			if logged, known := p.Claim(c.Role, c.Partition); known {
@@ -109,7 +112,7 @@ func (t *tapRunner) proposeRetire(ctx context.Context, claims []consensus.Claim)
 		if len(remaining) == 0 {
 			return nil
 		}
-		_ = rr.Consensus.Propose(ctx, state.Retire(p.Name, remaining...)) // The next iteration checks the outcome.
+		_ = role.Consensus.Propose(ctx, state.Retire(p.Name, remaining...)) // The next iteration checks the outcome.
 		if err := wait.Sleep(ctx, minRetryDelay); err != nil {
 			return err
 		}
@@ -119,20 +122,24 @@ func (t *tapRunner) proposeRetire(ctx context.Context, claims []consensus.Claim)
 // dropRetiredLocked removes retired shared partitions from the role once their reading has stopped. Their stats are
 // added to the role's totals.
 func (t *tapRunner) dropRetiredLocked(p consensus.Pipeline) {
-	rr := t.role
-	if rr.caps.Deleted == nil || !rr.caps.Shared { // A returning node may see its own local partition retired before it is readmitted.
+	role := t.role
+	// The log also retires the partitions that only an evicted node can read. If that node returns, it may see them as retired
+	// until it is readmitted, and must not drop them. Only shared taps therefore drop partitions here.
+	if role.caps.Deleted == nil || !role.caps.Shared {
 		return
 	}
-	rr.partitions = slices.DeleteFunc(rr.partitions, func(part *tapPartition) bool {
-		_, known := p.Claim(rr.key.Role, part.name)
+	role.partitions = slices.DeleteFunc(role.partitions, func(part *tapPartition) bool {
+		_, known := p.Claim(role.key.Role, part.name)
 		part.claimSeen = part.claimSeen || known
-		same := func(c consensus.Claim) bool { return c.Role == rr.key.Role && c.Partition == part.name }
+		same := func(c consensus.Claim) bool { return c.Role == role.key.Role && c.Partition == part.name }
+		// Drop a partition only if this node has seen its claim, the claim has since moved to p.Retired, and reading has stopped.
+		// If this node is still reading it, the tap's main loop stops that first.
 		if known || !part.claimSeen || part.run != nil || !slices.ContainsFunc(p.Retired.Claims, same) {
-			return false // If this node still reads a partition without a claim, the tap's main loop stops that first.
+			return false
 		}
-		rr.retiredStats.Read += part.pastStats.Read
-		rr.retiredStats.Lines += part.pastStats.Lines
-		rr.retiredStats.Bytes += part.pastStats.Bytes
+		role.retiredStats.Read += part.pastStats.Read
+		role.retiredStats.Lines += part.pastStats.Lines
+		role.retiredStats.Bytes += part.pastStats.Bytes
 		return true
 	})
 }
@@ -146,11 +153,13 @@ func (rr *roleRunner) awaitsPartitionsLocked() bool {
 // are retired too, and the log keeps only a limited number of retired positions. If it has discarded any (Forgotten), a
 // local partition that looks new may be one whose position was lost.
 func (t *tapRunner) warnIfPositionLost(c consensus.Claim) {
-	rr := t.role
-	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
+	role := t.role
+	p, _ := role.Consensus.State().Pipeline(role.key.Pipeline)
 	isNew := c.Before == 0 && len(c.Position) == 0 && len(c.Ledger) == 0 // Before is the previous claim's number, and Ledger the read history.
-	if p.Retired.Forgotten > 0 && isNew && !c.Shared && !rr.caps.ReadsOnce && rr.inlet == nil {
-		rr.Log.Warn("a partition is read as a new one: if this node has read it before it was evicted, its position is forgotten, "+
-			"and its lines may come twice, or be skipped by from: end", "role", rr.key.Role, "partition", c.Partition)
+	// ReadsOnce marks a tap that stores no positions at all. A role with an inlet is no real tap, but emits the output of a
+	// whole-input role.
+	if p.Retired.Forgotten > 0 && isNew && !c.Shared && !role.caps.ReadsOnce && role.inlet == nil {
+		role.Log.Warn("a partition is read as a new one: if this node has read it before it was evicted, its position is forgotten, "+
+			"and its lines may come twice, or be skipped by from: end", "role", role.key.Role, "partition", c.Partition)
 	}
 }

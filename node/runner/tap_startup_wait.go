@@ -10,33 +10,35 @@ import (
 )
 
 const (
-	// keyOwnersTimeout is how long a tap waits for the nodes of programs that receive their records by key. It applies to
-	// nodes that start together with the tap's own node, so one that takes longer has probably died.
+	// keyOwnersTimeout is how long a tap waits for the nodes of programs that receive their records over a keyed edge. Those
+	// nodes were launched together with the tap's own, so one that has not joined by then has probably died.
 	keyOwnersTimeout = 30 * time.Second
-	// programPeersTimeout is how long a tap waits for the remaining nodes of other programs. It is shorter, because those
-	// nodes are needed only if the program cannot run on the nodes that have joined.
-	programPeersTimeout = 5 * time.Second
+	// programNodesTimeout is how long a tap waits for the nodes of all other programs. It is shorter because less is at
+	// stake: a late node matters only if the program fails to start on every node that has joined so far.
+	programNodesTimeout = 5 * time.Second
 )
 
-// awaitExpectedNodes delays a tap until the nodes that start together with this one (Config.Expected) have joined, the
-// timeouts have passed, or the tap is stopped. If the tap started earlier, keys would move as nodes join, and leave the
-// programs' state behind.
+// awaitExpectedNodes delays a tap until the nodes that were launched together with this one have joined, the timeouts
+// have passed, or the tap is stopped. Expected holds the number of those nodes for each role.
+//
+// If the tap started earlier, each node that joins would take over some keys from the others. The state that a program
+// holds for those keys would stay on the old node.
 func (t *tapRunner) awaitExpectedNodes() {
 	if t.role.Expected != nil {
 		t.awaitRoster(keyOwnersTimeout, keysHaveOwners)
-		t.awaitRoster(programPeersTimeout, programsHavePeers)
+		t.awaitRoster(programNodesTimeout, programsHaveAllNodes)
 	}
 }
 
 // awaitRoster waits until ready accepts the roster, or the timeout has passed.
 func (t *tapRunner) awaitRoster(timeout time.Duration, ready func(topology.Pipeline, []topology.Node, map[string]int) bool) {
-	rr := t.role
-	ctx, cancel := context.WithTimeout(rr.readCtx, timeout)
+	role := t.role
+	ctx, cancel := context.WithTimeout(role.readCtx, timeout)
 	defer cancel()
-	_ = wait.Until(ctx, rr.Consensus.Changed, func() bool { // After the timeout, the nodes that are present share the work.
-		s := rr.Consensus.State()
-		p, _ := s.Pipeline(rr.key.Pipeline)
-		return ready(p.Pipeline, s.Roster, rr.Expected)
+	_ = wait.Until(ctx, role.Consensus.Changed, func() bool { // After the timeout, the nodes that are present share the work.
+		s := role.Consensus.State()
+		p, _ := s.Pipeline(role.key.Pipeline)
+		return ready(p.Pipeline, s.Roster, role.Expected)
 	})
 }
 
@@ -44,15 +46,16 @@ func (t *tapRunner) awaitRoster(timeout time.Duration, ready func(topology.Pipel
 func keysHaveOwners(p topology.Pipeline, roster []topology.Node, expected map[string]int) bool {
 	return !slices.ContainsFunc(p.Keys, func(k topology.EdgeKey) bool {
 		role, _ := p.Role(k.To)
-		// These kinds of program keep running between records, and exchange lines or frames with weir.
+		// Both kinds of program keep running between records. One exchanges lines with weir, the other records with metadata.
 		longRunning := role.Kind == topology.KindLine || role.Kind == topology.KindFrame
 		return longRunning && nodesServing(roster, p.Name, k.To) < expected[k.To]
 	})
 }
 
-// programsHavePeers reports whether each program that expects several nodes has them all. Until then, a node on which
-// the program is missing would look like the role's only node, and would fail the run.
-func programsHavePeers(p topology.Pipeline, roster []topology.Node, expected map[string]int) bool {
+// programsHaveAllNodes reports whether each program that expects several nodes has them all. If a program cannot start
+// on one node, for example because it is not installed there, the other nodes normally do its work. While they have yet
+// to join, that node would look like the role's only one, and its failure would fail the run.
+func programsHaveAllNodes(p topology.Pipeline, roster []topology.Node, expected map[string]int) bool {
 	return !slices.ContainsFunc(p.Roles, func(r topology.Role) bool {
 		// KindEach is a program that is started for each record.
 		isProgram := r.Kind == topology.KindEach || r.Kind == topology.KindLine || r.Kind == topology.KindFrame

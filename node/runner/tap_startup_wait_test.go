@@ -46,7 +46,7 @@ func TestProgramsHavePeers(t *testing.T) {
 	} {
 		p := topology.Pipeline{Name: "p", Roles: []topology.Role{{Name: "work", Kind: tc.kind}}}
 		roster := slices.Repeat([]topology.Node{worker}, tc.nodes)
-		if got := programsHavePeers(p, roster, map[string]int{"work": tc.expected}); got != tc.want {
+		if got := programsHaveAllNodes(p, roster, map[string]int{"work": tc.expected}); got != tc.want {
 			t.Errorf("%+v: got %v", tc, got)
 		}
 	}

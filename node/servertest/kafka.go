@@ -20,13 +20,15 @@ import (
 // other number.
 const KafkaPartitions = 4
 
-// KafkaFake starts franz-go's kfake as a single Kafka broker for a test. Its topics, records and committed offsets
-// survive Kill. With the arguments "-password", P it requires SASL authentication as the user weir with password P.
+// KafkaFake starts kfake, the fake Kafka broker of the franz-go library, as a separate process. Its topics, records and
+// committed offsets survive when the test kills and restarts it. If args has "-password" followed by a password, the
+// broker requires SASL authentication as the user "weir" with that password.
 func KafkaFake(t T, args ...string) *Server {
 	t.Helper()
 	s := newServer(t)
 	path := filepath.Join(s.Dir, "kfake")
-	// Build the broker, and copy the binary to path instead of running it. Unlike go build, go run caches the linked binary.
+	// "go run -exec cp" builds the broker, and copies the binary to path instead of running it. go build would link the
+	// binary again for every test, whereas go run caches it.
 	if out, err := exec.Command("go", "run", "-exec", "cp", "weir/node/servertest/kfake", path).CombinedOutput(); err != nil {
 		t.Fatal("build kfake: ", err, ": ", string(out))
 	}
@@ -40,9 +42,9 @@ func KafkaFake(t T, args ...string) *Server {
 // mockAddrPattern finds the broker's address in the message that librdkafka logs when it starts its mock cluster.
 var mockAddrPattern = regexp.MustCompile(`replaced with (127\.0\.0\.1:\d+)\n`)
 
-// KafkaMock starts librdkafka's mock cluster, inside a kcat process, as a single broker. It can be suspended with
-// Freeze, but Kill loses its data and its address. It creates any topic that a client requests, and retains only the
-// last 5 MiB of each partition.
+// KafkaMock starts librdkafka's mock cluster, inside a kcat process, as a single broker. A test can suspend the process
+// with Server.Freeze, but killing it loses the broker's data and its address. The broker creates any topic that a client
+// requests, and retains only the last 5 MiB of each partition.
 func KafkaMock(t T) *Server {
 	t.Helper()
 	path := requireProgram(t, "kcat")
@@ -65,7 +67,7 @@ func KafkaMock(t T) *Server {
 	return s
 }
 
-// Subtests is a T that can run subtests, as *testing.T can.
+// Subtests adds the method Run to T, which is the part of *testing.T that this package needs.
 type Subtests[S any] interface {
 	T
 	Run(name string, test func(S)) bool
@@ -93,8 +95,10 @@ func RealKafka() []string {
 func KafkaClient(t T, brokers []string, options ...kgo.Opt) *kgo.Client {
 	t.Helper()
 	versions := kversion.Stable()
-	versions.SetMaxKeyVersion(kmsg.ApiVersions.Int16(), 2) // The mock cluster of librdkafka 2.0 garbles its rejection of later versions.
-	versions.SetMaxKeyVersion(kmsg.ListOffsets.Int16(), 3) // The mock cluster also garbles later versions of this response for several partitions.
+	// Limit the protocol versions of two requests. The mock cluster of librdkafka 2.0 sends a malformed response when it
+	// rejects a newer ApiVersions request, and when a newer ListOffsets request names several partitions.
+	versions.SetMaxKeyVersion(kmsg.ApiVersions.Int16(), 2)
+	versions.SetMaxKeyVersion(kmsg.ListOffsets.Int16(), 3)
 	c, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(brokers...), kgo.MaxVersions(versions)}, options...)...)
 	must(t, err)
 	t.Cleanup(c.Close)
@@ -120,9 +124,11 @@ func KafkaTopicNamed(t T, brokers []string, name string, options ...kgo.Opt) {
 	must(t, err)
 	create := kmsg.NewPtrCreateTopicsRequest()
 	create.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: name, NumPartitions: KafkaPartitions, ReplicationFactor: -1}}
+	// Send CreateTopics only if the broker lists it among its APIs. The mock cluster does not, and creates a topic on first
+	// use instead.
 	for _, key := range versions.ApiKeys {
 		if key.ApiKey != create.Key() {
-			continue // The mock cluster does not support CreateTopics, and creates a topic on first use.
+			continue
 		}
 		res, err := create.RequestWith(ctx, c)
 		if err == nil {

@@ -11,15 +11,15 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 )
 
-// The server that MinIO starts has these credentials and this region.
+// The credentials and the region of the test server.
 const (
 	MinIOKey    = "weir-access-key"
 	MinIOSecret = "s3cret-of-minio"
 	MinIORegion = "us-east-1"
 )
 
-// MinIO starts a MinIO server, as a local S3 for a test, and creates the given buckets. Its console and its update
-// check are disabled.
+// MinIO starts a local S3-compatible server for a test, by running the minio program, and creates the given buckets. The
+// server's web console and its update check are disabled.
 func MinIO(t T, buckets ...string) *Server {
 	t.Helper()
 	path := requireProgram(t, "minio")

@@ -107,7 +107,7 @@ func RedisClient(t T, url string) rueidis.Client {
 	return c
 }
 
-// PostgresPassword is the password of the user weir on the server that Postgres starts.
+// PostgresPassword is the password of the user "weir" on the servers that the function Postgres starts.
 const PostgresPassword = "pa55word"
 
 // Postgres starts a Postgres server with the database postgres, which the user weir owns.
@@ -147,8 +147,8 @@ func (s *Server) URL() string {
 	return "redis://" + s.Addr
 }
 
-// FreeAddr picks from the portCount ports that start at firstPort. The next portCount ports serve as their locks. All
-// of them are below the kernel's range of ephemeral ports.
+// The addresses of test servers use the portCount ports that start at firstPort. A process reserves port p by binding
+// port p+portCount (see lockPort). Both ranges are below the ports that the kernel assigns to outgoing connections.
 const (
 	firstPort = 10000
 	portCount = 10000
@@ -161,8 +161,10 @@ var portLocks sync.Map
 // other call returns the same address, in this process or in any other. A test can therefore bind it later, or restart
 // a server on it.
 func FreeAddr() string {
-	if runtime.GOOS == "linux" { // On other systems, package net takes this lock itself.
-		syscall.ForkLock.RLock() // A child that is forked meanwhile would hold the port until its exec.
+	// A child process that is forked while the test sockets below are open would keep the port bound until its exec.
+	// ForkLock prevents such forks. On systems other than Linux, package net takes ForkLock itself.
+	if runtime.GOOS == "linux" {
+		syscall.ForkLock.RLock()
 		defer syscall.ForkLock.RUnlock()
 	}
 	for {

@@ -26,9 +26,12 @@ import (
 
 // These types configure the sinks. Where they have a Log, nil discards the log.
 type (
-	// FileConfig configures OpenFile. Path is required. Header, if set, becomes the file's first line. A run that starts
-	// from the beginning empties an existing file, unless Append makes it append, or Keep makes it rename the file to
-	// PATH.1 or the next free number. Hasty skips every fsync. A nil Disk means the real file system. Log is the logger.
+	// FileConfig configures OpenFile. Path is required. Header, if set, becomes the file's first line.
+	//
+	// A run that starts from the beginning normally empties an existing file. If Append is set, it appends to the file instead.
+	// If Keep is set, it first renames the file to PATH.1, or to the next free number.
+	//
+	// Setting Hasty skips every fsync. A nil Disk means the real file system. Log is the logger.
 	FileConfig = write.FileConfig
 	// SeriesConfig configures OpenSeries. Path must contain {n}, a sequence number, or {date}, the day in UTC. A file is
 	// rotated after Size bytes or after the duration Every. If both are 0, a Path with {date} rotates daily, and any other
@@ -39,11 +42,11 @@ type (
 	DirectoryConfig = write.DirectoryConfig
 	// TableConfig configures a database sink. It names a Table and its Columns, by default a single column named body.
 	//
-	// Upsert lists the columns of a unique key. Each line then updates the row with its key, and the sink stores its
-	// progress under Role, which has the form "pipeline/role".
+	// Upsert lists the columns of a unique key. Each line then updates the row with its key. Such a sink stores its dedup set
+	// in a separate table, where Role, of the form "pipeline/role", tells it apart from other sinks.
 	//
-	// While the table accepts no rows, the sink keeps trying for 5 minutes, or for 30 s if it has never accepted one. Set
-	// Endless if the input is unbounded, and it keeps trying indefinitely. Log is the logger.
+	// If the table rejects all rows, the sink keeps trying for 5 minutes, or for 30 s if the table has never accepted one. Set
+	// Endless if the input is unbounded, and the sink keeps trying indefinitely. Log is the logger.
 	TableConfig = table.Config
 	// Column says where the table column called Name gets its value. If Header is set, the value is the record header of
 	// that name. If JSON is set to a path such as a.b, it is that field of the line. Otherwise it is the entire line.
@@ -52,13 +55,14 @@ type (
 	// entries, unless that is 0. Log is the logger.
 	RedisConfig = redis.SinkConfig
 	// S3Config configures S3. Address is required, and has the form s3://BUCKET/KEY. Each record becomes an object, unless
-	// the key contains {n}. In that case, an object starts with the line Header, and is closed after Size bytes (default
-	// 128 MiB) or after the duration Every (default one minute). Role distinguishes sinks that share an address. Log is
-	// the logger.
+	// the key contains {n}, a sequence number. In that case, an object collects many records. It starts with the line Header,
+	// and is closed after Size bytes (default 128 MiB) or after the duration Every (default one minute). Role is a name that
+	// distinguishes sinks that share an address. Log is the logger.
 	S3Config = s3.SinkConfig
-	// HTTPConfig configures HTTP with the URL, Method (default POST), Header and Timeout (default 30 s) of the requests.
-	// Ordered posts one record at a time. The status codes in Dead make the record a dead letter, and those in Retry cause
-	// a later retry. Attempts is the role's number of attempts.
+	// HTTPConfig configures HTTP with the URL, Method (default POST), Header and Timeout (default 30 s) of the requests. If
+	// Ordered is set, the sink posts one record at a time. The status codes in Dead make the record a dead letter, and those in
+	// Retry cause a later retry. Attempts is how often the role tries a record. If a failure could be the fault of either the
+	// endpoint or the record, the sink blames the record only at the last attempt.
 	HTTPConfig = http.SinkConfig
 )
 
@@ -83,7 +87,8 @@ type (
 // append a newline to such a record.
 const HeaderUnended = write.HeaderNoNewline
 
-// Unended returns the headers for a record that must not get a newline. They consist of HeaderUnended.
+// Unended returns the headers to set on a record to which sinks must not append a newline. The map holds only
+// HeaderUnended.
 func Unended() map[string]string { return write.NoNewlineHeader() }
 
 // OpenFile opens or creates a file, and locks it until Close. A record that is delivered twice is written once.
@@ -123,7 +128,8 @@ func SQLite(path, table string, columns ...Column) stream.Sink {
 // OpenSQLite is like SQLite, but accepts all settings. It opens the file when the first record arrives.
 func OpenSQLite(path string, cfg TableConfig) stream.Sink { return sqlite.NewSink(path, cfg) }
 
-// WarnMissing wraps s, and warns about columns that are NULL in most rows. The log may be nil.
+// WarnMissing wraps the database sink s, and warns about columns that are NULL in most rows, which suggests a misspelled
+// field name. The log may be nil.
 func WarnMissing(s stream.Sink, columns []Column, log *slog.Logger) stream.Sink {
 	return table.WarnOfNullColumns(s, columns, log)
 }

@@ -25,21 +25,25 @@ import (
 )
 
 // Settings of taps and sinks. These types are aliases of internal types, so each comment lists the fields that go doc
-// cannot show. Each field holds the pipeline file key of the same name, which docs/reference/connectors describes.
+// cannot show. Unless a comment says otherwise, a field holds the pipeline file key of the same name, which
+// docs/reference/connectors describes.
 type (
 	// Tap configures where records come from: one of File, Glob, Stdin, Generate, HTTP, Redis, S3, Kafka, Postgres,
-	// Exec, Sh, Put (records from "weir put") and Jobs. Follow, FromEnd, UntilEnd and Watch control how files are read. CSV
-	// with its Dialect, Events, JSON and Columns control how input is converted to lines. Encoding is the character
-	// encoding, and Hive adds columns from Hive-style directory names. Other holds the settings of a connector that has no
-	// field of its own, and only a pipeline file can set it.
+	// Exec, Sh, Put (records from "weir put") and Jobs. Follow, FromEnd, UntilEnd and Watch control how files are read.
+	//
+	// Several fields control how input is converted to lines. CSV parses rows in a Dialect, Events joins log lines into
+	// multi-line events, JSON emits the values at a path, and Columns selects columns of a Parquet file. Encoding is the
+	// character encoding, and Hive adds columns from Hive-style directory names. Other holds the settings of a connector
+	// that has no field of its own, and only a pipeline file can set it.
 	Tap = kinds.Tap
 	// Sink configures where records are written: one of File, Directory, Stdout, Discard, Result (back to a job's
 	// submitter), Postgres, SQLite, Redis, HTTP, S3, Kafka, Exec and Sh. Append, Header, Rotate, Name, Time, Zone, CSV,
 	// KeepFormulas, Columns and Hive control how files are written. Only a pipeline file can set Other, which is as in Tap,
 	// and ByLine, which marks a sink that routes or encodes each line.
 	Sink = kinds.Sink
-	// Dialect describes a CSV format with Sep, Skip, Encoding, Names, Numbers, Decimal and Quotes. Ragged says what to do
-	// with rows that have the wrong number of fields.
+	// Dialect describes a CSV format: the separator (Sep), the number of lines to Skip above the table, the character
+	// Encoding, the column Names, the columns that are Numbers, their Decimal mark, and how Quotes are escaped. Ragged says
+	// what to do with rows that have the wrong number of fields.
 	Dialect = csv.Dialect
 	// Endpoint holds the URL, Header, Timeout and Method of an HTTP request. Dead lists the statuses that make a record
 	// a dead letter, and Retry lists those that cause a retry.
@@ -50,7 +54,7 @@ type (
 	// to forward.
 	HTTPTap = http.TapSettings
 	// JobsTap limits unfinished jobs by count (Max) and by size (Bytes), finished jobs by History, and the duration of
-	// each job by Timeout. Partial accepts an incomplete result.
+	// each job by Timeout. With Partial, a job that has any result counts as done, even if one of its branches failed.
 	JobsTap = jobs.TapSettings
 	// KafkaSASL holds a SASL Mechanism, a User and a Password.
 	KafkaSASL = kafka.SASL
@@ -91,16 +95,20 @@ type (
 	Step = step.Settings
 	// Route holds a Port, and the Filter that selects the lines which leave through it.
 	Route = step.Route
-	// LineFormat converts a line, or its field From, to a JSON object, using a named Format, a Regex, or Fields
-	// separated by Sep. Numbers lists the members that are numeric, and Zone is the time zone of syslog timestamps.
+	// LineFormat converts text to a JSON object, using a named Format, a Regex, or Fields separated by Sep. The text is
+	// the line, or the field of the line that From names. Numbers lists the fields of the result that are numeric, and Zone
+	// is the time zone of syslog timestamps.
 	LineFormat = parse.Spec
 	// Aggregate groups lines By some fields and optionally by a Window. Into lists the output fields to compute for each group.
 	Aggregate = aggregate.Spec
-	// AggregateField is one member of an aggregate's result rows, with its Name and its Expr.
+	// AggregateField is one field of an aggregate's result rows, with its Name and the expression that computes it (Expr).
 	AggregateField = aggregate.Field
-	// AggregateWindow divides groups by the event Time of their lines: into windows of a Size and a Step in a Zone, or
-	// into sessions separated by a Gap. Late and Idle apply to unbounded input, and HasLate is true if Late was set.
-	// Weeks aligns windows to Mondays, and Months and StepMonths follow the calendar.
+	// AggregateWindow divides groups by the event Time of their lines, into either windows or sessions. Windows last for
+	// Size, start at intervals of Step, and are aligned to the time Zone. Weeks aligns them to Mondays. Months and
+	// StepMonths replace Size and Step for calendar months. A session ends after a Gap without lines.
+	//
+	// The other fields apply to unbounded input. Late is the allowed lateness of a line, and HasLate is true if it was
+	// set. A partition that has been silent for the duration Idle no longer holds windows open.
 	AggregateWindow = aggregate.Window
 
 	Batch    = worker.Batch    // how many lines a program or an endpoint receives per call
@@ -125,23 +133,25 @@ func Literal(path string) string { return glob.Quote(path) }
 // CheckGlob returns an error if pattern is not a valid glob. The result is the same on every machine.
 func CheckGlob(pattern string) error { return glob.Validate(pattern) }
 
-// OwnStream reports whether a path, such as /dev/stdin, refers to a different stream in each process that opens it.
+// OwnStream reports whether each process that opens path gets its own stream, as with /dev/stdin.
 func OwnStream(path string) bool { return file.IsPerProcessStream(path) }
 
 // CheckFileName returns an error if name is not a valid template for the file names of a sink.
 func CheckFileName(name string) error { return write.CheckFileName(name) }
 
-// FillFileName parses the name template, and leaves it to the callbacks to build the result. It calls word for each
-// placeholder in braces, and text for the literal text between placeholders. It stops at the first error that word returns.
-func FillFileName(name string, word func(string) error, text func(string)) error {
-	return write.WalkNameTemplate(name, word, text)
+// FillFileName parses the template for a sink's file names, and leaves it to the callbacks to build the result. It calls
+// onPlaceholder for each placeholder in braces, and onText for the literal text between placeholders. It stops at the
+// first error that onPlaceholder returns.
+func FillFileName(name string, onPlaceholder func(string) error, onText func(string)) error {
+	return write.WalkNameTemplate(name, onPlaceholder, onText)
 }
 
 // SplitObjectKey splits the template of an object key into the leading directories that do not depend on a record, and
 // the rest.
 func SplitObjectKey(key string) (prefix, name string) { return s3.SplitObjectKey(key) }
 
-// DefaultOK returns the exit codes that ack a record by default: 0, and also 1 for a program such as grep.
+// DefaultOK returns the exit codes of a command that count as success by default, and so ack a record: 0, and also 1 for
+// a program such as grep. The command is given as the argument list exec, or else as the shell script sh.
 func DefaultOK(exec []string, sh string) []int { return shellcmd.DefaultOKCodes(exec, sh) }
 
 // Unbuffered returns a hint on how to stop a command from buffering its output, such as "sed -u". It returns "" if the

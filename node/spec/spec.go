@@ -28,13 +28,16 @@ type File pipefile.File
 // Merge is set, except that a role with a program may also have a Merge.
 //
 // Env, Files, Document, Order, Mode, Nodes, Capacity, Procs, OK, Every, Zone, Deadline, Attempts, Backoff, Rate, Needs,
-// Records, Send, Origin, Shared, Takeover, Batch, Speculate, Remember and Copies correspond to the keys of a role, and
-// their zero values select the defaults. Rate is per second. Block fixes the size in bytes of a tap's blocks, which are
-// records of many lines. Local is true if all nodes of the role are in one process.
+// Records, Send, Origin, Shared, Takeover, Batch, Speculate, Remember and Copies hold the settings that a role has in the
+// pipeline file, which docs/reference/pipeline.md describes. Their zero values select the defaults. Rate is per second.
+// The file cannot set two other fields: Block, which fixes the size in bytes of a tap's blocks, and Local, which is true
+// if all nodes of the role are in one process.
 //
-// Resolve sets three fields. AnyRecords is true if both lines and blocks would work as Records. Expires is true if a
-// dedupe's input is unbounded, so that its keys may expire. Feeds describes how event time advances in each role
-// upstream of a stateful step.
+// File.Resolve sets three more fields:
+//
+//   - AnyRecords is true if the role's framing, the field Records, could be either lines or blocks.
+//   - Expires is true for a dedupe step with unbounded input, whose keys may therefore expire.
+//   - Feeds describes, for a stateful step, how event time advances in each upstream role.
 type Role = pipefile.Role
 
 // Merge configures how the results that several branches produced from one record are combined. The field As is the form
@@ -88,15 +91,15 @@ func Command(pipeline, role string, argv []string, procs int) *File {
 
 // Shipped returns a File from which a shipped role can be assembled, on a node that lacks the pipeline file; see
 // File.Ship. If the role uses variables, values is called once to get them.
-func Shipped(p topology.Pipeline, name, dir string, values func(names []string) (map[string]string, error)) (*File, error) {
-	return toPublicFile(pipefile.FromShippedRole(p, name, dir, values))
+func Shipped(p topology.Pipeline, role, dir string, values func(names []string) (map[string]string, error)) (*File, error) {
+	return toPublicFile(pipefile.FromShippedRole(p, role, dir, values))
 }
 
 func toPublicFile(f *pipefile.File, err error) (*File, error) { return (*File)(f), err }
 
 func (f *File) internalFile() *pipefile.File { return (*pipefile.File)(f) }
 
-// newPlan returns the plan of f for long-running nodes, which use the file unmodified.
+// newPlan returns the plan of f for the default run mode: long-running nodes, for which no setting needs adjusting.
 func (f *File) newPlan() *plan.Plan { return plan.New(f.internalFile(), plan.RunMode{}) }
 
 // Resolve fills in the defaults of each role and Pipeline.Roles, and validates the pipeline. It splits each aggregate
@@ -113,12 +116,12 @@ func (f *File) Unset(roles ...string) error { return f.internalFile().CheckVaria
 // OnOneNode modifies the file so that one node with the given number of CPUs can serve all roles.
 func (f *File) OnOneNode(cpus int) { plan.AdaptToSingleNode(f.internalFile(), cpus) }
 
-// Adopt returns a copy of f in which the named role uses the settings of the cluster's pipeline p, or f itself if the
-// role needs no change. It fails if the role's program is written to respond in a different way than p specifies, for
-// example in another mode.
-func (f *File) Adopt(p topology.Pipeline, name string) (*File, error) {
+// Adopt returns a copy of f in which the role uses the settings of the cluster's pipeline p, or f itself if the role
+// needs no change. It fails if p differs in a setting that determines how the role's program must respond to its input,
+// such as the key "mode", because a program is written for one such protocol.
+func (f *File) Adopt(p topology.Pipeline, role string) (*File, error) {
 	local := f.newPlan()
-	adopted, err := local.Adopt(p, name)
+	adopted, err := local.Adopt(p, role)
 	switch {
 	case err != nil:
 		return nil, err
@@ -164,17 +167,17 @@ func (f *File) Total(role string) string { return f.internalFile().TotalOf(role)
 // single role.
 func (f *File) Written() (topology.Graph, []topology.EdgeKey) { return f.newPlan().DeclaredGraph() }
 
-// GoRoles returns the roles that run user-supplied Go code (the key go).
+// GoRoles returns the roles that run user-supplied Go code, which are those with the key "go".
 func (f *File) GoRoles() []string { return f.newPlan().GoRoles() }
 
-// Divides reports whether the file requests that the nodes of a tap partition its input, by setting nodes above 1 or by
-// setting shared.
+// Divides reports whether the file requests that the nodes of a tap partition its input. It does so if the tap has the
+// key "shared", or if its key "nodes" is above 1.
 func (f *File) Divides(role string) bool { return f.internalFile().PartitionsInput(role) }
 
 // Endless reports whether the pipeline is unbounded, which means that at least one of its taps never ends.
 func (f *File) Endless() bool { return f.newPlan().Endless() }
 
-// FeedsWhole reports whether an aggregate or a program in mode: whole is downstream of a role.
+// FeedsWhole reports whether an aggregate or a program in `mode: whole` is downstream of a role.
 func (f *File) FeedsWhole(role string) bool { return f.newPlan().FeedsWholeInputRole(role) }
 
 // MergesLines reports whether a merge receives blocks, which are records of many lines.
@@ -186,9 +189,10 @@ func (f *File) Numbers(role string) bool { return f.newPlan().EmitsLineNumbers(r
 // ReadsJSON reports whether a role directly downstream of role parses each line as a JSON document.
 func (f *File) ReadsJSON(role string) bool { return f.newPlan().FeedsJSONReader(role) }
 
-// SkipsBlanks reports whether a tap drops its blank lines, because they would disturb a merge of JSON.
+// SkipsBlanks reports whether a tap drops its blank lines. It does so if they would reach a merge of JSON, where some
+// branches would have output for a blank line and others would not, and no other role treats them as data.
 func (f *File) SkipsBlanks(role string) bool { return f.newPlan().SkipsBlankLines(role) }
 
-// S3Series returns the addresses of the sinks that write a numbered series of S3 objects. No tap of the pipeline reads
-// these objects.
+// S3Series returns the addresses of the sinks that write a numbered series of S3 objects. The pipeline's taps skip these
+// objects, so that it does not read its own output.
 func (f *File) S3Series() []string { return f.newPlan().NumberedObjectOutputs() }

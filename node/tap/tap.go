@@ -24,9 +24,10 @@ import (
 
 // Config configures how a tap splits its input into records. With the zero value, each line is a record.
 //
-//   - Block groups complete lines into blocks of BlockBytes. If BlockBytes is 0, the block size depends on the size of
-//     the input: it gives each of the Workers 16 blocks, and is at most BlockMax bytes. Spread is a further limit on
-//     that size, so that all workers of a cluster get blocks.
+//   - Block groups complete lines into blocks of BlockBytes bytes each.
+//   - Workers is the number of handlers that process the blocks concurrently. If BlockBytes is 0, the tap chooses a block
+//     size that gives each of them 16 blocks of the input, up to a size of BlockMax bytes.
+//   - Spread, if set, reduces the block size further, so that all workers of a cluster get blocks.
 //   - Files makes each file one record.
 //   - RecordMax is the maximum size of a record in bytes. 0 means stream.RecordBytesMax.
 //   - CSV converts rows to JSON objects, with the settings in Dialect. Columns selects the Parquet columns to read.
@@ -38,23 +39,25 @@ import (
 //   - Origin adds headers that say where a record was read. Numbered adds the header stream.HeaderAt, which has the
 //     record's line number.
 //   - Shared declares that all nodes of the role see the same files.
-//   - Watch makes a glob keep running, and read each new file that appears.
-//   - Outputs and Series exclude the pipeline's own output from globs. Outputs lists plain paths, and Series describes
-//     sequences of rotating files.
-//   - LedgerDir is a directory for long read histories, which list the files that have been read.
+//   - Watch makes the Glob tap keep running, and read each new file that appears.
+//   - Outputs and Series keep the Glob tap from reading the pipeline's own output. Outputs lists plain paths, and Series
+//     lists the name templates of sinks that rotate their files, such as out-{n}.jsonl.
+//   - LedgerDir is the directory in which a tap stores its list of the files that it has read, if that list is too long for
+//     the cluster's Raft log.
 //   - Attempts is how many times in a row the program of a Program tap may fail soon after its start.
 //   - Log may be nil, which discards the log.
 type Config = text.Config
 
 // These types configure taps.
 type (
-	// Origin adds headers with Host and Path to each record. If Path is empty, the name of the record's source is used.
+	// Origin adds two headers to each record, which say where it was read: the machine, Host, and the file, Path. If Path is
+	// empty, the actual name of the file or other input is used.
 	Origin = text.Origin
 	// Spread is a limit on the block size, which keeps blocks small enough that all workers of a cluster get some. Create
 	// one with NewSpread.
 	Spread = text.BlockSizeLimiter
-	// Store is the object store that Objects reads from. Its methods are List, Stat, Open, and Away. Away reports an
-	// outage: while the store is unavailable, it returns the error that is being retried.
+	// Store is the object store that Objects reads from. Its methods List, Stat and Open access the objects. A fourth, Away,
+	// reports an outage: while the store is unavailable, it returns the error that is being retried.
 	Store = read.Store
 	// Generated configures Generate: the number of Records (0 for unbounded), their Size in bytes, and their Rate per
 	// second (0 for unlimited).
@@ -67,10 +70,10 @@ type (
 	RedisStream = redis.Stream
 	// RunProgram runs a program once, with its output going to stdout. Its type is
 	//
-	//	func(ctx context.Context, stdout *os.File, rest func() (held bool)) error
+	//	func(ctx context.Context, stdout *os.File, awaitOutput func() (stillOpen bool)) error
 	//
-	// After the program has exited, the function must call rest, which waits until the tap has read the rest of the
-	// output. held reports whether a leftover child process still holds stdout open.
+	// After the program has exited, the function must call awaitOutput, which waits until the tap has read the remaining
+	// output. stillOpen reports whether a leftover child process still holds stdout open.
 	RunProgram = program.RunFunc
 )
 

@@ -18,20 +18,22 @@ import (
 
 // fileBackend is the storageBackend of a whole-input role that stores its data as files in a directory on its node.
 //
-// The role collects records into numbered inputs, for example one per period, and runs its program once for each. Input
-// n is the file input.n, and the program's output for it is result.n. Each has a checksum file. An input also has a
-// journal, which records the IDs of the records in it.
+// The role collects records into numbered inputs, and runs its program once for each. For example, a role that produces
+// a result every hour has one input per hour. Input n is the file input.n, and the program's output for it is result.n.
+// Each has a checksum file. An input also has a journal, which records the IDs of the records in it.
+//
+// Methods whose names end in Locked require the role's mutex, wholeRole.mu.
 type fileBackend struct{ *wholeRole }
 
 // appendLocked writes records to the active (newest) input through fb.spool, which is an ordinary file sink.
-func (fb fileBackend) appendLocked(ctx context.Context, rs []stream.Record, seen stream.Seen, _ time.Time) error {
+func (fb fileBackend) appendLocked(ctx context.Context, rs []stream.Record, dedupUpdate stream.Seen, _ time.Time) error {
 	path := fb.inputPath(fb.activeInput)
 	if info, err := os.Stat(path); err != nil {
 		return damagedError(path, err)
-	} else if info.Size() != fb.inputChecksum.Bytes { // The file sink would otherwise append to the altered file.
-		return fb.inputChecksum.compare(path, checksum{Bytes: info.Size()})
+	} else if info.Size() != fb.inputChecksum.Bytes { // Someone else has altered the file, which the sink would not notice.
+		return fb.inputChecksum.compare(path, checksum{Bytes: info.Size()}) // returns an error that states both sizes
 	}
-	if err := fb.spool.Write(ctx, rs, seen); err != nil {
+	if err := fb.spool.Write(ctx, rs, dedupUpdate); err != nil {
 		return err
 	}
 	// Extend the checksum by the bytes that the sink has just written. This never fails.
@@ -83,15 +85,15 @@ func (fb fileBackend) ensureResultFile(_ context.Context, n int) (bool, error) {
 	return err == nil, nil
 }
 
-// releaseInput removes what is obsolete once input n has its result. A role that accumulates its inputs keeps the input
-// file, because each later run of the program reads it again.
+// releaseInput removes what is obsolete once input n has its result. If cfg.Accumulates is set, every run of the program
+// also reads all earlier inputs, so the input file is kept.
 func (fb fileBackend) releaseInput(n int) {
 	obsolete := []string{fb.journalPath(n)}
 	if !fb.cfg.Accumulates {
 		obsolete = append(obsolete, fb.inputPath(n), checksumPath(fb.inputPath(n)))
 	}
 	for _, path := range obsolete {
-		_ = os.Remove(path) // An earlier reader may have removed it.
+		_ = os.Remove(path) // The file is already gone if this input has been released before.
 	}
 }
 
@@ -99,7 +101,8 @@ func (fb fileBackend) removeResult(n int) {
 	_, _ = os.Remove(fb.resultPath(n)), os.Remove(checksumPath(fb.resultPath(n))) // The files may have been removed before a restart.
 }
 
-// IsDurable reports whether the node uses the same directory after a restart.
+// IsDurable reports whether the role's files survive a restart of the node. If no directory is configured, they are in
+// a temporary one, and do not.
 func (fb fileBackend) IsDurable() bool { return fb.cfg.Dir != "" }
 
 // inputFileReader reads an input file, and computes its checksum on the way.
@@ -132,7 +135,8 @@ func (r *inputFileReader) verify() error {
 // (2 bytes), the value itself, and zero padding.
 const metadataFileBytes = 512
 
-// SaveMetadata atomically stores a small, opaque value next to the inputs. The node uses it to record where to resume.
+// SaveMetadata stores a small, opaque value next to the inputs. The node uses it to record where to resume. The update
+// is atomic, because the file fits into one disk sector.
 func (fb fileBackend) SaveMetadata(metadata []byte) error {
 	if len(metadata) > metadataFileBytes-6 {
 		return fmt.Errorf("keep a note of %d bytes: at most %d fit", len(metadata), metadataFileBytes-6)
@@ -157,6 +161,7 @@ func (fb fileBackend) LoadMetadata() []byte {
 	return metadata
 }
 
+// metadataPath returns the path of the file that SaveMetadata writes.
 func (r *wholeRole) metadataPath() string {
 	r.statusMu.Lock()
 	defer r.statusMu.Unlock()

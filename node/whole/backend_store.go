@@ -19,17 +19,18 @@ import (
 	"weir/stream"
 )
 
-// A whole-input role appends the records that it receives to a numbered input. When that input ends, as at the end of
-// a period, the program runs over it and prints the result of the same number, and the next input begins.
+// A whole-input role divides what it receives into numbered inputs, and appends records to the latest one, the active
+// input. When that input is complete, the role's program runs over it, and the next input begins. What the program prints
+// for input n is stored as result n.
 //
 // Each key in the shard's store is one of these bytes, followed by the numbers listed. Numbers and structs are encoded
 // big-endian.
 const (
-	keyFormat         = 'f' // no numbers -> Config.Format of the inputs
+	keyFormat         = 'f' // no numbers -> the name of the encoding of the inputs (Config.Format)
 	keyInputHeader    = 'h' // input number -> inputHeader
 	keyResultChecksum = 'm' // result number -> checksum; written after all its data, so it marks the result as complete
 	keyMetadata       = 'n' // no numbers -> an opaque value that the node saves, such as the position to resume from
-	keyDedupSet       = 's' // source, index -> one increment of the sink's dedup set (stream.Seen.Bytes)
+	keyDedupSet       = 's' // source, index -> one update to the dedup set (stream.Seen.Bytes)
 	keyInputData      = 't' // input number, offset -> data
 	keyResultData     = 'u' // result number, offset -> data
 )
@@ -59,7 +60,8 @@ type inputHeader struct {
 
 // storeBackend is the storageBackend and the sink for one shard of a whole-input role. It stores the role's numbered
 // inputs, and the program's result for each, in the shard's key-value store, so that another node can take over the
-// shard. The role's directory holds only copies of the results that are being read.
+// shard. A result is also copied to a file in a local directory, from which it is read and emitted. That directory holds
+// nothing that the store lacks, and may be lost.
 type storeBackend struct {
 	role          *wholeRole
 	store         store.Store
@@ -78,12 +80,12 @@ type storeBackend struct {
 	metadata   []byte        // cached value of keyMetadata
 }
 
-// Over opens one shard of a whole-input role on top of the key-value store st, instead of in spool files. It returns the
-// tap that emits the results and the sink that collects the input. It resumes from the contents of st, which may have
-// been written by another node. durable reports whether st outlives this node's process.
+// Over opens one shard of a whole-input role that keeps its data in the key-value store st, instead of in spool files. It
+// returns the tap that emits the results and the sink that collects the input. It resumes from the contents of st, which
+// may have been written by another node. durable reports whether st outlives this node's process.
 //
-// Config.Dir is emptied first, and removed at the end. Only weir itself can call Over, since the store's type is
-// internal.
+// Config.Dir, the directory for local copies of results, is emptied first, and removed at the end. Only weir itself can
+// call Over, since the store's type is internal.
 func Over(cfg Config, st store.Store, durable func() bool) (stream.SpoolTap, stream.Sink, error) {
 	r := newWholeRole(cfg)
 	s := &storeBackend{role: r, store: st, isDurable: durable, dedupKeyCounts: make(map[uint64]uint64), inputSizes: make(map[int]int64)}
@@ -116,8 +118,9 @@ func asRetryable(err error) error {
 	return stream.Retry(0, err)
 }
 
-// reportIfDiskFull notifies the shard's store if err means that the disk is full. The store may have nothing to write
-// itself, in which case it would not notice, and the shard would never move to another node.
+// reportIfDiskFull notifies the shard's store if err, an error from running the program, means that the disk is full. A
+// shard leaves a full disk for another node only if its store reports it. But the store may have nothing to write, and
+// would then never notice the full disk.
 func (r *wholeRole) reportIfDiskFull(err error) {
 	s, sharded := r.backend.(*storeBackend)
 	if !sharded || !store.IsDiskFull(err) {
@@ -141,8 +144,10 @@ func (s *storeBackend) resume() error {
 		s.inputSizes[r.activeInput] = newest.Bytes
 		return decodeErr == nil
 	})
-	s.inputSizes[r.activeInput] = newest.Bytes
-	r.inputChecksum.Bytes = newest.Bytes // The role tracks the size of the active input in this field.
+	s.inputSizes[r.activeInput] = newest.Bytes // In an empty store, this registers the first input with a size of 0.
+	// A checksum includes the number of bytes that it covers. This backend uses only that part of inputChecksum, as the size
+	// of the active input.
+	r.inputChecksum.Bytes = newest.Bytes
 	if newest.Bytes > 0 {
 		r.lastWriteAt = time.Unix(0, newest.Last)
 	}
@@ -171,11 +176,11 @@ func (s *storeBackend) Load(_ context.Context, source uint64) ([]byte, error) {
 	return s.loadLocked(source)
 }
 
-func (s *storeBackend) loadLocked(source uint64) (seen []byte, err error) {
+func (s *storeBackend) loadLocked(source uint64) (dedupSet []byte, err error) {
 	prefix := subKey([]byte{keyDedupSet}, source)
 	var keys uint64
 	err = s.store.Scan(prefix, store.PrefixEnd(prefix), func(_, value []byte) bool {
-		seen = append(seen, value...)
+		dedupSet = append(dedupSet, value...)
 		keys++
 		return true
 	})
@@ -183,7 +188,7 @@ func (s *storeBackend) loadLocked(source uint64) (seen []byte, err error) {
 		return nil, asRetryable(err)
 	}
 	s.dedupKeyCounts[source] = keys
-	return seen, nil
+	return dedupSet, nil
 }
 
 func (s *storeBackend) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) error {
@@ -237,7 +242,8 @@ func (s *storeBackend) appendLocked(ctx context.Context, rs []stream.Record, see
 func (s *storeBackend) startNextInputLocked() error {
 	r := s.role
 	var b store.Batch
-	b.Set(numberedKey(keyInputHeader, r.activeInput), encodeFixed(inputHeader{Bytes: r.inputChecksum.Bytes})) // An empty first input has no header yet.
+	// An input gets its header with its first records, so the first input has none if it ends empty. Write it now.
+	b.Set(numberedKey(keyInputHeader, r.activeInput), encodeFixed(inputHeader{Bytes: r.inputChecksum.Bytes}))
 	b.Set(numberedKey(keyInputHeader, r.activeInput+1), encodeFixed(inputHeader{}))
 	if err := s.commit(&b); err != nil {
 		return err
@@ -273,8 +279,9 @@ func (s *storeBackend) inputBytes() (bytes int64) {
 	return bytes
 }
 
-// commitResult copies result n from its temporary file, res.path + ".new", into the store before any of it is read.
-// Otherwise the shard's next owner would rerun the program, which might print something different.
+// commitResult copies result n from its temporary file, res.path + ".new", into the store before any of it is emitted.
+// Otherwise the shard's next owner would rerun the program, which might print something different. res.sum has the size
+// and the checksum of what the program printed, against which the copy is verified.
 func (s *storeBackend) commitResult(ctx context.Context, n int, res *resultWriter) error {
 	file, err := os.Open(res.path + ".new")
 	if err != nil {
@@ -338,8 +345,8 @@ func (s *storeBackend) ensureResultFile(ctx context.Context, n int) (bool, error
 	return true, res.commit(false)
 }
 
-// releaseInput deletes input n, which has its result. A role that accumulates its inputs keeps it, because each later
-// run of the program reads it again.
+// releaseInput deletes input n, which is no longer needed once its result is stored. It does nothing if cfg.Accumulates
+// is set, because each run of the program then reads all earlier inputs again.
 func (s *storeBackend) releaseInput(n int) {
 	if s.role.cfg.Accumulates || !s.hasInput(n) {
 		return
@@ -358,8 +365,8 @@ func (s *storeBackend) removeResult(n int) {
 	var b store.Batch
 	b.Delete(numberedKey(keyResultChecksum, n))
 	b.DeleteRange(numberedKey(keyResultData, n), numberedKey(keyResultData, n+1))
-	_ = s.commit(&b) // After an error, the shard's next owner deletes the result.
-	fileBackend{s.role}.removeResult(n)
+	_ = s.commit(&b)                    // After an error, the shard's next owner deletes the result.
+	fileBackend{s.role}.removeResult(n) // deletes the local copy
 }
 
 func (s *storeBackend) IsDurable() bool { return s.isDurable() }

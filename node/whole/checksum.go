@@ -17,15 +17,17 @@ import (
 	"weir/stream"
 )
 
-// checksum is the length and the CRC-32C of the data that was written to it. A whole-input role stores one for each of
-// its input and result files, in a separate hidden file, so that damage fails the run instead of corrupting the output.
-// Files from release 0.2.0 have no checksum, and are accepted unverified.
+// checksum is the length and the CRC-32C of the data that was written to it. A whole-input role keeps its input in
+// files, and its program's output in result files. It stores a checksum for each, in a separate hidden file, so that
+// damage fails the run instead of corrupting the output. Files from release 0.2.0 have no checksum, and are accepted
+// unverified. The checksum of a result file also carries that file's framing.
 type checksum struct {
 	Bytes int64
 	CRC   uint32
 
-	// Block and RecordMax record how a result was originally split into records: whether into blocks or into lines, and
-	// with which size limit in bytes.
+	// Block and RecordMax are the framing with which the role first read the result file to send it downstream: whether it
+	// made blocks or single lines, and the maximum record size in bytes. Positions in the file are valid only under that
+	// framing, and a later run may be configured with another.
 	Block     bool
 	RecordMax int64
 }
@@ -101,7 +103,7 @@ func (c checksum) save(path string, durable bool) error {
 func overwriteSector(path string, b []byte, durable bool) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600)
 	if err != nil {
-		return sink.DiskFailed(path, err) // The error is retryable if the disk is full, and otherwise fatal.
+		return sink.DiskFailed(path, err) // wraps err as retryable if the disk is full, and otherwise as fatal
 	}
 	if err := atomicfile.WriteAndClose(f, b, durable); err != nil {
 		return sink.DiskFailed(path, err)

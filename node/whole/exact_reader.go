@@ -15,14 +15,15 @@ import (
 	"weir/stream"
 )
 
-// exactReader reads the result file of a whole-input role so that a sink can reproduce it byte for byte, even if it is
-// binary, has overlong lines, or lacks a final newline. Config.Exact requests it.
+// exactReader reads the result of a whole-input role, which is the file that holds its program's output. It lets a sink
+// reproduce that file byte for byte, even if it is binary, has overlong lines, or lacks a final newline. A role uses it if
+// Config.Exact is set, and otherwise reads the result with the ordinary file tap.
 //
-// Without that option, the ordinary file tap reads the result. As long as that tap can split the result into lines, the
-// reader returns its records and positions, so a run that started without Config.Exact can be resumed with it. From the
-// first line that the tap rejects, the reader switches to raw chunks of bytes, which have their own position format.
+// exactReader starts out with the file tap too, and returns the tap's records and positions. A run that started without
+// Config.Exact can therefore be resumed with it. From the first line that the tap rejects, exactReader switches to raw
+// chunks of bytes, which have their own position format.
 type exactReader struct {
-	lineReader stream.Reader // the file tap; nil if it has rejected the entire file
+	fileTapReader stream.Reader // nil if the file tap has rejected the entire file
 
 	file             *os.File
 	size             int64
@@ -47,7 +48,7 @@ const (
 	// chunkPositionPrefix starts the position after a chunk, and is followed by the file offset. No position of the file
 	// tap starts with it.
 	chunkPositionPrefix = "piece"
-	// maxChunkBytes is the size of a chunk, unless record-max is smaller.
+	// maxChunkBytes is the size of a chunk, unless the setting "record-max", which limits all records, is smaller.
 	maxChunkBytes = 512 << 10
 	// binarySniffBytes is how much of the start of a result is inspected to decide whether it is binary.
 	binarySniffBytes = 4 << 10
@@ -63,17 +64,18 @@ func (r *wholeRole) openResult(ctx context.Context, path string, pos stream.Posi
 	tapCfg.Raw = true // Do not decompress the result.
 	file, err := tap.File(path, tapCfg)
 	if err == nil {
-		e.lineReader, err = file.Open(ctx, path, pos)
+		e.fileTapReader, err = file.Open(ctx, path, pos)
 	}
 	if !r.cfg.Exact && e.chunkOffset < 0 {
-		return e.lineReader, err
+		return e.fileTapReader, err
 	}
-	if _, utf16 := errors.AsType[*tap.EncodingError](err); utf16 {
-		e.lineReader, e.chunkOffset = nil, max(e.chunkOffset, 0)
+	// The file tap rejects a file in UTF-16 as a whole. Read all of it in chunks.
+	if _, isUTF16 := errors.AsType[*tap.EncodingError](err); isUTF16 {
+		e.fileTapReader, e.chunkOffset = nil, max(e.chunkOffset, 0)
 	} else if err != nil {
 		return nil, err
 	}
-	// Beside means that other results go to the same sinks.
+	// cfg.Beside is set if the output of another role or node goes to the same sinks as this result.
 	if err := e.openAndInspect(path, r.cfg.Beside); err != nil {
 		return nil, errors.Join(damagedError(path, err), e.Close())
 	}
@@ -82,7 +84,7 @@ func (r *wholeRole) openResult(ctx context.Context, path string, pos stream.Posi
 }
 
 // openAndInspect opens the file, and sets omitFinalNewline from its first bytes and its last byte. A text result that
-// shares its sinks with other results always gets a final newline.
+// shares its sinks with other output always gets a final newline, so that its last line is not joined to that output.
 func (e *exactReader) openAndInspect(path string, sharesSinks bool) (err error) {
 	if e.file, err = os.Open(path); err != nil {
 		return err
@@ -112,11 +114,12 @@ func (e *exactReader) Next(ctx context.Context) (stream.Out, stream.Position, er
 	if e.chunkOffset >= e.size {
 		return stream.Out{}, nil, io.EOF
 	}
-	// The header tells the sink to append no newline to this record.
+	// A sink normally appends a newline to each record. The header from sink.Unended tells it not to.
 	out := stream.Out{Body: e.chunk[:min(int64(len(e.chunk)), e.size-e.chunkOffset)], Header: sink.Unended()}
 	if _, err := e.file.ReadAt(out.Body, e.chunkOffset); err != nil {
 		return stream.Out{}, nil, damagedError(e.file.Name(), err)
 	}
+	// If the output is to end with a newline, send the last chunk as an ordinary record, and let the sink append the newline.
 	if e.chunkOffset += int64(len(out.Body)); e.chunkOffset == e.size && !e.omitFinalNewline {
 		out = stream.Out{Body: bytes.TrimSuffix(out.Body, []byte{'\n'})}
 	}
@@ -126,10 +129,10 @@ func (e *exactReader) Next(ctx context.Context) (stream.Out, stream.Position, er
 // nextFromFileTap returns the file tap's next record. It marks the last record if that must not get a newline.
 func (e *exactReader) nextFromFileTap(ctx context.Context) (stream.Out, stream.Position, error) {
 	if !e.omitFinalNewline {
-		return e.lineReader.Next(ctx)
+		return e.fileTapReader.Next(ctx)
 	}
 	read := func() *prefetchedRecord {
-		out, pos, err := e.lineReader.Next(context.WithoutCancel(ctx)) // Reading a local file does not block for long.
+		out, pos, err := e.fileTapReader.Next(context.WithoutCancel(ctx)) // Reading a local file does not block for long.
 		return &prefetchedRecord{stream.Out{Body: bytes.Clone(out.Body)}, bytes.Clone(pos), err}
 	}
 	current := e.prefetched
@@ -148,8 +151,8 @@ func (e *exactReader) Done(stream.Position, error) {}
 
 func (e *exactReader) Close() error {
 	_ = e.file.Close() // The file was only read.
-	if e.lineReader == nil {
+	if e.fileTapReader == nil {
 		return nil
 	}
-	return e.lineReader.Close()
+	return e.fileTapReader.Close()
 }

@@ -17,14 +17,17 @@ import (
 	"weir/stream"
 )
 
-// inputSink is the sink half of a whole-input role that stores its data in files. The role collects records in numbered
-// inputs, the files input.0, input.1 and so on. Its program later reads an input and writes a numbered result.
+// inputSink is the sink half of a whole-input role that stores its data in files. The role collects records in a file
+// that is called an input. Its program later reads that file and writes a result, which the role's tap half emits. Each
+// period of a periodic role gets a new input, and so does each second run, so the files are numbered: input.0, input.1
+// and so on. A result has the number of its input.
 //
 // inputSink appends records to the newest input, the active one. It delegates to the role's spool, an ordinary file
 // sink, whose journal ensures that each record is stored exactly once, even across a restart.
 type inputSink struct{ role *wholeRole }
 
-// Path identifies the input by its node, because every node of the role has a separate input.
+// Path implements stream.FileSink. The result is not a real path, but a name for what the sink writes, by which weir
+// tracks whether the pipeline's run has begun it. It includes the node, because each node of the role has its own input.
 func (in *inputSink) Path() string { return "/input of/" + in.role.cfg.Node }
 
 // Begin opens the sink. It resumes the newest input, or removes all files if fresh is set.
@@ -42,14 +45,14 @@ func (in *inputSink) Begin(ctx context.Context, fresh bool) error {
 	if err := r.checkFormat(); err != nil {
 		return err
 	}
-	// Without cfg.Dir the files are temporary and do not survive the node. The option Hasty then skips every fsync.
+	// Without cfg.Dir the files are temporary and do not survive the node, so set Hasty, which skips every fsync.
 	file, err := sink.OpenFile(sink.FileConfig{Path: r.inputPath(r.activeInput), Hasty: r.cfg.Dir == "", Disk: r.cfg.Disk, Log: r.cfg.Log})
 	if err != nil {
 		return err
 	}
 	r.spool = file.(spoolFile) // The sink for a regular file has these methods.
 	if !fresh {
-		// Intact fails if another process has changed the file, which the file sink's Begin would tolerate.
+		// Check that no other process has changed the file. The spool's Begin would tolerate that.
 		if err := r.spool.Intact(); err != nil {
 			return damagedError(r.inputPath(r.activeInput), err)
 		}
@@ -65,14 +68,15 @@ func (in *inputSink) Begin(ctx context.Context, fresh bool) error {
 	if err == nil && r.inputChecksum.Bytes > 0 {
 		r.lastWriteAt = info.ModTime()
 	}
-	// Nothing is reading a result yet, so all results from number 0 on must be retained.
+	// Results from the one that the tap is reading onward are protected from deletion. The tap has not started yet, so
+	// protect them all.
 	r.setReadingResult(0)
 	r.publishStatusLocked()
 	return err
 }
 
-// restoreChecksumLocked verifies the active input against its saved checksum, and then extends the checksum over any final
-// writes that it did not cover.
+// restoreChecksumLocked verifies the active input against its saved checksum. The file may have grown since that was
+// saved, so it then extends the checksum over the rest of the file, and saves it again.
 func (r *wholeRole) restoreChecksumLocked() error {
 	path := r.inputPath(r.activeInput)
 	want, _, err := loadChecksum(path)
@@ -93,7 +97,7 @@ func (r *wholeRole) restoreChecksumLocked() error {
 	if err := want.compare(path, prefixSum); err != nil {
 		return err
 	}
-	return r.inputChecksum.save(path, false)
+	return r.inputChecksum.save(path, false) // false: without fsync
 }
 
 func (r *wholeRole) setDir(dir string) {
@@ -102,8 +106,8 @@ func (r *wholeRole) setDir(dir string) {
 	r.dir = dir
 }
 
-// prepareDir sets activeInput to the newest input that has a journal. If fresh is set, it empties the directory
-// instead, or creates a temporary one.
+// prepareDir finds the input to resume, which is the newest one that has a journal, and sets activeInput to it. If fresh
+// is set, it instead empties the directory, or creates a temporary one, and starts with input 0.
 func (r *wholeRole) prepareDir(fresh bool) (err error) {
 	r.activeInput = -1
 	if r.dir == "" && fresh {
@@ -170,8 +174,9 @@ func (in *inputSink) Close() error {
 	return err
 }
 
-// checkFormat records Config.Format in a file next to the inputs. It fails if an input holds records of a format that
-// the program cannot read.
+// checkFormat guards against feeding the program records that an earlier run has encoded for another program.
+// Config.Format names the current encoding, and a file next to the inputs names the stored one. If the program cannot
+// read the stored encoding, checkFormat fails, unless all inputs are empty. In that case it updates the file.
 func (r *wholeRole) checkFormat() error {
 	if r.cfg.Format == "" || r.cfg.Dir == "" {
 		return nil

@@ -23,14 +23,15 @@ const (
 	maxRerunDelay = 30 * time.Second
 )
 
-// runWithRetries runs the program of a whole-input role over input n until it succeeds, and stores its output as result
-// n. The role collects its lines in a series of inputs that are numbered from 0, and runs the program once for each.
+// runWithRetries runs the program of a whole-input role until it succeeds. The role collects its lines in a series of
+// inputs that are numbered from 0, and runs the program once for each. n is the number of the input to process, and the
+// program's output is stored as the result with the same number.
 //
 // runWithRetries gives up after Config.Attempts failures, or on an error that a retry cannot fix. A transient error
 // (stream.Retry) does not count as a failure.
 func (r *wholeRole) runWithRetries(ctx context.Context, n int) error {
 	defer r.setProgramStatus(false, nil)
-	backoff, failures := (wait.Backoff{Min: minRerunDelay, Max: maxRerunDelay}), 0
+	minBackoff, failures := (wait.Backoff{Min: minRerunDelay, Max: maxRerunDelay}), 0
 	for {
 		r.setProgramStatus(true, nil)
 		err := r.runOnce(ctx, n)
@@ -38,22 +39,23 @@ func (r *wholeRole) runWithRetries(ctx context.Context, n int) error {
 			return err
 		}
 		r.setProgramStatus(false, err)
-		delay, retry := stream.RetryAfter(err)
-		if !retry {
+		delay, isTransient := stream.RetryAfter(err)
+		if !isTransient {
 			failures++
-			delay = r.cfg.Backoff.Pause(failures)
+			delay = r.cfg.Backoff.Pause(failures) // the delay that the user has configured
 		}
 		if _, isConfigErr := errors.AsType[*stream.ConfigError](err); isConfigErr {
 			return err
 		}
-		// Print is set if the program is a function in this process. If that rejects the data, it would do so again.
+		// Config.Print is a Go function that takes the place of an external program, and "prints" the result. If that function
+		// has rejected the data, it would do so again.
 		if r.cfg.Print != nil && stream.ExitCode(err) == exitcode.Data {
 			return err
 		}
 		if failures == r.cfg.Attempts {
 			return fmt.Errorf("its program failed %d times: %w", failures, err)
 		}
-		delay = max(delay, backoff.Next())
+		delay = max(delay, minBackoff.Next())
 		r.cfg.Log.Warn("the program of a whole input has failed: it runs again", "after", delay, "err", err)
 		if err := wait.Sleep(ctx, delay); err != nil {
 			return err
@@ -61,7 +63,8 @@ func (r *wholeRole) runWithRetries(ctx context.Context, n int) error {
 	}
 }
 
-// setProgramStatus records for the role's status whether the program is running, and the error that is being retried, if any.
+// setProgramStatus records for the role's status whether the program is running, and the error that is being retried, if
+// any. io.EOF only means that the role has no further input, and is not shown.
 func (r *wholeRole) setProgramStatus(running bool, err error) {
 	r.reportIfDiskFull(err)
 	r.statusMu.Lock()
@@ -72,7 +75,8 @@ func (r *wholeRole) setProgramStatus(running bool, err error) {
 	}
 }
 
-// setStallReason records for the role's status why the running program is blocked. A nil error clears the reason.
+// setStallReason records for the role's status that the program is blocked, because a write of its output has failed with
+// err and is being retried. A nil error clears the reason.
 func (r *wholeRole) setStallReason(err error) {
 	r.reportIfDiskFull(err)
 	r.statusMu.Lock()
@@ -99,8 +103,8 @@ func (r *wholeRole) runOnce(ctx context.Context, n int) (err error) {
 	if err := p.finish(); err != nil {
 		return err
 	}
-	// The role reads the result back like a tap. Store that tap's framing with the result's checksum (sum), because
-	// positions in the result are valid only under that framing.
+	// The role reads the result back like a tap, and positions in the result are valid only if it is always split into
+	// records in the same way. Those framing settings are therefore saved in the same struct as the result's checksum.
 	p.result.sum.Block = r.cfg.Tap.Block
 	p.result.sum.RecordMax = int64(r.cfg.Tap.RecordMax)
 	return r.backend.commitResult(ctx, n, p.result)
@@ -108,7 +112,7 @@ func (r *wholeRole) runOnce(ctx context.Context, n int) (err error) {
 
 // programRun is one execution of the role's program.
 type programRun struct {
-	earlierInputs int         // how many earlier inputs are fed to the program first, if each result must cover all of them
+	earlierInputs int         // how many earlier inputs are fed before this one; 0 unless each result must cover all input so far
 	input         inputReader // positioned after the data that has been fed so far
 	stdin         *os.File    // a pipe rather than the input file, because sort takes twice as long on a file
 	result        *resultWriter
@@ -137,7 +141,7 @@ func (r *wholeRole) startProgram(ctx context.Context, n int) (*programRun, error
 	p.result = &resultWriter{role: r, path: r.resultPath(n), file: file}
 	ctx, p.kill = context.WithCancel(ctx)
 	go func() { // This goroutine ends with the program, and finish waits for it.
-		err := p.result.captureOutput(ctx, stdinReader)
+		err := p.result.runProgram(ctx, stdinReader)
 		_ = stdinReader.Close() // Further writes to the pipe fail.
 		p.exited <- err
 	}()

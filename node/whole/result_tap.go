@@ -21,16 +21,19 @@ const fullDiskPollInterval = time.Second
 
 // resultTap is the tap (source) half of a whole-input role, and implements stream.SpoolTap.
 //
-// The role's sink half stores the records that arrive in numbered inputs, and appends to the last one, the active input.
-// When no more records will come, or a period is over, the active input is sealed and the next one begins. The tap runs
-// the program over each sealed input, and emits the results in order. A position is the number of a result, followed by
-// a position within that result's file.
+// The role's other half is a sink, which collects the arriving records in numbered files, each called an input. It
+// appends to the last one, the active input. When no more records will come, or a period is over, the active input is
+// sealed and the next one begins.
+//
+// The tap's reader runs the program over each sealed input. The program's output is stored in a file with the same
+// number, called a result, and the reader emits the results in order. A position is the number of a result, followed by
+// a position within that file.
 type resultTap struct{ role *wholeRole }
 
 // Partitions implements stream.Tap. All results form a single partition.
 func (t *resultTap) Partitions(context.Context) ([]string, error) { return []string{"result"}, nil }
 
-// End signals that the sink has received all input. If more records arrive anyway, they revoke the signal.
+// End signals that no more records will arrive. If some arrive anyway, they revoke the signal.
 func (t *resultTap) End() { t.Ending()() }
 
 // Ending prepares a conditional End. The returned function acts like End, unless records have arrived since Ending was
@@ -45,15 +48,16 @@ func (t *resultTap) Ending() func() {
 	}
 }
 
-// SkipEmpty keeps the program from running over an empty input. Call it if the role has produced results before, but
-// its stored files no longer show that.
+// SkipEmpty keeps the program from running if no records arrive at all. Normally it would run once over the empty input,
+// as `wc -l` must. Call SkipEmpty if the role has produced results in an earlier run, but its stored files no longer
+// show that.
 func (t *resultTap) SkipEmpty() {
 	t.role.mu.Lock()
 	defer t.role.mu.Unlock()
 	t.role.hasEarlierResults = true
 }
 
-// Late returns a channel that is signaled when records arrive after the end of the input.
+// Late returns a channel that is signaled when records arrive after End.
 func (t *resultTap) Late() <-chan struct{} { return t.role.lateInput }
 
 // Holds reports what the role still has to process: whether the active input has records, and whether the reader has
@@ -107,7 +111,7 @@ func (t *resultTap) Waits() (bytes int64, schedule, retryReason string) {
 	r := t.role
 	r.statusMu.Lock()
 	defer r.statusMu.Unlock()
-	if r.dir == "" {
+	if r.dir == "" { // The role has not created its directory yet.
 		return 0, "", ""
 	}
 	switch {
@@ -123,9 +127,10 @@ func (t *resultTap) Waits() (bytes int64, schedule, retryReason string) {
 
 // Open implements stream.Tap. It returns a reader of the results from a position on.
 //
-// The caller saves its resume position with Note before any result is removed. So if a position is saved, a missing
-// result means that the files are damaged. If none is saved, as in the files of release 0.2.0, Open returns a
-// stream.Retry for a missing result, because the Raft log may have a newer position.
+// The result at pos and its input may both be missing. The caller uses Note to save its resume position before it lets any
+// result be removed, and never resumes before that position. If one is saved, the files must therefore be damaged. If
+// none is saved, as in the files of release 0.2.0, the result may have been acked and removed, and pos may be out of date.
+// Open then returns a stream.Retry, so that the caller tries again when the Raft log has a newer position.
 func (t *resultTap) Open(ctx context.Context, _ string, pos stream.Position) (stream.Reader, error) {
 	r := &resultReader{role: t.role}
 	r.resultNum, pos = splitPosition(pos)
@@ -168,31 +173,31 @@ func splitPosition(pos stream.Position) (n int, inner stream.Position) {
 
 // resultReader reads the results in order, and runs the program for each one that does not exist yet.
 type resultReader struct {
-	role         *wholeRole
-	resultNum    int
-	records      stream.Reader // reads the current result; nil if it is not open yet
-	fileToVerify *os.File      // the same file, to verify it again after the last record; nil if it has no checksum
-	sum          checksum
-	pos          stream.Position // buffer for the position that Next returns
+	role          *wholeRole
+	resultNum     int
+	fileReader    stream.Reader   // reads the current result; nil if it is not open yet
+	fileToVerify  *os.File        // the same file, to verify it again after the last record; nil if it has no checksum
+	sumAndFraming checksum        // the current result's checksum, and the framing with which it was first split into records
+	pos           stream.Position // buffer for the position that Next returns
 }
 
 // openCurrent verifies the checksum of the current result, and opens the result at a position.
 func (r *resultReader) openCurrent(ctx context.Context, pos stream.Position, tapCfg tap.Config) (err error) {
-	path, hasSum := r.role.resultPath(r.resultNum), false
-	if r.sum, hasSum, err = loadChecksum(path); err != nil {
+	path, hasChecksum := r.role.resultPath(r.resultNum), false
+	if r.sumAndFraming, hasChecksum, err = loadChecksum(path); err != nil {
 		return err
 	}
 	fileToVerify, err := os.Open(path)
 	if err != nil {
 		return damagedError(path, err)
 	}
-	if hasSum {
-		err = r.sum.verifyFile(fileToVerify)
+	if hasChecksum {
+		err = r.sumAndFraming.verifyFile(fileToVerify)
 	}
 	if err == nil {
-		r.records, err = r.role.openResult(ctx, path, pos, tapCfg)
+		r.fileReader, err = r.role.openResult(ctx, path, pos, tapCfg)
 	}
-	if err != nil || !hasSum {
+	if err != nil || !hasChecksum {
 		_ = fileToVerify.Close() // The file was only read.
 		return err
 	}
@@ -204,29 +209,29 @@ func (r *resultReader) openCurrent(ctx context.Context, pos stream.Position, tap
 // results into records differently, which invalidates the old positions.
 func (r *resultReader) isEndOfResult(ctx context.Context, pos stream.Position) bool {
 	tapCfg := r.role.cfg.Tap
-	tapCfg.Block, tapCfg.RecordMax = r.sum.Block, int(r.sum.RecordMax)
+	tapCfg.Block, tapCfg.RecordMax = r.sumAndFraming.Block, int(r.sumAndFraming.RecordMax)
 	if r.openCurrent(ctx, pos, tapCfg) != nil {
 		return false
 	}
 	defer r.Close() // The file is only read.
-	_, _, err := r.records.Next(ctx)
+	_, _, err := r.fileReader.Next(ctx)
 	return errors.Is(err, io.EOF)
 }
 
 func (r *resultReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
 	for {
-		if r.records == nil {
+		if r.fileReader == nil {
 			if err := r.produceAndOpen(ctx); err != nil {
 				return stream.Out{}, nil, err
 			}
 		}
-		out, inner, err := r.records.Next(ctx)
+		out, inner, err := r.fileReader.Next(ctx)
 		if !errors.Is(err, io.EOF) {
 			r.pos = append(binary.BigEndian.AppendUint64(r.pos[:0], uint64(r.resultNum)), inner...)
 			return out, r.pos, err
 		}
 		if r.fileToVerify != nil { // The file may have changed while it was being read.
-			if err := r.sum.verifyFile(r.fileToVerify); err != nil {
+			if err := r.sumAndFraming.verifyFile(r.fileToVerify); err != nil {
 				return stream.Out{}, nil, err
 			}
 		}
@@ -244,13 +249,13 @@ func (r *resultReader) advance() {
 func (r *resultReader) Done(stream.Position, error) {}
 
 func (r *resultReader) Close() (err error) {
-	if r.records != nil {
-		err = r.records.Close()
+	if r.fileReader != nil {
+		err = r.fileReader.Close()
 	}
 	if r.fileToVerify != nil {
 		err = errors.Join(err, r.fileToVerify.Close())
 	}
-	r.records, r.fileToVerify = nil, nil
+	r.fileReader, r.fileToVerify = nil, nil
 	return err
 }
 
@@ -280,7 +285,7 @@ func (r *resultReader) produceAndOpen(ctx context.Context) error {
 // awaitSealed waits until input n is sealed, and seals it itself when that is due. It returns io.EOF if the input has
 // ended and there will be no input n.
 func (r *wholeRole) awaitSealed(ctx context.Context, n int) error {
-	// Count the wait as idle time in the role's statistics.
+	// Starved marks the reader as waiting for input, which counts as idle time in the role's statistics.
 	defer stream.Starved(ctx)()
 	for {
 		r.mu.Lock()
@@ -291,8 +296,8 @@ func (r *wholeRole) awaitSealed(ctx context.Context, n int) error {
 		} else if n > r.activeInput {
 			err = damagedError(r.journalPath(n), fs.ErrNotExist) // journalPath is the file that stores input n
 		}
-		// After the end of the input, an empty active input yields no result, unless the program has never run and is not
-		// periodic.
+		// lastWriteAt is zero if the active input is empty. Once no more records will arrive, such an input yields no result,
+		// unless the program has never run and is not periodic.
 		if ended := r.inputEnded && n == r.activeInput; ended && r.lastWriteAt.IsZero() && (n > 0 || r.hasEarlierResults || r.cfg.Every > 0) {
 			err = io.EOF
 		} else if ended && err == nil { // A program that runs only once also runs over an empty input.
@@ -300,12 +305,12 @@ func (r *wholeRole) awaitSealed(ctx context.Context, n int) error {
 		}
 		sealed, wake := n < r.activeInput, r.readerWakeup
 		r.mu.Unlock()
-		r.setProgramStatus(false, err)
+		r.setProgramStatus(false, err) // false: the program is not running
 		var recheck <-chan time.Time
 		switch _, retry := stream.RetryAfter(err); {
 		case sealed || err != nil && !retry:
 			return err
-		case retry:
+		case retry: // Sealing has failed temporarily, as on a full disk.
 			wake, recheck = nil, time.After(fullDiskPollInterval)
 		case r.cfg.Every > 0:
 			recheck = time.After(time.Until(r.periodEnd(now)))

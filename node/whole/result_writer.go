@@ -21,7 +21,7 @@ type resultWriter struct {
 	role *wholeRole
 	path string
 	file resultFile
-	sum  checksum // of the bytes written so far
+	sum  checksum // of the bytes written so far; saved in a hidden file next to the result
 }
 
 // resultFile is the part of *os.File that a resultWriter needs. Tests and the simulator substitute their own.
@@ -53,22 +53,23 @@ func (w writerFunc) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// captureOutput runs the program, and writes its output to the result file. The program's stdout is a pipe rather than
-// the file itself, because many programs ignore a failed write and still exit with 0.
-func (w *resultWriter) captureOutput(ctx context.Context, stdin *os.File) error {
-	// cfg.Print is a Go function that takes the place of the program. It runs in this process, and so needs no pipe.
+// runProgram runs the program to its end, and writes its output to the result file. The program's stdout is a pipe
+// rather than the file itself, because many programs ignore a failed write and still exit with 0.
+func (w *resultWriter) runProgram(ctx context.Context, stdin *os.File) error {
+	// A role may have a Go function, cfg.Print, that prints the output in place of an external program. The function runs
+	// in this process, and so needs no pipe.
 	if run := w.role.cfg.Print; run != nil {
 		return run(ctx, stdin, writerFunc(func(p []byte) error { return w.write(ctx, p) }))
 	}
 	stdoutReader, stdoutWriter, err := os.Pipe()
 	if err != nil {
-		return stream.Retry(0, err)
+		return stream.Retry(0, err) // a transient error; 0 requests no particular delay
 	}
 	pipes.Grow(stdoutWriter) // Enlarge the pipe's kernel buffer to pipes.Size, for throughput.
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	copyDone := make(chan error)
-	go func() { // The deadline below ends this goroutine.
+	go func() { // ends at EOF, or through the read deadline that is set when the program has exited
 		err := w.copyFromPipe(ctx, stdoutReader)
 		if err != nil {
 			cancel()
@@ -77,8 +78,10 @@ func (w *resultWriter) captureOutput(ctx context.Context, stdin *os.File) error 
 		copyDone <- err
 	}()
 	err = w.role.cfg.Run(ctx, stdin, stdoutWriter)
-	_ = stdoutWriter.Close()                          // The program may have closed it already.
-	_ = stdoutReader.SetReadDeadline(time.Unix(1, 0)) // A process that the program left behind may keep the pipe open.
+	_ = stdoutWriter.Close() // The program may have closed it already.
+	// A background process of the program may keep the pipe open, so that EOF never comes. A deadline in the past makes
+	// copyFromPipe stop waiting for it.
+	_ = stdoutReader.SetReadDeadline(time.Unix(1, 0))
 	if copyErr := <-copyDone; copyErr != nil {
 		return copyErr
 	}
@@ -97,6 +100,7 @@ func (w *resultWriter) copyFromPipe(ctx context.Context, pipe *os.File) error {
 		switch {
 		case errors.Is(err, os.ErrDeadlineExceeded):
 			_ = pipe.SetReadDeadline(time.Time{}) // Otherwise the next Read would fail too.
+			// The limit exceeds what the pipe can hold, and ends the copy even if a background process keeps writing.
 			src = io.LimitReader(nonblockingPipeReader{pipe}, 2*pipes.Size)
 		case err == io.EOF:
 			return nil
@@ -131,7 +135,7 @@ func (w *resultWriter) write(ctx context.Context, p []byte) error {
 		if p = p[n:]; err == nil {
 			continue
 		}
-		// Classify the error. Only a full disk is retryable.
+		// DiskFailed returns a retryable error if the disk is full, and otherwise a permanent one.
 		err = sink.DiskFailed(w.path, err)
 		if _, full := stream.RetryAfter(err); !full {
 			return err
@@ -158,7 +162,9 @@ func (w *resultWriter) commit(durable bool) error {
 		err = atomicfile.Rename(w.path+".new", w.path, durable)
 	}
 	if err != nil {
-		_ = os.Remove(w.path) // Otherwise the result would count as committed, and its input be removed.
+		// The rename may have succeeded, and only the sync of the directory failed. If the file stayed at path, the result would
+		// count as committed although it is not durable, and the role would remove its input.
+		_ = os.Remove(w.path)
 		return sink.DiskFailed(w.path, err)
 	}
 	return nil

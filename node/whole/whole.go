@@ -3,19 +3,21 @@
 //
 //	records ──> sink ──> input file ──> program ──> result file ──> tap ──> records
 //
-// The tap emits the result once the input is complete. Both halves are built on the ordinary file sink and file tap. As
-// a consequence, the input holds each record exactly once, a restarted node resumes with both files, and the program
-// is rerun only if the node died before the result was complete.
+// The tap emits the result once the input is complete. Both halves are built on the ordinary file sink and file tap, which
+// drop duplicates and resume after a crash. The input therefore holds each record exactly once, a restarted node resumes
+// with both files, and the program is rerun only if the node died before the result was complete.
 //
-// An input in a temporary directory does not outlive its node. In that case the program need not wait for the complete
-// input: it runs eagerly, and reads records as they are written. If it fails, it is rerun over the input file.
+// Normally the program starts once its input is complete. If the input is in a temporary directory, a restarted node
+// could not resume anyway. The program then runs eagerly: it reads the records as they are written. If it fails, it is
+// rerun over the input file.
 //
-// A role may have a sequence of numbered inputs. Records are appended to the active input until it is sealed, and each
-// sealed input yields the result of the same number. The tap reads the results in order. With Config.Every, input.0
-// holds the records of the first period, input.1 those of the next period that has any, and so on. Records that arrive
-// after the end of the input, for example from a second run or a replay, start a new input in the same way.
+// A role may have a sequence of numbered inputs. Records are appended to the active input until it is sealed, that is,
+// declared complete. Each sealed input yields the result of the same number, and the tap reads the results in order. With
+// Config.Every, input.0 holds the records of the first period, input.1 those of the next period that has any, and so on.
+// Records that arrive after the end of the input, for example from a second run or a replay, start a new input in the same
+// way.
 //
-// No file is trusted. Each has a checksum of what was written to it (checksum.go), and a mismatch fails the run.
+// Each file has a checksum of what was written to it (checksum.go), and a mismatch fails the run.
 //
 // A shard of a role stores its inputs and results in a key-value store instead (backend_store.go), so that another node
 // can take over.
@@ -48,7 +50,7 @@ type Config struct {
 	Dir string
 	// Node is the name of this node. Each node of a role has its own input.
 	Node string
-	// Run runs the program.
+	// Run runs the program, with files as its stdin and stdout. Print, below, is the alternative.
 	Run Run
 	// Every is the length of a period, by the node's clock. The program runs over the records of each period. If Every is
 	// 0, it runs once over all records.
@@ -67,12 +69,12 @@ type Config struct {
 	// Exact requests that the sinks write the program's output byte for byte, without adding a final newline. Set it only if
 	// the results go, in order, to sinks that understand sink.HeaderUnended, the header that suppresses that newline.
 	Exact bool
-	// Beside means that the output of another role or node goes to the same sinks. A text result then always ends with a
-	// newline, so that its last line is not joined to the first line of the other output.
+	// Beside means that this role shares its sinks with another role or node. A text result then always ends with a newline,
+	// so that its last line is not joined to the first line of the other output.
 	Beside bool
 
-	// Print is the program as a function in this process, and replaces Run. Its stdout is not a pipe, which among other
-	// things would stop the fake clock of testing/synctest.
+	// Print replaces Run if the program is a Go function in this process, which prints its result to stdout. That needs no
+	// pipe, and a goroutine that waits on a pipe would stop the fake clock of testing/synctest.
 	Print func(ctx context.Context, stdin io.Reader, stdout io.Writer) error
 	// Pure indicates that the program has no effect besides its output. It then reads the first input eagerly, while that
 	// is being written, even if Dir is set.
@@ -80,11 +82,11 @@ type Config struct {
 	// Format identifies the encoding of the records, if only one particular program can read them. The role rejects a Dir
 	// that holds records of another format.
 	Format string
-	// Reads is a compatibility check: it reports whether the program can also read records of another Format. Nil means
-	// that it cannot.
+	// Reads reports whether the program can also read records that were stored in another Format. Nil means that it cannot.
 	Reads func(format string) bool
-	// Replaces indicates that each result replaces the previous one, and must therefore cover all records so far. Unless
-	// the role has retained those records, it rejects records that arrive after its first result.
+	// Replaces indicates that each result replaces the previous one downstream, as in a sink with "upsert". A result must then
+	// cover all records so far. The role therefore rejects records that arrive after its first result, unless Accumulates has
+	// retained the earlier ones.
 	Replaces bool
 	// Accumulates retains all inputs, and makes the program read the earlier ones before each new one.
 	Accumulates bool
@@ -115,7 +117,7 @@ type wholeRole struct {
 	activeInput       int         // number of the input being appended to; all earlier ones are sealed
 	lastWriteAt       time.Time   // zero if the active input has no records
 	inputEnded        bool        // the sink has received all input
-	hasEarlierResults bool        // results were produced before, although no stored input or result shows that
+	hasEarlierResults bool        // the role has produced results whose files are gone, so the program must not run over an empty input
 	oldestResult      int         // results with lower numbers have been removed
 	eagerRun          *programRun // the program, if it is reading the input while that is written
 
@@ -141,7 +143,7 @@ func (l chanMutex) Unlock() { <-l }
 // storageBackend stores the numbered inputs and results of a role, either in files or in a shard's key-value store. In
 // both cases, a result is read from a local file.
 type storageBackend interface {
-	// appendLocked appends records to the active input.
+	// appendLocked appends records to the active input, and stores seen, the update to the dedup set, with them.
 	appendLocked(ctx context.Context, rs []stream.Record, seen stream.Seen, now time.Time) error
 	// startNextInputLocked seals the active input, and creates the next one.
 	startNextInputLocked() error
@@ -176,6 +178,7 @@ type inputReader interface {
 // spoolFile is the part of the sink from sink.OpenFile that the role uses to write its inputs.
 type spoolFile interface {
 	stream.Sink
+	// Begin prepares the file for writing. If fresh is set it starts from scratch, and otherwise it resumes.
 	Begin(ctx context.Context, fresh bool) error
 	// Intact returns an error if another process has changed the file or its journal.
 	Intact() error
@@ -234,7 +237,8 @@ func (r *wholeRole) writeRecords(ctx context.Context, rs []stream.Record, seen s
 	if err := r.sealIfDueLocked(now); err != nil {
 		return err
 	}
-	// The new result would replace the previous one, but the program can no longer read all earlier inputs.
+	// Reject the first records of a new input if its result would replace the previous one, but the program can no longer
+	// read all earlier inputs.
 	if r.cfg.Replaces && r.inputChecksum.Bytes == 0 && r.earlierInputCount(r.activeInput) < r.activeInput {
 		return &stream.ConfigError{Err: errLateRecords}
 	}
@@ -273,7 +277,7 @@ func (r *wholeRole) earlierInputCount(n int) int {
 // errors, because the records are already written, and a failed Write would have them delivered again. Nothing is missed:
 // once the input is sealed, the tap's reader starts the program if necessary, and runs into the same errors.
 func (r *wholeRole) feedEagerRunLocked(ctx context.Context) {
-	simulated := r.cfg.Disk != nil // A program that blocks on its pipe would stop virtual time.
+	simulated := r.cfg.Disk != nil // A simulated run is never eager, because a program that blocks on its pipe would stop virtual time.
 	if r.cfg.Dir != "" && !r.cfg.Pure || r.cfg.Every > 0 || r.activeInput > 0 || simulated {
 		return
 	}

@@ -19,7 +19,7 @@ import (
 type pipelineLoad struct {
 	consensus.Pipeline
 	allRoles      []*roleLoad           // in graph order
-	blockingRoles []*roleLoad           // the roles whose backpressure reaches the taps, because they are not downstream of a lossy edge
+	blockingRoles []*roleLoad           // the roles whose backpressure can block the taps: those that are not downstream of a lossy edge
 	roster        []topology.Node       // all nodes of the cluster
 	unresponsive  []topology.Node       // the nodes in the roster that sent no sample
 	processors    []consensus.Processor // the HTTP workers that are registered with the cluster
@@ -53,13 +53,13 @@ type roleInstance struct {
 // edgeLoad is the activity of an edge, summed over its links.
 type edgeLoad struct {
 	api.EdgeLoad
-	from, to          *roleLoad
-	key               string // empty if the edge has no key
-	dropped           bool   // the edge is lossy and dropped records during the period
-	acked             int64  // records acked during the period
-	longInFlight      int64  // lower bound on the records that were in flight for the entire period
-	retries, suspects int64  // records awaiting a retry, and in quarantine, at the end of the period
-	waitingSlots      int    // key slots whose records are waiting for their node
+	from, to           *roleLoad
+	key                string // empty if the edge has no key
+	dropped            bool   // the edge is lossy and dropped records during the period
+	acked              int64  // records acked during the period
+	inFlightThroughout int64  // lower bound on the records that were in flight for the entire period
+	retries, suspects  int64  // records awaiting a retry, and in quarantine, at the end of the period
+	waitingSlots       int    // key slots whose records are waiting for their node
 
 	blockedTime time.Duration // time that emitters waited for the edge during the period, summed over the senders
 
@@ -76,7 +76,7 @@ func measureLoad(def consensus.Pipeline, samples map[topology.NodeID]Sample) *pi
 		r := new(roleLoad)
 		r.Role, _ = full.Role(name)
 		if r.Jobs != nil && def.Jobs != nil {
-			r.backlog = def.Jobs.Backlog.Ready()
+			r.backlog = def.Jobs.Backlog.Ready() // the jobs that are due and only need a worker
 		}
 		for _, id := range nodes {
 			r.addNode(p.Name, samples[id])
@@ -103,8 +103,8 @@ func measureLoad(def consensus.Pipeline, samples map[topology.NodeID]Sample) *pi
 // addNode adds the role's activity on the sampled node, if the role runs there.
 func (r *roleLoad) addNode(pipeline string, s Sample) {
 	same := func(other report.Role) bool { return other.Pipeline == pipeline && other.Role == r.Name }
-	after, runs := find(s.After.Roles, same)
-	if !runs {
+	after, isRunning := find(s.After.Roles, same)
+	if !isRunning {
 		return
 	}
 	before, _ := find(s.Before.Roles, same)
@@ -133,7 +133,8 @@ func (e *edgeLoad) addSender(inst roleInstance) {
 	e.waitingSlots += after.WaitingSlots
 	e.blockedTime += max(after.Blocked-before.Blocked, 0)
 	e.acked += int64(after.Acked - before.Acked)
-	e.longInFlight += max(before.InflightRecords-int64(after.Acked-before.Acked), 0)
+	// Of the records in flight at the start, at most as many have left as were acked since.
+	e.inFlightThroughout += max(before.InflightRecords-int64(after.Acked-before.Acked), 0)
 	e.retries += max(before.RetryRecords, after.RetryRecords)
 	e.suspects += after.SuspectRecords
 	if after.Cramped.Peer != "" {
@@ -170,11 +171,11 @@ func (w workStats) blocked() float64 {
 // timePerRecord returns the average time that a handler spent on a record.
 func (w workStats) timePerRecord() time.Duration { return w.Busy / time.Duration(max(w.records, 1)) }
 
-// sinceStart returns the role's work since it started on its nodes. It is useful for a slow role, which may not finish
-// any record during the period.
+// sinceStart returns the role's work since it started on its nodes. It is useful for a role that takes so long per
+// record that it may finish none during the period.
 func (r *roleLoad) sinceStart() (w workStats) {
-	for _, p := range r.instances {
-		w = w.plus(p.sinceStart())
+	for _, inst := range r.instances {
+		w = w.plus(inst.sinceStart())
 	}
 	return w
 }
@@ -186,9 +187,9 @@ func (r *roleLoad) busiestInstance() roleInstance {
 
 // workExcept returns the combined work of all instances other than skip.
 func (r *roleLoad) workExcept(skip roleInstance) (w workStats) {
-	for _, p := range r.instances {
-		if p.nodeID() != skip.nodeID() {
-			w = w.plus(p.workStats)
+	for _, inst := range r.instances {
+		if inst.nodeID() != skip.nodeID() {
+			w = w.plus(inst.workStats)
 		}
 	}
 	return w
@@ -197,12 +198,12 @@ func (r *roleLoad) workExcept(skip roleInstance) (w workStats) {
 // holdsRecords reports whether some records spent the entire period at this role itself, as opposed to waiting for
 // downstream roles.
 func (r *roleLoad) holdsRecords() bool {
-	return r.inMinusOut(func(e *edgeLoad) int64 { return e.longInFlight }) > 0
+	return r.inMinusOut(func(e *edgeLoad) int64 { return e.inFlightThroughout }) > 0
 }
 
-// isUnderPressure reports whether the pipeline would be faster if this role were. That is the case if an upstream role
-// is blocked, if jobs are waiting in the backlog, if records queue for the role's handlers, or if the input has ended
-// and the role holds the last records.
+// isUnderPressure reports whether speeding up this role would speed up the pipeline. That is the case if an upstream
+// role is blocked, if jobs are waiting in the backlog, if the role holds more records than it has handlers, or if the
+// input has ended and the role holds the last records.
 func (r *roleLoad) isUnderPressure() bool {
 	// A tap that has no handlers running has finished reading.
 	isReadingTap := func(up *roleLoad) bool { return up.Kind == topology.KindTap && up.Handlers > 0 }
@@ -219,15 +220,16 @@ func (r *roleLoad) heldRecords() int64 {
 // bufferedRecords returns how many records a sink has handled, but cannot ack until the file or object that contains
 // them is complete.
 func (r *roleLoad) bufferedRecords() (records int64) {
-	for _, p := range r.instances {
-		records += int64(p.after.Buffered)
+	for _, inst := range r.instances {
+		records += int64(inst.after.Buffered)
 	}
 	return records
 }
 
-// inMinusOut returns by how much a record count on the role's incoming edges exceeds that on its outgoing edges. A
-// record stays in flight until all its outputs are acked, so the difference is what the role itself holds. Records that
-// a sink has buffered in an open object do not count as held.
+// inMinusOut returns how many records the role itself holds, among those that metric counts on an edge. A record stays
+// in flight on the incoming edge until all its outputs are acked. The role thus holds the difference between the highest
+// count on its incoming edges and the highest on its outgoing edges. Records that a sink has buffered in an unfinished
+// file or object do not count as held.
 func (r *roleLoad) inMinusOut(metric func(*edgeLoad) int64) int64 {
 	var in, out int64
 	for _, e := range r.in {
@@ -261,17 +263,17 @@ func (r *roleLoad) upstreamBlocked() (highest float64) {
 }
 
 // sinceStart returns the role's work since it started on this node.
-func (p roleInstance) sinceStart() workStats {
-	return workStats{Times: p.after.Times, records: p.after.Taken()}
+func (inst roleInstance) sinceStart() workStats {
+	return workStats{Times: inst.after.Times, records: inst.after.Taken()}
 }
 
-func (p roleInstance) nodeID() topology.NodeID { return p.sample.After.ID }
+func (inst roleInstance) nodeID() topology.NodeID { return inst.sample.After.ID }
 
-// networkStats sums the packets that p's node sent and lost during the period on its paths to the nodes of a role. RTT
-// is the longest round trip among them.
-func (p roleInstance) networkStats(to *roleLoad) (sum report.Path) {
+// networkStats sums the packets that the instance's node sent and lost during the period on its connections to the nodes
+// of the role to. The result's RTT is the longest round-trip time among them.
+func (inst roleInstance) networkStats(to *roleLoad) (sum report.Path) {
 	for _, receiver := range to.instances {
-		before, after := p.sample.Before.Paths[receiver.nodeID()], p.sample.After.Paths[receiver.nodeID()]
+		before, after := inst.sample.Before.Paths[receiver.nodeID()], inst.sample.After.Paths[receiver.nodeID()]
 		if after.Sent >= before.Sent && after.Lost >= before.Lost { // otherwise a connection was closed, which reset the counters
 			sum = report.Path{RTT: max(sum.RTT, after.RTT), Sent: sum.Sent + after.Sent - before.Sent, Lost: sum.Lost + after.Lost - before.Lost}
 		}

@@ -14,8 +14,9 @@ import (
 	"weir/topology"
 )
 
-// Thresholds of the rules. They are heuristics: the tests provoke each cause, and the resulting measurements are far
-// from these values.
+// This file has the rules by which `weir why` finds a pipeline's bottleneck. They work on a sample, which is the load of
+// every role and edge as measured over a short period. The constants below are their thresholds. These are heuristics:
+// the tests provoke each kind of bottleneck, and the resulting measurements are far from these values.
 const (
 	// minBusy is the fraction of its time that a role must be busy to count as saturated. It is below 1 because
 	// handlers pause briefly between batches.
@@ -31,8 +32,8 @@ const (
 	// minSignificant is the smallest number of records, or of lost packets, that is more than noise. Some rules require
 	// that many for each node or handler.
 	minSignificant = 5
-	// idleNodeCPUs is the CPU usage of a node during a sample if its role only waits (measured: 1.2 CPUs for 28 nodes). A
-	// node whose role computes uses at least minComputeCPUs more, unless many such nodes share the machine.
+	// idleNodeCPUs is how many CPUs a node uses if its role only waits (measured: 1.2 CPUs for 28 nodes). A node whose role
+	// computes uses at least minComputeCPUs more, unless many such nodes share the machine.
 	idleNodeCPUs, minComputeCPUs = 0.04, 0.1
 	// shortRunTime is the time per record below which, on a busy machine, starting a process is a large part of the
 	// work.
@@ -40,18 +41,19 @@ const (
 	// maxHotKeyHandlers is the highest average number of busy handlers that is seen when most records have the same
 	// key.
 	maxHotKeyHandlers = 2
-	// minPacketLoss is the fraction of lost packets that slows a link down. A link that merely probes for more
-	// bandwidth loses fewer.
+	// minPacketLoss is the fraction of lost packets that slows a link down. Congestion control loses some packets even on a
+	// healthy link, as it tries higher rates, but fewer than this.
 	minPacketLoss = 0.02
 )
 
 // A bottleneckRule tests one role for one kind of bottleneck. It returns the diagnosis, an api.Limit, or nil if it does
-// not apply. The blame methods build the diagnosis for a role or an edge from a cause, an advice and a reason.
+// not apply. Most rules build the diagnosis by calling the method blame of the role or edge that is at fault, with a
+// cause, advice for the user, and a sentence that gives the evidence.
 //
-// The rules work on a sample: the load that was measured during a short period, whose length is the constant Window.
-// A role has one instance per node, whose fields before and after are the node's reports at the start and the end of
-// that period. holdsRecords means that some records spent the entire period at the role itself, as opposed to waiting
-// for downstream roles.
+// A role has one instance on each of its nodes. The fields before and after of an instance are the node's reports at the
+// start and the end of the sampling period, whose length is the constant Window. A role is busy while its handlers work,
+// and blocked while it waits for downstream roles. It holds records (holdsRecords) if some records spent the entire
+// period at the role itself.
 type bottleneckRule func(*roleLoad) *api.Limit
 
 // findBottleneck determines what limits the pipeline's throughput, for `weir why`. It works on the load that was
@@ -60,7 +62,7 @@ type bottleneckRule func(*roleLoad) *api.Limit
 // The rules run in order from the most to the least certain, and the first match wins. A role is under pressure if
 // records or jobs are waiting for it.
 //
-//  1. Hard stops: a pause, a missing node, an unhealthy disk or node.
+//  1. Causes that stop a role entirely: a pause, a missing node, an unhealthy disk or node.
 //  2. Roles under pressure that are saturated, or limited by a rate or by a link's memory.
 //  3. Waits that a role reports itself, and packet loss.
 //  4. Roles under pressure that are not saturated: hot keys, slow branches, low memory, slow records, slow links.
@@ -78,9 +80,11 @@ func (p *pipelineLoad) findBottleneck(status api.Pipeline) api.Limit {
 	case "finished":
 		return api.Limit{Cause: api.CauseNone, Text: "nothing limits it: it has finished."}
 	}
-	// Skip a role that only seems busy, because it starts a batch for whatever little input it gets.
+	// A role that works in batches can be busy all the time without limiting anything, because it starts a batch for
+	// whatever little input it has. Such a role only seems busy, and is no candidate.
 	candidates := p.rolesWhere(func(r *roleLoad) bool { return r.isUnderPressure() && !r.onlySeemsBusy() })
-	// blockingRoles are the roles whose backpressure reaches the taps, because no lossy edge leads to them.
+	// p.blockingRoles are the roles that can slow the taps down. A role downstream of a lossy edge cannot, because that edge
+	// drops records instead of applying backpressure.
 	for _, stage := range []struct {
 		roles []*roleLoad
 		rules []bottleneckRule
@@ -90,7 +94,7 @@ func (p *pipelineLoad) findBottleneck(status api.Pipeline) api.Limit {
 		// Kind.Reads is true of the sources: taps and whole-input roles.
 		{p.rolesWhere(func(r *roleLoad) bool { return r.isUnderPressure() || r.holdsRecords() || r.Kind.Reads() }),
 			[]bottleneckRule{checkReportedWait, checkPacketLoss}},
-		{candidates, []bottleneckRule{checkHotKey, checkSlowBranch, checkSenderMemory, checkProcessesFull, checkSlowRecords, checkSlowLink}},
+		{candidates, []bottleneckRule{checkHotKey, checkSlowBranch, checkSenderMemory, checkAllProcessesBusy, checkSlowRecords, checkSlowLink}},
 		{p.rolesWhere(func(r *roleLoad) bool { return r.Kind.Reads() }), []bottleneckRule{checkSlowTap}},
 	} {
 		for _, check := range stage.rules {
@@ -113,13 +117,14 @@ func (p *pipelineLoad) checkStalled(status api.Pipeline) *api.Limit {
 		return &api.Limit{Cause: api.CauseUnknown, Text: "it waits: " + status.Reason + ".", Advice: advice}
 	}
 	for _, r := range p.blockingRoles {
-		// waitingSlots counts the slots of a keyed edge whose records are waiting for their node.
+		// On a keyed edge, each hash bucket of keys belongs to one node. waitingSlots counts the buckets whose records are
+		// waiting for that node.
 		if e, ok := find(r.out, func(e *edgeLoad) bool { return e.waitingSlots > 0 }); ok {
 			return e.blame(api.CauseUnknown, advice, "The records of some keys wait for their node.")
 		}
 		stalled := func(e *edgeLoad) bool {
-			// longInFlight counts the records that were in flight for the entire period.
-			return e.acked == 0 && (e.longInFlight > 0 && !p.awaitsSinkFlush(e.to) || r.records == 0 && r.blocked() >= minBlocked)
+			// inFlightThroughout counts the records that were in flight for the entire period.
+			return e.acked == 0 && (e.inFlightThroughout > 0 && !p.awaitsSinkFlush(e.to) || r.records == 0 && r.blocked() >= minBlocked)
 		}
 		if e, ok := find(r.out, stalled); ok {
 			return e.blame(api.CauseUnknown, advice, "It stands: records wait, and none was acked in %s.", formatDuration(Window))
@@ -139,9 +144,9 @@ func (p *pipelineLoad) checkIdleTap() *api.Limit {
 	return nil
 }
 
-// awaitsSinkFlush reports whether the acks of a role are delayed for a harmless reason. The role, or a sink downstream
-// of it, either buffers records in an object (such as an S3 upload) that it has not closed yet, or is writing a batch
-// and keeps up with its input.
+// awaitsSinkFlush reports whether the acks of a role are delayed for a harmless reason. That is so if the role, or a sink
+// downstream of it, has buffered records in a file or an S3 object that it has not closed yet. It is also so if that sink
+// is busy writing a batch, but keeps up with its input.
 func (p *pipelineLoad) awaitsSinkFlush(r *roleLoad) bool {
 	return slices.ContainsFunc(p.blockingRoles, func(sink *roleLoad) bool {
 		writesBatch := sink.busy() >= minBusy && sink.onlySeemsBusy()
@@ -155,6 +160,7 @@ func (p *pipelineLoad) checkLostInputNode(r *roleLoad) *api.Limit {
 	if len(p.ShardsOf(r.Name)) > 0 {
 		return p.checkLostShardOwner(r)
 	}
+	// Each node's part of the input is a partition with a claim. Look for an unfinished one whose node has left the roster.
 	c, lost := find(p.Claims, func(c consensus.Claim) bool {
 		return c.Role == r.Name && !c.Done && !slices.ContainsFunc(p.roster, func(n topology.Node) bool { return n.ID == c.Holder })
 	})
@@ -243,14 +249,14 @@ func (p *pipelineLoad) checkSaturated(r *roleLoad) *api.Limit {
 }
 
 // findLineTap finds an upstream tap whose single-line records make r start its program once per line, and which might
-// emit blocks of lines instead. That is only a suggestion, since the replicated state does not show what a tap reads.
+// emit blocks of lines instead. Whether it really can depends on its input, which the cluster's state does not describe.
 func (p *pipelineLoad) findLineTap(r *roleLoad) (tap *roleLoad, ok bool) {
 	if r.Kind != topology.KindEach { // only KindEach starts a process per record
 		return nil, false
 	}
 	return find(r.upstream(), func(tap *roleLoad) bool {
-		merges := func(m *roleLoad) bool { return m.Gather == topology.GatherParts && slices.Contains(m.upstream(), tap) }
-		return tap.Kind == topology.KindTap && tap.Records == "line" && tap.Jobs == nil && !slices.ContainsFunc(p.allRoles, merges)
+		isDownstreamMerge := func(m *roleLoad) bool { return m.Gather == topology.GatherParts && slices.Contains(m.upstream(), tap) }
+		return tap.Kind == topology.KindTap && tap.Records == "line" && tap.Jobs == nil && !slices.ContainsFunc(p.allRoles, isDownstreamMerge)
 	})
 }
 
@@ -269,9 +275,10 @@ func checkReportedWait(r *roleLoad) *api.Limit {
 			"A node died with %s in hand, which now go on one at a time.", api.Plural(e.suspects, "record"))
 	}
 	for _, inst := range r.instances {
-		// Waits is the reason why the role is retrying something. CauseStoreAway means that a store is unavailable.
+		// The field Waits of a report says why the role is retrying something, and DeadWaits why it cannot store its dead
+		// letters. The cause for an unavailable store is CauseStoreAway.
 		switch retryReason := cmp.Or(inst.after.Waits, inst.before.Waits); {
-		case inst.after.DeadWaits != "": // why its dead letters cannot be stored
+		case inst.after.DeadWaits != "":
 			return r.blame(api.CauseStoreAway, "", "On %s, %s.", inst.nodeID(), inst.after.DeadWaits)
 		case retryReason != "" && r.Kind == topology.KindSink:
 			return r.blame(api.CauseStoreAway, "Bring the store back: nothing is lost meanwhile.", "On %s it cannot write: %s.", inst.nodeID(), retryReason)
@@ -279,8 +286,8 @@ func checkReportedWait(r *roleLoad) *api.Limit {
 			return r.blame(api.CauseRetry, logs, "On %s it pauses and tries again: %s.", inst.nodeID(), retryReason)
 		case inst.after.Stuck > 0:
 			return r.blame(api.CauseSlowProgram, logs, "On %s its handlers hang, past their deadline.", inst.nodeID())
-		// Nodes before 0.5.0 report only RateLimited, and not the time spent waiting for the rate limit (Paced).
-		case inst.throttled() >= minThrottled, inst.sinceStart().Paced == 0 && inst.after.RateLimited:
+		// Paced is the time spent waiting for the rate limit. Nodes before 0.5.0 do not report it, but only the flag RateLimited.
+		case inst.throttledFraction() >= minThrottled, inst.sinceStart().Paced == 0 && inst.after.RateLimited:
 			return r.rateBottleneck()
 		}
 	}
@@ -319,9 +326,11 @@ func checkHotNode(r *roleLoad) *api.Limit {
 func checkHotKey(r *roleLoad) *api.Limit {
 	e, keyed := find(r.in, func(e *edgeLoad) bool { return e.key != "" })
 	busiest := r.busiestInstance()
-	working := r.busy() * float64(r.Handlers) // average number of busy handlers
-	if !keyed || working > maxHotKeyHandlers || r.heldRecords() < minSignificant*maxHotKeyHandlers ||
-		working < minBusy && !(r.holdsRecords() && busiest.Busy > busiest.Blocked) {
+	busyHandlers := r.busy() * float64(r.Handlers) // average number of busy handlers
+	// A hot key keeps very few handlers busy while many records wait. At least one handler must be at work, though: either it
+	// is busy for most of the period, or the role holds records and its busiest node works more than it is blocked.
+	if !keyed || busyHandlers > maxHotKeyHandlers || r.heldRecords() < minSignificant*maxHotKeyHandlers ||
+		busyHandlers < minBusy && !(r.holdsRecords() && busiest.Busy > busiest.Blocked) {
 		return nil
 	}
 	return r.blame(api.CauseSkewedKey, skewedKeyAdvice, "The key %s is skewed: most records have the same, and node %s takes those one at a time.",
@@ -332,10 +341,12 @@ func checkHotKey(r *roleLoad) *api.Limit {
 func checkCPU(r *roleLoad) *api.Limit {
 	var used float64
 	for _, inst := range r.instances {
-		if inst.sample.CPUSpent { // no more CPU time was available
+		if inst.sample.CPUSpent { // the machine's CPUs were saturated
 			used += inst.sample.CPU
 		}
 	}
+	// The machines may be saturated by something else. Blame the CPU only if the role's nodes use clearly more than idle
+	// ones: minComputeCPUs more each, or a quarter of the machine if that is less.
 	if nodes := float64(len(r.instances)); used < idleNodeCPUs*nodes+min(minComputeCPUs*nodes, float64(r.busiestInstance().sample.CPUs)/4) {
 		return nil
 	}
@@ -399,12 +410,12 @@ func checkSlowBranch(r *roleLoad) *api.Limit {
 	if r.Gather == "" || !r.holdsRecords() { // Gather is empty unless the role merges or orders
 		return nil
 	}
-	// Busy is the time that a role spent working, and Blocked the time that it waited for downstream roles.
-	late, ok := find(r.upstream(), func(up *roleLoad) bool { return up.holdsRecords() && up.Busy > up.Blocked })
+	// Find an upstream role that holds records because it is working on them, and not because it is blocked.
+	slowRole, ok := find(r.upstream(), func(up *roleLoad) bool { return up.holdsRecords() && up.Busy > up.Blocked })
 	if !ok {
 		return nil
 	}
-	return late.blame(api.CauseBranch, "Give it a deadline, so that one slow record cannot hold up the others.",
+	return slowRole.blame(api.CauseBranch, "Give it a deadline, so that one slow record cannot hold up the others.",
 		"It still works on a few records, and the others wait for those at %s.", r.Name)
 }
 
@@ -441,7 +452,7 @@ func checkSenderMemory(r *roleLoad) *api.Limit {
 // checkSlowRecords detects a role that has idle handlers, because the pipeline is waiting for the few slow records that
 // the role is working on.
 func checkSlowRecords(r *roleLoad) *api.Limit {
-	// CreditUsed counts the records that were sent to the role and that no handler has taken yet.
+	// If an inbound edge has used credit, records are still waiting for a handler, so none is idle.
 	if !r.holdsRecords() || r.Busy <= r.Blocked || slices.ContainsFunc(r.in, func(e *edgeLoad) bool { return e.CreditUsed > 0 }) {
 		return nil
 	}
@@ -462,8 +473,8 @@ func checkSlowLink(r *roleLoad) *api.Limit {
 
 // checkSlowTap detects a source that is reading as fast as it can, or a whole-input role whose program is running.
 func checkSlowTap(r *roleLoad) *api.Limit {
-	// Gathers is the phase of a whole-input role, and WholeRuns means that its program is running. Gathered is the size of
-	// its input.
+	// In the report of a whole-input role, the field Gathers is its phase, which is WholeRuns while its program is running.
+	// Gathered is the size of the input that it has collected.
 	if running, ok := find(r.instances, func(inst roleInstance) bool { return inst.after.Gathers == stream.WholeRuns }); ok {
 		return r.blame(api.CauseSlowProgram, "With a key, several nodes share that work.",
 			"Its program runs over %s of input on %s.", api.Size(running.after.Gathered), running.nodeID())

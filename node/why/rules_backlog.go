@@ -26,28 +26,31 @@ func (r *roleLoad) hasJobBacklog() bool {
 	return slices.ContainsFunc(r.upstream(), func(tap *roleLoad) bool { return tap.backlog > 0 })
 }
 
-// checkProcessesFull detects that every process of a long-running program with `mode: frame` is working on a job. Such
-// a program receives a job only when it reads one, so its handlers look idle even though it is at capacity.
-func checkProcessesFull(r *roleLoad) *api.Limit {
+// checkAllProcessesBusy detects that every process of a long-running program is working on a job. It applies to programs
+// that exchange records with weir as JSON objects (`mode: frame`). Such a program is sent a job only when it reads one.
+// The role's handlers therefore look idle, even though the program has no capacity left.
+func checkAllProcessesBusy(r *roleLoad) *api.Limit {
 	// Busy is the total time that the handlers spent working, and Blocked the time that they waited for downstream roles.
 	// heldRecords estimates how many records the role currently has.
 	if r.Kind != topology.KindFrame || !r.hasJobBacklog() || r.Busy <= r.Blocked || r.heldRecords() < int64(r.Handlers) {
 		return nil
 	}
-	// If CPU is not the cause, name this role as the bottleneck, with advice and a reason.
+	// If a lack of CPU does not explain it, report this role as the bottleneck. blame takes the cause, the advice to the
+	// user, and the reason.
 	return cmp.Or(checkCPU(r), r.blame(api.CauseSlowProgram, "Start more nodes, or raise procs.", "Each process of its program has a job."))
 }
 
 // checkJobBacklog detects a backlog that no role explains.
 func (p *pipelineLoad) checkJobBacklog() *api.Limit {
-	// blockingRoles are the roles whose backpressure reaches the taps, because no lossy edge leads to them.
+	// Consider only the roles whose backpressure reaches the taps, which are those that are not downstream of a lossy edge.
 	tap, ok := find(p.blockingRoles, func(r *roleLoad) bool { return r.backlog > 0 })
 	if !ok {
 		return nil
 	}
-	read, caveats := p.inputRate() // records per second, and remarks on where records are buffered or dropped
+	perSecond, caveats := p.inputRate() // caveats are remarks on where records are buffered or dropped
+	// CauseBehind means that input is waiting although no role is a bottleneck.
 	return &api.Limit{
-		Cause: api.CauseBehind, Role: tap.Name, Text: fmt.Sprintf("no role limits it at the moment (%s).%s", formatRate(read), caveats),
+		Cause: api.CauseBehind, Role: tap.Name, Text: fmt.Sprintf("no role limits it at the moment (%s).%s", formatRate(perSecond), caveats),
 		Advice: "Ask again: the jobs may just have come. Otherwise they wait for the cluster's log, or for callbacks to make room in it.",
 	}
 }
@@ -62,7 +65,9 @@ func withBacklog(limit api.Limit, jobs *consensus.Jobs) api.Limit {
 		return limit
 	}
 	lastStarted := jobs.Open[len(jobs.Open)-1]
-	nowMS := max(jobs.EndedMS, dueAtMS(lastStarted)) // a lower bound for the current time, since this package reads no clock
+	// This package reads no clock, so estimate the current time by a lower bound: when the most recent job ended
+	// (jobs.EndedMS), or when the last job to start became due.
+	nowMS := max(jobs.EndedMS, dueAtMS(lastStarted))
 	for job, ok := nextLowerPriority(jobs, lastStarted.Priority); ok; job, ok = nextLowerPriority(jobs, job.Priority) {
 		if waited := time.Duration(nowMS-dueAtMS(&job)) * time.Millisecond; waited >= starvationThreshold && isPassedOver(jobs, &job) {
 			limit.Text += fmt.Sprintf(" Priority %d starves: its next job has waited %s, while jobs of priority %d start.",
@@ -98,5 +103,6 @@ func nextLowerPriority(jobs *consensus.Jobs, priority int32) (consensus.Job, boo
 	return consensus.Job{}, false
 }
 
-// dueAtMS returns when a job became eligible to start, in Unix milliseconds.
+// dueAtMS returns when a job became eligible to start, in Unix milliseconds: when it was accepted or, if that is later,
+// at the time for which it was scheduled (AtMS).
 func dueAtMS(j *consensus.Job) int64 { return max(j.AcceptedMS, j.AtMS) }

@@ -7,27 +7,28 @@ import (
 	"weir/topology"
 )
 
-// `weir why` finds a pipeline's bottleneck by applying rules to the measured activity of each role (roleLoad) and edge
-// (edgeLoad). An instance is a role on one node. busy is the fraction of time spent in handlers, and blocked the
-// fraction spent waiting for downstream roles.
+// `weir why` finds a pipeline's bottleneck by applying rules to the activity of each role (roleLoad) and edge (edgeLoad)
+// during a short sampling period. An instance is a role on one node. busy is the fraction of time spent in handlers, and
+// blocked the fraction spent waiting for downstream roles. A role counts as saturated if busy reaches minBusy, and as
+// under backpressure if blocked reaches the lower threshold minBlocked.
 //
 // This file keeps those rules from blaming a role only because it works in batches. Such a role starts its next batch as
 // soon as any record is waiting. It is therefore always busy, even at a fraction of the rate that larger batches would
-// reach. Its busy time proves nothing, so the rules skip it while its input is limited for another reason.
+// reach. Its busy time proves nothing, so the rules skip it if something upstream determines how fast its input comes.
 
 const (
-	// minEdgeBlocked is the fraction of its time that a sender must wait for an edge to count as slowed down by it.
+	// minEdgeBlocked is the fraction of time spent waiting for an edge from which that edge counts as slowing its sender.
 	minEdgeBlocked = 0.1
-	// maxBatchWriteTime is how long a write may last before its sink is reported, even though an upstream role limits
-	// the throughput.
+	// maxBatchWriteTime is the longest write that is tolerated in a sink that only seems busy. A longer one is reported anyway.
 	maxBatchWriteTime = 10 * time.Second
 )
 
 // onlySeemsBusy reports whether the role is busy with batches, but would receive no more input if it were faster.
 func (r *roleLoad) onlySeemsBusy() bool {
-	isBatching := r.Kind.Ends() || r.Kind == topology.KindWhole || r.Settings["batch"] != "" // Ends is true of a role that stores its records, such as a sink.
-	// The role must be busy for a significant fraction of its time on some node. This reuses minBlocked, the fraction at
-	// which a blocked role counts as under backpressure.
+	// Sinks and whole-input roles store their records in batches; Kind.Ends is true of both. Other roles work in batches if
+	// they have the setting "batch".
+	isBatching := r.Kind.Ends() || r.Kind == topology.KindWhole || r.Settings["batch"] != ""
+	// The role must be busy for a significant fraction of its time on some node. minBlocked only serves as that fraction.
 	return isBatching && len(r.instances) > 0 && r.busiestInstance().busy() >= minBlocked && r.isInputLimited(make(map[*roleLoad]bool))
 }
 
@@ -38,6 +39,7 @@ func (r *roleLoad) isInputLimited(memo map[*roleLoad]bool) bool {
 	if ok {
 		return limited
 	}
+	// At least one incoming edge must be limited elsewhere, and all other incoming edges must be idle.
 	for _, e := range r.in {
 		if e.isLimitedElsewhere(memo) {
 			limited = true
@@ -56,20 +58,20 @@ func (e *edgeLoad) isLimitedElsewhere(memo map[*roleLoad]bool) bool {
 	switch {
 	case len(sender.instances) == 0:
 		return false
-	// The sender waits for this edge, but that alone does not make the edge the limit. A brief wait in the middle of the
-	// graph may never slow down the upstream role that limits the throughput. So check the sender's own input, unless it
-	// has none because it is a source of records (Kind.Reads).
+	// The sender waits for this edge, but that alone does not make the edge the limit: a role further upstream may be slower
+	// still, so that the wait costs no throughput. The sender's own input therefore decides. A source of records, for which
+	// Kind.Reads is true, has no input, so its wait does cost throughput.
 	case e.blocked() >= minEdgeBlocked:
 		return !sender.Kind.Reads() && sender.isInputLimited(memo)
 	case sender.blocked() >= minBlocked: // the sender waits for another branch
 		return true
-	// A tap that is not blocked normally lacks input. That does not follow if clients feed it with `weir put` (Put) or with
-	// jobs, because they wait for acks before they send more.
+	// A tap that is not blocked is normally limited by the arrival of its input. The exception is a tap that clients feed
+	// with `weir put` or with jobs. They wait for acks before they send more, so a slow edge slows the input itself.
 	case sender.Kind == topology.KindTap:
-		// The sender's blocked fraction is an average over its partitions, so also compare the edge's blocked time with the
-		// length of the sampling period (Window).
+		// sender.blocked is an average over the tap's partitions, which hides a single partition that waits. To detect that,
+		// compare the edge's total blocked time with Window, the length of the sampling period.
 		onePartitionWaits := e.blockedTime.Seconds() >= minBlocked*Window.Seconds()
-		return sender.Handlers > 0 && !onePartitionWaits && !sender.Put && sender.Jobs == nil
+		return sender.Handlers > 0 && !onePartitionWaits && !sender.Put && sender.Jobs == nil // A tap's Handlers is the number of partitions that it reads.
 	}
 	return sender.isAtOwnLimit() || sender.isInputLimited(memo)
 }
@@ -92,8 +94,9 @@ func (e *edgeLoad) blocked() float64 {
 	for _, other := range sender.out {
 		longest = max(longest, other.blockedTime)
 	}
-	lacksMemory := slices.ContainsFunc(sender.instances, func(inst roleInstance) bool { return inst.after.LacksMemory }) // after is the instance's report at the end of the sampling period.
-	// With SendSplit each record takes any one edge, so the sender does not wait for a particular one.
+	// inst.after is the instance's report at the end of the sampling period.
+	lacksMemory := slices.ContainsFunc(sender.instances, func(inst roleInstance) bool { return inst.after.LacksMemory })
+	// The sender waits for no particular edge if it lacks memory, or if it has `send: split`, where a record may take any edge.
 	if longest == 0 || lacksMemory || sender.Send == topology.SendSplit {
 		return sender.blocked()
 	}

@@ -11,17 +11,18 @@ import (
 	"weir/topology"
 )
 
-// withSlowVoters takes the diagnosed bottleneck of a pipeline, of type api.Limit, and replaces it if the real cause is
-// slow Raft commits. That can happen in a pipeline that accepts jobs. Jobs and their results are stored in the Raft
-// log, so the pipeline's tap and sink both wait for commits, and only appear to be slow or hung. A commit needs a disk
-// write on the leader and on a majority of the voters, so a slow minority of followers is harmless.
+// attributeToSlowVoters corrects the diagnosis of a pipeline's bottleneck if the real cause is slow Raft commits, and
+// otherwise returns it unchanged. The API calls a bottleneck a Limit.
 //
-// samples has an entry for each node that responded. It holds the node's status reports from the start and from the end
-// (After) of a short measurement.
-func withSlowVoters(bottleneck api.Limit, s *consensus.State, p consensus.Pipeline, samples map[topology.NodeID]Sample) api.Limit {
+// Slow commits matter in a pipeline that accepts jobs. Jobs and their results are stored in the Raft log, so the
+// pipeline's tap and sink both wait for commits, and only appear to be slow or unhealthy.
+//
+// samples has an entry for each node that responded to a short measurement. Its field After is the node's status report
+// from the end of that measurement.
+func attributeToSlowVoters(bottleneck api.Limit, s *consensus.State, p consensus.Pipeline, samples map[topology.NodeID]Sample) api.Limit {
 	hasJobs := slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return r.Jobs != nil })
-	symptoms := []api.Cause{api.CauseSlowSink, api.CauseSlowTap, api.CauseSickNode, api.CauseUnknown, api.CauseNone}
-	if !hasJobs || !slices.Contains(symptoms, bottleneck.Cause) {
+	replaceableCauses := []api.Cause{api.CauseSlowSink, api.CauseSlowTap, api.CauseSickNode, api.CauseUnknown, api.CauseNone}
+	if !hasJobs || !slices.Contains(replaceableCauses, bottleneck.Cause) {
 		return bottleneck
 	}
 	var slow []string
@@ -34,6 +35,7 @@ func withSlowVoters(bottleneck api.Limit, s *consensus.State, p consensus.Pipeli
 			fast++
 		}
 	}
+	// A commit needs a disk write on the leader and on a majority of the voters. If those are fast, slow followers are harmless.
 	if len(slow) == 0 || samples[s.Leader].After.LogWrite < health.SlowWriteThreshold && 2*fast > len(s.Voters) {
 		return bottleneck
 	}

@@ -29,7 +29,7 @@ func TestSlowVotersAreBlamedWhenTheyDelayCommits(t *testing.T) {
 			samples[topology.NodeID(id)] = Sample{After: report.Node{LogWrite: time.Second}}
 		}
 		p := consensus.Pipeline{Pipeline: topology.Pipeline{Roles: []topology.Role{{Jobs: c.jobs}}}}
-		got := withSlowVoters(api.Limit{Cause: api.CauseSlowSink}, s, p, samples)
+		got := attributeToSlowVoters(api.Limit{Cause: api.CauseSlowSink}, s, p, samples)
 		if (got.Cause == api.CauseSlowVoter) != (c.named != "") || !strings.Contains(got.Text, c.named) {
 			t.Errorf("%+v: %+v", c, got)
 		}

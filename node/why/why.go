@@ -7,8 +7,9 @@
 //	tap ──────> parse ──────> enrich ──────> sink
 //	blocked     blocked       busy           idle
 //
-// If records are waiting and no role is busy, something else is holding them back: a pause, a retry, a hot key, memory
-// or the network. measure.go computes the load from the samples, and rules.go has the rules that interpret it.
+// If records are waiting and no role is busy, something else is holding them back: a pause, a retry, a key that most
+// records share, memory or the network. measure.go computes the load from the samples, and rules.go has the rules that
+// interpret it.
 //
 // Programs that use weir do not need this package.
 package why
@@ -39,20 +40,21 @@ type Sample struct {
 	CPUSpent bool          `json:"cpu_spent"` // the CPUs were saturated: the node and its programs could not have had more CPU time
 }
 
-// Explain returns the load and the bottleneck of the pipeline named only, or of all pipelines if only is empty.
-func Explain(s *consensus.State, samples map[topology.NodeID]Sample, only string) api.Why {
+// Explain returns the load and the bottleneck of the named pipeline, or of all pipelines if pipelineName is empty.
+func Explain(s *consensus.State, samples map[topology.NodeID]Sample, pipelineName string) api.Why {
 	// Limits has one bottleneck diagnosis (api.Limit) for each pipeline.
 	out := api.Why{Limits: []api.Limit{}, Roles: []api.RoleLoad{}, Edges: []api.EdgeLoad{}, Nodes: []api.NodeLoad{}}
 	out.Sick = make(map[string][]api.SickNode) // unhealthy nodes
 	out.NoCopy = make(map[string][]string)     // warnings about under-replicated state
-	// A Survey derives a pipeline's status from the latest report of each node. Use the reports at the end of the samples.
+	// A Survey derives a pipeline's status from the latest report of each node (Last), and from which nodes have responded
+	// (Answered). Here those are the nodes that have supplied a sample, with their reports at its end.
 	survey := report.Survey{Last: make(map[topology.NodeID]report.Node), Answered: make(map[topology.NodeID]bool)}
 	for _, id := range slices.Sorted(maps.Keys(samples)) {
-		last := samples[id].After
-		survey.Last[id], survey.Answered[id] = last, true
+		latest := samples[id].After
+		survey.Last[id], survey.Answered[id] = latest, true
 		out.Nodes = append(out.Nodes, api.NodeLoad{
 			// Held is the memory that records occupy, and Memory is the node's budget for them.
-			ID: string(id), CPU: samples[id].CPU, RSSBytes: last.RSS, HeldBytes: last.Held, MemoryBytes: last.Memory,
+			ID: string(id), CPU: samples[id].CPU, RSSBytes: latest.RSS, HeldBytes: latest.Held, MemoryBytes: latest.Memory,
 		})
 	}
 	slices.SortStableFunc(out.Nodes, func(a, b api.NodeLoad) int { return cmp.Compare(b.CPU, a.CPU) })
@@ -62,10 +64,11 @@ func Explain(s *consensus.State, samples map[topology.NodeID]Sample, only string
 		out.Silent = append(out.Silent, string(n.ID))
 	}
 	for _, p := range s.Pipelines {
-		if only != "" && p.Name != only {
+		if pipelineName != "" && p.Name != pipelineName {
 			continue
 		}
 		load := measureLoad(p, samples)
+		// Processors are the HTTP workers that have registered with the cluster to process jobs.
 		load.roster, load.unresponsive, load.processors = s.Roster, unresponsive, s.Processors
 		for _, r := range load.allRoles {
 			r.disk, _ = survey.AwaitedDisk(s, p, r.Name) // an unhealthy disk that the role is waiting for
@@ -79,17 +82,18 @@ func Explain(s *consensus.State, samples map[topology.NodeID]Sample, only string
 			out.Sick[p.Name] = unhealthy
 			load.markUnhealthy(unhealthy)
 		}
-		// Find the bottleneck, and then amend the diagnosis with other causes: jq filters that run in the slow interpreter,
-		// voters with slow disks, taps that lag, and waiting jobs.
-		diagnosis := withLags(withSlowVoters(load.withInterpretedJQ(load.findBottleneck(status)), s, p, samples), status)
+		// Find the bottleneck, and then amend the diagnosis with other causes: jq filters that weir could not compile and has to
+		// interpret, voters with slow disks, taps that lag, and waiting jobs.
+		diagnosis := withLags(attributeToSlowVoters(load.withSlowJQHint(load.findBottleneck(status)), s, p, samples), status)
 		diagnosis = withBacklog(diagnosis, p.Jobs)
 		diagnosis.Pipeline = p.Name
 		out.Limits = append(out.Limits, diagnosis)
+		// List the bottleneck first, and then the other roles from the busiest down.
 		for _, r := range load.rankedRoles(diagnosis.Role) {
-			tap, _ := find(status.RoleLags, func(l api.RoleLag) bool { return l.Role == r.Name })
+			roleLag, _ := find(status.RoleLags, func(l api.RoleLag) bool { return l.Role == r.Name }) // Only a tap has a lag.
 			out.Roles = append(out.Roles, api.RoleLoad{
 				Pipeline: p.Name, Role: r.Name, Nodes: len(r.instances), Handlers: r.Handlers,
-				Busy: r.busy(), Blocked: r.blocked(), Idle: max(1-r.busy()-r.blocked(), 0), PerSecond: r.perSecond, Lag: tap.Lag,
+				Busy: r.busy(), Blocked: r.blocked(), Idle: max(1-r.busy()-r.blocked(), 0), PerSecond: r.perSecond, Lag: roleLag.Lag,
 			})
 			for _, e := range r.in {
 				out.Edges = append(out.Edges, e.EdgeLoad)

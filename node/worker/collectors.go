@@ -16,8 +16,8 @@ func (pool *processPool) handleOne(ctx context.Context, r stream.Record, em stre
 	return b.err
 }
 
-// singleRecordBatch is a batch of one record. A pool asks its batch, by record index, for the emitter of each record's
-// outputs (To), and reports each failed record to it (Nack). This batch has one emitter, and stores the error.
+// singleRecordBatch lets a pool, which works on batches, process a single record. The pool calls To for the emitter of
+// each record's outputs, and Nack for each record that fails. Both take the record's index, which is ignored here.
 type singleRecordBatch struct {
 	em  stream.Emitter
 	err error
@@ -52,6 +52,7 @@ func (c *responseCollector) Emit(_ context.Context, out stream.Out) error {
 // every line that arrives through EmitBatch is from stderr.
 type stderrCollector struct{ stderr stderrLines }
 
+// newStderrCollector returns a collector with the same size limit as the program's output records.
 func (p *program) newStderrCollector() stderrCollector {
 	return stderrCollector{stderrLines{limit: p.maxOutput}}
 }
@@ -64,5 +65,5 @@ func (c *stderrCollector) EmitBatch(_ context.Context, outs []stream.Out) error 
 	return nil
 }
 
-// Offer, the non-blocking form of Emit, only completes the stream.Emitter interface. Nothing in this package calls it.
+// Offer is the non-blocking form of Emit. It exists only because stream.Emitter requires it, and always fails.
 func (*stderrCollector) Offer(stream.Out) error { return errors.ErrUnsupported }

@@ -12,7 +12,7 @@ import (
 	"weir/stream"
 )
 
-// Document configures how a role treats records that are JSON objects, which weir calls documents. A response is what
+// Document is the configuration of a role whose records are JSON objects, which weir calls documents. A response is what
 // the role's program outputs for one document.
 //
 // Merging a response into its document, which this file does, is distinct from a merge role, which joins the branches
@@ -42,11 +42,14 @@ func withDocuments(d *Document, role string, handle recordFunc) recordFunc {
 	if d == nil {
 		return handle
 	}
-	handleDoc := func(ctx context.Context, doc *documentMerger, r stream.Record, em stream.Emitter, original []byte, isOnlyDocument bool) error {
+	// handleDoc passes one document of r to handle. rawDoc is that document as it arrived.
+	handleDoc := func(ctx context.Context, doc *documentMerger, r stream.Record, em stream.Emitter, rawDoc []byte, isOnlyDocument bool) error {
+		// The program gets the document on one line. Only a file that is a single document, and whose response replaces it,
+		// is passed on unchanged.
 		if d.Merge || !r.IsFile() || !isOnlyDocument {
 			r.Body = jsonl.ToSingleLine(doc.text)
 		}
-		em = doc.emitterForResponses(d, role, r.Out, original, em)
+		em = doc.emitterForResponses(d, role, r.Out, rawDoc, em)
 		if err := handle(ctx, r, em); err != nil {
 			return err
 		}
@@ -62,8 +65,9 @@ func withDocuments(d *Document, role string, handle recordFunc) recordFunc {
 		if len(docs) == 1 {
 			return handleDoc(ctx, docs[0], r, em, r.Body, true)
 		}
-		// Between a fork and its merge role, a record must be one document, because that role joins one from each branch. Only
-		// there does the emitter accept annotations (stream.Noter), which tell the merge role what a branch has changed.
+		// Between a fork and its merge role, a record must be one document, because the merge role joins exactly one document
+		// from each branch. The emitter shows whether this role is in such a branch: only there does it accept annotations
+		// (stream.Noter), the metadata that tells the merge role what a branch has changed.
 		annotator, _ := em.(stream.Noter)
 		if _, feedsMerge := annotationCapacity(annotator); feedsMerge && len(docs) > 1 {
 			return stream.Poison(fmt.Errorf("role %s gave %d documents as one record, which the merge would make one of: %s",
@@ -74,7 +78,9 @@ func withDocuments(d *Document, role string, handle recordFunc) recordFunc {
 			if err := handleDoc(ctx, doc, r, combined, doc.text, false); err != nil {
 				return err
 			}
-			r.ID.Sum++ // give each document its own ID, by which an endpoint distinguishes requests
+			// An HTTP endpoint distinguishes requests by their record ID. Change the ID's hash of the body (Sum), so that
+			// each document has an ID of its own.
+			r.ID.Sum++
 		}
 		return combined.flush(ctx)
 	}
@@ -89,7 +95,7 @@ type documentMerger struct {
 	text   []byte
 	fields jsonObject
 
-	// emitterForResponses sets the fields of this group.
+	// The fields from here to awaitsResponse are set by emitterForResponses.
 	stream.Emitter
 	responseField, role string     // responseField is Document.Under
 	original            []byte     // the document as it arrived
@@ -113,6 +119,7 @@ const maxPooledDocumentBytes = 8 << 10
 func appendDocuments(docs []*documentMerger, r *stream.Record, d *Document, role string) ([]*documentMerger, error) {
 	before := len(docs)
 	doc := documentPool.Get().(*documentMerger)
+	// Fast path: the body is exactly one JSON object, which is validated and split into fields in one pass.
 	if doc.text = r.Body; doc.fields.tryAddMembers(r.Body) {
 		docs = append(docs, doc)
 	} else {
@@ -160,9 +167,10 @@ func (doc *documentMerger) emitterForResponses(d *Document, role string, input s
 	return doc
 }
 
-// multiDocumentEmitter forwards the outputs for a record with several documents. It holds back stderr lines until the
-// end, so that they do not shift the IDs of the responses. It also joins the outputs for a file into one file, because
-// several files with the same name would overwrite each other.
+// multiDocumentEmitter forwards the outputs for a record with several documents. An output's ID depends on how many
+// outputs came before it, so stderr lines are held back until the end, where they cannot change the IDs of responses.
+// The emitter also joins the outputs for a file into one file, because several files with the same name would overwrite
+// each other.
 type multiDocumentEmitter struct {
 	stream.Emitter
 	file   *stream.Out
@@ -205,6 +213,7 @@ func (e *multiDocumentEmitter) flush(ctx context.Context) error {
 // Emit merges an output of the program into the document. Each JSON value in the output is a separate response, and
 // produces one merged document.
 func (doc *documentMerger) Emit(ctx context.Context, o stream.Out) error {
+	// Fast path: the output is exactly one JSON object, whose fields are added to a copy of the document.
 	if doc.merged.copyFrom(&doc.fields); doc.responseField == "" && doc.merged.tryAddMembers(o.Body) {
 		doc.mergedText = doc.merged.appendEncoded(doc.mergedText[:0])
 		o.Body = doc.mergedText

@@ -109,13 +109,13 @@ func TestSlowDocumentsGoAloneUnlessTheProgramIsSeenReading(t *testing.T) {
 		reads, alone bool
 	}{
 		{0, true, true},
-		{slowLineThreshold / 2, false, false},
-		{slowLineThreshold, false, true},
-		{slowLineThreshold, true, false},
+		{slowDocumentThreshold / 2, false, false},
+		{slowDocumentThreshold, false, true},
+		{slowDocumentThreshold, true, false},
 		{targetTaskDuration, true, true},
 	} {
 		h := &documentHandler{processPool: new(processPool)}
-		h.nanosPerLine.Store(int64(c.took))
+		h.nanosPerDocument.Store(int64(c.took))
 		h.blocksOnStdin.Store(c.reads)
 		if got := h.isGroupFull(1); got != c.alone {
 			t.Errorf("a document of %v, seen reading %t: goes alone = %t, want %t", c.took, c.reads, got, c.alone)

@@ -12,9 +12,10 @@ import (
 	"weir/internal/base/jsonl"
 )
 
-// frameResponse is one JSON line printed by a program in `mode: frame`, in which weir and the program exchange records
-// as JSON lines. It refers to a request by ID, and carries an output, the completion of that record, or both. A response
-// with neither is a heartbeat: the program is still working on the record.
+// frameResponse is one line printed by a program in `mode: frame`. In that mode, weir sends each record to the program as
+// a line of JSON with an ID, and the program responds with any number of JSON lines that repeat the ID. Each response
+// carries an output (Body), or completes the record (Done), or both. A response with neither is a heartbeat: the program
+// is still working on the record.
 type frameResponse struct {
 	ID     uint64            `json:"id"`
 	Body   *string           `json:"body"`
@@ -28,7 +29,7 @@ type frameResponse struct {
 	Poison bool              `json:"poison"` // with Error: make the record a dead letter immediately
 }
 
-// parseFrameResponse parses a line that a program in mode frame has printed.
+// parseFrameResponse parses a line that a program in `mode: frame` has printed.
 func parseFrameResponse(text []byte) (*frameResponse, error) {
 	if resp := parseSimpleResponse(text); resp != nil {
 		return resp, nil
@@ -74,7 +75,9 @@ func decodeFrameResponse(text []byte) (*frameResponse, error) {
 	if err := dec.Decode(&resp); err != nil {
 		return nil, errors.New(strings.TrimPrefix(err.Error(), "json: "))
 	}
-	if bytes.HasPrefix(bytes.TrimSpace(text), []byte("{")) { // the text may also be null
+	// encoding/json tolerates duplicate keys, keys in the wrong case and unpaired surrogates, so check for those separately. The
+	// check needs an object, whereas Decode also accepts the text "null".
+	if bytes.HasPrefix(bytes.TrimSpace(text), []byte("{")) {
 		if err := checkStrictJSON(text[:dec.InputOffset()]); err != nil {
 			return nil, err
 		}

@@ -11,12 +11,17 @@ import (
 	"weir/internal/base/jsonl"
 )
 
-// checkStrictJSON rejects a response that encoding/json would silently alter. It applies to a program in mode: frame,
-// which responds with JSON objects. It detects half of a surrogate pair, which would become U+FFFD, a duplicate key, and
-// a key that matches one of responseKeys only when case is ignored. text must be one valid object in UTF-8 that has
-// already been decoded into a frameResponse.
+// checkStrictJSON checks a line of JSON that a program in `mode: frame` has printed in response to a record. It rejects three
+// mistakes that encoding/json would silently accept:
+//
+//   - half of a UTF-16 surrogate pair, which would become U+FFFD;
+//   - a duplicate key;
+//   - a key that matches one of responseKeys only when case is ignored.
+//
+// text must be one valid object in UTF-8 that has already been decoded into a frameResponse. The only object nested in it is
+// therefore the value of "header".
 func checkStrictJSON(text []byte) error {
-	seenKeys := [2]map[string]bool{{}, {}} // keys seen in the response itself, and in its nested header object
+	seenKeys := [2]map[string]bool{{}, {}} // the keys seen so far at each depth: in the response itself, and in its "header"
 	depth, isKey := 0, false
 	for i := 0; i < len(text); i++ {
 		switch text[i] {
@@ -32,21 +37,21 @@ func checkStrictJSON(text []byte) error {
 		case ':':
 			isKey = false
 		case '"':
-			s := fieldpath.FirstValue(text[i:]) // the entire string, with its quotes
-			i += len(s) - 1
-			if !bytes.Equal(jsonl.FixUnicode(s), s) { // FixUnicode replaces unpaired surrogates
+			quoted := fieldpath.FirstValue(text[i:]) // the entire string, with its quotes
+			i += len(quoted) - 1
+			if !bytes.Equal(jsonl.FixUnicode(quoted), quoted) { // FixUnicode replaces unpaired surrogates
 				return errors.New("it has half of a surrogate pair, which is no UTF-8: such bytes go into body64")
 			}
 			if !isKey {
 				continue
 			}
 			var key string
-			_ = json.Unmarshal(s, &key) // s is a valid JSON string
+			_ = json.Unmarshal(quoted, &key) // cannot fail, because text is valid JSON
 			switch {
 			case depth == 1 && !slices.Contains(responseKeys, key):
-				return fmt.Errorf("unknown field %s", s)
+				return fmt.Errorf("unknown field %s", quoted)
 			case seenKeys[depth-1][key]:
-				return fmt.Errorf("the key %s is there twice", s)
+				return fmt.Errorf("the key %s is there twice", quoted)
 			}
 			seenKeys[depth-1][key] = true
 		}

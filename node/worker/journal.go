@@ -11,29 +11,32 @@ import (
 
 // A slow role stores its outputs in an output journal, so that a record that is delivered again does not repeat
 // expensive calls. A record may hold many documents or lines, each of which needs a call. This file journals those calls
-// individually, through a stream.Parts, and stops making calls once the role has halted.
+// individually, and stops making calls once the role has halted. A stream.Parts is the journal of these partial results
+// for one record. It is unrelated to the parts of a merge.
 
 // withJournaledDocuments returns a handler that invokes call once for each document in a record. In a multi-line record,
 // documents with a journal entry are served from the journal, and the outputs of the others are added to it.
 //
-// withDocuments does the splitting, as d configures it. If d is nil, records are plain text and are not split.
-func withJournaledDocuments(d *Document, role string, call recordFunc) recordFunc {
-	unjournaled := withDocuments(d, role, call)
-	if d == nil {
+// cfg has the role's settings for documents, with which withDocuments does the splitting. If cfg is nil, records are
+// plain text and are not split.
+func withJournaledDocuments(cfg *Document, role string, call recordFunc) recordFunc {
+	unjournaled := withDocuments(cfg, role, call)
+	if cfg == nil {
 		return unjournaled
 	}
 	return func(ctx context.Context, r stream.Record, em stream.Emitter) error {
 		if !bytes.Contains(r.Body, newline) {
 			return unjournaled(ctx, r, em)
 		}
-		// journal is the output journal for this record's documents. It is nil, and finds nothing, if the role has none.
+		// journal is nil if the role has no output journal. Its method Find may still be called, and then finds nothing.
 		journal, index := stream.PartsOf(ctx, &r), -1
-		return withDocuments(d, role, func(ctx context.Context, doc stream.Record, em stream.Emitter) error {
+		return withDocuments(cfg, role, func(ctx context.Context, doc stream.Record, em stream.Emitter) error {
 			index++
 			if outs, found := journal.Find(index, 1); found { // 1: each entry covers one document
 				return emitJournaled(ctx, outs, em)
 			}
-			if err := stream.Sleep(ctx, 0); err != nil { // a sleep of zero length fails if the role has halted
+			// Start no further call if the role has halted. Sleep returns an error in that case, even for a duration of 0.
+			if err := stream.Sleep(ctx, 0); err != nil {
 				return err
 			}
 			if journal == nil {
@@ -64,8 +67,8 @@ func emitJournaled(ctx context.Context, outs []stream.Out, em stream.Emitter) er
 	return (&lineResult{outs: outs}).emitTo(ctx, em)
 }
 
-// enqueueUnjournaled queues the lines of a record that have no journal entry, to be sent to the program or endpoint in a
-// batch. The other lines get their results from the journal immediately.
+// enqueueUnjournaled looks up each line of a record in the journal, by its line number. A line with an entry gets its
+// outputs from there, and is done immediately. The others are queued, to be sent to the program or endpoint in a batch.
 func (h *batchingHandler) enqueueUnjournaled(journal *stream.Parts, lines []*batchLine) {
 	h.queue.add(slices.DeleteFunc(slices.Clone(lines), func(l *batchLine) (found bool) {
 		l.journal = journal
@@ -82,7 +85,7 @@ func failHaltedLines(lines []*batchLine) []*batchLine {
 		err := l.checkHalted()
 		if err != nil {
 			l.lineResult = lineResult{err: err}
-			l.needsBisect = false // do not retry the line to find out which line made a batch fail
+			l.needsBisect = false // the line is not to blame, so do not split its batch in search of a bad line
 			close(l.done)
 		}
 		return err != nil

@@ -11,16 +11,16 @@ import (
 	"weir/stream"
 )
 
-// jsonMember is one field of a JSON object.
+// jsonMember is one member, or field, of a JSON object.
 type jsonMember struct {
-	key            string // the decoded name
+	key            string // the member's name, without quotes and with its escapes decoded
 	rawName, value string // raw JSON text, with quotes and escapes
 }
 
 // jsonObject holds members in the order in which their names first appeared. For duplicate names, the last value wins.
 type jsonObject struct {
 	members []jsonMember
-	index   map[string]int // maps a key to its position in members; nil up to maxLinearSearchMembers
+	index   map[string]int // maps a key to its position in members; nil while there are at most maxLinearSearchMembers
 }
 
 // maxLinearSearchMembers is the number of members up to which a linear search is faster than building a map.
@@ -44,8 +44,9 @@ func parseObjects(r *stream.Record) ([][]byte, error) {
 	return texts, nil
 }
 
-func notJSONError(r *stream.Record, kind string) error {
-	return fmt.Errorf("role %s gave no JSON %s: %.80q%s", r.From, kind, r.Body, jsonl.ErrorHint(r.Body))
+// notJSONError reports that the role which produced r did not give the expected JSON, such as an object.
+func notJSONError(r *stream.Record, expected string) error {
+	return fmt.Errorf("role %s gave no JSON %s: %.80q%s", r.From, expected, r.Body, jsonl.ErrorHint(r.Body))
 }
 
 // parseMergeInput parses one input of a merge role, and returns the members of all JSON objects in it. If two objects
@@ -61,9 +62,9 @@ func parseMergeInput(r *stream.Record) (jsonObject, error) {
 		err = notJSONError(r, "object")
 	}
 	for _, text := range texts {
-		before := slices.Clone(o.members)
+		earlierMembers := slices.Clone(o.members)
 		o.addMembers(text)
-		for i, m := range before {
+		for i, m := range earlierMembers {
 			if canonicalJSON(m.value) != canonicalJSON(o.members[i].value) {
 				return o, fmt.Errorf("role %s gave %d documents as one record, with several values of %s: use merge: array, or %s",
 					r.From, len(texts), m.rawName, splitDocumentsHint)
@@ -80,17 +81,18 @@ func (o *jsonObject) addMembers(text []byte) { o.scan(text, func([]byte) bool { 
 // it returns false, and leaves o in an undefined state.
 func (o *jsonObject) tryAddMembers(text []byte) bool { return o.scan(text, jsonl.Valid) }
 
-// scan parses and validates an object in one pass. It delegates the validation of arrays, nested objects and strings
-// with escapes to valid.
-func (o *jsonObject) scan(text []byte, valid func([]byte) bool) bool {
+// scan adds the members of text, and reports whether text is exactly one valid JSON object. It checks simple values
+// itself, in the same pass. It passes arrays, nested objects and strings with escapes to isValid.
+func (o *jsonObject) scan(text []byte, isValid func([]byte) bool) bool {
 	if len(text) < 2 || text[0] != '{' {
 		return false
 	}
 	if o.members == nil {
 		o.members = make([]jsonMember, 0, initialMemberCapacity)
 	}
-	source, pos := string(text), 1
-	skipSpace := func() byte {
+	textString, pos := string(text), 1
+	// peekNonSpace advances pos past white space, and returns the byte there, or 0 at the end of the text.
+	peekNonSpace := func() byte {
 		for ; pos < len(text); pos++ {
 			if c := text[pos]; c > ' ' || c != ' ' && c != '\t' && c != '\r' && c != '\n' {
 				return c
@@ -99,22 +101,22 @@ func (o *jsonObject) scan(text []byte, valid func([]byte) bool) bool {
 		return 0
 	}
 	nextValue := func() string {
-		skipSpace()
+		peekNonSpace()
 		size := fieldpath.ScalarLength(text[pos:]) // 0 for a value that needs full validation
 		if size == 0 {
-			if first := fieldpath.FirstValue(text[pos:]); valid(first) {
+			if first := fieldpath.FirstValue(text[pos:]); isValid(first) {
 				size = len(first)
 			}
 		}
 		pos += size
-		return source[pos-size : pos]
+		return textString[pos-size : pos]
 	}
-	if skipSpace() == '}' {
+	if peekNonSpace() == '}' {
 		return pos == len(text)-1
 	}
 	for {
 		var m jsonMember
-		if m.rawName = nextValue(); m.rawName == "" || m.rawName[0] != '"' || skipSpace() != ':' {
+		if m.rawName = nextValue(); m.rawName == "" || m.rawName[0] != '"' || peekNonSpace() != ':' {
 			return false
 		}
 		pos++
@@ -125,7 +127,7 @@ func (o *jsonObject) scan(text []byte, valid func([]byte) bool) bool {
 			m.key = string(fieldpath.AppendUnquoted(nil, []byte(m.rawName)))
 		}
 		o.put(m)
-		if c := skipSpace(); c != ',' {
+		if c := peekNonSpace(); c != ',' {
 			return c == '}' && pos == len(text)-1
 		}
 		pos++
@@ -160,6 +162,7 @@ func (o *jsonObject) put(m jsonMember) int {
 		if o.index == nil {
 			o.index = make(map[string]int, 2*maxLinearSearchMembers)
 		}
+		// Index the members that the map lacks: all of them if it is new, and otherwise only m.
 		for i := len(o.index); i < len(o.members); i++ {
 			o.index[o.members[i].key] = i
 		}

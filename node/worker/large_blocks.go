@@ -9,7 +9,10 @@ import (
 
 // A role may accept large blocks, which exceed the usual size limit of a record, so that its program is started less
 // often. This file has the output limits for such blocks, and splits their output into records of the normal size.
-// Throughout, program.maxOutput is the size limit of one record plus its final newline.
+//
+// The methods use two limits of the type program, which describes the command that a role runs. maxOutput is the size
+// limit of one record plus its final newline. maxBlockBytes is the size limit of a large block, or 0 if the role does
+// not accept large blocks.
 
 // normalBlockBytes is the size of the largest block that a tap produces for roles that do not take large blocks.
 const normalBlockBytes = 512 << 10
@@ -19,7 +22,8 @@ const normalBlockBytes = 512 << 10
 func (p *program) BlockMax() int { return p.maxBlockBytes }
 
 // maxPrintedBytes returns how much a process that was started for r, or for a chunk of r, may print before it is
-// killed. For a large block that is twice the block's size, the same ratio as for a normal block.
+// killed. Normally that is one record. The default record limit, 1 MiB, is twice the size of a normal block, so the
+// output for a large block may also be twice the block's size.
 func (p *program) maxPrintedBytes(r *stream.Record) int {
 	if p.maxBlockBytes == 0 || r.IsFile() || len(r.Body) <= normalBlockBytes {
 		return p.maxOutput
@@ -27,8 +31,9 @@ func (p *program) maxPrintedBytes(r *stream.Record) int {
 	return max(p.maxOutput, 2*len(r.Body))
 }
 
-// maxBufferedResponseBytes limits the memory for a long-running program's response to one block. It equals the highest
-// allowed value of record-max.
+// maxBufferedResponseBytes limits the memory for the response to one block from a long-running program, which is one
+// that handles many records in the same process. It equals the highest value that the setting "record-max", the size
+// limit of a record, may have.
 const maxBufferedResponseBytes = 64 << 20
 
 // maxResponseSize returns how many bytes a long-running program may print in response to r: the record limit for each

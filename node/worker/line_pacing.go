@@ -7,11 +7,11 @@ import (
 )
 
 const (
-	// fastLineThreshold is the time per line below which it pays to read responses in bulk. Waking up for each one
-	// costs a few microseconds.
+	// fastLineThreshold is the time per line below which it pays to read a program's responses in bulk. Otherwise the
+	// reading goroutine is woken for each response, which costs a few microseconds.
 	fastLineThreshold = 200 * time.Microsecond
-	// minReadPause is the shortest pause that is worth a timer. maxReadPause bounds how long a full pipe can block the
-	// program.
+	// minReadPause is the shortest pause between reads that is worth a timer. maxReadPause is the longest. During a pause
+	// the program's stdout pipe may fill up, which blocks the program.
 	minReadPause = 250 * time.Microsecond
 	maxReadPause = 8 * time.Millisecond
 )
@@ -22,9 +22,9 @@ type taskProgress struct {
 	done, remaining int // lines
 }
 
-// bulkResponseReader reads the stdout of a long-running program that responds to each line with one line. For a fast
-// program, waking up for every response would cost more than the line itself. The reader therefore estimates when most
-// outstanding responses will have arrived, sleeps until then, and reads them together.
+// bulkResponseReader reads the stdout of a program that keeps running, and responds to each input line with one line.
+// For a fast program, waking up for every response would cost more than the line itself. The reader therefore estimates
+// when most outstanding responses will have arrived, sleeps until then, and reads them together.
 type bulkResponseReader struct {
 	*pipereader.Reader
 	progress    func() taskProgress
@@ -34,7 +34,7 @@ type bulkResponseReader struct {
 
 func (r *bulkResponseReader) Read(b []byte) (int, error) {
 	if pause := r.estimator.nextPause(r.progress(), time.Now()); pause > 0 && !r.mayHaveMore {
-		r.Pause(pause)
+		r.Pause(pause) // sleeps without being woken by the program's writes
 	}
 	n, err := r.Reader.Read(b)
 	r.mayHaveMore = n >= len(b)/2
@@ -53,7 +53,8 @@ func (e *lineTimeEstimator) nextPause(task taskProgress, now time.Time) time.Dur
 	if task.done == 0 {
 		return 0
 	}
-	if task.startedAt != e.taskStartedAt { // raise the estimate with each task, in case the program has slowed down
+	// Measurements can only lower the estimate. Raise it a little with each new task, in case the program has slowed down.
+	if task.startedAt != e.taskStartedAt {
 		e.taskStartedAt, e.perLine = task.startedAt, e.perLine+e.perLine/8
 	}
 	if sample := max(now.Sub(task.startedAt)/time.Duration(task.done), 1); e.perLine == 0 || sample < e.perLine {

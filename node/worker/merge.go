@@ -16,10 +16,10 @@ import (
 // results, called parts, into one record again. The zero value concatenates the parts as text.
 type MergeConfig struct {
 	Object   bool   // the parts are JSON objects, whose members are combined into one object
-	Conflict bool   // with Object: fail if two parts change a member differently; if false, the later part wins
+	Conflict bool   // with Object: fail if two parts change a member to different values; if false, the later part wins
 	Array    bool   // the parts are JSON values, which become the elements of an array
 	Sep      string // separator between texts
-	Lines    bool   // the parts are blocks of lines, and line i of the result combines line i of every part
+	Lines    bool   // merge line by line: the parts are blocks, and line i of the result combines line i of every part
 
 	RecordMax int // with Lines: a larger result is split into records of this many bytes; 0 means stream.RecordBytesMax
 
@@ -43,8 +43,8 @@ func Merge(cfg MergeConfig) stream.Handler {
 			return nil
 		}
 		// An annotation is metadata that a role in a branch attaches to its output, to tell the merge which fields it has
-		// changed. stream.Noter, which calls it a note, reads the annotations of the parts. Its EmitNoted emits an output with a
-		// new annotation, for the outer merge of a nested fork.
+		// changed. Package stream calls it a note. Through stream.Noter, the merge reads the annotations of its parts. If its
+		// fork lies within a branch of another fork, it also annotates its own output for the enclosing merge.
 		annotator, _ := e.(stream.Noter)
 		out, annotation, err := cfg.merge(r.Parts, annotator)
 		switch {
@@ -66,8 +66,8 @@ func allBlank(parts []stream.Record) bool {
 	return !slices.ContainsFunc(parts, func(p stream.Record) bool { return !jsonl.IsBlank(p.Body) })
 }
 
-// merge combines the parts. The output has the headers of all parts and the first key. annotation, if not nil,
-// describes the changed fields for an enclosing merge. annotator may be nil.
+// merge combines the parts. The output has the headers of all parts, and the key of the first part that has one.
+// annotation, if not nil, describes the changed fields for an enclosing merge. annotator may be nil.
 func (cfg MergeConfig) merge(parts []stream.Record, annotator stream.Noter) (out stream.Out, annotation []byte, err error) {
 	combine := cfg.joinTexts
 	switch {
@@ -128,15 +128,17 @@ func (cfg MergeConfig) mergeObjects(parts []stream.Record, annotator stream.Note
 	if err != nil {
 		return nil, nil, err
 	}
-	capacity, feedsMerge := annotationCapacity(annotator)
-	if !feedsMerge || !om.annotated { // annotated means that some part has an annotation
-		merged, err := om.merge(nil, cfg.Conflict)
+	maxAnnotationBytes, feedsMerge := annotationCapacity(annotator)
+	// The output needs no annotation if no enclosing merge would read it, or if none of the parts has one.
+	if !feedsMerge || !om.annotated {
+		merged, err := om.merge(nil, cfg.Conflict) // nil: no members have to come first
 		return merged.encode(), nil, err
 	}
+	// mergeNested also returns the changes of all branches together, which become the output's annotation.
 	merged, changes, err := om.mergeNested(cfg.Conflict)
 	body = merged.encode()
 	changes.newBodyHash = hashBody(body) // lets the enclosing merge check that this annotation describes the body it receives
-	return body, changes.encodeAnnotation(capacity), err
+	return body, changes.encodeAnnotation(maxAnnotationBytes), err
 }
 
 // annotationCapacity returns how many bytes the annotation of an output may have, and whether there is a merge downstream
@@ -200,21 +202,21 @@ func (cfg MergeConfig) alignBranches(parts []stream.Record, fork forkInfo) ([]br
 }
 
 // mergeByLine merges the first lines of all branches, then the second lines, and so on.
-func (cfg MergeConfig) mergeByLine(parts []stream.Record, fork forkInfo, merge func([]stream.Record) ([]byte, error)) ([]byte, error) {
+func (cfg MergeConfig) mergeByLine(parts []stream.Record, fork forkInfo, combine func([]stream.Record) ([]byte, error)) ([]byte, error) {
 	branches, err := cfg.alignBranches(parts, fork)
 	if err != nil {
 		return nil, err
 	}
 	var out []byte
-	row := make([]stream.Record, len(branches))
+	lineParts := make([]stream.Record, len(branches))
 	for n := range branches[0].lines {
 		for i, branch := range branches {
-			row[i] = stream.Record{From: branch.role, Out: stream.Out{Body: branch.lines[n]}}
+			lineParts[i] = stream.Record{From: branch.role, Out: stream.Out{Body: branch.lines[n]}}
 		}
-		if cfg.mergesJSON() && allBlank(row) {
+		if cfg.mergesJSON() && allBlank(lineParts) {
 			continue
 		}
-		body, err := merge(row)
+		body, err := combine(lineParts)
 		if err != nil {
 			return nil, fmt.Errorf("line %d: %w", n+1, err)
 		}

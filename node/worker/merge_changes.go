@@ -6,7 +6,9 @@ package worker
 //
 // A role reports its changes in an annotation: a few bytes that are attached to the record and invisible to programs.
 // Annotations are stored as extra elements of the record's sequence path, which travels to the merge anyway. Each
-// element holds 7 bytes, and all roles of a branch share a limited total. A jsonMember is one field of a document.
+// element holds 7 bytes, and all roles of a branch share a limited total.
+//
+// A field is a top-level member of a document, and the type jsonMember holds its name and value.
 
 import (
 	"bytes"
@@ -28,10 +30,12 @@ type changeSet struct {
 	baseBodyHash, newBodyHash uint64       // hashes of the base body and the new body; 0 if unknown
 	baseFields                int          // number of fields in the base document
 	overwritten               []indexRange // indexes of the overwritten fields; ranges may overlap
-	// oldValueHashes maps the name hash of each overwritten field to the hash of its earliest known value. It is valid
-	// even if baseBodyHash is unknown.
-	oldValueHashes  map[uint32]uint32
-	baseFieldHashes []uint32 // hash of the name and value of each base field; nil if unknown
+	// oldValueHashes maps the hash of each overwritten field's name to the hash of its earliest known value. Unlike the
+	// indexes above, it does not depend on the layout of the base document, so it is valid even if baseBodyHash is unknown.
+	oldValueHashes map[uint32]uint32
+	// baseFieldHashes has a hash of the name and value of each field of the base document, by which the merge recognizes
+	// the fields that no branch has changed. It is nil if unknown.
+	baseFieldHashes []uint32
 }
 
 // indexRange is the half-open range of field indexes [from, to).
@@ -58,9 +62,9 @@ func diffMembers(before, after []jsonMember) changeSet {
 	return c
 }
 
-// hashFields returns the value for changeSet.baseFieldHashes. capacity is the number of bytes that are left for
-// annotations. The result is nil if the document has too many fields, or if an earlier annotation has used some of the
-// capacity, so only a record's first annotation has field hashes.
+// hashFields returns the value for changeSet.baseFieldHashes, or nil if the document has too many fields. Only a
+// record's first annotation gets field hashes. capacity is the number of bytes that are left for annotations, so it is
+// below the maximum for all later ones, and their result is nil.
 func hashFields(document []jsonMember, capacity int) (hashes []uint32) {
 	if capacity < maxAnnotationBytes || len(document) > maxHashedFields {
 		return nil
@@ -106,11 +110,12 @@ func (c *changeSet) overwrittenMask(n int) []bool {
 	return mask
 }
 
-// The flags in an annotation's first byte, and the size limits of annotations. flagAlwaysSet marks this version of the
-// format. An annotation without flagHasRanges consists of that byte alone.
+// The flags in an annotation's first byte, and the size limits of annotations.
 const (
-	flagAlwaysSet = 1 << iota
-	flagHasRanges
+	// flagFormatVersion identifies this version of the format, and is always set.
+	flagFormatVersion = 1 << iota
+	// flagHasChangeSet means that an encoded changeSet follows. If that did not fit, the annotation is the first byte alone.
+	flagHasChangeSet
 	// minAnnotationBytes is the size of the smallest annotation, one element of a sequence path. Each annotation leaves
 	// that much space free, so that a later one can at least record that it did not fit.
 	minAnnotationBytes = 7
@@ -127,7 +132,7 @@ const (
 //	number of field hashes, then 4 bytes for each
 //	number of old values, then 8 bytes for each
 func (c *changeSet) encodeAnnotation(capacity int) []byte {
-	b := []byte{flagAlwaysSet | flagHasRanges}
+	b := []byte{flagFormatVersion | flagHasChangeSet}
 	for _, hash := range []uint64{c.baseBodyHash, c.newBodyHash} {
 		b = append(b, binary.BigEndian.AppendUint64(nil, hash)[2:]...)
 	}
@@ -138,7 +143,7 @@ func (c *changeSet) encodeAnnotation(capacity int) []byte {
 		prevEnd = s.to
 	}
 	if len(b)+minAnnotationBytes > capacity {
-		return []byte{flagAlwaysSet}
+		return []byte{flagFormatVersion}
 	}
 	rangesEnd := len(b)
 	// The appended 0 is the number of field hashes, which is overwritten if they are included.
@@ -148,7 +153,9 @@ func (c *changeSet) encodeAnnotation(capacity int) []byte {
 			b = binary.BigEndian.AppendUint32(b, hash)
 		}
 	}
-	if len(c.oldValueHashes) > 0 && rangesEnd+1+8*len(c.oldValueHashes) > (capacity-len(b)+rangesEnd)/2 { // the old values do not fit into their half
+	// Omit the old values if the annotation would take more than half of the capacity with them. The field hashes are
+	// left out of that comparison: their size, len(b)-rangesEnd, is subtracted from the capacity instead.
+	if len(c.oldValueHashes) > 0 && rangesEnd+1+8*len(c.oldValueHashes) > (capacity-len(b)+rangesEnd)/2 {
 		return b
 	}
 	b = binary.AppendUvarint(b, uint64(len(c.oldValueHashes)))
@@ -186,7 +193,7 @@ func (r *annotationReader) readUvarint() (n int) {
 // information.
 func decodeChangeSet(annotation []byte) (c changeSet) {
 	r := annotationReader(annotation)
-	if r.readFixed(1) != flagAlwaysSet|flagHasRanges {
+	if r.readFixed(1) != flagFormatVersion|flagHasChangeSet {
 		return c
 	}
 	c.baseBodyHash, c.newBodyHash, c.baseFields = r.readFixed(6), r.readFixed(6), r.readUvarint()
@@ -222,7 +229,9 @@ func changeHistory(annotations [][]byte, body []byte) (segments []changeSet) {
 		add(decodeChangeSet(annotation))
 	}
 	hash := hashBody(body)
-	add(changeSet{baseBodyHash: hash, newBodyHash: hash, baseFields: math.MaxInt}) // an empty change at body; MaxInt means that no field counts as added
+	// Append a change set that changes nothing in body. Fields at indexes from baseFields on count as added, so MaxInt
+	// means that there are none.
+	add(changeSet{baseBodyHash: hash, newBodyHash: hash, baseFields: math.MaxInt})
 	return segments
 }
 

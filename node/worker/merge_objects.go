@@ -20,12 +20,14 @@ func decodeValue(text string) (value any) {
 
 // mergeBranch is the JSON object that one branch of a fork delivers to a merge, with what is known about its changes.
 //
-// A role that adds its response to the document (output: merge) describes its changes in an annotation, a few bytes of
-// metadata that travel with the record. A role that replaces the document (output: replace) attaches none.
+// A role with the setting `output: merge` adds its response to the document. It describes these changes in an
+// annotation, a few bytes of metadata that travel with the record. A role with `output: replace` replaces the document,
+// and attaches no annotation.
 //
 // A changeSet sums up the annotations of consecutive roles. Its base is the document that the first of them received.
-// It holds the hash of the base (baseBodyHash, 0 if unknown), the number of fields in it (baseFields), which of those
-// were overwritten, and hashes of their old values. Added fields follow those of the base.
+// It records which fields of the base were overwritten, and hashes of their old values. Added fields follow those of the
+// base, so they have the indexes from baseFields on. The hash baseBodyHash identifies the base, and is 0 if that is
+// unknown.
 type mergeBranch struct {
 	jsonObject
 	changeSet      // the changes since the last role that left no annotation
@@ -41,15 +43,18 @@ type mergeBranch struct {
 // values for a field, it must infer from the annotations which of them is the original. If that evidence is
 // insufficient, the merge fails instead of guessing. DESIGN.md has the rules.
 type objectMerge struct {
-	branches     []mergeBranch
-	annotated    bool      // some part has an annotation
-	forkDocument changeSet // only hashes that certainly describe the document that the fork sent
-	anyBranch    changeSet // old values from all annotations; weaker evidence, since they may stem from a role with output: replace
+	branches  []mergeBranch
+	annotated bool // some part has an annotation
+	// forkEvidence collects the hashes that certainly describe the document that the fork sent.
+	forkEvidence changeSet
+	// weakEvidence collects the old values from all annotations. Such a value may have come from a role with
+	// `output: replace`, and not from the fork.
+	weakEvidence changeSet
 }
 
 // newObjectMerge parses the parts, and their annotations if annotator is not nil. Package stream calls annotations notes.
-// If no part has an annotation, no role has merged a response into the document, and every field of every part counts as
-// a change.
+// If no part has an annotation, no role has added a response to the document, and every field of every part counts as a
+// change.
 func newObjectMerge(parts []stream.Record, annotator stream.Noter) (*objectMerge, error) {
 	om := &objectMerge{branches: make([]mergeBranch, len(parts))}
 	annotations, followsFork := make([][][]byte, len(parts)), make([]bool, len(parts))
@@ -73,23 +78,23 @@ func newObjectMerge(parts []stream.Record, annotator stream.Noter) (*objectMerge
 	histories := make([][]changeSet, len(parts))
 	for i := range parts {
 		if histories[i] = changeHistory(annotations[i], parts[i].Body); followsFork[i] && histories[i][0].baseBodyHash != 0 {
-			om.forkDocument.baseBodyHash = histories[i][0].baseBodyHash
+			om.forkEvidence.baseBodyHash = histories[i][0].baseBodyHash
 		}
 	}
 	if first := histories[0][0].baseBodyHash; !slices.ContainsFunc(histories, func(h []changeSet) bool { return h[0].baseBodyHash != first }) {
-		om.forkDocument.baseBodyHash = first // a document that all branches started from can be treated as the fork's
+		om.forkEvidence.baseBodyHash = first // a document that all branches started from can be treated as the fork's
 	}
 	for i, h := range histories {
-		b, fromFork := &om.branches[i], h[0].baseBodyHash != 0 && h[0].baseBodyHash == om.forkDocument.baseBodyHash
+		b, fromFork := &om.branches[i], h[0].baseBodyHash != 0 && h[0].baseBodyHash == om.forkEvidence.baseBodyHash
 		b.changeSet, b.hasFullHistory = h[len(h)-1], fromFork && len(h) == 1
 		if b.isOverwritten = b.overwrittenMask(len(b.members)); fromFork {
-			om.forkDocument.addOldValues(h[0])
+			om.forkEvidence.addOldValues(h[0])
 		}
 		if fromFork && h[0].baseFieldHashes != nil {
-			om.forkDocument.baseFieldHashes = h[0].baseFieldHashes
+			om.forkEvidence.baseFieldHashes = h[0].baseFieldHashes
 		}
 		for _, c := range h {
-			om.anyBranch.addOldValues(c)
+			om.weakEvidence.addOldValues(c)
 		}
 	}
 	return om, nil
@@ -110,7 +115,7 @@ func (c fieldValue) isUnchanged() bool {
 // isAdded reports whether the field is certainly absent from the fork's document.
 func (c fieldValue) isAdded() bool { return c.branch.hasFullHistory && c.index >= c.branch.baseFields }
 
-// isFromResponse reports whether a role with output: merge set the field to this value.
+// isFromResponse reports whether a role with `output: merge` set the field to this value.
 func (c fieldValue) isFromResponse() bool {
 	return c.branch.baseBodyHash != 0 && (c.index >= c.branch.baseFields || c.branch.isOverwritten[c.index])
 }
@@ -122,15 +127,15 @@ func valuesDiffer(values []fieldValue) bool {
 	})
 }
 
-// merge returns the object with the changes of all branches. The fields in leading come first, and the others follow in
+// merge returns the object with the changes of all branches. leadingFields come first, and the other fields follow in
 // order of first appearance. If two branches changed a field to different values, the later one wins, or the merge
 // fails if failOnConflict is set.
-func (om *objectMerge) merge(leading []jsonMember, failOnConflict bool) (jsonObject, error) {
+func (om *objectMerge) merge(leadingFields []jsonMember, failOnConflict bool) (jsonObject, error) {
 	var merged jsonObject
-	for _, m := range leading {
+	for _, m := range leadingFields {
 		merged.put(m)
 	}
-	valuesByField := make([][]fieldValue, len(leading))
+	valuesByField := make([][]fieldValue, len(leadingFields))
 	for i := range om.branches {
 		b := &om.branches[i]
 		for index := range b.members {
@@ -142,11 +147,11 @@ func (om *objectMerge) merge(leading []jsonMember, failOnConflict bool) (jsonObj
 			valuesByField[pos] = append(valuesByField[pos], fieldValue{m, b, index})
 		}
 	}
-	for pos, all := range valuesByField {
-		if !slices.ContainsFunc(all, func(c fieldValue) bool { return c.value != all[0].value }) {
+	for pos, values := range valuesByField {
+		if !slices.ContainsFunc(values, func(c fieldValue) bool { return c.value != values[0].value }) {
 			continue
 		}
-		changed, err := om.changedValues(all)
+		changed, err := om.changedValues(values)
 		for i := 1; failOnConflict && err == nil && i < len(changed); i++ {
 			if a, b := changed[i-1], changed[i]; a.value != b.value && !reflect.DeepEqual(decodeValue(a.value), decodeValue(b.value)) {
 				err = fmt.Errorf("roles %s and %s gave two values of %s: %.80s and %.80s", a.branch.role, b.branch.role, b.rawName, a.value, b.value)
@@ -162,41 +167,44 @@ func (om *objectMerge) merge(leading []jsonMember, failOnConflict bool) (jsonObj
 
 // changedValues returns the values of a field that differ from the value that the fork sent. If none differs, it
 // returns one of the others. The cases below go from the strongest evidence to the weakest.
-func (om *objectMerge) changedValues(all []fieldValue) ([]fieldValue, error) {
+func (om *objectMerge) changedValues(values []fieldValue) ([]fieldValue, error) {
 	var isOriginal func(fieldValue) bool
-	unchanged := slices.IndexFunc(all, fieldValue.isUnchanged)
-	old, known := om.forkDocument.oldValueHashes[all[0].nameHash()]
+	unchanged := slices.IndexFunc(values, fieldValue.isUnchanged)
+	oldHash, hasOldHash := om.forkEvidence.oldValueHashes[values[0].nameHash()]
 	switch {
 	case unchanged >= 0:
-		original := canonicalJSON(all[unchanged].value)
+		original := canonicalJSON(values[unchanged].value)
 		isOriginal = func(c fieldValue) bool { return c.isUnchanged() || canonicalJSON(c.value) == original }
-	case !om.annotated, slices.ContainsFunc(all, fieldValue.isAdded):
-		return all, nil
-	case om.forkDocument.baseFieldHashes != nil:
-		isOriginal = func(c fieldValue) bool { return slices.Contains(om.forkDocument.baseFieldHashes, c.hash()) }
+	case !om.annotated, slices.ContainsFunc(values, fieldValue.isAdded):
+		return values, nil
+	// An annotation has supplied a hash of the name and value of every field that the fork sent.
+	case om.forkEvidence.baseFieldHashes != nil:
+		isOriginal = func(c fieldValue) bool { return slices.Contains(om.forkEvidence.baseFieldHashes, c.hash()) }
 	// A branch with a full history lacks the field, so the fork sent no such field.
 	case om.firstFullHistoryBranch() != nil &&
-		!slices.ContainsFunc(all, func(c fieldValue) bool { return c.branch.hasFullHistory }):
-		return all, nil
-	case known:
-		isOriginal = func(c fieldValue) bool { return c.valueHash() == old }
+		!slices.ContainsFunc(values, func(c fieldValue) bool { return c.branch.hasFullHistory }):
+		return values, nil
+	// A role has overwritten the field, and recorded the hash of the value that the fork sent.
+	case hasOldHash:
+		isOriginal = func(c fieldValue) bool { return c.valueHash() == oldHash }
 	default:
-		old, known = om.anyBranch.oldValueHashes[all[0].nameHash()]
-		isOriginal = func(c fieldValue) bool { return known && c.valueHash() == old }
-		if rest := slices.DeleteFunc(slices.Clone(all), isOriginal); valuesDiffer(rest) && !rest[len(rest)-1].isFromResponse() {
+		oldHash, hasOldHash = om.weakEvidence.oldValueHashes[values[0].nameHash()]
+		isOriginal = func(c fieldValue) bool { return hasOldHash && c.valueHash() == oldHash }
+		// Of several values that may be changes, the last would win. That is safe only if a response certainly set it.
+		if candidates := slices.DeleteFunc(slices.Clone(values), isOriginal); valuesDiffer(candidates) && !candidates[len(candidates)-1].isFromResponse() {
 			return nil, fmt.Errorf("the branches gave several values of %s, and nothing tells whether that of role %s is a change: "+
-				"let the fork lead to the merge too", all[0].rawName, rest[len(rest)-1].branch.role)
+				"let the fork lead to the merge too", values[0].rawName, candidates[len(candidates)-1].branch.role)
 		}
 	}
-	if changed := slices.DeleteFunc(slices.Clone(all), isOriginal); len(changed) > 0 {
+	if changed := slices.DeleteFunc(slices.Clone(values), isOriginal); len(changed) > 0 {
 		return changed, nil
 	}
-	last := len(all) - 1
+	last := len(values) - 1
 	// All values equal the original. Prefer one that a branch may have rewritten, since its JSON text may differ.
-	for last > 0 && all[last].isUnchanged() {
+	for last > 0 && values[last].isUnchanged() {
 		last--
 	}
-	return all[last : last+1], nil
+	return values[last : last+1], nil
 }
 
 // firstFullHistoryBranch returns a branch whose changes are known all the way from the fork's document, or nil.
@@ -213,15 +221,15 @@ func (om *objectMerge) mergeNested(failOnConflict bool) (jsonObject, changeSet, 
 	b := om.firstFullHistoryBranch()
 	if b == nil {
 		merged, err := om.merge(nil, failOnConflict)
-		return merged, changeSet{oldValueHashes: om.anyBranch.oldValueHashes}, err
+		return merged, changeSet{oldValueHashes: om.weakEvidence.oldValueHashes}, err
 	}
 	base := b.members[:min(b.baseFields, len(b.members))]
 	merged, err := om.merge(base, failOnConflict)
 	c := diffMembers(base, merged.members)
-	om.forkDocument.addOldValues(c)
+	om.forkEvidence.addOldValues(c)
 	return merged, changeSet{
 		baseBodyHash: b.baseBodyHash, baseFields: len(base),
 		overwritten:    append(c.overwritten, b.overwritten...),
-		oldValueHashes: om.forkDocument.oldValueHashes, baseFieldHashes: om.forkDocument.baseFieldHashes,
+		oldValueHashes: om.forkEvidence.oldValueHashes, baseFieldHashes: om.forkEvidence.baseFieldHashes,
 	}, err
 }

@@ -32,7 +32,7 @@ type ExitError struct {
 	Name   string         // the program's name
 	Code   int            // exit code, or -1 if a signal killed it
 	Signal syscall.Signal // the signal that killed it, or 0
-	Last   string         // the last output on its stderr, at most 4 KiB
+	Last   string         // the end of its stderr, at most 4 KiB
 }
 
 // Stderr returns the end of the program's stderr, for inclusion in a dead letter.
@@ -43,7 +43,9 @@ func (e *ExitError) Error() string {
 	switch {
 	case e.Code < 0:
 		status = "killed by " + unix.SignalName(e.Signal)
-		if e.Signal == syscall.SIGKILL { // had weir sent it, as for a deadline, the caller would report that error instead
+		// weir also sends SIGKILL, for example at a deadline, but then reports that reason instead of this error. So the signal
+		// came from elsewhere, probably from the OOM killer.
+		if e.Signal == syscall.SIGKILL {
 			status += ", perhaps for want of memory"
 		}
 	case e.Code == exitNotFound:
@@ -71,6 +73,7 @@ func (p *program) classifyExit(ps *os.ProcessState, waitErr error, out *stdoutBu
 		}
 		return err
 	}
+	// weir had to close stdout before EOF, because a child of the program kept it open.
 	if out.readErr != nil {
 		return fmt.Errorf("%s: exited, but %v later something it started still held its standard output: send that one's "+
 			"elsewhere", p.name, p.gracePeriod)
@@ -90,8 +93,8 @@ func (p *program) outputLimitError() error {
 	return outputTooLargeError(fmt.Sprintf("%s: printed more than %d bytes for one record and was killed: raise record-max", p.name, p.maxOutput-1))
 }
 
-// outputTooLargeError reports that a program printed more than a record may hold. Bisection can help, because half of
-// the block may produce less.
+// outputTooLargeError reports that a program printed more than a record may hold. If the input was a block of lines, weir
+// can split it and run the program on each half, which may produce less.
 type outputTooLargeError string
 
 func (e outputTooLargeError) Error() string { return string(e) }
@@ -131,6 +134,6 @@ func (p *program) startError(err error) error {
 	return stream.Retry(0, fmt.Errorf("run %s: %w", p.name, err)) // out of memory or processes, which is temporary
 }
 
-// unusableOnNode marks err as meaning that the program does not work on this node. That stops the run, unless the
-// program works on another node.
+// unusableOnNode marks err as meaning that the program does not work on this node. A ConfigError normally stops the run.
+// MarkLocal says that the cause may be specific to this machine, so the run continues if the program works on another node.
 func unusableOnNode(err error) error { return &stream.ConfigError{Err: health.MarkLocal(err)} }

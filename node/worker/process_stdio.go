@@ -18,7 +18,7 @@ var newline = []byte{'\n'}
 type stdinWriter struct {
 	body        []byte
 	omitNewline bool         // the body is a file, and is written byte for byte
-	lease       *pipes.Lease // permission to enlarge the pipe's buffer; may be nil
+	lease       *pipes.Lease // a permit to enlarge the pipe's buffer, of which only a limited number exist; may be nil
 
 	written atomic.Int64 // bytes
 	pipe    atomic.Value // holds the io.Writer of the pipe, once there is one
@@ -30,10 +30,10 @@ const maxWriteBytes = 256 << 10
 
 // WriteTo is called by os/exec, and writes the body without an intermediate copy.
 func (in *stdinWriter) WriteTo(w io.Writer) (int64, error) {
-	large := len(in.body) > pipes.Size // pipes.Size is the capacity to which a pipe is usually enlarged.
+	large := len(in.body) > pipes.Size // pipes.Size, 1 MiB, is the capacity to which a pipe is usually enlarged.
 	if large {
-		// Enlarge the pipe only to normalBlockBytes, the largest block that most roles get. Once stdin is closed, the
-		// watchdog cannot see the program read what is still in the pipe, so that remainder must not take too long.
+		// A large body gets a smaller pipe, of normalBlockBytes (512 KiB). Once stdin is closed, the watchdog cannot see the
+		// program read what is still in the pipe. That remainder must be small, or a slow program would appear to hang.
 		in.lease.Grow(w, normalBlockBytes)
 	} else {
 		in.lease.Grow(w, pipes.Size)
@@ -72,7 +72,7 @@ func awaitPipeSpace(w io.Writer) int {
 		time.Sleep(fullPipeDelay)
 		free = normalBlockBytes - pipes.Unread(w)
 	}
-	return min(max(free/pipePageBytes-2, 1)*pipePageBytes, maxWriteBytes) // a partly read page is not free yet
+	return min(max(free/pipePageBytes-2, 1)*pipePageBytes, maxWriteBytes) // leaves two pages spare, because a partly used page is not free
 }
 
 // bytesConsumed returns how many bytes the program has read, as far as we can observe. Once the pipe is closed, it
@@ -81,7 +81,7 @@ func (in *stdinWriter) bytesConsumed() int64 {
 	return in.written.Load() - int64(pipes.Unread(in.pipe.Load()))
 }
 
-// Read exists only because exec.Cmd.Stdin must be an io.Reader.
+// Read exists only because exec.Cmd.Stdin must be an io.Reader. os/exec copies with io.Copy, which calls WriteTo instead.
 func (in *stdinWriter) Read([]byte) (int, error) { return 0, errors.ErrUnsupported }
 
 // stdinFunc and stdoutFunc are functions that can be used as exec.Cmd.Stdin and Stdout. os/exec calls each in its own
@@ -105,7 +105,7 @@ func (f stdoutFunc) Write([]byte) (int, error) { return 0, errors.ErrUnsupported
 
 // stdoutBuffer collects a program's standard output up to a limit. It is reused for one process after another.
 type stdoutBuffer struct {
-	lease      *pipes.Lease // permission to enlarge the buffers of the current process's pipes
+	lease      *pipes.Lease // a permit to enlarge the buffers of the current process's pipes
 	buf        []byte
 	limit      int    // maximum length of buf, in bytes
 	onOverflow func() // kills the program when it exceeds limit
@@ -121,11 +121,11 @@ func (o *stdoutBuffer) prepare(limit int, onOverflow func()) {
 	o.bytesRead.Store(0)
 }
 
-// resetForReuse clears the state of the last process, and reports whether the buffer is small enough to be reused. It
-// allows for the output of blocks of maxBlock bytes.
-func (o *stdoutBuffer) resetForReuse(maxBlock int) bool {
+// resetForReuse clears the state of the last process, and reports whether the buffer is small enough to be reused. A role
+// with large input blocks needs a large buffer every time, so the limit is at least twice maxBlockBytes.
+func (o *stdoutBuffer) resetForReuse(maxBlockBytes int) bool {
 	o.prepare(0, nil)
-	return cap(o.buf) <= max(maxRetainedBufferBytes, 2*maxBlock+1)
+	return cap(o.buf) <= max(maxRetainedBufferBytes, 2*maxBlockBytes+1)
 }
 
 // The initial size of an output buffer, which is the default capacity of a pipe, and the size of the largest buffer

@@ -12,16 +12,20 @@ import (
 
 // recordGroup collects records of a stream.Batch that are sent to a program or an endpoint together, which is cheaper
 // than a call for each. Every record in it is a single line, and also a single JSON document if the role takes
-// documents. The group is also the resultBatch that receives each record's outputs and error by index, and it maps those
-// back to the parent batch.
+// documents.
+//
+// The group also receives the results. Its methods To and Nack, which make up the interface resultBatch, take a record's
+// index within the group, and pass the record's outputs and error on to the parent batch.
 type recordGroup struct {
-	parent   *stream.Batch
-	document *Document // how the role treats JSON documents; nil if records are arbitrary text
-	role     string
+	parent    *stream.Batch
+	docConfig *Document // how the role treats JSON documents; nil if records are arbitrary text
+	role      string
 
-	records []stream.Record   // in the form in which the program receives them
-	results []groupResult     // parallel to records
-	docs    []*documentMerger // each merges the responses into its document; parallel to records, or empty if document is nil
+	records []stream.Record // in the form in which the program receives them
+	results []groupResult   // parallel to records
+	// docs has the parsed document of each record, into which the program's responses are merged if the role asks for
+	// that. It is parallel to records, or empty if docConfig is nil.
+	docs []*documentMerger
 }
 
 // groupResult receives the outputs and the error of one record in a group.
@@ -33,9 +37,9 @@ type groupResult struct {
 
 var recordGroupPool = sync.Pool{New: func() any { return new(recordGroup) }}
 
-func newRecordGroup(parent *stream.Batch, d *Document, role string) *recordGroup {
+func newRecordGroup(parent *stream.Batch, docConfig *Document, role string) *recordGroup {
 	g := recordGroupPool.Get().(*recordGroup)
-	g.parent, g.document, g.role = parent, d, role
+	g.parent, g.docConfig, g.role = parent, docConfig, role
 	return g
 }
 
@@ -45,37 +49,38 @@ func (g *recordGroup) returnToPool() {
 	recordGroupPool.Put(g)
 }
 
-// tryAdd adds record i of the parent batch to the group. It returns false if the record is a file, blank or multi-line,
-// or is not exactly one document that the role accepts.
+// tryAdd adds record i of the parent batch to the group. It returns false if the record is a file or multi-line, or is
+// not exactly one document that the role accepts. It also returns false for a blank record, such as one that was read
+// from a Kafka message without a value.
 func (g *recordGroup) tryAdd(i int) bool {
 	r := &g.parent.Records[i]
-	if r.IsFile() || jsonl.IsBlank(r.Body) || bytes.IndexByte(r.Body, '\n') >= 0 { // a Kafka message without a value is blank too
+	if r.IsFile() || jsonl.IsBlank(r.Body) || bytes.IndexByte(r.Body, '\n') >= 0 {
 		return false
 	}
 	input, em := *r, g.parent.To(i)
-	if g.document != nil {
-		docs, err := appendDocuments(g.docs, r, g.document, g.role)
+	if g.docConfig != nil {
+		docs, err := appendDocuments(g.docs, r, g.docConfig, g.role)
 		if err != nil || len(docs) != len(g.docs)+1 {
 			return false
 		}
 		doc := docs[len(g.docs)]
 		g.docs = docs
 		input.Body = jsonl.ToSingleLine(doc.text)
-		em = doc.emitterForResponses(g.document, g.role, input.Out, r.Body, em)
+		em = doc.emitterForResponses(g.docConfig, g.role, input.Out, r.Body, em) // input.Out is the record's body, key and headers
 	}
 	g.records = append(g.records, input)
 	g.results = append(g.results, groupResult{emitter: em, index: i})
 	return true
 }
 
-// flush passes the records to handle, nacks those that failed in the parent batch, and empties the group.
+// flush passes the records to handle, and then empties the group. Each record that failed is nacked in the parent batch.
 func (g *recordGroup) flush(ctx context.Context, handle func(context.Context, []stream.Record, resultBatch) error) {
 	if len(g.records) == 0 {
 		return
 	}
 	err := handle(ctx, g.records, g)
 	for i, res := range g.results {
-		if res.err = cmp.Or(res.err, err); res.err == nil && g.document != nil {
+		if res.err = cmp.Or(res.err, err); res.err == nil && g.docConfig != nil {
 			res.err = g.docs[i].finish(ctx) // emits the document unchanged if it got no response to merge
 		}
 		if res.err != nil {

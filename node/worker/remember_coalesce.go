@@ -8,14 +8,16 @@ import (
 	"weir/stream"
 )
 
-// targetTaskDuration is how long a task, a group of lines that is sent to one process together, should take. Longer
-// tasks lose more responses in a crash. With one line of 1 ms per task, the process would be idle for a third of the
-// time.
+// targetTaskDuration is how long a task, a group of lines that is sent to one process together, should take. Responses
+// are cached only when their task ends, so a longer task loses more of them in a crash. A shorter one leaves the process
+// idle between tasks: for a third of the time, if each task is one line that takes 1 ms.
 const targetTaskDuration = 20 * time.Millisecond
 
-// lineCoalescer keeps a fast long-running program busy when its role uses the response cache, which otherwise sends
-// each cache miss by itself. It works like a group commit. The semaphore callSlots limits the concurrent calls. A line
-// that acquires it becomes the leader of a task, and takes along the lines that are still waiting for the semaphore.
+// lineCoalescer keeps a fast long-running program busy when its role uses the response cache. Without it, each line that
+// misses the cache would be sent to the program by itself.
+//
+// Coalescing works like a group commit. Every call must acquire the semaphore cachingHandler.callSlots. A line that
+// acquires it becomes the leader of a task, and takes along the lines that are still waiting for the semaphore.
 type lineCoalescer struct {
 	pool         *processPool
 	waiting      chan waitingLine // unbuffered; whoever receives a line must report its outcome
@@ -28,16 +30,16 @@ type waitingLine struct {
 	succeeded chan bool // capacity 1
 }
 
-// canCoalesce reports whether r may share a task with other lines. A record with a key (KeySlot is not 0) must go to a
-// particular process, and one that has failed before is sent alone. c may be nil.
+// canCoalesce reports whether r may share a task with other lines. A record from a keyed edge, which has a nonzero
+// KeySlot, must go to a particular process. A file, or a record that has failed before, is sent alone. c may be nil.
 func (c *lineCoalescer) canCoalesce(r *stream.Record) bool {
 	return c != nil && r.KeySlot == 0 && r.Attempt == 1 && !r.IsFile()
 }
 
-// callWithWaiters sends the leader and some waiting lines to a process. alone reports that no line joined. If a shared
+// callWithWaiters sends the leader and some waiting lines to a process. ranAlone reports that no line joined. If a shared
 // task fails, the line at fault is unknown, so each must be retried alone.
-func (c *lineCoalescer) callWithWaiters(ctx context.Context, leader *lineRequest) (alone bool, err error) {
-	lines := lineRequestResults{leader}
+func (c *lineCoalescer) callWithWaiters(ctx context.Context, leader *lineRequest) (ranAlone bool, err error) {
+	lines := taskLines{leader}
 	for _, w := range c.takeWaiters() {
 		lines = append(lines, w.line)
 		defer func() { w.succeeded <- err == nil }()
@@ -71,17 +73,17 @@ func (c *lineCoalescer) takeWaiters() (waiters []waitingLine) {
 	return waiters
 }
 
-// lineRequestResults implements resultBatch by storing each response or error in its lineRequest.
-type lineRequestResults []*lineRequest
+// taskLines is the lines of one task. The process pool reports each line's outputs and error to it, by index.
+type taskLines []*lineRequest
 
 // To returns the emitter for the outputs of line i.
-func (ls lineRequestResults) To(i int) stream.Emitter { return ls[i] }
+func (ls taskLines) To(i int) stream.Emitter { return ls[i] }
 
-func (ls lineRequestResults) Nack(i int, err error) { ls[i].err = err }
+func (ls taskLines) Nack(i int, err error) { ls[i].err = err }
 
-// callCoalesced makes the call for a line that may share a task, as the leader or as a waiter. isFinal is false if the
-// line must be retried alone.
-func (h *cachingHandler) callCoalesced(ctx context.Context, l *lineRequest) (isFinal bool, err error) {
+// callCoalesced makes the call for a line that may share a task, as the leader or as a waiter. done is false if the
+// shared task failed, and the line must be retried alone.
+func (h *cachingHandler) callCoalesced(ctx context.Context, l *lineRequest) (done bool, err error) {
 	w := waitingLine{l, make(chan bool, 1)}
 	select {
 	case h.coalescer.waiting <- w:
@@ -95,6 +97,6 @@ func (h *cachingHandler) callCoalesced(ctx context.Context, l *lineRequest) (isF
 	if err := l.awaitCallAllowed(ctx); err != nil {
 		return true, err
 	}
-	alone, err := h.coalescer.callWithWaiters(ctx, l)
-	return alone || err == nil, err
+	ranAlone, err := h.coalescer.callWithWaiters(ctx, l)
+	return ranAlone || err == nil, err
 }

@@ -1,7 +1,8 @@
 package worker
 
-// This file defines the keys and the values of the response cache, which a role with remember uses to avoid repeating a
-// call for the same line. Both are persistent, and must stay compatible across releases. The code is pure.
+// This file defines the cache keys and the values of the response cache, which a role with the setting `remember` uses
+// to avoid repeating a call for the same line. Both are persistent, and must stay compatible across releases. The code
+// performs no I/O.
 
 import (
 	"bytes"
@@ -17,21 +18,23 @@ import (
 	"weir/stream"
 )
 
-// visibleFields specifies which parts of a record, besides its body, a program or an endpoint receives. Only those can
-// affect the response, so only those go into the cache key.
+// visibleFields specifies whether a program or an endpoint receives a record's headers and the record's own key, besides
+// its body. Only what it receives can affect the response, so only that goes into the cache key.
 type visibleFields struct{ headers, key bool }
 
 // cacheKey hashes everything in a record that may affect its response. Input is untrusted, so the hash must be
 // collision-resistant.
 func (v visibleFields) cacheKey(r *stream.Record) responsecache.Key {
-	text := v.appendContent(make([]byte, 0, len(r.Body)+16), &r.Out)
+	content := v.appendContent(make([]byte, 0, len(r.Body)+16), &r.Out)
 	for i := range r.Parts { // the inputs of a merge role, each with the role that produced it
-		text = v.appendContent(varint.AppendBytes(text, r.Parts[i].From), &r.Parts[i].Out)
+		content = v.appendContent(varint.AppendBytes(content, r.Parts[i].From), &r.Parts[i].Out)
 	}
-	sum := sha256.Sum256(text)
+	sum := sha256.Sum256(content)
 	return responsecache.Key(sum[:])
 }
 
+// appendContent appends what the program or endpoint sees of a record. A stream.Out holds a record's body, key and
+// headers, for inputs as well as outputs.
 func (v visibleFields) appendContent(b []byte, o *stream.Out) []byte {
 	b = varint.AppendBytes(b, o.Body)
 	if v.key {
@@ -39,7 +42,8 @@ func (v visibleFields) appendContent(b []byte, o *stream.Out) []byte {
 	}
 	header := maps.Clone(o.Header)
 	maps.DeleteFunc(header, func(name, _ string) bool {
-		return name != stream.HeaderRecord && (!v.headers || isDeliveryHeader(name)) // HeaderRecord, which says whether the record is a file, always counts
+		// The header stream.HeaderRecord says whether the record is a file or text, and is always included.
+		return name != stream.HeaderRecord && (!v.headers || isDeliveryHeader(name))
 	})
 	return appendHeader(b, header)
 }
@@ -58,9 +62,11 @@ func appendHeader(b []byte, header map[string]string) []byte {
 	return b
 }
 
-// A cached response is a sequence of outputs. Each consists of these flags, its body, and the fields that the flags
-// announce. An output's key and headers are stored only where they differ from those of the input record. The response
-// may be reused for another record with the same line, whose outputs must then inherit that record's key and headers.
+// A cached response is a sequence of outputs. Each is encoded as a byte of these flags, its body, and the fields that
+// the flags announce.
+//
+// An output's record key and headers are stored only where they differ from those of the input record. That way, when
+// the response is reused for another record with the same line, the outputs inherit that record's key and headers.
 const (
 	hasPort    = 1 << iota // followed by the port
 	hasKey                 // followed by the key

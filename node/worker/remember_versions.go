@@ -15,14 +15,14 @@ import (
 )
 
 const (
-	// fileCheckInterval is how long a role may still get old cached responses after an edit of its files. It applies in
-	// `mode: each`, which starts one process per record.
+	// fileCheckInterval is how long a role with `remember` may still get old responses from the response cache after an edit
+	// of its files. It applies in `mode: each`, which starts one process per record.
 	fileCheckInterval = 100 * time.Millisecond
 	// cacheLivenessPeriod is how long a reply from the cache counts as proof that it is reachable. A role with 1,000
 	// calls per second gets replies more often than that, and never needs a test lookup.
 	cacheLivenessPeriod = 10 * time.Millisecond
-	// maxUnusedVersions is how many times in a row a role's files may change without a response being stored in between. No
-	// person edits that often, so the program itself must be writing them.
+	// maxUnusedVersions is how many times in a row a role's files may change before a single response has been cached for
+	// them. No person edits that often, so the program itself must be writing them.
 	maxUnusedVersions = 8
 )
 
@@ -30,9 +30,10 @@ var errNoCache = errors.New("it has remember, which needs a node with --data-dir
 
 // roleVersion is the state of a role's files, such as its script, between two edits.
 type roleVersion struct {
-	responsecache.Decider                           // the fingerprint of the files: their digest, and a check for changes
-	cache                 responsecache.Memory      // the cached responses that these files produced
-	lastReplyAt           atomic.Pointer[time.Time] // when the cache last replied
+	// Decider is the fingerprint of the files. Its Digest is their hash, and its Changed returns a file that was edited since.
+	responsecache.Decider
+	cache       responsecache.Memory      // the cached responses that these files produced
+	lastReplyAt atomic.Pointer[time.Time] // when the cache last replied
 }
 
 // recordReply records that the cache has just replied.
@@ -47,8 +48,8 @@ func (v *roleVersion) awaitCache(ctx context.Context) error {
 	}
 	var randomKey responsecache.Key
 	_, _ = rand.Read(randomKey[:]) // never fails
-	// Test the cache with a lookup (Recall). A miss locks its key until Release, so use a random key that no other call has
-	// locked.
+	// Test the cache by looking up a key with Recall. A miss locks the key until Release, so that no other node makes the
+	// same call. Use a random key, so as not to wait for such a lock.
 	if _, _, err := v.cache.Recall(ctx, randomKey); err != nil {
 		return err
 	}
@@ -60,28 +61,28 @@ func (v *roleVersion) awaitCache(ctx context.Context) error {
 // versionTracker follows the edits of a role's files, so that a response is never cached under the fingerprint of files
 // that did not produce it.
 //
-// A process reads its files when it starts. In mode each, an edit therefore takes effect with the next call. For a
+// A process reads its files when it starts. In `mode: each`, an edit therefore takes effect with the next call. For a
 // long-running program, it takes effect once a new process has responded, and all older processes are then replaced.
 // The methods are safe for concurrent use.
 type versionTracker struct {
-	cfg  Remember
+	cfg  Remember // the role's settings for the response cache
 	log  *slog.Logger
 	pool *processPool // nil if every call reads the files again
 
-	mu             sync.Mutex // protects the fields below; held while files are read, since calls must wait for that
-	open           responsecache.Opener
-	newestVersion  *roleVersion // nil until the first line
-	checkedAt      time.Time    // when the last check of the files started
-	processesSeen  uint64       // how many of the pool's processes had responded at that check
-	unusedVersions int          // consecutive versions under which nothing was stored
-	changedFile    string       // the file whose change started the newest version
+	mu               sync.Mutex // protects the fields below; held while files are read, since calls must wait for that
+	openCache        responsecache.Opener
+	newestVersion    *roleVersion // nil until the first line
+	checkedAt        time.Time    // when the last check of the files started
+	respondedAtCheck uint64       // how many of the pool's processes had responded at that check
+	unusedVersions   int          // consecutive versions under which nothing was stored
+	changedFile      string       // the file whose change started the newest version
 }
 
 // reset prepares the tracker for a start of the role, with the function that opens its cache.
-func (t *versionTracker) reset(open responsecache.Opener) {
+func (t *versionTracker) reset(openCache responsecache.Opener) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.open = open
+	t.openCache = openCache
 	t.newestVersion = nil
 	t.unusedVersions = 0
 }
@@ -91,7 +92,7 @@ func (t *versionTracker) current() (*roleVersion, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {
-	case t.open == nil:
+	case t.openCache == nil:
 		return nil, &stream.ConfigError{Err: errNoCache}
 	case t.unusedVersions >= maxUnusedVersions:
 		return nil, &stream.ConfigError{Err: fmt.Errorf("its file %s changes with each call, so no answer can be remembered: "+
@@ -117,7 +118,7 @@ func (t *versionTracker) isStillCurrent(v *roleVersion) bool {
 	}
 	t.checkFilesLocked(endedAt)
 	if v == t.newestVersion {
-		t.unusedVersions = 0
+		t.unusedVersions = 0 // the call's response will be cached under v
 	}
 	return v == t.newestVersion
 }
@@ -127,10 +128,10 @@ func (t *versionTracker) isStillCurrent(v *roleVersion) bool {
 func (t *versionTracker) checkFilesLocked(asOf time.Time) {
 	if t.pool != nil {
 		processes := t.pool.respondedProcesses.Load()
-		if processes == t.processesSeen {
+		if processes == t.respondedAtCheck {
 			return
 		}
-		t.processesSeen = processes
+		t.respondedAtCheck = processes
 	} else if t.checkedAt.After(asOf) {
 		return
 	}
@@ -147,7 +148,7 @@ func (t *versionTracker) checkFilesLocked(asOf time.Time) {
 func (t *versionTracker) newVersionLocked() {
 	t.checkedAt = time.Now()
 	fingerprint := t.cfg.Decide() // Decide computes the fingerprint of the files.
-	t.newestVersion = &roleVersion{Decider: fingerprint, cache: t.open(fingerprint.Digest, t.cfg.MaxAge)}
+	t.newestVersion = &roleVersion{Decider: fingerprint, cache: t.openCache(fingerprint.Digest, t.cfg.MaxAge)}
 	if t.pool != nil {
 		t.pool.filesVersion.Add(1)
 	}

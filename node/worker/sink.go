@@ -11,13 +11,14 @@ import (
 
 // NewSink resolves the program's executable and returns a sink that runs it once for each batch of records. The bodies,
 // each followed by a newline, are its standard input. A record that is a file is passed alone, byte for byte. The
-// program's stdout is logged like its stderr. The fields Line, Frame, Procs, OK and Attempts of cfg are ignored.
+// program's stdout is logged like its stderr. A sink ignores the fields of cfg that select a long-running program (Line,
+// Frame), the number of processes (Procs), further successful exit codes (OK), and the number of attempts (Attempts).
 //
-// Exit code 0 acks the batch. Whether the data is durable by then is up to the program. A failed batch is delivered
-// again, in parts or together with other records, so the program may see a record twice. The other exit codes mean:
+// Exit code 0 acks the batch. Whether the data is durable by then is up to the program. The records of a failed batch are
+// delivered again, possibly grouped differently, so the program may see a record twice. The other exit codes mean:
 //
 //   - 75: the sink waits and retries.
-//   - 65: some record of the batch is bad.
+//   - 65: some record of the batch is bad. The batch is split to find it, and it becomes a dead letter.
 //   - 126 and 127: the run stops.
 //   - Any other: a failed attempt for every record, after which each is retried alone. The same happens if the program
 //     neither reads nor prints a byte for cfg.Deadline.
@@ -37,8 +38,10 @@ type programSink struct {
 	*program
 	stdoutLog *rateLimitedLog
 
-	buf                    []byte
-	stdoutTail, stderrTail stderrTail // log the program's output, and retain its last lines for error messages
+	buf []byte
+	// These log what the program prints, and retain its last lines for error messages. Stdout is treated like stderr, so
+	// both have the same type.
+	stdoutTail, stderrTail stderrTail
 }
 
 // Load returns no stored dedup set, because a program cannot be queried for the records that it has already written.
@@ -63,8 +66,8 @@ func (s *programSink) Write(ctx context.Context, records []stream.Record, _ stre
 	return nil
 }
 
-// writeGroup runs the program for one file or for several text records. Text records may have different headers, so the
-// program receives none for them.
+// writeGroup runs the program for one file or for several text records. The headers of a file are passed in environment
+// variables. Those of text records are not, because they may differ from record to record.
 func (s *programSink) writeGroup(ctx context.Context, records []stream.Record) error {
 	if records[0].IsFile() {
 		return s.runProcess(ctx, &records[0], &stdinWriter{body: records[0].Body, omitNewline: true}, belongsToJob(records[0]))
@@ -83,25 +86,26 @@ func (s *programSink) writeGroup(ctx context.Context, records []stream.Record) e
 	return err
 }
 
-// runProcess runs one process with the input in. r supplies the headers and the attempt number for its environment.
+// runProcess runs one process that reads stdin. r supplies the headers and the attempt number for its environment.
 // forJob means that some of the input belongs to a submitted job.
-func (s *programSink) runProcess(ctx context.Context, r *stream.Record, in *stdinWriter, forJob bool) error {
+func (s *programSink) runProcess(ctx context.Context, r *stream.Record, stdin *stdinWriter, forJob bool) error {
 	ctx, kill := context.WithCancelCause(ctx)
 	defer kill(nil)
+	// A sink has no port to forward printed lines to, so the callbacks for them do nothing.
 	s.stdoutTail.prepare(s.stdoutLog, func([]byte) {})
 	s.stderrTail.prepare(s.stderrLog, func([]byte) {})
 	cmd := s.newProcess(ctx)
 	cmd.Env = append(appendHeaderEnv(s.env, r.Header), "WEIR_ATTEMPT="+strconv.Itoa(r.Attempt))
 	cmd.killDescendants = forJob // nothing that a job started may outlive its run
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = in, &s.stdoutTail, &s.stderrTail
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = stdin, &s.stdoutTail, &s.stderrTail
 	if err := s.start(cmd); err != nil {
 		return err
 	}
-	stop := cmd.startWatchdog(s.deadline, func() int64 {
-		return in.bytesConsumed() + s.stdoutTail.bytesRead.Load() + s.stderrTail.bytesRead.Load()
+	stopWatchdog := cmd.startWatchdog(s.deadline, func() int64 {
+		return stdin.bytesConsumed() + s.stdoutTail.bytesRead.Load() + s.stderrTail.bytesRead.Load()
 	}, kill)
 	err := s.wait(ctx, cmd)
-	stop()
+	stopWatchdog()
 	s.stdoutTail.flush()
 	s.stderrTail.flush()
 	switch code := cmd.ProcessState.ExitCode(); {

@@ -11,13 +11,15 @@ import (
 	"weir/stream"
 )
 
-// withTombstoneBypass wraps handle so that tombstones are emitted unchanged, if enabled is set. The input of a merge
-// has one part from each branch. If the forked record was a tombstone, so are its parts, and the merge emits just one.
+// withTombstoneBypass wraps handle so that it never sees tombstones, which are emitted unchanged instead. enabled is the
+// role's setting for that. If it is false, handle is returned as it is.
 func withTombstoneBypass(enabled bool, handle recordFunc) recordFunc {
 	if !enabled {
 		return handle
 	}
 	return func(ctx context.Context, r stream.Record, em stream.Emitter) error {
+		// Out is the record's content: its key, headers and body. In a merge, the content is in Parts instead, one for each branch.
+		// If a part is a tombstone, so was the record that was forked, and the merge emits a single tombstone for it.
 		out := r.Out
 		for _, part := range r.Parts {
 			if brokermsg.IsTombstone(part.Body, part.Header) {
@@ -31,8 +33,9 @@ func withTombstoneBypass(enabled bool, handle recordFunc) recordFunc {
 	}
 }
 
-// handleWithTombstones emits the tombstones of a batch directly, and sends the other records to the program. It does so
-// only if h.tombstones enables the bypass. b receives the results, and b.To(i) is the emitter for records[i].
+// handleWithTombstones is the equivalent of withTombstoneBypass for a batch. If h.tombstones is set, it emits the
+// tombstones directly, and sends only the other records to the program. The outputs of records[i] go to the emitter
+// b.To(i).
 func (h *lineHandler) handleWithTombstones(ctx context.Context, records []stream.Record, b resultBatch) error {
 	if !h.tombstones || !slices.ContainsFunc(records, func(r stream.Record) bool { return brokermsg.IsTombstone(r.Body, r.Header) }) {
 		return h.handle(ctx, records, b)

@@ -10,10 +10,13 @@ import (
 )
 
 // A "break" is a fault of the simulator that makes a node fail every record. weir should blame such failures on the
-// node, not on the records. Sometimes it cannot, and may then turn a good record into a dead letter.
+// node, not on the records. In two cases it cannot, and may then turn a good record into a dead letter:
 //
-// brokenNodeTracker tracks the broken nodes, and whether their senders could send elsewhere. The checker of delivery
-// attempts uses it to recognize those cases, and does not report them as violations.
+//   - An upstream node has no link to a healthy node, on which it could retry the record.
+//   - The edge is keyed, and the broken node has failed too few different keys so far.
+//
+// brokenNodeTracker follows the broken nodes and the open links in order to recognize these cases. The checker that
+// verifies why records became dead letters consults it, and does not report them as violations.
 type brokenNodeTracker struct {
 	history      *History
 	activeBreaks map[topology.NodeID]int // by node: the number of active "break" faults
@@ -22,7 +25,8 @@ type brokenNodeTracker struct {
 	// has closed a link.
 	senderLinks   map[LifeID]topology.Link
 	receiverLinks map[LifeID]topology.Link
-	// unavoidableFailures holds the EventFailed events on nodes to which some sender had no healthy alternative.
+	// unavoidableFailures holds the EventFailed events of the first case: when the node failed the record, one of the nodes
+	// that send to it had no healthy node to use instead.
 	unavoidableFailures map[*Event]bool
 	// failedRecords lists, by node, the numbers of the distinct records that it has failed since it last broke, in
 	// order.
@@ -73,11 +77,13 @@ func (b *brokenNodeTracker) observe(e *Event) {
 	}
 }
 
-// tooFewKeysToDetect reports whether a dead letter is acceptable because weir could not yet tell that its node was
-// broken. On a keyed edge, weir blames a node only once it has failed three different keys (health.MinFailedKeys),
-// since fewer are indistinguishable from bad records. A dead letter is therefore acceptable if its record is one of the
-// first two that the node failed, and the node's failures since it broke cover fewer than three keys. numKeys is the
-// number of keys in the workload, or 0 if records have none.
+// tooFewKeysToDetect reports whether a dead letter is acceptable because weir could not yet tell that the node which
+// created it was broken. On a keyed edge, weir blames a node only once it has failed three different keys
+// (health.MinFailedKeys), since fewer are indistinguishable from bad records.
+//
+// The dead letter is accepted if the node's failures since it broke cover fewer than three keys, and if its record is one
+// of the first two that the node failed. numKeys is the number of keys among which the simulated taps divide their
+// records, or 0 if records have none.
 func (b *brokenNodeTracker) tooFewKeysToDetect(deadLetter *Event, numKeys uint64) bool {
 	failed := b.failedRecords[deadLetter.Node]
 	if numKeys == 0 || !slices.Contains(failed[:min(len(failed), health.MinFailedKeys-1)], deadLetter.Record) {

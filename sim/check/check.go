@@ -20,16 +20,16 @@ import (
 // Expect describes the pipeline and the limits against which a run is checked. A zero field disables the checks that
 // depend on it.
 type Expect struct {
-	// Outcomes holds, by tap, the tree of all paths through the graph, which says where each record must end up. Each
-	// output that a sink must write is a leaf of that tree, and has an ID (Outcome.Leaf).
+	// Outcomes says where the records of each tap must end up. An entry is the tree of all paths from that tap through the
+	// graph. Its leaves are the outputs that sinks must write, and each has an ID (Outcome.Leaf).
 	Outcomes map[string]Outcome
 	// Fate returns what the workload plans for a record at a role, such as to fail or hang. path lists the roles that
 	// the record has passed.
 	Fate func(role string, record uint64, path string) Fate
 	// Capacity is, by role, the number of records that one node processes concurrently.
 	Capacity map[string]int
-	// Tagged applies to roles that require a node tag. It holds, by role, how many of the role's first nodes have the tag,
-	// and may therefore serve it. 0 means that all nodes may serve it.
+	// Tagged applies to roles that may run only on nodes with a certain tag. A role's nodes are numbered from 1, and an
+	// entry of n means that nodes 1 to n have the tag. 0 means that the role requires no tag.
 	Tagged map[string]int
 	// Live marks the non-replayable taps, which cannot read a record a second time.
 	Live map[string]bool
@@ -37,16 +37,18 @@ type Expect struct {
 	Whole map[string]bool
 	// Merges marks the roles that are merges.
 	Merges map[string]bool
-	// Keys is the number of distinct record keys, if the records of a key must keep their order.
+	// Keys is the number of distinct record keys. If it is not 0, records with the same key must arrive in order.
 	Keys uint64
-	// Ordered has an entry for each role that restores the tap's order. The entry maps the ID of each output that the
-	// role writes for a source record (Outcome.Leaf) to the rank of that output in the required order.
+	// Ordered has an entry for each role that restores the tap's order. One source record can result in several outputs
+	// there. The entry maps the ID of each (Outcome.Leaf) to its position in the required order.
 	Ordered map[string]map[uint64]int
-	// Late marks the roles downstream of a lossy edge, where records may arrive late.
+	// Late marks the roles downstream of a lossy edge. Records may arrive late there, so the size of their dedup sets is
+	// not checked.
 	Late map[string]bool
 	// Lossy lists the lossy edges that lead directly from a tap to a sink.
 	Lossy []topology.Edge
-	// Once forbids duplicates: a sink's file may hold a record only once for each generation that read it.
+	// Once forbids duplicates in a sink's file. A record that was read in several generations has a different ID in each,
+	// and may therefore appear once per generation.
 	Once bool
 	// Ledgers is set if taps keep a read history, so that a run must not read what an earlier run has read.
 	Ledgers bool
@@ -56,7 +58,8 @@ type Expect struct {
 	Attempts uint64
 	// Memory is the maximum number of bytes of records in a node's memory.
 	Memory uint64
-	// Settle is a timeout: all records must be acked within this time after the last fault and the last read.
+	// Settle is a timeout. It starts when the faults have ended and the taps have read their last record, and all records
+	// must be acked before it expires.
 	Settle time.Duration
 	// Flows lists throughput requirements, each of which demands a minimum for one period of the run.
 	Flows []Flow
@@ -71,7 +74,7 @@ type Expect struct {
 // path that leads to such a dead letter.
 func (x *Expect) plannedFate(e *Event) (Fate, bool) {
 	for _, o := range x.Outcomes {
-		// e.Leaf identifies the path by which the record came, and e.Text is the role at its end.
+		// In a dead-letter event, e.Leaf identifies the path by which the record came, and e.Text is the role at its end.
 		if found := o.Find(e.Leaf); found != nil && x.Fate != nil {
 			return x.Fate(e.Text, e.Record, found.Path), true
 		}
@@ -84,7 +87,7 @@ type Violation struct {
 	Rule string // the code of the property, as in Property.Rule
 	At   time.Duration
 	Text string  // what happened, in a sentence
-	Part []Event // the events that serve as evidence
+	Part []Event // the evidence: the part of the history that led up to the violation
 
 	filter eventFilter
 }
@@ -101,8 +104,8 @@ type eventFilter struct {
 }
 
 const (
-	// maxViolationsPerRule is the number of violations of one property that are kept. One is enough to find the cause.
-	maxViolationsPerRule = 10
+	// maxViolationsPerProperty is the number of violations of one property that are kept. One is enough to find the cause.
+	maxViolationsPerProperty = 10
 	// maxEvidenceEvents is the number of events shown with a violation: about one screen.
 	maxEvidenceEvents = 40
 )
@@ -147,7 +150,7 @@ func VerifyNodes(h *History, x Expect, finished bool) ([]Violation, []Property) 
 	return found, slices.DeleteFunc(all, func(p Property) bool { return p.Checks == 0 && p.Violations == 0 })
 }
 
-// WithPath returns a copy of v whose evidence (Part) consists of the events of the given record.
+// WithPath returns a copy of v whose evidence (Part) traces the path of the given record through the pipeline.
 func (h *History) WithPath(v Violation, record uint64) Violation {
 	v.filter = recordFilter(record)
 	v.Part = h.evidence(&v)
@@ -159,11 +162,13 @@ func (h *History) WithPath(v Violation, record uint64) Violation {
 func (r *checkedRun) verify(checkers ...checker) ([]Violation, []Property) {
 	h := r.history
 	var endAt time.Duration
-	for e := range h.runEvents {
+	for e := range h.runEvents { // all events up to the end of the run, and then the dead letters that were left
 		for _, c := range checkers {
 			c.observe(e)
 		}
-		if e.Kind != EventKept { // EventKept comes from scans of the dead-letter stores, which continue after the run
+		// The run ends with its last event, not counting the reports of stored dead letters (EventKept). Those come from scans
+		// that continue after the run.
+		if e.Kind != EventKept {
 			endAt = e.At
 		}
 	}
@@ -185,18 +190,18 @@ type checkedRun struct {
 	expect          Expect
 	violations      []Violation
 	violationCounts map[string]int    // by property code, including violations that were not kept
-	checkCounts     map[string]uint64 // by property code, in the unit of that property
+	checkCounts     map[string]uint64 // how often each property was checked, by its code
 }
 
 func newCheckedRun(h *History, x Expect) *checkedRun {
 	return &checkedRun{history: h, expect: x, violationCounts: make(map[string]int), checkCounts: make(map[string]uint64)}
 }
 
-// report records a violation of the property with the code rule. Beyond maxViolationsPerRule it only counts it.
-func (r *checkedRun) report(rule string, at time.Duration, filter eventFilter, format string, args ...any) {
-	r.violationCounts[rule]++
-	if r.violationCounts[rule] <= maxViolationsPerRule {
-		r.violations = append(r.violations, Violation{Rule: rule, At: at, Text: fmt.Sprintf(format, args...), filter: filter})
+// report records a violation of the property with the given code. Beyond maxViolationsPerProperty it only counts it.
+func (r *checkedRun) report(code string, at time.Duration, filter eventFilter, format string, args ...any) {
+	r.violationCounts[code]++
+	if r.violationCounts[code] <= maxViolationsPerProperty {
+		r.violations = append(r.violations, Violation{Rule: code, At: at, Text: fmt.Sprintf(format, args...), filter: filter})
 	}
 }
 
@@ -213,23 +218,26 @@ func (h *History) evidence(v *Violation) (events []Event) {
 	return events[max(0, len(events)-maxEvidenceEvents):]
 }
 
-// matches reports whether the filter selects e, regardless of its time. It depends on the order of the EventKind
-// constants. Operator actions are always selected. Faults are selected if the filter has a start time or names their
-// node.
+// matches reports whether the filter selects e, regardless of its time. The EventKind constants are declared in groups,
+// and matches recognizes a group by its range.
+//
+// Actions of the cluster's simulated administrator are always selected. A fault is selected if the filter names its
+// node. If the filter has a start time, all faults are selected, because any fault since then may be the cause.
 func (f *eventFilter) matches(e *Event) bool {
 	switch {
-	// These kinds concern a record, but their constants lie outside the range from EventRead to EventStored. They report a
-	// replayed or stored dead letter, a failure on a broken node, a record recovered from an interrupted write, and the last
-	// attempt of a record that cannot succeed.
+	// These kinds concern a record, but are declared outside the group of record events.
 	case e.Kind == EventReplayed, e.Kind == EventKept, e.Kind == EventFailed, e.Kind == EventSalvaged, e.Kind == EventGivenUp:
 		return f.record != nil && e.Record == *f.record
-	case e.Kind == EventWithdrawn: // likewise for a link: the sender has removed records from it
+	// This kind, for a sender that removes unacked records from a link, is likewise declared outside the link events.
+	case e.Kind == EventWithdrawn:
 		return slices.Contains(f.links, e.Life) // Life is the incarnation of the link that an event concerns
-	case e.Kind > EventOver: // an operator action, such as a replay; these are declared after the end-of-run event
+	// The administrator's actions, such as a replay, follow EventOver, which marks the end of the run.
+	case e.Kind > EventOver:
 		return true
-	case e.Kind >= EventStarted: // a fault, a node's start or stop, a pause, or the end of the run
+	// The group from EventStarted to EventOver has the faults, the starts and stops of nodes, pauses, and the end of the run.
+	case e.Kind >= EventStarted:
 		return f.since > 0 || slices.Contains(f.nodes, e.Node)
-	case f.record != nil && e.Record == *f.record && e.Kind >= EventRead && e.Kind <= EventStored: // the range of record events
+	case f.record != nil && e.Record == *f.record && e.Kind >= EventRead && e.Kind <= EventStored: // the group of record events
 		return true
 	case e.Life != 0 && slices.Contains(f.links, e.Life):
 		return f.kinds == nil || slices.Contains(f.kinds, e.Kind)

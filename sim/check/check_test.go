@@ -288,8 +288,8 @@ func TestViolationsAreBounded(t *testing.T) {
 		s.add(read(n), acked(n))
 	}
 	vs := Check(&s.h, expected())
-	if len(vs) != maxViolationsPerRule {
-		t.Errorf("%d violations are kept, want %d", len(vs), maxViolationsPerRule)
+	if len(vs) != maxViolationsPerProperty {
+		t.Errorf("%d violations are kept, want %d", len(vs), maxViolationsPerProperty)
 	}
 	for _, v := range vs {
 		if len(v.Part) == 0 || len(v.Part) > maxEvidenceEvents {

@@ -14,21 +14,23 @@ import (
 //   - No record exceeds the attempt limit, and a record becomes a dead letter only with cause.
 //   - A record that crashes its node takes down only a few nodes before quarantine stops it.
 //
-// The workload plans in advance how each record behaves at each role, which is called its Fate. Injected faults can
-// use up the attempts of a good record too, so the checker also works out how many attempts they can account for.
+// The workload, which is the simulator's taps, handlers and sinks, plans in advance how often each record fails at each
+// role. That plan is called the record's Fate. A good record is one that is planned to succeed in the end. Injected
+// faults can use up its attempts too, so the checker also works out how many attempts the faults can account for.
 //
 // In the events about a record, Text is the role, N is the attempt, and Leaf identifies the record's path through the
-// graph. Record is the record's number, whose bits above RecordBits are the index of its partition.
+// graph. The field Record identifies the record, and Record>>RecordBits is the index of its partition.
 type attemptChecker struct {
 	run *checkedRun
 	// crashCounts counts, by record, the nodes that it has crashed since the last fault or since its partition was
 	// last opened.
 	crashCounts map[uint64]uint64
 	openedAt    map[uint64]time.Duration // by partition index: when it was last opened
-	crashedNode topology.NodeID          // the node that a record has just crashed
+	crashedNode topology.NodeID          // the node that a record has just crashed, whose EventKilled is still to come
 	replayed    map[uint64]bool          // records that a dead-letter replay has delivered
-	// busyFaults counts the active "busy" faults, which make nodes ask for records to be retried later. Such a reply
-	// shows that the record did not crash the node and ends its quarantine, so crashes are not counted meanwhile.
+	// busyFaults counts the active "busy" faults, which make nodes ask for records to be retried later. Any reply from a
+	// handler ends a record's quarantine, so a record that crashes nodes can then start over and exceed the usual bound.
+	// Crashes are therefore not counted while such a fault is active.
 	busyFaults  int
 	brokenNodes *brokenNodeTracker // tracks the broken nodes: those that a fault makes fail every record
 }
@@ -54,9 +56,9 @@ func (c *attemptChecker) observe(e *Event) {
 	case EventReplayed:
 		c.replayed[e.Record] = true
 	case EventCrashed:
-		// The first crash makes a record a suspect. At the second crash the node may have held other records too. Each
-		// later crash counts as an attempt of this record, which gives the bound of limit+2. A crash caused by a copy
-		// from an earlier opening of the partition is not counted.
+		// A record may crash limit+2 nodes, because its first two crashes need not count as attempts. The first only makes
+		// it a suspect, and at the second the node may have held other suspects too. Crash counts start over when a partition
+		// is opened, so a copy of the record that the node received before that is ignored.
 		if c.crashedNode = e.Node; c.busyFaults > 0 || c.receivedAt(e) < c.openedAt[e.Record>>RecordBits] {
 			return
 		}
@@ -71,6 +73,7 @@ func (c *attemptChecker) observe(e *Event) {
 		if strings.HasPrefix(e.Text, "busy ") {
 			c.busyFaults += map[EventKind]int{EventFaultBegin: 1, EventFaultEnd: -1}[e.Kind]
 		}
+		// Start counting afresh, unless the event only reports the crash that has just been counted.
 		if e.Kind != EventKilled || e.Node != c.crashedNode {
 			clear(c.crashCounts)
 		}
@@ -117,8 +120,10 @@ func (c *attemptChecker) checkDeadLetter(e *Event) {
 	case !ok:
 		return // the graph has no such path, which recordChecker reports
 	case fate.AtOnce: // the handler declared the record poison on its first failure, so one attempt is enough
-	case c.run.expect.Whole[e.Text] && c.replayed[e.Record]: // a replay may reach a whole-input role after its input has ended
-	// On a keyed edge, weir recognizes a broken node only after it has failed several keys, and blames the records until then.
+	// A replayed record may reach a whole-input role after the role's input has ended, when it can no longer be processed.
+	case c.run.expect.Whole[e.Text] && c.replayed[e.Record]:
+	// Two excuses apply on a keyed edge. The record may have taken the place of an earlier dead letter. Or its node is
+	// broken, but weir blames the records until the node has failed several keys. Keys is the number of distinct keys.
 	case c.inheritsDeadLetter(e), c.brokenNodes.tooFewKeysToDetect(e, c.run.expect.Keys):
 	// The record was not planned to fail every attempt (Hopeless), and faults do not explain all its attempts.
 	case !fate.Hopeless() && c.justifiedAttempts(e, fate) < c.run.expect.Attempts:
@@ -130,11 +135,16 @@ func (c *attemptChecker) checkDeadLetter(e *Event) {
 	}
 }
 
-// inheritsDeadLetter reports whether a keyed record became a dead letter in place of the other output of the same input.
-// A role that emits two outputs for one input may swap them on a retry. Once a node has dead-lettered the record at some
-// position in a key's sequence, that position stays dead-lettered, whichever body arrives there later.
+// inheritsDeadLetter reports whether a record on a keyed edge became a dead letter only because it took the place of an
+// earlier one. That happens as follows:
+//
+//  1. An upstream role emits two outputs for one input, and a node turns one of them into a dead letter.
+//  2. The upstream role retries the input, and emits the two outputs in the opposite order.
+//  3. The node recognizes its dead letter by the position among the records of the key, and not by the body. The other
+//     output has that position this time, so it becomes a dead letter too.
 func (c *attemptChecker) inheritsDeadLetter(deadLetter *Event) bool {
 	swappable := false
+	// Outcomes holds, for each tap, the tree of paths that its records take through the graph.
 	for _, o := range c.run.expect.Outcomes {
 		swappable = swappable || o.maySwap(deadLetter.Record, deadLetter.Leaf)
 	}

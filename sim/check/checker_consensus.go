@@ -7,16 +7,17 @@ import (
 	"weir/topology"
 )
 
-// consensusChecker checks what all nodes of a simulated cluster must agree on. The codes in brackets are the names under
-// which the properties are counted and reported:
+// consensusChecker checks what all nodes of a simulated cluster must agree on. Each property has a code, under which its
+// checks are counted and its violations reported:
 //
 //   - A Raft term has one leader, and a log index has one state (property I11).
 //   - Both ends of a link compute the same layout for an epoch (property I12).
-//   - All nodes follow the same log, which means that they report the same LogID (property I14).
+//   - All nodes report the same LogID, which shows that they belong to one cluster (property I14).
 //   - An ephemeral node is never a voter (property I26).
 //
-// A recovery from the loss of the quorum starts a new log, but keeps the LogID. Terms and epochs are unique only within
-// one log, so the checker also tells logs apart by a log number, which grows with each recovery.
+// A recovery from the loss of the quorum starts a new Raft log for the same cluster, so the LogID stays the same. Terms
+// and epochs are unique only within one log. The checker therefore tells the logs apart by a log number, which grows with
+// each recovery.
 type consensusChecker struct {
 	run        *checkedRun
 	leaders    map[termOrEpochKey]topology.NodeID // by term
@@ -29,18 +30,18 @@ type consensusChecker struct {
 	pending []*Event
 }
 
-// termOrEpochKey is a term or an epoch n, qualified by its log number. After a recovery, the old voters may continue with
-// the old log until they learn of the new one.
+// termOrEpochKey is a term or an epoch n, qualified by its log number. Two logs can be in use at the same time, because
+// after a recovery, the old voters may continue with the old log until they learn of the new one.
 type termOrEpochKey struct{ log, n uint64 }
 
-// logIndexBits is the number of low bits of an index that count within one log. A recovery skips at least 2^32
-// indexes, so the high bits serve as the log number.
+// logIndexBits is the number of low bits to discard from a Raft log index to get its log number. That works because a
+// recovery skips at least 2^32 indexes, and so always changes the high bits.
 const logIndexBits = 32
 
 // epochLayout holds the links of one epoch, as the nodes report them.
 type epochLayout struct {
-	links     map[topology.NodeID]map[uint64]bool // by node: the hashes of the links that it reports
-	peerLinks map[topology.NodeID][]LinkSeen      // by node: its links as the other ends report them
+	links           map[topology.NodeID]map[uint64]bool // by node: the hashes of the links that it reports
+	reportedByPeers map[topology.NodeID][]LinkSeen      // by node: the links that other nodes report to have with it
 }
 
 func newConsensusChecker(run *checkedRun) *consensusChecker {
@@ -57,8 +58,8 @@ func (c *consensusChecker) observe(e *Event) {
 	switch e.Kind {
 	case EventElected, EventLayout:
 		c.pending = append(c.pending, e)
-	// The election of a recovering node belongs to the new log. If the node is killed at this moment, it never reports
-	// a state of that log, so its election is not checked.
+	// A node that performs a recovery elects itself in the new log. If it is killed before it reports a state of that log,
+	// the checker would attribute the election to the old log. Such an election is therefore not checked.
 	case EventRecovered:
 		c.pending = slices.DeleteFunc(c.pending, func(p *Event) bool { return p.Kind == EventElected && p.Node == e.Node })
 	case EventState:
@@ -111,6 +112,7 @@ func (c *consensusChecker) checkState(e *Event) {
 func (c *consensusChecker) checkVoters(e *Event) {
 	c.run.countCheckIf("I26", len(c.run.expect.Ephemeral) > 0)
 	for _, id := range e.State.Voters {
+		// The scenario lists the ephemeral nodes by name. NameOf returns the name in a node ID.
 		if slices.Contains(c.run.expect.Ephemeral, NameOf(id)) {
 			c.report("I26", e, id, "%s is ephemeral, and votes in the state of index %d", id, e.State.Index)
 		}
@@ -118,7 +120,8 @@ func (c *consensusChecker) checkVoters(e *Event) {
 }
 
 // checkLayout checks that both ends of a link have it in their layout, once both have reported their layout for the
-// epoch. A node without links is skipped: its pipeline may have failed, which does not change the epoch.
+// epoch. An empty layout is skipped. A node drops its links when the pipeline fails, and that does not change the epoch,
+// so its peers may have reported those links for the same epoch.
 func (c *consensusChecker) checkLayout(e *Event, epoch termOrEpochKey) {
 	layout := c.layouts[epoch]
 	if layout == nil {
@@ -129,31 +132,31 @@ func (c *consensusChecker) checkLayout(e *Event, epoch termOrEpochKey) {
 		return
 	}
 	c.run.checkCounts["I12"]++
-	ours := make(map[uint64]bool, len(e.State.Layout))
+	ownLinks := make(map[uint64]bool, len(e.State.Layout))
 	for _, l := range e.State.Layout {
-		ours[l.Hash] = true
+		ownLinks[l.Hash] = true
 		other := l.From
 		if other == e.Node {
 			other = l.To
 		}
-		layout.peerLinks[other] = append(layout.peerLinks[other], l)
+		layout.reportedByPeers[other] = append(layout.reportedByPeers[other], l)
 		if theirs := layout.links[other]; theirs != nil && !theirs[l.Hash] {
 			c.report("I12", e, other, "in epoch %d %s has a link from %s to %s that the other end has not", e.N, e.Node, l.From, l.To)
 		}
 	}
-	for _, l := range layout.peerLinks[e.Node] {
-		if !ours[l.Hash] {
+	for _, l := range layout.reportedByPeers[e.Node] {
+		if !ownLinks[l.Hash] {
 			c.report("I12", e, l.From, "in epoch %d %s has no link from %s to %s, and the other end has", e.N, e.Node, l.From, l.To)
 		}
 	}
-	layout.links[e.Node] = ours
+	layout.links[e.Node] = ownLinks
 }
 
-// report records a violation of the property named rule. Its evidence is the events of e's kind on e's node and on the
-// other node.
-func (c *consensusChecker) report(rule string, e *Event, other topology.NodeID, format string, args ...any) {
+// report records a violation of the property with the given code. To help with debugging, the report quotes the history's
+// events of the same kind as e, from e's node and from the other node.
+func (c *consensusChecker) report(property string, e *Event, other topology.NodeID, format string, args ...any) {
 	filter := eventFilter{nodes: []topology.NodeID{e.Node, other}, kinds: []EventKind{e.Kind}}
-	c.run.report(rule, e.At, filter, format, args...)
+	c.run.report(property, e.At, filter, format, args...)
 }
 
 func (c *consensusChecker) finish(time.Duration) { c.checkPending() }

@@ -5,14 +5,14 @@ import "sort"
 // dedupPageSize is the number of records that a sink evicts from its dedup set at a time (stream/dedup_set.go).
 const dedupPageSize = 64
 
-// dedupChecker checks that the dedup set of a sink stays bounded. Reports call this property I15. A sink remembers the
-// source records ("roots") that it has written, in order to drop duplicates. It evicts them once they are below the
-// source's low-water mark, in pages of dedupPageSize. Apart from one partial page, the set may therefore hold no more
-// records than were unacked when the tap read the newest of them.
+// dedupChecker checks that the dedup set of a sink stays bounded. In order to drop duplicates, a sink remembers the
+// source records whose results it has written. It evicts them once they are below the source's low-water mark, in pages
+// of dedupPageSize. Apart from one partial page, the set may therefore hold no more records than were unacked when the
+// tap read the newest of them. Violations are reported under the property's code, "I15".
 //
-// The bound holds during faults too, because every link delivers a low-water mark before the records that were read
-// after that mark was sent. Only the newest generation of a source is checked, because the marks of older ones are not
-// forwarded.
+// The bound holds during faults too, because links keep marks and records in order. By the time a sink gets a record,
+// it has received every mark that was sent before the record was read. Only the newest generation of a source is
+// checked, because the marks of older ones are not forwarded.
 type dedupChecker struct {
 	run           *checkedRun
 	latestReaders map[nodePartition]*sourceReader // the latest reader of each partition on each node
@@ -59,15 +59,17 @@ func (c *dedupChecker) observe(e *Event) {
 			rd.marks = append(rd.marks, sentMark{rd.nextSeq, e.M})
 		}
 	case EventSeen: // a sink reports the size of its dedup set
-		// A sink downstream of a lossy edge may get records late, so the bound does not apply to it.
+		// The bound relies on the order of marks and records. It does not apply downstream of a lossy edge, where records may
+		// arrive late.
 		if c.newestGen[e.Record] == e.N && !c.run.expect.receivesLate(e.Node) {
 			c.checkSize(e, c.readers[gen])
 		}
 	}
 }
 
-// checkSize checks a sink's report that its dedup set holds e.Roots records, of which the newest has the sequence
-// number e.M-1. That record may have come from any of the readers, so the one with the lowest mark sets the bound.
+// checkSize checks a sink's report e about its dedup set. e.Roots is the number of source records in the set, and e.M-1
+// is the sequence number of the newest. That record may have come from any of the readers, so the one with the lowest
+// mark sets the bound.
 func (c *dedupChecker) checkSize(e *Event, readers []*sourceReader) {
 	c.run.checkCounts["I15"]++
 	low, partition := e.M, ""
@@ -85,8 +87,8 @@ func (c *dedupChecker) checkSize(e *Event, readers []*sourceReader) {
 	}
 }
 
-// lowWaterAt returns a mark that was certainly sent to all nodes before record seq was read. That is the second to last
-// mark at the time, since the last one may not have gone out yet.
+// lowWaterAt returns a mark that had certainly been sent to all nodes before record seq was read. The latest mark at
+// that time may not have gone out on every link yet, so lowWaterAt returns the one before it.
 func (rd *sourceReader) lowWaterAt(seq uint64) uint64 {
 	n := sort.Search(len(rd.marks), func(i int) bool { return rd.marks[i].nextSeq > seq })
 	return rd.marks[max(n-2, 0)].lowWater

@@ -17,14 +17,15 @@ const (
 	maxHandshakeTime = 3 * time.Second
 )
 
-// detectionChecker checks failure detection: senders must close their links to a dead or frozen node promptly, so that
-// the records on those links go to other nodes.
+// detectionChecker checks failure detection in the history of a simulated run: senders must close their links to a dead or
+// frozen node promptly, so that the records on those links go to other nodes.
 //
 // When a node fails, the checker schedules two checks: one for established links, and a later one for links that may
-// still have been in their handshake. A node without records in flight sends no heartbeats, so for a link that is
-// empty at the failure, the clock starts with its next record.
+// still have been in their handshake. A sender without records in flight sends no heartbeats, and so cannot notice the
+// failure. For a link that is empty at the failure, the allowed delay therefore counts from when its next record is sent.
 //
-// A LifeID, as in Event.Life, identifies one incarnation of a link, and History.Life looks up its two ends.
+// A link can be closed and opened again, and each opening is one incarnation of it, which this package calls a "life". A
+// LifeID identifies an incarnation, Event.Life is the one that an event concerns, and History.Life looks up its two ends.
 type detectionChecker struct {
 	run *checkedRun
 	// openedAt holds the open link incarnations of each receiver, with the time when each was opened.
@@ -63,7 +64,7 @@ func (c *detectionChecker) observe(e *Event) {
 	c.checkDue(e.At)
 	switch e.Kind {
 	case EventKilled, EventFrozen:
-		c.run.checkCounts["F3"]++ // The string is the code of the failure detection property in reports.
+		c.run.checkCounts["F3"]++ // Count this failure for the report, in which "F3" names the property checked here.
 		c.down[e.Node] = true
 		c.failedAt[e.Node] = e.At
 		c.scheduleCheck(nodeFailure{node: e.Node, at: e.At})
@@ -85,7 +86,7 @@ func (c *detectionChecker) observe(e *Event) {
 		c.openedAt[to][e.Life], c.inFlight[e.Life] = e.At, &inFlightRecords{seqs: make(map[uint64]bool)}
 	case EventSent:
 		c.trackSent(e)
-	case EventFreed, EventWithdrawn: // the sequence numbers [N, M) were acked, or removed without an ack
+	case EventFreed, EventWithdrawn: // the records with sequence numbers in [e.N, e.M) were acked (freed), or removed without an ack
 		if l := c.inFlight[e.Life]; l != nil {
 			maps.DeleteFunc(l.seqs, func(seq uint64, _ bool) bool { return e.N <= seq && seq < e.M })
 		}
@@ -99,8 +100,9 @@ func (c *detectionChecker) scheduleCheck(f nodeFailure) {
 	c.establishedChecks, c.handshakeChecks = append(c.establishedChecks, f), append(c.handshakeChecks, f)
 }
 
-// trackSent adds the sequence numbers [e.N, e.M) to those in flight on a link. If the link was empty and has outlived
-// its receiver, its clock starts now.
+// trackSent adds the sequence numbers [e.N, e.M) to those in flight on a link. If the link was empty, and its receiver has
+// failed since the link was opened, the sender only now gets a chance to notice. trackSent then schedules a check of that
+// link, which counts from now.
 func (c *detectionChecker) trackSent(e *Event) {
 	l, to := c.inFlight[e.Life], c.run.history.Life(e.Life).Link.To
 	if l == nil {
@@ -117,7 +119,8 @@ func (c *detectionChecker) trackSent(e *Event) {
 	}
 }
 
-// checkDue checks the failures whose detection deadline has passed.
+// checkDue checks the failures whose detection deadline has passed. In both loops, age is how long a link had been open at
+// the time of the failure.
 func (c *detectionChecker) checkDue(now time.Duration) {
 	for len(c.establishedChecks) > 0 && now > c.establishedChecks[0].at+maxDetectionDelay {
 		c.checkLinksClosed(c.establishedChecks[0], maxDetectionDelay, func(age time.Duration) bool { return age >= maxHandshakeTime })
@@ -130,10 +133,10 @@ func (c *detectionChecker) checkDue(now time.Duration) {
 	}
 }
 
-// checkLinksClosed reports each link to the failed node that is still open, delay after the failure. It considers
-// only links that have a running sender, have had records in flight since the failure, and whose age at the failure
-// satisfies ageMatches.
-func (c *detectionChecker) checkLinksClosed(f nodeFailure, delay time.Duration, ageMatches func(age time.Duration) bool) {
+// checkLinksClosed is called once allowedDelay has passed since a failure, and reports each link to the failed node that
+// is still open. It considers only links that have a running sender, have had records in flight since the failure, and
+// whose age at the failure satisfies ageMatches.
+func (c *detectionChecker) checkLinksClosed(f nodeFailure, allowedDelay time.Duration, ageMatches func(age time.Duration) bool) {
 	for id, opened := range c.openedAt[f.node] {
 		from := c.run.history.Life(id).Link.From
 		if c.down[from] || !ageMatches(f.at-opened) || f.link != 0 && f.link != id {
@@ -142,8 +145,8 @@ func (c *detectionChecker) checkLinksClosed(f nodeFailure, delay time.Duration, 
 		if l := c.inFlight[id]; len(l.seqs) == 0 || l.nonEmptyAt > f.at {
 			continue
 		}
-		c.run.report("F3", f.at+delay, eventFilter{links: []LifeID{id}, since: f.at},
-			"%s is still there %v after its receiver fell silent", c.run.history.linkName(id), delay)
+		c.run.report("F3", f.at+allowedDelay, eventFilter{links: []LifeID{id}, since: f.at},
+			"%s is still there %v after its receiver fell silent", c.run.history.linkName(id), allowedDelay)
 	}
 }
 

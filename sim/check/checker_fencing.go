@@ -6,10 +6,12 @@ import (
 	"weir/topology"
 )
 
-// fencingChecker checks that receivers fence off stale senders. Reports list this property under the label "I5".
+// fencingChecker checks that receivers fence off stale senders. The simulator prints a short code with each violation,
+// and the code of this property is "I5". The property has two parts:
 //
-//   - Each time a sender reopens a link, the link gets a new incarnation with a higher generation. The history calls an
-//     incarnation a Life. A receiver reads only the newest incarnation, and only after the previous one has ended.
+//   - Each opening of a link is an incarnation, which the history calls a Life. The sender numbers its openings, and that
+//     number is the incarnation's generation. A receiver reads only the newest incarnation, and only after the previous
+//     one has ended.
 //   - A claim is the fencing token of a tap's partition. A receiver that has accepted records under one claim rejects
 //     records under older claims.
 type fencingChecker struct {
@@ -44,17 +46,18 @@ func (c *fencingChecker) observe(e *Event) {
 		c.checkAccept(e)
 	case EventLinkEnd: // the receiver stops reading it
 		c.ended[e.Life] = true
-		if f := c.links[c.run.history.Life(e.Life).Link]; f != nil && f.current == e.Life {
-			f.current = 0
+		if link := c.links[c.run.history.Life(e.Life).Link]; link != nil && link.current == e.Life {
+			link.current = 0
 		}
 	case EventClaimed: // the node accepts records under the claim e.N, from the source whose ID is in e.Record
 		key := claimKey{e.Node, e.Record}
 		if e.N < c.claims[key] {
-			filter := eventFilter{nodes: []topology.NodeID{e.Node}, kinds: []EventKind{EventClaimed}}
-			c.run.report("I5", e.At, filter, "%s takes records of claim %d after records of claim %d", e.Node, e.N, c.claims[key])
+			// The violation is printed with the events that this filter selects.
+			evidence := eventFilter{nodes: []topology.NodeID{e.Node}, kinds: []EventKind{EventClaimed}}
+			c.run.report("I5", e.At, evidence, "%s takes records of claim %d after records of claim %d", e.Node, e.N, c.claims[key])
 		}
 		c.claims[key] = e.N
-	case EventStarted: // a restarted node may have lost its claims
+	case EventStarted: // a restarted node may have forgotten under which claims it has accepted records
 		maps.DeleteFunc(c.claims, func(key claimKey, _ uint64) bool { return key.node == e.Node })
 	case EventTaken: // the receiver's handlers have dequeued records from the link
 		if c.ended[e.Life] {
@@ -65,20 +68,20 @@ func (c *fencingChecker) observe(e *Event) {
 
 // checkAccept checks that a newly accepted incarnation is newer than the previous one, and that the latter has ended.
 func (c *fencingChecker) checkAccept(e *Event) {
-	c.run.checkCounts["I5"]++
+	c.run.checkCounts["I5"]++ // counts how often the property was tested
 	incarnation := c.run.history.Life(e.Life)
-	f := c.links[incarnation.Link]
-	if f == nil {
-		f = new(linkIncarnations)
-		c.links[incarnation.Link] = f
+	link := c.links[incarnation.Link]
+	if link == nil {
+		link = new(linkIncarnations)
+		c.links[incarnation.Link] = link
 	}
 	switch {
-	case f.current != 0:
-		c.report(e, f.current, "%s reads a new generation before the last one has ended")
-	case f.newest != 0 && !isNewer(incarnation, c.run.history.Life(f.newest)):
-		c.report(e, f.newest, "%s reads a generation that is not later than the last one")
+	case link.current != 0:
+		c.report(e, link.current, "%s reads a new generation before the last one has ended")
+	case link.newest != 0 && !isNewer(incarnation, c.run.history.Life(link.newest)):
+		c.report(e, link.newest, "%s reads a generation that is not later than the last one")
 	}
-	f.current, f.newest = e.Life, e.Life
+	link.current, link.newest = e.Life, e.Life
 }
 
 // isNewer reports whether a comes from a later boot of the sender than b, or from a later generation of the same boot.
@@ -86,8 +89,8 @@ func isNewer(a, b Life) bool {
 	return a.Boot > b.Boot || a.Boot == b.Boot && a.Generation > b.Generation
 }
 
-// report records a violation on the link of e. format has one %s, for the name of the link. The evidence includes the
-// other incarnation, unless that is 0.
+// report records a violation on the link of e. format has one %s, for the name of the link. The violation is printed with
+// the start and end events of e's incarnation, and with those of the incarnation other, unless that is 0.
 func (c *fencingChecker) report(e *Event, other LifeID, format string) {
 	c.run.report("I5", e.At, eventFilter{links: []LifeID{e.Life, other}, kinds: linkLifecycleKinds}, format, c.run.history.linkName(e.Life))
 }

@@ -13,7 +13,7 @@ import (
 //
 //   - "I4": The sender numbers its records without gaps, and stays within the credit that it was granted.
 //   - "I6": The sender keeps each record until the receiver has acked it.
-//   - "I7": No credit is lost, and a receiver grants no more than its limit.
+//   - "I7": No credit is lost, and a receiver grants neither too little nor too much.
 //
 // Sequence numbers and credit start afresh with each incarnation of a link, which the history calls a Life and
 // identifies by a LifeID. Credit is expressed as a limit: the first sequence number that the sender may not send yet.
@@ -38,7 +38,7 @@ type linkState struct {
 	// acked has a bit for each sequence number that the receiver has acked.
 	acked big.Int
 	// earlyAck is an ack for a record that the receiver has not yet reported as dequeued. That is legal if the report
-	// follows at the same instant, as when a merge acks a part that it has received before.
+	// follows at the same instant of virtual time. For example, a merge acks a duplicate as soon as it arrives.
 	earlyAck                   *Event
 	senderEnded, receiverEnded bool
 	acceptedAt, lastEventAt    time.Duration
@@ -53,21 +53,20 @@ type receiverKey struct {
 // roleCredit counts the open incoming links of a role on a node, and the unused credit on all of them together.
 type roleCredit struct{ links, unused uint64 }
 
-// CreditMax is the maximum credit, in records, that a role on a node grants. Links whose senders have stopped sending
-// may keep unused credit in addition, up to the same amount (stream/inlet_credit.go).
+// CreditMax is the maximum credit, in records, that a role on a node grants to its active links. Credit is never revoked,
+// so links whose senders have gone silent may hold up to the same amount in addition.
 const CreditMax = 4096
 
 // maxHighLatencyCredit replaces CreditMax when a sender has a long round-trip time, as it does after a fault that delays
-// packets (stream/link_distance.go).
+// packets.
 const maxHighLatencyCredit = 32 * CreditMax
 
 // DeliveryMax is the longest time that a frame may take from one end of a link to the other when there are no faults.
 const DeliveryMax = time.Second
 
-// maxRetransmitDelay replaces DeliveryMax for a frame that was sent before the last fault ended, on a link that was
-// at most this old at the time. A connection that starts during packet loss overestimates its round-trip time, and
-// retransmits late: of 8,300 connections in 60 seeds, 31 would have waited 1 to 7 s (RFC 9002, 5.3 and 6.2.1). The
-// idle timeout is 10 s.
+// maxRetransmitDelay replaces DeliveryMax where QUIC may retransmit late. A connection that starts during packet loss
+// overestimates its round-trip time (RFC 9002, 5.3 and 6.2.1). Of 8,300 connections in 60 seeds, 31 would have waited
+// 1 to 7 s to retransmit. The constant equals QUIC's idle timeout, after which the connection would be closed.
 const maxRetransmitDelay = 10 * time.Second
 
 func newLinkChecker(run *checkedRun, faults *faultTracker) *linkChecker {
@@ -173,6 +172,7 @@ func (c *linkChecker) checkDequeued(e *Event, l *linkState) {
 	l.dequeued, l.granted = e.N, e.M
 	// The minimum is twice the number of records that the role's handlers can process concurrently.
 	minCredit := min(2*uint64(c.run.expect.Capacity[c.run.history.Life(e.Life).Link.Edge.To]), CreditMax)
+	// The maximum is doubled to allow for the credit of silent links, and each link may have one more record.
 	switch maxCredit := 2*maxHighLatencyCredit + role.links; {
 	case e.N == 0, l.receiverEnded: // the link has carried nothing yet, or is closed
 	case role.unused < minCredit:
@@ -212,8 +212,8 @@ func (c *linkChecker) checkReleased(e *Event, l *linkState) {
 }
 
 // report records a violation on the link of e. The arguments for format are the name of the link, a and b.
-func (c *linkChecker) report(rule string, e *Event, format string, a, b uint64) {
-	c.run.report(rule, e.At, eventFilter{links: []LifeID{e.Life}}, format, c.run.history.linkName(e.Life), a, b)
+func (c *linkChecker) report(property string, e *Event, format string, a, b uint64) {
+	c.run.report(property, e.At, eventFilter{links: []LifeID{e.Life}}, format, c.run.history.linkName(e.Life), a, b)
 }
 
 // finish checks that the two ends of each open link agree on its records and its credit. It skips a link unless both
@@ -223,6 +223,8 @@ func (c *linkChecker) finish(now time.Duration) {
 		l := &c.links[i]
 		c.checkEarlyAck(l, now+1) // +1: the run's last instant is over too
 		timeout := DeliveryMax
+		// faults.changedAt is when the last fault ended. Allow for a late retransmission if the link has been silent since
+		// then, and was still new at that time.
 		if faultEnd := c.faults.changedAt; l.lastEventAt <= faultEnd && faultEnd-l.acceptedAt <= maxRetransmitDelay {
 			timeout = maxRetransmitDelay
 		}

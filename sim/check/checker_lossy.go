@@ -6,20 +6,20 @@ import (
 	"weir/topology"
 )
 
-// lossyEdgeChecker checks that a lossy edge counts every record that it drops. Reports name this property "I21". The
-// check covers the lossy edges that lead directly from a tap to a sink. On these the tap sends each record once, so the
-// records read must equal the records acked plus the records dropped.
+// lossyEdgeChecker checks that a lossy edge counts every record that it drops. The simulator's reports identify this
+// property by the code "I21". The check covers the lossy edges that lead directly from a tap to a sink. On these the tap
+// sends each record once, so the records read must equal the records acked plus the records dropped.
 //
-// The check is skipped if any partition was opened twice, because a tap that stops does not report what it had in
-// flight.
+// The check is skipped if any partition was opened twice. Its first reader has then stopped, and a reader that stops does
+// not report the records that it had in flight, so the counts need not add up.
 type lossyEdgeChecker struct {
 	run        *checkedRun
 	faults     *faultTracker
-	readCounts map[nodePartition]uint64 // by node and tap; the key's partition field holds the tap's name
+	readCounts map[nodePartition]uint64 // records read by each tap on each node; the key holds the tap's name in place of a partition
 	acked      map[senderEdge]uint64
 	dropped    map[senderEdge]uint64
-	// opened holds the names of the partitions opened so far. An EventOpened also says how often its partition has
-	// been opened, but that count restarts when a scenario replaces the partition's input, and so would miss a repeat.
+	// opened holds the names of the partitions opened so far. The count of openings in an EventOpened cannot be used
+	// instead, because it restarts when a scenario replaces the partition's input.
 	opened   map[string]bool
 	reopened bool // some partition was opened a second time
 }
@@ -44,8 +44,8 @@ func (c *lossyEdgeChecker) observe(e *Event) {
 		c.opened[e.Text] = true
 	case EventRead:
 		c.readCounts[nodePartition{e.Node, TapOf(e.Text)}]++
-	// A sender has freed the acked records with the sequence numbers [e.N, e.M). e.Life identifies the incarnation of its
-	// link, which the history looks up to find the edge.
+	// A sender has freed the acked records with the sequence numbers [e.N, e.M). The event does not name the edge, only an
+	// incarnation of the link (e.Life), so the edge is looked up in the history.
 	case EventFreed:
 		c.acked[senderEdge{e.Node, c.run.history.Life(e.Life).Link.Edge.String()}] += e.M - e.N
 	case EventDropped: // the edge named Text has dropped N records
@@ -60,11 +60,11 @@ func (c *lossyEdgeChecker) finish(now time.Duration) {
 	}
 	for _, edge := range c.run.expect.Lossy {
 		c.run.checkCounts["I21"]++
-		for reader, read := range c.readCounts {
-			id := reader.node
+		for nodeAndTap, read := range c.readCounts {
+			id := nodeAndTap.node
 			key := senderEdge{id, edge.String()}
 			acked, dropped := c.acked[key], c.dropped[key]
-			if reader == (nodePartition{id, edge.From}) && !c.faults.down[id] && acked+dropped != read {
+			if nodeAndTap == (nodePartition{id, edge.From}) && !c.faults.down[id] && acked+dropped != read {
 				c.run.report("I21", now, eventFilter{nodes: []topology.NodeID{id}, kinds: []EventKind{EventDropped}},
 					"%s read %d records; of %s %d are acked and %d dropped", id, read, edge, acked, dropped)
 			}

@@ -2,8 +2,10 @@ package check
 
 import "cmp"
 
-// KeyOf returns the key of a record in a workload with numKeys keys: its offset in its partition, modulo numKeys. The
-// low RecordBits bits of a record's number are that offset, and the high bits are the index of the partition.
+// KeyOf returns the key of a source record in a simulation that uses numKeys different keys.
+//
+// The simulator identifies each source record by a number. Its low RecordBits bits are the record's offset in its
+// partition, and its high bits are the index of that partition. The key is the offset modulo numKeys.
 func KeyOf(number, numKeys uint64) uint64 { return number & (1<<RecordBits - 1) % numKeys }
 
 // orderChecker checks that records arrive in the order in which the tap read them. That is guaranteed for the records
@@ -12,25 +14,25 @@ func KeyOf(number, numKeys uint64) uint64 { return number & (1<<RecordBits - 1) 
 //
 // These cases are not violations:
 //
-//   - A record may be delivered again at any time. Only its first write counts.
+//   - A record may be delivered again at any time. Only its first arrival counts.
 //   - A live tap is one that cannot read a record a second time. The records that it read before a restart are not
 //     ordered relative to those that it reads afterward.
 //   - A record that a dead-letter replay delivers arrives late.
-//   - An ordered role moves on when a record becomes a dead letter. If the ack for that record is lost, a later attempt
-//     may succeed, and then arrives late too. On a keyed edge this is allowed only if the attempt runs on another node,
-//     because a node remembers the dead letters that it has created, even across a restart.
+//   - A record may become a dead letter and still succeed later: if its ack is lost, it is delivered again. By then the
+//     role has moved on, so the record arrives late. An ordered role always allows this. A keyed edge allows it only if
+//     the new attempt runs on another node, because a node remembers its own dead letters, even across a restart.
 type orderChecker struct {
 	run         *checkedRun
-	written     map[recordLeaf]bool
+	arrived     map[recordLeaf]bool       // the outputs that have arrived at least once
 	deadLetters map[uint64]*Event         // by record: its first dead letter
 	mayBeLate   map[uint64]bool           // records that were replayed, or retried on another node after their dead letter
-	furthest    map[orderScope]recordLeaf // the furthest record that has arrived in each scope
+	highest     map[orderScope]recordLeaf // by scope: of the outputs that have arrived, the last in the required order
 	// firstAfterRestart holds, by partition index, the first record that a live tap has read since it last started.
 	firstAfterRestart map[uint64]uint64
 }
 
-// recordLeaf identifies one output of a source record by the record's number and a leaf, which is the ID of the
-// output's path through the graph.
+// recordLeaf identifies one output of a source record. record is the number of that source record, and leaf is the ID of
+// the output's path through the graph.
 type recordLeaf struct{ record, leaf uint64 }
 
 // orderScope identifies a set of records that must arrive in order. For keyed records, these are the records of a
@@ -43,13 +45,14 @@ type orderScope struct {
 
 func newOrderChecker(run *checkedRun) *orderChecker {
 	return &orderChecker{
-		run: run, written: make(map[recordLeaf]bool), furthest: make(map[orderScope]recordLeaf), firstAfterRestart: make(map[uint64]uint64),
+		run: run, arrived: make(map[recordLeaf]bool), highest: make(map[orderScope]recordLeaf), firstAfterRestart: make(map[uint64]uint64),
 		deadLetters: make(map[uint64]*Event), mayBeLate: make(map[uint64]bool),
 	}
 }
 
 func (c *orderChecker) observe(e *Event) {
-	// Text is the partition's name in an EventOpened, and the role's name in the other events.
+	// e.Text is the name of a role, except in an EventOpened, which says that a tap has opened the partition of that name.
+	// run.expect describes the simulated pipeline, such as which of its taps are live.
 	if e.Kind == EventOpened && c.run.expect.Live[TapOf(e.Text)] {
 		c.firstAfterRestart[e.Record>>RecordBits] = e.Record
 	}
@@ -60,35 +63,35 @@ func (c *orderChecker) observe(e *Event) {
 	if e.Kind == EventReplayed || e.Kind == EventHandled && deadLetter != nil && e.Text == deadLetter.Text && e.Node != deadLetter.Node {
 		c.mayBeLate[e.Record] = true
 	}
-	// ranks gives the required order among the outputs of one source record.
+	// For an ordered role, ranks maps each leaf to its place in the required order among the outputs of one source record.
 	ranks, ordered := c.run.expect.Ordered[e.Text]
 	current := recordLeaf{e.Record, e.Leaf}
 	if e.Kind == EventSalvaged { // a restarted sink has found the record in its file
-		c.written[current] = true
+		c.arrived[current] = true
 	}
 	// Check the first arrival of an output at a sink (EventSunk), or at the handler of an ordered role.
-	if applies := e.Kind == EventSunk && (ordered || c.run.expect.Keys > 0) || e.Kind == EventHandled && ordered; !applies || c.written[current] {
+	if applies := e.Kind == EventSunk && (ordered || c.run.expect.Keys > 0) || e.Kind == EventHandled && ordered; !applies || c.arrived[current] {
 		return
 	}
-	c.written[current] = true
+	c.arrived[current] = true
 	if c.mayBeLate[e.Record] || ordered && deadLetter != nil || !ordered && e.Record < c.firstAfterRestart[e.Record>>RecordBits] {
 		return
 	}
-	scope, rule, detail := orderScope{partition: e.Record >> RecordBits}, "I17", "which has the same key"
+	scope, property, detail := orderScope{partition: e.Record >> RecordBits}, "I17", "which has the same key"
 	if ordered {
 		scope.role, scope.gen = e.Text, e.M // M is the source's generation
-		rule, detail = "I19", "which comes later"
+		property, detail = "I19", "which comes later"
 	} else {
 		scope.key, scope.leaf = KeyOf(e.Record, c.run.expect.Keys), e.Leaf
 	}
-	c.run.checkCounts[rule]++
-	furthest, ok := c.furthest[scope]
-	if ok && cmp.Or(cmp.Compare(current.record, furthest.record), cmp.Compare(ranks[current.leaf], ranks[furthest.leaf])) < 0 {
-		c.run.report(rule, e.At, recordFilter(e.Record), "%s gets record %s after record %s, %s",
-			e.Node, recordName(e.Record), recordName(furthest.record), detail)
+	c.run.checkCounts[property]++
+	highest, ok := c.highest[scope]
+	if ok && cmp.Or(cmp.Compare(current.record, highest.record), cmp.Compare(ranks[current.leaf], ranks[highest.leaf])) < 0 {
+		c.run.report(property, e.At, recordFilter(e.Record), "%s gets record %s after record %s, %s",
+			e.Node, recordName(e.Record), recordName(highest.record), detail)
 		return
 	}
-	c.furthest[scope] = current
+	c.highest[scope] = current
 }
 
 // keyOwnerChecker checks that all records of a key reach the same node of a whole-input role. Otherwise a program that
@@ -109,7 +112,7 @@ func newKeyOwnerChecker(run *checkedRun) *keyOwnerChecker {
 }
 
 func (c *keyOwnerChecker) observe(e *Event) {
-	// A whole-input role reports each write to its spool as an EventSunk.
+	// A whole-input role, which expect.Whole lists, reports each write to its spool with the same event as a sink.
 	if e.Kind != EventSunk || !c.run.expect.Whole[e.Text] || c.run.expect.Keys == 0 {
 		return
 	}

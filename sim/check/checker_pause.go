@@ -6,15 +6,18 @@ import (
 	"weir/topology"
 )
 
-// pauseChecker checks that a paused role neither reads nor dequeues records once all nodes know of the pause. It
-// checks only while no other fault is active, because a partitioned node cannot learn of the pause. recordChecker
-// checks that the role works again after it is resumed.
+// pauseChecker examines the events of a simulated run. It checks that a paused role neither reads nor dequeues records
+// once all nodes know of the pause. It checks only while no fault is active, because a partitioned node cannot learn of
+// the pause. recordChecker checks that the role works again after it is resumed.
+//
+// Each property that the simulator checks has a short code, which appears below as a string. Checks are counted, and
+// violations reported, under that code.
 type pauseChecker struct {
 	run         *checkedRun
 	faults      *faultTracker
 	paused      map[string]bool            // roles that the cluster has paused; "" stands for the entire pipeline
 	dequeued    map[LifeID]uint64          // by incarnation of a link, which a LifeID identifies: records that handlers have dequeued
-	pausedReads map[topology.NodeID]uint64 // by node: records that its tap has read while paused; one is allowed
+	pausedReads map[topology.NodeID]uint64 // by node: records that its tap has read while paused
 }
 
 func newPauseChecker(run *checkedRun, faults *faultTracker) *pauseChecker {
@@ -27,7 +30,7 @@ func newPauseChecker(run *checkedRun, faults *faultTracker) *pauseChecker {
 func (c *pauseChecker) observe(e *Event) {
 	switch e.Kind {
 	case EventPaused: // Text is the role, as in EventResumed
-		c.run.checkCounts["A6"]++ // Count the check under the code of its property, which also labels the violations below.
+		c.run.checkCounts["A6"]++
 		c.paused[e.Text] = true
 		clear(c.pausedReads)
 	case EventResumed:
@@ -37,6 +40,7 @@ func (c *pauseChecker) observe(e *Event) {
 		if !c.hasPropagated(e.At) || !c.paused[tap] && !c.paused[""] {
 			return
 		}
+		// One record is allowed, because the tap may have been in the middle of a read when it was paused.
 		if c.pausedReads[e.Node]++; c.pausedReads[e.Node] > 1 {
 			c.run.report("A6", e.At, recordFilter(e.Record), "%s reads record %s while %s is paused", e.Node, recordName(e.Record), tap)
 		}
@@ -50,8 +54,9 @@ func (c *pauseChecker) observe(e *Event) {
 	}
 }
 
-// hasPropagated reports whether all nodes have had time to learn of a pause, with no fault in the way. The pause itself
-// sets faults.changedAt, and DeliveryMax is the longest time that a message takes without faults.
+// hasPropagated reports whether all nodes have had time to learn of a pause. No fault may be active, and no node's
+// process may be frozen. Also, DeliveryMax, the longest time that a message then takes, must have passed since
+// faults.changedAt. That is the time of the last change of faults, and the pause itself counts as one.
 func (c *pauseChecker) hasPropagated(now time.Duration) bool {
 	f := c.faults
 	return f.activeFaults == 0 && len(f.frozen) == 0 && now-f.changedAt >= DeliveryMax

@@ -7,31 +7,35 @@ import (
 	"weir/topology"
 )
 
-// recordChecker follows each source record from the tap to the files of the sinks, and checks weir's end-to-end
-// guarantees. Violations are reported under the labels in parentheses.
+// recordChecker examines the events of a simulated run. It follows each source record from the tap to the files of the
+// sinks, and checks weir's end-to-end guarantees:
 //
-//   - A record is acked only when all its outputs, or dead letters in their place, are durable (property I1).
-//   - Sinks hold only records that a tap has read, and hold each once per generation (property I2).
-//   - A tap never resumes past an unacked record (property I3), and a later run does not reread input (property I24).
-//   - After the last fault, all records are acked in time (property I13) and no node still holds any (property I22).
-//   - A merge gets the right parts (property I20).
+//   - A record is acked only when all its outputs, or dead letters in their place, are durable.
+//   - Sinks hold only records that a tap has read, and hold each once per generation.
+//   - A tap never resumes past an unacked record, and a later run does not reread input.
+//   - After the last fault, all records are acked in time, and no node still holds any.
+//   - A merge gets the right parts.
 //   - If a role requires a node tag, only nodes with that tag work for it.
+//
+// Each guarantee has a short code, a letter and a number, which appears below as a string. Checks are counted
+// (checkCounts, countCheckIf), and violations reported, under that code. run.expect describes the simulated pipeline.
 //
 // The paths that a record can take through the graph form a tree, an Outcome. A leaf is the ID of one path's end: an
 // output in a sink, or a dead letter. An "opening" is one time that a tap opens a partition, which it does again after a
 // restart, for example. The openings of a partition are numbered from 1.
 //
-// Events have generic fields. In a tap's events, Text is the partition and N the number of the opening. In a role's events,
-// Text is the role. Record is the record's number: its partition's index and, in the low RecordBits bits, its offset.
+// All kinds of event share the same fields. In a tap's events, Text is the partition and N the number of the opening. In
+// a role's events, Text is the role. Record is the record's number: its partition's index and, in the low RecordBits
+// bits, its offset.
 type recordChecker struct {
-	run        *checkedRun
-	faults     *faultTracker
-	partitions []*partitionState          // by partition index
-	fileIDs    map[topology.NodeID]uint32 // by node: a number for its sink's file, from 1
-	gens       map[nodePartition]uint64   // the current generation of each source
-	heldAtEnd  []*Event                   // an event for each node that still holds records at the end of the run
-	runEnd     *Event                     // the event that ends the run, once it is observed
-	recovered  bool                       // a recovery from quorum loss may have rolled back the Raft log
+	run         *checkedRun
+	faults      *faultTracker
+	partitions  []*partitionState          // by partition index
+	fileIDs     map[topology.NodeID]uint32 // by node: a number for its sink's file, from 1
+	gens        map[nodePartition]uint64   // the current generation of each source
+	heldAtEnd   []*Event                   // an event for each node that still holds records at the end of the run
+	runEnd      *Event                     // the event that ends the run, once it is observed
+	hadRecovery bool                       // a recovery from quorum loss may have rolled back the Raft log
 }
 
 // partitionState tracks one partition of a tap.
@@ -50,9 +54,11 @@ type recordState struct {
 	leaves      []uint64     // IDs of the outputs that sinks wrote and of its dead letters, without repeats
 	stored      []storedCopy // its copies in the files of sinks at the end of the run
 	deadLetters []uint64     // IDs of its dead letters that nodes store at the end of the run
-	gens        []uint64     // source generations that read it, and hashed IDs under which it was replayed
-	readOpening uint64       // the last opening that read it, or 0
-	ackOpening  uint64       // the last opening that received its ack, or 0
+	// gens lists the generations that read the record. A replay of its dead letter gives it a new ID, and is listed too, by
+	// a hash of that ID. Each element allows one more copy in a sink.
+	gens        []uint64
+	readOpening uint64 // the last opening that read it, or 0
+	ackOpening  uint64 // the last opening that received its ack, or 0
 }
 
 // storedCopy is one occurrence of a record in a sink's file.
@@ -75,40 +81,40 @@ func (c *recordChecker) observe(e *Event) {
 		p, _ := c.lookup(e)
 		p.readAll = false
 	case EventRecovered:
-		c.recovered = true
+		c.hadRecovery = true
 	case EventSource: // a source starts generation N
 		c.gens[nodePartition{e.Node, e.Text}] = e.N
 	case EventReadAll:
 		p, _ := c.lookup(e)
 		p.readAll = p.readAll || e.N == p.openCount
-	case EventHandled:
+	case EventHandled: // a handler of role Text has received the record
 		c.run.countCheckIf("I20", c.run.expect.Merges[e.Text])
 		c.run.countCheckIf("A25", c.run.expect.Tagged[e.Text] > 0)
-		// tagged is how many of the role's nodes have the required tag, counted from its first node. 0 means that none is required.
-		if tagged := c.run.expect.Tagged[e.Text]; tagged > 0 && c.run.expect.nodeNumber(e.Text, e.Node) > tagged {
+		// The first numTagged nodes of the role have the tag that it requires. 0 means that it requires none.
+		if numTagged := c.run.expect.Tagged[e.Text]; numTagged > 0 && c.run.expect.nodeNumber(e.Text, e.Node) > numTagged {
 			c.run.report("A25", e.At, recordFilter(e.Record), "%s works on record %s for %s without the tag",
 				e.Node, recordName(e.Record), e.Text)
 		}
-	case EventSunk, EventSalvaged, EventLetter: // a sink wrote it, or found it on restart, or it is a dead letter
+	case EventSunk, EventSalvaged, EventLetter: // a sink wrote the record, or found it in its file after a restart, or a role made it a dead letter
 		c.checkWrite(e)
 	case EventAcked:
 		c.checkAck(e)
-	case EventStored: // the final scan has found it in a sink's file
+	case EventStored: // the final scan has found the record in a sink's file
 		c.checkStoredCopy(e)
 	case EventBroken: // a body was corrupt, or a scan failed
 		c.run.report("I2", e.At, eventFilter{}, "%s", e.Text)
 	case EventParts: // a merge has received the wrong parts
 		c.run.report("I20", e.At, recordFilter(e.Record), "%s was given %s", e.Node, e.Text)
-	case EventLeft: // the node still holds N bytes of records at the end
+	case EventLeft: // the node has N bytes of records left in memory at the end
 		c.heldAtEnd = append(c.heldAtEnd, e)
-	case EventOver:
+	case EventOver: // the run has ended
 		c.runEnd = e
-	case EventKept: // a scan has found it in a dead-letter store
+	case EventKept: // a scan has found the record in a dead-letter store
 		if c.runEnd != nil { // only the final scan counts: a replay may delete what earlier scans found
 			_, rec := c.lookup(e)
 			rec.deadLetters = append(rec.deadLetters, e.Leaf)
 		}
-	case EventReplayed: // M is a hash of the record's new ID
+	case EventReplayed: // the record's dead letter was replayed, and M is a hash of its new ID
 		if _, rec := c.lookup(e); !slices.Contains(rec.gens, e.M) {
 			rec.gens = append(rec.gens, e.M)
 		}
@@ -118,7 +124,7 @@ func (c *recordChecker) observe(e *Event) {
 // checkRead records the generation that read a record. Sinks deduplicate only within a generation, so a tap with a
 // read history (Expect.Ledgers) must not read a record again in another one.
 func (c *recordChecker) checkRead(e *Event) {
-	c.run.countCheckIf("I24", c.run.expect.Ledgers && !c.recovered)
+	c.run.countCheckIf("I24", c.run.expect.Ledgers && !c.hadRecovery)
 	p, rec := c.lookup(e)
 	rec.readOpening, p.lastReadAt = max(rec.readOpening, e.N), e.At
 	gen := c.gens[nodePartition{e.Node, e.Text}]
@@ -126,7 +132,7 @@ func (c *recordChecker) checkRead(e *Event) {
 		return
 	}
 	// x.Whole marks the whole-input roles, whose results are exempt.
-	if x := &c.run.expect; x.Ledgers && len(rec.gens) > 0 && !c.recovered && !x.Whole[TapOf(e.Text)] {
+	if x := &c.run.expect; x.Ledgers && len(rec.gens) > 0 && !c.hadRecovery && !x.Whole[TapOf(e.Text)] {
 		c.run.report("I24", e.At, recordFilter(e.Record), "%s reads record %s again, in another generation", e.Node, recordName(e.Record))
 	}
 	rec.gens = append(rec.gens, gen)
@@ -201,6 +207,7 @@ func (c *recordChecker) checkAck(e *Event) {
 		c.run.report("I1", e.At, recordFilter(e.Record), "record %s was acked and never read", recordName(e.Record))
 		return
 	}
+	// Missing returns the path of a required output that is not among the leaves, or "" if there is none.
 	if path := p.outcome.Missing(e.Record, rec.leaves); path != "" {
 		c.run.report("I1", e.At, recordFilter(e.Record), "record %s was acked to its tap before it was durable as %s", recordName(e.Record), path)
 	}
@@ -219,7 +226,8 @@ func (c *recordChecker) checkStoredCopy(e *Event) {
 			n++
 		}
 	}
-	// expect.Once forbids duplicates, except on the paths where no sink could recognize them.
+	// expect.Once means that the sinks must hold no duplicates. mayRepeat exempts the paths on which no sink could recognize
+	// a duplicate, as when a retry gives an output a different ID.
 	if limit := max(len(rec.gens), 1); c.run.expect.Once && n > limit && !p.outcome.mayRepeat(e.Record, e.Leaf) {
 		c.run.report("I2", e.At, recordFilter(e.Record), "the file of %s has record %s %d times, and it was read or replayed in %d generations",
 			e.Node, recordName(e.Record), n, limit)
@@ -242,9 +250,9 @@ func (c *recordChecker) checkNoneLost(runEnd *Event) {
 			for _, k := range rec.stored {
 				got = append(got, k.leaf)
 			}
-			// Without a final scan of the dead-letter stores (runEnd.N is 0), the dead letters reported during the run count.
 			for _, leaf := range rec.leaves {
-				// o.Letter is the leaf of the dead letter that may replace the output.
+				// runEnd.N is 0 if the dead-letter stores were not scanned at the end. In that case, trust the dead letters that were
+				// reported during the run. A leaf is a dead letter if it is the Letter of its outcome.
 				if o := p.outcome.Find(leaf); runEnd.N == 0 && o != nil && o.Letter == leaf {
 					got = append(got, leaf)
 				}
@@ -262,7 +270,7 @@ func (c *recordChecker) checkNoneLost(runEnd *Event) {
 // running node.
 func (c *recordChecker) finish(now time.Duration) {
 	c.checkNoneLost(c.runEnd)
-	for role := range c.run.expect.Capacity { // only the keys matter, which are the role names
+	for role := range c.run.expect.Capacity { // Capacity has an entry for every role, so this visits their names.
 		if !c.faults.hasLiveNode(role, &c.run.expect) {
 			return
 		}
@@ -283,9 +291,11 @@ func (c *recordChecker) finish(now time.Duration) {
 			}
 		}
 		since := max(p.lastReadAt, c.faults.changedAt)
-		excused := c.faults.isDisturbed() || now-since < c.run.expect.Settle || p.lastOpen == nil || c.faults.down[p.lastOpen.Node]
-		allAcked := p.readAll && unacked == 0 // such a run ends before the deadline, and has met the guarantee
-		if c.run.expect.Settle == 0 || excused && !allAcked {
+		// The deadline does not apply while a fault or a pause is active, before the timeout has passed, if the input was
+		// replaced, or if the tap's node is down.
+		deadlineWaived := c.faults.isDisturbed() || now-since < c.run.expect.Settle || p.lastOpen == nil || c.faults.down[p.lastOpen.Node]
+		allAcked := p.readAll && unacked == 0 // If so, the guarantee is met, and the check counts even before the deadline.
+		if c.run.expect.Settle == 0 || deadlineWaived && !allAcked {
 			continue
 		}
 		c.run.checkCounts["I13"] += read

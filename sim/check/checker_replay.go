@@ -2,18 +2,22 @@ package check
 
 import "time"
 
-// replayChecker checks the calls by which a simulated administrator replays dead letters. It verifies two properties,
-// which reports name by their IDs. A replay must deliver each dead letter to its role once, however many nodes store a
-// copy ("I23"), and it must end ("I13"). Another checker verifies that the replayed records then reach their sinks.
+// replayChecker checks the calls by which a simulated administrator replays dead letters. It verifies two properties:
 //
-// What a role reports does not show which dead letters exist. The node that creates one may die just before another node
-// has stored it, or just after. The checker therefore follows each dead letter by its ID, and relies only on scans of
-// the nodes' stores, which yield an EventKept for each stored dead letter:
+//   - A replay delivers each dead letter to its role once, however many nodes store a copy.
+//   - A replay ends.
 //
-//  1. Each call may deliver a dead letter once, if some node stored it while the call ran. A repeated delivery under
-//     the same record ID does not count, since sinks drop it.
-//  2. A call that succeeds without any fault must have delivered every dead letter that was stored before the call.
-//  3. Those dead letters are then retired, and no later call may deliver them, even if a node still has a copy.
+// The strings "I23" and "I13" below identify these two properties in reports. Another checker verifies that the replayed
+// records then reach their sinks.
+//
+// The checker cannot learn which dead letters exist from the nodes that create them. Such a node may die before another
+// node has stored the dead letter, or just after, without getting the confirmation. The checker therefore relies only on
+// scans of the nodes' stores, and applies these rules to each dead letter that they find:
+//
+//  1. Each call may deliver the dead letter once, provided that some node had a copy at some time during the call. A
+//     repeated delivery under the same record ID does not count, since sinks drop it.
+//  2. A call that succeeds without any fault must have delivered the dead letter, if it was stored before the call.
+//  3. After such a call, no later call may deliver it, even if a node still has a copy.
 type replayChecker struct {
 	run         *checkedRun
 	faults      *faultTracker
@@ -25,7 +29,7 @@ type replayChecker struct {
 // replayCall is a replay that is in progress.
 type replayCall struct {
 	request      *Event
-	faultFree    bool               // at the request, all nodes were up and there had been no fault for a while
+	faultFree    bool               // at the request, all nodes were up and there had been no fault for steadyStateDelay
 	storedBefore []*deadLetterState // the dead letters that were stored before the call
 }
 
@@ -39,10 +43,10 @@ type deadLetterKey struct {
 // deadLetterState tracks one dead letter, across all its copies.
 type deadLetterState struct {
 	deadLetterKey
-	allowedCalls map[uint64]bool // the calls that may deliver it
-	deliveries   map[uint64]bool // hashes of the record IDs under which its role received it
-	failedAgain  bool            // its replay created a new dead letter, perhaps without reaching a handler
-	retired      bool            // a successful call has covered it, so no later call may deliver it
+	allowedCalls    map[uint64]bool // the calls that may deliver it
+	deliveries      map[uint64]bool // hashes of the record IDs under which its role received it
+	failedAgain     bool            // its replay created a new dead letter, perhaps without reaching a handler
+	replayCompleted bool            // a call has succeeded without faults since it was stored, so no later call may deliver it
 }
 
 func newReplayChecker(run *checkedRun, faults *faultTracker) *replayChecker {
@@ -52,7 +56,7 @@ func newReplayChecker(run *checkedRun, faults *faultTracker) *replayChecker {
 // observe processes one event of the history. N, M and Text are generic fields, whose meaning depends on the event's kind.
 func (c *replayChecker) observe(e *Event) {
 	switch e.Kind {
-	case EventKept:
+	case EventKept: // a scan has found dead letter N in a node's store
 		c.trackStored(e)
 	case EventReplayAsked: // the call with the number N starts
 		c.calls[e.N] = replayCall{e, len(c.faults.down) == 0 && c.faults.undisturbedFor(steadyStateDelay, e.At), c.discovered}
@@ -66,7 +70,7 @@ func (c *replayChecker) observe(e *Event) {
 	case EventReplayEnded: // call N ends; Text is empty if it has succeeded
 		call := c.calls[e.N]
 		if delete(c.calls, e.N); call.faultFree && e.Text == "" && c.faults.changedAt < call.request.At {
-			c.retire(call.storedBefore, e.At)
+			c.verifyComplete(call.storedBefore, e.At)
 		}
 	}
 }
@@ -81,33 +85,33 @@ func (c *replayChecker) deadLetter(id uint64, e *Event) *deadLetterState {
 	return c.deadLetters[key]
 }
 
-// trackStored handles the dead letter e.N, which a scan has found. Unless it is retired, each call in progress may
-// deliver it.
+// trackStored handles the dead letter e.N, which a scan has found. Each call in progress may deliver it, unless an
+// earlier call has completed its replay.
 func (c *replayChecker) trackStored(e *Event) {
 	if e.M != 0 { // this dead letter results from the failed replay of dead letter M
 		c.deadLetter(e.M, e).failedAgain = true
 	}
-	if l := c.deadLetter(e.N, e); !l.retired {
+	if l := c.deadLetter(e.N, e); !l.replayCompleted {
 		for call := range c.calls {
 			l.allowedCalls[call] = true
 		}
 	}
 }
 
-// retire checks that a successful replay has delivered all the dead letters that were stored before it, and marks them
-// as retired.
-func (c *replayChecker) retire(storedBefore []*deadLetterState, at time.Duration) {
+// verifyComplete checks that a successful call has delivered all the dead letters that were stored before it, and
+// records that their replay is complete.
+func (c *replayChecker) verifyComplete(storedBefore []*deadLetterState, at time.Duration) {
 	for _, l := range storedBefore {
-		if !l.retired && len(l.deliveries) == 0 && !l.failedAgain {
+		if !l.replayCompleted && len(l.deliveries) == 0 && !l.failedAgain {
 			c.run.report("I23", at, recordFilter(l.record), "a replay is reported as complete, and has not delivered dead letter %016x of record %s to %s",
 				l.id, recordName(l.record), l.role)
 		}
-		l.retired = true
+		l.replayCompleted = true
 	}
 }
 
-// finish reports the calls that have taken too long. Settle is the time that the scenario allows for work to complete,
-// counted from the call's request or from the last fault, whichever is later.
+// finish reports the calls that have taken too long. expect.Settle is the scenario's timeout for work to complete. It
+// counts from the call's request or from the last fault, whichever is later.
 func (c *replayChecker) finish(now time.Duration) {
 	for _, call := range c.calls {
 		if settle := c.run.expect.Settle; settle > 0 && c.faults.undisturbedFor(settle, now) && now-call.request.At >= settle {

@@ -3,17 +3,16 @@ package check
 import "time"
 
 // Flow is a throughput requirement for a period of a simulated run. Between From and To, the taps must read at least
-// Records records that are acked in time. Late acks do not count, so a cluster cannot meet the requirement while an
-// unhealthy node holds on to its portion of the records.
+// Records records that are acked in time. Late acks do not count, so a cluster fails the requirement if it keeps
+// sending records to an unhealthy node that delays them.
 type Flow struct {
 	From, To time.Duration // since the start of the run
 	Within   time.Duration // the longest time from the first read of a record to its ack
 	Records  int           // the minimum number of records
 }
 
-// throughputChecker checks a run against its throughput requirements, Expect.Flows. The string in its reports is the ID
-// of that property. A whole-input role reads its program's output back in as a tap would. The checker ignores those
-// reads, since they are not new input.
+// throughputChecker checks a run against the throughput requirements that its scenario lists in Expect.Flows. The
+// string that it passes with each violation is the code of the throughput property.
 type throughputChecker struct {
 	run     *checkedRun
 	readAt  map[uint64]time.Duration // by record: when it was first read
@@ -25,8 +24,9 @@ func newThroughputChecker(run *checkedRun) *throughputChecker {
 }
 
 func (c *throughputChecker) observe(e *Event) {
-	// In both kinds of events, Text is the name of the partition, from which TapOf extracts the role. Whole is the set of
-	// whole-input roles.
+	// Text is the name of the event's partition, from which TapOf extracts the role. Whole is the set of whole-input roles.
+	// Such a role emits its program's output by reading it from a file, which causes the same events as a tap's reads.
+	// Those records are not new input, so they do not count.
 	if len(c.run.expect.Flows) == 0 || e.Kind != EventRead && e.Kind != EventAcked || c.run.expect.Whole[TapOf(e.Text)] {
 		return
 	}

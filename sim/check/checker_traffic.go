@@ -13,8 +13,10 @@ const (
 )
 
 // trafficChecker checks two properties of a simulated run. A node must stay within its memory limit for records, and
-// few records may be resent while there is no fault. The short strings that are passed to report and to the check
-// counters are the IDs of these two properties.
+// few records may be resent while there is no fault.
+//
+// The run counts how often each property was checked, and records its violations. For both purposes a property is
+// identified by a short code, which is the string literal in those calls.
 type trafficChecker struct {
 	run          *checkedRun
 	faults       *faultTracker
@@ -27,14 +29,16 @@ func newTrafficChecker(run *checkedRun, faults *faultTracker) *trafficChecker {
 
 func (c *trafficChecker) observe(e *Event) {
 	switch e.Kind {
-	case EventHeld: // the node holds N bytes of records, which is a new peak
+	case EventHeld: // the unacked records in a node's memory have reached a new peak of e.N bytes
 		// Count how often the property was really tested, which it is only if there is a limit.
 		c.run.countCheckIf("I8", c.run.expect.Memory > 0)
 		if limit := c.run.expect.Memory; limit > 0 && e.N > limit {
+			// The filter selects the events that are shown as evidence: those of this kind on this node.
 			c.run.report("I8", e.At, nodeFilter(e), "%s holds %d bytes of records, %d is the most", e.Node, e.N, limit)
 		}
-	case EventSent: // the sequence numbers [N, M) were sent, and Again is how many of them were resends
-		// A fault may cause resends for as long as expect.Settle, the time that the cluster has to ack all records.
+	case EventSent: // the records with sequence numbers in [e.N, e.M) were sent, of which e.Again were resends
+		// After a fault, the cluster has the time expect.Settle to get all records acked. Resends are normal during that time,
+		// so counting starts only afterwards.
 		if c.faults.undisturbedFor(max(steadyStateDelay, c.run.expect.Settle), e.At) {
 			c.sent += e.M - e.N
 			c.resent += uint64(e.Again)

@@ -7,15 +7,16 @@ import (
 )
 
 // faultTracker tracks which injected faults are active and when the last one ended. Many guarantees apply only after
-// the cluster has been left alone for a while, and their checkers consult the tracker for that. Frozen nodes and
-// paused roles count as active faults. The tracker must observe each event before those checkers do.
+// the cluster has run without faults for a while, and their checkers consult the tracker for that. Frozen nodes and
+// paused roles count as active faults, but nodes that are dead or stopped do not. The tracker must observe each event
+// before those checkers do.
 type faultTracker struct {
 	changedAt    time.Duration            // time of the last event about a fault, a pause, or a node's start or stop
 	activeFaults int                      // number of faults that have begun and not ended
 	started      map[topology.NodeID]bool // nodes that have started at least once
 	down         map[topology.NodeID]bool // nodes that are killed, stopped or frozen
 	frozen       map[topology.NodeID]bool
-	paused       map[string]bool // by role; "" stands for all taps
+	paused       map[string]bool // by role; "" stands for a pause of the entire pipeline, which pauses all its taps
 }
 
 func newFaultTracker() *faultTracker {
@@ -63,13 +64,13 @@ func (t *faultTracker) undisturbedFor(d, now time.Duration) bool {
 	return !t.isDisturbed() && now-t.changedAt >= d
 }
 
-// hasLiveNode reports whether a running node serves the role. x describes the simulated pipeline and its nodes, which
-// are numbered from 1 within each role. If the role requires a node tag, only its first x.Tagged[role] nodes count,
-// since only they have the tag.
-func (t *faultTracker) hasLiveNode(role string, x *Expect) bool {
-	tagged := x.Tagged[role]
+// hasLiveNode reports whether a running node serves the role. expect describes the simulated pipeline and its nodes, which
+// are numbered from 1 within each role. A role may require its nodes to have a tag. Only the first expect.Tagged[role]
+// nodes then have that tag, so only they count.
+func (t *faultTracker) hasLiveNode(role string, expect *Expect) bool {
+	tagged := expect.Tagged[role]
 	for id := range t.started {
-		if n := x.nodeNumber(role, id); !t.down[id] && n > 0 && (tagged == 0 || n <= tagged) { // n is 0 for a node of another role
+		if n := expect.nodeNumber(role, id); !t.down[id] && n > 0 && (tagged == 0 || n <= tagged) { // n is 0 for a node of another role
 			return true
 		}
 	}

@@ -11,24 +11,25 @@ import (
 // EventKind says what happened in an Event, and determines what the event's other fields mean.
 type EventKind uint8
 
-// The kinds of events. The capitalized words in their comments are fields of Event. Fields that apply to a kind neither
-// by its own comment nor by that of its group are zero.
+// The kinds of events. The capitalized words in their comments are fields of Event. A field is zero unless the comment on
+// the kind, or on its group, gives it a meaning.
 const (
 	_ EventKind = iota
 
 	// Events about records, reported by the workload, which is the simulated taps, handlers and sinks. Record is the number
-	// of the source record. Where the graph branches, Leaf is the ID of the path by which the record came.
+	// of the source record. Copies of one source record may take several paths through the graph, and Leaf is a hash of the
+	// path of this copy.
 	EventOpened  // a tap opened partition Text for the Nth time, starting at Record
 	EventRead    // a tap read Record, in its Nth opening of partition Text
 	EventAcked   // the tap received the ack of Record, in its Nth opening of partition Text
 	EventHandled // a handler of role Text received Record; N = attempt, M = source generation
-	EventLate    // a handler of role Text was canceled before it had finished Record
+	EventLate    // a handler of role Text was too late with Record: it was canceled before it had finished
 	EventCrashed // Record crashed the node
-	EventSunk    // sink role Text wrote Record durably; N = attempt, M = source generation
+	EventSunk    // the sink of role Text wrote Record durably; N = attempt, M = source generation
 	EventLetter  // role Text dead-lettered Record durably; N = attempt, M = hash of the record ID
-	EventStored  // at the end of the run, Record is in the file of role Text
-	EventReadAll // a tap reached the end of its input before Record; N = which opening
-	EventBroken  // a record arrived with a corrupt body, or a scan failed; Text describes it
+	EventStored  // at the end of the run, Record is in the output file that role Text has written
+	EventReadAll // a tap reached the end of its input, in its Nth opening; Record is one past the last record
+	EventBroken  // a record's body was corrupt, or stored dead letters were unreadable; Text describes the problem
 	EventParts   // a merge received the wrong parts for Record; Text describes them
 
 	// Events about links, reported by the sender. Life identifies the link incarnation. Each incarnation numbers its
@@ -50,14 +51,14 @@ const (
 	EventSource   // source Record starts generation N of partition Text; M = its next sequence number
 	EventClaimed  // the node accepts records of source Record under claim N
 	EventLowWater // source Record of partition Text has the low-water mark M in generation N
-	EventSeen     // the sink's dedup set holds as many records of source Record as Roots says, in generation N, all below M
+	EventSeen     // in generation N of source Record, a sink's dedup set has Roots entries, with sequence numbers below M
 	EventHeld     // the node holds N bytes of records, which is a new peak
 	EventLeft     // memory left over: at the end of the run, the node still holds N bytes of records
 
 	// Events of the control plane, reported by the nodes.
 	EventElected // the node is the leader in term N
 	EventState   // the node has applied the state at log index N
-	EventLayout  // the node follows the links in State.Layout, which belong to epoch N
+	EventLayout  // the node has switched to the layout of epoch N, whose links are in State.Layout
 
 	// Faults, reported by the scenario that injects them.
 	EventStarted    // the node started for the Nth time
@@ -70,22 +71,22 @@ const (
 	EventResumed    // the cluster was asked to resume role Text
 	EventFaultBegin // fault Text, a line of the scenario, starts; Node is empty if it hits no single node
 	EventFaultEnd   // the fault Text ends
-	EventOver       // the run has ended; if N is 1, an EventKept follows for each remaining dead letter
+	EventOver       // the run has ended; if N is 1, the dead letters that are still stored follow, as one EventKept each
 
 	// Operator actions and their results.
-	EventAppended    // partition Text has more input for the next run, starting at Record
+	EventAppended    // input was appended to partition Text, starting at Record, for a second run to read
 	EventRecovered   // the node has started a new log, in a recovery from the loss of the quorum
 	EventReplayAsked // the node was asked to replay all dead letters; N = number of the call
 	EventReplayEnded // replay call N has ended; Text = why it is incomplete, or ""
 	// EventReplayed says that a replay delivered Record to role Text. N identifies the dead letter and Leaf its path, as
 	// in EventKept. M is a hash of the record's new ID.
 	EventReplayed
-	// EventKept says that a dead letter is stored: a scan of the node's store found Record as dead letter N of role Text.
+	// EventKept says that dead letter N of role Text, which holds Record, was found when the node's dead letters were listed.
 	// If this dead letter comes from a replay that failed again, M identifies the dead letter that was replayed.
 	EventKept
 
-	EventWithdrawn // the sender removed sequence numbers [N, M) from the link without an ack
-	EventFailed    // a handler of role Text failed Record because its node is broken; N = attempt
+	EventWithdrawn // the sender took sequence numbers [N, M) back from the link unacked, as after a nack or a recall
+	EventFailed    // a handler of role Text failed Record, as a fault makes its node fail every record; N = attempt
 	EventSalvaged  // on startup, role Text found Record from an interrupted write in its file, and synced it
 
 	// EventGivenUp says that role Text starts the last attempt of a Record that cannot succeed.
@@ -113,10 +114,10 @@ type Event struct {
 // LifeID identifies a link incarnation (a Life) within a History. IDs start at 1, and 0 means none.
 type LifeID uint32
 
-// Life is one incarnation of a link, from the HELLO frame that opens it until it closes.
+// Life is one incarnation of a link, from the handshake that opens it until it closes.
 type Life struct {
 	Link             topology.Link
-	Boot, Generation uint64 // of the sender
+	Boot, Generation uint64 // the boot number of the sending node, and which of its openings of the link this is
 }
 
 // StateSeen is a summary of the replicated state that a node has applied. In this name and in LinkSeen, "seen" means as
@@ -146,7 +147,7 @@ const eventsPerChunk = 4096
 // the run, and Verify checks them afterwards.
 //
 // A cause always precedes its effect in the log, because an event is added before anything else can learn of it.
-// A History is safe for concurrent use, and hooks may call it while they hold locks.
+// A History is safe for concurrent use, and the nodes may add events while they hold their own locks.
 type History struct {
 	now      func() time.Duration // the clock; if nil, Add keeps the time that an event already has
 	hashSeed maphash.Seed         // for LinkHash
@@ -157,7 +158,7 @@ type History struct {
 	count          int    // number of events in chunks
 	incarnations   []Life // indexed by LifeID-1
 	incarnationIDs map[Life]LifeID
-	branchCounts   map[string]uint64 // how many times each rare code path of weir was taken, by its name
+	rarePathCounts map[string]uint64 // how many times each rare code path of weir was taken, by its name
 }
 
 // NewHistory returns a history that starts now and timestamps the events that are added to it.
@@ -214,7 +215,8 @@ func (h *History) All(yield func(int, *Event) bool) {
 	}
 }
 
-// runEvents iterates over the events up to EventOver, and then over the dead letters that the final scan found.
+// runEvents iterates over the events up to EventOver. Of the later events, it yields only those of kind EventKept, which
+// list the dead letters that are still stored.
 func (h *History) runEvents(yield func(*Event) bool) {
 	ended := false
 	for _, e := range h.All {

@@ -21,17 +21,39 @@ type Entry struct {
 	Text    string          `json:"text"`
 }
 
-// kindNames gives the value of Entry.Kind for each kind of event. The less obvious kinds are:
+// kindNames gives the value of Entry.Kind for each kind of event. Saved histories contain these names, so they cannot
+// change. Many need an explanation.
 //
-//   - Records: late is a canceled handler, sunk a write by a sink, letter a dead letter, and broken a corrupt body. parts
-//     means that a merge received the wrong parts, and given_up that a record starts its last attempt. A record is stored
-//     or salvaged if it is found in a sink's file, at the end of the run or at a restart, and kept if it is found in a
-//     dead-letter store.
-//   - Links: granted and taken report new credit, at the sender and at the receiver. freed and done report acks at the
-//     same two ends. withdrawn means that the sender removed records from the link without an ack.
-//   - Nodes: seen gives the size of a dedup set, held a new peak of memory use, and left the memory still in use at the
-//     end. frozen and thawed are like SIGSTOP and SIGCONT.
-//   - over is the end of the run.
+// Events about a record:
+//
+//	late       its handler was canceled before it had finished
+//	sunk       a sink wrote it durably
+//	letter     it became a dead letter
+//	broken     it arrived with a corrupt body
+//	crashed    it crashed the node
+//	failed     a handler failed on it because the node is faulty
+//	parts      a merge received the wrong parts for it
+//	given_up   its last attempt started; no run records this any more
+//	salvaged   a restarted sink found it in its file, from an interrupted write
+//	stored     it was in a sink's file at the end of the run
+//	kept       it was found in a dead-letter store
+//
+// Events about a link:
+//
+//	taken      the receiver's handlers dequeued records, which frees credit
+//	granted    the sender learned of that credit
+//	done       the receiver acked records
+//	freed      the sender got those acks, and released the records
+//	withdrawn  the sender removed records from the link without an ack
+//
+// Events about a node or the run:
+//
+//	seen       the size of a sink's dedup set
+//	held       a new peak of the node's memory use
+//	left       the memory that was still in use at the end
+//	frozen     the node was suspended, as by SIGSTOP
+//	thawed     the node continued, as after SIGCONT
+//	over       the run ended
 var kindNames = map[EventKind]string{
 	EventOpened: "opened", EventRead: "read", EventAcked: "acked", EventHandled: "handled",
 	EventLate: "late", EventCrashed: "crashed", EventSunk: "sunk", EventLetter: "letter",
@@ -72,9 +94,7 @@ func toSeconds(d time.Duration) float64 { return float64(d) / float64(time.Secon
 // zero, or use it for a source ID or a start offset.
 func (e *Event) hasRecord() bool {
 	switch e.Kind {
-	// A record is read, acked, handled, canceled (Late), written (Sunk) or dead-lettered (Letter), crashes its node, is
-	// found in a sink's file (Stored, Salvaged) or a dead-letter store (Kept), is merged wrongly (Parts), is replayed,
-	// fails on a broken node, or starts its last attempt (GivenUp).
+	// kindNames explains these kinds.
 	case EventRead, EventAcked, EventHandled, EventLate, EventCrashed, EventSunk, EventLetter, EventStored, EventParts,
 		EventReplayed, EventKept, EventFailed, EventSalvaged, EventGivenUp:
 		return true
@@ -84,16 +104,19 @@ func (e *Event) hasRecord() bool {
 
 // Entry returns the violation as an entry of a saved history.
 func (v *Violation) Entry() Entry {
-	entry := Entry{Seconds: toSeconds(v.At), Kind: "violation", Text: v.Rule + ": " + v.Text} // Rule is the code of the violated property
+	entry := Entry{Seconds: toSeconds(v.At), Kind: "violation", Text: v.Rule + ": " + v.Text} // v.Rule is the code of the violated property.
 	if v.filter.record != nil {                                                               // the violation is about one record
 		entry.Record = recordName(*v.filter.record)
 	}
 	return entry
 }
 
-// Path traces the record that a violation is about. It returns all events of the record, including those after the
-// violation, and the faults that hit a node between its first event for the record and the violation. If the
-// violation is not about a record, Path returns v.Part, the part of the history that shows the violation.
+// Path returns the path of a record through the cluster, in order to explain a violation that concerns this record. The
+// path has all events of the record, even those after the violation. It also has the faults that hit a node after the
+// record had reached that node, up to the time of the violation.
+//
+// If the violation is not about a record, Path returns v.Part, the excerpt of the history that the checker gave as
+// evidence.
 func (h *History) Path(v *Violation) (path []Entry) {
 	if v.filter.record == nil {
 		for i := range v.Part {
@@ -102,15 +125,15 @@ func (h *History) Path(v *Violation) (path []Entry) {
 		return path
 	}
 	faultKinds := []EventKind{EventKilled, EventStopped, EventFrozen, EventFaultBegin}
-	visited := make(map[topology.NodeID]bool)
+	sawRecord := make(map[topology.NodeID]bool)
 	for e := range h.runEvents {
 		switch {
 		case len(path) == maxPathEntries:
 			return path
 		case e.hasRecord() && e.Record == *v.filter.record:
-			visited[e.Node] = true
+			sawRecord[e.Node] = true
 			path = append(path, h.toEntry(e))
-		case e.At <= v.At && slices.Contains(faultKinds, e.Kind) && visited[e.Node]:
+		case e.At <= v.At && slices.Contains(faultKinds, e.Kind) && sawRecord[e.Node]:
 			path = append(path, h.toEntry(e))
 		}
 	}

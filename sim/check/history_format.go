@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// Story formats a violation for a person to read: a headline, followed by one line for each event in v.Part, the part
-// of the history that is the evidence for it.
+// Story formats a violation as a report for a person to read. After a headline, it has one line for each event that is
+// evidence for the violation. v.Part holds that part of the history.
 func (h *History) Story(v *Violation) string {
 	b := new(strings.Builder)
 	fmt.Fprintln(b, v)
@@ -28,15 +28,17 @@ func (h *History) formatEvent(e *Event) string {
 // eventFormats holds the printf format for each kind of event. formatArgs returns the matching arguments.
 //
 // The subject of most formats is the event's node, and "(%s)" is the role on that node. "link seqs" are the sequence
-// numbers of records on a link, "taken" means dequeued by the receiver, and "limit" is the credit limit. The kinds whose
-// names say little are:
+// numbers of records on a link, "taken" means dequeued by the receiver, and "limit" is the credit limit. "roots" are the
+// source records in a sink's dedup set. Most formats explain their kind of event. The less obvious kinds are:
 //
 //   - EventLate: a handler was canceled while it processed a record.
 //   - EventSunk: a sink wrote a record durably.
-//   - EventBroken: a record arrived with a corrupt body, or a scan failed.
+//   - EventBroken: a record arrived with a corrupt body, or the simulator could not read back what was stored.
 //   - EventParts: a merge received the wrong parts.
-//   - EventDone, EventFreed: the receiver acked records, and the sender released them.
-//   - EventHeld, EventLeft: the bytes of records in a node's memory at a new peak, and at the end of the run.
+//   - EventDone: the receiver of a link acked records.
+//   - EventFreed: the sender of a link got those acks, and released the records.
+//   - EventHeld: the bytes of records in a node's memory reached a new peak.
+//   - EventLeft: a node still has this many bytes of records in memory at the end of the run.
 //   - EventSalvaged: a restarted sink found a record from an interrupted write in its file.
 //   - EventKept: a dead letter is still stored at the end of the run.
 //   - EventGivenUp: deprecated, and no longer recorded.
@@ -85,7 +87,7 @@ func (h *History) formatArgs(e *Event) []any {
 	case EventLinkClose, EventLinkEnd:
 		return []any{h.linkName(e.Life)}
 	case EventSent:
-		return []any{h.linkName(e.Life), e.N, e.M - 1, e.Again} // [N, M) is half-open; Again counts resends
+		return []any{h.linkName(e.Life), e.N, e.M - 1, e.Again} // The range ends before M. Again is how many of the records were sent again.
 	case EventFreed, EventDone, EventWithdrawn:
 		return []any{h.linkName(e.Life), e.N, e.M - 1}
 	case EventGranted, EventTaken:
@@ -97,7 +99,7 @@ func (h *History) formatArgs(e *Event) []any {
 	case EventClaimed:
 		return []any{e.Record, e.N}
 	case EventSeen:
-		return []any{e.Roots, e.Record, e.M} // the size of a dedup set, its source's ID, and its upper bound
+		return []any{e.Roots, e.Record, e.M} // the number of source records in a dedup set, the source's ID, and the sequence number that they are all below
 	case EventHeld, EventLeft, EventElected:
 		return []any{e.N}
 	case EventState:
@@ -114,11 +116,13 @@ func (h *History) formatArgs(e *Event) []any {
 // linkName describes a link incarnation, as in "the link work-1 -> sink-2 (generation 1.3)".
 func (h *History) linkName(id LifeID) string {
 	l := h.Life(id)
-	const maxAttempts = 1 << 32 // the low 32 bits of a generation count the attempts to open the link
-	return fmt.Sprintf("the link %s -> %s (generation %d.%d)", l.Link.From, l.Link.To, l.Generation/maxAttempts, l.Generation%maxAttempts)
+	// A link's generation consists of two 32-bit numbers. The low one counts the attempts to open the link.
+	const attemptRange = 1 << 32
+	return fmt.Sprintf("the link %s -> %s (generation %d.%d)", l.Link.From, l.Link.To, l.Generation/attemptRange, l.Generation%attemptRange)
 }
 
-// recordName formats a record number as its partition index and its offset (the low RecordBits bits), as in 0:17.
+// recordName formats a record number as in 0:17. The high bits of the number are the index of a partition, and the low
+// RecordBits bits are the record's index within that partition.
 func recordName(n uint64) string { return fmt.Sprintf("%d:%d", n>>RecordBits, n&(1<<RecordBits-1)) }
 
 // TapOf returns the name of the tap that a partition belongs to, which is the part of its name before the first slash.

@@ -32,17 +32,19 @@ func NameOf(id topology.NodeID) string {
 }
 
 // nodeNumber returns the index of a node among the nodes of a role, starting at 1. It returns 0 if the node does not
-// serve the role. x describes the simulated pipeline whose run is being checked.
+// serve the role. An Expect describes the simulated pipeline, and what the checkers expect of its run.
 func (x *Expect) nodeNumber(role string, id topology.NodeID) int {
 	name := NameOf(id)
-	// x.Nodes lists the nodes of each role. Without it, a node's name gives its role.
+	// x.Nodes lists the names of the nodes of each role. If it is nil, every node is named after its role, and the index is
+	// the number in the name.
 	if x.Nodes == nil && RoleOf(name) == role {
 		return max(NumberOf(name), 1)
 	}
 	return 1 + slices.Index(x.Nodes[role], name)
 }
 
-// receivesLate reports whether a node serves a role downstream of a lossy edge, where records may arrive late.
+// receivesLate reports whether a node serves a role downstream of a lossy edge. The tap does not wait for acks from
+// there, so a record may arrive late: after the low-water mark has passed it.
 func (x *Expect) receivesLate(id topology.NodeID) bool {
 	for role, late := range x.Late {
 		if late && x.nodeNumber(role, id) > 0 {

@@ -12,17 +12,17 @@ import (
 // What must happen depends on the role at the end of the path:
 //
 //   - A sink writes the record.
-//   - A whole-input role writes the record to its spool. The output of its program continues later.
+//   - A whole-input role writes the record to its spool. Once its program has run, the output goes to the next roles.
 //   - Any other role passes the record to all of the next roles (All) or to one of them (One).
 //
-// At every role, a dead letter may take the place of all this.
+// Any role may instead store the record as a dead letter, and nothing more is then required on that path.
 type Outcome struct {
 	// Path lists the roles up to and including this one, as in "source>work>sink".
 	Path string
 	// Leaf is the ID of the output that a sink or the spool of a whole-input role writes. Such a final output is called a
 	// leaf. The field is 0 for other roles.
 	Leaf uint64
-	// Letter is the dead letter ID: it identifies the dead letter that the role may create instead.
+	// Letter is the ID that the record's dead letter has if the record fails at this role.
 	Letter uint64
 	// All holds the next outcomes if the role copies each record to all its edges.
 	All []Outcome
@@ -30,19 +30,20 @@ type Outcome struct {
 	One []Outcome
 	// Lossy is set if a lossy edge leads to the role. The record may then be missing, or duplicated after a fault.
 	Lossy bool
-	// Detour is set if the record may or may not pass through the preceding role, because a scenario removes that role
-	// from the graph and adds it again. A record that is resent after such a change has a different ID, so it may be
+	// Detour is set if the record can reach this role by two routes: directly, or through a role that a scenario removes
+	// from the graph and adds again. A record that is resent by the other route has a different ID, so it may be
 	// duplicated.
 	Detour bool
 	// Second is the outcome of the second output, if the role emits two outputs for some inputs.
 	Second *Outcome
 	// Paired reports whether the role emits two outputs for record n. It is set whenever Second is.
 	Paired func(n uint64) bool
-	// Mixed is set if the two outputs may be swapped from one attempt to the next.
+	// Mixed is set if the role may emit those two outputs in a different order on each attempt.
 	Mixed bool
 
-	// Nothing reports whether the role emits nothing for record n, given the IDs of the record's dead letters. If it
-	// is nil, the role always emits something.
+	// Nothing reports whether the role is expected to emit no output for record n. That is so if the role drops the record,
+	// or if it is a merge and the record became a dead letter on one of its branches. deadLetters must therefore include the
+	// IDs of the record's dead letters. If Nothing is nil, the role always emits an output.
 	Nothing func(n uint64, deadLetters []uint64) bool
 }
 
@@ -136,7 +137,7 @@ func (o *Outcome) maySwap(n, id uint64) bool {
 // record and its path, so the checkers know it in advance.
 type Fate struct {
 	Poison bool // every attempt fails
-	AtOnce bool // no retries: the first failure declares the record poison
+	AtOnce bool // with Poison: the first failure makes the record a dead letter, without retries
 	Hangs  bool // every attempt blocks until it is canceled
 	Kills  bool // every attempt crashes its node
 	Fails  int  // the number of attempts that fail before one succeeds

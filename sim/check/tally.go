@@ -10,11 +10,14 @@ type Tally struct {
 	Letters     uint64 // distinct dead letters, including those that were later replayed
 }
 
-// Count tallies the records of a history. outcomes says, by tap, where its records must end up.
+// Count tallies the records of a history. outcomes has an entry for each tap, which says what sinks the tap's records
+// must reach.
 //
-// A source record may have several outputs. In an event, Record is the number of the source record, and Leaf identifies
-// one of its outputs by the path that it took through the graph. A recordLeaf is such a pair. When a run is over, the
-// simulator scans the sinks' files, and usually the dead letter stores, and adds an event for all that it finds.
+// A source record may have several outputs, one for each path through the graph. An event identifies the source record
+// by the number Record, and the output by the number Leaf. A recordLeaf is such a pair.
+//
+// At the end of a run, the simulator adds an EventStored for each output that it finds in the sinks' files, and then an
+// EventOver. It usually also scans the dead letter stores, and adds an EventKept for each dead letter that is there.
 func Count(h *History, outcomes map[string]Outcome) (t Tally) {
 	tapOf := make(map[uint64]string)    // by record
 	stored := make(map[uint64][]uint64) // by record: the Leaf of each of its stored outputs and dead letters
@@ -25,22 +28,22 @@ func Count(h *History, outcomes map[string]Outcome) (t Tally) {
 		_, isTap := outcomes[TapOf(e.Text)]
 		return isTap
 	}
-	// runEvents yields the events up to the end of the run, and then those of the final scan for dead letters.
+	// runEvents yields the events up to EventOver, and then those of the final scan for dead letters.
 	for e := range h.runEvents {
 		switch {
 		case e.Kind == EventRead && fromTap(e): // Text is the name of the partition, from which TapOf extracts the tap
 			tapOf[e.Record] = TapOf(e.Text)
 		case e.Kind == EventAcked && fromTap(e):
 			acked[e.Record] = true
-		case e.Kind == EventStored && slices.Contains(stored[e.Record], e.Leaf): // the final scan of the sinks' files has found a second copy
+		case e.Kind == EventStored && slices.Contains(stored[e.Record], e.Leaf): // the sinks' files have a second copy of this output
 			t.Duplicates++
 		case e.Kind == EventStored:
 			stored[e.Record] = append(stored[e.Record], e.Leaf)
 		// EventLetter means that a dead letter was created, and EventKept that a scan found one in a store.
 		case e.Kind == EventLetter, e.Kind == EventKept:
 			deadLetters[recordLeaf{e.Record, e.Leaf}] = true
-		// The run is over, and N > 0 says that a scan of the dead letter stores follows. Only the dead letters that it finds
-		// count as stored.
+		// In an EventOver, N > 0 is a flag which says that the final scan for dead letters follows. Only the dead letters that
+		// it finds count as stored.
 		case e.Kind == EventOver && e.N > 0:
 			for l := range deadLetters {
 				deadLetters[l] = false

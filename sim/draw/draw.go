@@ -1,6 +1,7 @@
-// Package draw generates the simulator's pseudo-random numbers. A number is a hash of the seed and of names, and does
-// not depend on the order of calls. Two runs with the same seed therefore get the same numbers, however their
-// goroutines are scheduled. All functions are pure.
+// Package draw generates the simulator's pseudo-random numbers, or "draws". A caller computes each number by hashing the
+// run's seed with names that identify the choice, such as that of a node or a fault. A number thus does not depend on the
+// order of calls, and two runs with the same seed get the same numbers, however their goroutines are scheduled. All
+// functions are pure.
 //
 // Programs that use weir do not need this package.
 package draw

@@ -29,7 +29,7 @@ type Disk struct {
 	// mu protects the fields below, and all inodes.
 	mu           sync.Mutex
 	files        map[string]*inode   // by path, as programs see them
-	dirSnapshots []map[string]*inode // copies of files from before each change since the last SyncDir
+	dirSnapshots []map[string]*inode // the value of files before each creation, rename or removal that is not yet synced
 	syncDelay    time.Duration       // how long each sync takes
 	randCount    uint64              // random numbers generated so far
 	powerCuts    int                 // power cuts so far
@@ -69,7 +69,7 @@ func (d *Disk) Lag(delta time.Duration) {
 // random returns the next random number in [0, 1). The caller must hold d.mu.
 func (d *Disk) random() float64 {
 	d.randCount++
-	return draw.Unit(draw.Mix(d.seed, d.randCount)) // hash the seed and the counter, and scale the result
+	return draw.Unit(draw.Mix(d.seed, d.randCount)) // Mix hashes the seed and the counter, and Unit scales the hash to [0, 1).
 }
 
 // Cut simulates a power cut. The directory reverts to its state at a random moment since the last SyncDir. In each
@@ -129,10 +129,11 @@ func (f *inode) undo(c *fileChange) {
 // goroutines of a dead node cannot write.
 type Mount struct {
 	disk             *Disk
-	powerCutsAtMount int  // disk.powerCuts when the disk was mounted
+	powerCutsAtMount int  // disk.powerCuts at the time of mounting; a higher count means that this node has lost power
 	revoked          bool // protected by disk.mu
-	// tornRaftLog is what a power cut has left of the node's Raft log, which is a real file outside the Disk. It is nil
-	// until the node first writes to that log after a power cut.
+	// tornRaftLog serves Mount.Commit and Mount.Unmount in torn_log.go. The node's Raft log is a real file outside the Disk,
+	// so those methods simulate a power cut for it: Commit stores here a copy of the log with a half-written transaction, and
+	// Unmount replaces the file with that copy. It is nil until the node first writes to the log after a power cut.
 	tornRaftLog *tornLog
 }
 
@@ -150,7 +151,7 @@ func (d *Disk) Mount() *Mount {
 	return &Mount{disk: d, powerCutsAtMount: d.powerCuts}
 }
 
-// End revokes the access of a dead node and releases its file locks.
+// End revokes the access of a dead node. That also frees its file locks, because Lock ignores those of a revoked mount.
 func (m *Mount) End() {
 	m.disk.mu.Lock()
 	defer m.disk.mu.Unlock()

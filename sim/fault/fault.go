@@ -1,7 +1,7 @@
 // Package fault simulates the hardware that nodes run on, and injects faults into it. It provides a UDP network that
 // loses, delays and duplicates packets, and disks that lose unsynced writes when the power is cut.
 //
-// The package knows nothing of scenarios. Network.Run is its only goroutine, which the caller starts and stops.
+// The package knows nothing of scenarios, and starts no goroutines. The caller runs Network.Run to deliver packets.
 // Programs that use weir do not need this package.
 package fault
 
@@ -12,14 +12,17 @@ import (
 	"weir/sim/draw"
 )
 
-// packetDecision describes what the network does with one packet. The active faults modify it in turn, oldest first. A
-// port is a named UDP endpoint on the simulated network.
+// packetDecision describes what the network does with one packet. The active faults modify it in turn, oldest first.
+//
+// In this package a port is a named UDP socket on the simulated network, and not the output of a role.
 type packetDecision struct {
 	// Inputs, which the network sets.
-	from, to   string // port names
-	bytes      int    // size, including the IP and UDP headers
-	now        time.Duration
-	randomSeed uint64 // hash of the seed, the two ports and the packet's number; the source of all randomness
+	from, to string        // port names
+	bytes    int           // size, including the IP and UDP headers
+	sentAt   time.Duration // measured from the creation of the network
+	// randomSeed determines all random choices about the packet. It is a hash of the simulation's seed, the two ports, and
+	// the number of packets sent between them so far.
+	randomSeed uint64
 
 	// Results, which the faults set.
 	lost      bool
@@ -28,9 +31,11 @@ type packetDecision struct {
 	copies    int           // how many times the packet arrives
 }
 
-// random returns a number in [0, 1) that depends only on the packet and the purpose.
+// random returns a pseudo-random number in [0, 1) that depends only on the packet and on purpose. purpose names the
+// choice that is being made, so that different choices about one packet are independent.
 func (d *packetDecision) random(purpose string) float64 {
-	return draw.Unit(draw.Mix(d.randomSeed, draw.Hash(purpose))) // hash both, and scale the result
+	// Hash the seed together with purpose, and scale that hash to [0, 1).
+	return draw.Unit(draw.Mix(d.randomSeed, draw.Hash(purpose)))
 }
 
 // Fault is a network fault, such as loss or delay. The network calls apply under its lock for each packet in the

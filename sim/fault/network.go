@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// tickInterval is the resolution of the network's clock. All packets of one tick are delivered together, which
-	// halves the cost of simulating virtual time. It is far below the latency of any link.
+	// tickInterval is the resolution of the network's clock, and is far below the latency of any link. All packets of one
+	// tick are delivered together. Virtual time thus advances in fewer steps, which halves the cost of simulating it.
 	tickInterval = 50 * time.Microsecond
 	// receiveBufferBytes is the size of a socket's receive buffer. Packets that do not fit are dropped. The value
 	// models a Linux machine with a net.core.rmem_max of 4 MiB; quic-go asks for 7 MiB.
@@ -90,8 +90,8 @@ func (n *Network) Now() time.Duration { return time.Since(n.start) }
 // Run delivers packets until ctx is done.
 func (n *Network) Run(ctx context.Context) error {
 	for {
-		// Each wait uses a new timer, which is cheaper than resetting one. When a timer that was reset comes due, the Go runtime
-		// scans the timers of all simulated nodes.
+		// Each wait uses a new timer. Resetting one timer would cost more: when a timer that was reset comes due, the Go runtime
+		// scans all its other timers, which here include those of every simulated node.
 		var due <-chan time.Time
 		if next := n.deliverDue(); next < math.MaxInt64 {
 			due = time.After(next - n.Now())
@@ -120,8 +120,9 @@ func (n *Network) deliverDue() time.Duration {
 	return n.nextDue
 }
 
-// deliverPacket puts a packet into the receive buffer of its destination. It drops the packet if the buffer is full
-// or the port is dead. The caller must hold n.mu.
+// deliverPacket puts a packet into the receive buffer of its destination. It drops the packet if the buffer is full,
+// or if the port is dead, which means that it was closed, its node crashed, or another port replaced it. The caller must
+// hold n.mu.
 func (n *Network) deliverPacket(p *packet) {
 	to := n.ports[p.to.addrPort] // a restarted node may have bound the address since the packet was sent
 	if to.dead || to.inboxBytes+len(p.data) > receiveBufferBytes {
@@ -132,7 +133,7 @@ func (n *Network) deliverPacket(p *packet) {
 	to.inboxBytes += len(p.data)
 	// A frozen port belongs to a node that a fault has paused. It buffers packets, but wakes no reader.
 	if !to.frozen {
-		wait.Notify(to.ready) // wake a blocked ReadFrom
+		wait.Notify(to.wakeReader) // wake a blocked ReadFrom
 	}
 }
 
@@ -146,7 +147,7 @@ func (n *Network) send(from *Port, b []byte, addr netip.AddrPort) {
 	path := n.pathOf(from.name, to.name)
 	d := &n.decision
 	*d = packetDecision{
-		from: from.name, to: to.name, bytes: len(b) + headerBytes, now: n.Now(),
+		from: from.name, to: to.name, bytes: len(b) + headerBytes, sentAt: n.Now(),
 		randomSeed: draw.Mix(path.randomSeed, path.sent), copies: 1, // Mix hashes two numbers into one
 	}
 	seq := path.sent
@@ -159,8 +160,9 @@ func (n *Network) send(from *Port, b []byte, addr netip.AddrPort) {
 			return
 		}
 	}
-	due := d.now + d.delay
-	if !d.unordered { // jitter does not reorder the packets of a path
+	due := d.sentAt + d.delay
+	// Unless a fault reorders this packet on purpose, it must not overtake earlier ones, however its delay varies.
+	if !d.unordered {
 		due = max(due, path.lastDue)
 		path.lastDue = due
 	}
@@ -230,8 +232,8 @@ func (n *Network) Listen(name string, addr netip.AddrPort) *Port {
 		old.dead = true
 	}
 	p := &Port{
-		net: n, name: name, addrPort: addr, addr: net.UDPAddrFromAddrPort(addr),
-		ready: make(chan struct{}, 1), closed: make(chan struct{}),
+		network: n, name: name, addrPort: addr, addr: net.UDPAddrFromAddrPort(addr),
+		wakeReader: make(chan struct{}, 1), closed: make(chan struct{}),
 	}
 	n.ports[addr] = p
 	return p

@@ -9,24 +9,27 @@ import (
 	"weir/node/sink"
 )
 
-// hungSyncThreshold is the simulated sync delay from which a write to a shard store counts as hung. It is how long such a
-// write may take before its node counts as unhealthy.
+// hungSyncThreshold decides when a slow simulated disk counts as hung: when a sync takes at least this long. The value
+// is how long a write to a shard store may take before its node counts as unhealthy.
 const hungSyncThreshold = 10 * time.Second
 
-// System returns a sink.Disk on the operating system's real files, for code that cannot use the simulated, in-memory
-// Disk. A Mount is a node's access to that simulated Disk. The real files cannot grow while the simulated disk is full.
-// They are never synced, and simulated power cuts do not harm them.
+// System returns a sink.Disk that is backed by the operating system's real files.
+//
+// A simulated node normally uses an in-memory Disk, which it accesses through a Mount, but some code needs real files.
+// The only simulated fault that affects them is a full disk, during which they cannot grow. They are never synced, and
+// simulated power cuts do not harm them.
 func (m *Mount) System() sink.Disk { return osDisk{m.disk} }
 
-// StateDisk returns the fault, if any, for the next write to a node's shard store. It implements node.Hooks.StateDisk,
-// which a node calls before each such write. That store uses real files, so the hook is how the simulated disk's faults
-// reach it. StateDisk returns ENOSPC while the disk is full. While a sync takes hungSyncThreshold or more, it returns
-// EAGAIN, which the node treats as a write that hangs.
+// StateDisk returns the error, if any, with which the next write to a node's shard store should fail. That store uses
+// real files, so the simulator passes this method to the node as a hook, which the node calls before each such write.
+//
+// The error is ENOSPC while the simulated disk is full. It is EAGAIN while that disk is hung, which the node treats as
+// a write that does not return.
 func (m *Mount) StateDisk() error {
 	m.disk.mu.Lock()
 	defer m.disk.mu.Unlock()
 	switch {
-	case m.disk.diskFullFaults.Load() > 0:
+	case m.disk.diskFullFaults.Load() > 0: // the number of active faults that make the disk full
 		return syscall.ENOSPC
 	case m.disk.syncDelay >= hungSyncThreshold:
 		return syscall.EAGAIN
@@ -55,7 +58,8 @@ type osFile struct {
 	disk *Disk
 }
 
-// WriteAt writes p at off. If the disk is full and the write would grow the file, it writes half of p and fails.
+// WriteAt writes p at off. If the disk is full and the write would grow the file, it writes half of p and fails, as a
+// real disk may run out of space in the middle of a write.
 func (f osFile) WriteAt(p []byte, off int64) (int, error) {
 	full := f.disk.diskFullFaults.Load() > 0
 	if size, err := f.Size(); !full || err != nil || off+int64(len(p)) <= size {

@@ -2,12 +2,16 @@ package fault
 
 import "time"
 
-// Cut is a network fault that drops every packet to which it is applied, like a severed cable.
+// Cut is a network fault that drops every packet to which it is applied.
+//
+// Like all types in this file, it implements Fault. The simulated network calls a fault's apply method for each packet,
+// with a packetDecision that describes the packet. The method records there whether it is lost, delayed or duplicated.
 type Cut struct{}
 
 func (Cut) apply(p *packetDecision) { p.lost = true }
 
-// networkPartition drops packets between groups of ports. A port is a node's socket on the simulated network.
+// networkPartition drops packets between groups of ports. In this file, a port is a node's named UDP socket on the
+// simulated network.
 type networkPartition struct {
 	groupOfPort map[string]int // by port name: the index of its group
 }
@@ -34,7 +38,8 @@ type Loss struct {
 	Share float64 // the fraction, from 0 to 1
 }
 
-// The argument of random only names the decision, so that each fault gets its own random number for the packet.
+// p.random returns a number in [0, 1) that depends only on the packet and the given label. Each fault uses a different
+// label, so that their decisions about a packet are independent.
 func (l Loss) apply(p *packetDecision) { p.lost = p.random("loss") < l.Share }
 
 // burstLoss drops packets in bursts. Each direction between two ports is in either a good or a bad state, and drops all
@@ -88,7 +93,7 @@ func (d Duplicate) apply(p *packetDecision) {
 // Reorder delays the fraction Share of all packets, so that later ones overtake them.
 type Reorder struct {
 	Share float64       // the fraction, from 0 to 1
-	By    time.Duration // the maximum extra delay
+	By    time.Duration // a packet is delayed by up to this much
 }
 
 func (r Reorder) apply(p *packetDecision) {
@@ -112,14 +117,14 @@ func NewBandwidth(bytesPerSecond float64, queueBytes int) Fault {
 }
 
 func (b *bandwidthLimit) apply(p *packetDecision) {
-	start := max(b.busyUntil[p.from], p.now)
-	if (start-p.now).Seconds()*b.bytesPerSecond+float64(p.bytes) > float64(b.queueBytes) {
+	start := max(b.busyUntil[p.from], p.sentAt)
+	if (start-p.sentAt).Seconds()*b.bytesPerSecond+float64(p.bytes) > float64(b.queueBytes) {
 		p.lost = true
 		return
 	}
 	end := start + time.Duration(float64(p.bytes)/b.bytesPerSecond*float64(time.Second))
 	b.busyUntil[p.from] = end
-	p.delay += end - p.now
+	p.delay += end - p.sentAt
 }
 
 // MTU drops packets above a size, without notifying the sender.

@@ -10,23 +10,23 @@ import (
 	"weir/internal/base/wait"
 )
 
-// Port is one node's UDP socket on a simulated Network. It implements net.PacketConn, so the node's real QUIC and
-// gossip code runs over it. The simulator uses Crash, Freeze and Thaw to make the node look dead or suspended to its
-// peers.
+// Port is one node's UDP socket on a simulated Network, and is unrelated to the output ports of a role. It implements
+// net.PacketConn, so the node's real QUIC and gossip code runs over it. The simulator uses Crash, Freeze and Thaw to make
+// the node look dead or suspended to its peers.
 type Port struct {
-	net       *Network
-	name      string
-	addrPort  netip.AddrPort
-	addr      *net.UDPAddr  // addrPort as a net.Addr
-	ready     chan struct{} // wakes ReadFrom when inbox, frozen or deadline has changed
-	closed    chan struct{}
-	closeOnce sync.Once
+	network    *Network
+	name       string
+	addrPort   netip.AddrPort
+	addr       *net.UDPAddr  // addrPort as a net.Addr
+	wakeReader chan struct{} // wakes ReadFrom when inbox, frozen or deadline has changed
+	closed     chan struct{}
+	closeOnce  sync.Once
 
-	// The fields below are protected by net.mu.
+	// The fields below are protected by network.mu.
 	inbox      []*packet // the receive buffer
 	inboxBytes int
 	deadline   time.Time // for reads
-	dead       bool      // the port is closed, crashed or replaced, and drops all packets
+	dead       bool      // drops all packets: the port is closed or crashed, or a newer port has taken its address
 	frozen     bool
 	deferred   []deferredPacket // packets written while frozen, which Thaw sends
 }
@@ -41,17 +41,17 @@ func (p *Port) WriteTo(b []byte, to net.Addr) (int, error) {
 	}
 	addr := udp.AddrPort()
 	addr = netip.AddrPortFrom(addr.Addr().Unmap(), addr.Port())
-	if wait.Poll(p.closed) { // a non-blocking check
+	if wait.Poll(p.closed) { // checks without blocking whether the channel is closed
 		return 0, net.ErrClosed
 	}
-	p.net.mu.Lock()
-	defer p.net.mu.Unlock()
+	p.network.mu.Lock()
+	defer p.network.mu.Unlock()
 	switch {
 	case p.dead:
 	case p.frozen:
 		p.deferPacket(b, addr)
 	default:
-		p.net.send(p, b, addr)
+		p.network.send(p, b, addr)
 	}
 	return len(b), nil
 }
@@ -71,7 +71,7 @@ func (p *Port) ReadFrom(b []byte) (int, net.Addr, error) {
 			return 0, nil, net.ErrClosed
 		}
 		select {
-		case <-p.ready: // a packet may have arrived, or the deadline changed
+		case <-p.wakeReader: // a packet may have arrived, or the deadline changed
 		case <-timeout:
 			return 0, nil, os.ErrDeadlineExceeded
 		case <-p.closed:
@@ -83,8 +83,8 @@ func (p *Port) ReadFrom(b []byte) (int, net.Addr, error) {
 // dequeue copies the oldest received packet into b, and also returns the read deadline. from is nil if no packet can
 // be read.
 func (p *Port) dequeue(b []byte) (size int, from *net.UDPAddr, deadline time.Time) {
-	p.net.mu.Lock()
-	defer p.net.mu.Unlock()
+	p.network.mu.Lock()
+	defer p.network.mu.Unlock()
 	if len(p.inbox) == 0 || p.frozen || p.dead {
 		return 0, nil, p.deadline
 	}
@@ -95,25 +95,25 @@ func (p *Port) dequeue(b []byte) (size int, from *net.UDPAddr, deadline time.Tim
 		p.inbox = p.inbox[1:]
 	}
 	p.inboxBytes -= len(pkt.data)
-	p.net.freeList = append(p.net.freeList, pkt)
+	p.network.freeList = append(p.network.freeList, pkt) // The network reuses pkt, but not before the lock is released.
 	return copy(b, pkt.data), pkt.from.addr, p.deadline
 }
 
 // Close makes ReadFrom and WriteTo fail.
 func (p *Port) Close() error {
 	p.closeOnce.Do(func() { close(p.closed) })
-	p.net.mu.Lock()
-	defer p.net.mu.Unlock()
+	p.network.mu.Lock()
+	defer p.network.mu.Unlock()
 	p.dead = true
 	return nil
 }
 
 // SetReadDeadline makes ReadFrom fail at t. The zero time means never.
 func (p *Port) SetReadDeadline(t time.Time) error {
-	p.net.mu.Lock()
+	p.network.mu.Lock()
 	p.deadline = t
-	p.net.mu.Unlock()
-	wait.Notify(p.ready) // wake a blocked ReadFrom
+	p.network.mu.Unlock()
+	wait.Notify(p.wakeReader) // wake a blocked ReadFrom
 	return nil
 }
 
@@ -126,14 +126,14 @@ func (p *Port) SetWriteBuffer(int) error         { return nil }
 // Crash disconnects the port immediately, without notifying its node. Buffered packets are lost, and the port sends
 // nothing from then on. A restarted node listens at the same address again.
 func (p *Port) Crash() {
-	p.net.mu.Lock()
-	defer p.net.mu.Unlock()
+	p.network.mu.Lock()
+	defer p.network.mu.Unlock()
 	p.dead = true
 	p.inbox, p.inboxBytes, p.deferred = nil, 0, nil
 }
 
-// maxDeferredBytes limits the packets that a frozen node may buffer to send later. The rest is dropped, since a
-// stopped process would not have sent it.
+// maxDeferredBytes limits the packets that a frozen node may buffer to send later. Any further packets are dropped. They
+// exist only because the goroutines of a frozen node keep running, and a process that is really stopped sends nothing.
 const maxDeferredBytes = 256 << 10
 
 // deferredPacket is a packet that a node wrote while it was frozen.
@@ -145,24 +145,24 @@ type deferredPacket struct {
 // Freeze makes a node look to its peers as if it had received SIGSTOP: it sends and receives nothing, and packets for
 // it wait in its socket. The node's timers keep running, because a goroutine cannot be suspended from outside.
 func (p *Port) Freeze() {
-	p.net.mu.Lock()
-	defer p.net.mu.Unlock()
+	p.network.mu.Lock()
+	defer p.network.mu.Unlock()
 	p.frozen = true
 }
 
 // Thaw ends a freeze. The node can read the packets that have been waiting, and its deferred packets are sent.
 func (p *Port) Thaw() {
-	p.net.mu.Lock()
-	defer p.net.mu.Unlock()
+	p.network.mu.Lock()
+	defer p.network.mu.Unlock()
 	p.frozen = false
 	for _, pkt := range p.deferred {
-		p.net.send(p, pkt.data, pkt.to)
+		p.network.send(p, pkt.data, pkt.to)
 	}
 	p.deferred = nil
-	wait.Notify(p.ready)
+	wait.Notify(p.wakeReader)
 }
 
-// deferPacket buffers a packet of a frozen node until Thaw. The caller must hold net.mu.
+// deferPacket buffers a packet of a frozen node until Thaw. The caller must hold network.mu.
 func (p *Port) deferPacket(b []byte, to netip.AddrPort) {
 	total := len(b)
 	for _, pkt := range p.deferred {

@@ -11,9 +11,11 @@ import (
 	"weir/sim/draw"
 )
 
-// This file simulates power cuts for a node's Raft log. The log must be a real file, because bbolt maps it into
-// memory, so a simulated power cut cannot interrupt a write. Instead the write finishes, and after the node has
-// stopped, the file is replaced by what the power cut would have left.
+// This file simulates power cuts for a node's Raft log. Other files are on a simulated disk, which can undo writes. The
+// log must be a real file, because bbolt maps it into memory, and the simulator cannot interrupt a write to a real file.
+// Instead the write finishes, and after the node has stopped, the file is replaced by what the power cut would have left.
+//
+// A Mount is one node process's access to its simulated disk. The disk counts the power cuts.
 
 const (
 	// sectorBytes is the unit that a disk writes atomically.
@@ -26,14 +28,16 @@ const (
 type tornLog struct {
 	path    string
 	content []byte
-	// backlogFiles holds, by path, the files next to the log in which it stores waiting jobs. They are saved too,
-	// because later writes remove them.
+	// backlogFiles holds, by path, the contents of the files next to the log that store the waiting jobs. The node may delete
+	// them between the power cut and its stop, so they must be restored along with the log.
 	backlogFiles map[string][]byte
 }
 
-// Commit calls write, which must make one transaction on the log at path. The first transaction after a power cut is
-// torn, and later ones are lost. Both take effect only in Unmount. Calls must not overlap. The Mount is one node
-// process's access to its simulated disk, which counts the power cuts.
+// Commit calls write, which must make one transaction on the log at path. Calls must not overlap.
+//
+// A node's goroutines may run on briefly after a simulated power cut. Their first transaction stands for the one that the
+// cut has interrupted: Commit saves a partly written (torn) version of the log. Unmount later restores that version, which
+// also discards any further transactions.
 func (m *Mount) Commit(path string, write func() error) error {
 	m.disk.mu.Lock()
 	powerCuts := m.disk.powerCuts
@@ -61,7 +65,7 @@ func (m *Mount) Commit(path string, write func() error) error {
 	return nil
 }
 
-// readBacklogs reads the backlog files next to the log at path, in which it stores waiting jobs.
+// readBacklogs reads the files that store the waiting jobs. They are next to the log at path.
 func readBacklogs(path string) (map[string][]byte, error) {
 	files, err := os.ReadDir(filepath.Dir(path))
 	backlogs := make(map[string][]byte)

@@ -12,12 +12,13 @@ import (
 	"weir/topology"
 )
 
-// makeBody returns the body of a simulated record. Bodies describe and verify themselves, so that any role can tell
-// which record it has and whether weir has corrupted it. The format is "NUMBER PATH SUM", padded with dots:
+// makeBody returns the body of a record of the Workload, the synthetic pipeline and input of a simulated run. From a body
+// alone, any role can tell which record it has and whether weir has corrupted it. The format is "NUMBER PATH SUM", padded
+// with dots:
 //
 //   - NUMBER is the number of the source record.
-//   - PATH lists the roles that the record has passed, as in "source>work".
-//   - SUM is a checksum of both and of the seed.
+//   - PATH lists the roles that the record has passed through, as in "source>work".
+//   - SUM is a checksum of NUMBER, PATH and the seed.
 func (w *Workload) makeBody(number uint64, path string) []byte {
 	var line [lineBufferBytes]byte
 	b := w.appendLine(line[:0], number, path)
@@ -26,8 +27,8 @@ func (w *Workload) makeBody(number uint64, path string) []byte {
 	return body
 }
 
-// minBodySize returns the size to which a body with this path is padded. The last role of the path, which produced the
-// body, may have a minimum output size (Role.Expands) above the workload's.
+// minBodySize returns the size in bytes to which a body with this path is padded. That is the workload's body size,
+// unless the role that produced the body, the last of the path, has a larger output size in its field Expands.
 func (w *Workload) minBodySize(path string) int {
 	// If a role emits two outputs for one input, the path of the second has a suffix after the role's name. Remove it.
 	producer := strings.TrimSuffix(path[strings.LastIndexByte(path, '>')+1:], secondOutputSuffix)
@@ -41,13 +42,15 @@ const lineBufferBytes = 128
 func (w *Workload) appendLine(b []byte, number uint64, path string) []byte {
 	b = strconv.AppendUint(b, number, 10)
 	b = append(append(append(b, ' '), path...), ' ')
-	return strconv.AppendUint(b, draw.Mix(w.seed, draw.Mix(number, draw.Hash(path))), 16) // SUM; draw.Mix combines two hashes
+	// Append SUM. Package draw has the simulator's deterministic hash functions, and Mix combines two numbers into one hash.
+	return strconv.AppendUint(b, draw.Mix(w.seed, draw.Mix(number, draw.Hash(path))), 16)
 }
 
 // keyHeader is the name of the header that holds a record's key.
 const keyHeader = "key"
 
-// makeHeader returns the headers of a record: its key, or nil if the workload has no keys.
+// makeHeader returns the headers of a record, or nil if the workload has no keys. The only header is the routing key,
+// which check.KeyOf derives from the record's number.
 func (w *Workload) makeHeader(number uint64) map[string]string {
 	if w.numKeys == 0 {
 		return nil
@@ -80,8 +83,8 @@ func (w *Workload) parseLine(line []byte) (number uint64, path string, err error
 	return number, path, nil
 }
 
-// reportCorrupt records in the history, as an EventBroken, that a role received a body that the workload never
-// produced.
+// reportCorrupt records in the run's history that a role received a body that the workload never produced. EventBroken
+// is the kind of event for corrupt data.
 func (w *Workload) reportCorrupt(id topology.NodeID, role string, body []byte) {
 	w.history.Add(check.Event{Kind: check.EventBroken, Node: id, Text: fmt.Sprintf("%s was given %.60q", role, body)})
 }

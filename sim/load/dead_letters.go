@@ -23,17 +23,19 @@ import (
 // handles it successfully on replay. Downstream roles treat the record like any other, and may dead-letter it in turn.
 //
 // Two kinds of events go into the history: EventKept says that a scan found a dead letter in a store, and EventReplayed
-// that a replay delivered one. Events have generic fields, which these two use as follows:
+// that a replay delivered one. All kinds of events share one struct, whose fields these two use as follows:
 //
-//   - Record is the number of the source record, and Text is the role.
+//   - Record is the number of the source record.
+//   - Text is the name of the role that dead-lettered it.
+//   - Leaf is a hash of the record's path through the graph, such as "source>work".
 //   - N is the ID under which the nodes store the dead letter.
-//   - Leaf is a hash of the record's path, which lists the roles that it has passed, as in "source>work".
-//   - M is, in EventReplayed, a hash of the record's ID. In EventKept, it is the N of an earlier dead letter whose replay
-//     failed and so produced this one.
+//   - M in an EventReplayed is a hash of the delivered record's ID.
+//   - M in an EventKept is 0, unless the record was replayed and failed again. It is then the ID of the replayed dead
+//     letter.
 
-// maxSnapshotReads is how many times a file is read in order to get the same bytes twice in a row. Two reads differ
-// only if there is a commit between them.
-const maxSnapshotReads = 100
+// maxStableReadAttempts limits how often the file of a dead-letter store is read in order to get the same bytes twice
+// in a row. Two reads differ only if the store's node commits a transaction between them.
+const maxStableReadAttempts = 100
 
 // hashRecordID hashes all fields of a record ID into the single number that an event has space for.
 func hashRecordID(id stream.ID) uint64 {
@@ -46,13 +48,16 @@ func parseStoreID(id string) uint64 {
 	return n
 }
 
-// planOnArrival returns the check.Fate of a record that a role has just received: the simulator's decision on how
-// handling it will succeed or fail. path ends with that role. If the record comes from a replay and not from an upstream
-// role, planOnArrival adds an EventReplayed to the history, and clears the planned permanent failures.
+// planOnArrival returns how the handling of a record that a role has just received is to succeed or fail. The simulator
+// decides that in advance, and calls the decision the record's fate. number identifies the source record, and path
+// lists the roles that the record has reached, ending with this one.
+//
+// If the record comes from a replay and not from an upstream role, planOnArrival also adds an EventReplayed to the
+// history, and removes the permanent failures from the fate.
 func (w *Workload) planOnArrival(id topology.NodeID, role Role, r *stream.Record, number uint64, path string) check.Fate {
-	f := w.planFate(role, number, path)
+	fate := w.planFate(role, number, path)
 	if r.From != "" { // the upstream role, which a replayed record lacks
-		return f
+		return fate
 	}
 	storeID := parseStoreID(r.Header[brokermsg.HeaderDeadLetterID])
 	w.mu.Lock()
@@ -68,8 +73,9 @@ func (w *Workload) planOnArrival(id topology.NodeID, role Role, r *stream.Record
 	}
 	w.history.Add(check.Event{Kind: check.EventReplayed, Node: id, Record: number, Leaf: deadLetterPathID(path),
 		N: storeID, M: hashRecordID(r.ID), Text: role.Name})
-	f.Poison, f.Hangs, f.Kills = false, false, false // the attempt neither fails for good, nor hangs, nor crashes the node
-	return f
+	// The cause counts as fixed: the record is no longer a poison record, does not hang, and does not crash the node.
+	fate.Poison, fate.Hangs, fate.Kills = false, false, false
+	return fate
 }
 
 // ScanLetters scans the dead-letter stores of all nodes, and adds an EventKept to the history for each dead letter in
@@ -115,21 +121,22 @@ func (w *Workload) readSnapshot(id topology.NodeID, path string) ([]check.Event,
 	return w.readDeadLetters(id, snapshot.Name())
 }
 
-// readStable returns the content that a file had at one moment, which is what killing its writer would leave.
+// readStable reads a file that a node may be writing, until two reads agree. The result is the content that the file
+// had at one moment. The store can open it just as it would after a crash of the node at that moment.
 func readStable(path string) ([]byte, error) {
 	var previous []byte
-	for range maxSnapshotReads {
+	for range maxStableReadAttempts {
 		content, err := os.ReadFile(path)
 		if err != nil || bytes.Equal(content, previous) {
 			return content, err
 		}
 		previous = content
 	}
-	return nil, fmt.Errorf("%s changed during each of %d reads", path, maxSnapshotReads)
+	return nil, fmt.Errorf("%s changed during each of %d reads", path, maxStableReadAttempts)
 }
 
-// Kept scans the dead-letter store at path, whose node must have stopped, and adds an EventKept to the history for each
-// dead letter in it.
+// Kept reports the dead letters that a stopped node has kept. It scans the node's store at path, and adds an EventKept
+// to the history for each dead letter in it.
 func (w *Workload) Kept(id topology.NodeID, path string) error {
 	events, err := w.readDeadLetters(id, path)
 	for _, e := range events {

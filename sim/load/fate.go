@@ -8,9 +8,9 @@ import (
 	"weir/topology"
 )
 
-// This file plans the fate of each record in a simulation: what happens to it at each role. The plan is a pure function
-// of the seed, the record's number and its path. A path lists the roles that the record has passed, as in
-// "source>work". The handlers act on the plan, and the checkers get the same plan through Workload.Expect.
+// This file decides the fate of each record in a simulation: what happens to it at each role. The fate is a pure function
+// of the seed, the record's number and its path. A path lists the roles that the record has passed, as in "source>work".
+// The simulated handlers carry out the fates, and the checkers learn of the same fates through Workload.Expect.
 //
 // The random choices are hashes, from package draw: Hash hashes a string, Mix hashes two numbers, and Unit scales a
 // hash to [0, 1). A small constant as the second argument of Mix only makes one choice independent of the others.
@@ -21,13 +21,13 @@ const secondOutputSuffix = "+"
 // planFate decides whether a record fails, hangs, crashes its node, is dropped or is doubled at role r, which is the
 // last role of path.
 func (w *Workload) planFate(r Role, number uint64, path string) (f check.Fate) {
-	// A merge, which is a role with GatherParts, dead-letters a record immediately if a branch that it needs has dropped
-	// the record.
+	// A role whose Gather is GatherParts is a merge. It dead-letters a record immediately if a branch that it needs has
+	// dropped the record, and so has sent it a tombstone instead of a part.
 	if r.Gather == topology.GatherParts && w.mergeTombstoneReason(r, number, path, nil) == tombstoneDropped {
 		return check.Fate{Poison: true, AtOnce: true} // a permanent failure without retries
 	}
 	recordHash := draw.Mix(draw.Mix(w.seed, number), draw.Hash(path))
-	// Streaks of r.Runs consecutive records share a hash, and so fail together.
+	// r.Runs is the length of a streak: that many consecutive records share streakHash, and so fail together.
 	streakHash := draw.Mix(draw.Mix(w.seed, number/uint64(max(r.Runs, 1))), draw.Hash(path))
 	// r.Fails, r.Poisons, r.Hangs, r.Kills, r.Pairs and r.Drops are the fractions of records with each behavior.
 	switch u := draw.Unit(draw.Mix(streakHash, 1)); {
@@ -55,6 +55,7 @@ func (w *Workload) planFate(r Role, number uint64, path string) (f check.Fate) {
 func (w *Workload) droppingRole(number uint64) string {
 	hash := draw.Mix(w.seed, draw.Mix(number, draw.Hash("drop")))
 	r := w.pipeline.Roles[hash%uint64(len(w.pipeline.Roles))]
+	// Each role is picked for only one in len(w.roles) records. Multiplying by that number lets it drop its full fraction.
 	if draw.Unit(draw.Mix(hash, 1)) < w.roles[r.Name].Drops*float64(len(w.roles)) {
 		return r.Name
 	}
@@ -89,7 +90,7 @@ func (w *Workload) roleOutcome(r topology.Role, path string) check.Outcome {
 		}
 	}
 	if role.Pairs > 0 {
-		o.Mixed = w.swapsOutputs // the two outputs may be swapped on a retry
+		o.Mixed = w.mayReorderOutputs // the two outputs may be swapped on a retry
 		second := w.outputOutcome(r, path+secondOutputSuffix)
 		o.Second = &second
 		o.Paired = func(n uint64) bool { return w.planFate(role, n, path).Pair }
@@ -101,21 +102,23 @@ func (w *Workload) roleOutcome(r topology.Role, path string) check.Outcome {
 func (w *Workload) outputOutcome(r topology.Role, path string) check.Outcome {
 	o := check.Outcome{Path: path, Letter: deadLetterPathID(path)}
 	if r.Kind == topology.KindSink || r.Kind == topology.KindWhole {
-		o.Leaf = draw.Hash(path) // the ID of what the sink, or the whole-input role's spool, writes
+		o.Leaf = draw.Hash(path) // Leaf is the ID of a final output: what the sink, or the whole-input role's spool, writes.
 	}
 	var next []check.Outcome
-	// nextRoles returns the roles that handle r's output. With "", it treats a merge as the direct successor of its fork,
-	// which is how paths are written.
+	// nextRoles returns the roles that handle r's output. Its second argument would name a merge whose branches it should
+	// follow. With "", each merge comes directly after its fork, as it does in a path.
 	for _, name := range w.nextRoles(r.Name, "") {
 		to, _ := w.pipeline.Role(name)
-		o := w.roleOutcome(to, path+">"+name)
+		child := w.roleOutcome(to, path+">"+name)
 		edge := topology.Edge{From: r.Name, To: name}
-		o.Lossy = w.pipeline.LossyOf(edge) != "" // LossyOf returns the drop policy, which only a lossy edge has
-		// A scenario may remove optional roles from the graph, so nextRoles skips them. Detour is set if it has skipped one
-		// here, which shows in the edge being absent from the full graph: the record may or may not pass through the optional
-		// role. Detour is not needed at a merge, whose output always has the ID of its fork.
-		o.Detour = w.forkOf[name] == "" && !slices.Contains(w.pipeline.Graph.Edges, edge)
-		next = append(next, o)
+		child.Lossy = w.pipeline.LossyOf(edge) != "" // LossyOf returns the drop policy, which only a lossy edge has
+		// A scenario may remove an optional role from the graph and add it again, so a record may or may not pass through it.
+		// nextRoles skips such roles. If it has skipped one here, the graph has no direct edge between the two roles, and Detour
+		// is set. Detour tells the checkers that a resent record may have taken the other route, and so have a different ID.
+		//
+		// A merge, which is a role with an entry in forkOf, needs no Detour, because its output always has the ID of its fork.
+		child.Detour = w.forkOf[name] == "" && !slices.Contains(w.pipeline.Graph.Edges, edge)
+		next = append(next, child)
 	}
 	if r.Send == topology.SendSplit {
 		o.One = next // each record takes one of the edges

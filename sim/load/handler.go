@@ -14,12 +14,14 @@ import (
 )
 
 // roleHandler is the stream.Handler of a simulated processing role. For each record it reports the attempt to the
-// history, sleeps for a service time, and then does what the workload has planned for that record (a check.Fate): it
-// fails, hangs, crashes the node, or emits up to two outputs.
+// history, and sleeps for the service time, which is how long the pretended work takes. It then does what the Workload,
+// the generator of the simulated records, has planned for that record: it fails, hangs, crashes the node, or emits up
+// to two outputs. That plan is a check.Fate.
 //
 // A record's body holds the number of its source record, and its path: the roles that it has passed, as in
-// "source>work". Random choices are hashes of these and the seed, and draw.Mix combines two values into a hash. Mixing
-// in a small constant, as in draw.Mix(hash, 5), makes one choice independent of the others.
+// "source>work". So that runs are reproducible, random choices are hashes of these and the seed, computed by package
+// draw. draw.Mix hashes two values together. Mixing in an arbitrary constant, as in draw.Mix(hash, 5), makes one choice
+// independent of the others.
 type roleHandler struct {
 	w          *Workload
 	id         topology.NodeID
@@ -29,6 +31,7 @@ type roleHandler struct {
 }
 
 func (h *roleHandler) Handle(ctx context.Context, b *stream.Batch) error {
+	// Work runs the function under the active faults, which may delay it or make it fail.
 	err := h.faults.Work(ctx, func() error { return stream.Each(h.handleRecord).Handle(ctx, b) })
 	if ctx.Err() != nil { // the deadline has passed, or the node is stopping
 		h.reportCanceled(b)
@@ -48,15 +51,17 @@ func (h *roleHandler) handleRecord(ctx context.Context, r stream.Record, e strea
 		h.w.reportCorrupt(h.id, h.role.Name, r.Body)
 		return err
 	}
-	h.checkParts(number, path, r.Parts) // at a merge, verifies that the expected parts have arrived
-	// Leaf identifies the path, N is the attempt, and M the source's generation.
+	// At a merge, r.Parts holds the outputs of the fork's branches. Verify that the expected ones have arrived.
+	h.checkParts(number, path, r.Parts)
+	// All kinds of events share the same generic fields. In this kind, Leaf is the hash of the path, N is the attempt, M is
+	// the generation in the record's ID, and Text is the role.
 	h.w.history.Add(check.Event{
 		Kind: check.EventHandled, Node: h.id, Record: number, Leaf: draw.Hash(path), N: uint64(r.Attempt), M: r.ID.Gen, Text: h.role.Name,
 	})
 	inputPath := path
 	path += ">" + h.role.Name
 	planned := h.w.planOnArrival(h.id, h.role, &r, number, path)
-	if h.faults.Broken() {
+	if h.faults.Broken() { // the scenario makes this node fail every record
 		h.w.history.Add(check.Event{Kind: check.EventFailed, Node: h.id, Record: number, N: uint64(r.Attempt), Text: h.role.Name})
 		return errBrokenNode
 	}
@@ -73,7 +78,7 @@ func (h *roleHandler) handleRecord(ctx context.Context, r stream.Record, e strea
 		}
 		<-ctx.Done()
 		return context.Cause(ctx)
-	case r.Attempt <= planned.Fails: // the first fate.Fails attempts fail
+	case r.Attempt <= planned.Fails: // planned.Fails is the number of attempts that must fail
 		return errPlannedFailure
 	case h.role.Optional: // a role that the scenario may remove from the graph, and that must not change records
 		return h.passThrough(ctx, r, e, number, inputPath)
@@ -86,7 +91,7 @@ func (h *roleHandler) handleRecord(ctx context.Context, r stream.Record, e strea
 	}
 	if planned.Pair { // the record has two outputs
 		outs = append(outs, path+secondOutputSuffix)
-		if h.w.swapsOutputs && draw.Mix(hash, uint64(time.Now().UnixNano()))&1 == 0 { // vary the order between attempts
+		if h.w.mayReorderOutputs && draw.Mix(hash, uint64(time.Now().UnixNano()))&1 == 0 { // vary the order between attempts
 			outs[0], outs[1] = outs[1], outs[0]
 		}
 	}
@@ -98,7 +103,8 @@ func (h *roleHandler) handleRecord(ctx context.Context, r stream.Record, e strea
 	return nil
 }
 
-// reportCanceled records in the history, as an EventLate for each record, that the handler of a batch was canceled.
+// reportCanceled records in the history that the handler of a batch was canceled. It adds an EventLate for each record,
+// which means that the handler did not finish the record in time.
 func (h *roleHandler) reportCanceled(b *stream.Batch) {
 	for i := range b.Records {
 		if number, path, err := h.w.identifyRecord(h.role.Name, &b.Records[i]); err == nil {
@@ -134,10 +140,12 @@ func (w *Workload) requestCrash(ctx context.Context, c Crash) {
 	}
 }
 
-// serviceTime returns how long a record takes at role r: 0.5 to 1.5 times the role's average, r.Takes.
+// serviceTime returns how long role r works on a record. That is normally 0.5 to 1.5 times the role's average, r.Takes.
+// If r.Varies is N > 0, one record in N is an outlier that takes N times the average.
 //
-// A tap reads records in bursts. All records of a burst take the same time, except in one of every mixedBurstPeriod
-// bursts. If r.Varies is N > 0, one record in N is an outlier that takes N times the average.
+// The simulated taps read records in bursts, one every w.burstInterval. All records of a burst usually take the same
+// time, so that they finish together and are acked in one packet. In one of every mixedBurstPeriod bursts, each record
+// has its own time instead, so that records finish out of order.
 func (w *Workload) serviceTime(r Role, number, hash uint64) time.Duration {
 	if r.Varies > 0 && draw.Mix(hash, 6)%uint64(r.Varies) == 0 {
 		return r.Takes * time.Duration(r.Varies)
@@ -147,5 +155,6 @@ func (w *Workload) serviceTime(r Role, number, hash uint64) time.Duration {
 	if burstHash%mixedBurstPeriod != 0 {
 		hash = burstHash
 	}
-	return time.Duration((0.5 + draw.Unit(hash)) * float64(r.Takes)).Round(max(r.Takes/serviceTimeSteps, 1)) // draw.Unit maps a hash to [0, 1)
+	// draw.Unit maps a hash to [0, 1). Rounding leaves only a few distinct times, so that more records finish together.
+	return time.Duration((0.5 + draw.Unit(hash)) * float64(r.Takes)).Round(max(r.Takes/serviceTimeSteps, 1))
 }

@@ -11,8 +11,8 @@ import (
 )
 
 // linkEventKinds maps the link events of package stream to the corresponding events of the history. The sender reports
-// that it opens or closes a link, sends, is granted credit, frees acked records or withdraws unacked ones. The receiver
-// reports that it accepts or ends a link, dequeues records (Taken) or acks them (Done).
+// that it opens or closes a link, sends, is granted credit, frees acked records, or removes nacked or canceled ones from
+// the link (Withdrawn). The receiver reports that it accepts or ends a link, dequeues records (Taken) or acks them (Done).
 var linkEventKinds = [...]check.EventKind{
 	stream.EventOpen: check.EventLinkOpen, stream.EventClose: check.EventLinkClose,
 	stream.EventSent: check.EventSent, stream.EventGrant: check.EventGranted, stream.EventFreed: check.EventFreed,
@@ -31,7 +31,8 @@ func (w *Workload) Hooks(id topology.NodeID) *node.Hooks {
 			w.reportCorrupt(id, l.Role, l.Record.Body)
 			return
 		}
-		// Leaf identifies the record's path through the graph, N is the attempt, M a hash of the record's ID, and Text the role.
+		// The fields of a check.Event have a different meaning for each kind of event. For a dead letter, Leaf identifies the
+		// record's path through the graph, N is the attempt, M is a hash of the record's ID, and Text is the role.
 		w.history.Add(check.Event{
 			Kind: check.EventLetter, Node: id, Record: number, Leaf: deadLetterPathID(path + ">" + l.Role), N: uint64(l.Record.Attempt),
 			M: hashRecordID(l.Record.ID), Text: l.Role,
@@ -73,7 +74,7 @@ func recordStreamEvent(h *check.History, id topology.NodeID, peakBytes *atomic.I
 	switch e.Kind {
 	case stream.EventSource: // the source with the ID Lo starts reading partition Text, at sequence number Hi
 		h.Add(check.Event{Kind: check.EventSource, Node: id, Record: e.Lo, N: e.Generation, M: e.Hi, Text: e.Text})
-	case stream.EventClaimed: // the node accepts records of source Lo under claim Hi
+	case stream.EventClaimed: // the node accepts records that source Lo has read under the claim with the number Hi
 		h.Add(check.Event{Kind: check.EventClaimed, Node: id, Record: e.Lo, N: e.Hi})
 	case stream.EventLowWater: // source Lo has the low-water mark Hi
 		h.Add(check.Event{Kind: check.EventLowWater, Node: id, Record: e.Lo, N: e.Generation, M: e.Hi, Text: e.Text})
@@ -81,14 +82,16 @@ func recordStreamEvent(h *check.History, id topology.NodeID, peakBytes *atomic.I
 		h.Add(check.Event{Kind: check.EventDropped, Node: id, N: e.Hi, Text: e.Link.Edge.String()})
 	case stream.EventHeld: // the node holds Held bytes of records
 		recordPeakMemory(h, id, peakBytes, e.Held)
-	case stream.EventSeen: // a sink's dedup set has Held source records (Roots) of source Lo, all below Hi
+	// In this event, Held is not bytes. It counts the records of source Lo in a sink's dedup set, whose sequence numbers
+	// are all below Hi. The history stores that count as Roots.
+	case stream.EventSeen:
 		h.Add(check.Event{Kind: check.EventSeen, Node: id, Record: e.Lo, N: e.Generation, M: e.Hi, Roots: uint32(e.Held)})
-	default: // a link event, in which Lo and Hi are sequence numbers, and Again counts resends
+	default: // a link event about the records with sequence numbers from Lo to Hi; Again counts resends
 		l := e.Link
 		l.To = cmp.Or(l.To, id) // the events of a receiver leave To empty
-		// A Life is one incarnation of a link. Both ends get the same ID for it.
-		linkID := h.LifeID(check.Life{Link: l, Boot: e.Boot, Generation: e.Generation})
-		h.Add(check.Event{Kind: linkEventKinds[e.Kind], Node: id, Life: linkID, N: e.Lo, M: e.Hi, Again: uint32(e.Again)})
+		// A check.Life is one incarnation of a link, from its opening to its closing. LifeID gives both ends the same ID for it.
+		incarnationID := h.LifeID(check.Life{Link: l, Boot: e.Boot, Generation: e.Generation})
+		h.Add(check.Event{Kind: linkEventKinds[e.Kind], Node: id, Life: incarnationID, N: e.Lo, M: e.Hi, Again: uint32(e.Again)})
 		if e.Kind == stream.EventSent {
 			recordPeakMemory(h, id, peakBytes, e.Held)
 		}

@@ -13,11 +13,15 @@ import (
 
 // This file predicts and checks what merges receive in the simulated workload. A fork copies a record to several
 // branches, and a merge joins the results of the branches, which are called parts. Workload.forkOf maps each merge to
-// the role that is its fork. What each role does with each record is deterministic, and is called the record's fate.
+// the role that is its fork. Prediction is possible because the seed determines what each role does with each record.
 //
 // The body of each record contains the number of its source record and a path, which lists the roles that the record has
-// passed, separated by ">". A merge's output has the path up to the fork, followed directly by the merge, as in
-// "source>join". The path thus does not depend on which branches there are.
+// passed, separated by ">". A merge removes the branches from the path: if the fork "source" sends a record through "a"
+// and "b" to the merge "join", the output has the path "source>join". The path thus does not depend on which branches
+// there are.
+//
+// Several functions take deadIDs, which identifies the dead letters that the run has actually produced for the record.
+// With nil, the prediction considers only the failures that the seed determines.
 
 // identifyRecord returns the source record number and the path of a record that a role has received. For the parts
 // that a merge receives, it returns the path up to their fork.
@@ -34,18 +38,18 @@ func (w *Workload) identifyRecord(role string, r *stream.Record) (number uint64,
 		return 0, "", err
 	}
 	roles := strings.Split(path, ">")
-	// The fork's name has a suffix if the record is the second of two outputs for one input.
+	// A role may emit two outputs for one input. In the path of the second, its name has a suffix, as in "source+".
 	forkIndex := slices.IndexFunc(roles, func(r string) bool { return strings.TrimSuffix(r, secondOutputSuffix) == fork })
 	return number, strings.Join(roles[:forkIndex+1], ">"), nil
 }
 
 // checkParts reports an error to the history (EventParts) unless a merge has received exactly the expected parts of one
-// fork, in the order of the branches. A merge with Role.Any accepts partial results, and may lack some of them.
+// fork, in the order of the branches. If the role has the flag Any, it merges whichever parts arrive, and may lack some.
 func (h *roleHandler) checkParts(number uint64, forkPath string, parts []stream.Record) {
 	if parts == nil {
 		return
 	}
-	want, reason := h.w.partsAfterEmit(h.role.Name, h.w.forkOf[h.role.Name], number, forkPath, nil) // nil: no dead letters are known
+	want, reason := h.w.partsAfterEmit(h.role.Name, h.w.forkOf[h.role.Name], number, forkPath, nil)
 	next := 0
 	ok := h.role.Any || reason == 0
 	// requiredParts leaves out the parts from optional branches, which a scenario may add or remove during the run.
@@ -64,8 +68,8 @@ func (h *roleHandler) checkParts(number uint64, forkPath string, parts []stream.
 	}
 }
 
-// tombstoneReason is the reason why a branch delivers no part to a merge, or 0 if it delivers. If there are several
-// reasons, the highest value wins.
+// A branch that has no part for a record sends the merge a tombstone instead. tombstoneReason says why, and is 0 if the
+// branch delivers its part. If there are several reasons, the highest value wins.
 type tombstoneReason int
 
 const (
@@ -74,14 +78,16 @@ const (
 )
 
 // mergeTombstoneReason returns the reason why a merge emits nothing for record n, or 0 if it can merge the parts. path ends
-// with the merge. deadIDs holds the IDs of the dead letters that the record is known to have.
+// with the merge.
 func (w *Workload) mergeTombstoneReason(merge Role, n uint64, path string, deadIDs []uint64) tombstoneReason {
 	parts, reason := w.partsAfterEmit(merge.Name, w.forkOf[merge.Name], n, strings.TrimSuffix(path, ">"+merge.Name), deadIDs)
 	if merge.Any && len(parts) > 0 {
 		return 0
 	}
 	if merge.Any && reason > 0 {
-		return tombstoneDeadLetter // a merge that accepts partial results, but got none, creates no dead letter of its own
+		// The merge would accept any part, but got none. Callers take tombstoneDropped to mean that the merge creates a dead
+		// letter of its own. This kind of merge never does, so return the other reason.
+		return tombstoneDeadLetter
 	}
 	return reason
 }
@@ -110,25 +116,27 @@ func (w *Workload) partsAfterReceive(merge string, r Role, n uint64, path string
 			return nil, worst
 		}
 	}
-	// Look up what the workload plans for the record at r.
-	fate := w.planFate(r, n, path)
+	// planFate returns what the seed has determined that r does with this record.
+	behavior := w.planFate(r, n, path)
 	switch {
-	case fate.Hopeless(), slices.Contains(deadIDs, deadLetterPathID(path)): // every attempt fails, or the dead letter is known
+	case behavior.Hopeless(), slices.Contains(deadIDs, deadLetterPathID(path)): // all attempts fail, or r did produce a dead letter
 		return nil, tombstoneDeadLetter
-	case fate.None: // r emits no output
+	case behavior.None: // r emits no output
 		return nil, tombstoneDropped
 	}
 	parts, worst = w.partsAfterEmit(merge, r.Name, n, path, deadIDs)
-	if fate.Pair { // r emits a second output
+	if behavior.Pair { // r emits a second output
 		more, reason := w.partsAfterEmit(merge, r.Name, n, path+secondOutputSuffix, deadIDs)
 		parts, worst = append(parts, more...), max(worst, reason)
 	}
 	return parts, worst
 }
 
-// nextRoles returns the roles that handle the output of a role, on the way to the given merge. It uses the minimal graph,
-// which lacks the optional roles that a scenario may remove. Any other merge counts as directly following its fork, as
-// it does in a path. Only the given merge follows the last roles of its branches.
+// nextRoles returns the roles that follow a role in a record's path, on the way to the given merge. It uses the minimal
+// graph, which lacks the optional roles that a scenario may remove.
+//
+// Paths omit the branches of any other merge. So such a merge is returned as a successor of its fork, and not of the last
+// roles of its branches.
 func (w *Workload) nextRoles(role, merge string) (roles []string) {
 	for _, e := range w.minimalPipeline.Graph.Out(role) {
 		if e.Port == "" && (w.forkOf[e.To] == "" || e.To == merge) { // the workload uses no ports

@@ -16,10 +16,11 @@ import (
 //
 //   - Hold stalls all work, until Release.
 //   - Stretch slows work down.
-//   - Refuse starts a busy fault, under which work fails with a request to retry later.
+//   - Refuse makes the node act busy: work fails with a request to retry later.
 //   - Break makes the handlers fail every record.
 //
-// Faults may overlap, so each kind is counted. A Pace is safe for concurrent use.
+// Faults of the same kind may overlap, and their effect lasts until the last one has ended. A Pace is safe for
+// concurrent use.
 type Pace struct {
 	busyFaults  atomic.Int64 // active faults that make work fail with a request to retry later
 	breakFaults atomic.Int64 // active faults that make the handlers fail every record
@@ -57,7 +58,8 @@ func (p *Pace) Release() {
 	}
 }
 
-// Stretch slows work down: it multiplies the time that work takes by factor. It also affects work that is in progress.
+// Stretch multiplies the time that work takes by factor, including work that is in progress. To end the slowdown, call
+// it again with 1/factor.
 func (p *Pace) Stretch(factor float64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -66,8 +68,7 @@ func (p *Pace) Stretch(factor float64) {
 	p.slowdownChanged = make(chan struct{})
 }
 
-// Refuse starts (delta 1) or ends (delta -1) a busy fault. While any is active, work fails with a request to retry
-// later.
+// Refuse starts (delta 1) or ends (delta -1) a fault that makes work fail with a request to retry later.
 func (p *Pace) Refuse(delta int) { p.busyFaults.Add(int64(delta)) }
 
 // Break starts (delta 1) or ends (delta -1) a fault that makes the handlers fail every record.
@@ -78,7 +79,7 @@ func (p *Pace) Broken() bool { return p.breakFaults.Load() > 0 }
 
 var errBusy = errors.New("the scenario has it refused")
 
-// beforeWork blocks while work is stalled. It then returns a retryable error if a busy fault is active.
+// beforeWork blocks while work is stalled. It then returns a retryable error if a fault from Refuse is active.
 func (p *Pace) beforeWork(ctx context.Context) error {
 	if err := p.Wait(ctx); err != nil {
 		return err
@@ -104,9 +105,9 @@ func (p *Pace) Wait(ctx context.Context) error {
 	}
 }
 
-// applySlowdown sleeps until the work that began at start, and has just finished, has taken slowdown times as long. It
-// then blocks while work is stalled.
-func (p *Pace) applySlowdown(ctx context.Context, start time.Time) error {
+// afterWork applies the faults to work that began at start and has just finished. It sleeps until the total time is the
+// work's real duration multiplied by p.slowdown, and then blocks while work is stalled.
+func (p *Pace) afterWork(ctx context.Context, start time.Time) error {
 	workTime := time.Since(start)
 	for {
 		p.mu.Lock()
@@ -136,5 +137,5 @@ func (p *Pace) Work(ctx context.Context, do func() error) error {
 	if err := do(); err != nil {
 		return err
 	}
-	return p.applySlowdown(ctx, start)
+	return p.afterWork(ctx, start)
 }

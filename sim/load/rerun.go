@@ -28,8 +28,9 @@ func (w *Workload) Append() {
 	w.inputEndAt = time.Time{}
 	grown := false
 	for _, p := range w.partitions {
-		// A tap's partition has grown if its next unread record, at readEnd, now belongs to the input. TapOf gives the role
-		// that reads a partition, which may also be a whole-input role that reads its own results.
+		// The list of partitions includes the outputs of whole-input roles, which are read like a tap's input. check.TapOf
+		// returns the role that reads a partition, of either kind. A tap's partition has grown if its first unread record, at
+		// the offset readEnd, now belongs to the input.
 		if w.roles[check.TapOf(p.name)].Kind == topology.KindTap && w.inCurrentRunLocked(w.dueAtLocked(p, p.readEnd, w.recordInterval)) {
 			p.ended, grown = false, true
 			w.history.Add(check.Event{Kind: check.EventAppended, Record: p.recordNumber(p.readEnd), Text: p.name})
@@ -42,8 +43,8 @@ func (w *Workload) Append() {
 	}
 }
 
-// isScheduled reports whether the taps read only during the runs of a cron schedule. A schedule that submits jobs
-// instead does not count.
+// isScheduled reports whether the pipeline has a cron schedule that starts runs, outside of which the taps do not read.
+// A cron schedule can also be set up to submit a job each time. It then starts no runs, and isScheduled is false.
 func (w *Workload) isScheduled() bool { return w.pipeline.Schedule.Reads() }
 
 // Undelivered returns the name of a partition with an unacked record that was due before the given time, or "".
@@ -62,10 +63,11 @@ func (w *Workload) Undelivered(before time.Time) string {
 	return ""
 }
 
-// incrementalTap is a tap with which each run continues where the previous one ended. It wraps generatorTap, which
-// generates the simulated records, and takes the names of its methods from stream.RereadTap. Its read history, which
-// that interface calls a ledger, is the position after the last record of the earlier runs. A position consists of a
-// record offset and a number that identifies the input (index), which changes when a scenario replaces the input.
+// incrementalTap is a tap with which each run of the pipeline continues where the previous one ended. It wraps
+// generatorTap, which generates the simulated records, and its exported methods implement stream.RereadTap.
+//
+// Its read history is the position after the last record of the earlier runs. A position holds a record offset and
+// partition.index, the unique number of the input. When a scenario replaces the input, the new one gets another number.
 type incrementalTap struct {
 	*generatorTap
 	readHistory []byte
@@ -87,7 +89,7 @@ func (t incrementalTap) resumePosition(name string, readHistory []byte) (p *part
 	if p = t.w.partitions[name]; p == nil || p.replaced || len(readHistory) == 0 {
 		return nil, nil
 	}
-	if index, _ := decodePosition(readHistory); index != p.index {
+	if inputNumber, _ := decodePosition(readHistory); inputNumber != p.index {
 		return nil, nil
 	}
 	return p, readHistory
@@ -129,12 +131,12 @@ func (t incrementalTap) Open(ctx context.Context, name string, pos stream.Positi
 	return historyReader{r.(*partitionReader), t.readHistory}, nil
 }
 
-// Again reopens a partition at the first record of the generation, so that weir can tell whether the input has been
-// replaced. first is the position after that record. Again fails with stream.ErrReset if the position belongs to
-// another input.
-func (t incrementalTap) Again(ctx context.Context, name string, first stream.Position) (stream.Reader, error) {
-	index, next := decodePosition(first)
-	return t.Open(ctx, name, (&partition{index: index}).position(next-1))
+// Again reopens a partition at the first record of the generation, and verifies that the input has not been replaced.
+// firstRecordEnd is the position that followed that record when it was read before. Again fails with stream.ErrReset
+// if that position has the number of another input.
+func (t incrementalTap) Again(ctx context.Context, name string, firstRecordEnd stream.Position) (stream.Reader, error) {
+	inputNumber, next := decodePosition(firstRecordEnd)
+	return t.Open(ctx, name, (&partition{index: inputNumber}).position(next-1))
 }
 
 // historyReader is the reader of an incrementalTap. It implements stream.LedgerReader.
@@ -143,9 +145,9 @@ type historyReader struct {
 	readHistory []byte
 }
 
-// Ledger returns the read history, which advances only when all records are acked (done).
-func (r historyReader) Ledger(_ context.Context, _ stream.Position, done bool) ([]byte, error) {
-	if done {
+// Ledger returns the read history. The history advances only once the partition is read to its end and fully acked.
+func (r historyReader) Ledger(_ context.Context, _ stream.Position, allAcked bool) ([]byte, error) {
+	if allAcked {
 		return r.p.position(r.next), nil
 	}
 	return r.readHistory, nil

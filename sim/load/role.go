@@ -10,28 +10,28 @@ import (
 // Role configures one role of a simulated pipeline: its kind, its nodes, its speed, and how often its records fail.
 type Role struct {
 	Name string
-	// Kind is tap, sink, whole (a whole-input role) or go (a handler).
+	// Kind is KindTap, KindSink, KindWhole for a whole-input role, or KindGo for a role whose handler is a Go function.
 	Kind  topology.Kind
 	Nodes int
 	// Capacity is the number of records that a node handles concurrently. 0 selects weir's default.
 	Capacity int
-	// Takes is the service time: per record for a handler, per write for a sink, and per run of the program for a
-	// whole-input role.
+	// Takes is how long the role's work takes: per record for a handler, per write for a sink, and per run of the program
+	// for a whole-input role.
 	Takes time.Duration
 	// Send says how outputs are distributed over the outgoing edges. "" copies them to all.
 	Send topology.Send
-	// Tagged is the number of the role's nodes, counted from the first, that have a node tag which the role requires.
-	// With 0 the role requires no tag.
+	// Tagged tests node tags, the labels by which a role can be restricted to some nodes. If it is positive, the role
+	// requires a tag, and only its first Tagged nodes have that tag.
 	Tagged int
 	// Deadline limits each call of the handler. 0 means no limit.
 	Deadline time.Duration
 	// Gather makes the role an assembling role, that is, a merge or an ordered role. "" means neither.
 	Gather topology.Gather
-	// Any allows partial merges: the merge proceeds with the parts that it has when a branch delivers nothing.
+	// Any makes a merge accept any of its parts instead of requiring all: it proceeds even if a branch delivers nothing.
 	Any bool
 	// Optional marks a role that the scenario removes from the graph for a while.
 	Optional bool
-	// Expands is the minimum output size, in bytes. The role pads its outputs to it.
+	// Expands is the size, in bytes, to which the role expands smaller outputs by padding them.
 	Expands int
 	// Every makes a whole-input role run its program once for each period of this length. With 0 it runs once, over
 	// all input.
@@ -39,19 +39,19 @@ type Role struct {
 
 	Partitions int           // the number of partitions of a tap on each node; the default is 1
 	Shared     bool          // all nodes of the tap see the same partitions, as with Kafka, and divide them among themselves
-	Live       bool          // non-replayable: the tap cannot read a record again
+	Live       bool          // the tap reads a live stream, and so cannot read a record again
 	Takeover   time.Duration // how long until another node takes over a failed node's shared partition; 0 = default
 
-	// The following are the fractions of the role's records that the workload makes behave in each way; see check.Fate.
-	Fails   float64 // fail a few times, and then succeed
+	// Each of the next six fields is a fraction of the role's records, from 0 to 1. Those records behave as follows.
+	Fails   float64
 	Poisons float64 // fail on every attempt
 	Hangs   float64 // block until they are canceled
 	Kills   float64 // crash the node
 	Pairs   float64 // yield two outputs
 	Drops   float64 // yield no output
 
-	Runs   int // length of a failure streak: this many consecutive records fail together; 0 makes failures independent
-	Varies int // slow outliers: one in Varies records takes Varies times as long; 0 disables this
+	Runs   int // Failures come in runs of this many consecutive records. With 0, records fail independently.
+	Varies int // The service time varies: one in Varies records takes Varies times as long. 0 disables this.
 }
 
 // assemblyConfig returns the stream configuration for a merge or an ordered role, and nil for other roles.

@@ -26,21 +26,25 @@ type fileSink interface {
 
 // checkedSink is the sink of a simulated pipeline. It wraps weir's real file sink, on a simulated disk. It verifies the
 // body of each record, rejects the records that the scenario has chosen to be poison, and reports durable writes to the
-// history. Each write is also delayed by Role.Takes, the simulated processing time.
+// history. Each write is also delayed by Role.Takes, the simulated processing time. A checkedSink can also wrap the
+// writer of a whole-input role's spool, which has the same interface as a file sink.
 //
-// A body holds the number of its source record and its path, which lists the roles that it has passed, as in
-// "source>work". It is padded with dots. An event identifies an output by that number, in the field Record, and by the
-// hash of the path, in the field Leaf.
+// A body holds the number of its source record and its route, which lists the roles that it has passed, as in
+// "source>work". It is padded with dots. One source record can have several outputs, which took different routes. An
+// event therefore identifies an output by that number, in the field Record, and by the hash of the route, in Leaf.
 //
-// Three kinds of event concern a sink. EventSunk: a write of the record succeeded. EventSalvaged: the write failed, but
-// the record is in the file anyway. EventStored: a scan found the record in the file.
+// Three kinds of event concern a sink:
+//
+//   - EventSunk means that a write of the record succeeded.
+//   - EventSalvaged means that the write failed, but the record is in the file anyway.
+//   - EventStored means that a scan found the record in the file.
 type checkedSink struct {
 	fileSink
 	w      *Workload
 	id     topology.NodeID
 	role   Role
 	faults *Pace        // applies the scenario's faults, such as a slow or stalled node
-	disk   *fault.Mount // nil for the spool of a whole-input role
+	disk   *fault.Mount // nil if the wrapped sink writes a spool
 
 	unpadded []stream.Record // scratch space, reused by each Write
 }
@@ -57,9 +61,9 @@ func openFileSink(path string, m *fault.Mount) (fileSink, error) {
 	return s.(fileSink), nil // OpenFile returns such a sink whenever Disk is set
 }
 
-// Begin starts the file sink. If the node died during a write, the sink may have kept some of those records. They are
-// synced at this point and will not be written again, so Begin reports them to the history as EventSalvaged. fresh is
-// set if this is the first start for the file in this run, which replaces the file's content.
+// Begin starts the file sink. If the node died during a write, some records of that write may have reached the file. The
+// file sink then syncs them, and drops them as duplicates when they are redelivered. Begin therefore reports them to the
+// history as EventSalvaged. fresh is set if this is the first start for the file in this run, which replaces its content.
 func (s *checkedSink) Begin(ctx context.Context, fresh bool) error {
 	if err := s.fileSink.Begin(ctx, fresh); err != nil || s.disk == nil {
 		return err
@@ -85,8 +89,9 @@ func (w *Workload) swapFailedWrite(id topology.NodeID, events []check.Event) []c
 	return previous
 }
 
-// Write writes the records under the node's current faults. Once the file has the records, Write succeeds even if it is
-// abandoned during the simulated delay that follows, because an error would claim that they were rolled back.
+// Write writes the records under the node's current faults: faults.Work may block or fail before the write, and may delay
+// its return. If the call is canceled during that delay, Write still succeeds, because the file has the records and an
+// error would claim that they were rolled back.
 func (s *checkedSink) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) error {
 	stored := false
 	err := s.faults.Work(ctx, func() error {
@@ -109,20 +114,20 @@ func (s *checkedSink) verifyAndWrite(ctx context.Context, rs []stream.Record, se
 	s.unpadded = append(s.unpadded[:0], rs...)
 	events := make([]check.Event, 0, len(rs))
 	for i, r := range rs {
-		number, path, err := s.w.parseBody(r.Body)
+		number, route, err := s.w.parseBody(r.Body)
 		if err != nil {
 			s.w.reportCorrupt(s.id, s.role.Name, r.Body)
 			return err
 		}
-		path += ">" + s.role.Name
+		route += ">" + s.role.Name
 		// planOnArrival returns what the scenario has decided in advance for this record at this role.
-		if s.w.planOnArrival(s.id, s.role, &r, number, path).Poison {
+		if s.w.planOnArrival(s.id, s.role, &r, number, route).Poison {
 			return stream.Poison(errPlannedFailure)
 		}
 		s.unpadded[i].Body = bytes.TrimRight(r.Body, ".")
 		// N is the attempt, and M the source's generation.
 		events = append(events, check.Event{
-			Kind: check.EventSunk, Node: s.id, Record: number, Leaf: draw.Hash(path), N: uint64(r.Attempt), M: r.ID.Gen, Text: s.role.Name,
+			Kind: check.EventSunk, Node: s.id, Record: number, Leaf: draw.Hash(route), N: uint64(r.Attempt), M: r.ID.Gen, Text: s.role.Name,
 		})
 	}
 	if err := s.fileSink.Write(ctx, s.unpadded, seen); err != nil {
@@ -162,12 +167,12 @@ func (w *Workload) scanFile(path string, m *fault.Mount, visit func(check.Event)
 	}
 	role, id, _ := bytes.Cut([]byte(path[1:]), []byte("."))
 	for line := range bytes.Lines(text) {
-		number, recordPath, err := w.parseLine(bytes.TrimSuffix(line, []byte("\n")))
+		number, route, err := w.parseLine(bytes.TrimSuffix(line, []byte("\n")))
 		if err != nil {
 			w.reportCorrupt(topology.NodeID(id), string(role), line)
 			continue
 		}
-		leaf := draw.Hash(recordPath + ">" + string(role))
+		leaf := draw.Hash(route + ">" + string(role))
 		visit(check.Event{Kind: check.EventStored, Node: topology.NodeID(id), Record: number, Leaf: leaf, Text: string(role)})
 	}
 	return nil

@@ -13,23 +13,24 @@ import (
 )
 
 // partition is a simulated input: a sequence of numbered records that become available ("due") at a fixed rate. It
-// belongs to the Workload, so like a real file or topic it outlives the nodes that read it.
+// belongs to the Workload, which provides the taps, handlers and sinks of all nodes in a simulation. Like a real file or
+// topic, a partition therefore outlives the nodes that read it.
 //
 // A partition may be opened many times, for example after restarts. An "opening" is one call of the tap's Open together
 // with the reader that it returns. Openings are numbered from 1. Workload.mu protects the fields, except name
 // and index, which never change.
 type partition struct {
 	name      string
-	index     uint64    // unique among all partitions of the run, including replaced ones
+	index     uint64    // unique among all partitions of the simulation, including replaced ones
 	startedAt time.Time // when it was first opened; record n is due n intervals later
 	openCount uint64
 	// replaced is set once a scenario has swapped the input for another. The next opening without a position then creates
 	// a new partition of the same name.
 	replaced       bool
-	ended          bool      // the last opening has read all records
+	ended          bool      // the latest opening has read all records
 	acked          recordSet // records acked to any opening
-	ackedSinceOpen recordSet // records acked to the last opening
-	startOffset    uint64    // offset at which the last opening started
+	ackedSinceOpen recordSet // records acked to the latest opening
+	startOffset    uint64    // offset at which the latest opening started
 	readEnd        uint64    // offset after the last record read
 }
 
@@ -85,8 +86,8 @@ type generatorTap struct {
 // Shared reports whether all nodes of the role see the same partitions.
 func (t *generatorTap) Shared() bool { return t.role.Shared }
 
-// Replayable reports whether records can be read again. A Live role simulates input for which they cannot, such as a
-// pipe.
+// Replayable reports whether records can be read again. A role with Live set simulates input that can be read only once,
+// such as a pipe.
 func (t *generatorTap) Replayable() bool { return !t.role.Live }
 
 // Partitions returns names of the form TAP/NODE, or TAP/shared for shared partitions. If there are several, each has
@@ -116,8 +117,8 @@ func (t *generatorTap) Open(_ context.Context, name string, pos stream.Position)
 	return r, nil
 }
 
-// Again reopens a partition at its start. weir calls it to find out whether the input that pos refers to has been
-// replaced, in which case it fails with stream.ErrReset.
+// Again implements stream.Comparer: it reopens a partition at its start, so that weir can check whether the input is
+// still the one from which pos was read. If the input has been replaced, Again fails with stream.ErrReset.
 func (t *generatorTap) Again(ctx context.Context, name string, pos stream.Position) (stream.Reader, error) {
 	index, _ := decodePosition(pos)
 	return t.Open(ctx, name, (&partition{index: index}).position(0))
@@ -154,8 +155,8 @@ func (w *Workload) openPartition(name string, live bool, pos stream.Position) (p
 
 // Replace replaces the inputs of a tap on the named node, as if its files had been swapped for others. This takes
 // effect when the tap next opens them. Replace does nothing if the role is not a tap.
-func (w *Workload) Replace(role, name string) {
-	t := &generatorTap{w: w, id: topology.NodeID(name), role: w.roles[role]}
+func (w *Workload) Replace(role, nodeName string) {
+	t := &generatorTap{w: w, id: topology.NodeID(nodeName), role: w.roles[role]}
 	if t.role.Kind != topology.KindTap {
 		return
 	}
@@ -171,7 +172,7 @@ func (w *Workload) Replace(role, name string) {
 
 // waitNext waits until the next record is due. It returns false if the input ends before that record.
 func (r *partitionReader) waitNext(ctx context.Context) (bool, error) {
-	// Under a cron schedule, a run reads only the records that were due when it opened the partition.
+	// If a cron schedule starts the pipeline's runs, each run reads only the records that were due when it opened the partition.
 	if r.w.isScheduled() && r.nextDueAt().After(r.openedAt) {
 		return false, nil
 	}
@@ -191,20 +192,22 @@ func (r *partitionReader) nextDueAt() time.Time {
 	return r.w.dueAtLocked(r.p, r.next, r.interval)
 }
 
-// dueAtLocked returns when the record at offset n is due. The time is rounded down, so that records come in bursts. The
-// caller must hold w.mu.
+// dueAtLocked returns when the record at offset n is due. Records become due in bursts, which is achieved by
+// rounding the time down to a multiple of w.burstInterval. The caller must hold w.mu.
 func (w *Workload) dueAtLocked(p *partition, n uint64, interval time.Duration) time.Time {
 	return p.startedAt.Add((time.Duration(n) * interval).Truncate(w.burstInterval))
 }
 
-// inCurrentRunLocked reports whether a record that is due at dueAt belongs to the input of the current run. The caller must
-// hold w.mu.
+// inCurrentRunLocked reports whether a record that is due at dueAt belongs to the input of the pipeline's current run. A
+// simulation may run the pipeline several times. The caller must hold w.mu.
 func (w *Workload) inCurrentRunLocked(dueAt time.Time) bool {
-	// Workload.Stop ends the input for good, and Workload.EndInput until the next run. A zero time means no such end.
+	// stoppedAt is when the scenario ended the input for good. inputEndAt is when it ended the input of the current run,
+	// leaving later records to the next run. Each is zero if that has not happened.
 	return (w.stoppedAt.IsZero() || !dueAt.After(w.stoppedAt)) && (w.inputEndAt.IsZero() || !dueAt.After(w.inputEndAt))
 }
 
-// sleepUntilDue sleeps until the next record is due, stopped is closed or ctx is done. It returns the due time.
+// sleepUntilDue sleeps until the next record is due, the input has ended for good (stopped is closed), or ctx is done. It
+// returns the due time.
 func (r *partitionReader) sleepUntilDue(ctx context.Context, stopped <-chan struct{}) (dueAt time.Time, err error) {
 	dueAt = r.nextDueAt()
 	if wait := time.Until(dueAt); wait > 0 {
@@ -217,9 +220,9 @@ func (r *partitionReader) sleepUntilDue(ctx context.Context, stopped <-chan stru
 	return dueAt, context.Cause(ctx)
 }
 
-// reportRead reports to the history that the next record was read, or that it does not exist because the input has
-// ended. It advances the reader in the first case, and returns the record's number.
-func (r *partitionReader) reportRead(exists bool) (number uint64) {
+// advanceAndReport moves the reader past its next record, reports the read to the history, and returns the record's
+// number. If exists is false, the input has ended before that record, so it only reports the end.
+func (r *partitionReader) advanceAndReport(exists bool) (number uint64) {
 	number = r.p.recordNumber(r.next)
 	r.w.trackRead(r.p, r.opening, r.next, exists)
 	if !exists {
@@ -275,7 +278,7 @@ func (r *partitionReader) Next(ctx context.Context) (stream.Out, stream.Position
 	if err != nil {
 		return stream.Out{}, nil, err
 	}
-	number := r.reportRead(exists)
+	number := r.advanceAndReport(exists)
 	if !exists {
 		return stream.Out{}, nil, io.EOF
 	}

@@ -22,13 +22,13 @@ const outputWrites = 8
 
 // newWholeInputRole builds a simulated whole-input role (mode: whole) from weir's real implementation. Such a role has
 // two halves: a sink that spools all input, and a tap that reads the output of a program run over the spool. Both keep
-// their files in dir. The program is simulated by sortProgram. faults is this node's fault injector, with which a
-// scenario stalls, slows down or breaks the node's work.
+// their files in dir. The program is simulated by sortProgram. faults is this node's fault injector, whose type is named
+// Pace because a scenario uses it to stall, slow down or break the node's work.
 func (w *Workload) newWholeInputRole(r Role, id topology.NodeID, mount *fault.Mount, dir string, faults *Pace) (stream.Tap, stream.Sink, error) {
 	outputTap, spoolSink, err := whole.New(whole.Config{
-		Dir: filepath.Join(dir, "whole", r.Name), Node: string(id), Every: r.Every, Attempts: maxAttempts, // Every is the period between runs, or 0
+		Dir: filepath.Join(dir, "whole", r.Name), Node: string(id), Every: r.Every, Attempts: maxAttempts, // the program runs once per r.Every, if set
 		Disk: mount.System(), // real files, which cannot grow while the simulated disk is full
-		// Print is the program, as a function in this process.
+		// Print takes the place of an external program: it is a function that reads the input and prints the result.
 		Print: func(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 			return faults.Work(ctx, func() error { return w.sortProgram(ctx, id, r, stdin, stdout) })
 		},
@@ -37,9 +37,10 @@ func (w *Workload) newWholeInputRole(r Role, id topology.NodeID, mount *fault.Mo
 		return nil, nil, err
 	}
 	spoolRole := r
-	spoolRole.Takes = 0 // Takes is the service time, which applies to the program and not to spool writes
+	spoolRole.Takes = 0 // the simulated processing time applies to the program, and not to spool writes
 	// A checkedSink wraps the real sink, to apply the faults and to report its writes to the history.
 	checked := &checkedSink{fileSink: spoolSink.(fileSink), w: w, id: id, role: spoolRole, faults: faults}
+	// Each of the role's nodes has one partition, and emits its lines at an equal share of the workload's rate.
 	return &programOutputTap{outputTap.(stream.SpoolTap),
 		&generatorTap{w, id, r, faults, w.intervalFor(r.Nodes)}}, checked, nil
 }
@@ -80,9 +81,11 @@ func (w *Workload) sortProgram(ctx context.Context, id topology.NodeID, r Role, 
 	return nil
 }
 
-// programOutputTap is the tap half of a whole-input role. It reads the program's output from weir's real SpoolTap. The
-// checkers know only simulated taps (generatorTap), which report each opening, read and ack to the history. So it also
-// reports each line as a record of a simulated partition, called the mirror, and the checks for taps apply to it too.
+// programOutputTap is the tap half of a whole-input role. It reads the program's output from weir's real SpoolTap.
+//
+// The checkers verify a tap by the openings, reads and acks in the history, but only the simulated tap (generatorTap)
+// reports those. programOutputTap therefore also opens a partition of a generatorTap, called the mirror, and reports each
+// line of output as one record of the mirror.
 //
 // The first positionBytes bytes of its positions are a position in the mirror. The rest is a position of the SpoolTap.
 type programOutputTap struct {
@@ -119,8 +122,8 @@ func (t *programOutputTap) Open(ctx context.Context, name string, pos stream.Pos
 	return &programOutputReader{mirror.(*partitionReader), lines}, nil
 }
 
-// Again reopens the output at its start, so that weir can tell whether it has been replaced. It fails unless pos
-// belongs to this output.
+// Again opens the output again from its start, so that weir can compare it with what was read before and tell whether
+// it has been replaced. It fails unless pos belongs to this output.
 func (t *programOutputTap) Again(ctx context.Context, name string, pos stream.Position) (stream.Reader, error) {
 	lines, err := t.SpoolTap.Open(ctx, "result", pos[positionBytes:])
 	if err == nil {
@@ -134,8 +137,10 @@ func (t *programOutputTap) Again(ctx context.Context, name string, pos stream.Po
 
 // programOutputReader is the reader of a programOutputTap.
 type programOutputReader struct {
-	*partitionReader               // the reader of the mirror: p is its partition, w the workload, and next the next record's number
-	lines            stream.Reader // the real reader of the program's output
+	// partitionReader reads the mirror. It provides the fields p (the partition), w (the workload) and next (the number
+	// of the next record).
+	*partitionReader
+	lines stream.Reader // the real reader of the program's output
 }
 
 // Next returns the next line of output. It delivers the lines at the rate of a simulated tap, so that faults can strike
@@ -148,23 +153,26 @@ func (r *programOutputReader) Next(ctx context.Context) (stream.Out, stream.Posi
 	if err != nil && err != io.EOF {
 		return out, spoolPos, err
 	}
-	if r.next == 0 { // the reader has been waiting for the program, so the lines' due times count from here
+	// A simulated tap spaces its records evenly from the partition's start time. Start that schedule only now, or the time
+	// spent waiting for the program would make the lines overdue, and they would all be sent in a burst.
+	if r.next == 0 {
 		r.w.mu.Lock()
 		r.p.startedAt = time.Now()
 		r.w.mu.Unlock()
 	}
-	if _, err := r.sleepUntilDue(ctx, nil); err != nil { // nil: stopping the workload does not cut the wait short
+	// Passing no stop channel means that the lines keep their rate even after the workload has been stopped.
+	if _, err := r.sleepUntilDue(ctx, nil); err != nil {
 		return stream.Out{}, nil, err
 	}
-	r.reportRead(err == nil) // false reports the end of the output
+	r.advanceAndReport(err == nil) // false reports the end of the output
 	if err != nil {
 		return out, nil, err
 	}
-	record, _, err := r.w.parseBody(out.Body)
+	recordNumber, _, err := r.w.parseBody(out.Body)
 	if err != nil {
 		r.w.reportCorrupt(r.id, r.role.Name, out.Body)
 	}
-	out.Header = r.w.makeHeader(record)
+	out.Header = r.w.makeHeader(recordNumber)
 	return out, append(r.p.position(r.next), spoolPos...), nil
 }
 

@@ -31,37 +31,38 @@ const (
 	minBurstInterval    = 200 * time.Millisecond
 	maxBurstInterval    = time.Second
 	burstRecordsPerNode = 10
-	// serviceTimeSteps is the number of steps between 0.5 and 1.5 times the average service time, which gives three
-	// distinct times. Records that finish together are acked in one packet.
+	// The service time is how long a role takes for one record. It is 0.5 to 1.5 times the role's average, rounded to a
+	// multiple of the average divided by serviceTimeSteps. That leaves only three distinct times, so many records finish
+	// together and are acked in one packet.
 	serviceTimeSteps = 2
-	// mixedBurstPeriod says that in one of this many bursts, each record has its own service time, so that records
-	// finish out of order. In the other bursts all records take the same time.
+	// Usually all records of a burst have the same service time. In one of every mixedBurstPeriod bursts, each record has
+	// its own, so that records finish out of order.
 	mixedBurstPeriod = 4
 )
 
 // Workload creates the taps, handlers and sinks for the nodes of one simulated run, and holds the inputs, which outlive
 // the nodes.
 //
-// The body of a record is "NUMBER PATH SUM", padded with dots. It holds the number of the source record, the roles that
-// the record has passed, and a checksum of both and the seed, which reveals corruption. Each record of a partition
-// becomes available ("due") at a fixed time.
+// The body of a record is "NUMBER PATH SUM", padded with dots. NUMBER is that of the source record, PATH lists the roles
+// that the record has passed, and SUM is a checksum of both and the seed, which reveals corruption. Each record of a
+// partition becomes available ("due") at a fixed time.
 type Workload struct {
-	seed            uint64
-	pipeline        topology.Pipeline
-	minimalPipeline topology.Pipeline // pipeline without the optional roles, which a scenario may remove
-	roles           map[string]Role
-	bodySize        int               // minimum size of a body, in bytes
-	numKeys         uint64            // number of distinct record keys; 0 if records have none
-	forkOf          map[string]string // maps each merge to the fork whose branches it joins
-	swapsOutputs    bool              // roles that emit two outputs for an input vary their order between attempts
-	memoryLimit     uint64            // bytes of records that a node's send windows may hold
-	reruns          bool              // the pipeline runs more than once, so taps keep a read history
-	history         *check.History
-	rate            int           // records per second, of all taps together
-	recordInterval  time.Duration // average time between records of one partition
-	burstInterval   time.Duration // time between a tap's bursts of reads
-	stopped         chan struct{} // closed by Stop
-	crashes         chan Crash
+	seed              uint64
+	pipeline          topology.Pipeline
+	minimalPipeline   topology.Pipeline // the pipeline without the roles that a scenario may remove for a while
+	roles             map[string]Role
+	bodySize          int               // minimum size of a body, in bytes
+	numKeys           uint64            // number of distinct record keys; 0 if records have none
+	forkOf            map[string]string // maps each merge to the fork whose branches it joins
+	mayReorderOutputs bool              // roles that emit two outputs for an input vary their order between attempts
+	memoryLimit       uint64            // bytes of records that a node's send windows may hold
+	reruns            bool              // the pipeline runs more than once, so taps keep a read history
+	history           *check.History
+	rate              int           // records per second, of all taps together
+	recordInterval    time.Duration // average time between records of one partition
+	burstInterval     time.Duration // time between a tap's bursts of reads
+	stopped           chan struct{} // closed by Stop
+	crashes           chan Crash
 
 	// mu protects the fields below, and all partitions.
 	mu            sync.Mutex
@@ -101,18 +102,20 @@ func New(cfg Config) *Workload {
 		reruns: cfg.Reruns || cfg.Schedule != "", bodySize: cfg.Size, numKeys: uint64(cfg.Keys),
 		memoryLimit: uint64(cmp.Or(cfg.Memory, stream.MemoryDefault)),
 		pipeline:    topology.Pipeline{Name: pipelineName, Graph: cfg.Graph, Lossy: cfg.Lossy, Schedule: topology.Schedule{Cron: cfg.Schedule}},
-		roles:       make(map[string]Role), forkOf: make(map[string]string), swapsOutputs: true, partitions: make(map[string]*partition),
+		roles:       make(map[string]Role), forkOf: make(map[string]string), mayReorderOutputs: true, partitions: make(map[string]*partition),
 		failedWrites: make(map[topology.NodeID][]check.Event),
 	}
 	partitions, maxNodes, optional := 0, 0, make(map[string]bool)
 	for _, r := range cfg.Roles {
 		maxNodes = max(maxNodes, r.Nodes)
 		w.roles[r.Name], optional[r.Name] = r, r.Optional
+		// Shared marks a tap whose nodes all see the same partitions, and Takeover is how long one of those waits for a failed
+		// reader. Gather is empty unless the role is a merge or an ordered role.
 		w.pipeline.Roles = append(w.pipeline.Roles, topology.Role{
 			Name: r.Name, Kind: r.Kind, Nodes: r.wholeInputNodes(), Send: r.Send, Needs: r.requiredTags(), Shared: r.Shared, Takeover: r.Takeover,
 			Gather: r.Gather,
 		})
-		w.swapsOutputs = w.swapsOutputs && r.Gather == "" // not if the graph has a merge or an ordered role
+		w.mayReorderOutputs = w.mayReorderOutputs && r.Gather == "" // not if the graph has a merge or an ordered role
 		partitions += r.partitionCount()
 	}
 	slices.SortFunc(w.pipeline.Roles, func(a, b topology.Role) int { return cmp.Compare(a.Name, b.Name) })
@@ -155,8 +158,8 @@ func (w *Workload) Memory() int64 { return int64(w.memoryLimit) }
 // Crashes delivers a request whenever a record is planned to crash its node. The receiver must kill the node.
 func (w *Workload) Crashes() <-chan Crash { return w.crashes }
 
-// Tags returns the node tags of the named node of a role. If the role requires a tag, Role.Tagged says how many of its
-// nodes have it, counted from the first.
+// Tags returns the tags of the node called name, which serves role. A role can require a tag, so that only nodes with
+// that tag run it. Nodes are numbered from 1 in their names, and those up to the number Role.Tagged get the tag.
 func (w *Workload) Tags(role, name string) []string {
 	if r := w.roles[role]; check.NumberOf(name) <= r.Tagged {
 		return r.requiredTags()
@@ -164,9 +167,9 @@ func (w *Workload) Tags(role, name string) []string {
 	return nil
 }
 
-// Role creates the named role for a node. faults is the node's fault injector, which can stall, slow down or fail its
-// work. A sink writes to the simulated disk of mount, and a whole-input role to files in dir. A tap's partitions are named
-// after the node, unless the tap is shared, which means that all its nodes see the same partitions.
+// Role creates the named role for a node. faults, whose type is called Pace, is the node's fault injector, which can
+// stall, slow down or fail its work. A sink writes to the simulated disk of mount, and a whole-input role to files in
+// dir. A tap's partitions are named after the node, unless all nodes of the tap share the same partitions.
 func (w *Workload) Role(name string, id topology.NodeID, mount *fault.Mount, dir string, faults *Pace) (node.Role, error) {
 	r := w.roles[name]
 	role := node.Role{Name: name, Capacity: r.Capacity, Attempts: maxAttempts, Deadline: r.Deadline, Gather: r.assemblyConfig()}
@@ -174,7 +177,8 @@ func (w *Workload) Role(name string, id topology.NodeID, mount *fault.Mount, dir
 	switch r.Kind {
 	case topology.KindTap:
 		t := &generatorTap{w, id, r, faults, w.recordInterval}
-		// A live tap cannot read a record twice, so it keeps no read history. With reruns, any other tap reads only new input.
+		// If the pipeline runs more than once, a tap keeps a read history and reads only new input. The exception is a tap marked
+		// Live, whose input cannot be read a second time anyway.
 		if role.Tap = t; w.reruns && !r.Live {
 			role.Tap = incrementalTap{generatorTap: t}
 		}
@@ -183,7 +187,7 @@ func (w *Workload) Role(name string, id topology.NodeID, mount *fault.Mount, dir
 		role.Tap, role.Sink, err = w.newWholeInputRole(r, id, mount, dir, faults)
 		return role, err
 	case topology.KindSink:
-		file, err := openFileSink(StoreOf(name, id), mount)
+		file, err := openFileSink(StoreOf(name, id), mount) // StoreOf returns the path of the sink's file
 		if err != nil {
 			return role, err
 		}
@@ -227,15 +231,17 @@ func (w *Workload) LastRead() time.Time {
 func (w *Workload) Settled() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	opened := make(map[string]int)
+	finishedPartitions := make(map[string]int)
 	for _, p := range w.partitions {
+		// A partition is finished if it was read to its end, and all records from startOffset to readEnd are acked.
 		if !p.ended || p.ackedSinceOpen.count+p.startOffset < p.readEnd {
 			return false
 		}
-		opened[check.TapOf(p.name)]++
+		finishedPartitions[check.TapOf(p.name)]++
 	}
 	for _, r := range w.roles {
-		if opened[r.Name] < r.wholeInputNodes() {
+		// Each node of a whole-input role emits its output as one partition.
+		if finishedPartitions[r.Name] < r.wholeInputNodes() {
 			return false
 		}
 	}
@@ -257,9 +263,9 @@ const (
 	maxEvictionDelay = 10 * time.Second
 	// maxEndOfInputDelay is how long a whole-input role may take to learn that its input is complete.
 	maxEndOfInputDelay = 5 * time.Second
-	// edgeSlackBytes is how far each edge may exceed the node's memory limit: a few batches that are being written or
-	// are waiting for their slots.
-	edgeSlackBytes = 512 << 10
+	// edgeOvershootBytes is how far each edge may exceed the node's memory limit. It allows for a few batches that are being
+	// written, or that cannot be sent yet because their keys' slots are not ready.
+	edgeOvershootBytes = 512 << 10
 	// sinkCapacity is the number of records that a sink works on concurrently. A sink grants the maximum credit.
 	sinkCapacity = check.CreditMax
 )
@@ -272,8 +278,9 @@ func (w *Workload) Settle() time.Duration {
 		if r.Hangs > 0 { // some records block until the deadline of each attempt
 			total += maxAttempts * r.Deadline
 		}
-		if r.Kind == topology.KindGo { // in quarantine, the records of a dead node are handled one at a time
-			total += time.Duration(cmp.Or(r.Capacity, stream.CapacityDefault)) * 3 * r.Takes / 2 // a record takes up to 1.5 times the average, r.Takes
+		// A role of the kind KindGo has a handler. In quarantine, it handles the records of a dead node one at a time.
+		if r.Kind == topology.KindGo {
+			total += time.Duration(cmp.Or(r.Capacity, stream.CapacityDefault)) * 3 * r.Takes / 2 // r.Takes is the average service time
 		}
 		if w.numKeys > 0 || r.Gather != "" { // the slots of a dead node wait until it is evicted
 			total += maxEvictionDelay
@@ -290,15 +297,15 @@ func (w *Workload) Settle() time.Duration {
 
 // Expect returns the expectations against which a run of this workload is checked.
 func (w *Workload) Expect() check.Expect {
-	// Tagged counts the nodes that have a role's required tag. Live marks the taps that cannot read a record twice, and
-	// Ledgers says that taps keep a read history.
+	// Fate returns the planned behavior of a record at a role, such as to fail or hang. Once forbids duplicates in the sinks'
+	// files, and Ledgers says that taps keep a read history. The maps have an entry for each role, and are filled in below.
 	x := check.Expect{
 		Outcomes: w.expectedOutcomes(),
-		Fate:     func(role string, n uint64, path string) check.Fate { return w.planFate(w.roles[role], n, path) }, // the planned behavior of each record
+		Fate:     func(role string, n uint64, path string) check.Fate { return w.planFate(w.roles[role], n, path) },
 		Capacity: make(map[string]int), Tagged: make(map[string]int), Live: make(map[string]bool), Whole: make(map[string]bool),
 		Ordered:  make(map[string]map[uint64]int),
-		Attempts: maxAttempts, Once: true, Ledgers: w.reruns, Settle: w.Settle(), // Once forbids duplicates in sinks' files
-		Memory: w.memoryLimit + edgeSlackBytes*uint64(len(w.pipeline.Graph.Edges)),
+		Attempts: maxAttempts, Once: true, Ledgers: w.reruns, Settle: w.Settle(),
+		Memory: w.memoryLimit + edgeOvershootBytes*uint64(len(w.pipeline.Graph.Edges)),
 		Late:   make(map[string]bool), Merges: make(map[string]bool),
 	}
 	for _, l := range w.pipeline.Lossy {
@@ -306,7 +313,9 @@ func (w *Workload) Expect() check.Expect {
 			x.Lossy = append(x.Lossy, l.Edge)
 		}
 	}
-	if len(w.forkOf) == 0 { // a merge spreads a key over several nodes, so key order is not checked then
+	// Setting Keys enables the check that the records of each key keep their order. A merge does not keep that order,
+	// because the records of one key may be merged on different nodes.
+	if len(w.forkOf) == 0 {
 		x.Keys = w.numKeys
 	}
 	for name, r := range w.roles {
@@ -316,14 +325,14 @@ func (w *Workload) Expect() check.Expect {
 				o.Rank(name, x.Ordered[name]) // number the outputs in their required order
 			}
 		}
-		x.Fails += r.Fails // the planned failure rate
-		x.Tagged[name] = r.Tagged
+		x.Fails += r.Fails        // the planned failure rate
+		x.Tagged[name] = r.Tagged // how many of the role's nodes have the tag that it requires
 		_, x.Merges[name] = w.forkOf[name]
 		x.Whole[name] = r.Kind == topology.KindWhole
 		x.Late[name] = w.pipeline.BehindLossy(name) // downstream of a lossy edge, records may arrive late
 		switch r.Kind {
 		case topology.KindTap:
-			x.Live[name] = r.Live
+			x.Live[name] = r.Live // the tap cannot read a record twice
 		case topology.KindSink, topology.KindWhole:
 			x.Capacity[name] = sinkCapacity
 		default:

@@ -109,8 +109,8 @@ func TestAbandonedHandshakes(t *testing.T) {
 			}()
 		}
 		time.Sleep(time.Second)
-		if p := n1.handshakes.len(); p == 0 || p > maxUnverifiedHandshakes+1 {
-			t.Errorf("%d handshakes are under way, want 1 to %d", p, maxUnverifiedHandshakes+1)
+		if p := n1.handshakes.len(); p == 0 || p > verifyAddressThreshold+1 {
+			t.Errorf("%d handshakes are under way, want 1 to %d", p, verifyAddressThreshold+1)
 		}
 		for range n {
 			if err := <-ended; err == nil {

@@ -9,27 +9,29 @@ import (
 	"weir/topology"
 )
 
-// KindShip is the kind of stream that transfers the files of a pipeline. Two nodes have separate QUIC connections for
-// bulk data and for control traffic. This kind uses a data connection, so that it cannot delay heartbeats.
+// KindShip is the kind of stream that transfers the files of a pipeline. A stream's Kind selects the handler that serves
+// it on the other node. Two nodes have separate QUIC connections for bulk data and for control traffic. This kind uses a
+// data connection, so that it cannot delay heartbeats.
 const KindShip Kind = 17
 
 // KindReplica is the kind of stream from the owner of a state shard to one of its replicas. It uses a data
 // connection.
 const KindReplica Kind = 18
 
-// KindAnswers is the kind of stream for the response cache, from a node to one of the cache's stores. It uses a data
+// KindAnswers is the kind of stream from a node to another node that stores the response cache. It uses a data
 // connection.
 const KindAnswers Kind = 19
 
-// Calls (RPC streams of KindCall) are triggered by users, so their number is unbounded, but a connection carries
-// only maxStreams streams. Raft, proposals and heartbeats depend on the primary control connection. Calls may
-// therefore use only part of it, and overflow to further control connections, which are dialed on demand:
+// A call is an RPC on a stream of KindCall. Users cause calls with commands and API requests, so there can be any
+// number of them, but a connection carries only maxStreams streams. Raft, proposals and heartbeats need streams on the
+// primary control connection. Calls may therefore use only part of it, and overflow to further control connections,
+// which are dialed on demand:
 //
 //   - Connection 0, the primary, carries up to maxCallsOnPrimary short calls.
 //   - Connection 1 carries the remaining short calls, which block while it is full.
-//   - Connections 2 to 4 carry long-running calls, which fail when all three are full.
+//   - Connections 2 to 4 carry long-running ("lasting") calls, which fail when all three are full.
 //
-// Nodes of every release serve calls on a control connection of any index.
+// This works with peers of older releases too, because all releases serve calls on a control connection of any index.
 const (
 	// maxCallsOnPrimary is how many streams of the primary control connection may be calls.
 	maxCallsOnPrimary = maxStreams / 2
@@ -59,7 +61,7 @@ func (m *Mux) OpenLasting(ctx context.Context, id topology.NodeID, addr string) 
 }
 
 // openPrimaryCall opens a call on the primary control connection, or returns errConnFull. The call counts toward
-// the limit until the peer has closed its side. A call that its caller abandons counts for the lifetime of the
+// maxCallsOnPrimary until the peer has closed its side. A call that its caller abandons counts for the lifetime of the
 // connection, because the peer may still be processing it, and QUIC does not report when that ends.
 func (c *peerConn) openPrimaryCall(ctx context.Context) (*peerStream, error) {
 	if c.openCalls.Add(1) > maxCallsOnPrimary {
@@ -75,6 +77,6 @@ func (c *peerConn) openPrimaryCall(ctx context.Context) (*peerStream, error) {
 	return s, nil
 }
 
-// blocksWhenFull reports whether opening a stream waits for capacity on this connection. Otherwise the caller moves
-// on to the connection with the next index.
+// blocksWhenFull reports whether opening a stream waits for capacity on the connection that k identifies. Otherwise the
+// caller moves on to the connection with the next index.
 func (k connKey) blocksWhenFull() bool { return k.class == classControl && k.index < longCallIndex }

@@ -27,16 +27,17 @@ func (c connClass) alpn() string {
 	return "weir-data/1"
 }
 
-// maxDataConns is the maximum number of data connections between two nodes. It allows 512 links in each direction,
-// which is twice the size of a full mesh for one edge. The connections of one class are numbered by an index from 0.
+// maxDataConns is the maximum number of data connections between two nodes. Each side may open 64 streams (maxStreams)
+// on a connection, so this allows 512 links in each direction. For comparison, an edge that links every sending node to
+// every receiving node has at most 256 links. The connections of one class are numbered by an index from 0.
 const maxDataConns = 8
 
 // maxConnsPerPeer is the maximum number of connections with one incarnation of a peer. For each class and index, it
 // allows the current connection and a replaced one that is still draining.
 const maxConnsPerPeer = 2 * (maxDataConns + maxControlConns)
 
-// peerConn is an authenticated QUIC connection to another node, on which the HELLO exchange has completed. Both
-// ends open streams on it, regardless of which one dialed.
+// peerConn is an authenticated QUIC connection to another node, on which both nodes have identified themselves in a
+// first message, the HELLO. Both ends open streams on it, regardless of which one dialed.
 type peerConn struct {
 	// The following fields are immutable.
 	quicConn   *quic.Conn
@@ -55,7 +56,7 @@ type peerConn struct {
 	peerHeartbeat    chan struct{}
 	initiatedStreams atomic.Int32 // open streams that this node initiated
 	activeStreams    atomic.Int32 // streams from either side that this node has not closed
-	openCalls        atomic.Int32 // open RPC streams, counted only on the primary connection, where they are limited
+	openCalls        atomic.Int32 // open RPC streams; counted and limited only on the control connection with index 0
 }
 
 // priority returns the attributes that decide which of two connections with the same key is kept.
@@ -71,7 +72,8 @@ func (c *peerConn) close(code quic.ApplicationErrorCode, reason string) {
 }
 
 // open opens a stream and writes its first byte, the Kind, which selects the peer's handler. If the connection has no
-// free streams, open either blocks or returns errConnFull, depending on connKey.blocksWhenFull.
+// free streams, open blocks on the lowest-numbered control connections (connKey.blocksWhenFull). On all others it
+// returns errConnFull, so that the caller can try the connection with the next index.
 func (c *peerConn) open(ctx context.Context, k Kind) (*peerStream, error) {
 	// The control connection with index 0 is the primary one. RPC calls may use only half of its streams, so that they
 	// cannot crowd out other control traffic.
@@ -139,8 +141,8 @@ func (c *peerConn) drain(ctx context.Context) {
 // other.
 const unusedConnTimeout = 20 * time.Second
 
-// closeWhenUnused drains a connection that has had no streams for unusedConnTimeout. The peer does the same at the
-// same time, so it does not open a stream on a connection that is about to close.
+// closeWhenUnused drains a connection that has had no streams for unusedConnTimeout. The peer runs the same timer, and
+// stops using the connection at about the same time. It therefore opens no stream just as the connection closes.
 func (m *Mux) closeWhenUnused(ctx context.Context, c *peerConn) {
 	for unused := time.NewTimer(unusedConnTimeout); ; {
 		select {
@@ -183,7 +185,7 @@ func (m *Mux) serveConn(ctx context.Context, c *peerConn) {
 func (m *Mux) serveStream(ctx context.Context, s *peerStream) {
 	defer s.Close()
 	var kindByte [1]byte
-	// Slack extends the timeout while this process is being scheduled late.
+	// The first byte gets the same timeout as a HELLO. Slack returns extra time while this machine is overloaded.
 	_ = s.SetReadDeadline(time.Now().Add(helloTimeout + m.cfg.Slack()))
 	if _, err := s.Read(kindByte[:]); err != nil {
 		s.Reset()

@@ -10,8 +10,9 @@ import (
 	"weir/topology"
 )
 
-// connKey identifies a connection by its peer, its class (control or data), and its index within that class. Each
-// key has at most one current connection, regardless of which side dialed it.
+// connKey identifies a connection by its peer, its class (control or data), and its index within that class. One
+// connection carries a limited number of streams, so two nodes may need several of a class. Each key has at most one
+// current connection, regardless of which side dialed it.
 type connKey struct {
 	id    topology.NodeID
 	class connClass
@@ -37,9 +38,9 @@ type pendingDial struct {
 // connTable tracks a node's open connections and its dials in progress.
 //
 // Two nodes may dial each other simultaneously, and a restarted peer may connect while connections to its previous
-// incarnation are still open. The table resolves such duplicates with a rule that gives the same result at both
-// ends (resolveDuplicate). A connection that loses against another to the same incarnation drains: it gets no new
-// streams, and closes once its open streams have finished.
+// incarnation are still open. Two connections then have the same key. The table picks a winner by a rule that gives the
+// same result at both ends (resolveDuplicate). If both lead to the same incarnation of the peer, the loser drains: it
+// gets no new streams, and closes once its open streams have finished.
 type connTable struct {
 	self topology.NodeID
 
@@ -107,8 +108,8 @@ func (t *connTable) finishDial(target dialTarget, d *pendingDial, c *peerConn, e
 }
 
 // add inserts c, and resolves any conflict with existing connections. It returns the connections to earlier
-// incarnations of the peer, which the caller must close immediately. It also returns the loser of a duplicate,
-// either the old connection or c, which the caller must drain.
+// incarnations of the peer, which the caller must close immediately. If c duplicates a connection to the same
+// incarnation, add also returns whichever of the two has lost, which the caller must drain.
 func (t *connTable) add(c *peerConn) (obsolete []*peerConn, draining *peerConn, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -171,8 +172,8 @@ func (t *connTable) markDraining(c *peerConn) {
 	}
 }
 
-// connsTo returns all connections to the incarnation boot of a node, including draining ones. A boot of 0 matches
-// every incarnation.
+// connsTo returns all connections, including draining ones, to the incarnation of a node that has the given boot number.
+// A boot number of 0 matches every incarnation.
 func (t *connTable) connsTo(id topology.NodeID, boot uint64) []*peerConn {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -189,7 +190,8 @@ func (t *connTable) connsToLocked(id topology.NodeID, boot uint64) []*peerConn {
 	return conns
 }
 
-// peers returns one entry for each connected node, taken from its connection with the highest epoch.
+// peers returns one entry for each connected node. A peer announces its epoch of the cluster state whenever it connects,
+// and the entry comes from the connection on which it announced the highest.
 func (t *connTable) peers() []Peer {
 	t.mu.Lock()
 	defer t.mu.Unlock()

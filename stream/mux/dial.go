@@ -14,34 +14,35 @@ import (
 	"weir/topology"
 )
 
-// maxPendingHellos is how many accepted connections may be in their HELLO exchange concurrently. All of them have
-// presented a certificate of the cluster. Further connections wait in quic-go's accept queue, and beyond its 32
-// entries are rejected.
+// maxPendingHellos is how many accepted connections may concurrently be exchanging HELLO messages, with which two nodes
+// identify themselves after the QUIC handshake. All of them have presented a certificate of the cluster. Further
+// connections wait in quic-go's accept queue, and are rejected once that has 32 entries.
 const maxPendingHellos = 64
 
-// openRemote opens a stream to another node, and is the entry point for establishing connections. Two nodes have separate
-// connections for two classes of traffic: small control messages, and bulk data. A connection carries a limited number of
-// streams, so a class may have several connections, which are numbered by an index.
+// openRemote opens a stream to another node. kind selects the handler for the stream at that node.
+//
+// Two nodes have separate connections for two classes of traffic: small control messages, and bulk data. A connection
+// carries a limited number of streams, so a class may have several connections, which are numbered by an index.
 //
 // openRemote reuses an open connection if there is one. Otherwise it sets one up in three steps:
 //
 //  1. A QUIC handshake authenticates both ends, with certificates derived from the cluster secret (dialQUIC).
 //  2. The two ends exchange and validate HELLO messages, which identify the nodes (sendHello, respondToHello).
-//  3. Each end adds the connection to its table (register). If both nodes have dialed at once, the table keeps one of the
-//     two duplicates.
-func (m *Mux) openRemote(ctx context.Context, id topology.NodeID, addr string, k Kind) (*peerStream, error) {
-	return m.openOnFreeConn(ctx, dialTarget{id: id, addr: addr, class: k.class()}, k)
+//  3. Each end adds the connection to its table (register). If the nodes have dialed each other simultaneously, the table
+//     keeps one of the two duplicates.
+func (m *Mux) openRemote(ctx context.Context, id topology.NodeID, addr string, kind Kind) (*peerStream, error) {
+	return m.openOnFreeConn(ctx, dialTarget{id: id, addr: addr, class: kind.class()}, kind)
 }
 
 // openOnFreeConn opens a stream on the connection that target names. If that connection has reached its limit of streams,
 // it moves on to the next index of the same class.
-func (m *Mux) openOnFreeConn(ctx context.Context, target dialTarget, k Kind) (*peerStream, error) {
+func (m *Mux) openOnFreeConn(ctx context.Context, target dialTarget, kind Kind) (*peerStream, error) {
 	for retried := false; ; {
 		c, err := m.connect(ctx, target)
 		if err != nil {
 			return nil, err
 		}
-		s, err := c.open(ctx, k)
+		s, err := c.open(ctx, kind)
 		switch {
 		case err == nil:
 			return s, nil
@@ -52,7 +53,7 @@ func (m *Mux) openOnFreeConn(ctx context.Context, target dialTarget, k Kind) (*p
 			} else if target.class == classControl && target.index == maxControlConns {
 				return nil, ErrTooManyCalls
 			}
-			target.id = c.peer.ID
+			target.id = c.peer.ID // The caller may have known only the peer's address.
 		case errors.Is(err, ErrLost) && !retried: // the connection closed between lookup and use
 			retried = true
 			select {
@@ -136,7 +137,7 @@ func (m *Mux) dialQUIC(ctx context.Context, target dialTarget, addr *net.UDPAddr
 	secrets := m.secrets.Load()
 	conf := secrets.clientConfig.Clone()
 	conf.NextProtos = append([]string{target.class.alpn()}, conf.NextProtos...)
-	// Slack extends the timeout while this process is being scheduled late.
+	// Slack is extra time for timeouts while this machine is overloaded.
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout+m.cfg.Slack())
 	defer cancel()
 	q, err := m.transport.Dial(ctx, addr, conf, m.quicConfigFor(addr))
@@ -146,7 +147,7 @@ func (m *Mux) dialQUIC(ctx context.Context, target dialTarget, addr *net.UDPAddr
 	// The cluster's secret can be rotated. If the cluster no longer accepts ours, and we have received no new one during the
 	// dial, this node cannot rejoin.
 	if secrets.isRetiredSecretError(err) && secrets == m.secrets.Load() {
-		wait.Notify(m.lockedOut)
+		wait.Notify(m.secretRetired) // Tell the node that it is locked out of the cluster.
 		return nil, ErrOldSecret
 	}
 	if err = translateDialError(err); errors.Is(err, ErrOtherCluster) {
@@ -161,10 +162,11 @@ func (m *Mux) completeDial(ctx context.Context, result handshakeResult, target d
 	if err = result.err; err == nil {
 		if c, err = m.sendHello(ctx, result.quicConn, target); err == nil {
 			err = m.register(ctx, c)
-			// A peer responds with ErrOldBoot if it is connected to a newer incarnation of this node. supersededStreak measures for
-			// how long such responses have continued.
-		} else if errors.Is(err, ErrOldBoot) && m.supersededStreak.extend(time.Now()) > supersededDelay {
-			// The responses have continued for supersededDelay, so that incarnation must be alive. Notify the user of the Mux.
+			// A peer responds with ErrOldBoot if it is connected to a newer incarnation of this node, which has superseded this
+			// one. extend records such a response, and returns for how long they have kept coming.
+		} else if errors.Is(err, ErrOldBoot) && m.supersededTimer.extend(time.Now()) > supersededDelay {
+			// The responses have continued for supersededDelay, so the newer incarnation must be alive. Tell the node that it has
+			// been replaced.
 			wait.Notify(m.superseded)
 		}
 	}
@@ -185,7 +187,8 @@ func (m *Mux) sendHello(ctx context.Context, q *quic.Conn, target dialTarget) (*
 	switch {
 	case err != nil:
 		return nil, err
-	case target.id != "" && certID != target.id: // possible even at our own address, which a dead node may have had
+	// Another node than the expected one has responded. That may even be this node, if it has the address of a dead one.
+	case target.id != "" && certID != target.id:
 		return nil, fmt.Errorf("%w: %s", ErrNotPeer, certID)
 	case certID == m.cfg.ID && m.isOwnCertificate(cert):
 		return nil, errDialedSelf
@@ -201,6 +204,7 @@ func (m *Mux) sendHello(ctx context.Context, q *quic.Conn, target dialTarget) (*
 	_ = s.SetDeadline(time.Now().Add(helloTimeout + m.cfg.Slack()))
 	stop := context.AfterFunc(ctx, func() { _ = s.SetDeadline(time.Unix(1, 0)) }) // a deadline in the past aborts blocked I/O
 	defer stop()
+	// dialSeq numbers this node's dials, so that both ends keep the later of two duplicate connections.
 	local := m.localHello(secretID, target.index, m.dialSeq.Add(1))
 	if _, err := s.Write(local.appendTo([]byte{byte(KindHello)})); err != nil {
 		return nil, translateDialError(err)
@@ -241,18 +245,19 @@ func (m *Mux) acceptLoop(ctx context.Context, ln *quic.Listener) error {
 // handleInbound runs the HELLO exchange on an accepted connection. If that fails, it logs the reason and closes the
 // connection.
 func (m *Mux) handleInbound(ctx context.Context, q *quic.Conn) {
-	// The handshake is over, so release its place in the handshake limiter (see admitHandshake).
+	// admitHandshake has counted this connection among the handshakes in progress. The handshake is over, so stop counting
+	// it.
 	if done, ok := q.Context().Value(handshakeDoneKey{}).(func()); ok {
 		done()
 	}
 	err := m.respondToHello(ctx, q)
-	switch e, remote := errors.AsType[*quic.ApplicationError](err); {
+	switch closeErr, isClose := errors.AsType[*quic.ApplicationError](err); {
 	case err == nil:
 		return
 	case ctx.Err() != nil:
 		_ = q.CloseWithError(codeShutdown, "the node stops")
 		return
-	case remote && e.Remote:
+	case isClose && closeErr.Remote:
 		m.cfg.Log.Debug("connection closed before its HELLO", "addr", q.RemoteAddr().String(), "err", err)
 	default:
 		m.logRejection(q.RemoteAddr().String(), err)
@@ -292,7 +297,7 @@ func (m *Mux) respondToHello(ctx context.Context, q *quic.Conn) error {
 	if err != nil {
 		return err
 	}
-	local := m.localHello(secretID, remote.index, remote.dialSeq)
+	local := m.localHello(secretID, remote.connIndex, remote.dialSeq)
 	if err := validateHello(local, remote, certID); err != nil {
 		return err
 	}
@@ -318,7 +323,7 @@ func newPeerConn(q *quic.Conn, remote helloMsg, class connClass, dialSeq uint64,
 	c := &peerConn{
 		logID:            remote.logID,
 		quicConn:         q,
-		key:              connKey{remote.nodeID, class, remote.index},
+		key:              connKey{remote.nodeID, class, remote.connIndex},
 		peer:             Peer{ID: remote.nodeID, Boot: remote.boot, Addr: q.RemoteAddr().String(), Epoch: remote.epoch},
 		outbound:         dialedAddr != "",
 		dialSeq:          dialSeq,
@@ -326,14 +331,15 @@ func newPeerConn(q *quic.Conn, remote helloMsg, class connClass, dialSeq uint64,
 		peerHeartbeat:    make(chan struct{}, 1),
 		lastStreamClosed: make(chan struct{}, 1),
 	}
-	c.secretID.Store(&remote.clusterID)
+	c.secretID.Store(&remote.clusterID) // The HELLO's cluster ID is derived from the peer's secret, and so identifies that secret.
 	return c
 }
 
-// register adds a connection to the table and starts serving it. It closes connections to earlier incarnations of
-// the peer, and drains the loser if there is a duplicate.
+// register adds a connection to the table and starts serving it. It closes connections to earlier incarnations of the
+// peer. If there are now two connections for the same purpose, the table keeps one, and the other is closed once its
+// streams have ended.
 func (m *Mux) register(ctx context.Context, c *peerConn) error {
-	obsolete, draining, err := m.conns.add(c)
+	obsolete, duplicate, err := m.conns.add(c)
 	if err != nil {
 		return err
 	}
@@ -347,9 +353,9 @@ func (m *Mux) register(ctx context.Context, c *peerConn) error {
 		m.reportRareBranch("a later start of a peer connects") // coverage hook for the simulator
 		earlier.close(codeSuperseded, "a later start of this node connected")
 	}
-	if draining != nil {
+	if duplicate != nil {
 		m.reportRareBranch("two nodes dial each other at once")
-		m.group.Go(func() { draining.drain(ctx) }) // exits when the connection closes or ctx is done
+		m.group.Go(func() { duplicate.drain(ctx) }) // exits when the connection closes or ctx is done
 	}
 	m.group.Go(func() { m.serveConn(ctx, c) }) // exits when the connection closes
 	return nil

@@ -72,7 +72,7 @@ type handshakeResult struct {
 // dialAny connects to the first address at which the target node responds. A host name may resolve to several
 // addresses, of which some are unreachable or belong to other nodes. As in Happy Eyeballs (RFC 8305), dialAny
 // starts the next attempt when one fails or after nextAddressDelay, and leaves the earlier attempts running.
-func (m *Mux) dialAny(ctx context.Context, to dialTarget, addrs []*net.UDPAddr) (*peerConn, error) {
+func (m *Mux) dialAny(ctx context.Context, target dialTarget, addrs []*net.UDPAddr) (*peerConn, error) {
 	handshakeCtx, cancel := context.WithCancel(ctx)
 	results := make(chan handshakeResult, len(addrs)) // each attempt sends exactly once
 	started := 0
@@ -80,21 +80,21 @@ func (m *Mux) dialAny(ctx context.Context, to dialTarget, addrs []*net.UDPAddr) 
 		addr := addrs[started]
 		started++
 		m.group.Go(func() { // exits when the handshake ends, after at most handshakeTimeout
-			q, err := m.dialQUIC(handshakeCtx, to, addr)
+			q, err := m.dialQUIC(handshakeCtx, target, addr)
 			results <- handshakeResult{addr, q, err}
 		})
 	}
-	outcomes := make([]error, 0, len(addrs)) // one entry per result received, with nil for a success
+	attemptErrs := make([]error, 0, len(addrs)) // one entry per result received, with nil for a success
 	defer func() {
 		cancel()
-		for range started - len(outcomes) { // close the connections of attempts that finish too late
-			if h := <-results; h.quicConn != nil {
-				// codeRetired tells the peer that the connection is not needed.
-				_ = h.quicConn.CloseWithError(codeRetired, "another address of the name answered first")
+		for range started - len(attemptErrs) { // close the connections of attempts that finish too late
+			if result := <-results; result.quicConn != nil {
+				// codeRetired is the QUIC error code for a connection that is no longer needed.
+				_ = result.quicConn.CloseWithError(codeRetired, "another address of the name answered first")
 			}
 		}
 	}()
-	for startNext(); len(outcomes) < len(addrs); {
+	for startNext(); len(attemptErrs) < len(addrs); {
 		var next <-chan time.Time
 		if started < len(addrs) {
 			next = time.After(nextAddressDelay)
@@ -102,12 +102,12 @@ func (m *Mux) dialAny(ctx context.Context, to dialTarget, addrs []*net.UDPAddr) 
 		select {
 		case <-next:
 			startNext()
-		case h := <-results:
-			c, err := m.completeDial(ctx, h, to) // exchanges HELLO messages and registers the connection
+		case result := <-results:
+			c, err := m.completeDial(ctx, result, target) // exchanges weir's own greeting with the peer, and registers the connection
 			if err != nil && len(addrs) > 1 {
-				err = fmt.Errorf("%s: %w", h.addr, err)
+				err = fmt.Errorf("%s: %w", result.addr, err)
 			}
-			outcomes = append(outcomes, err)
+			attemptErrs = append(attemptErrs, err)
 			if err == nil {
 				return c, nil
 			}
@@ -116,11 +116,12 @@ func (m *Mux) dialAny(ctx context.Context, to dialTarget, addrs []*net.UDPAddr) 
 			}
 		}
 	}
-	return nil, mostInformativeError(outcomes)
+	return nil, mostInformativeError(attemptErrs)
 }
 
-// mostInformativeError selects the failure to report. An error response from a node ranks above a timeout. Having
-// dialed our own address ranks lowest, because one host name may resolve to all nodes of the cluster.
+// mostInformativeError selects the failure to report. An error response from a node ranks above a timeout. Having dialed
+// our own address ranks lowest: one host name may resolve to all nodes of the cluster, including this one, so that
+// failure is expected and explains nothing.
 func mostInformativeError(failures []error) error {
 	weight := func(err error) int {
 		switch {

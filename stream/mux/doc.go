@@ -12,25 +12,30 @@
 //	               │
 //	        Handle(kind, h): h(ctx, peer, conn)          HandlePacket(h): h(b, from)
 //
+// The left side shows the two classes of QUIC connection, control and data, under their ALPN names. A watch stream brings
+// the committed Raft entries to an observer. Gossip uses streams as well as raw packets. The right side shows a raw
+// packet: the byte 0x01, a version byte, and the payload b.
+//
 // The first stream of a connection carries a HELLO message and its response, and the connection is not used until
-// the response has arrived (hello.go). Every later stream starts with one byte, its Kind. Connections are stored in
-// a table keyed by node ID, class and index (conn_table.go), and both ends open streams on them.
+// the response has arrived (hello.go). Every later stream starts with one byte, its Kind. Both ends open streams
+// on a connection. Two nodes may have several connections of a class, which are numbered, so the table of connections
+// is keyed by node ID, class and that number (conn_table.go).
 //
 // The cluster secret can be rotated while connections are open. secret_set.go covers new connections, and
 // secret_proof.go covers those that are already open.
 //
 // Unread data must never delay a heartbeat. All streams of a QUIC connection share its flow control window, so
 // control traffic and data use separate connections, and each connection's window is large enough for all of its
-// streams at their maximum. RPC calls must not exhaust the streams of the control connection either, so they
-// overflow to additional connections (calls.go).
+// streams at their maximum. RPC calls between nodes also use the control connection. They must not exhaust its
+// streams, so they overflow to additional connections (calls.go).
 //
-// Run waits for all of these goroutines:
+// Mux.Run waits for all of these goroutines:
 //
 //   - the accept loop, the packet reader and the packet handler;
 //   - one per connection, which accepts its streams;
 //   - one per accepted stream, which runs the handler;
 //   - one per dial, and one per draining connection.
 //
-// Beat starts two goroutines of its own and waits for them. The goroutines of quic-go exit with their connection or
-// with the transport.
+// Mux.Beat, which exchanges heartbeats with a node, starts two goroutines of its own and waits for them. The goroutines
+// of quic-go exit with their connection or with the transport.
 package mux

@@ -15,27 +15,26 @@ import (
 	"github.com/quic-go/quic-go"
 )
 
-// Errors from establishing a connection. Their messages are shown to operators. The less obvious ones are:
-//
-//   - ErrOtherLog: the peer has a different Raft log.
-//   - ErrNotPeer: the address belongs to a different node than the requested one.
-//   - ErrOldBoot: the peer is connected to a newer incarnation of this node.
-//   - ErrNarrow: the path's MTU is too small. The sizes in the message include the UDP and IP headers.
-//   - ErrCrowded: the peer has reached its limit of concurrent handshakes.
+// Errors from establishing a connection. Their messages are shown to operators.
 var (
 	ErrOtherCluster = errors.New("the peer belongs to another cluster (other secret): give both the same secret")
 	ErrOldSecret    = errors.New("weir cluster rotate has changed the cluster's secret, and this node has the old one: " +
 		"start it again with the new secret in its --secret-file or WEIR_SECRET, and keep its data dir if it has one")
+	// ErrOtherLog means that the peer has a different Raft log.
 	ErrOtherLog = errors.New("the peer has the same secret but another log, since its cluster was initialised apart: " +
 		"keep one of the two, and start the nodes of the other anew, with --join and without their data dirs")
-	ErrVersion  = errors.New("the peer speaks no protocol version that we speak: upgrade the older one")
-	ErrNotWeir  = errors.New("what answers there is no weir node: is the address right?")
-	ErrNotPeer  = errors.New("the node at this address has another id")
-	ErrSameID   = errors.New("two running nodes have one id: was a data dir copied?")
+	ErrVersion = errors.New("the peer speaks no protocol version that we speak: upgrade the older one")
+	ErrNotWeir = errors.New("what answers there is no weir node: is the address right?")
+	// ErrNotPeer means that the address belongs to a different node than the requested one.
+	ErrNotPeer = errors.New("the node at this address has another id")
+	ErrSameID  = errors.New("two running nodes have one id: was a data dir copied?")
+	// ErrOldBoot means that this node's boot number is outdated: the peer is connected to a newer incarnation of it.
 	ErrOldBoot  = errors.New("a later start of this node is already connected")
 	ErrNoAnswer = errors.New("no answer: is the node running, and its UDP port open?")
-	ErrNarrow   = fmt.Errorf("the path there does not carry packets of %d bytes (of IPv6: %d), the least that QUIC needs: "+
+	// ErrNarrow means that the MTU of the network path is too small. The sizes include the UDP and IP headers.
+	ErrNarrow = fmt.Errorf("the path there does not carry packets of %d bytes (of IPv6: %d), the least that QUIC needs: "+
 		"raise its MTU", quicPacketBytes+28, quicPacketBytes+48)
+	// ErrCrowded means that the peer has reached its limit of concurrent handshakes.
 	ErrCrowded      = errors.New("that node has too many other handshakes under way: it may be flooded by strangers")
 	ErrClock        = errors.New("a node's clock is outside the certificates' validity, 1999 to 2099: check its date (NTP)")
 	ErrProtocol     = errors.New("the peer did not keep to the protocol")
@@ -50,7 +49,8 @@ var (
 	ErrNoHandler = errors.New("the peer does not serve this kind of stream")
 )
 
-// ErrDead is returned by the heartbeat monitor, Mux.Beat, when the peer has failed, shut down or restarted.
+// ErrDead means that the peer has failed, shut down or restarted. It is returned by Mux.Beat, the method that exchanges
+// heartbeats with a peer.
 var ErrDead = errors.New("the peer is dead")
 
 // Errors that are handled within this package.
@@ -118,6 +118,7 @@ func translateDialError(err error) error {
 	if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.Expired {
 		return fmt.Errorf("%w (ours says %s)", ErrClock, time.Now().UTC().Format(time.RFC3339))
 	}
+	// Each cluster has its own certificate authority, whose name contains the cluster's ID. Any other issuer is not weir.
 	if unknown, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
 		if cluster := clusterIDFromIssuer(unknown.Cert); cluster != "" {
 			return fmt.Errorf("%w: cluster %s there", ErrOtherCluster, cluster)

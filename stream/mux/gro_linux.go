@@ -15,17 +15,20 @@ const (
 	// maxCoalescedBytes is the most data that the kernel returns for a group of coalesced packets. It is the maximum
 	// size of an IP packet.
 	maxCoalescedBytes = 1<<16 - 1
-	// maxControlBytes bounds the control messages (ancillary data) of one read. The segment size, the TOS byte and the
-	// destination address take 88 bytes. quic-go's own buffer has the same size.
+	// maxControlBytes bounds the control messages (ancillary data) of one read. The size of the coalesced packets, the TOS
+	// byte and the destination address take 88 bytes. quic-go's own buffer has the same size.
 	maxControlBytes = 128
 )
 
 // groConn is a UDP socket with generic receive offload (UDP_GRO, see udp(7)). The kernel coalesces packets from one
 // sender, so that about sixteen of them share one system call and one pass through the network stack. groConn
-// splits them up again, and returns them through quic-go's ReadBatch hook.
+// splits them up again, and returns them from ReadBatch, which quic-go calls to read.
 //
-// Raw (non-QUIC) packets bypass quic-go, whose short queue could drop them. All other methods come from the
-// embedded UDPConn. quic-go must be able to find them, or it disables segmentation offload (GSO) and ECN.
+// The socket also receives raw packets, that is, non-QUIC ones such as those of gossip. They bypass quic-go, whose short
+// queue could drop them.
+//
+// groConn embeds the concrete *net.UDPConn, because quic-go disables segmentation offload (GSO) and ECN for a connection
+// that lacks its methods.
 type groConn struct {
 	*net.UDPConn
 	onRawPacket func(b []byte, from net.Addr) // must not retain b
@@ -34,10 +37,10 @@ type groConn struct {
 	buf          []byte
 	control      []byte
 	pending      []byte         // the part of buf whose packets have not been returned yet
-	segmentBytes int            // size of each packet in pending, except the last
+	packetBytes  int            // size of each packet in pending, except the last
 	controlLen   int            // bytes used in control, which apply to all packets in buf
 	from         *net.UDPAddr   // the sender; never modified, because quic-go retains it
-	fromKey      netip.AddrPort // from in comparable form, to avoid allocating for the same sender
+	fromAddrPort netip.AddrPort // the same address, compared to avoid allocating a new from for the same sender
 }
 
 // enableGRO wraps conn in a groConn, which passes raw packets to onRawPacket. It returns conn unchanged if conn is
@@ -47,12 +50,12 @@ func enableGRO(conn net.PacketConn, onRawPacket func(b []byte, from net.Addr)) n
 	if !ok {
 		return conn
 	}
-	raw, err := udp.SyscallConn()
+	sysConn, err := udp.SyscallConn()
 	if err != nil {
 		return conn
 	}
 	var sockoptErr error // kernels before 5.0 reject the option
-	err = raw.Control(func(fd uintptr) { sockoptErr = unix.SetsockoptInt(int(fd), unix.SOL_UDP, unix.UDP_GRO, 1) })
+	err = sysConn.Control(func(fd uintptr) { sockoptErr = unix.SetsockoptInt(int(fd), unix.SOL_UDP, unix.UDP_GRO, 1) })
 	if err != nil || sockoptErr != nil {
 		return conn
 	}
@@ -70,7 +73,7 @@ func (c *groConn) ReadBatch(msgs []ipv4.Message, _ int) (int, error) {
 			}
 		}
 		for len(c.pending) > 0 && n < len(msgs) {
-			packet := c.pending[:min(c.segmentBytes, len(c.pending))]
+			packet := c.pending[:min(c.packetBytes, len(c.pending))]
 			c.pending = c.pending[len(packet):]
 			if !isQUIC(packet[0]) {
 				c.onRawPacket(packet, c.from)
@@ -92,17 +95,17 @@ func (c *groConn) fill() error {
 	if err != nil {
 		return err
 	}
-	if addr != c.fromKey {
-		c.fromKey, c.from = addr, net.UDPAddrFromAddrPort(addr)
+	if addr != c.fromAddrPort {
+		c.fromAddrPort, c.from = addr, net.UDPAddrFromAddrPort(addr)
 	}
-	c.pending, c.segmentBytes, c.controlLen = c.buf[:n], n, oobn // a single packet, unless a UDP_GRO control message follows
+	c.pending, c.packetBytes, c.controlLen = c.buf[:n], n, oobn // a single packet, unless a UDP_GRO control message follows
 	for unparsed := c.control[:oobn]; len(unparsed) > 0; {
 		head, body, more, err := unix.ParseOneSocketControlMessage(unparsed)
 		if err != nil {
 			return nil // quic-go parses the control messages too, and reports the error
 		}
 		if head.Level == unix.SOL_UDP && head.Type == unix.UDP_GRO && len(body) >= 4 {
-			c.segmentBytes = max(1, int(binary.NativeEndian.Uint32(body)))
+			c.packetBytes = max(1, int(binary.NativeEndian.Uint32(body)))
 		}
 		unparsed = more
 	}

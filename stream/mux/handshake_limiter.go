@@ -13,12 +13,13 @@ const (
 	// maxHandshakesPerHost applies to one IPv4 address or one IPv6 /64 network. It is generous, because many nodes may
 	// start there at the same time.
 	maxHandshakesPerHost = maxHandshakes / 2
-	// maxHandshakesPerPort applies to one UDP port of a host, which belongs to a single node.
+	// maxHandshakesPerPort applies to one UDP port of a host. A port belongs to a single node, which needs no more
+	// handshakes than it may have connections to this one.
 	maxHandshakesPerPort = maxConnsPerPeer
-	// maxUnverifiedHandshakes and maxUnverifiedPerHost are the counts above which a client must prove that it owns
-	// its address. That costs a round trip (a QUIC Retry), but prevents spoofed addresses from locking out real nodes.
-	maxUnverifiedHandshakes = 32
-	maxUnverifiedPerHost    = 8
+	// When more handshakes than this are in progress, in total or from the client's host, a client must first prove that it
+	// owns its address. That costs a round trip (a QUIC Retry), but prevents spoofed addresses from locking out real nodes.
+	verifyAddressThreshold        = 32
+	verifyAddressThresholdPerHost = 8
 )
 
 // handshakeLimiter bounds the resources that unauthenticated clients can consume. It counts the inbound handshakes
@@ -26,7 +27,7 @@ const (
 type handshakeLimiter struct {
 	mu     sync.Mutex
 	total  int
-	counts map[netip.AddrPort]int // a key with port 0 counts the entire host
+	counts map[netip.AddrPort]int // has an entry for each host and port, and one with port 0 for each host as a whole
 }
 
 // limiterKeys returns the two keys under which handshakes from addr are counted.
@@ -78,5 +79,5 @@ func (l *handshakeLimiter) mustVerifyAddress(addr net.Addr) bool {
 	hostKey, _ := limiterKeys(addr)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.total > maxUnverifiedHandshakes || l.counts[hostKey] > maxUnverifiedPerHost
+	return l.total > verifyAddressThreshold || l.counts[hostKey] > verifyAddressThresholdPerHost
 }

@@ -16,8 +16,10 @@ import (
 )
 
 // Heartbeats detect a dead peer much sooner than QUIC's idle timeout does: after 1.0 to 1.2 s. A node sends a small
-// message on the control connection, a QUIC connection that carries no records, and the peer echoes it. A false
-// positive causes records to be redelivered, so a node that was itself paused resets its count of misses.
+// message on the control connection, a QUIC connection that carries no records, and the peer echoes it.
+//
+// Declaring a live peer dead is costly, because records are then redelivered. A node whose own process was paused has
+// missed the echoes through no fault of the peer, so it resets its count of misses.
 //
 // When two nodes monitor each other, only the one with the lower ID sends heartbeats. Each heartbeat includes the
 // sequence number of the last echo that its sender received, which proves to the other node that both directions
@@ -27,12 +29,14 @@ const (
 	maxMissedHeartbeats = 5
 	localPauseThreshold = 2 * heartbeatInterval // a gap this long between checks means that we were paused, not the peer
 
-	maxMissedIfLikelyDead = 3 // applies if the callback Config.Doubts reports other evidence that the peer has died
+	// maxMissedIfLikelyDead replaces maxMissedHeartbeats if there is other evidence that the peer has died. The callback
+	// Config.Doubts reports whether there is.
+	maxMissedIfLikelyDead = 3
 )
 
 // heartbeatBytes is the size of a heartbeat. A restarted node responds to packets of unknown connections with a
-// QUIC stateless reset, but only if they exceed 42 bytes (protocol.MinStatelessResetSize in quic-go). A heartbeat's
-// packet must be that large, so that the next heartbeat detects a restart.
+// QUIC stateless reset, but only if they exceed 42 bytes (protocol.MinStatelessResetSize in quic-go). With QUIC's own
+// headers, a heartbeat's packet exceeds that size, so the first heartbeat after a restart detects it.
 const heartbeatBytes = 32
 
 // heartbeatMsg is a heartbeat, which the peer echoes unchanged. It holds two sequence numbers, followed by zero
@@ -79,8 +83,8 @@ func (m *Mux) Beat(ctx context.Context, id topology.NodeID, addr string) error {
 
 // BeatUnless is like Beat, but sends no heartbeats while the local node is in idle mode, in which it holds no records
 // that would need redelivery. idleUntil returns nil if the node is active, and otherwise a channel that is closed when
-// idle mode ends. A peer that dies in the meantime is detected one second after that, or when its connection times out.
-// The peer's own heartbeats are always echoed.
+// idle mode ends. If the peer dies during idle mode, that is detected one second after idle mode ends, or when the
+// connection times out. The peer's own heartbeats are always echoed.
 func (m *Mux) BeatUnless(ctx context.Context, id topology.NodeID, addr string, idleUntil func() <-chan struct{}) error {
 	if idleUntil == nil {
 		idleUntil = func() <-chan struct{} { return nil }
@@ -111,8 +115,8 @@ func (m *Mux) BeatUnless(ctx context.Context, id topology.NodeID, addr string, i
 	return fmt.Errorf("beat %s: %w", describeNode(id, addr), err)
 }
 
-// closeDeadPeer closes all connections to the incarnation boot of a dead node, or to all of its incarnations if
-// boot is 0.
+// closeDeadPeer closes all connections to one incarnation of a dead node, which the boot number identifies. If boot is 0,
+// it closes those to all incarnations.
 func (m *Mux) closeDeadPeer(id topology.NodeID, boot uint64) {
 	for _, c := range m.conns.connsTo(id, boot) {
 		c.close(codePeerDead, "heartbeats were missed")
@@ -151,6 +155,7 @@ func (m *Mux) monitorPeer(ctx context.Context, s *peerStream, idleUntil func() <
 		if detector.check(time.Now(), responded, m.cfg.Slack()) || m.isDeathConfirmed(peer, detector.misses) {
 			return fmt.Errorf("%w: %d heartbeats without an answer", ErrDead, detector.misses)
 		}
+		// In idle mode, stop the ticks once the peer has responded, and sleep until there is a reason to continue.
 		if idleEnded := idleUntil(); idleEnded != nil && responded {
 			tick.Stop()
 			select {
@@ -222,12 +227,12 @@ func (h *heartbeatSender) sendLoop(ctx context.Context) error {
 	defer wg.Wait()
 	defer h.stream.Close()
 	peerSendsHeartbeats := h.stream.conn.peer.ID < h.m.cfg.ID // if both nodes are monitoring, the lower ID sends
-	pingedByPeer := false                                     // since the previous tick
+	gotPeerHeartbeat := false                                 // since the previous tick
 	for seq := uint64(1); ; {
 		select {
 		case <-h.sendDue:
 		case <-h.stream.conn.peerHeartbeat: // signaled by echoHeartbeats
-			pingedByPeer = true
+			gotPeerHeartbeat = true
 			wait.Notify(h.peerResponded)
 			continue
 		case err := <-readErr:
@@ -235,8 +240,8 @@ func (h *heartbeatSender) sendLoop(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		}
-		if pingedByPeer && peerSendsHeartbeats {
-			pingedByPeer = false
+		if gotPeerHeartbeat && peerSendsHeartbeats {
+			gotPeerHeartbeat = false
 			// Forget the last echo. If we resume sending, it would be too old to prove that both directions still work.
 			lastEchoed.Store(0)
 			continue
@@ -278,7 +283,7 @@ func (h *heartbeatSender) reopenStream(ctx context.Context) bool {
 // echoHeartbeats is the handler for heartbeat streams. When a heartbeat shows that the peer has received a new echo
 // from us, both directions work, and it signals the local heartbeatSender for that connection.
 func echoHeartbeats(_ context.Context, _ Peer, c net.Conn) {
-	s, isRemote := c.(*peerStream)
+	s, isRemote := c.(*peerStream) // A stream from this node to itself has another type.
 	var msg heartbeatMsg
 	for last := uint64(0); ; {
 		if _, err := io.ReadFull(c, msg[:]); err != nil {

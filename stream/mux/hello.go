@@ -11,16 +11,15 @@ import (
 )
 
 // After the TLS handshake, two nodes exchange HELLO messages to confirm that they are compatible and belong to the
-// same cluster. Every QUIC stream begins with one byte that gives its kind. The exchange follows that byte on the first
-// stream of the connection:
+// same cluster. They use the connection's first QUIC stream. Like every stream, it begins with one byte that says what the
+// stream is for, and then continues as follows:
 //
 //	dialer ── HELLO ─────────────> acceptor
 //	       <─ HELLO ──────────────  accepted: the acceptor's own HELLO
 //	       <─ close code, text ───  rejected: the connection is closed, and the code identifies the error
 //
-// A HELLO is a 2-byte length followed by a body: version range, cluster ID, log ID, boot number, epoch, connection
-// index, dial sequence number and node ID. Any bytes after the node ID are reserved for later versions, and are
-// skipped.
+// A HELLO is a 2-byte length followed by a body, which has the fields of helloMsg in order. The last field, the node ID,
+// is preceded by its length. Any bytes after it are reserved for later versions, and are skipped.
 
 // The range of protocol versions that this release supports.
 const (
@@ -46,8 +45,8 @@ type helloMsg struct {
 	logID                  uint64               // ID of the node's Raft log, or 0 if it has none yet
 	boot                   uint64               // the node's incarnation number
 	epoch                  uint64               // epoch of the node's copy of the cluster state
-	index                  uint32               // tells apart parallel connections between two nodes; repeated in the response
-	dialSeq                uint64               // the dialer's counter; of two connections from one dialer, the later wins
+	connIndex              uint32               // numbers the parallel connections between two nodes; repeated in the response
+	dialSeq                uint64               // counts the dialer's dials; if it has dialed the same connection twice, the later one is kept
 	nodeID                 topology.NodeID
 }
 
@@ -60,7 +59,7 @@ func (h helloMsg) appendTo(b []byte) []byte {
 	b = binary.BigEndian.AppendUint64(b, h.logID)
 	b = binary.BigEndian.AppendUint64(b, h.boot)
 	b = binary.BigEndian.AppendUint64(b, h.epoch)
-	b = binary.BigEndian.AppendUint32(b, h.index)
+	b = binary.BigEndian.AppendUint32(b, h.connIndex)
 	b = binary.BigEndian.AppendUint64(b, h.dialSeq)
 	b = binary.BigEndian.AppendUint16(b, uint16(len(h.nodeID)))
 	return append(b, h.nodeID...)
@@ -96,7 +95,7 @@ func parseHello(b []byte) (helloMsg, error) {
 	h.logID = binary.BigEndian.Uint64(b)
 	h.boot = binary.BigEndian.Uint64(b[8:])
 	h.epoch = binary.BigEndian.Uint64(b[16:])
-	h.index = binary.BigEndian.Uint32(b[24:])
+	h.connIndex = binary.BigEndian.Uint32(b[24:])
 	h.dialSeq = binary.BigEndian.Uint64(b[28:])
 	n := int(binary.BigEndian.Uint16(b[36:]))
 	b = b[38:]
@@ -104,14 +103,15 @@ func parseHello(b []byte) (helloMsg, error) {
 		return helloMsg{}, fmt.Errorf("%w: a node id of %d bytes in a HELLO", ErrProtocol, n)
 	}
 	h.nodeID = topology.NodeID(b[:n])
-	if h.boot == 0 || h.index >= maxDataConns { // boot numbers start at 1, and maxDataConns bounds the index of any parallel connection
-		return helloMsg{}, fmt.Errorf("%w: boot id %d, connection %d in a HELLO", ErrProtocol, h.boot, h.index)
+	// Boot numbers start at 1, and two nodes have at most maxDataConns parallel connections.
+	if h.boot == 0 || h.connIndex >= maxDataConns {
+		return helloMsg{}, fmt.Errorf("%w: boot id %d, connection %d in a HELLO", ErrProtocol, h.boot, h.connIndex)
 	}
 	return h, nil
 }
 
 // localHello returns this node's HELLO for a connection that was authenticated with the secret of clusterID.
-func (m *Mux) localHello(clusterID [clusterIDBytes]byte, index uint32, dialSeq uint64) helloMsg {
+func (m *Mux) localHello(clusterID [clusterIDBytes]byte, connIndex uint32, dialSeq uint64) helloMsg {
 	return helloMsg{
 		minVersion: minProtocolVersion,
 		maxVersion: maxProtocolVersion,
@@ -119,7 +119,7 @@ func (m *Mux) localHello(clusterID [clusterIDBytes]byte, index uint32, dialSeq u
 		logID:      m.cfg.LogID(),
 		boot:       m.cfg.Boot,
 		epoch:      m.cfg.Epoch(),
-		index:      index,
+		connIndex:  connIndex,
 		dialSeq:    dialSeq,
 		nodeID:     m.cfg.ID,
 	}
@@ -139,8 +139,8 @@ func validateHello(local, remote helloMsg, certID topology.NodeID) error {
 		return fmt.Errorf("%w: it says %q, its certificate %q", ErrNotPeer, remote.nodeID, certID)
 	case remote.nodeID == local.nodeID:
 		return fmt.Errorf("%w: %q", ErrSameID, local.nodeID)
-	case remote.index != local.index:
-		return fmt.Errorf("%w: connection %d was answered as %d", ErrProtocol, local.index, remote.index)
+	case remote.connIndex != local.connIndex:
+		return fmt.Errorf("%w: connection %d was answered as %d", ErrProtocol, local.connIndex, remote.connIndex)
 	}
 	return nil
 }

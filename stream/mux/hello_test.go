@@ -15,7 +15,7 @@ func exampleHello() helloMsg {
 	return helloMsg{
 		minVersion: 1, maxVersion: 3,
 		clusterID: [clusterIDBytes]byte{0xc1, 2, 3, 4, 5, 6, 7, 8},
-		logID:     0x1111, boot: 2, epoch: 17, index: 3, dialSeq: 9,
+		logID:     0x1111, boot: 2, epoch: 17, connIndex: 3, dialSeq: 9,
 		nodeID: "n1",
 	}
 }
@@ -59,7 +59,7 @@ func TestMalformedHelloIsRejected(t *testing.T) {
 		{"no id", change(func(h *helloMsg) { h.nodeID = "" }), ErrProtocol},
 		{"a long id", change(func(h *helloMsg) { h.nodeID = "n" + exampleID64 }), ErrProtocol},
 		{"boot 0", change(func(h *helloMsg) { h.boot = 0 }), ErrProtocol},
-		{"a high index", change(func(h *helloMsg) { h.index = maxDataConns }), ErrProtocol},
+		{"a high index", change(func(h *helloMsg) { h.connIndex = maxDataConns }), ErrProtocol},
 	} {
 		if _, err := readHello(bytes.NewReader(test.bytes)); !errors.Is(err, test.want) {
 			t.Errorf("%s: %v, want %v", test.name, err, test.want)
@@ -84,7 +84,7 @@ func TestValidateHello(t *testing.T) {
 		{"other log", func(h *helloMsg) { h.logID++ }, ErrOtherLog},
 		{"no log", func(h *helloMsg) { h.logID = 0 }, nil},
 		{"other id than certified", func(h *helloMsg) { h.nodeID = "n3" }, ErrNotPeer},
-		{"other index", func(h *helloMsg) { h.index++ }, ErrProtocol},
+		{"other index", func(h *helloMsg) { h.connIndex++ }, ErrProtocol},
 	} {
 		theirs := ours
 		theirs.nodeID = "n2"

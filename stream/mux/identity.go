@@ -39,12 +39,14 @@ type derivedKeys struct {
 	nodeKey   ed25519.PrivateKey // if nil, issueCertificate generates one
 	clusterID [clusterIDBytes]byte
 	caKey     ed25519.PrivateKey
-	proofKey  []byte // HMAC key with which a node proves on an open connection that it holds the secret
-	// retiredMarker is a hash that identifies the secret without revealing it. After the cluster has changed to a new
-	// secret, certificates list this hash to declare the old one retired.
+	// proofKey is the HMAC key with which a node proves that it holds this secret, on a connection that is already open. That
+	// is needed when the cluster changes its secret, since the connection's handshake has used the old one.
+	proofKey []byte
+	// retiredMarker is a hash that identifies the secret without revealing it. It is used once the cluster has replaced this
+	// secret: certificates then list the hash, to declare that the secret is no longer valid.
 	retiredMarker []byte
 	// resetKey is the key for QUIC stateless resets, and also depends on the node ID. It is the same after a restart, so
-	// the node can reset its old connections, and peers detect the restart immediately. Without it, they would take 12 s.
+	// the node can reset its old connections, and peers detect the restart immediately instead of after 12 s.
 	resetKey quic.StatelessResetKey
 
 	certSerial     *big.Int          // serial number of the node's certificate; random if nil
@@ -62,13 +64,13 @@ func deriveKeys(secret []byte, id topology.NodeID) (derivedKeys, error) {
 	seed, errSeed := hkdf.Key(sha256.New, secret, nil, "weir certificate authority", ed25519.SeedSize)
 	reset, errReset := hkdf.Key(sha256.New, secret, nil, "weir stateless reset "+string(id), len(k.resetKey))
 	proof, errProof := hkdf.Key(sha256.New, secret, nil, "weir proof", sha256.Size)
-	mark, errMark := hkdf.Key(sha256.New, secret, nil, "weir retired secret", clusterIDBytes)
-	if err := cmp.Or(errCluster, errSeed, errReset, errProof, errMark); err != nil {
+	marker, errMarker := hkdf.Key(sha256.New, secret, nil, "weir retired secret", clusterIDBytes)
+	if err := cmp.Or(errCluster, errSeed, errReset, errProof, errMarker); err != nil {
 		return k, err
 	}
 	copy(k.clusterID[:], cluster)
 	copy(k.resetKey[:], reset)
-	k.caKey, k.proofKey, k.retiredMarker = ed25519.NewKeyFromSeed(seed), proof, mark
+	k.caKey, k.proofKey, k.retiredMarker = ed25519.NewKeyFromSeed(seed), proof, marker
 	return k, nil
 }
 
@@ -164,8 +166,8 @@ func newServerTLS(cert tls.Certificate, pool *x509.CertPool) *tls.Config {
 		Certificates:           []tls.Certificate{cert},
 		ClientCAs:              pool,
 		ClientAuth:             tls.RequireAndVerifyClientCert,
-		NextProtos:             []string{classControl.alpn(), classData.alpn()},
-		SessionTicketsDisabled: true, // a resumed session would skip the client's certificate
+		NextProtos:             []string{classControl.alpn(), classData.alpn()}, // connections for control messages, and for bulk data
+		SessionTicketsDisabled: true,                                            // a resumed session would skip the client's certificate
 	}
 }
 
@@ -178,9 +180,9 @@ func peerIdentity(state tls.ConnectionState) (topology.NodeID, *x509.Certificate
 	return topology.NodeID(leaf.Subject.CommonName), leaf, nil
 }
 
-// isOwnCertificate reports whether c is this process's certificate, which means that we have dialed ourselves. Each
-// start generates a new serial number, so a node that has our ID and key from a copy of our data directory does not
-// match.
+// isOwnCertificate reports whether c is this process's certificate, which means that we have dialed ourselves. Comparing
+// IDs or keys would not do, because a node that runs on a copy of our data directory has the same ones. The serial number
+// is generated anew at each start.
 func (m *Mux) isOwnCertificate(c *x509.Certificate) bool {
 	return c.SerialNumber.Cmp(m.certSerial) == 0
 }

@@ -69,12 +69,15 @@ type Config struct {
 	Boot   uint64          // incarnation number: increases with each start, from 1
 	// Key is the node's private key, which stays the same across restarts. If it is nil, a temporary key is generated.
 	Key ed25519.PrivateKey
-	// ResetSecret is the source of the key for QUIC stateless resets, which cannot change while the Mux runs. It should
-	// be the same across restarts of the node. If it is nil, Secret is used.
+	// ResetSecret is the source of the key for QUIC stateless resets, with which a restarted node tells peers that their old
+	// connections are gone. That works only if the key is the same across restarts of the node. Unlike the cluster secret,
+	// it cannot change while the Mux runs. If it is nil, Secret is used.
 	ResetSecret []byte
-	LogID       func() uint64 // ID of the node's Raft log; 0 or nil means none yet, and matches any peer
-	Epoch       func() uint64 // epoch of the node's copy of the cluster state; nil means 0
-	Log         *slog.Logger  // nil discards the log
+	// LogID returns the ID of the node's Raft log, which must be the same as that of its peers. If it returns 0 or is nil,
+	// the node has no log yet, and may connect to a peer with any log.
+	LogID func() uint64
+	Epoch func() uint64 // epoch of the node's copy of the cluster state; nil means 0
+	Log   *slog.Logger  // nil discards the log
 	// Slack returns extra time to add to timeouts, because this process is itself being scheduled late. nil means none.
 	Slack func() time.Duration
 	// Doubts reports whether a peer is suspected to have died, on evidence other than heartbeats. Such a peer is declared
@@ -109,11 +112,11 @@ type streamHandler func(ctx context.Context, p Peer, c net.Conn)
 // All methods may be called concurrently. Those that need the network block until Run has started.
 type Mux struct {
 	// The following fields are immutable after New.
-	cfg        Config
-	certSerial *big.Int      // serial number of this process's certificates
-	lockedOut  chan struct{} // signaled when a peer reports that the cluster has retired our secret
-	superseded chan struct{} // signaled when a newer incarnation of this node is known to be running
-	transport  *quic.Transport
+	cfg           Config
+	certSerial    *big.Int      // random serial number of this process's certificates, by which it notices that it has dialed itself
+	secretRetired chan struct{} // signaled when a peer reports that the cluster has replaced our secret and no longer accepts it
+	superseded    chan struct{} // signaled when a newer incarnation of this node is known to be running
+	transport     *quic.Transport
 
 	// The handlers are immutable once Run is called.
 	handlers      map[Kind]streamHandler
@@ -130,7 +133,7 @@ type Mux struct {
 	smallPacketsOnly atomic.Bool      // set once large packets have been lost on loopback
 	handshakes       handshakeLimiter // limits inbound handshakes
 	rejectionLog     logThrottle
-	supersededStreak streakTimer   // how long peers have been rejecting us in favor of a newer incarnation
+	supersededTimer  streakTimer   // how long peers have been rejecting us in favor of a newer incarnation
 	droppedPackets   atomic.Uint64 // packets dropped because a queue was full
 	foreignPackets   atomic.Uint64 // packets that were neither QUIC nor valid raw packets
 }
@@ -165,7 +168,7 @@ func New(cfg Config) (*Mux, error) {
 	m := &Mux{
 		cfg:           cfg,
 		certSerial:    new(big.Int).SetBytes(serial[:]),
-		lockedOut:     make(chan struct{}, 1),
+		secretRetired: make(chan struct{}, 1),
 		superseded:    make(chan struct{}, 1),
 		handlers:      make(map[Kind]streamHandler),
 		packetHandler: func([]byte, net.Addr) {},
@@ -184,7 +187,7 @@ func New(cfg Config) (*Mux, error) {
 		StatelessResetKey:   &keys.resetKey,
 		VerifySourceAddress: m.handshakes.mustVerifyAddress,
 		ConnContext:         m.admitHandshake,
-		Tracer:              dropCounter{&m.droppedPackets},
+		Tracer:              dropCounter{&m.droppedPackets}, // counts the packets that quic-go drops because a queue is full
 	}
 	return m, nil
 }
@@ -203,15 +206,16 @@ func (m *Mux) Handle(k Kind, h func(ctx context.Context, p Peer, c net.Conn)) {
 // sequentially, and may retain b.
 func (m *Mux) HandlePacket(h func(b []byte, from net.Addr)) { m.packetHandler = h }
 
-// Run serves the socket until ctx is done or the socket fails. Before it returns, it closes all connections with an
-// error code, waits for all handlers, and closes the transport and the socket.
+// Run serves the socket until ctx is done or the socket fails. Before it returns, it closes all connections so that the
+// peers are notified, waits for all handlers, and closes the transport and the socket.
 func (m *Mux) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	conf := quicConfig()
 	conf.GetConfigForClient = func(c *quic.ClientInfo) (*quic.Config, error) { return m.quicConfigFor(c.RemoteAddr), nil }
-	// While the cluster secret is being rotated, a node holds several. Start from the TLS configuration of the oldest. Each
-	// handshake then selects the newest secret that both nodes hold.
+	// While the cluster secret is being rotated, a node holds several secrets, each with its own TLS configuration. The
+	// listener needs a base configuration, and gets that of the oldest. Each handshake replaces it with that of the newest
+	// secret that both nodes hold.
 	server := m.secrets.Load().serverConfigs[0].Clone()
 	server.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		return m.secrets.Load().serverConfigFor(hello), nil
@@ -294,8 +298,8 @@ func (m *Mux) Resolve(ctx context.Context, addr string) (Peer, error) {
 	return c.peer, nil
 }
 
-// LogAt dials an address and returns the Raft log ID that the node there had when it connected, or 0 if it had
-// none.
+// LogAt returns the ID of the Raft log of the node at addr, which it dials if necessary. The ID is the one that the node
+// had when the connection was made, or 0 if it had no log.
 func (m *Mux) LogAt(ctx context.Context, addr string) (uint64, error) {
 	c, err := m.connect(ctx, dialTarget{addr: addr, class: classControl})
 	if err != nil {
@@ -311,7 +315,8 @@ func (m *Mux) Peers() []Peer {
 	return peers
 }
 
-// Path holds network statistics for the data connections to one peer, since those connections were established.
+// Path describes the network path to one peer. It holds the statistics of the data connections to that peer, since
+// those connections were established.
 type Path struct {
 	RTT  time.Duration `json:"rtt"`  // smoothed (RFC 9002, section 5.3)
 	Sent uint64        `json:"sent"` // packets

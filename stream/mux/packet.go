@@ -13,9 +13,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Raw packets are plain UDP datagrams that share the socket with QUIC. Gossip uses them. Each starts with a
-// two-byte header: a magic byte and a version. The two highest bits of the magic byte must be clear. Otherwise
-// quic-go would treat the packet as QUIC and drop it, as happens with memberlist's label header.
+// Raw packets are plain UDP datagrams that share the socket with QUIC. Gossip uses them. Each starts with a two-byte
+// header: a magic byte and a version. The two highest bits of the magic byte must be clear, or quic-go would treat the
+// packet as QUIC and drop it. That would happen with the optional label header of memberlist, the gossip library.
 const (
 	packetMagic       = 0x01
 	packetVersion     = 1
@@ -62,22 +62,23 @@ func (m *Mux) Send(b []byte, addr string) error {
 // Dropped returns the number of packets that this node has dropped because a queue was full.
 func (m *Mux) Dropped() uint64 { return m.droppedPackets.Load() }
 
-// Foreign returns the number of unrecognized packets, which were discarded as neither QUIC nor valid raw packets.
+// Foreign returns the number of packets that were discarded because they belong to some other protocol: they were neither
+// QUIC nor valid raw packets.
 func (m *Mux) Foreign() uint64 { return m.foreignPackets.Load() }
 
 // isQUIC reports whether quic-go treats a packet with this first byte as QUIC (RFC 9443).
 func isQUIC(first byte) bool { return first&0xc0 != 0 }
 
-// readPackets moves raw packets from quic-go's short queue to packetQueue. It is needed on sockets without generic
-// receive offload, since only the offload wrapper (enableGRO) diverts raw packets before they reach quic-go. To keep
-// up, it must do nothing else. Only one instance may run, because the first call of ReadNonQUICPacket is not safe for
-// concurrent use.
+// readPackets moves raw packets from quic-go's short queue to packetQueue. Where the kernel supports generic receive
+// offload, weir wraps the socket, and that wrapper queues raw packets before quic-go sees them. On all other sockets they
+// arrive here. To keep up, this loop must do nothing else. Only one instance may run, because the first call of
+// ReadNonQUICPacket is not safe for concurrent use.
 func (m *Mux) readPackets(ctx context.Context) {
 	buf := make([]byte, packetHeaderBytes+maxPacketPayload)
 	for {
 		n, from, err := m.transport.ReadNonQUICPacket(ctx, buf)
 		if err != nil {
-			return // ctx is done, or the transport is closed, which acceptLoop reports
+			return // ctx is done, or the transport is closed, which the loop that accepts connections reports
 		}
 		m.enqueuePacket(buf[:n], from)
 	}
@@ -109,7 +110,8 @@ func (m *Mux) dispatchPackets(ctx context.Context) {
 	}
 }
 
-// dropCounter is a qlog recorder that counts the packets which quic-go's transport drops because a queue is full.
+// dropCounter counts the packets that quic-go's transport drops because a queue is full. It learns of them through qlog,
+// quic-go's event trace, where such a drop has the trigger PacketDropDOSPrevention.
 type dropCounter struct {
 	dropped interface{ Add(uint64) uint64 }
 }

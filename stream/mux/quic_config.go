@@ -10,12 +10,12 @@ import (
 	"weir/topology"
 )
 
-// QUIC flow control windows, in bytes, and the stream limit that they are sized for. These bounds are fixed during
-// the handshake. They are the same for control and data connections, because a server must choose them before it
-// knows the ALPN protocol.
+// QUIC flow control windows, in bytes, and the stream limit that they are sized for. Nodes use separate connections for
+// small control messages and for bulk data, but both kinds have the same bounds. A server must choose the bounds before
+// the TLS handshake reveals, by ALPN, which kind a connection is.
 const (
-	// initialStreamWindow lets one stream run at full speed on a LAN: 512 KiB measured 100%, and 256 KiB 93%. It is
-	// also the amount of memory that a stalled stream pins at its receiver.
+	// initialStreamWindow lets one stream run at full speed on a LAN, whereas a window of 256 KiB reached only 93% of that
+	// throughput. It is also the amount of memory that a stalled stream pins at its receiver.
 	initialStreamWindow = 512 << 10
 	// maxStreamWindow is how far QUIC may grow the window of a stream that is read faster than one window per round trip.
 	// A stream that carries a link is further limited by the link's own flow control window, and package stream counts that
@@ -50,15 +50,16 @@ func quicConfig() *quic.Config {
 		MaxStreamReceiveWindow:         maxStreamWindow,
 		InitialConnectionReceiveWindow: connWindow,
 		MaxConnectionReceiveWindow:     connWindow,
-		MaxIncomingStreams:             maxStreams + 1, // one more for the stream of the initial HELLO exchange, which may close late
+		MaxIncomingStreams:             maxStreams + 1, // one more for the stream on which the nodes first identify themselves, which may close late
 		MaxIncomingUniStreams:          -1,             // none allowed
 		InitialPacketSize:              quicPacketBytes,
 		DisablePathMTUDiscovery:        true,
 	}
 }
 
-// quicConfigFor returns the configuration for a connection with a peer at addr. On loopback, packets may grow to
-// quic-go's maximum of 1452 bytes, which saves 5% of a link's CPU time compared with 1280.
+// quicConfigFor returns the configuration for a connection with a peer at addr. On loopback, it enables path MTU
+// discovery, so packets may grow to quic-go's maximum of 1452 bytes. That saved 5% of a link's CPU time in a comparison
+// with packets of 1280 bytes.
 func (m *Mux) quicConfigFor(addr net.Addr) *quic.Config {
 	c := quicConfig()
 	c.DisablePathMTUDiscovery = m.smallPacketsOnly.Load() || !isLoopback(addr)
@@ -67,10 +68,10 @@ func (m *Mux) quicConfigFor(addr net.Addr) *quic.Config {
 	return c
 }
 
-// Narrow falls back to small packets, and is called when full-size packets to the peer at addr appear to be lost. It
-// has an effect only on loopback, where packets are larger than elsewhere. There it permanently disables large packets,
-// and closes the peer's connections so that new ones are dialed. The decision is based on the address and not on an
-// open connection, because the peer may have just closed them all for the same reason.
+// Narrow reduces the packet size to quicPacketBytes. It is called when larger packets to the peer at addr appear to be
+// lost, and has an effect only on loopback, since only there are packets larger. It permanently disables large packets,
+// and closes the peer's connections so that new ones are dialed. Loopback is recognized from addr and not from an open
+// connection, because the peer may have noticed the loss too, and just closed all connections.
 func (m *Mux) Narrow(id topology.NodeID, addr string) {
 	if ap, err := netip.ParseAddrPort(addr); err != nil || !ap.Addr().Unmap().IsLoopback() || m.smallPacketsOnly.Swap(true) {
 		return

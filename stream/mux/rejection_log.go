@@ -52,8 +52,11 @@ func (m *Mux) logRejection(addr string, err error) {
 	}
 }
 
-// logDialRejection logs that a peer we dialed does not belong to our cluster. It logs nothing until this node has
-// joined a cluster, because until then the caller of the dial reports the error.
+// logDialRejection logs a dial that failed because the peer is incompatible with this node. The peer may belong to
+// another cluster or another Raft log, have no protocol version in common, not be weir at all, or have this node's ID.
+// A wrong clock, which makes the certificates invalid, counts too.
+//
+// Nothing is logged until this node has joined a cluster, because until then the caller of the dial reports the error.
 func (m *Mux) logDialRejection(addr string, err error) {
 	if m.cfg.LogID() == 0 { // the node has no Raft log yet
 		return
@@ -64,17 +67,19 @@ func (m *Mux) logDialRejection(addr string, err error) {
 	}
 }
 
-// supersededDelay is how long peers must keep rejecting this incarnation of the node, because a newer incarnation is
-// connected to them (ErrOldBoot), before the newer one is known to be alive. If it were dead, their connections to it
-// would have closed after QUIC's idleTimeout.
+// supersededDelay is how long it takes this process to be sure that a newer incarnation of the same node is running.
+//
+// A peer that is connected to a newer incarnation rejects this one with ErrOldBoot. That alone proves nothing, because a
+// connection to a dead process stays open until QUIC's idleTimeout. If the rejections outlast that timeout, the newer
+// incarnation must be alive.
 const supersededDelay = idleTimeout + keepAliveInterval
 
 // Superseded returns a channel that receives a value once peers have been connected to a newer incarnation of this
 // node for so long that it must be running.
 func (m *Mux) Superseded() <-chan struct{} { return m.superseded }
 
-// streakTimer measures how long an event, such as those rejections, has kept recurring. A gap longer than idleTimeout
-// starts a new streak.
+// streakTimer measures how long an event has kept recurring. The Mux uses it for rejections with ErrOldBoot. A gap
+// longer than idleTimeout starts a new streak.
 type streakTimer struct {
 	mu                sync.Mutex
 	startedAt, lastAt time.Time

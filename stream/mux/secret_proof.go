@@ -10,9 +10,10 @@ import (
 	"time"
 )
 
-// Rotating the cluster secret must disconnect peers that have only the old secret, without interrupting the others.
-// An open connection therefore survives the retirement of its secret if the peer proves that it holds the current
-// one:
+// Each connection was authenticated with a cluster secret. A rotation replaces that secret: nodes accept both the old
+// and the new one for a while, and then retire the old one. That must disconnect the peers that have only the old
+// secret, without interrupting the others. An open connection therefore survives if the peer proves that it holds a
+// secret that is still accepted. The challenge names that secret by its cluster ID, an identifier derived from it:
 //
 //	challenger ── kindProof, cluster ID of the secret ──────> peer
 //	           <─ HMAC of the connection's exported TLS key ──
@@ -23,15 +24,14 @@ import (
 // proofTimeout bounds the wait for a proof. Heartbeats detect a dead peer much sooner.
 const proofTimeout = 3 * time.Second
 
-// Challenge requests a proof of the current secret on each connection whose own secret is no longer accepted. It
-// closes the connections whose peers fail to provide one. Challenge returns when all of them have been handled, or
-// when ctx is done.
+// Challenge requests a proof on each connection that was authenticated with a retired secret. It closes the connections
+// whose peers fail to provide one. Challenge returns when all of them have been handled, or when ctx is done.
 func (m *Mux) Challenge(ctx context.Context) {
 	secrets := m.secrets.Load()
 	var group sync.WaitGroup
-	for _, c := range m.retiredSecretConns(secrets) {
+	for _, c := range m.connsOnRetiredSecret(secrets) {
 		group.Go(func() { // bounded by proofTimeout
-			// Request proof of the oldest secret that is still accepted. Each secret is identified by its cluster ID.
+			// If several secrets are accepted, request proof of the oldest, which comes first in secrets.keys.
 			if k := &secrets.keys[0]; m.requestProof(ctx, c, k) {
 				c.secretID.Store(&k.clusterID)
 			} else if ctx.Err() == nil && !c.isClosed() {
@@ -45,16 +45,18 @@ func (m *Mux) Challenge(ctx context.Context) {
 
 // Unproved returns the number of open connections that still rely on a retired secret, and that Challenge has yet
 // to verify or close.
-func (m *Mux) Unproved() int { return len(m.retiredSecretConns(m.secrets.Load())) }
+func (m *Mux) Unproved() int { return len(m.connsOnRetiredSecret(m.secrets.Load())) }
 
-func (m *Mux) retiredSecretConns(secrets *secretSet) []*peerConn {
+func (m *Mux) connsOnRetiredSecret(secrets *secretSet) []*peerConn {
 	return slices.DeleteFunc(m.conns.allConns(), func(c *peerConn) bool { return c.isClosed() || secrets.keysFor(*c.secretID.Load()) != nil })
 }
 
-// requestProof challenges the peer, and reports whether it holds the secret of k. Even a connection at its stream
-// limit has a stream to spare for this: the one that was reserved for the HELLO exchange at its start.
+// requestProof challenges the peer, and reports whether it holds the secret from which k is derived.
+//
+// The challenge needs a QUIC stream, which even a busy connection can open. The stream limit includes an extra one for
+// the handshake in which the nodes identify themselves, and that handshake is over.
 func (m *Mux) requestProof(ctx context.Context, c *peerConn, k *derivedKeys) bool {
-	// Slack is a margin that is added to timeouts.
+	// Slack returns extra time to allow while this machine is overloaded.
 	ctx, cancel := context.WithTimeout(ctx, proofTimeout+m.cfg.Slack())
 	defer cancel()
 	s, err := c.quicConn.OpenStreamSync(ctx)
@@ -67,7 +69,8 @@ func (m *Mux) requestProof(ctx context.Context, c *peerConn, k *derivedKeys) boo
 	_ = s.Close()
 	got := make([]byte, sha256.Size)
 	_, err = io.ReadFull(s, got)
-	return err == nil && hmac.Equal(got, c.computeProof(k, !c.outbound)) // the peer is the dialer unless we dialed
+	// Expect the proof for the peer's end of the connection. c.outbound means that this node dialed.
+	return err == nil && hmac.Equal(got, c.computeProof(k, !c.outbound))
 }
 
 // respondToChallenge sends a proof for the requested secret, if this node holds it.

@@ -10,16 +10,17 @@ import (
 	"slices"
 )
 
-// secretSet holds the cluster secrets that a Mux accepts. There is normally one, and during a rotation both the old
-// and the new one. A secretSet is immutable.
+// secretSet holds the cluster secrets that a Mux, a node's QUIC endpoint, accepts. There is normally one. During a
+// rotation, which replaces the cluster's secret, the set has both the old and the new one. A secretSet is immutable.
 //
-// Each secret defines its own certificate authority (CA). A connection is authenticated with the newest secret that
-// both ends hold: the dialer lists its secrets among its ALPN protocols, and the acceptor lists its CAs as usual in
-// TLS. Nodes therefore do not have to switch secrets at the same moment.
+// Each secret defines its own certificate authority (CA), and a cluster ID that identifies the secret without revealing
+// it. A connection is authenticated with the newest secret that both ends hold. To find it, the dialer lists the cluster
+// IDs of its secrets as extra protocol names in the TLS extension ALPN, and the acceptor lists its CAs as usual in TLS.
+// Nodes therefore do not have to switch secrets at the same moment.
 type secretSet struct {
 	keys          []derivedKeys // one entry per secret, oldest first
 	serverConfigs []*tls.Config // parallel to keys
-	clientConfig  *tls.Config   // NextProtos lists the secrets' IDs; each dial prepends its real ALPN protocol
+	clientConfig  *tls.Config   // NextProtos lists the cluster IDs; each dial prepends the protocol that it wants to speak
 }
 
 // secretProtoPrefix starts the ALPN protocol name with which a dialer advertises a secret. An acceptor never
@@ -43,6 +44,7 @@ func (m *Mux) SetSecrets(secrets [][]byte, retired []string) error {
 		if err != nil {
 			return fmt.Errorf("mux: derive keys: %w", err)
 		}
+		// The certificate is issued for this node's key, has this process's serial number, and lists the retired secrets.
 		k.nodeKey, k.certSerial, k.retiredMarkers = m.cfg.Key, m.certSerial, retired
 		cert, _, err := k.issueCertificate(m.cfg.ID)
 		if err != nil {
@@ -79,8 +81,7 @@ func (s *secretSet) serverConfigFor(hello *tls.ClientHelloInfo) *tls.Config {
 	return s.serverConfigs[0]
 }
 
-// keysFor returns the keys of an accepted secret, or nil if there is none. A secret is identified by the cluster ID
-// that derives from it.
+// keysFor returns the keys of the accepted secret that has the given cluster ID, or nil if there is none.
 func (s *secretSet) keysFor(clusterID [clusterIDBytes]byte) *derivedKeys {
 	for i := range s.keys {
 		if s.keys[i].clusterID == clusterID {
@@ -114,4 +115,4 @@ func (s *secretSet) isRetiredSecretError(err error) bool {
 
 // LockedOut returns a channel that is signaled when a dial fails because the cluster has retired this node's secret
 // (ErrOldSecret).
-func (m *Mux) LockedOut() <-chan struct{} { return m.lockedOut }
+func (m *Mux) LockedOut() <-chan struct{} { return m.secretRetired }

@@ -11,8 +11,14 @@ import (
 	"weir/internal/base/wait"
 )
 
-// peerStream adapts a QUIC stream to net.Conn. It translates quic-go's errors into this package's, and maintains
-// the stream counts of its connection. The deadline methods are those of the embedded quic.Stream.
+// peerStream adapts a QUIC stream to net.Conn, and translates quic-go's errors into this package's. The deadline methods
+// are those of the embedded quic.Stream.
+//
+// A peerStream also keeps three counters of its connection up to date:
+//
+//   - activeStreams counts all open streams, so that the connection can tell when it is unused.
+//   - initiatedStreams counts the open streams that this node has opened. Their number is limited.
+//   - openCalls counts RPC calls in progress, on a connection that limits their number too.
 type peerStream struct {
 	*quic.Stream
 	conn          *peerConn
@@ -34,7 +40,7 @@ func (s *peerStream) Read(p []byte) (int, error) {
 	if err != nil {
 		err = translateStreamError(err)
 	}
-	// A call counts toward the connection's limit until the peer has closed its side.
+	// Only EOF shows that the peer has finished with a call. Close therefore does not decrement openCalls.
 	if err == io.EOF && s.countsAsCall.Swap(false) {
 		s.conn.openCalls.Add(-1)
 	}
@@ -61,7 +67,7 @@ func (s *peerStream) Close() error {
 	if !s.markClosed() {
 		return nil
 	}
-	s.CancelRead(streamClosed) // the argument is the QUIC error code that the peer sees
+	s.CancelRead(streamClosed) // streamClosed, like streamReset below, is a QUIC error code for the peer
 	if s.activeWrites.Load() > 0 {
 		s.CancelWrite(streamReset)
 		return nil
@@ -79,8 +85,8 @@ func (s *peerStream) resetWith(code quic.StreamErrorCode) {
 	}
 }
 
-// markClosed marks the stream as closed, and removes it from its connection's stream counts. Only the first call
-// returns true.
+// markClosed marks the stream as closed, and removes it from its connection's counts of open streams. Only the first
+// call returns true.
 func (s *peerStream) markClosed() bool {
 	if s.closed.Swap(true) {
 		return false

@@ -6,16 +6,19 @@ import "encoding/binary"
 // consecutively.
 type Range struct{ Lo, Hi uint64 }
 
-// Ack is the frame with which the receiver of a link reports its progress, and grants the sender credit for more
-// records. Taken and Limit are cumulative since the link was opened, so a lost or repeated frame does no harm.
+// Ack is the ACK frame, with which the receiver of a link reports its progress, and grants the sender credit for more
+// records. A record goes through three stages at the receiver. It is taken when a handler dequeues it, handled when that
+// handler returns, and acked when all its outputs are acked too.
+//
+// Taken and Limit are cumulative since the link was opened, so a lost or repeated frame does no harm.
 type Ack struct {
 	Taken   uint64  // number of records that handlers have dequeued so far
 	Limit   uint64  // credit: records with a link sequence number below Limit may be sent
 	Handled []Range // records whose handler has returned, but whose outputs are not all acked
 	Acked   []Range // records that are complete, both on this node and downstream
-	// Overdrawn is set if this node, or one downstream of it, has exceeded its memory budget. The excess consists of
-	// records that are held until other records arrive, as at a merge. Overdrawn is encoded as an optional final byte with
-	// the value 1.
+	// Overdrawn means "over budget". It is set if this node, or one downstream of it, has exceeded its memory budget with
+	// records that must wait for other records, as at a merge. If a downstream sink is delaying its acks, the sender may then
+	// ask it to flush. Overdrawn is encoded as an optional final byte with the value 1.
 	Overdrawn bool
 }
 
@@ -79,7 +82,7 @@ func (d *decoder) readRanges(ranges []Range) []Range {
 			return ranges
 		}
 		if lo < prevEnd || hi <= lo {
-			d.fail(ErrBad)
+			d.fail(ErrBad) // The frame is malformed.
 			return ranges
 		}
 		ranges = append(ranges, Range{lo, hi})

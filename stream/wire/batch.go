@@ -16,20 +16,22 @@ type Record struct {
 	// descendants apart. It is unrelated to the sequence path in Trail.
 	Seq, Path uint64
 	Attempt   uint64 // delivery attempt, starting at 1
-	// Suspect is set if the record may have crashed a node. The receiver handles it only after the sender has confirmed, in
-	// a TAKEN-ACK frame, that it knows the record was dequeued. Another crash can then be attributed to the record.
+	// Suspect is set if the record may have crashed a node. The receiver reports when it has dequeued such a record, and
+	// handles it only after the sender has confirmed that report with a TAKEN-ACK frame. If the receiver then crashes, the
+	// sender knows that the record was being handled, and was not merely queued.
 	Suspect bool
 	Keyed   bool // the edge has a routing key, which hashes to Slot
 	Slot    uint8
-	// Lane is a finer hash bucket of the key within Slot, from 1 to Lanes, which lets a receiver process different keys of a
-	// slot concurrently. It is 0 if the record may contain any key of the slot.
+	// Lane subdivides Slot, so that a receiver can process different keys of one slot concurrently. It is a further hash of
+	// the key, from 1 to Lanes. It is 0 if the record has no single lane, and so may contain any of the slot's keys.
 	Lane      uint8
-	Trail     []byte // sequence path: its position for downstream merges and ordered roles, or nil
+	Trail     []byte // sequence path, from which downstream merges and ordered roles tell what is missing; may be nil
 	Key, Body []byte
 	Header    map[string]string // nil, or up to 32 entries with 4 KiB in total
 
-	// At says where the record starts in the tap's input. It is transmitted as the header HeaderAt. Decoding stores it here
-	// and not in Header, because allocating a map for each line would cost more than transmitting the line.
+	// At is the location in the tap's input, such as a file and a line number, at which the record starts. It is transmitted
+	// as the header HeaderAt. Decoding stores it here and not in Header, because allocating a map for each line would cost
+	// more than transmitting the line.
 	At string
 
 	Lineage Lineage
@@ -43,11 +45,12 @@ const HeaderAt = "weir-at"
 const Lanes = 63
 
 // The body of a BATCH frame consists of a flags byte, the link sequence number of the first record (8 bytes), the
-// number of records (4 bytes), and the records.
+// number of records (4 bytes), and the records. Link sequence numbers count the records that one link has sent, and are
+// unrelated to Record.Seq.
 //
 // Each record consists of a flags byte, the fields that the flags select, and the length-prefixed body. IDs are
-// delta-encoded: an omitted source or path is that of the previous record, and an omitted Seq is the previous one
-// plus 1.
+// delta-encoded: an omitted Source, Gen, Claim or Path is that of the previous record, and an omitted Seq is the previous
+// one plus 1.
 const (
 	batchHeaderBytes = 13
 
@@ -66,8 +69,8 @@ const (
 	extSequencePath = 1 << 1 // a length-prefixed sequence path follows
 	laneShift       = 2      // the upper six bits hold the lane
 
-	// maxSequencePathBytes is more than any valid graph needs. Each of the up to 64 roles along a path adds at most 24
-	// bytes, and each of the up to 31 forks adds 13.
+	// maxSequencePathBytes is more than any valid graph needs. A record passes through at most 64 roles, each of which adds
+	// at most 24 bytes to its sequence path, and through at most 31 forks, each of which adds 13.
 	maxSequencePathBytes = 2 << 10
 )
 
@@ -170,7 +173,8 @@ func (c *Coder) Append(b []byte, r *Record) []byte {
 		flags |= flagKey
 		b = appendLengthPrefixed(b, r.Key)
 	}
-	hasLineage := r.Lineage.Origin != 0 || r.Lineage.Redelivered || r.Lineage.OutputsRedelivered // Origin is 0 if it is unknown.
+	// Origin is a hash of the root's body, and is 0 if the lineage is unknown. The two redelivery flags are sent even then.
+	hasLineage := r.Lineage.Origin != 0 || r.Lineage.Redelivered || r.Lineage.OutputsRedelivered
 	if hasLineage || len(r.Header) > 0 || r.At != "" {
 		flags |= flagHeader
 		b = appendRecordHeaders(b, r)
@@ -194,13 +198,13 @@ func appendExtendedFlags(b []byte, r *Record) []byte {
 
 // Batch is an iterator over the records in the body of a BATCH frame.
 type Batch struct {
-	First        uint64 // link sequence number of the first record
-	Count        int
-	Spent        bool // this batch uses up the sender's credit
-	remaining    int  // records not yet read
-	maxPathBytes int  // limit for a record's sequence path
-	dec          decoder
-	prev         Coder
+	First           uint64 // link sequence number of the first record
+	Count           int
+	Spent           bool // this batch uses up the sender's credit
+	remaining       int  // records not yet read
+	maxSeqPathBytes int  // limit for a record's sequence path
+	dec             decoder
+	prev            Coder
 
 	legacyFormat bool // the records were encoded by release 0.1.0
 }
@@ -219,7 +223,7 @@ func ParseBatch(body []byte) (Batch, error) {
 		return Batch{}, fmt.Errorf("batch of %d records in %d bytes: %w", n, len(body), ErrBad)
 	}
 	b := Records(body[batchHeaderBytes:], int(n))
-	b.maxPathBytes = maxSequencePathBytes
+	b.maxSeqPathBytes = maxSequencePathBytes
 	b.First, b.Spent = binary.BigEndian.Uint64(body[1:]), body[0] != 0
 	return b, nil
 }
@@ -227,7 +231,7 @@ func ParseBatch(body []byte) (Batch, error) {
 // Records returns an iterator over n encoded records in b, which has no batch prefix. It is meant for data that
 // this node encoded itself, so it does not limit the length of sequence paths.
 func Records(b []byte, n int) Batch {
-	return Batch{Count: n, remaining: n, maxPathBytes: len(b), dec: decoder{buf: b}}
+	return Batch{Count: n, remaining: n, maxSeqPathBytes: len(b), dec: decoder{buf: b}}
 }
 
 // Left returns the number of records that have not been read yet.
@@ -246,7 +250,7 @@ func (b *Batch) Next(r *Record) error {
 		ext = extSuspect
 	default:
 		if ext = d.readByte(); ext&extSequencePath != 0 {
-			if seqPath = d.readBytes(b.maxPathBytes); len(seqPath) == 0 {
+			if seqPath = d.readBytes(b.maxSeqPathBytes); len(seqPath) == 0 {
 				seqPath = nil // a valid sequence path has at least one byte
 			}
 		}
@@ -274,7 +278,8 @@ func (b *Batch) Next(r *Record) error {
 		r.Key = d.readBytes(maxKeyBytes)
 	}
 	if flags&flagHeader != 0 {
-		// One varint holds both the lineage's encoding flags and the number of headers, so readLineage returns that number.
+		// The lineage starts with a varint that holds both its own flags and the number of headers. readLineage therefore also
+		// returns that number.
 		if n := d.readLineage(&r.Lineage); n > 0 {
 			r.Header, r.At = d.readRecordHeaders(n)
 		}
@@ -311,11 +316,11 @@ func (d *decoder) readRecordHeaders(n uint64) (headers map[string]string, inputP
 		d.fail(ErrLarge)
 		return nil, ""
 	}
-	budget := maxRecordHeaderBytes
+	bytesLeft := maxRecordHeaderBytes
 	for range n {
-		k := d.readBytes(budget)
-		v := d.readString(budget - len(k))
-		if budget -= len(k) + len(v); string(k) == HeaderAt {
+		k := d.readBytes(bytesLeft)
+		v := d.readString(bytesLeft - len(k))
+		if bytesLeft -= len(k) + len(v); string(k) == HeaderAt {
 			inputPos = v
 			continue
 		}

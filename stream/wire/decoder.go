@@ -2,8 +2,11 @@ package wire
 
 import "encoding/binary"
 
-// decoder reads the fields of a frame body from a byte slice. Errors are sticky: after the first one, every read
-// returns a zero value. A caller can therefore decode all fields, and check for an error once at the end.
+// decoder reads the fields of a frame body from a byte slice. It fails with ErrShort if the body ends too early, with
+// ErrLarge if a field exceeds its size limit, and with ErrBad if the body is malformed in another way.
+//
+// Errors are sticky: after the first one, every read returns a zero value. A caller can therefore decode all fields, and
+// check for an error once at the end.
 type decoder struct {
 	buf []byte // the unread input
 	err error

@@ -1,6 +1,6 @@
 package wire
 
-// Mark is an alias for LowWater, the frame that carries a source's low-water mark.
+// Mark is the name that earlier releases gave to LowWater, the frame that carries a source's low-water mark.
 //
 // Deprecated: Use [LowWater].
 type Mark = LowWater
@@ -15,8 +15,8 @@ const TypeMark = TypeLowWater
 // Deprecated: Use [ParseLowWater].
 func ParseMark(body []byte) (Mark, error) { return ParseLowWater(body) }
 
-// Clear is an alias for TakenAck. With this frame, a sender confirms that it has seen the receiver's report of which
-// records it has dequeued.
+// Clear is the name that earlier releases gave to TakenAck. The receiver of a link reports which records it has dequeued,
+// and the sender acknowledges that report with this frame.
 //
 // Deprecated: Use [TakenAck].
 type Clear = TakenAck

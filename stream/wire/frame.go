@@ -7,6 +7,9 @@
 //	sender   → HELLO, then any of BATCH, PART, LOW-WATER, TAKEN-ACK, CANCEL, FLUSH, SHARE, STANDING
 //	receiver → HELLO-OK or HELLO-ERR, then any of ACK, NACK, WINDOW, TRIAL, SHARE, VITALS
 //
+// BATCH and PART carry the records, and all others are control frames. SHARE coordinates work stealing, TRIAL announces
+// the isolation run of a suspect record, and VITALS and STANDING report the receiver's health.
+//
 // Every frame consists of a type byte, a 4-byte big-endian length, and a body of that length. A reader may skip an
 // unknown type of 0x80 or above, but no other unknown type. Integers within a body are varints (encoding/binary),
 // unless a width is given.
@@ -25,11 +28,12 @@ import (
 const (
 	// Version is the base version, which all nodes support.
 	Version = 1
-	// VersionFar is for long-distance links. It adds compression (PART frames) and flow control (WINDOW frames).
+	// VersionFar adds what a long-distance link needs: compression (PART frames) and flow control in bytes (WINDOW frames).
 	VersionFar = 2
 	// VersionLineage adds the [Lineage] of a record.
 	VersionLineage = 3
-	// VersionRepeats adds the flags in [Lineage] and [Nack] that mark a record whose work may be done twice.
+	// VersionRepeats adds flags to [Lineage] and [Nack] which say that a record or its outputs may have been delivered before.
+	// They serve only to count repeated handler calls.
 	VersionRepeats = 4
 )
 
@@ -51,11 +55,11 @@ const (
 
 	firstSkippableType Type = 0x80
 	TypeCancel         Type = 0x81 // records whose acks the sender no longer waits for
-	TypeFlush          Type = 0x82 // the sender is waiting for the acks of handled records
+	TypeFlush          Type = 0x82 // the sender is waiting for acks that a buffering sink delays
 	TypeTrial          Type = 0x83 // start or end of a suspect record's isolation run
 	TypeVitals         Type = 0x84 // the receiver's health stats
 	TypeStanding       Type = 0x85 // the health status that the sender assigns to the receiver
-	TypeHighWater      Type = 0x86 // an upper bound on the sequence numbers that a source has sent
+	TypeHighWater      Type = 0x86 // an upper bound on the numbers of the source records that a tap has sent from a partition
 )
 
 // Skippable reports whether a reader that does not recognize the type may ignore the frame.
@@ -98,8 +102,8 @@ func PutHeader(b []byte, t Type, bodyBytes int) {
 	binary.BigEndian.PutUint32(b[1:], uint32(bodyBytes))
 }
 
-// Header decodes a frame header, and rejects a body that exceeds the limit for its type. maxRecordBytes is the
-// maximum size of a record's body.
+// Header is the inverse of PutHeader: it decodes a frame header. It rejects a body that exceeds the limit for its type.
+// maxRecordBytes is the maximum size of a record's body.
 func Header(b []byte, maxRecordBytes int) (t Type, bodyBytes int, err error) {
 	t = Type(b[0])
 	n := binary.BigEndian.Uint32(b[1:])
@@ -175,7 +179,7 @@ type HelloOK struct {
 	Version     uint64
 	Limit       uint64     // credit: records with a link sequence number below Limit may be sent
 	Capacity    uint64     // the most records that the receiver's handlers process concurrently
-	Attempts    uint64     // attempts allowed per record; a record beyond that is treated as poison
+	Attempts    uint64     // attempts allowed per record; a record that has used them up is treated as poison
 	Incarnation uint64     // distinguishes this start of the receiving role from all others
 	LowWater    []LowWater // the receiver's low-water marks, as many as fit into the frame
 }
@@ -218,7 +222,7 @@ const (
 	CodeStale   Code = 2 // the receiver's cluster state is out of date: retry later
 	CodeVersion Code = 3 // there is no common protocol version
 
-	CodeAttempt Code = 16 // the failure counts as an attempt of the record: send it to another node
+	CodeAttempt Code = 16 // the record has failed, which uses up one of its attempts: send it to another node
 	CodeStop    Code = 17 // the run cannot continue: stop it, and report the reason
 	CodeRetry   Code = 18 // the failure does not count as an attempt: resend the record after the delay
 	CodeFenced  Code = 19 // a newer claim (fencing token) owns the source: discard the record and stop reading
@@ -282,11 +286,11 @@ func (d *decoder) readLowWater() LowWater {
 	return LowWater{Source: d.readUint64(), Gen: d.readUint64(), Claim: d.readUvarint(), Next: d.readUvarint(), Position: d.readBytes(maxPositionBytes)}
 }
 
-// TakenAck is the sender's reply to Ack.Taken. It confirms that the sender knows that all records with a link sequence
-// number below Below have been dequeued. The receiver waits for it before it handles a suspect record, so that the
-// sender can attribute a crash to that record.
+// TakenAck is the sender's reply to an ACK frame that reports records as taken, which means that a handler has dequeued
+// them. The receiver waits for this reply before it handles a suspect record. If the receiver then crashes, the sender
+// knows which record it had taken, and can attribute the crash to that record.
 type TakenAck struct {
-	Below uint64
+	Below uint64 // the sender knows that all records with a lower link sequence number are taken
 }
 
 // Append appends the encoded frame to b.
@@ -303,7 +307,7 @@ func ParseTakenAck(body []byte) (TakenAck, error) {
 
 // Trial marks the start or the end of an isolation run, in which a record that may have crashed a node is handled
 // alone. A merge or an ordered role sends it when it passes such a record to its handler, and again when the handler
-// returns.
+// returns. Only these roles need it: they hold records back, so the sender cannot otherwise know when one is handled.
 type Trial struct {
 	Seq  uint64 // link sequence number of the record
 	Over bool   // the handler has returned
@@ -343,14 +347,14 @@ func ParseCancel(body []byte) (Cancel, error) {
 }
 
 // AppendFlush appends a FLUSH frame, which has no body. It notifies the receiver that the sender is waiting for the
-// acks of records that have already been handled.
+// acks of records that have already been handled. A sink that buffers its writes then stores them, so that it can ack.
 func AppendFlush(b []byte) []byte { return append(b, byte(TypeFlush), 0, 0, 0, 0) }
 
 // Nack returns one record to the sender, because the receiver could not process it.
 type Nack struct {
 	Seq  uint64 // link sequence number of the record
 	Code Code
-	Exit uint64 // exit code for a run that stops because of this failure; 0 means 1
+	Exit uint64 // weir's exit code if the run stops because of this failure; if the field is 0, the exit code is 1
 	// After is the minimum retry delay, in milliseconds. With CodeStop it is instead a flag, which is nonzero if another
 	// node might succeed.
 	After  uint64

@@ -15,15 +15,17 @@ const rateScale = 1000
 // sender compares the stats of its receivers to detect an unhealthy node. Each VITALS replaces the previous one.
 func AppendVitals(b []byte, v health.Vitals) []byte {
 	return appendFrame(b, TypeVitals, func(b []byte) []byte {
-		// The fields are, in order:
+		// A record becomes a dead letter after a limited number of failed attempts. A failure does not count as an attempt if
+		// the handler asks to be called again later. The frame's fields are, in order:
 		//
 		//   - Passed, Failed and Streak: the successful and the failed handler calls, and the failures since the last success.
 		//   - Rate: the fraction of recent calls that failed.
 		//   - Stored: the number of writes that a sink has completed.
-		//   - Slowest and Hung: the duration of its slowest recent write, and of its current write so far.
-		//   - Refused: whether the current write is being retried.
-		//   - BlameRate: the fraction of recent calls that used up one of a record's attempts.
-		//   - Later: whether the last failure requested a retry, which uses no attempt.
+		//   - Slowest and Hung: the duration of the sink's slowest recent write, and of its current write so far.
+		//   - Refused: whether the current write was rejected, and is being retried.
+		//   - BlameRate: the fraction of recent calls whose failure counted as an attempt.
+		//   - Later: whether the last failed call asked to be repeated later.
+		//   - Reason: why the last call or write failed.
 		for _, n := range []uint64{v.Passed, v.Failed, v.Streak, uint64(v.Rate * rateScale), v.Stored,
 			uint64(v.Slowest.Milliseconds()), uint64(v.Hung.Milliseconds()), boolToUint(v.Refused), uint64(v.BlameRate * rateScale), boolToUint(v.Later)} {
 			b = binary.AppendUvarint(b, n)
@@ -69,7 +71,7 @@ func ParseStanding(body []byte) (health.Standing, error) {
 	d := decoder{buf: body}
 	s := health.Standing(d.readByte())
 	if s > health.Ejected { // Ejected is the highest valid status
-		d.fail(ErrBad)
+		d.fail(ErrBad) // The frame is malformed.
 	}
 	return s, d.finish()
 }

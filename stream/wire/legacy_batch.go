@@ -8,11 +8,13 @@ import (
 // This file provides compatibility with the first release, 0.1.0. That release also announces protocol Version 1,
 // but its format differs:
 //
-//   - The bit flagExtended marks a record as suspect. In later releases, it announces a second flags byte.
+//   - The bit flagExtended in a record's flags marks it as suspected of crashing a node. In later releases, that bit
+//     announces a second flags byte.
 //   - Records have neither a slot nor a sequence path (Record.Trail).
-//   - An ACK cannot report that the receiver's memory budget is exceeded (Ack.Overdrawn).
+//   - An ACK frame lacks the flag Ack.Overdrawn, which reports that the receiver's memory budget is exceeded. This file
+//     converts only batches.
 //
-// A link's handshake does not reveal the peer's release, so the node has to determine it by other means. Any
+// A link's handshake therefore does not reveal the peer's release, and package node has to query the peer separately. Any
 // further change to a frame requires a new protocol version.
 
 // FromFirstRelease makes b decode its records in the format of release 0.1.0.
@@ -30,7 +32,7 @@ func ForFirstRelease(frame []byte) ([]byte, error) {
 	out := slices.Grow(slices.Clone(frame[:BatchPrefix]), len(frame))
 	var c Coder // encodes the records of one batch
 	var r Record
-	for batch.Left() > 0 {
+	for batch.Left() > 0 { // Left is the number of records that have not been decoded yet.
 		if err := batch.Next(&r); err != nil {
 			return nil, err
 		}

@@ -5,44 +5,46 @@ import (
 	"slices"
 )
 
-// Lineage describes which source record (a record that a tap read) a record was derived from. A retry may produce
-// different outputs than the first attempt, but they have the same Origin and Way. A sink can therefore distinguish a
-// second result for the same input from the result of a different input. The zero value means that the lineage is
-// unknown.
+// Lineage describes which source record (a record that a tap read) a record was derived from, and by which path through
+// the pipeline's forks. A retry may produce different outputs than the first attempt, but their source record and fork
+// path are the same. A sink can therefore distinguish a second result for the same input from the result of a different
+// input. The zero value means that the lineage is unknown.
 type Lineage struct {
-	// Origin is the root hash: a hash of the source record's body. It is never 0 in a known lineage.
+	// Origin is a hash of the source record's body. It is never 0 in a known lineage.
 	Origin uint32
 	// Way is the fork path. It distinguishes the copies that forks have made of the source record, and is 0 if the
 	// record has passed no fork.
 	Way uint32
-	// Share is the lineage weight. It is 0 if the record is the only descendant of the source record on that fork path.
-	// Otherwise the weights of all such descendants add up to 0, modulo 2^64, which lets a sink detect that it has the
-	// complete result.
+	// Share is the record's weight. A source record has weight 0, and each role splits a record's weight into
+	// pseudo-random parts for its outputs, which add up to that weight modulo 2^64. An only descendant thus has weight 0
+	// too. A sink adds up the weights that it has received for one source record and fork path, and has the complete
+	// result when the sum is 0.
 	Share uint64
 
 	// Redelivered is set if a handler may have processed the record before, in an attempt whose outcome is unknown, for
-	// example because its node crashed. Outputs inherit the flag. OutputsRedelivered says that only the record's outputs
-	// may have been processed before, so they get the flag, but the record itself does not.
+	// example because its node crashed. Outputs inherit the flag. OutputsRedelivered is set if an earlier attempt is known
+	// to have failed, but had already sent outputs downstream. The outputs of the retry are then marked Redelivered, while
+	// the record itself is not.
 	//
 	// Both serve only to count repeated handler calls, and are sent only from protocol version VersionRepeats on. Sinks
 	// ignore them. A record of unknown lineage, such as a dead letter, may have them too.
 	Redelivered, OutputsRedelivered bool
 }
 
-// A lineage is encoded before the headers of a record. The following bits indicate which of its fields are present.
-// They are combined with the number of headers into one uvarint.
+// On the wire, a record's lineage follows the uvarint that counts the record's headers. The count needs only the low six
+// bits. The higher bits are the following flags, which indicate which fields of the lineage are present.
 const (
-	hasRootHash = 1 << 6 // 4 bytes
+	hasOrigin   = 1 << 6 // 4 bytes
 	hasForkPath = 1 << 7 // 4 bytes
 	hasWeight   = 1 << 8 // 8 bytes
 
 	// These two bits are the values of Redelivered and OutputsRedelivered, and add no bytes.
-	isRedelivered      = 1 << 9
-	outputsRedelivered = 1 << 10
+	isRedelivered         = 1 << 9
+	hasRedeliveredOutputs = 1 << 10
 
-	lineageFlags = hasRootHash | hasForkPath | hasWeight | isRedelivered | outputsRedelivered
+	lineageFlags = hasOrigin | hasForkPath | hasWeight | isRedelivered | hasRedeliveredOutputs
 
-	maxLineageBytes = 2 + 4 + 4 + 8
+	maxLineageBytes = 2 + 4 + 4 + 8 // the uvarint and the three fields
 )
 
 // appendWithHeaderCount appends the number of a record's headers, followed by the lineage.
@@ -52,7 +54,7 @@ func (l *Lineage) appendWithHeaderCount(b []byte, numHeaders int) []byte {
 		count |= isRedelivered
 	}
 	if l.OutputsRedelivered {
-		count |= outputsRedelivered
+		count |= hasRedeliveredOutputs
 	}
 	if l.Origin == 0 {
 		return binary.AppendUvarint(b, count)
@@ -63,7 +65,7 @@ func (l *Lineage) appendWithHeaderCount(b []byte, numHeaders int) []byte {
 	if l.Share != 0 {
 		count |= hasWeight
 	}
-	b = binary.BigEndian.AppendUint32(binary.AppendUvarint(b, count|hasRootHash), l.Origin)
+	b = binary.BigEndian.AppendUint32(binary.AppendUvarint(b, count|hasOrigin), l.Origin)
 	if l.Way != 0 {
 		b = binary.BigEndian.AppendUint32(b, l.Way)
 	}
@@ -76,9 +78,9 @@ func (l *Lineage) appendWithHeaderCount(b []byte, numHeaders int) []byte {
 // readLineage decodes the output of appendWithHeaderCount into l, and returns the number of headers.
 func (d *decoder) readLineage(l *Lineage) (numHeaders uint64) {
 	count := d.readUvarint()
-	l.Redelivered, l.OutputsRedelivered = count&isRedelivered != 0, count&outputsRedelivered != 0
-	if count&hasRootHash == 0 {
-		return count &^ (isRedelivered | outputsRedelivered)
+	l.Redelivered, l.OutputsRedelivered = count&isRedelivered != 0, count&hasRedeliveredOutputs != 0
+	if count&hasOrigin == 0 {
+		return count &^ (isRedelivered | hasRedeliveredOutputs)
 	}
 	l.Origin = d.readUint32()
 	if l.Origin == 0 {
@@ -100,16 +102,16 @@ func WithoutLineage(frame []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Keep the frame header and the batch header, and encode the records again after them.
+	// Keep the frame header and the batch header, which take BatchPrefix bytes, and encode the records again after them.
 	out := slices.Grow(slices.Clone(frame[:BatchPrefix]), len(frame))
-	var c Coder
+	var encoder Coder
 	var r Record
-	for batch.Left() > 0 {
+	for batch.Left() > 0 { // Left is the number of unread records
 		if err := batch.Next(&r); err != nil {
 			return nil, err
 		}
 		r.Lineage = Lineage{}
-		out = c.Append(out, &r)
+		out = encoder.Append(out, &r)
 	}
 	PutHeader(out, TypeBatch, len(out)-HeaderBytes)
 	return out, nil

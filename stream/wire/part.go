@@ -5,15 +5,18 @@ import (
 	"fmt"
 )
 
-// A PART frame carries one chunk of a compressed batch of records, and is unrelated to the parts of a fork. The frames
-// of a batch are consecutive, with no other frame between them. Each holds the next PartBytes of the batch's body, or
-// the remainder, and is compressed independently. Neither end therefore needs a second buffer as large as the largest
-// record.
+// A link sends a batch of records either uncompressed, in one frame of type BATCH, or compressed, in one or more frames of
+// type PART. The name is unrelated to the parts of a fork.
+//
+// To compress a batch, the sender splits what would be the body of its BATCH frame into chunks of PartBytes, and sends
+// each chunk in one PART, with no other frame between them. Each chunk is compressed independently. Both ends therefore
+// need a buffer for only one compressed chunk, however large a record is.
 //
 // The body of a PART consists of the codec (1 byte), the uncompressed size of the entire batch body (4 bytes), and
 // the compressed data.
 const (
-	// PartBytes is the maximum number of uncompressed bytes in one PART.
+	// PartBytes is the maximum number of uncompressed bytes in one PART. It equals the size limit of a batch with several
+	// records, so only a batch with a single large record needs more than one PART.
 	PartBytes = BatchBytes
 	// PartPrefix is the number of bytes in a PART frame before the compressed data.
 	PartPrefix = HeaderBytes + 5
@@ -25,7 +28,8 @@ const (
 // Codec identifies the compression algorithm of a PART.
 type Codec byte
 
-// The codecs. Each PART holds one s2 block or one zstd frame.
+// The codecs. The data of each PART is a complete unit of its codec: a block of S2, an extension of Snappy, or a
+// Zstandard frame.
 const (
 	CodecS2   Codec = 1
 	CodecZstd Codec = 2
@@ -45,8 +49,8 @@ func FinishPart(b []byte, c Codec, batchBytes int) {
 	binary.BigEndian.PutUint32(b[HeaderBytes+1:], uint32(batchBytes))
 }
 
-// ParsePart decodes the body of a PART. It rejects a batch whose uncompressed size exceeds the limit of a BATCH
-// frame.
+// ParsePart decodes the body of a PART. It rejects a batch that would be too large to be sent uncompressed. That limit
+// depends on maxRecordBytes, the size of the largest record that the link allows.
 func ParsePart(body []byte, maxRecordBytes int) (Part, error) {
 	if len(body) < PartPrefix-HeaderBytes {
 		return Part{}, ErrShort

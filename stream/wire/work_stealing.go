@@ -5,10 +5,12 @@ import (
 	"time"
 )
 
-// TypeShare is the frame type for work stealing, which lets an idle node of a role take over work from a backlogged
-// one. The nodes of a role have no links to each other, so their common upstream sender coordinates them and relays
-// the work. SHARE frames flow in both directions. Each carries a Share message, whose generic fields ID, Count, Width,
-// Mean, Least and Data have the meanings that its kind below gives them.
+// TypeShare is the frame type for work stealing, which lets an idle node of a role, the helper, take over work from a
+// backlogged one. The nodes of a role have no links to each other, so their common upstream sender coordinates them and
+// relays the work. These frames therefore flow in both directions of a link.
+//
+// Work-stealing messages have the type Share. All kinds of message use the same fields: ID, Count, Width, Mean, Least and
+// Data. What the fields mean depends on the kind, and is described at each ShareKind constant.
 const TypeShare Type = 0x88
 
 // ShareKind is the type of a Share message, and determines which of its fields are set. A reader ignores unknown
@@ -17,17 +19,18 @@ type ShareKind uint8
 
 // The kinds that a receiver sends.
 const (
-	// ShareBehind reports that the receiver is backlogged and has work to offload. Count is a bit mask of the types of
-	// work available: queued records, unstarted lines of a block, or running work that a helper may repeat. Width is the
-	// number of the receiver's handlers.
+	// ShareBehind reports that the receiver is backlogged and has work to offload. Width is the number of the receiver's
+	// handlers. Count is a bit mask of the types of work available: queued records, unstarted lines of a block, or work that
+	// is already running, but which a helper may run a second time in case it finishes sooner.
 	ShareBehind ShareKind = 1
 	// ShareIdle reports that Count handlers are idle. It is the response to ShareAsk.
 	ShareIdle ShareKind = 2
 	// ShareSpeed reports the receiver's processing time for a record of Count bytes: Mean on average, and Least at the
-	// minimum. Width is the number of its handlers. With a Width of 0, it only reports that a handler has returned.
+	// minimum. Width is the number of its handlers. A message with a Width of 0 has no measurement. It follows a recall, and
+	// only tells the sender that a handler has finished its call, so the receiver is making progress.
 	ShareSpeed ShareKind = 3
-	// ShareReturned gives back Count records that no handler of this receiver will process. ID is the link sequence number of
-	// the first. It is the response to ShareRecall.
+	// ShareReturned is the response to ShareRecall. It gives Count consecutive records back to the sender, unprocessed. ID
+	// is the sequence number of the first one on this link.
 	ShareReturned ShareKind = 4
 )
 
@@ -49,16 +52,17 @@ const (
 	// ShareResult returns the result of the stolen task with that ID. Data holds its Count outputs, and Width is the number
 	// of calls to a program or an endpoint that they took.
 	ShareResult ShareKind = 9
-	// ShareOver aborts the stolen task with that ID, without a result. If a result was dropped, Width is the number of calls
-	// that it took. Count is 1 if the task ended because the other node was lost, and otherwise 0.
+	// ShareOver ends the stolen task with that ID without a result. If the task had a result that was discarded, Width is
+	// the number of calls that were wasted on it. Count is 1 if the task ended because the link to the other receiver has
+	// closed, and otherwise 0.
 	ShareOver ShareKind = 10
 )
 
 const (
 	// ShareBytesMax is the maximum size of Share.Data. It is twice the size of the largest block of lines.
 	ShareBytesMax = 8 << 20
-	// maxShareChunkBytes is the most Data that one frame carries. The rest of a control frame suffices for the other
-	// fields.
+	// maxShareChunkBytes is the most Data that one frame carries. It leaves 64 bytes of the largest allowed frame body for
+	// the other fields.
 	maxShareChunkBytes = ControlBytesMax - 64
 )
 
@@ -100,12 +104,12 @@ func (r *ShareReader) Read(body []byte) (Share, error) {
 	s := Share{Kind: ShareKind(d.readByte()), ID: d.readUvarint(), Count: d.readUvarint(), Width: d.readUvarint()}
 	s.Mean = time.Duration(min(d.readUvarint(), maxDuration))
 	s.Least = time.Duration(min(d.readUvarint(), maxDuration))
-	more := d.readUvarint() > 0
+	hasMoreFrames := d.readUvarint() > 0
 	if len(r.data)+len(d.buf) > ShareBytesMax {
 		d.fail(ErrLarge)
 	}
 	r.data = append(r.data, d.buf...)
-	if more || d.err != nil {
+	if hasMoreFrames || d.err != nil {
 		return Share{}, d.err
 	}
 	s.Data = r.data

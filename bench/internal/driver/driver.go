@@ -1,6 +1,6 @@
-// Package driver holds the code that the five benchmark programs share: startup and cleanup, common flags, interleaved
-// runs of the tools being compared, and result tables. Each program only defines how to measure one run of a tool, and
-// what its table rows show.
+// Package driver holds the code that the five benchmark programs share. Each of them compares several tools, such as
+// weir, jq and DuckDB, on the same tasks. The package provides startup and cleanup, common flags, interleaved runs of
+// the tools, and result tables. A program only defines how to measure one run of a tool, and what its table rows show.
 package driver
 
 import (
@@ -41,10 +41,10 @@ func runInScratchDir(name string, run func(context.Context, string) error) error
 	return run(ctx, scratch)
 }
 
-// NameFilter selects jobs, cases or tools by a regular expression on their names. The zero value selects everything.
+// NameFilter selects tasks or tools by a regular expression on their names. The zero value selects everything.
 type NameFilter struct{ pattern *regexp.Regexp }
 
-// RegisterFlag defines the command-line flag that sets f. flagName is a plural noun such as "jobs", since the help text
+// RegisterFlag defines the command-line flag that sets f. flagName is a plural noun such as "tools", since the help text
 // also uses it to describe what is selected.
 func (f *NameFilter) RegisterFlag(flagName string) {
 	flag.Func(flagName, "run only the "+flagName+" whose names match this regular `expression`", func(text string) (err error) {
@@ -56,10 +56,11 @@ func (f *NameFilter) RegisterFlag(flagName string) {
 // Matches reports whether the filter selects name.
 func (f NameFilter) Matches(name string) bool { return f.pattern == nil || f.pattern.MatchString(name) }
 
-// CountFlag defines a flag for an integer from 1 to maxValue, and sets *n to its default.
-func CountFlag(n *int, name string, defaultValue, maxValue int, usage string) {
+// CountFlag defines a flag for an integer from 1 to maxValue, and sets *n to its default. The flag's help text is "the
+// number of" followed by countedItems.
+func CountFlag(n *int, name string, defaultValue, maxValue int, countedItems string) {
 	*n = defaultValue
-	flag.Func(name, fmt.Sprintf("the `number` of %s (default %d)", usage, defaultValue), func(text string) (err error) {
+	flag.Func(name, fmt.Sprintf("the `number` of %s (default %d)", countedItems, defaultValue), func(text string) (err error) {
 		if *n, err = strconv.Atoi(text); err != nil || *n < 1 || *n > maxValue {
 			return fmt.Errorf("it must be from 1 to %d", maxValue)
 		}
@@ -114,13 +115,13 @@ func (t Table) PrintRow(cells ...string) {
 	fmt.Fprintf(t.w, "| %s |%s\n", strings.Join(cells, " | "), strings.Repeat(" |", t.columns-len(cells)))
 }
 
-// FormatMaxTarget returns the table cell for an upper limit: the target, marked as missed if value exceeds it. A target
-// of 0 means that there is none, and gives an empty cell.
+// FormatMaxTarget returns the table cell for a target that the measured value should not exceed. The cell shows the
+// target, and says if it was missed. A target of 0 means that there is none, and gives an empty cell.
 func FormatMaxTarget(value, target float64, unit string) string {
 	return formatTarget(value <= target, target, unit)
 }
 
-// FormatMinTarget is like FormatMaxTarget, for a lower limit.
+// FormatMinTarget is like FormatMaxTarget, for a target that the measured value should at least reach.
 func FormatMinTarget(value, target float64, unit string) string {
 	return formatTarget(value >= target, target, unit)
 }

@@ -23,7 +23,7 @@ func Write(path string, data []byte) error {
 
 // WriteFunc is like Write, but fill produces the contents. If fill fails, a regular file is left unchanged.
 func WriteFunc(path string, fill func(io.Writer) error) error {
-	err := writeAndRename(path, fill)
+	err := writeFile(path, fill)
 	if err == nil {
 		return nil
 	}
@@ -33,7 +33,8 @@ func WriteFunc(path string, fill func(io.Writer) error) error {
 	return fmt.Errorf("write %s: %w", path, err)
 }
 
-func writeAndRename(path string, fill func(io.Writer) error) error {
+// writeFile implements WriteFunc. It writes directly to a pipe or a device, and otherwise through a temporary file.
+func writeFile(path string, fill func(io.Writer) error) error {
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
 		f, err := os.OpenFile(path, os.O_WRONLY|os.O_TRUNC, 0)
 		if err != nil {
@@ -49,7 +50,7 @@ func writeAndRename(path string, fill func(io.Writer) error) error {
 		return err
 	}
 	defer os.Remove(f.Name())
-	if err := errors.Join(fill(f), WriteAndClose(f, nil, true)); err != nil { // fill writes the data; then sync and close.
+	if err := errors.Join(fill(f), WriteAndClose(f, nil, true)); err != nil { // nil: fill has already written the data.
 		return err
 	}
 	if err := os.Rename(f.Name(), path); err != nil {
@@ -75,7 +76,8 @@ func Replace(path string, data []byte, sync bool) error {
 }
 
 // CreateIfAbsent atomically creates a file, unless it already exists. If several processes race, the first one wins.
-// To make the name durable too, call SyncDir afterwards.
+// On a file system without hard links, however, a later call may replace the file. To make the name durable too, call
+// SyncDir afterwards.
 func CreateIfAbsent(path string, data []byte) error {
 	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*")
 	if err != nil {

@@ -24,8 +24,8 @@ const (
 
 // Schedule is a parsed cron expression together with its time zone.
 type Schedule struct {
-	// spec holds the five fields, as parsed by the library robfig/cron. It is given wall-clock times labeled as UTC,
-	// because in a real zone the library would drop the times that the clocks skip.
+	// spec holds the five fields, as parsed by the library robfig/cron. In a real time zone, the library would drop the
+	// times that the clocks skip. It therefore only sees wall times: what the zone's clocks show, stored as if it were UTC.
 	spec *robfig.SpecSchedule
 	// interval is set instead of spec for an @every expression.
 	interval time.Duration
@@ -107,7 +107,8 @@ func (s Schedule) Next(after time.Time) (next time.Time) {
 	if s.interval > 0 {
 		return after.Truncate(s.interval).Add(s.interval)
 	}
-	// Around a clock change, a later wall-clock time can be an earlier instant, so start from the smaller offset.
+	// Convert after to a wall time. If the clocks are set back within the next day, wall times that have already passed will
+	// occur again. Use the smaller of the two UTC offsets, so that the search includes those times.
 	wall := after.UTC().Add(min(s.utcOffset(after), s.utcOffset(after.Add(day))))
 	for {
 		wall = s.nextWallTime(wall)
@@ -118,7 +119,9 @@ func (s Schedule) Next(after time.Time) (next time.Time) {
 		case first.After(after):
 			return next
 		case last.After(after) && next.IsZero() && s.spec.Hour&allHoursMask == allHoursMask:
-			next = last // Remember the second occurrence of a repeated time, but look for an earlier match.
+			// The first occurrence of this repeated wall time has passed. Remember the second, but keep searching: the first
+			// occurrence of a later wall time may come before it.
+			next = last
 		}
 	}
 }
@@ -147,9 +150,9 @@ func (s Schedule) nextWallTime(wall time.Time) time.Time {
 // resolveWallTime returns the first and the last instant at which the zone's clocks show wall. These differ only if the
 // clocks are set back. If the clocks skip wall, both results are the moment of the change.
 func (s Schedule) resolveWallTime(wall time.Time) (first, last time.Time) {
-	before, after := s.utcOffset(wall.Add(-day)), s.utcOffset(wall.Add(day))
-	first, last = wall.Add(-before), wall.Add(-after)
-	switch validBefore, validAfter := s.utcOffset(first) == before, s.utcOffset(last) == after; {
+	offsetBefore, offsetAfter := s.utcOffset(wall.Add(-day)), s.utcOffset(wall.Add(day))
+	first, last = wall.Add(-offsetBefore), wall.Add(-offsetAfter)
+	switch validBefore, validAfter := s.utcOffset(first) == offsetBefore, s.utcOffset(last) == offsetAfter; {
 	case validBefore && validAfter:
 		return first, last
 	case validBefore:

@@ -13,11 +13,12 @@ import (
 	robfig "github.com/robfig/cron/v3"
 )
 
-// wildcardBit is the bit that the cron library sets in the mask of an unrestricted field.
+// weir parses expressions with the library robfig/cron, which stores the values that a field selects as a bit mask.
+// wildcardBit is the extra bit that the library sets in the mask of an unrestricted field.
 const wildcardBit = 1 << 63
 
 // The indexes of the day-of-month and day-of-week fields in an expression.
-const dayField, weekdayField = 2, 4
+const dayOfMonthField, weekdayField = 2, 4
 
 // fieldNames names the five fields in warnings.
 var fieldNames = [...]string{"minutes", "hours", "days", "months", "weekdays"}
@@ -51,6 +52,7 @@ func itemWarning(field int, item string) string {
 		return fmt.Sprintf(": %s is no range, and means *", item)
 	}
 	values := valueMask(field, item)
+	// Warn about a step that is so large that the item selects only one value, as in */90 for minutes.
 	if !hasStep || bits.OnesCount64(values) != 1 {
 		return ""
 	}
@@ -77,13 +79,13 @@ func valueMask(field int, item string) uint64 {
 // day of the week (Dow) differently from crontab.
 //
 // In crontab, a day must match both fields if one of them begins with a star, and otherwise either field. The library
-// instead requires both only if one of them has a star without a step.
+// that weir uses requires both only if one of them has a star without a step. The two thus disagree about */2, for example.
 func dayFieldsWarning(s *robfig.SpecSchedule, words []string) string {
 	startsWithStar := func(field int) bool { return words[field][0] == '*' || words[field][0] == '?' }
 	requiresBoth := (s.Dom|s.Dow)&wildcardBit != 0
-	everyDay := s.Dom&^wildcardBit == valueMask(dayField, "*") && s.Dow&^wildcardBit == valueMask(weekdayField, "*")
+	everyDay := s.Dom&^wildcardBit == valueMask(dayOfMonthField, "*") && s.Dow&^wildcardBit == valueMask(weekdayField, "*")
 	switch {
-	case everyDay, requiresBoth == (startsWithStar(dayField) || startsWithStar(weekdayField)):
+	case everyDay, requiresBoth == (startsWithStar(dayOfMonthField) || startsWithStar(weekdayField)):
 		return ""
 	case requiresBoth:
 		return " runs on each day that fits both the day and the weekday, whereas crontab needs either: leave only * in the field that has it"
@@ -95,7 +97,7 @@ func dayFieldsWarning(s *robfig.SpecSchedule, words []string) string {
 // ZoneWarning returns a warning if the time zone has no effect on the expression, or "".
 func ZoneWarning(expr, zone string) string {
 	schedule, err := Parse(expr, zone)
-	if err != nil || schedule.interval == 0 || zone == "" || zone == "UTC" {
+	if err != nil || schedule.interval == 0 || zone == "" || zone == "UTC" { // Only an @every expression has an interval, and only that ignores the zone.
 		return ""
 	}
 	return fmt.Sprintf("zone %s has no effect on schedule %q, whose periods are aligned to UTC: leave it out, or write a line such as '0 0 * * *'",

@@ -1,6 +1,7 @@
-// Package fieldpath looks up fields in a record's JSON text by path, without decoding the record. Keys, columns and URL
-// placeholders all use it, so that a name means the same field everywhere. It also counts the lines that lack a field.
-// It starts no goroutines.
+// Package fieldpath looks up fields in a record's JSON text by path, without decoding the record. A pipeline file names
+// fields in many places, such as the key of an edge, a column of a sink, or a placeholder in a URL. All of them use this
+// package, so that a name means the same field everywhere. Its file missing.go counts the lines that lack a field. The
+// package starts no goroutines.
 //
 // A path is resolved in up to two ways:
 //
@@ -34,8 +35,8 @@ func IsBlank(line []byte) bool {
 
 // Path names a field of a JSON value. It is safe for concurrent use.
 type Path struct {
-	text    string
-	jqSteps []string // member names and array indices if text is a jq path, otherwise nil
+	text       string
+	jqSegments []string // member names and array indices if text is a jq path, otherwise nil
 }
 
 // Parse parses a path. It cannot fail, because any text can be the name of a member.
@@ -43,19 +44,19 @@ func Parse(text string) Path {
 	if !strings.HasPrefix(text, ".") && !strings.ContainsAny(text, `"[\`) {
 		return Path{text: text}
 	}
-	return Path{text, parseJQSteps(text)}
+	return Path{text, parseJQSegments(text)}
 }
 
 // String returns the path as it was written.
 func (p Path) String() string { return p.text }
 
 // IsPlainName reports whether the path can only mean the top-level member with exactly that name.
-func (p Path) IsPlainName() bool { return p.jqSteps == nil && !strings.Contains(p.text, ".") }
+func (p Path) IsPlainName() bool { return p.jqSegments == nil && !strings.Contains(p.text, ".") }
 
 // IsLikelyTypo reports whether the path is more likely a mistake than a name: it has an empty component, or an
 // unbalanced quote or bracket.
 func (p Path) IsLikelyTypo() bool {
-	return p.jqSteps == nil && (strings.Contains("."+p.text+".", "..") ||
+	return p.jqSegments == nil && (strings.Contains("."+p.text+".", "..") ||
 		strings.Count(p.text, `"`)%2 == 1 || strings.Count(p.text, "[") != strings.Count(p.text, "]"))
 }
 
@@ -74,10 +75,10 @@ func (p Path) FindRaw(line []byte) []byte {
 	line = TrimLine(line)
 	line = line[skipWhitespace(line, 0):]
 	value := findDotted(line, p.text)
-	if value == nil && p.jqSteps != nil {
+	if value == nil && p.jqSegments != nil {
 		value = line
-		for _, step := range p.jqSteps {
-			value, _ = findChildren(value, step, step) // Only one name is needed, so pass it twice.
+		for _, segment := range p.jqSegments {
+			value, _ = findChildren(value, segment, segment) // findChildren looks up two names, and only one is needed here.
 		}
 	}
 	return value
@@ -116,7 +117,8 @@ func findChildren(value []byte, fullPath, firstName string) (fullPathValue, firs
 		default:
 			continue
 		}
-		// A later member with the same name would win. Searching the rest for the name is much faster than parsing it.
+		// A later member with the same name would win. Searching the remaining text for the name is much faster than parsing it.
+		// firstName is a prefix of fullPath, so one search covers both. A backslash could hide the name in escape sequences.
 		if rest := value[m.offset:]; !bytes.Contains(rest, []byte(firstName)) && bytes.IndexByte(rest, '\\') < 0 {
 			break
 		}
@@ -143,15 +145,15 @@ func arrayElement(array []byte, index string) []byte {
 	return nil
 }
 
-// parseJQSteps splits a jq path into its member names and array indices. It returns nil if text is not a jq path.
-func parseJQSteps(text string) (steps []string) {
+// parseJQSegments splits a jq path into its member names and array indices. It returns nil if text is not a jq path.
+func parseJQSegments(text string) (segments []string) {
 	for rest := text; rest != ""; {
 		var dotted bool
-		if rest, dotted = strings.CutPrefix(rest, "."); rest == "" || !dotted && steps != nil && rest[0] != '[' {
+		if rest, dotted = strings.CutPrefix(rest, "."); rest == "" || !dotted && segments != nil && rest[0] != '[' {
 			return nil
 		}
 		inner, inBracket := strings.CutPrefix(rest, "[")
-		step, after, ok := parseJQStep(inner, inBracket)
+		segment, after, ok := parseJQSegment(inner, inBracket)
 		if !ok {
 			return nil
 		}
@@ -160,14 +162,14 @@ func parseJQSteps(text string) (steps []string) {
 				return nil
 			}
 		}
-		steps = append(steps, step)
+		segments = append(segments, segment)
 	}
-	return steps
+	return segments
 }
 
-// parseJQStep parses the quoted name, bracketed index or bare name at the start of text. inBracket means that the
+// parseJQSegment parses the quoted name, bracketed index or bare name at the start of text. inBracket means that the
 // caller has just consumed an opening bracket.
-func parseJQStep(text string, inBracket bool) (step, rest string, ok bool) {
+func parseJQSegment(text string, inBracket bool) (segment, rest string, ok bool) {
 	if strings.HasPrefix(text, `"`) {
 		end := stringEnd([]byte(text), 0)
 		if end < 0 {

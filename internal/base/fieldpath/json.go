@@ -14,8 +14,8 @@ import (
 	"unicode/utf8"
 )
 
-// maxCanonicalDepth is the nesting depth down to which AppendCanonicalKey normalizes a value. It bounds the stack, and
-// the number of passes over the text.
+// maxCanonicalDepth is the nesting depth down to which AppendCanonicalKey normalizes a value. Each level recurses and
+// scans its text again, so this bounds both the stack and the running time.
 const maxCanonicalDepth = 16
 
 // memberScanner iterates over the members of an object, or the elements of an array.
@@ -41,14 +41,15 @@ func Members(object []byte) iter.Seq2[[]byte, []byte] {
 	}
 }
 
-// FirstValue returns the value at the start of text. The result may be empty or invalid JSON.
+// FirstValue returns the text of the JSON value with which text starts, without whatever follows it. If text is
+// malformed, the result may be empty or invalid JSON.
 func FirstValue(text []byte) []byte { return text[:max(0, valueEnd(text, 0))] }
 
 // next advances to the next member, and reports whether there is one.
 func (m *memberScanner) next() bool {
 	b := m.text
 	i := skipWhitespace(b, m.offset)
-	if i >= len(b) || i > 0 && b[i] != ',' {
+	if i >= len(b) || i > 0 && b[i] != ',' { // At offset 0 is the opening bracket. Later members follow a comma.
 		return false
 	}
 	if i = skipWhitespace(b, i+1); b[0] == '{' {
@@ -94,12 +95,12 @@ func stringEnd(b []byte, i int) int {
 			return -1
 		}
 		i += n + 1
-		before := i - 1
-		for b[before] == '\\' {
-			before--
+		lastNonBackslash := i - 1
+		for b[lastNonBackslash] == '\\' {
+			lastNonBackslash--
 		}
-		// The quote ends the string if an even number of backslashes precedes it.
-		if (i-before)%2 == 1 {
+		// The quote ends the string if an even number of backslashes precedes it. That number is i-lastNonBackslash-1.
+		if (i-lastNonBackslash)%2 == 1 {
 			return i + 1
 		}
 	}
@@ -136,8 +137,8 @@ func valueEnd(b []byte, i int) int {
 	return i
 }
 
-// AppendUnquoted appends a JSON value, such as a result of Path.Find, as plain text. A string loses its quotes and
-// escapes, and an unpaired surrogate in it becomes U+FFFD. Any other value is appended as written.
+// AppendUnquoted appends the JSON value as plain text. A string loses its quotes and escapes, and an unpaired surrogate
+// in it becomes U+FFFD. Any other value is appended as written.
 func AppendUnquoted(dst, value []byte) []byte {
 	if len(value) < 2 || value[0] != '"' {
 		return append(dst, value...)
@@ -170,9 +171,11 @@ func parseUnicodeEscape(s []byte) (rune, bool) {
 	return rune(n), err == nil
 }
 
-// AppendCanonicalKey appends a JSON value, such as a result of Path.Find, in a form that is identical for equal values:
-// "A" and "\u0041", 1 and 1.0, or objects whose members differ only in order. Nodes of all versions hash these bytes,
-// so the form must never change.
+// AppendCanonicalKey appends the JSON value in a form that is identical for equal values: "A" and "\u0041", 1 and 1.0, or
+// objects whose members differ only in order. If the value itself is a string, it is appended without quotes.
+//
+// The hash of these bytes decides which node gets a record. Nodes of different releases must agree on that, so the form
+// must never change.
 func AppendCanonicalKey(dst, value []byte) []byte {
 	if len(value) == 0 || value[0] == '"' {
 		return AppendUnquoted(dst, value)
@@ -186,7 +189,7 @@ func appendCanonical(dst, value []byte, depth int) []byte {
 	switch c := value[0]; {
 	case c == '"':
 		return appendQuoted(dst, string(AppendUnquoted(nil, value)))
-	case c == '-' || c-'0' <= 9:
+	case c == '-' || c-'0' <= 9: // A minus sign or a digit. For bytes below '0', the subtraction wraps around.
 		return appendNumber(dst, value)
 	case depth == 0 || c != '[' && c != '{':
 		return append(dst, value...)

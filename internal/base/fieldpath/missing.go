@@ -10,7 +10,7 @@ import (
 
 const (
 	// maxSamples is how many of the lines that lack a field are searched for a similar field name. Those lines are the
-	// samples. One is not enough, because the first lines may be headings, or have a null in that field.
+	// samples. One is not enough, because the first lines may not be typical of the input, or may have a null in that field.
 	maxSamples = 8
 	// maxSampleBytes is how much of a line is searched for a similar name. It keeps a search under a millisecond.
 	maxSampleBytes = 16 << 10
@@ -24,14 +24,14 @@ const (
 // error by itself, so weir uses these counts to warn about it and to suggest the right name. Counts from several nodes
 // can be added up.
 type Count struct {
-	// What is the field reference as shown in the warning: a key, a column or an expression.
+	// What describes the field as the warning names it, such as "the field .user.id".
 	What    string `json:"what"`
 	Lines   uint64 `json:"lines"`   // lines examined
 	Missing uint64 `json:"missing"` // lines that lacked the field
 	// Near is the suggested correction: a similar field name in one of the lines that lacked the field.
 	Near string `json:"near,omitempty"`
-	// Found means that some line had the field, which rules out a typo. It is set only by the callers for which one such
-	// line is proof enough, such as a jq filter.
+	// Found means that some line had the field, which rules out a typo and suppresses the warning. Counts for jq filters set
+	// it. Other counts leave it false, so that they cause a warning whenever most lines lack the field.
 	Found bool `json:"found,omitempty"`
 
 	samples int // lines searched for a suggestion so far
@@ -42,8 +42,8 @@ type MissingCounter interface {
 	Missing() []Count
 }
 
-// WantsSample reports whether the caller should search a line that lacks the field for a suggestion, and store it in
-// Near. It returns true at most maxSamples times, and never once there is a suggestion.
+// WantsSample reports whether the caller should search a line that lacks the field for a suggestion, and store that in
+// Near. Each call that returns true uses up one of the maxSamples searches. Once there is a suggestion, it returns false.
 func (c *Count) WantsSample() bool {
 	if c.Near != "" || c.samples == maxSamples {
 		return false
@@ -53,11 +53,11 @@ func (c *Count) WantsSample() bool {
 }
 
 // Add adds another count of the same field.
-func (c *Count) Add(o Count) {
-	c.What, c.Near = cmp.Or(c.What, o.What), cmp.Or(c.Near, o.Near)
-	c.Found = c.Found || o.Found
-	c.Lines += o.Lines
-	c.Missing += o.Missing
+func (c *Count) Add(other Count) {
+	c.What, c.Near = cmp.Or(c.What, other.What), cmp.Or(c.Near, other.Near)
+	c.Found = c.Found || other.Found
+	c.Lines += other.Lines
+	c.Missing += other.Missing
 }
 
 // Most reports whether the field is missing from most lines, so that a warning is due: more than half lacked it, and

@@ -16,27 +16,27 @@ import (
 const (
 	// defaultGCPercent is Go's default for GOGC.
 	defaultGCPercent = 100
-	// minHeadroomBytes is the least growth that is allowed between two collections, once the heap exceeds this size. It is
-	// about the size of the heap of a busy node that has no stateful role.
+	// minHeadroomBytes is how much a heap may always grow between two collections, unless that would more than double it.
+	// It is about the size of the heap of a busy node that has no stateful role.
 	minHeadroomBytes = 24 << 20
 	// minGCPercent bounds how often a very large heap is collected.
 	minGCPercent = 20
-	// startupGCPercent makes the next collection start at minHeadroomBytes, because Go scales its minimum heap size of
-	// 4 MiB by the percentage.
+	// startupGCPercent delays the first collection until the heap has minHeadroomBytes. Go does not collect a heap below a
+	// minimum size, which is 4 MiB at 100 percent and grows in proportion to the percentage.
 	startupGCPercent = defaultGCPercent * minHeadroomBytes / (4 << 20)
 )
 
 var limitGrowthOnce sync.Once
 
-// DelayFirstCycle lets the heap grow to minHeadroomBytes before the next collection, unless GOGC or the program has
-// chosen a percentage. The three collections that this skips would take a tenth of a short run. After the next
-// collection, it calls LimitHeapGrowth.
+// DelayFirstCycle lets the heap grow to minHeadroomBytes before the next collection, unless the percentage has been set
+// by GOGC or by debug.SetGCPercent. Go would otherwise collect three times on the way, at about 4, 8 and 16 MiB, which
+// takes a tenth of a short run. After the next collection, it calls LimitHeapGrowth.
 func DelayFirstCycle() {
 	if os.Getenv("GOGC") != "" {
 		return
 	}
 	compareAndSetGCPercent(defaultGCPercent, startupGCPercent)
-	runtime.AddCleanup(new(*byte), func(struct{}) { LimitHeapGrowth() }, struct{}{}) // The cleanup runs after the next collection.
+	runtime.AddCleanup(new(*byte), func(struct{}) { LimitHeapGrowth() }, struct{}{}) // The new object is unreachable, so its cleanup runs after the next collection.
 }
 
 // compareAndSetGCPercent sets the GC percentage to next if it is currently old.
@@ -48,8 +48,8 @@ func compareAndSetGCPercent(old, next uint64) {
 	}
 }
 
-// LimitHeapGrowth recomputes the GC percentage after every collection, for the rest of the process's life. It does
-// nothing if GOGC or the program has chosen another percentage.
+// LimitHeapGrowth recomputes the GC percentage after every collection, until the process exits. It does nothing if GOGC
+// or a call of debug.SetGCPercent elsewhere has set another percentage.
 func LimitHeapGrowth() {
 	limitGrowthOnce.Do(func() {
 		compareAndSetGCPercent(startupGCPercent, defaultGCPercent)
@@ -74,7 +74,8 @@ func adjustAfterCycle(expected uint64) {
 }
 
 // targetGCPercent returns the percentage that lets the heap grow by as many bytes as a collection has to scan, and by
-// at least minHeadroomBytes. The result is clamped between minGCPercent and defaultGCPercent.
+// at least minHeadroomBytes. Scanning is the main cost of a collection, so the cheaper collections are, the more often
+// they run. The result is clamped between minGCPercent and defaultGCPercent.
 func targetGCPercent(liveBytes, scannableBytes uint64) uint64 {
 	return min(max(100*max(scannableBytes, minHeadroomBytes)/max(liveBytes, 1), minGCPercent), defaultGCPercent)
 }

@@ -28,30 +28,30 @@ func ExpandBraces(pattern string) (words []string, err error) {
 	for stack := []string{pattern}; len(stack) > 0; {
 		word := stack[len(stack)-1]
 		stack = stack[:len(stack)-1]
-		before, after, choices := splitAtFirstBraces(word)
-		if choices == nil {
+		before, after, alternatives := splitAtFirstBraces(word)
+		if alternatives == nil {
 			words = append(words, word)
 		}
-		if len(words)+len(stack)+len(choices) > maxWords {
+		if len(words)+len(stack)+len(alternatives) > maxWords {
 			return nil, fmt.Errorf("its braces make more than %d words: use a wildcard", maxWords)
 		}
-		for _, choice := range slices.Backward(choices) {
-			stack = append(stack, before+choice+after)
+		for _, alternative := range slices.Backward(alternatives) {
+			stack = append(stack, before+alternative+after)
 		}
 	}
 	return words, nil
 }
 
-// splitAtFirstBraces finds the first pair of braces that expands, and returns its alternatives and the text on either
-// side. choices is nil if the word has no such braces.
-func splitAtFirstBraces(word string) (before, after string, choices []string) {
+// splitAtFirstBraces finds the first pair of braces that holds a comma-separated list or a range. It returns the
+// alternatives that those braces stand for, and the text on either side. alternatives is nil if there is no such pair.
+func splitAtFirstBraces(word string) (before, after string, alternatives []string) {
 	for i := 0; i < len(word); i++ {
 		switch word[i] {
 		case '\\':
 			i++
 		case '{':
-			if choices, after = parseAlternatives(word[i+1:]); choices != nil {
-				return word[:i], after, choices
+			if alternatives, after = parseAlternatives(word[i+1:]); alternatives != nil {
+				return word[:i], after, alternatives
 			}
 		}
 	}
@@ -59,8 +59,8 @@ func splitAtFirstBraces(word string) (before, after string, choices []string) {
 }
 
 // parseAlternatives parses the text that follows an opening brace. It returns the alternatives and the text after the
-// closing brace. choices is nil if the brace is not closed or does not expand.
-func parseAlternatives(text string) (choices []string, after string) {
+// closing brace. alternatives is nil if the brace is not closed, or encloses neither a list nor a range.
+func parseAlternatives(text string) (alternatives []string, after string) {
 	for i, from, depth := 0, 0, 0; i < len(text); i++ {
 		switch c := text[i]; {
 		case c == '\\':
@@ -70,17 +70,18 @@ func parseAlternatives(text string) (choices []string, after string) {
 		case c == '}' && depth > 0:
 			depth--
 		case c == ',' && depth == 0:
-			choices, from = append(choices, text[from:i]), i+1
-		case c == '}' && choices == nil:
+			alternatives, from = append(alternatives, text[from:i]), i+1
+		case c == '}' && alternatives == nil:
 			return expandRange(text[:i]), text[i+1:]
 		case c == '}':
-			return append(choices, text[from:i]), text[i+1:]
+			return append(alternatives, text[from:i]), text[i+1:]
 		}
 	}
 	return nil, ""
 }
 
-// rangeSyntax matches a range of numbers or of letters, with an optional step.
+// rangeSyntax matches a range of numbers or of letters, with an optional step. Groups 1 and 2 are the first and the last
+// number, group 3 is an entire range of letters such as a..f, and group 4 is the step.
 var rangeSyntax = regexp.MustCompile(`^(?:(\d{1,18})\.\.(\d{1,18})|([a-z]\.\.[a-z]|[A-Z]\.\.[A-Z]))(?:\.\.(\d{1,9}))?$`)
 
 // expandRange returns the members of a range such as 01..12 or a..f, or nil if text is not a range. It stops after

@@ -13,13 +13,14 @@ import (
 	"github.com/bmatcuk/doublestar/v4"
 )
 
-// maxPaths is the most paths that one word may match. A list of that many takes about 100 MB, and a pattern that
-// matches more, such as /**, is a mistake.
+// maxPaths is the most paths that a pattern may match, counted separately for each alternative in its braces. A list of
+// that many takes about 100 MB, and a pattern that matches more, such as /**, is a mistake.
 const maxPaths = 1 << 20
 
-// WordMatches holds the matches of one word, that is, one of the patterns that brace expansion produces.
+// WordMatches holds the matches of one word. As in a shell, the words of a pattern are the results of expanding its
+// braces: *.{csv,tsv} has the words *.csv and *.tsv.
 type WordMatches struct {
-	Text     string
+	Text     string          // the word itself
 	Paths    []string        // sorted; includes directories and dangling symbolic links
 	Unlisted []*fs.PathError // directories that could not be listed, and may hold further matches
 }
@@ -42,7 +43,7 @@ func FindFunc(pattern string, filterDir func(dir string) bool) ([]WordMatches, e
 	for _, text := range texts {
 		w, err := findWord(text, false, filterDir)
 		if err == nil && w.isEmpty() && strings.ContainsAny(text, `[\`) {
-			w, err = findWord(text, true, filterDir) // Retry, preferring literal names.
+			w, err = findWord(text, true, filterDir) // Retry, in case the [ or \ is part of a file's name.
 		}
 		if err != nil {
 			return nil, err
@@ -62,6 +63,7 @@ func FindFunc(pattern string, filterDir func(dir string) bool) ([]WordMatches, e
 // pattern should come from weir's own code and not from a user.
 func FindIn(dir, pattern string) []string {
 	w, _ := findWord(joinPath(Quote(dir), pattern), false, nil)
+	// Drop the paths whose existence findWord could not determine.
 	return slices.DeleteFunc(w.Paths, func(path string) bool { _, err := os.Lstat(path); return err != nil })
 }
 
@@ -95,7 +97,7 @@ func (w *walker) walk(dir string, segs []string) error {
 		return w.addMatch(dir)
 	}
 	seg, rest := segs[0], segs[1:]
-	name, isLiteral := LiteralPrefix(seg)
+	prefix, isLiteral := LiteralPrefix(seg) // prefix is the unescaped text before the first wildcard.
 	if isLiteral && len(rest) == 0 && !w.shouldEnter(dir) {
 		return nil
 	}
@@ -108,18 +110,19 @@ func (w *walker) walk(dir string, segs []string) error {
 		return w.walkRecursive(dir, rest)
 	case w.preferLiteral && mayExist(joinPath(dir, seg)):
 		return w.walk(joinPath(dir, seg), rest)
-	case isLiteral && len(rest) == 0 && !mayExist(joinPath(dir, name)): // A literal name did not come from a listing, so check it.
+	case isLiteral && len(rest) == 0 && !mayExist(joinPath(dir, prefix)): // A literal name did not come from a listing, so check it.
 		return nil
 	case isLiteral:
-		return w.walk(joinPath(dir, name), rest)
+		return w.walk(joinPath(dir, prefix), rest)
 	}
 	pattern, err := compileSegment(seg)
 	if err != nil {
 		return err
 	}
 	for _, e := range w.readDir(dir) {
-		// A hidden entry matches only if the segment itself begins with a dot.
-		if isHidden(e.Name()) && !isHidden(name) || !doublestar.MatchUnvalidated(pattern, mapInvalidBytes(e.Name())) {
+		// A hidden entry matches only if the segment itself begins with a dot. The doublestar library, which does the matching,
+		// would treat all bytes that are invalid UTF-8 as the same character, so mapInvalidBytes makes them distinct runes.
+		if isHidden(e.Name()) && !isHidden(prefix) || !doublestar.MatchUnvalidated(pattern, mapInvalidBytes(e.Name())) {
 			continue
 		}
 		if err := w.walk(joinPath(dir, e.Name()), rest); err != nil {

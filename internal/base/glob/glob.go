@@ -2,8 +2,10 @@
 //
 //	[a-z] [!_] [^_] [[:digit:]] ? *   match within one file name
 //	**                                matches zero or more directories
-//	{a,b} {01..12}                    expand to one "word" (a pattern of its own) per alternative
+//	{a,b} {01..12}                    expand to one pattern per alternative
 //	\*                                matches the character itself
+//
+// As in the shell, braces are expanded first, and each resulting pattern is called a word.
 //
 // A name that begins with a dot is hidden: it only matches a pattern that also begins with a dot. ** does not follow
 // symbolic links. Patterns and names are byte strings, and need not be UTF-8. The package never writes to the file
@@ -22,8 +24,9 @@ import (
 
 var wildcardEscaper = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`)
 
-// Quote returns a pattern that matches only the given path. Braces that would not expand are left unescaped, because
-// weir names a partition of its input after the pattern's text, and needless escapes would change that name.
+// Quote returns a pattern that matches only the given path. It escapes braces only if they would expand or are
+// unbalanced. A tap's partition is named after the text of its pattern, so a needless escape would change the name under
+// which the tap's position is stored.
 func Quote(path string) string {
 	quoted := wildcardEscaper.Replace(path)
 	if _, _, choices := splitAtFirstBraces(quoted); choices != nil || strings.Count(path, "{") != strings.Count(path, "}") {
@@ -83,7 +86,8 @@ var posixClasses = map[string]string{
 }
 
 // compileSegment translates the pattern for one path segment into the syntax of the doublestar library. That library
-// lacks character classes and treats all braces as alternatives, so classes are spelled out and braces are escaped.
+// lacks named classes such as [:digit:], so they are replaced by their members. It also treats all braces as
+// alternatives, so braces are escaped.
 func compileSegment(seg string) (string, error) {
 	var b strings.Builder
 	bracketStart := -1 // index of the first member of the open bracket expression, or -1 outside one
@@ -105,7 +109,7 @@ func compileSegment(seg string) (string, error) {
 		case c == '[' && len(rest) > 1 && slices.Contains([]byte(":=."), rest[0]): // the start of [:class:], [=x=] or [.x.]
 			name, _, closed := strings.Cut(rest[1:], rest[:1]+"]")
 			if !closed {
-				break
+				break // It is no class after all, so the bracket is an ordinary member.
 			}
 			if rest[0] != ':' || posixClasses[name] == "" {
 				return "", fmt.Errorf("there is no class %s: list its characters, as in [a-z]", seg[i:i+len(name)+4])

@@ -9,18 +9,20 @@ import (
 // KeyMatcher applies a glob to an object store, which has a flat list of keys instead of directories. globText must
 // have passed Validate, and must have no brace alternatives such as {a,b}; ExpandBraces removes those.
 //
-// match reports whether the glob would match a key if the key were a file path. isRecursive reports whether a matching
-// key can have a slash after the text that precedes the first wildcard, in which case listing one level of the store
-// is not enough.
+// match reports whether the glob would match a key if the key were a file path. isRecursive reports whether listing one
+// level of the store is not enough. That is the case if a matching key can have a slash at or after the first wildcard:
+// it is true for logs/*/a.log and logs/**, but false for logs/*.log.
 func KeyMatcher(globText string) (match func(key string) bool, isRecursive bool) {
 	var segs []segmentPattern
 	for text := range strings.SplitSeq(globText, "/") {
-		name, _ := LiteralPrefix(text)
+		literalStart, _ := LiteralPrefix(text)
 		pattern, _ := compileSegment(text)
+		// Consecutive ** segments are equivalent to one.
 		if n := len(segs); text != "**" || n == 0 || segs[n-1].pattern != "**" {
-			segs = append(segs, segmentPattern{pattern, isHidden(name)})
+			segs = append(segs, segmentPattern{pattern, isHidden(literalStart)})
 		}
 	}
+	// A final ** matches all files at any depth, like **/*.
 	if segs[len(segs)-1].pattern == "**" {
 		segs = append(segs, segmentPattern{pattern: "*"})
 	}
@@ -28,7 +30,8 @@ func KeyMatcher(globText string) (match func(key string) bool, isRecursive bool)
 	return func(key string) bool { return matchSegments(segs, strings.Split(key, "/")) }, len(segs) > strings.Count(prefix, "/")+1
 }
 
-// segmentPattern is the compiled pattern for one slash-separated name of a key.
+// segmentPattern is the compiled form of one segment of a glob, the text between two slashes. Except for **, a segment
+// matches one name of a key, which is likewise the text between two slashes.
 type segmentPattern struct {
 	pattern       string
 	matchesHidden bool // The pattern begins with a dot, so it may match names that do.

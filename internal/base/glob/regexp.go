@@ -11,21 +11,23 @@ import (
 // dot. globPattern must have no brace alternatives (see ExpandBraces), and must have passed Validate.
 func Regexp(globPattern string) string {
 	expr := "(?s)^"
-	for seg := range strings.SplitAfterSeq(string([]rune(globPattern)), "/") { // Converting to runes replaces invalid UTF-8.
+	// A regular expression must be valid UTF-8. Converting to runes and back replaces any invalid bytes.
+	for seg := range strings.SplitAfterSeq(string([]rune(globPattern)), "/") {
 		switch seg {
 		case "**/":
 			expr += "(?:.*/)?"
 		case "**":
 			expr += ".*"
 		default:
-			pattern, _ := compileSegment(seg) // Spells out POSIX classes such as [:digit:].
+			// compileSegment returns an equivalent glob, in which POSIX classes such as [:digit:] are replaced by their characters.
+			pattern, _ := compileSegment(seg)
 			expr += patternToken().ReplaceAllStringFunc(pattern, translateToken)
 		}
 	}
 	return expr + "$"
 }
 
-// patternToken matches one bracket expression, or one possibly escaped character, of a compiled pattern.
+// patternToken matches one bracket expression, or one possibly escaped character, of a glob from compileSegment.
 var patternToken = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`(?s)\[(?:\\.|[^]])+]|\\?.`) })
 
 // translateToken returns the regular expression for one match of patternToken.
@@ -47,7 +49,8 @@ func translateBracket(members []rune) string {
 	for i := 0; i < len(members); i++ {
 		switch c := members[i]; {
 		case i == 0 && (c == '!' || c == '^'):
-			// Exclude the slash too. It is written as the range /-/, so that a following hyphen cannot form a range with it.
+			// A negated class must not match the path separator, so exclude the slash too. It is written as the one-character range
+			// /-/. After a single slash, a hyphen at the start of the remaining members would be read as a range from the slash.
 			expr += "^/-/"
 		case c == '-':
 			expr += "-"

@@ -20,8 +20,9 @@ type Queue[T comparable] struct {
 	pending []T // items that are not in a batch yet, oldest first; protected by mu
 }
 
-// NewQueue returns an empty Queue. newFilter is called once per batch. The function that it returns is called for each
-// pending item, oldest first, and reports whether the item joins the batch. That function must accept the first item.
+// NewQueue returns an empty Queue. newFilter lets the caller limit a batch, for example by its total size. For each
+// batch, the Queue calls newFilter to get a new filter. It then passes the pending items to that filter, oldest first,
+// and the items for which it returns true form the batch. A filter must accept the first item.
 func NewQueue[T comparable](newFilter func() func(T) bool) *Queue[T] {
 	return &Queue[T]{newBatchFilter: newFilter, processing: make(chan struct{}, 1)}
 }
@@ -39,7 +40,9 @@ func (q *Queue[T]) Do(ctx context.Context, item T, done <-chan struct{}, process
 		case <-done:
 			return true
 		case q.processing <- struct{}{}:
-			if !wait.Poll(done) { // Skip the batch if done is closed: this caller must not be delayed by the items of others.
+			// Poll reports whether done is closed, without blocking. If it is, this caller's item is finished, and the caller must
+			// not be delayed by processing the items of others.
+			if !wait.Poll(done) {
 				process(q.removeMatching(q.newBatchFilter()))
 			}
 			<-q.processing

@@ -21,13 +21,14 @@ import (
 // nullDirValue is the value in the name of a directory whose rows have null in that column.
 const nullDirValue = "__HIVE_DEFAULT_PARTITION__"
 
-// zeroPaddedKeys lists the keys whose numbers may have a leading zero that only serves to sort the directories.
+// zeroPaddedKeys lists the keys whose numbers are often padded so that the directories sort correctly, as in month=07.
+// Such a value still counts as a number.
 var zeroPaddedKeys = []string{"month", "day", "hour", "minute"}
 
 // A Column is the name and the value that a key=value directory assigns to all rows below it.
 type Column struct {
-	Name  string
-	Key   []byte // Name quoted as a JSON string, ready to be written as an object key
+	Name  string // the part of the directory's name before the equals sign
+	Key   []byte // Name in JSON quotes, ready to be written before the colon in an object
 	Value []byte // JSON text
 }
 
@@ -52,8 +53,8 @@ func partitionDirs(path string) iter.Seq2[string, string] {
 	}
 }
 
-// unescape decodes percent escapes. If they are invalid, the writer evidently did not escape text, so it is returned
-// unchanged.
+// unescape decodes the percent escapes in a directory's key or value. If they are invalid, the program that created the
+// directory evidently does not use escapes, so text is returned unchanged.
 func unescape(text string) string {
 	unescaped, err := url.PathUnescape(text)
 	if err != nil {
@@ -63,12 +64,12 @@ func unescape(text string) string {
 }
 
 // ParseColumns returns the columns in the path of a file. If two directories have the same key, the inner one wins.
-func ParseColumns(path string) (all []Column) {
+func ParseColumns(path string) (columns []Column) {
 	for key, value := range partitionDirs(path) {
-		all = slices.DeleteFunc(all, func(c Column) bool { return c.Name == key })
-		all = append(all, Column{Name: key, Key: quote(key), Value: toJSONValue(key, value)})
+		columns = slices.DeleteFunc(columns, func(c Column) bool { return c.Name == key })
+		columns = append(columns, Column{Name: key, Key: quote(key), Value: toJSONValue(key, value)})
 	}
-	return all
+	return columns
 }
 
 // toJSONValue converts a directory's value to JSON. The value becomes a number only if formatting that number gives the
@@ -89,6 +90,7 @@ func quote(text string) []byte { return append(jsonl.AppendEscaped([]byte{'"'}, 
 
 // IsPresentIn reports whether a JSON object has a member with the column's name.
 func (c Column) IsPresentIn(object []byte) bool {
+	// Skip the parsing if the name does not occur in the text at all, and cannot be hidden by a \u escape either.
 	if !bytes.Contains(object, c.Key) && !bytes.Contains(object, []byte(`\u`)) {
 		return false
 	}

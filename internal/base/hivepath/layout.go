@@ -10,16 +10,19 @@ import (
 	"weir/internal/base/jsonl"
 )
 
-// maxExactNumberLength is the length up to which a number keeps all its digits when it is normalized by way of a
-// float64. Longer numbers are compared as written.
+// maxExactNumberLength is the most characters that a number may have for a float64 to preserve all its digits. Numbers
+// up to that length are normalized through a float64 before they are compared. Longer ones are compared as written.
 const maxExactNumberLength = 15
 
 // A Layout describes the Hive-style key=value directories into which a sink writes its files. Such a directory stores a
-// column's value for all rows below it. A Layout is safe for concurrent use.
+// column's value for all rows below it.
+//
+// A file's path is a fixed prefix followed by a name, which may include directories, as in app=web/1.csv. The sink builds
+// each name from a template, by filling its placeholders with values. A Layout is safe for concurrent use.
 type Layout struct {
 	Keys         []string // the names of the columns that the directories store
 	prefix       string   // the fixed part of the path that precedes each file name
-	patternParts []string // the name pattern split at slashes, with a * for each placeholder
+	patternParts []string // the template split at slashes, with a * for each placeholder
 }
 
 // NewLayout returns the layout of the files whose paths consist of prefix and a name that matches pattern. The pattern
@@ -34,8 +37,9 @@ func NewLayout(prefix, pattern string) Layout {
 	return l
 }
 
-// EscapeForReaders percent-encodes the first character of each value in a file name that other tools would misread.
-// pyarrow and Spark skip names that begin with an underscore, and DuckDB reads key=null as a missing value.
+// EscapeForReaders returns name with the first character of a placeholder's value percent-encoded wherever other tools
+// would misread that value. pyarrow and Spark skip names that begin with an underscore, and DuckDB reads key=null as a
+// missing value.
 func (l Layout) EscapeForReaders(name string) string {
 	parts := strings.Split(name, "/")
 	for i, part := range parts[:min(len(parts), len(l.patternParts))] {
@@ -51,9 +55,9 @@ func (l Layout) EscapeForReaders(name string) string {
 	return strings.Join(parts, "/")
 }
 
-// OmitColumns returns a copy of a line without the fields that the directories in its file name already store. It fails
-// if a field differs from its directory, because that value would be lost. A line that is not an object is returned as
-// is.
+// OmitColumns returns a copy of a JSON line without the fields that the key=value directories of its file already store.
+// name is the name of that file. OmitColumns fails if a field differs from its directory, because that value would be
+// lost. A line that is not an object is returned as is.
 func (l Layout) OmitColumns(name, line []byte) ([]byte, error) {
 	if !IsObject(line) {
 		return line, nil
@@ -63,7 +67,7 @@ func (l Layout) OmitColumns(name, line []byte) ([]byte, error) {
 	end := 1
 	for key, value := range fieldpath.Members(line) {
 		start := end
-		end = cap(line) - cap(value) + len(value) // value is a subslice of line, so the capacities give its offset.
+		end = cap(line) - cap(value) + len(value) // value is a subslice of line, so the difference of their capacities is its offset.
 		member := line[start:end]
 		switch omitted := slices.Contains(l.Keys, string(key)); {
 		case omitted && !l.pathHasValue(name, string(key), value):
@@ -87,7 +91,7 @@ func (l Layout) pathHasValue(name []byte, key string, value []byte) bool {
 		text = string(value)
 	}
 	for k, v := range partitionDirs(l.prefix + string(name)) {
-		if k == key && (v == text || v == "0"+text && slices.Contains(zeroPaddedKeys, key)) { // as in month=03
+		if k == key && (v == text || v == "0"+text && slices.Contains(zeroPaddedKeys, key)) { // For parts of a date, a leading zero is allowed: month=03 matches 3.
 			return true
 		}
 	}

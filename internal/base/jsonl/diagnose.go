@@ -28,21 +28,22 @@ func DiagnoseInput(head []byte) string {
 			encoding + " -t UTF-8"
 	}
 	head = trimLeadingBlanks(head)
-	line, _, _ := bytes.Cut(head, []byte("\n"))
+	firstLine, _, _ := bytes.Cut(head, []byte("\n"))
 	end, err := valueEnd(head)
-	// The first value ends within the first line. A CR with more text after it is then the line terminator.
-	if err == nil && end < len(line) {
-		rest := bytes.TrimLeft(line[end:], " \t")
+	// If the first JSON value is followed by a CR and then by more text, all before any LF, the lines end in CR alone.
+	if err == nil && end < len(firstLine) {
+		rest := bytes.TrimLeft(firstLine[end:], " \t")
 		if len(rest) > 0 && rest[0] == '\r' && !IsBlank(rest) {
 			return `has lines that end in CR alone: convert it first, as with tr '\r' '\n'`
 		}
 	}
-	// Treat a long document that is still unfinished as one that fills the head.
+	// The first document may be too long to end within head. If enough of it is valid, assume that it is a real document,
+	// and let it end where head does. The switch below then checks whether it spans several lines.
 	if errors.Is(err, io.ErrUnexpectedEOF) && len(head) >= minUnfinishedDocumentBytes {
 		end, err = len(head), nil
 	}
 	switch {
-	case err != nil || end <= len(line):
+	case err != nil || end <= len(firstLine):
 		return ""
 	case head[0] == '[':
 		return "is a JSON array over several lines, not JSON Lines: convert it first, as with jq -c '.[]'"
@@ -83,7 +84,7 @@ func ErrorHint(text []byte) string {
 	}
 	end, err := valueEnd(text)
 	switch rest := trimLeadingBlanks(text[end:]); {
-	case len(text) == 1:
+	case len(text) == 1: // a lone { or [, which is the first line of pretty-printed JSON
 		return ": print each document on one line, as jq -c does"
 	case err != nil:
 	case len(rest) > 0 && rest[0] == text[0] && !bytes.Contains(text, []byte("\n")):

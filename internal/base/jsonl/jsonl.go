@@ -40,7 +40,7 @@ func trimLeadingBlanks(text []byte) []byte {
 // IsBlank reports whether text contains only white space, byte order marks and Ctrl-Z characters.
 func IsBlank(text []byte) bool { return len(trimLeadingBlanks(text)) == 0 }
 
-// Trim removes leading byte order marks and surrounding white space from text.
+// Trim removes white space from both ends of text, and also byte order marks and Ctrl-Z characters from its start.
 func Trim(text []byte) []byte { return bytes.TrimRight(trimLeadingBlanks(text), whitespace) }
 
 // Values splits text into its JSON values, which are subslices of text. A value may span several lines, but two values
@@ -71,7 +71,8 @@ func Valid(text []byte) bool {
 	if !utf8.Valid(text) {
 		return false
 	}
-	if len(text) > maxDepth && bytes.Count(text, []byte("["))+bytes.Count(text, []byte("{")) > maxDepth { // maxDepth is encoding/json's nesting limit.
+	// maxDepth is encoding/json's nesting limit. Text with no more opening brackets and braces than that cannot exceed it.
+	if len(text) > maxDepth && bytes.Count(text, []byte("["))+bytes.Count(text, []byte("{")) > maxDepth {
 		return json.Valid(text)
 	}
 	return gjson.ValidBytes(text)
@@ -84,8 +85,8 @@ func valueEnd(text []byte) (int, error) {
 	return int(d.InputOffset()), err
 }
 
-// IsDocumentStart reports whether a line can only be the first of a multi-line document: it begins with a bracket or
-// brace, and does not end with the matching one.
+// IsDocumentStart reports whether a line opens a JSON document that must continue on later lines: it begins with a bracket
+// or brace, and does not end with the matching one.
 func IsDocumentStart(line []byte) bool {
 	line = Trim(line)
 	if len(line) == 0 || line[0] != '{' && line[0] != '[' {
@@ -119,11 +120,11 @@ func FixUnicode(text []byte) []byte {
 		}
 		i += n
 		switch first := escapedCodeUnit(text[i:]); {
-		case !utf16.IsSurrogate(first):
+		case !utf16.IsSurrogate(first): // Skip the backslash and the next character, which may be a backslash too.
 			i += 2
-		case utf16.DecodeRune(first, escapedCodeUnit(text[i+escapeLen:])) != utf8.RuneError:
+		case utf16.DecodeRune(first, escapedCodeUnit(text[i+escapeLen:])) != utf8.RuneError: // a valid surrogate pair
 			i += 2 * escapeLen
-		default:
+		default: // an unpaired surrogate
 			if !copied {
 				text, copied = bytes.Clone(text), true
 			}

@@ -10,11 +10,11 @@ import (
 // MaxPathBytes is the maximum length of a Path's text.
 const MaxPathBytes = 1 << 10
 
-// A Path selects values within a JSON document, as .Records[] does in jq. A Splitter uses it to turn a large document
-// into one line per selected value. The empty Path selects the document itself.
+// A Path selects values within a JSON document, as .Records[] does in jq. It is used to turn a large document into one
+// line per selected value. The empty Path selects the document itself.
 type Path []pathStep
 
-// pathStep is one component of a Path.
+// pathStep is one component of a Path, such as .Records or [].
 type pathStep struct {
 	key        string
 	isWildcard bool   // The step is [], which selects every element or member. key is unused.
@@ -22,7 +22,8 @@ type pathStep struct {
 	pathPrefix string // the text of the path up to and including this step, for error messages
 }
 
-var stepSyntax = regexp.MustCompile(`^(?:\.?\[\]|\.([\pL_][\pL\d_]*)|\.("(?:[^"\\]|\\.)*")|\.?\[("(?:[^"\\]|\\.)*")\])(\?)?`)
+// stepRegexp matches the first step of a path's text: [], .name, ."name" or ["name"], optionally followed by "?".
+var stepRegexp = regexp.MustCompile(`^(?:\.?\[\]|\.([\pL_][\pL\d_]*)|\.("(?:[^"\\]|\\.)*")|\.?\[("(?:[^"\\]|\\.)*")\])(\?)?`)
 
 // ParsePath parses a path in jq syntax. It supports names, quoted names and [], each with an optional question mark.
 func ParsePath(text string) (Path, error) {
@@ -36,7 +37,7 @@ func ParsePath(text string) (Path, error) {
 	var path Path
 	for offset := 0; offset < len(text); {
 		// The groups are a bare name, a quoted name after a dot, a quoted name in brackets, and the question mark.
-		m := stepSyntax.FindStringSubmatch(text[offset:])
+		m := stepRegexp.FindStringSubmatch(text[offset:])
 		if m == nil {
 			return nil, errSyntax
 		}
@@ -51,7 +52,7 @@ func ParsePath(text string) (Path, error) {
 	return path, nil
 }
 
-// matchesKey reports whether the step selects an object key, which is given as a JSON string with its quotes.
+// matchesKey reports whether the step's key equals quoted, an object key that is given as a JSON string with its quotes.
 func (s pathStep) matchesKey(quoted []byte) bool {
 	var key string
 	return json.Unmarshal(quoted, &key) == nil && key == s.key

@@ -10,8 +10,8 @@ import (
 const (
 	// maxDepth is how deeply values may be nested. encoding/json has the same limit.
 	maxDepth = 10_000
-	// maxTokenBytes limits the length of a number, and of a key that is compared with a Path. Each byte of such a key
-	// may be written as a six-byte escape like \u0000.
+	// maxTokenBytes limits the length of a number, and of an object key that is compared with a Path. A key in a Path has at
+	// most MaxPathBytes, and the input may write each of these bytes as a six-byte escape like \u0000.
 	maxTokenBytes = 6 * MaxPathBytes
 	// documentSeparators lists the bytes, besides white space, that may appear between documents: those of a byte order
 	// mark, Ctrl-Z, and the record separator of RFC 7464.
@@ -22,20 +22,26 @@ const (
 // files of any size. It outputs one line, without white space, for each value that a Path selects. Strings and numbers
 // are copied as written.
 //
+// A Path is a jq path such as .Records[]. Each of its steps descends one level: into the value of an object key, or,
+// for the wildcard [], into every element. A value is "on the path" if the first steps of the path lead to it, and is
+// selected if all of them do.
+//
 // A Splitter is a state machine that accepts the stream in chunks of any size, and never holds a value in memory.
 //
 // Its error messages complete a sentence that begins with the name of the input. After an error, the last line of the
 // output may be incomplete.
 type Splitter struct {
-	path         Path // a jq path such as .Records[]: a list of steps, each a key or the wildcard []
+	path         Path
 	maxLineBytes int
 
-	state      scanState
-	closers    []byte // stack with the closing bracket of each open array or object
-	stepFound  []bool // for each open value that lies on the path: whether the path's next step has been found in it
+	state   scanState
+	closers []byte // stack with the closing bracket of each open array or object
+	// stepFound has an entry for each open array or object that is on the path but not selected, outermost first. Entry i
+	// says whether step i has matched anything in it. A wildcard always counts as matched.
+	stepFound  []bool
 	inKey      bool   // The current string is an object key.
 	keyMatches bool   // The most recent key of an object on the path matches the next step.
-	token      []byte // the current literal, or the current key of an object on the path
+	token      []byte // the current number, true, false or null, or the current key of an object on the path
 
 	copying     bool // The current value is selected, and is being copied to the output.
 	copiedBytes int  // bytes of that value that have been copied
@@ -157,12 +163,13 @@ func (s *Splitter) beginValue(c byte) error {
 	default:
 		return s.syntaxError([]byte{c}, s.offset)
 	}
+	// The value is on the path if it is a document, or if its parent is on the path and the parent's step matches it.
 	switch onPath := depth == len(s.stepFound) && (depth == 0 || s.path[depth-1].isWildcard || s.keyMatches); {
 	case !onPath:
-	case depth == len(s.path):
+	case depth == len(s.path): // No steps remain, so the value is selected.
 		s.copying = true
 		s.copiedBytes = 0
-	case c == '{', c == '[' && s.path[depth].isWildcard:
+	case c == '{', c == '[' && s.path[depth].isWildcard: // The next step descends into this value.
 		s.stepFound = append(s.stepFound, s.path[depth].isWildcard)
 	default:
 		return s.missingStepError(s.path[depth])
@@ -266,15 +273,16 @@ func (s *Splitter) lineTooLongError() error {
 		"or raise record-max", s.maxLineBytes, s.line)
 }
 
-// NeedsSplit reports whether an input that begins with head is JSON but not JSON Lines: its first document spans
-// several lines, or shares its line with the second.
+// NeedsSplit reports whether an input is JSON but not JSON Lines: its first document spans several lines, or shares its
+// line with the second. head is the start of the input, of which at most HeadBytes are examined.
 //
-// If certain is false, a longer head might give true. A certain result holds for any longer head, and a head of
-// HeadBytes always gives one.
+// If certain is false, head is too short to decide, and needs might become true with more of the input. Otherwise more
+// input cannot change the result. A head of HeadBytes is always enough.
 func NeedsSplit(head []byte) (needs, certain bool) {
 	head = head[:min(len(head), HeadBytes)]
 	text := trimLeadingBlanks(head)
 	if len(text) > 0 && text[0] != '{' && text[0] != '[' {
+		// The input is not JSON that needs splitting, unless head ends inside a byte order mark.
 		return false, !strings.HasPrefix(byteOrderMark, string(text)) || len(head) == HeadBytes
 	}
 	s := NewSplitter(nil, math.MaxInt) // The nil path selects entire documents.
@@ -285,14 +293,18 @@ func NeedsSplit(head []byte) (needs, certain bool) {
 		out, err = s.Append(out[:0], text[i:i+1])
 		loneBracket = loneBracket || s.line == 2 && s.copiedBytes == 1
 		switch {
-		case err != nil, s.line == 2 && text[i] == '\n' && len(s.closers) == 0:
+		case err != nil, s.line == 2 && text[i] == '\n' && len(s.closers) == 0: // invalid JSON, or the first line ends with a complete document
 			return false, true
+		// The first line has two documents. If the second is a number or a string, the line is taken for plain text.
 		case s.documents > 1:
 			return text[i] == '}' || text[i] == ']', true
+		// The first document continues beyond line 1. Its line might merely be truncated, so require more evidence: the
+		// document is complete, or has been valid for many bytes, or began with a lone bracket and has a valid second line.
 		case s.line > 1 && (s.documents > 0 || i >= minUnfinishedDocumentBytes), s.line > 2 && loneBracket:
 			return true, true
 		}
 	}
 	certain = len(head) == HeadBytes
+	// Even a full head may end inside the first line. It needs splitting if a second document has begun there.
 	return certain && s.documents > 0 && len(s.closers) > 0, certain
 }

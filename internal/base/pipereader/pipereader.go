@@ -1,9 +1,9 @@
 // Package pipereader reads the output of a program that flushes after every line, without waking up for every line.
 //
 // Go's network poller wakes this process on each write to a pipe that is registered with it, even if no goroutine is
-// waiting for that pipe. For cheap lines, the wakeup costs both processes more than the line itself. A Reader therefore
-// registers its pipe only when it has to wait for data, and unregisters it when the caller pauses to let output
-// accumulate.
+// waiting for that pipe. If the program produces lines quickly, a wakeup costs both processes more CPU time than
+// producing and reading the line does. A Reader therefore registers its pipe only when it has to wait for data, and
+// unregisters it when the caller pauses to let output accumulate.
 package pipereader
 
 import (
@@ -34,8 +34,9 @@ type Reader struct {
 	lastCheckedAt time.Time // time of the last call of shouldAbort
 }
 
-// New returns a Reader that takes over from pipe, and closes pipe. Read calls shouldAbort once per checkInterval, and
-// fails with os.ErrClosed if it returns true.
+// New returns a Reader for the data in pipe. The Reader uses a duplicate of the file descriptor, and New closes pipe
+// itself to remove it from the poller. Read calls shouldAbort once per checkInterval, and fails with os.ErrClosed if it
+// returns true.
 func New(pipe Pipe, checkInterval time.Duration, shouldAbort func() bool) (*Reader, error) {
 	conn, err := pipe.SyscallConn()
 	if err != nil {
@@ -106,7 +107,8 @@ func (r *Reader) ReadWithTimeout(p []byte, timeout time.Duration) (int, error) {
 	return r.polledFile.Read(p)
 }
 
-// readBlocking is the fallback of ReadWithTimeout for when the process has run out of file descriptors.
+// readBlocking waits for data with poll(2), which blocks the thread. ReadWithTimeout falls back to it if the pipe
+// cannot be duplicated for Go's poller, because the process has run out of file descriptors.
 func (r *Reader) readBlocking(p []byte, timeout time.Duration) (int, error) {
 	if ready, _ := unix.Poll([]unix.PollFd{{Fd: int32(r.fd), Events: unix.POLLIN}}, int(timeout.Milliseconds())); ready <= 0 {
 		return 0, os.ErrDeadlineExceeded

@@ -21,24 +21,25 @@ var AvailableCPUs = sync.OnceValue(func() int { return int(min(float64(runtime.N
 // cpuQuota returns the lowest CPU quota of this process's cgroup and its ancestors, in CPUs. It returns +Inf if there
 // is no quota.
 func cpuQuota(root fs.FS) float64 {
-	read := func(names ...string) string {
+	readFile := func(names ...string) string {
 		b, _ := fs.ReadFile(root, path.Join(names...)) // A missing file means no quota.
 		return string(b)
 	}
 	quota := math.Inf(1)
-	for line := range strings.Lines(read("proc/self/cgroup")) {
+	for line := range strings.Lines(readFile("proc/self/cgroup")) {
 		parts := strings.SplitN(strings.TrimSpace(line), ":", 3)
 		// A line is ID:CONTROLLERS:PATH. Use that of cgroup v2, which lists no controllers, or that of v1's cpu controller.
 		if len(parts) < 3 || parts[1] != "" && !slices.Contains(strings.Split(parts[1], ","), "cpu") {
 			continue
 		}
-		for group, last := path.Join("/", parts[2]), ""; group != last; group, last = path.Dir(group), group {
-			dir := path.Join("sys/fs/cgroup", parts[1], group)
+		// Walk up to the root cgroup, which is its own parent.
+		for cgroup, child := path.Join("/", parts[2]), ""; cgroup != child; cgroup, child = path.Dir(cgroup), cgroup {
+			dir := path.Join("sys/fs/cgroup", parts[1], cgroup)
 			// cgroup v2 has the quota and the period in one file, and v1 has a file for each.
-			if f := strings.Fields(read(dir, "cpu.max") + read(dir, "cpu.cfs_quota_us") + read(dir, "cpu.cfs_period_us")); len(f) == 2 {
-				runTime, _ := strconv.ParseFloat(f[0], 64) // "max" and -1 mean no quota
-				if period, _ := strconv.ParseFloat(f[1], 64); runTime > 0 && period > 0 {
-					quota = min(quota, runTime/period)
+			if f := strings.Fields(readFile(dir, "cpu.max") + readFile(dir, "cpu.cfs_quota_us") + readFile(dir, "cpu.cfs_period_us")); len(f) == 2 {
+				cpuTime, _ := strconv.ParseFloat(f[0], 64) // "max" and -1 mean no quota
+				if period, _ := strconv.ParseFloat(f[1], 64); cpuTime > 0 && period > 0 {
+					quota = min(quota, cpuTime/period)
 				}
 			}
 		}
@@ -46,19 +47,19 @@ func cpuQuota(root fs.FS) float64 {
 	return quota
 }
 
-// spareProcs is how much AddSpareProcs adds to GOMAXPROCS. A file sink can have two fsyncs in progress at a time, and
-// each occupies a scheduler processor.
+// spareProcs is how much AddSpareProcs adds to GOMAXPROCS, the number of processors (Ps) on which Go's scheduler runs
+// goroutines. A file sink can have two fsyncs in progress at a time, and each can occupy a P.
 const spareProcs = 2
 
 // addedProcs is how much AddSpareProcs has actually added: 0 or spareProcs.
 var addedProcs atomic.Int32
 
-// WorkerCount returns how many CPU-bound goroutines should run in parallel.
+// WorkerCount returns how many CPU-bound goroutines should run in parallel: GOMAXPROCS without the spare Ps.
 func WorkerCount() int { return max(runtime.GOMAXPROCS(0)-int(addedProcs.Load()), 1) }
 
-// AddSpareProcs raises GOMAXPROCS, unless the user has set it, without changing WorkerCount. A goroutine keeps its
-// scheduler processor (P) for the first part of a blocking system call, so without spare ones each fsync would leave
-// the cores of a small machine idle.
+// AddSpareProcs raises GOMAXPROCS, unless the user has set it, without changing WorkerCount. A goroutine that blocks in a
+// system call keeps its P until the runtime notices and reassigns it. Without spare Ps, each fsync would therefore leave
+// a core idle for a while, which matters on a machine with few cores.
 var AddSpareProcs = sync.OnceFunc(func() {
 	if os.Getenv("GOMAXPROCS") == "" {
 		addedProcs.Store(spareProcs)

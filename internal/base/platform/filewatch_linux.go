@@ -13,7 +13,7 @@ import (
 // files from polling all of them. The caller must still poll whatever cannot be watched. No method blocks. A
 // FileWatcher is not safe for concurrent use.
 type FileWatcher struct {
-	fd  int // the inotify descriptor; negative if the system's limit was reached
+	fd  int // the inotify descriptor; negative if the limit on inotify instances or open files was reached
 	buf [16 << 10]byte
 }
 
@@ -71,8 +71,8 @@ func (w *FileWatcher) ReadEvents(changed func(watch int)) (complete bool) {
 		if n <= 0 {
 			break
 		}
-		// Each struct inotify_event has its watch ID at offset 0, which is -1 for an overflow, and the length of the name that
-		// follows it at offset 12.
+		// Each event is a struct inotify_event, followed by a file name. Offset 0 holds the watch ID, or -1 if the queue
+		// overflowed. Offset 12 holds the length of the name.
 		for b := w.buf[:n]; len(b) > 0; b = b[unix.SizeofInotifyEvent+binary.NativeEndian.Uint32(b[12:]):] {
 			if watch := int32(binary.NativeEndian.Uint32(b)); watch < 0 {
 				complete = false

@@ -2,23 +2,24 @@
 
 package platform
 
-// FileWatcher reports which files and directories have changed. This portable version cannot watch anything, so the
-// caller has to poll.
+// FileWatcher reports which files and directories have changed. On Linux it uses inotify. This file is the fallback for
+// other systems and for the build tag "portable". It cannot watch anything, so the caller has to poll.
 type FileWatcher struct{}
 
 // NewFileWatcher returns a FileWatcher.
 func NewFileWatcher() *FileWatcher { return new(FileWatcher) }
 
-// WatchFile returns 0, which means that the file is not watched.
+// WatchFile always returns the watch ID 0, which means that the file is not watched.
 func (*FileWatcher) WatchFile(string) int { return 0 }
 
-// WatchDir returns 0, which means that the directory is not watched.
+// WatchDir always returns the watch ID 0, which means that the directory is not watched.
 func (*FileWatcher) WatchDir(string) int { return 0 }
 
 // Unwatch does nothing.
 func (*FileWatcher) Unwatch(int) {}
 
-// ReadEvents reports no changes. The result true means that no events were lost.
+// ReadEvents never calls its argument, since there are no changes to report. complete is always true, which means that
+// no events were lost.
 func (*FileWatcher) ReadEvents(func(watch int)) (complete bool) { return true }
 
 // Close does nothing.

@@ -18,14 +18,15 @@ func IsOpenForWriting(path string) bool {
 		return false
 	}
 	if _, err = unix.FcntlInt(uintptr(fd), unix.F_SETLEASE, unix.F_RDLCK); err == nil {
-		// Release the lease explicitly. Close would not, if a child between fork and exec has a copy of fd.
+		// Release the lease explicitly, because it lasts until all copies of fd are closed. A child process that another
+		// goroutine has just forked holds such a copy until it calls exec.
 		_, _ = unix.FcntlInt(uintptr(fd), unix.F_SETLEASE, unix.F_UNLCK)
 	}
 	return err == unix.EAGAIN
 }
 
-// isNetworkFS reports whether a file system type is NFS or SMB. These also deny any lease that their server has not
-// granted, so a denial proves nothing there.
+// isNetworkFS reports whether a file system type is NFS or SMB. These deny any lease that their server has not granted,
+// even if the file has no writer, so a denial proves nothing there.
 func isNetworkFS(magic uint32) bool {
 	return magic == unix.NFS_SUPER_MAGIC || magic == unix.CIFS_SUPER_MAGIC || magic == unix.SMB2_SUPER_MAGIC
 }

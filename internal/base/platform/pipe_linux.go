@@ -10,15 +10,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// GrowPipe tries to set the capacity of a pipe, and reports whether it succeeded. The kernel may reject the request if
-// the user's pipes exceed pipe-user-pages-soft.
+// GrowPipe tries to enlarge a pipe's buffer to the given size, and reports whether it succeeded. The kernel may reject the
+// request if all the user's pipes together exceed the limit in /proc/sys/fs/pipe-user-pages-soft.
 func GrowPipe(fd uintptr, bytes int) bool {
 	_, err := unix.FcntlInt(fd, unix.F_SETPIPE_SZ, bytes)
 	return err == nil
 }
 
-// TryAcquireSemaphore takes one of the permits of a named semaphore, which all processes of this user share. weir uses
-// it to limit how many pipes it enlarges. It returns a function that gives the permit back, or nil if none is free.
+// TryAcquireSemaphore takes one of the permits of a named semaphore, which all processes of this user share. It returns a
+// function that gives the permit back, or nil if none is free. weir uses it to limit how many pipes it enlarges, because
+// they all count against the user's one limit on pipe memory.
 //
 // A permit is held by binding an abstract Unix socket. That leaves no file behind, and the kernel frees the permit if
 // the process dies.

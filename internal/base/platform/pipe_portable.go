@@ -11,8 +11,8 @@ import (
 // GrowPipe does nothing: only Linux lets a process choose the size of a pipe.
 func GrowPipe(uintptr, int) bool { return false }
 
-// TryAcquireSemaphore returns nil, which means that no permit is free. The semaphore exists only to limit how many
-// pipes a user's processes enlarge, which only Linux allows.
+// TryAcquireSemaphore always fails here, which it reports with a nil release function. On Linux, a user's weir processes
+// share this semaphore to limit how many pipes they enlarge with GrowPipe. Other systems have no use for it.
 func TryAcquireSemaphore(string, int) (release func()) { return nil }
 
 // NewWakeupFD returns a descriptor that becomes readable when wake is called, which lets another goroutine interrupt
@@ -25,8 +25,9 @@ func NewWakeupFD() (fd uintptr, wake, closeFD func(), err error) {
 	return r.Fd(), func() { _, _ = w.Write([]byte{0}) }, func() { r.Close(); w.Close() }, nil
 }
 
-// AwaitReadable blocks until one of two descriptors is readable or at end of file. It may also return EINTR. It uses
-// select(2) where it can, because poll(2) on macOS does not wait for devices such as terminals.
+// AwaitReadable blocks until one of two descriptors is readable or at end of file. If a signal interrupts the wait, it
+// returns EINTR. It prefers select(2), because poll(2) on macOS does not wait for devices such as terminals. It uses poll(2)
+// only if a descriptor's number is too large for select(2).
 func AwaitReadable(a, b uintptr) error {
 	if max(a, b) >= unix.FD_SETSIZE {
 		_, err := unix.Poll([]unix.PollFd{{Fd: int32(a), Events: unix.POLLIN}, {Fd: int32(b), Events: unix.POLLIN}}, -1)

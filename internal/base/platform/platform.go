@@ -5,8 +5,8 @@
 //     ps. The build tag "portable" selects the portable files on Linux too, so that they can be tested there.
 //   - system_linux.go and system_darwin.go wrap features that both systems have, but under different names.
 //
-// The package starts no goroutines. It does start helper shells, which clean up child processes after this process has
-// died. All functions may be called concurrently.
+// The package starts no goroutines. It may start sh processes as watchdogs, which outlive this process in order to clean
+// up its children after it has died. All functions may be called concurrently.
 package platform
 
 import (
@@ -27,7 +27,7 @@ func Start(cmd *exec.Cmd, sig syscall.Signal) error {
 	return startWithDeathSignal(cmd, sig)
 }
 
-// Wait replaces cmd.Wait for a process that was started by Start.
+// Wait calls cmd.Wait for a process that was started by Start, and then cancels the signal that Start has arranged.
 func Wait(cmd *exec.Cmd) error {
 	defer cancelDeathSignal(cmd)
 	return cmd.Wait()

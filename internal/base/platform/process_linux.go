@@ -18,7 +18,8 @@ func ParentPIDs() map[int]int {
 	all := make(map[int]int)
 	processes, _ := procfs.AllProcs() // Without /proc, the map stays empty.
 	for _, p := range processes {
-		if stat, err := p.Stat(); err == nil && stat.State != "Z" { // Skip zombies: they have no children, and may be ours to reap.
+		// Skip zombies. They have already exited and have no children, and may only be waiting for this process to reap them.
+		if stat, err := p.Stat(); err == nil && stat.State != "Z" {
 			all[stat.PID] = stat.PPID
 		}
 	}
@@ -35,10 +36,10 @@ func ChildPIDs(pid, thread int) (pids []int) {
 	return pids
 }
 
-// IsSleeping reports whether a process and its children are all waiting for some event. It also returns true if their
-// state is unknown.
+// IsSleeping reports whether a process and its children are all waiting for an event other than disk I/O. It also
+// returns true if their state is unknown.
 func IsSleeping(pid int) bool {
-	return !isRunning(pid) && !slices.ContainsFunc(ChildPIDs(pid, pid), isRunning)
+	return !isActive(pid) && !slices.ContainsFunc(ChildPIDs(pid, pid), isActive)
 }
 
 // IsIdleOnStdin reports whether a process will certainly do nothing until more input arrives: it has no children, and
@@ -47,8 +48,8 @@ func IsIdleOnStdin(pid int) bool {
 	return isThreadReadingStdin(pid, strconv.Itoa(pid)) && procStat(pid).NumThreads == 1 && len(ChildPIDs(pid, pid)) == 0
 }
 
-// IsReadingStdin reports whether some thread of a process is blocked reading stdin, or the process has children and the
-// same is true of each of them.
+// IsReadingStdin reports whether some thread of a process is blocked reading stdin. A process with children, such as a
+// shell, also counts as reading if all its children do.
 func IsReadingStdin(pid int) bool {
 	if isThreadReadingStdin(pid, strconv.Itoa(pid)) {
 		return true
@@ -67,15 +68,15 @@ func isThreadReadingStdin(pid int, thread string) bool {
 	return (call == strconv.Itoa(unix.SYS_READ) || call == strconv.Itoa(unix.SYS_READV)) && strings.HasPrefix(args, "0x0 ")
 }
 
-// isRunning reports whether a process is running, runnable or waiting for disk I/O (see proc_pid_stat(5)).
-func isRunning(pid int) bool {
+// isActive reports whether a process is running, runnable or waiting for disk I/O (see proc_pid_stat(5)).
+func isActive(pid int) bool {
 	stat := readProcFile(fmt.Sprintf("/proc/%d/stat", pid))
 	state := stat[strings.LastIndexByte(stat, ')')+1:] // The command name before the state may contain any character.
 	return strings.HasPrefix(state, " R") || strings.HasPrefix(state, " D")
 }
 
 // readProcFile returns the contents of a file in /proc, or "" if the process has exited or denies access. It takes a
-// third of the time of os.ReadFile, which matters because weir may inspect a program after each line that it prints.
+// third of the time of os.ReadFile. That matters, because weir may inspect a user's program after each line of output.
 func readProcFile(path string) string {
 	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {

@@ -18,7 +18,7 @@ type Process struct {
 	Running                bool // running, runnable or waiting for disk I/O
 	Stopped                bool // stopped by a signal or a debugger
 	RSSBytes, VirtualBytes int64
-	CPU, Age               time.Duration
+	CPU, Age               time.Duration // the CPU time that the process has used, and the time since it started
 	Name                   string
 }
 
@@ -101,12 +101,14 @@ func WatchProcess(pid int) (hasExited func() bool, stop func(), err error) {
 	if _, ok := ParentPIDs()[pid]; !ok {
 		return nil, nil, fmt.Errorf("watch process %d: ps does not show it", pid)
 	}
-	return func() bool { // Probing with signal 0 would not work, because it also succeeds for a zombie.
+	// Each call runs ps again. The cheaper test, kill(pid, 0), would not work, because it also succeeds for a zombie.
+	return func() bool {
 		all := ParentPIDs()
 		_, isAlive := all[pid]
 		return len(all) > 0 && !isAlive
 	}, func() {}, nil
 }
 
-// ResidentBytes returns the peak resident set size of this process, because POSIX has no call for the current one.
+// ResidentBytes approximates the resident set size of this process by its peak, because POSIX has no call for the current
+// size. The Linux version returns the current size.
 func ResidentBytes() int64 { return PeakResidentBytes() }

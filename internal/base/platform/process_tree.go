@@ -49,7 +49,8 @@ var treesStarted atomic.Uint64
 // maxScanRounds limits how often the process table is scanned again while a tree keeps starting new processes.
 const maxScanRounds = 16
 
-// Start starts cmd in a new process group, as the root of the tree. The caller must wait for it with the function Wait.
+// Start starts cmd in a new process group, as the root of the tree. The caller must wait for it with this package's
+// function Wait, instead of cmd.Wait.
 func (t *ProcessTree) Start(cmd *exec.Cmd) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -60,7 +61,7 @@ func (t *ProcessTree) Start(cmd *exec.Cmd) error {
 	}
 	cmd.Env = append(slices.Clip(cmd.Env), markerEnvVar+"="+strconv.FormatUint(t.id, 10))
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	if err := Start(cmd, syscall.SIGKILL); err != nil {
+	if err := Start(cmd, syscall.SIGKILL); err != nil { // The program receives this signal if this process dies.
 		return err
 	}
 	t.pid = cmd.Process.Pid
@@ -86,8 +87,9 @@ func (t *ProcessTree) Terminate() error {
 	return err
 }
 
-// Kill sends SIGKILL to each process of the tree. Call it no later than right after Wait. If the process group is empty
-// by then, its ID is free, but the kernel does not reuse it until it has cycled through all other PIDs.
+// Kill sends SIGKILL to each process of the tree. Call it before Wait or right after, because the ID of the process
+// group may then be free, and could be given to an unrelated process. A prompt call is safe: the kernel does not reuse
+// an ID until it has cycled through all other PIDs.
 func (t *ProcessTree) Kill() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -116,16 +118,16 @@ func KillAllTrees() {
 	}
 }
 
-// candidateProcess is a live process that may belong to a tree.
-type candidateProcess struct {
+// processInfo describes a live process that was found in a scan for the processes of one tree.
+type processInfo struct {
 	pid, parent, group int
-	hasMarker          bool // The process carries that tree's marker.
+	hasMarker          bool // The process carries the marker of the tree that the scan is for.
 }
 
 // listProcesses lists the processes of the tree. The caller holds mu.
-func (t *ProcessTree) listProcesses() (found []candidateProcess) {
-	children := make(map[int][]candidateProcess)
-	// candidates scans the process table, in a way that depends on the system.
+func (t *ProcessTree) listProcesses() (found []processInfo) {
+	children := make(map[int][]processInfo)
+	// t.candidates scans the process table for those that may belong to the tree. Each operating system has its own version.
 	for _, p := range t.candidates() {
 		if p.hasMarker || t.pid != 0 && p.group == t.pid {
 			found = append(found, p)
@@ -146,9 +148,9 @@ func (t *ProcessTree) matchesMarker(value string) bool {
 }
 
 // cleanupScript kills all trees after this process has died, however it died. The script blocks until descriptor 3, a
-// pipe from this process, reaches end of file. It then kills the processes that carry a marker, which listMarkedScript
-// prints, and repeats that until it finds no new ones. It detaches from its parent immediately, so that it survives a
-// kill of all our descendants.
+// pipe from this process, reaches end of file. It then kills the processes that carry a marker, and repeats that until it
+// finds no new ones. listMarkedScript is the shell code that prints their PIDs, which differs by operating system. The
+// script detaches from its parent immediately, so that it survives a kill of all our descendants.
 const cleanupScript = `trap '' HUP INT QUIT TERM
 marked() { ` + listMarkedScript + `; }
 {

@@ -15,12 +15,13 @@ import (
 )
 
 // This file finds the processes of a ProcessTree on Linux: a program that weir has started, and all its descendants.
+// These processes inherit two markers, an environment variable and a resource limit (see setRlimitMarker). Both contain
+// instanceToken, a random number that identifies this weir process.
 //
-// listMarkedScript prints the PIDs of the processes in all trees of this weir process. These processes inherit two
-// markers, an environment variable and a resource limit (see setRlimitMarker). Both contain $token, which is
-// instanceToken, a random number that identifies this weir process. The script ignores a process that merely has the
-// marker's text in the value of another variable. A grep that lacks -z, such as that of BusyBox, ends lines at zero
-// bytes anyway.
+// listMarkedScript prints the PIDs of the processes in all trees of this weir process. It is part of a shell script
+// that kills them after weir has died, and in which $token is instanceToken. With -z, grep treats each environment
+// variable as a line, so the marker's text in the value of another variable does not match. The script omits -z if grep
+// lacks it, as that of BusyBox does, which ends lines at zero bytes anyway.
 const listMarkedScript = `{
 	echo | grep -qz '' && z=-z
 	grep -ls "^Max file locks  *$token[0-9]\{9\} " /proc/[0-9]*/limits
@@ -42,17 +43,18 @@ var canListProcesses = sync.OnceValue(func() bool {
 	return self == strconv.Itoa(os.Getpid())
 })
 
-// PIDs cannot have wrapped around during the life of a tree that is younger than maxRangeScanAge, because there are at
-// least 32,768 of them. For such a tree it is enough to inspect the PIDs that were allocated since it started. If
-// there are maxRangeScanPIDs or more of those, listing all processes is cheaper.
+// There are at least 32,768 PIDs, and no machine uses them all up within maxRangeScanAge. The processes of a younger
+// tree therefore have PIDs between that of its program and the newest one, and it is enough to inspect that range. If
+// the range has maxRangeScanPIDs or more, listing all processes is cheaper.
 const (
 	maxRangeScanAge  = 250 * time.Millisecond
 	maxRangeScanPIDs = 1024
 )
 
-// candidates lists the processes that may belong to the tree. After each scan it also inspects the processes that
-// started during the scan, because a daemon's parent may have forked and exited before the scan reached it.
-func (t *ProcessTree) candidates() (all []candidateProcess) {
+// candidates lists the processes that may belong to the tree. A scan can miss a process that forks and exits while the
+// scan runs, as a daemon does: the parent is gone when the scan reaches it, and the child is too new to be listed. Each
+// scan is therefore followed by one of the PIDs that were allocated meanwhile.
+func (t *ProcessTree) candidates() (all []processInfo) {
 	if !canListProcesses() {
 		return nil
 	}
@@ -98,7 +100,7 @@ func lastPID() int {
 
 // inspectProcess reads the parent, group and marker of a process. ok is false if the process does not exist, is only a
 // thread, or cannot belong to the tree.
-func (t *ProcessTree) inspectProcess(pid int) (p candidateProcess, ok bool) {
+func (t *ProcessTree) inspectProcess(pid int) (p processInfo, ok bool) {
 	var limit unix.Rlimit
 	if unix.Prlimit(pid, unix.RLIMIT_LOCKS, nil, &limit) == unix.ESRCH {
 		return p, false
@@ -108,19 +110,19 @@ func (t *ProcessTree) inspectProcess(pid int) (p candidateProcess, ok bool) {
 		return p, false
 	}
 	// Indexes of the fields after the command name, where 0 is the third field in proc_pid_stat(5).
-	const state, parent, group, threads, started, exitSignal = 0, 1, 2, 17, 19, 35
+	const state, parent, group, numThreads, startTime, exitSignal = 0, 1, 2, 17, 19, 35
 	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
 	intField := func(i int) int64 { n, _ := strconv.ParseInt(string(fields[i]), 10, 64); return n }
 	// A thread has the exit signal -1. A zombie counts as alive only if it still has other threads.
-	if len(fields) <= exitSignal || intField(exitSignal) < 0 || fields[state][0] == 'Z' && intField(threads) <= 1 {
+	if len(fields) <= exitSignal || intField(exitSignal) < 0 || fields[state][0] == 'Z' && intField(numThreads) <= 1 {
 		return p, false
 	}
 	p.pid, p.parent, p.group = pid, int(intField(parent)), int(intField(group))
 	if p.hasMarker {
 		return p, true
 	}
-	if t.id != 0 && time.Duration(intField(started))*clockTick < uptime()-time.Since(t.startedAt)-time.Second {
+	if t.id != 0 && time.Duration(intField(startTime))*clockTick < uptime()-time.Since(t.startedAt)-time.Second {
 		return p, false // The process is older than the tree.
 	}
 	environ, _ := os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid))
@@ -136,7 +138,8 @@ func (t *ProcessTree) inspectProcess(pid int) (p candidateProcess, ok bool) {
 const clockTick = 10 * time.Millisecond
 
 // uptime reads the clock that /proc uses for process start times, except that it leaves out time spent suspended. The
-// difference can only make a process seem younger than it is, never older.
+// difference can only make a process seem younger than it is, so inspectProcess never wrongly rejects one as older than
+// the tree.
 func uptime() time.Duration {
 	var now unix.Timespec
 	_ = unix.ClockGettime(unix.CLOCK_MONOTONIC, &now) // Fails only for an invalid argument.

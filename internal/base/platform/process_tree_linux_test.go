@@ -33,7 +33,7 @@ func TestOnlyOwnMarkerIsFound(t *testing.T) {
 		}
 		pids = append(pids, cat.Process.Pid)
 	}
-	if found := new(ProcessTree).listProcesses(); len(found) == 0 || slices.ContainsFunc(found, func(p candidateProcess) bool { return p.pid != pids[0] }) {
+	if found := new(ProcessTree).listProcesses(); len(found) == 0 || slices.ContainsFunc(found, func(p processInfo) bool { return p.pid != pids[0] }) {
 		t.Errorf("of %v the node finds %v, want the first", pids, found)
 	}
 	shell := exec.Command("sh", "-c", listMarkedScript)

@@ -9,20 +9,22 @@ import (
 	"syscall"
 )
 
-// listMarkedScript prints the PIDs of the programs that this weir process has started, and of their descendants. These
-// inherit a marker: an environment variable whose name contains $token, which is instanceToken, a random number that
-// identifies this weir process. The brackets keep grep from matching its own command line.
+// listMarkedScript prints the PIDs of the programs that this weir process has started, and of their descendants. Each
+// program and its descendants form a ProcessTree, and inherit a marker: an environment variable whose value is the
+// tree's ID. The variable's name contains $token, a random number that identifies this weir process. The brackets keep
+// grep from matching its own command line.
 const listMarkedScript = `ps axeww -o pid= -o command= | grep " WEIR_FAMILY_$token[=]" | while read -r pid rest; do echo "$pid"; done`
 
-// setRlimitMarker does nothing. On Linux it adds a resource limit as a second marker, but only Linux lets a process
-// set the limits of another.
+// setRlimitMarker does nothing here. Its Linux version marks the tree in a second way, by giving the program a resource
+// limit with a recognizable value. Only Linux lets a process set the limits of another.
 func (*ProcessTree) setRlimitMarker() {}
 
 func canListProcesses() bool { return true }
 
-// candidates lists all live processes on this machine, and flags those that carry the tree's marker. It returns nil if
-// ps fails. The option e makes ps print the environment after the command.
-func (t *ProcessTree) candidates() (all []candidateProcess) {
+// candidates returns the processes that may belong to the tree, which here means all live processes on this machine. It
+// flags those that carry the tree's marker, and returns nil if ps fails. The option e makes ps print the environment
+// after the command.
+func (t *ProcessTree) candidates() (all []processInfo) {
 	ps := &exec.Cmd{Path: "/bin/ps", Args: []string{"ps", "axeww"}, Env: []string{"LC_ALL=C"}}
 	ps.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // In its own process group, ps is not killed by Ctrl-C.
 	for _, column := range []string{"pid", "ppid", "pgid", "state", "command"} {
@@ -30,7 +32,7 @@ func (t *ProcessTree) candidates() (all []candidateProcess) {
 	}
 	out, _ := ps.Output()
 	for line := range strings.Lines(string(out)) {
-		var p candidateProcess
+		var p processInfo
 		var state, value string
 		if _, err := fmt.Sscan(line, &p.pid, &p.parent, &p.group, &state); err != nil || state[0] == 'Z' {
 			continue

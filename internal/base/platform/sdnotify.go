@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// notifyTimeout is how long Notify waits if the service manager's queue is full.
+// notifyTimeout is how long Notify may block if systemd, or another service manager, is not reading from its socket and
+// the socket's buffer is full.
 const notifyTimeout = 5 * time.Second
 
 // ServiceManager is the socket address of the service manager, such as systemd, that started this process. As in

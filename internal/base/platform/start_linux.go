@@ -10,13 +10,15 @@ import (
 )
 
 // childOOMScoreAdj makes the kernel kill a user's program rather than the weir node when memory runs out (see
-// oom_score_adj in proc(5)). That only costs the program's current record one failed attempt.
+// oom_score_adj in proc(5)). Losing the program is cheap: the record that it was processing merely uses up one of its
+// attempts.
 const childOOMScoreAdj = "500"
 
 // startWithDeathSignal starts cmd, and has the kernel send it sig when this process dies.
 //
-// Strictly, the kernel sends the signal when the forking thread exits, not the process (see prctl(2)). That is good
-// enough, because Go ends a thread only if a goroutine returns while it is locked to that thread.
+// Strictly, the kernel sends the signal when the forking thread exits, not the process (see prctl(2)). But Go keeps its
+// threads until the process ends, unless a goroutine returns while it is locked to one with runtime.LockOSThread. As
+// long as no goroutine does that, the signal cannot come early.
 func startWithDeathSignal(cmd *exec.Cmd, sig syscall.Signal) error {
 	if cmd.SysProcAttr == nil {
 		cmd.SysProcAttr = new(syscall.SysProcAttr)

@@ -24,7 +24,7 @@ while read -r op p; do
 done
 for p in $all; do kill -"${p%:*}" "${p#*:}"; done`
 
-// watchdog is the single shell that runs watchdogScript for this process. The first call of Start launches it.
+// watchdog is the single shell that runs watchdogScript for this process. It is launched just before the first child.
 var watchdog struct {
 	mu sync.Mutex // protects the fields below
 
@@ -36,12 +36,12 @@ var watchdog struct {
 // startWithDeathSignal starts cmd, and has the watchdog send it sig when this process dies.
 func startWithDeathSignal(cmd *exec.Cmd, sig syscall.Signal) error {
 	watchdog.mu.Lock()
-	// Send an empty line, which starts the watchdog if necessary. Only one write then lies between the child's start and
-	// its registration, during which a crash would leave the child running.
+	// Send an empty line, so that the watchdog is running before the child starts. If this process crashes between starting
+	// the child and registering it, the child is left running. This way, that gap is only as long as one write.
 	err := sendToWatchdog("")
 	watchdog.mu.Unlock()
 	if err != nil {
-		return fmt.Errorf("start the shell that ends it with this process: %v", err) // Not %w: the program is not at fault.
+		return fmt.Errorf("start the shell that ends it with this process: %v", err) // Not %w, so that callers do not mistake it for an error of cmd.
 	}
 	if err := cmd.Start(); err != nil {
 		return err
@@ -96,5 +96,6 @@ func sendToWatchdog(line string) error {
 	return err
 }
 
-// RaiseOOMScore does nothing, because only Linux lets a process influence what is killed when memory runs out.
+// RaiseOOMScore does nothing here. On Linux, it makes a process a preferred victim of the out-of-memory killer, which
+// other systems do not allow.
 func RaiseOOMScore(int) {}

@@ -36,7 +36,7 @@ func UnreadPipeBytes(fd uintptr) int {
 	if unix.Fstat(int(fd), &stat) != nil || stat.Mode&unix.S_IFMT != unix.S_IFIFO {
 		return 0
 	}
-	return int(stat.Size)
+	return int(stat.Size) // For a pipe, macOS reports the buffered bytes as the size.
 }
 
 // PeerPID returns the PID of the process at the other end of a Unix socket.
@@ -50,10 +50,11 @@ func BootID() string {
 	return id
 }
 
-// AwaitExit blocks until a child process has exited. It does not reap the child, so the PID cannot be reused yet.
+// AwaitExit blocks until a child process has exited. It does not reap the child, so the PID cannot be reused yet. If
+// this process has no file descriptor left to wait with, AwaitExit returns immediately.
 func AwaitExit(pid int) {
 	queue, err := unix.Kqueue()
-	if err != nil { // The process is out of file descriptors.
+	if err != nil {
 		return
 	}
 	defer unix.Close(queue)

@@ -33,7 +33,7 @@ func BirthTime(path string) int64 {
 // UnreadPipeBytes returns how many bytes are buffered in a pipe, or 0 if that is unknown. fd may be either end of the
 // pipe.
 func UnreadPipeBytes(fd uintptr) int {
-	n, _ := unix.IoctlGetUint32(int(fd), unix.TIOCINQ) // FIONREAD
+	n, _ := unix.IoctlGetUint32(int(fd), unix.TIOCINQ) // TIOCINQ is another name for the FIONREAD request of pipe(7).
 	return int(n)
 }
 

@@ -52,7 +52,8 @@ func DescribePortOwner(port int) string {
 	if err != nil {
 		return ""
 	}
-	v4, _ := fs.NetUDP() // A table that cannot be read simply yields no match.
+	// Read the kernel's lists of UDP sockets in /proc/net. A list that cannot be read simply yields no match.
+	v4, _ := fs.NetUDP()
 	v6, _ := fs.NetUDP6()
 	processes, _ := fs.AllProcs()
 	for _, socket := range append(v4, v6...) {

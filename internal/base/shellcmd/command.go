@@ -15,16 +15,17 @@ import (
 
 // Command is one program of a command line, with its classification.
 type Command struct {
-	// Stage holds the program's Name, its Scope, and in Why the reason for that scope. Its Text is empty.
+	// Stage is the classification, in the form that is also used for several adjacent commands of a shell pipeline. It holds
+	// the program's Name, its Scope, and in Why the reason for that scope. Stage.Text, the command line, is left empty.
 	Stage
 	// Words holds all words without their quotes, including those before the program's name.
 	Words []string
-	// Across means "works across lines": the scope is WholeInput because the output for one line may depend on other
-	// lines. It is false for a command that is WholeInput because it is not a filter, such as ls.
+	// Across is set if the scope is WholeInput because the command may work across lines, so that the output for one line
+	// depends on others. It is false for a command that is WholeInput because it is not a filter, such as ls.
 	Across bool
-	// Doubt means "uncertain": the scope is WholeInput only because the table of known tools cannot prove otherwise.
+	// Doubt is set if the scope is WholeInput only as a precaution, because the table of known tools cannot prove otherwise.
 	Doubt bool
-	// Always means "always WholeInput": no flags or script can make the tool PerLine.
+	// Always is set if the tool is WholeInput whatever its flags or script are.
 	Always bool
 
 	args   []string // the words after the program's name
@@ -64,7 +65,8 @@ func unquoteWord(w *syntax.Word) (out shellWord) {
 					out.text += doubleQuotedEscape.ReplaceAllString(part.Value, "$1")
 					continue
 				}
-				// Mask the escaped characters and a final $, since the shell does not expand them.
+				// The shell does not expand an escaped character or a final $. Hide those in maskedText, so that expansionSyntax
+				// does not match them.
 				maskedText := unquotedEscape.ReplaceAllString(part.Value, "_")
 				if i == len(parts)-1 {
 					maskedText = strings.TrimSuffix(maskedText, "$")
@@ -147,7 +149,7 @@ func classifyWords(all []shellWord) Command {
 	mayExpand := slices.ContainsFunc(words[1:], func(w shellWord) bool { return w.mayExpand })
 	c.Why = "the table does not know " + c.Name
 	classify := classifierFor(c.Name)
-	switch i := slices.IndexFunc(c.args, shellCommandFlag.MatchString); {
+	switch i := slices.IndexFunc(c.args, dashCFlagPattern.MatchString); {
 	case inList(shellNames, c.Name) && i >= 0 && i+1 < len(c.args):
 		c = c.classifyShellScript(c.args[:i+1], c.args[i+1])
 		if c.Scope == Unknown && words[i+2].mayExpand {
@@ -158,10 +160,11 @@ func classifyWords(all []shellWord) Command {
 	case words[0].mayExpand && strings.ContainsAny(c.Name, "$*?[{"):
 		c.markNonFilter("is a program that the shell chooses")
 	case isSystemProgram(words[0].text):
-		c.classifyLauncher()
+		c.checkArgsForKnownTool()
 	}
-	// squeezesNewlines marks a "tr -s" that collapses runs of newlines. Its scope is WholeInput for now, but becomes
-	// PerLine if the next command of the shell pipeline drops empty lines. So it must pass the same checks as PerLine.
+	// squeezesNewlines marks a "tr -s" that collapses runs of newlines. Such a command is WholeInput here, but the caller
+	// changes it to PerLine if the next command of the shell pipeline drops empty lines. The two checks below therefore
+	// treat it as PerLine, and clear the mark to prevent that change.
 	if !allFlagsKnown && (c.Scope != WholeInput || c.squeezesNewlines) {
 		c.markUncertain("follows a flag that the table does not know")
 		c.squeezesNewlines = false
@@ -178,7 +181,7 @@ func isSystemProgram(program string) bool {
 	return !strings.Contains(program, "/") || path.IsAbs(program) && strings.HasSuffix(path.Dir(program), "bin")
 }
 
-var shellCommandFlag = regexp.MustCompile(`^-[a-z]*c[a-z]*$`)
+var dashCFlagPattern = regexp.MustCompile(`^-[a-z]*c[a-z]*$`)
 
 // harmlessShellFlags matches the flags of sh -c that do not affect how a single pipeline behaves.
 var harmlessShellFlags = regexp.MustCompile(`^(-[eux]+ )*-[eux]*c[eux]*$`)
@@ -199,13 +202,13 @@ func (c Command) classifyShellScript(options []string, text string) Command {
 	return c
 }
 
-// classifyLauncher checks whether an unknown program may run a known tool that needs all its input, as in
+// checkArgsForKnownTool checks whether an unknown program may run a known tool that needs all its input, as in
 // "flock lock sort" or "ssh host 'sort -n'". If so, it sets the scope to WholeInput.
-func (c *Command) classifyLauncher() {
+func (c *Command) checkArgsForKnownTool() {
 	for i, arg := range c.args {
 		if strings.ContainsAny(arg, " \t\n|;&") { // The argument may be a shell command line.
 			for _, inner := range Commands(nil, arg) {
-				// The tool works across lines, or it is a compressor such as gzip, whose outputs must be concatenated (Concat).
+				// Concat marks a compressor such as gzip. Its outputs for separate blocks are raw bytes and not lines.
 				if inner.Across || inner.Concat {
 					c.markNonFilter("may run " + inner.Name)
 					return
@@ -217,8 +220,9 @@ func (c *Command) classifyLauncher() {
 			continue
 		}
 		inner := classifyWords(literalWords(words))
+		// Skip a tool that is never a filter, such as "test" or "date". That word is more likely a value than a program.
 		if inner.Always && !inner.Across {
-			continue // A word such as "test" or "date" is more likely a value than a program.
+			continue
 		}
 		if inner.Scope == WholeInput || inner.Concat {
 			c.markNonFilter("may run " + inner.Name)
@@ -237,10 +241,11 @@ func (c *Command) markCrossLine(phrase string) {
 	c.Across = true
 }
 
-// markNonFilter classifies c as WholeInput because it does not act as a filter on its input lines. phrase gives the
-// reason, as the rest of a sentence that begins with the program's name. It clears two flags that apply only to PerLine
-// commands: Concat, which marks a compressor, and JSON, which marks a tool that reads JSON values.
+// markNonFilter classifies c as WholeInput. Called directly, it is for a command that does not act as a filter on its
+// input lines; markCrossLine builds on it. phrase gives the reason, as the rest of a sentence that begins with the
+// program's name.
 func (c *Command) markNonFilter(phrase string) {
+	// Concat marks a compressor, and JSON a tool that reads JSON values. Both apply only to PerLine commands.
 	c.Scope, c.Why, c.Concat, c.JSON = WholeInput, c.Name+" "+phrase, false, false
 }
 

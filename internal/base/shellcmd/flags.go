@@ -7,7 +7,8 @@ import (
 
 // flagSpec describes the flags of a known Unix tool, such as grep, so that a command line can be classified. A command
 // is PerLine if it treats each line independently, and so may run on blocks of lines in parallel. Otherwise it is
-// WholeInput, and runs once over all input. The mark methods of Command record the class and the reason for it.
+// WholeInput, and runs once over all input. markPerLine records the first class in a Command. markCrossLine,
+// markUncertain and markNonFilter all record the second, each for a different kind of reason.
 //
 // A safe flag is one that leaves the command PerLine. A flag that is in none of the lists is assumed to be unsafe. Each
 // list is space-separated.
@@ -27,9 +28,8 @@ type parsedArgs struct {
 
 type parsedFlag struct{ name, value string }
 
-// values returns the value of each occurrence of the flags in names, a space-separated list. A flag without a value
-// yields an empty string.
-func (p parsedArgs) values(names string) (values []string) {
+// flagValues returns the value of each occurrence of the flags in names, a space-separated list.
+func (p parsedArgs) flagValues(names string) (values []string) {
 	for _, f := range p.flags {
 		if inList(names, f.name) {
 			values = append(values, f.value)
@@ -38,7 +38,7 @@ func (p parsedArgs) values(names string) (values []string) {
 	return values
 }
 
-func (p parsedArgs) has(names string) bool { return len(p.values(names)) > 0 }
+func (p parsedArgs) has(names string) bool { return len(p.flagValues(names)) > 0 }
 
 // parseArgs separates the arguments of c into flags and operands. At the first unsafe flag, it classifies c as
 // WholeInput and returns false.
@@ -58,19 +58,20 @@ func (f flagSpec) parseArgs(c *Command) (parsed parsedArgs, ok bool) {
 		}
 		// Take one flag at a time from a group such as -abc. arg holds what is left, and is "-" when nothing is.
 		for arg != "-" {
-			name, value, attached := arg[:2], arg[2:], len(arg) > 2
+			name, value, hasInlineValue := arg[:2], arg[2:], len(arg) > 2
 			if arg = "-" + value; name == "--" {
-				name, value, attached = strings.Cut("--"+value, "=")
+				name, value, hasInlineValue = strings.Cut("--"+value, "=")
 				arg = "-"
 			}
 			switch {
 			case inList(f.valueFlags, name):
-				if arg = "-"; !attached && len(args) > 0 {
+				if arg = "-"; !hasInlineValue && len(args) > 0 {
 					value, args = args[0], args[1:]
 				}
 			case inList(f.crossLineFlags, name):
 				c.markCrossLine(name + " works across lines")
 				return parsed, false
+			// The flag is unknown, or the rest of its group starts with a dash, as in -a-b, and would be mistaken for a long flag.
 			case !inList(f.boolFlags, name) || strings.HasPrefix(arg, "--"):
 				c.markUncertain("has the flag " + name)
 				return parsed, false
@@ -92,8 +93,8 @@ func (c *Command) markPerLineIfStdin(files []string) bool {
 	return true
 }
 
-// classifyFilter classifies a tool whose operands are all input files.
-func (f flagSpec) classifyFilter(c *Command) {
+// classifyWithFileOperands classifies a tool whose operands are all input files.
+func (f flagSpec) classifyWithFileOperands(c *Command) {
 	if parsed, ok := f.parseArgs(c); ok {
 		c.markPerLineIfStdin(parsed.operands)
 	}

@@ -23,8 +23,10 @@ func Commands(argv []string, text string) []Command {
 		return nil
 	}
 	var cs []Command
-	var redirected []syntax.Node               // statements and loops whose commands do not read the command line's own stdin
-	isPerLine := make(map[syntax.Command]bool) // commands that treat each line independently, given the rest of their pipeline
+	// otherInputNodes holds the statements with a redirected stdin, and the while loops. The commands inside them are taken
+	// not to read the role's input.
+	var otherInputNodes []syntax.Node
+	isPerLine := make(map[syntax.Command]bool) // commands that treat each line independently, given the rest of their shell pipeline
 	syntax.Walk(file, func(node syntax.Node) bool {
 		switch node := node.(type) {
 		case *syntax.Stmt:
@@ -33,15 +35,15 @@ func Commands(argv []string, text string) []Command {
 				isPerLine[parts[i].Cmd] = isPerLine[parts[i].Cmd] || s.Scope == PerLine
 			}
 			if slices.ContainsFunc(node.Redirs, func(r *syntax.Redirect) bool { return strings.HasPrefix(r.Op.String(), "<") }) {
-				redirected = append(redirected, node)
+				otherInputNodes = append(otherInputNodes, node)
 			}
 		case *syntax.WhileClause:
-			redirected = append(redirected, node)
+			otherInputNodes = append(otherInputNodes, node)
 		case *syntax.CallExpr:
 			for _, c := range classifyCall(node).flatten() {
-				// Across means that the command combines several of the role's input lines. That does not apply if its pipeline makes
-				// it PerLine, or if it reads a redirected stdin.
-				c.Across = c.Across && !isPerLine[node] && !slices.ContainsFunc(redirected, func(n syntax.Node) bool { return n.End().After(node.Pos()) })
+				// c.Across is set if the command works across lines, as sort does. Clear it if its shell pipeline makes the command
+				// PerLine, or if the lines in question are not the role's input.
+				c.Across = c.Across && !isPerLine[node] && !slices.ContainsFunc(otherInputNodes, func(n syntax.Node) bool { return n.End().After(node.Pos()) })
 				cs = append(cs, c)
 			}
 			return false
@@ -51,7 +53,8 @@ func Commands(argv []string, text string) []Command {
 	return cs
 }
 
-// flatten returns the commands of the script if c is sh -c, nothing if c is only an assignment, and otherwise c itself.
+// flatten returns the commands of the script if c is sh -c, and otherwise c itself. It returns nothing if c runs no
+// program, as with the variable assignment A=1.
 func (c Command) flatten() []Command {
 	switch {
 	case c.script != "":
@@ -68,8 +71,8 @@ func HasUnclosedQuote(text string) bool {
 	return err != nil && strings.Contains(err.Error(), "without closing quote")
 }
 
-// OverwrittenFile returns a file that each run of a command overwrites, or "". With one run per block of lines, only
-// the last block would survive in that file.
+// OverwrittenFile returns a file that each run of a command overwrites, or "". If weir runs the command once for each
+// block of lines, that file ends up with the output for only one block.
 //
 // A name that contains an expansion does not count, because it may differ between runs. Neither does a file that the
 // command mentions twice, which is probably a temporary file.
@@ -116,7 +119,7 @@ func redirections(text string) (all []*syntax.Redirect) {
 
 // outputFiles returns the files that a known tool overwrites because its arguments name them, as in sort -o FILE.
 func (c Command) outputFiles() (files []string) {
-	// hasArg reports whether c has one of the space-separated words as an argument. inList searches such a string of words.
+	// hasArg reports whether c has one of the space-separated words as an argument.
 	hasArg := func(words string) bool {
 		return slices.ContainsFunc(c.args, func(a string) bool { return inList(words, a) })
 	}
@@ -135,9 +138,10 @@ func (c Command) outputFiles() (files []string) {
 				files = append(files, arg[len("of="):])
 			}
 		case inList("cp install", c.Name) && hasArg("/dev/stdin /dev/fd/0") || c.Name == "sponge" && !hasArg("-a"):
-			files = []string{arg}
+			files = []string{arg} // The destination is the last argument, so each one replaces the one before.
 		case inList("sort shuf iconv zstd", c.Name):
-			if i > 0 && (c.args[i-1] == "--output" || outputFlagSyntax.MatchString(c.args[i-1])) || value != arg {
+			// The file follows -o or --output, or is part of the same argument. value differs from arg only for --output=FILE.
+			if i > 0 && (c.args[i-1] == "--output" || dashOFlagPattern.MatchString(c.args[i-1])) || value != arg {
 				files = append(files, value)
 			} else if len(arg) > 2 && strings.HasPrefix(arg, "-o") {
 				files = append(files, arg[2:])
@@ -156,7 +160,7 @@ func (c Command) outputFiles() (files []string) {
 }
 
 var (
-	outputFlagSyntax = regexp.MustCompile(`^-[a-zA-Z]*o$`)
+	dashOFlagPattern = regexp.MustCompile(`^-[a-zA-Z]*o$`)
 	awkOutputFile    = regexp.MustCompile(`print[^;{}>]*>\s*"([^"]+)"\s*(?:[;}\n]|$)`)
 	sedOutputFile    = regexp.MustCompile(`(?:^|[;/])w ([\w./-]*[\w.])$`)
 )

@@ -8,20 +8,20 @@ import (
 	"strings"
 )
 
-// DefaultOKCodes returns the exit codes that count as success by default, and so ack a record. These are 0, and also 1
-// if the last program exits with 1 when it finds nothing, as grep does. The command is given as the argument list exec,
-// or else as the shell text sh.
-func DefaultOKCodes(exec []string, sh string) []int {
-	if cs := Commands(exec, sh); len(cs) > 0 {
-		return append([]int{0}, cs[len(cs)-1].OK...) // OK has the program's success codes other than 0.
+// DefaultOKCodes returns the exit codes with which a command has processed its input successfully, unless the user lists
+// others. These are 0, and also 1 if the last program exits with 1 when it finds nothing, as grep does. The command is
+// the argument list argv or, if that is empty, shellText.
+func DefaultOKCodes(argv []string, shellText string) []int {
+	if cs := Commands(argv, shellText); len(cs) > 0 {
+		return append([]int{0}, cs[len(cs)-1].OK...) // OK lists the program's nonzero exit codes that mean success.
 	}
 	return []int{0}
 }
 
 // UnbufferedHint suggests how to turn off output buffering, such as "sed -u", for the first program of a command that
 // is known to buffer. It returns "" if there is no such program.
-func UnbufferedHint(exec []string, sh string) string {
-	for _, c := range Commands(exec, sh) {
+func UnbufferedHint(argv []string, shellText string) string {
+	for _, c := range Commands(argv, shellText) {
 		if hint := unbufferedHint(c); hint != "" {
 			return hint
 		}
@@ -73,7 +73,7 @@ func unbufferedHint(c Command) string {
 }
 
 // HasJQThatMaySkipLines reports whether one of the commands is a jq that may print nothing for an input line, because
-// it filters lines or does not catch errors.
+// it filters lines or does not catch errors. That matters if weir waits for a response to each line.
 func HasJQThatMaySkipLines(cs []Command) bool {
 	return slices.ContainsFunc(cs, func(c Command) bool {
 		text := strings.Join(c.Words, " ")

@@ -44,21 +44,24 @@ type Stage struct {
 	// such as gzip. The outputs for the blocks are joined in order, without splitting them or adding to them. The stage
 	// must run once even for empty input.
 	Concat bool
-	// OK lists the exit codes besides 0 that are no failure for a single block, such as 1 for a grep that finds nothing in
-	// it. One run over the entire input would exit with such a code only if every block does, or if there is no input.
+	// OK lists the nonzero exit codes that do not count as a failure when the stage runs on one block. For example, grep
+	// exits with 1 if it finds nothing in that block. The stage as a whole has such an exit code only if all blocks had it,
+	// or if there was no input.
 	OK []int
 	// Piped means that a | follows in the same command line, so the shell would ignore the stage's exit code.
 	Piped bool
-	// JSON means that the stage reads JSON values, as jq does. It is set only for a PerLine stage, and running that on
-	// blocks is only correct if no value spans lines. A block that ends inside a value fails. The caller can then run the
-	// stage once over that block and all later ones, which gives the same result as the shell.
+	// JSON marks a PerLine stage that reads JSON values, as jq does. Splitting its input into blocks is correct only if no
+	// value spans lines, and the command fails on a block that ends inside a value. The caller can then run the stage once
+	// over that block and all later ones, which gives the same result as the shell.
 	JSON bool
 
-	failsOnBadInput     bool // Bad input aborts the stage, so a following | must not hide its exit code.
+	// failsOnBadInput marks a stage that aborts on bad input. The shell ignores the exit code of a command before a |, so
+	// such a stage is not merged with the next one, which would hide the failure.
+	failsOnBadInput     bool
 	printsMultilineJSON bool // The stage prints JSON values that span several lines.
 
-	// squeezesNewlines marks a tr -s that collapses runs of newlines. Run on blocks, it may print an extra empty line at
-	// the start of one, so it is PerLine only if the next stage has dropsEmptyLines.
+	// squeezesNewlines marks a tr -s that collapses runs of newlines. If such a run spans two blocks, the command prints an
+	// extra empty line at the start of the second. It is therefore PerLine only if the next stage drops empty lines.
 	squeezesNewlines bool
 	dropsEmptyLines  bool // The stage drops empty lines, and does nothing else.
 }
@@ -72,6 +75,7 @@ func SplitStages(command string) ([]Stage, error) {
 		return nil, fmt.Errorf("the shell cannot read it: %w", err)
 	}
 	if !isPOSIX || len(file.Stmts) != 1 || hasHereDocument(file) || len(pipelineParts(file.Stmts[0])) == 1 {
+		// The text cannot be split, so classify all its statements together as one stage.
 		s := classifyList(file.Stmts)
 		if !isPOSIX && s.Scope == PerLine {
 			s = wholeInputStage(s.Name, "the text is not that of a POSIX shell")
@@ -97,9 +101,9 @@ func SplitStages(command string) ([]Stage, error) {
 	return stages, nil
 }
 
-// ApplyPipelineRules changes to WholeInput, in place, the stages that are PerLine on their own but not next to the
-// other stages of this pipeline. SplitStages already does so within one command line. Call ApplyPipelineRules for a
-// pipeline that is assembled from several command lines.
+// ApplyPipelineRules handles the stages that are PerLine on their own, but cannot run on blocks because of another stage
+// of the same shell pipeline. It changes them to WholeInput, in place. SplitStages already does so within one command
+// line. Call ApplyPipelineRules for a shell pipeline that is assembled from several command lines.
 func ApplyPipelineRules(stages []Stage) {
 	multilineUpstream := false
 	for i := range stages {

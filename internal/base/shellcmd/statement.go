@@ -1,8 +1,11 @@
 package shellcmd
 
-// This file classifies the shell's own constructs: pipelines, lists, loops and redirections. Each function returns a
-// Stage whose Scope is PerLine if the construct may run on blocks of lines in parallel, WholeInput if it must see all
-// input in one run, and Unknown if that depends on a program of the user's.
+// weir can run a shell command on blocks of lines in parallel, if that gives the same output as one run over all input.
+// This file decides that for the shell's own constructs: pipelines, lists, loops and redirections.
+//
+// The result is a Stage, which describes one command or several adjacent ones. Its Scope is PerLine if the construct may
+// run on blocks, WholeInput if it must see all input in one run, and Unknown if that depends on a program that weir does not
+// recognize. Its field Why gives the user the reason for the scope.
 
 import (
 	"regexp"
@@ -17,14 +20,13 @@ func classifyPipeline(parts []*syntax.Stmt) []Stage {
 	stages := make([]Stage, len(parts))
 	for i, part := range parts {
 		stages[i] = classifyStatement(part)
-		// A tr -s that collapses newlines may print an extra empty line at the start of a block. That is harmless if the next
-		// command drops empty lines.
+		// squeezesNewlines marks a tr -s that collapses runs of newlines. That is WholeInput, because on blocks it may print an
+		// extra empty line at the start of each. If the next command drops empty lines, that is harmless, and tr can be PerLine.
 		if i > 0 && stages[i-1].squeezesNewlines && stages[i].Scope == PerLine && stages[i].dropsEmptyLines {
-			// Why is the reason for the scope, as shown to the user.
 			stages[i-1].Scope, stages[i-1].Why = PerLine, "tr treats each line alone once the empty lines are dropped"
 		}
 	}
-	ApplyPipelineRules(stages) // Demote stages that are PerLine alone, but not next to these others.
+	ApplyPipelineRules(stages) // Some stages are PerLine on their own, but must be WholeInput next to certain others.
 	return stages
 }
 
@@ -41,13 +43,15 @@ func classifyList(list []*syntax.Stmt) Stage {
 	return classifyStatement(list[last]).adjustForSetup(list[:last]...)
 }
 
-// harmlessVariable matches the environment variables that cannot pass extra flags to a tool, as GZIP or PERL5OPT can.
+// harmlessVariable matches the environment variables that are safe to set for a PerLine command. Others, such as GZIP or
+// PERL5OPT, can pass it extra flags.
 var harmlessVariable = regexp.MustCompile(`^(LC_\w+|LANG|LANGUAGE|TZ)(=|$)`)
 
-// adjustForSetup returns s, changed to WholeInput if evaluating the words of the given statements could affect it. That
-// is the case for a command substitution, which may consume input, and for most variable assignments.
+// adjustForSetup returns s, changed to WholeInput if the given statements could affect it. They are the stage's own
+// statement, or setup that precedes it. They affect it by a command substitution, which may consume input, and by assigning
+// a variable that is not known to be harmless.
 func (s Stage) adjustForSetup(list ...*syntax.Stmt) Stage {
-	var variables []string
+	var words []string
 	for _, stmt := range list {
 		for node := range syntax.Preorder(stmt) {
 			switch node := node.(type) {
@@ -58,20 +62,21 @@ func (s Stage) adjustForSetup(list ...*syntax.Stmt) Stage {
 				}
 			case *syntax.CallExpr:
 				for _, a := range node.Assigns {
-					variables = append(variables, a.Name.Value+"=")
+					words = append(words, a.Name.Value+"=")
 				}
 				c := classifyCall(node)
 				if c.Name == "export" {
 					c.args = nil
 				}
-				// The words before a program's arguments include the assignments. For export, all words count.
-				variables = append(variables, c.Words[:len(c.Words)-len(c.args)]...)
+				// Assignments may also be among the words that come before a command's arguments, as in "env A=1 grep x", or be the
+				// arguments of export. Collect all these words. The loop below picks out the assignments.
+				words = append(words, c.Words[:len(c.Words)-len(c.args)]...)
 			}
 		}
 	}
-	for _, v := range variables {
-		if (s.Scope == PerLine || s.squeezesNewlines) && assignmentSyntax.MatchString(v) && !harmlessVariable.MatchString(v) {
-			return s.asWholeInput(assignmentSyntax.FindString(v) + " may change what " + s.Name + " does")
+	for _, word := range words {
+		if (s.Scope == PerLine || s.squeezesNewlines) && assignmentSyntax.MatchString(word) && !harmlessVariable.MatchString(word) {
+			return s.asWholeInput(assignmentSyntax.FindString(word) + " may change what " + s.Name + " does")
 		}
 	}
 	return s
@@ -106,6 +111,7 @@ func isSetupStatement(s *syntax.Stmt) bool {
 	if inList("cd export ulimit umask", c.Name) { // Without an operand, these may print.
 		return len(c.args) > 0 && !strings.HasPrefix(c.args[len(c.args)-1], "-")
 	}
+	// Also accept a bare assignment, and a "set" with only the options -e and -u.
 	return len(call.Args) == 0 || inList("unset true :", c.Name) ||
 		c.Name == "set" && len(c.Words) == 2 && strings.Trim(c.Words[1], "eu") == "-"
 }
@@ -129,6 +135,7 @@ func classifyStatement(stmt *syntax.Stmt) Stage {
 		return wholeInputStage(s.Name, "! and & change the exit code")
 	}
 	for _, r := range stmt.Redirs {
+		// With a redirection, the next command may not get the output, so it cannot make a tr -s PerLine.
 		s.squeezesNewlines = false
 		if s.Scope != WholeInput && (opensFile(r) || s.Scope == PerLine && r.Op == syntax.DplOut) { // DplOut is >&.
 			return wholeInputStage(s.Name, "the command has the redirection "+r.Op.String())
@@ -144,7 +151,8 @@ func classifyBinary(stmt *syntax.Stmt, cmd *syntax.BinaryCmd) Stage {
 		return classifyStatement(cmd.Y).adjustForSetup(cmd.X)
 	case cmd.Op == syntax.OrStmt && isTrueCommand(cmd.Y):
 		s := classifyStatement(cmd.X)
-		// "|| true" accepts every exit code, so the list of success codes (OK) is not needed.
+		// "|| true" accepts every exit code, so the list of success codes (OK) is not needed. But a command that stops at bad
+		// input would then silently go on with the next block, whereas one run over all input would end there.
 		if s.OK = nil; s.Scope == PerLine && s.failsOnBadInput {
 			return wholeInputStage(s.Name, "|| hides a failure of "+s.Name)
 		}
@@ -153,15 +161,16 @@ func classifyBinary(stmt *syntax.Stmt, cmd *syntax.BinaryCmd) Stage {
 		return classifyCompound(stmt)
 	}
 	stages := classifyPipeline(append(pipelineParts(cmd.X), pipelineParts(cmd.Y)...))
+	// Combine the stages from left to right. The result is WholeInput if any of them is.
 	merged := stages[0]
 	for _, s := range stages[1:] {
 		switch {
 		case merged.Scope == WholeInput:
 		case s.Scope == WholeInput:
 			merged = wholeInputStage(merged.Name, s.Why)
-		case merged.failsOnBadInput:
+		case merged.failsOnBadInput: // The pipe would hide that this command has stopped at bad input in one block.
 			merged = wholeInputStage(merged.Name, "| hides a failure within the pipeline")
-		case merged.Scope == Unknown:
+		case merged.Scope == Unknown: // The scope stays Unknown, but the exit code and the output are those of the later command.
 			merged.OK, merged.printsMultilineJSON = s.OK, s.printsMultilineJSON
 		default:
 			merged = mergeStages(merged, s)
@@ -191,11 +200,11 @@ func classifyCompound(list ...*syntax.Stmt) Stage {
 			case *syntax.ArithmExp, *syntax.ArithmCmd, *syntax.LetClause, *syntax.FuncDecl, *syntax.DeclClause, *syntax.ForClause:
 				mayKeepState = true
 			case *syntax.ParamExp:
-				mayKeepState = mayKeepState || node.Exp != nil && strings.HasSuffix(node.Exp.Op.String(), "=")
+				mayKeepState = mayKeepState || node.Exp != nil && strings.HasSuffix(node.Exp.Op.String(), "=") // as in ${x:=1}, which assigns
 			case *syntax.Redirect:
 				mayKeepState = mayKeepState || opensFile(node)
 			case *syntax.CallExpr:
-				if c := classifyCall(node); c.Scope == Unknown { // a program of the user's
+				if c := classifyCall(node); c.Scope == Unknown { // a program that weir does not recognize
 					s = c.Stage
 				} else if !inList("echo printf test [ true : sleep continue", c.Name) || c.Name == "printf" && slices.Contains(c.args, "-v") {
 					mayKeepState = true
@@ -203,7 +212,7 @@ func classifyCompound(list ...*syntax.Stmt) Stage {
 			}
 		}
 	}
-	if s.Why == "" || mayKeepState { // Why, the reason for the scope, is empty if no such program was found.
+	if s.Why == "" || mayKeepState { // s.Why is empty if the loop calls no such program.
 		return wholeInputStage("sh", "a loop of the shell may keep state across lines")
 	}
 	return s

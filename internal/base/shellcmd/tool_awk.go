@@ -6,22 +6,24 @@ import (
 	"strings"
 )
 
-// classifyAwk decides whether an awk command treats each line independently (scope PerLine), so that weir may run it on
-// blocks of lines in parallel. See awkAnalyzer for the rules.
+// classifyAwk decides whether an awk command treats each line independently (scope PerLine), so that weir may run it in
+// parallel on parts of the input. See awkAnalyzer for the rules.
 //
 // Both markCrossLine and markUncertain set the scope to WholeInput, which means one run over all input. The first is
 // for a construct that involves several lines, and the second for one that cannot be analyzed.
+//
+// Sets of words in this file are space-separated strings, which inList searches.
 func classifyAwk(c *Command) {
 	parsed, ok := flagSpec{valueFlags: "-F -v -W --field-separator --assign"}.parseArgs(c)
-	if !ok {
+	if !ok { // There is a flag other than those listed, and parseArgs has set the scope to WholeInput.
 		return
 	}
-	if len(parsed.operands) == 0 || slices.ContainsFunc(parsed.values("-W"), func(v string) bool { return v != "interactive" }) {
+	if len(parsed.operands) == 0 || slices.ContainsFunc(parsed.flagValues("-W"), func(v string) bool { return v != "interactive" }) {
 		c.markUncertain("has no program among its words")
 		return
 	}
 	var files []string
-	assignments := parsed.values("-v --assign")
+	assignments := parsed.flagValues("-v --assign")
 	for _, operand := range parsed.operands[1:] {
 		if assignmentSyntax.MatchString(operand) {
 			assignments = append(assignments, operand)
@@ -29,15 +31,17 @@ func classifyAwk(c *Command) {
 			files = append(files, operand)
 		}
 	}
-	// An awk that reads named files is not PerLine. Otherwise assume that it is, until the analysis finds a reason against.
+	// An awk that reads named files instead of stdin is WholeInput. Otherwise mark it as PerLine for now; the analysis below
+	// may overrule that.
 	if !c.markPerLineIfStdin(files) {
 		return
 	}
-	c.failsOnBadInput = true // awk aborts on errors such as a division by zero.
+	// awk aborts on errors such as a division by zero, and a later command of the shell pipeline must not hide its exit code.
+	c.failsOnBadInput = true
 	a := awkAnalyzer{cmd: c, tokens: tokenizeAwk(parsed.operands[0]), initialized: [][]string{nil}}
 	for _, assign := range assignments {
 		name, _, _ := strings.Cut(assign, "=")
-		a.checkCrossLineBuiltin(name)
+		a.markIfCrossLineBuiltin(name)
 	}
 	for ; a.pos < len(a.tokens) && c.Scope == PerLine; a.pos++ {
 		a.checkToken()
@@ -61,9 +65,9 @@ func tokenizeAwk(text string) (tokens []string) {
 	for text != "" {
 		m := awkTokenSyntax.FindStringSubmatch(text)
 		token := m[1]
-		// inList reports whether its second argument is one of the space-separated words in its first.
+		// A slash starts a regular expression, except after an operand, where it means division.
 		if text[0] == '/' && (!afterOperand || inList("print printf", last)) {
-			_, text = splitAtDelimiter(text[1:], '/', true) // Skip the regular expression.
+			_, text = splitAtDelimiter(text[1:], '/', true) // Skip the regular expression; true ignores a slash within [...].
 			token = "//"
 		} else {
 			text = text[len(m[0]):]
@@ -109,8 +113,8 @@ type awkAnalyzer struct {
 
 // awkGroup is an open parenthesis or bracket: the token before it, and the index of the current argument.
 type awkGroup struct {
-	name     string
-	argIndex int
+	precedingToken string
+	argIndex       int
 }
 
 // peek returns the token at offset n from the current one. Beyond either end of the program it returns ";".
@@ -121,7 +125,7 @@ func (a *awkAnalyzer) peek(n int) string {
 	return ";"
 }
 
-// startsStatement reports whether the token at offset n begins a statement that runs whenever its block does.
+// startsStatement reports whether the token at offset n begins a statement that runs whenever its enclosing { } block does.
 func (a *awkAnalyzer) startsStatement(n int) bool { return inList("; { }", a.peek(n-1)) }
 
 // markInitialized records that the variables are initialized until the end of the current block.
@@ -142,7 +146,7 @@ func (a *awkAnalyzer) checkToken() {
 			a.inBegin = a.inBegin && len(a.initialized) > 1
 		}
 	case "(", "[":
-		a.openGroups = append(a.openGroups, awkGroup{name: a.peek(-1)})
+		a.openGroups = append(a.openGroups, awkGroup{precedingToken: a.peek(-1)})
 	case ")", "]":
 		a.openGroups = a.openGroups[:max(len(a.openGroups)-1, 0)]
 	case ",":
@@ -160,13 +164,15 @@ func (a *awkAnalyzer) checkToken() {
 	case "print", "printf":
 		a.checkPrint()
 	case "match":
+		// match sets the variables RSTART and RLENGTH. They are initialized only if the call is certain to run: as a statement by
+		// itself, or as the start of the condition of an if or a while.
 		if a.startsStatement(0) && len(a.openGroups) == 0 || a.peek(-1) == "(" && inList("if while", a.peek(-2)) && a.startsStatement(-2) {
 			a.markInitialized("RSTART", "RLENGTH")
 		}
 		a.recordWrite("RSTART")
 		a.recordWrite("RLENGTH")
 	default:
-		if awkIdentifier.MatchString(t) && !a.checkCrossLineBuiltin(t) && !inList(awkPerLineNames, t) {
+		if awkIdentifier.MatchString(t) && !a.markIfCrossLineBuiltin(t) && !inList(awkPerLineNames, t) {
 			a.checkVariable(t)
 		}
 	}
@@ -176,9 +182,9 @@ func (a *awkAnalyzer) checkToken() {
 const awkPerLineNames = "if else for while do in next break continue delete NF length substr index split sub gsub gensub sprintf " +
 	"tolower toupper int sqrt exp log sin cos atan2 fflush"
 
-// checkCrossLineBuiltin sets the scope to WholeInput if name is a built-in that may involve more than the current line.
+// markIfCrossLineBuiltin sets the scope to WholeInput if name is a built-in that may involve more than the current line.
 // It reports whether the command is no longer PerLine.
-func (a *awkAnalyzer) checkCrossLineBuiltin(name string) bool {
+func (a *awkAnalyzer) markIfCrossLineBuiltin(name string) bool {
 	switch {
 	case inList("NR FNR END getline exit nextfile RS ORS rand srand", name):
 		a.cmd.markCrossLine("has " + name + ", which works across lines")
@@ -188,8 +194,8 @@ func (a *awkAnalyzer) checkCrossLineBuiltin(name string) bool {
 	return a.cmd.Scope != PerLine
 }
 
-// checkPrint analyzes a print or printf statement. Output in BEGIN would be repeated for each block of input lines, and
-// a printf must end its line.
+// checkPrint analyzes a print or printf statement. Output in BEGIN is not PerLine, because each of the parallel runs would
+// repeat it. Nor is a printf that may not end its line.
 func (a *awkAnalyzer) checkPrint() {
 	a.inPrint = true
 	n := 1
@@ -217,8 +223,8 @@ func (a *awkAnalyzer) checkVariable(name string) {
 		return
 	case a.inBegin:
 		return
-	// awk uses these variables implicitly, as when it splits a line, possibly before a statement sets them. Count that as a
-	// read.
+	// awk reads these variables implicitly, as when it splits a line into fields, possibly before a statement sets them. Treat
+	// them as having been read while not initialized.
 	case inList("FS OFS FPAT FIELDWIDTHS IGNORECASE CONVFMT OFMT SUBSEP", name):
 		a.readUninitialized = append(a.readUninitialized, name)
 	case a.peek(1) == "=" && (a.startsStatement(0) && len(a.openGroups) == 0 || a.peek(-2) == "for" && a.startsStatement(-2)):
@@ -229,7 +235,8 @@ func (a *awkAnalyzer) checkVariable(name string) {
 		a.readUninitialized = append(a.readUninitialized, name)
 	}
 	isWrite := inList("= += -= *= /= %= ^= **= ++ -- [", a.peek(1)) || inList("++ -- delete", a.peek(-1)) ||
-		a.peek(-2) == "for" || group.argIndex == 1 && group.name == "split" || group.argIndex >= 2 && inList("sub gsub match split", group.name)
+		a.peek(-2) == "for" || group.argIndex == 1 && group.precedingToken == "split" || group.argIndex >= 2 && inList("sub gsub match split", group.precedingToken)
+	// For a variable that was written earlier in the program, call recordWrite again, so that it checks this new read.
 	if isWrite || slices.Contains(a.written, name) {
 		a.recordWrite(name)
 	}

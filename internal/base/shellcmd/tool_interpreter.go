@@ -2,8 +2,9 @@ package shellcmd
 
 import "strings"
 
-// interpreters lists the programs that run scripts, by their space-separated names. Each has the flags, without and
-// with a value, that affect neither which script runs nor how it gets its input.
+// interpreters lists the programs that run scripts. Each entry has their space-separated names, and their harmless
+// flags: those that affect neither which script runs nor how it gets its input. valueFlags take a value, and boolFlags
+// do not.
 var interpreters = []struct {
 	names string
 	flagSpec
@@ -30,10 +31,12 @@ func interpreterName(program string) string {
 	return ""
 }
 
-// classifyInterpreter decides whether a command such as python or node may run on blocks of lines in parallel. If the
-// command runs a script file, c is left unclassified, like any other program of the user's. Otherwise markUncertain
-// records that it must see all input in one run, because an inline script may keep state, and any unknown flag may
-// supply an inline script.
+// classifyInterpreter decides whether the input of a command such as python or node may be split into blocks of lines
+// that are processed in parallel.
+//
+// If the command runs a script file, c is not changed, and so is treated like any other program of the user's. Otherwise
+// markUncertain records that one process must see all input, because an inline script may keep state across lines. The
+// same applies to a command with an unknown flag, since that flag may supply an inline script.
 func classifyInterpreter(c *Command) {
 	for _, l := range interpreters {
 		if !inList(l.names, interpreterName(c.Name)) {
@@ -41,7 +44,8 @@ func classifyInterpreter(c *Command) {
 		}
 		l.stopAtOperand = true // The arguments after the script's name belong to the script.
 		parsed, ok := l.parseArgs(c)
-		// The script must be a file, not "-" or a device. A final "$" stands for a shell expansion, whose result is unknown.
+		// The script must be a regular file, not "-" or a device. The parser has replaced each shell expansion, such as $X,
+		// with a single "$", so a name that ends in "$" could be anything.
 		if !ok || len(parsed.operands) == 0 || !isStoredFile(parsed.operands[0]) || strings.HasSuffix(parsed.operands[0], "$") {
 			c.markUncertain("has a script that may keep state across lines")
 		}

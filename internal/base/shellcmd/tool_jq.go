@@ -6,9 +6,9 @@ import (
 	"strings"
 )
 
-// jqCrossLineNames matches the jq builtins and keywords through which a filter can depend on other input values, or stop
-// their processing. The language has no other state. A field (.input), a variable ($input) or a string ("input") with
-// such a name does not match.
+// jqCrossLineNames matches the jq builtins and keywords that work across lines: they let the output for one line depend on
+// other lines, or end the program before it has read them. The language has no other state. A field (.input), a variable
+// ($input) or a string ("input") with such a name does not match.
 var jqCrossLineNames = regexp.MustCompile(`(?:^|[^.$\w"])(inputs?|input_line_number|halt|halt_error|import|include)\b`)
 
 // jqObjectKey matches a key in an object literal. Keys are removed before jqCrossLineNames is applied, so that
@@ -16,15 +16,15 @@ var jqCrossLineNames = regexp.MustCompile(`(?:^|[^.$\w"])(inputs?|input_line_num
 var jqObjectKey = regexp.MustCompile(`[{,]\s*\w+\s*:`)
 
 // classifyJQ decides whether a jq command treats each input value independently, so that weir may run it on blocks of
-// lines in parallel. It stores the result in c. "Cross-line" flags and names are those that make the output for one line
-// depend on other lines.
+// lines in parallel. That is not so if it uses a flag or a builtin that works across lines. It stores the result in c.
 func classifyJQ(c *Command) {
-	edited := *c
-	edited.args = slices.Clone(c.args)
-	// These flags take a name and a value. Drop the name, because flagSpec handles only one value per flag.
-	for i := 0; i+2 < len(edited.args); i++ {
-		if inList("--arg --argjson", edited.args[i]) {
-			edited.args = slices.Delete(edited.args, i+1, i+2)
+	withoutVarNames := *c
+	withoutVarNames.args = slices.Clone(c.args)
+	// These flags take a variable name and a value, but the parser below allows only one value per flag. Parse a copy of the
+	// command without the names.
+	for i := 0; i+2 < len(withoutVarNames.args); i++ {
+		if inList("--arg --argjson", withoutVarNames.args[i]) {
+			withoutVarNames.args = slices.Delete(withoutVarNames.args, i+1, i+2)
 		}
 	}
 	parsed, ok := flagSpec{
@@ -32,15 +32,18 @@ func classifyJQ(c *Command) {
 			"--color-output --tab --unbuffered",
 		valueFlags:     "--arg --argjson --indent",
 		crossLineFlags: "-s -n -j -e --slurp --null-input --join-output --exit-status --raw-output0",
-	}.parseArgs(&edited)
-	edited.args = c.args
-	*c = edited
+	}.parseArgs(&withoutVarNames)
+	// parseArgs may have recorded a classification in the copy. Keep that, but with the original arguments.
+	withoutVarNames.args = c.args
+	*c = withoutVarNames
 	c.printsMultilineJSON = !parsed.has("-c --compact-output") || parsed.has("-r --raw-output --tab --indent")
-	// The first operand is the filter, and any others are files. Only a command that reads just stdin can work line by line.
+	// The first operand is the filter, and any others are files. markPerLineIfStdin classifies c as working line by line, and
+	// returns true, only if those files make it read nothing but stdin.
 	if !ok || !c.markPerLineIfStdin(parsed.operands[min(1, len(parsed.operands)):]) {
 		return
 	}
-	// Without -R, jq reads JSON values and not lines. Either way, bad input makes it fail.
+	// c.JSON records that the command reads JSON values, which may span lines. jq does so unless -R makes it read lines. Either
+	// way, bad input makes it fail.
 	c.JSON, c.failsOnBadInput = !parsed.has("-R --raw-input"), true
 	if m := jqCrossLineNames.FindStringSubmatch(jqObjectKey.ReplaceAllString(strings.Join(parsed.operands, " "), " ")); m != nil {
 		c.markCrossLine("has " + m[1] + ", which works across lines") // jq must see all input in one run.

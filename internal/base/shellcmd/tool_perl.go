@@ -22,7 +22,7 @@ var (
 // only.
 func classifyPerl(c *Command) {
 	// classifyInterpreter applies the cautious default for all scripting languages: the scope stays Unknown for a script
-	// file, and an inline script is assumed to need all input in one run. The checks below may lift that assumption.
+	// file, and an inline script is assumed to need all input in one run. The checks below may show that it does not.
 	if classifyInterpreter(c); c.Scope == Unknown || len(c.args) == 0 {
 		return
 	}
@@ -35,14 +35,15 @@ func classifyPerl(c *Command) {
 		}
 	}
 	if strings.ContainsAny(options, "np") && isPerLinePerlScript(c.args[last], strings.Contains(options, "l")) {
-		// Undo the default. Across says that the output depends on several lines, and Doubt that this is only suspected.
+		// classifyInterpreter has recorded that the command works across lines, and that this is in doubt. Clear both flags.
 		c.Across, c.Doubt = false, false
 		c.markPerLine()
 	}
 }
 
 // isPerLinePerlScript reports whether an inline script consists only of allowed statements. stripsNewline means that
-// perl runs with -l. Without it the newline is part of the line, so no substitution may be able to touch it.
+// perl runs with -l. Without that flag, the script sees each line with its newline. A substitution could then remove
+// the newline or add text after it, which would leave an incomplete line, so such substitutions are not allowed.
 func isPerLinePerlScript(script string, stripsNewline bool) bool {
 	for script = strings.TrimSpace(script); script != ""; script = strings.TrimLeft(script, "; \t\n") {
 		m := perlSafeStatement.FindStringSubmatch(script)
@@ -51,6 +52,7 @@ func isPerLinePerlScript(script string, stripsNewline bool) bool {
 		}
 		var pattern, replacement string
 		delim := (m[1] + m[2])[0] // m[1] is the delimiter of a substitution, and m[2] that of a match.
+		// With false, the first unescaped delimiter ends the pattern even inside [...], as it does in Perl.
 		if pattern, script = splitAtDelimiter(script[len(m[0]):], delim, false); m[1] != "" {
 			replacement, script = splitAtDelimiter(script, delim, false)
 		}
@@ -61,7 +63,8 @@ func isPerLinePerlScript(script string, stripsNewline bool) bool {
 		if m[1] == "" || stripsNewline {
 			continue
 		}
-		// A pattern that matches the empty string also matches after the newline.
+		// Reject a pattern that may match the newline. Also reject one that matches the empty string, because it could insert
+		// text after the newline. The exception is ^, which matches only at the start.
 		if re, err := regexp.Compile(pattern); err != nil || perlMayMatchNewline.MatchString(pattern) || pattern != "^" && re.MatchString("") {
 			return false
 		}

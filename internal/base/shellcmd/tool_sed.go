@@ -5,29 +5,30 @@ import (
 	"strings"
 )
 
-// classifySed decides whether a sed command treats each line independently (scope PerLine), so that weir may run it on
-// blocks of lines in parallel.
+// classifySed decides whether a sed command treats each line independently. If so, it sets c.Scope to PerLine, which
+// allows weir to run the command on blocks of lines in parallel.
 func classifySed(c *Command) {
 	parsed, ok := flagSpec{
 		boolFlags:      "-n -E -r -u --quiet --silent --regexp-extended --unbuffered --sandbox",
 		valueFlags:     "-e --expression",
 		crossLineFlags: "-z --null-data", // flags that rule out processing line by line
 	}.parseArgs(c)
-	if !ok {
+	if !ok { // parseArgs has already classified the command.
 		return
 	}
-	scripts, files := parsed.values("-e --expression"), parsed.operands
+	scripts, files := parsed.flagValues("-e --expression"), parsed.operands
 	if len(scripts) == 0 && len(files) > 0 {
 		scripts, files = files[:1], files[1:]
 	}
-	// The script matters only if sed reads stdin. Assume PerLine then, until a command of the script disproves it.
+	// A sed that reads files instead of stdin is never PerLine. Otherwise, assume PerLine until a command of the script
+	// disproves it.
 	if c.markPerLineIfStdin(files) {
 		s := sedAnalyzer{cmd: c, rest: strings.Join(scripts, "\n")}
 		for s.skip(" \t\n;"); s.rest != "" && c.Scope == PerLine; s.skip(" \t\n;") {
 			s.checkCommand()
 		}
-		// Recognize sed '/^$/d'. When tr -s runs on separate blocks, it may print an extra empty line at the start of each. That
-		// is harmless if the next command of the shell pipeline drops empty lines.
+		// Note whether the script only deletes empty lines. That helps the preceding command in "tr -s ... | sed '/^$/d'". Run
+		// on separate blocks, such a tr may print an extra empty line at the start of each, which is harmless if sed drops it.
 		c.dropsEmptyLines = c.Scope == PerLine && len(scripts) == 1 && scripts[0] == "/^$/d"
 	}
 }
@@ -70,12 +71,15 @@ func (s *sedAnalyzer) checkCommand() {
 	}
 	s.skip(" \t!")
 	switch b := s.nextByte(); b {
-	case '{', '}', 'p', 'P', 'd', 'z', 'g', 'G': // g and G are safe: no allowed command fills the hold space.
+	// g and G read the hold space, which could carry text between lines. It stays empty, because h, H and x are rejected.
+	case '{', '}', 'p', 'P', 'd', 'z', 'g', 'G':
 	case '#':
 		s.skipUntil("\n")
 	case ':', 'b', 't', 'T':
 		s.skip(" \t")
-		s.skipUntil("; \t\n\r\v\f}#") // Some version of sed ends a label at each of these, so treat what follows as commands.
+		// Skip the label. Versions of sed disagree on where it ends, so stop at the first character at which any of them does,
+		// and analyze the rest as commands.
+		s.skipUntil("; \t\n\r\v\f}#")
 	case 'a', 'i', 'c':
 		s.readDelimited('\n', false)
 	case 'y':
@@ -84,11 +88,14 @@ func (s *sedAnalyzer) checkCommand() {
 		s.readDelimited(delim, false)
 	case 's':
 		delim := s.nextByte()
+		// An empty pattern reuses the last one. That is safe if the command has an address, which is then the last pattern.
 		if s.readDelimited(delim, true) == "" && !hasAddress {
 			s.cmd.markUncertain("repeats its last pattern")
 		}
 		s.readDelimited(delim, false)
-		s.skip("gpiImM0123456789") // The flags e and w remain, and are then rejected as commands.
+		// Skip the harmless flags. The flags e (execute) and w (write a file) stay in s.rest, where the next call of
+		// checkCommand rejects them as unknown commands.
+		s.skip("gpiImM0123456789")
 	case ',':
 		s.cmd.markCrossLine("has a range of lines")
 	case '$', '=', '0', '1', '2', '3', '4', '5', '6', '7', '8', '9':

@@ -10,12 +10,15 @@ import (
 // classifyTr decides whether a tr command treats each line independently, so that weir may run it on blocks of lines in
 // parallel. That is the case if each input newline comes out as exactly one newline.
 //
-// The result is stored in c. markPerLine allows parallel runs. markCrossLine (the output depends on several lines),
-// markUncertain (the arguments are not understood) and markNonFilter (the command does not filter its input) all make
-// the command run once over all input, and record the given reason.
+// The result is stored in c. If the lines are independent, it calls c.markPerLine. Otherwise the command must run once
+// over all input, and one of these methods records that, together with a reason:
+//
+//   - markCrossLine, if the output depends on several lines;
+//   - markUncertain, if the arguments are not understood;
+//   - markNonFilter, if the command does not filter its input.
 func classifyTr(c *Command) {
 	parsed, ok := flagSpec{boolFlags: "-c -C -d -s --complement --delete --squeeze-repeats"}.parseArgs(c)
-	if !ok {
+	if !ok { // The command has a flag that is not listed here, and parseArgs has already classified it.
 		return
 	}
 	var sets [][]byte
@@ -46,46 +49,51 @@ func classifyTr(c *Command) {
 		c.markCrossLine("replaces newlines")
 	case parsed.has("-s --squeeze-repeats") && bytes.IndexByte(lastSet, '\n') >= 0:
 		c.markCrossLine("squeezes newlines")
-		c.squeezesNewlines = true // Squeezing is harmless if the next command of the shell pipeline drops empty lines.
+		// Run on blocks, the command may print an extra empty line at the start of each. The caller can still allow parallel runs
+		// if the next command of the shell pipeline drops empty lines.
+		c.squeezesNewlines = true
 	default:
 		c.markPerLine()
 	}
 }
 
 var (
+	// trRepeatSyntax matches a set of the form [c*], which repeats the byte c as often as needed.
 	trRepeatSyntax = regexp.MustCompile(`^\[(\\?.|\\[0-7]+)\*\]$`)
-	// trElement matches one element of a set: a character class, an unsupported construct, or a single byte.
+	// trElement matches one element of a set. Group 1 is a character class such as [:alpha:]. Group 2 is the start of an
+	// unsupported construct, [=c=] or [c*n]. If both are empty, the element is a single byte, which may be escaped.
 	trElement = regexp.MustCompile(`(?s)^(?:(\[:\w+:\])|(\[=|\[(?:\\?.|\\[0-7]+)\*)|\\[0-7]{1,3}|\\?.)`)
 )
 
-// expandTrSet lists the bytes of a tr set, in order. It rejects sets that are not ASCII, because systems differ on
-// them.
+// expandTrSet lists the bytes of a tr set, in order. It rejects sets that are not ASCII, because some implementations of
+// tr read them as bytes and others as multibyte characters.
 func expandTrSet(text string) (set []byte, ok bool) {
 	if strings.ContainsFunc(text, func(r rune) bool { return r > 127 }) {
 		return nil, false
 	}
-	canRange, inRange := false, false // whether the last element can start a range such as a-z; whether its hyphen has been read
+	// In a range such as a-z, canStartRange is true after the a, and afterHyphen is true before the z.
+	canStartRange, afterHyphen := false, false
 	for text != "" {
 		m := trElement.FindStringSubmatch(text)
 		text = text[len(m[0]):]
 		switch {
-		case m[2] != "" || m[1] != "" && inRange:
+		case m[2] != "" || m[1] != "" && afterHyphen:
 			return nil, false
 		case m[1] != "":
 			class, err := regexp.Compile("[" + m[1] + "]")
 			if err != nil {
 				return nil, false
 			}
-			set, canRange = append(set, bytesMatching(func(b byte) bool { return class.Match([]byte{b}) })...), false
-		case inRange:
+			set, canStartRange = append(set, bytesMatching(func(b byte) bool { return class.Match([]byte{b}) })...), false
+		case afterHyphen:
 			for b := int(set[len(set)-1]) + 1; b <= int(decodeTrByte(m[0])); b++ {
 				set = append(set, byte(b))
 			}
-			canRange, inRange = false, false
-		case m[0] == "-" && canRange && text != "":
-			inRange = true
+			canStartRange, afterHyphen = false, false
+		case m[0] == "-" && canStartRange && text != "":
+			afterHyphen = true
 		default:
-			set, canRange = append(set, decodeTrByte(m[0])), true
+			set, canStartRange = append(set, decodeTrByte(m[0])), true
 		}
 	}
 	return set, true

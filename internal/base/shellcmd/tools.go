@@ -5,6 +5,11 @@ package shellcmd
 //
 // Three methods set WholeInput, each with a phrase that gives the reason: markCrossLine if the output for a line depends
 // on other lines, markUncertain if it may, and markNonFilter if the command does not filter its input at all.
+//
+// Most classifiers describe their tool with a flagSpec. Its boolFlags and valueFlags are the flags that leave the tool
+// PerLine. At any other flag, such as one of its crossLineFlags, parseArgs sets WholeInput and returns false. After that,
+// markPerLineIfStdin sets PerLine, unless the operands name files to read instead of stdin. classifyFilter does both.
+// All lists of flags and names are strings of space-separated words, which inList searches.
 
 import (
 	"regexp"
@@ -28,8 +33,8 @@ func classifierFor(name string) func(*Command) {
 	case "rg":
 		return classifyRipgrep
 	case "zgrep", "zegrep", "zfgrep", "bzgrep", "xzgrep", "zstdgrep":
-		// Exit code 1 only means that nothing matched, so it counts as success.
-		return func(c *Command) { c.OK = []int{1}; c.markUncertain("may read compressed input") } // OK lists the nonzero exit codes that count as success
+		// c.OK lists the nonzero exit codes that count as success. Code 1 only means that nothing matched.
+		return func(c *Command) { c.OK = []int{1}; c.markUncertain("may read compressed input") }
 	case "sed":
 		return classifySed
 	case "awk", "gawk", "mawk", "nawk", "goawk":
@@ -46,17 +51,19 @@ func classifierFor(name string) func(*Command) {
 		return flagSpec{
 			boolFlags:      "-u -v -T -t -A -E -e --show-tabs --show-nonprinting --show-all --show-ends",
 			crossLineFlags: "-n -b -s --number --number-nonblank --squeeze-blank",
-		}.classifyFilter
+		}.classifyWithFileOperands
 	case "cut":
 		return classifyCut
 	case "expand":
-		return flagSpec{boolFlags: "-i --initial", valueFlags: "-t --tabs"}.classifyFilter
+		return flagSpec{boolFlags: "-i --initial", valueFlags: "-t --tabs"}.classifyWithFileOperands
 	case "unexpand":
-		return flagSpec{boolFlags: "-a --all --first-only", valueFlags: "-t --tabs"}.classifyFilter
+		return flagSpec{boolFlags: "-a --all --first-only", valueFlags: "-t --tabs"}.classifyWithFileOperands
 	case "fold":
-		return flagSpec{boolFlags: "-b -s --bytes --spaces", valueFlags: "-w --width"}.classifyFilter
-	case "rev", "factor": // Both tools fail on an invalid character or number.
-		return func(c *Command) { flagSpec{}.classifyFilter(c); c.failsOnBadInput = true }
+		return flagSpec{boolFlags: "-b -s --bytes --spaces", valueFlags: "-w --width"}.classifyWithFileOperands
+	// These tools abort on an invalid character or number. failsOnBadInput records that, so that a later command of the shell
+	// pipeline does not hide their exit code.
+	case "rev", "factor":
+		return func(c *Command) { flagSpec{}.classifyWithFileOperands(c); c.failsOnBadInput = true }
 	case "numfmt":
 		return classifyNumfmt
 	case "iconv":
@@ -124,13 +131,14 @@ func (c *Command) classifySearch(f flagSpec) {
 	parsed, ok := f.parseArgs(c)
 	switch {
 	case !ok:
-	case slices.ContainsFunc(parsed.values("-f --file"), func(file string) bool { return file == "-" || strings.HasPrefix(file, "/dev/") }):
+	case slices.ContainsFunc(parsed.flagValues("-f --file"), func(file string) bool { return file == "-" || strings.HasPrefix(file, "/dev/") }):
 		c.markCrossLine("reads its patterns from a stream")
 	case parsed.has("-e -f --regexp --file"):
-		c.markPerLineIfStdin(parsed.operands) // PerLine, unless the operands name files to read instead of stdin
+		c.markPerLineIfStdin(parsed.operands)
 	case len(parsed.operands) == 0:
 		c.markNonFilter("has no pattern")
 	default:
+		// "grep ." and "grep -v '^$'" only drop empty lines. Record that, because it lets a preceding "tr -s" be PerLine too.
 		c.dropsEmptyLines = c.markPerLineIfStdin(parsed.operands[1:]) && (slices.Equal(c.args, []string{"."}) || slices.Equal(c.args, []string{"-v", "^$"}))
 	}
 }
@@ -141,7 +149,7 @@ func classifyCut(c *Command) {
 		valueFlags:     "-b -c -f -d --bytes --characters --fields --delimiter --output-delimiter",
 		crossLineFlags: "-z --zero-terminated",
 	}.parseArgs(c)
-	if ok && c.markPerLineIfStdin(parsed.operands) && slices.Contains(parsed.values("-d --delimiter"), "\n") {
+	if ok && c.markPerLineIfStdin(parsed.operands) && slices.Contains(parsed.flagValues("-d --delimiter"), "\n") {
 		c.markCrossLine("takes lines as fields")
 	}
 }
@@ -151,7 +159,7 @@ func classifyNumfmt(c *Command) {
 		boolFlags:      "--grouping",
 		valueFlags:     "-d --delimiter --field --format --from --from-unit --to --to-unit --padding --round --suffix --invalid",
 		crossLineFlags: "-z --zero-terminated --header",
-	}.classifyFilter(c)
+	}.classifyWithFileOperands(c)
 	c.failsOnBadInput = true
 }
 
@@ -174,7 +182,8 @@ func classifyIconv(c *Command) {
 func classifyTee(c *Command) {
 	if parsed, ok := (flagSpec{boolFlags: "-a -i --append"}).parseArgs(c); ok && len(parsed.operands) > 0 {
 		c.markNonFilter("writes files")
-		// Across marks a command as working across lines. If tee overwrites a file, the file's contents depend on all lines.
+		// Across is set for a command whose result depends on several lines together. That holds if tee overwrites a file,
+		// because the file is complete only if a single run sees all lines.
 		c.Across = !parsed.has("-a --append") && slices.ContainsFunc(parsed.operands, isStoredFile)
 	} else if ok {
 		c.markPerLine()
@@ -208,26 +217,31 @@ func classifyCompressor(c *Command) {
 	}
 }
 
-// classifyXargs leaves the scope Unknown, as for a user's own program, if xargs runs a program that is not in the table
-// once per line or word, and not at all for empty input. Any other use is WholeInput.
+// classifyXargs classifies xargs. The scope stays Unknown, as for a user's own program, if all of these hold:
+//
+//   - xargs runs its program once for each line or word.
+//   - It does not run the program for empty input.
+//   - The program is not in the table.
+//
+// Any other use is WholeInput.
 func classifyXargs(c *Command) {
-	xargsOnly := *c
-	end := 0
-	for ; end < len(c.args) && strings.HasPrefix(c.args[end], "-"); end++ {
-		if inList("-I -n -d -P -L -a -s -E", c.args[end]) {
-			end++
+	withoutCommand := *c
+	commandStart := 0
+	for ; commandStart < len(c.args) && strings.HasPrefix(c.args[commandStart], "-"); commandStart++ {
+		if inList("-I -n -d -P -L -a -s -E", c.args[commandStart]) {
+			commandStart++
 		}
 	}
-	end = min(end, len(c.args))
-	xargsOnly.args = c.args[:end]
-	parsed, ok := flagSpec{boolFlags: "-r --no-run-if-empty", valueFlags: "-I -n -P --max-args --max-procs"}.parseArgs(&xargsOnly)
-	oneArgPerRun := slices.Equal(parsed.values("-n --max-args"), []string{"1"})
+	commandStart = min(commandStart, len(c.args))
+	withoutCommand.args = c.args[:commandStart]
+	parsed, ok := flagSpec{boolFlags: "-r --no-run-if-empty", valueFlags: "-I -n -P --max-args --max-procs"}.parseArgs(&withoutCommand)
+	oneArgPerRun := slices.Equal(parsed.flagValues("-n --max-args"), []string{"1"})
 	switch {
 	case !ok || !oneArgPerRun && (!parsed.has("-I") || parsed.has("-n --max-args")):
 		c.markUncertain("gathers the words of many lines")
 	case oneArgPerRun && !parsed.has("-r --no-run-if-empty"):
 		c.markNonFilter("without -r runs its command for an empty block too")
-	case classifyWords(literalWords(c.args[end:])).Scope != Unknown:
+	case classifyWords(literalWords(c.args[commandStart:])).Scope != Unknown:
 		c.markNonFilter("runs a command whose output need not be lines")
 	default:
 		c.Why = "xargs runs an unknown program for each line"

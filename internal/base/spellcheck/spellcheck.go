@@ -23,8 +23,8 @@ func Nearest(word string, candidates []string) string {
 }
 
 // Corrections returns the candidates of which word is a typo or an abbreviation, sorted. It ignores the case of word.
-// It is stricter than Nearest, and suits vocabularies in which a user may have guessed an entirely different word:
-// "name" is not a misspelling of "rate".
+// It is stricter than Nearest. Use it where the user may have meant a different word instead of misspelling a candidate:
+// Nearest would suggest "rate" for "name", but Corrections does not.
 func Corrections(word string, candidates []string) []string {
 	const minAbbreviation = 3 // bytes
 	word = strings.ToLower(word)
@@ -37,7 +37,7 @@ func Corrections(word string, candidates []string) []string {
 }
 
 // isTypo reports whether word differs from candidate by a swap of two adjacent letters, or by one edit. A long word may
-// have two edits. An edit of a short word must leave its first letter alone, or it is probably a different word.
+// have two edits. A short word whose first letter is edited does not count, because it is probably a different word.
 func isTypo(word, candidate string) bool {
 	const maxShortWord, minLongWord = 5, 8 // bytes
 	if len(word) < 3 || len(word) > len(candidate)+2 {

@@ -48,8 +48,8 @@ func (f *File) Drain(w io.Writer) error {
 	if f.size == 0 {
 		return nil
 	}
-	// The file offset is still 0, because all other access is positional. Passing the file itself instead of Reader
-	// lets the kernel do the copy.
+	// The copy starts at the beginning, because all other access is positional and leaves the file offset at 0. Copying
+	// from the *os.File, and not from f.Reader(), lets io.CopyN have the kernel move the data.
 	_, err := io.CopyN(w, f.file, f.size)
 	return err
 }

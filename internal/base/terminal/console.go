@@ -12,7 +12,8 @@ import (
 // below them that are redrawn in place. Its methods may be called concurrently.
 type Console struct {
 	Out io.Writer
-	// Live enables the progress lines. It must be set before the first method call.
+	// Live is true if progress lines are shown. Otherwise SetProgress does nothing. Live must be set before the first method
+	// call.
 	Live bool
 
 	mu       sync.Mutex
@@ -53,7 +54,8 @@ func (c *Console) SetProgress(text string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.eraseProgress()
-	columns, rows := Size(c.Out) // Truncate to fit, because text that wraps or scrolls away cannot be erased.
+	// Text that wraps or scrolls away cannot be erased, so keep it within the width and half the height of the terminal.
+	columns, rows := Size(c.Out)
 	lines := strings.Split(FirstLines(text, rows/2), "\n")
 	for i, line := range lines {
 		lines[i] = Truncate(line, columns-1)
@@ -65,7 +67,8 @@ func (c *Console) SetProgress(text string) {
 // eraseProgress clears the progress lines and moves the cursor to the start of the first one. The caller holds mu.
 func (c *Console) eraseProgress() {
 	if c.progress != "" {
-		// ESC[K clears a line, and ESC[A moves up. Unwrap bypasses the writer that would replace these control characters.
+		// ESC[K clears a line, and ESC[A moves up. c.Out may be a SafeWriter, which replaces control characters so that records
+		// cannot control the terminal. Unwrap returns the writer underneath it.
 		fmt.Fprint(Unwrap(c.Out), "\r\x1b[K"+strings.Repeat("\x1b[A\x1b[K", strings.Count(c.progress, "\n")))
 	}
 }
@@ -82,7 +85,7 @@ func (c *Console) drawProgress() {
 type LineWriter struct {
 	// BytesMax is the maximum line length in bytes. The rest of a longer line is dropped.
 	BytesMax int
-	// Each is the callback, which receives each line without its newline.
+	// Each is the callback that is called for each line, without its newline.
 	Each    func(string)
 	partial []byte // the current line, whose newline has not arrived yet
 }

@@ -13,9 +13,9 @@ const (
 	// maxQueueBytes is how much log output may be queued. weir rate-limits the stderr of a role's programs, and this is
 	// one minute of output at that limit.
 	maxQueueBytes = 4 << 20
-	// syncWriteTimeout is how long Write waits for its message to be written if the queue was idle. With a fast reader,
-	// the log therefore stays in order with stdout, and a crash loses none of it.
-	syncWriteTimeout = 20 * time.Millisecond
+	// directWriteTimeout is how long Write waits for its message to be written if the queue was empty. If the reader is fast,
+	// each message is thus written before Write returns. The log then stays in order with stdout, and a crash loses none of it.
+	directWriteTimeout = 20 * time.Millisecond
 	// stallTimeout is how long one write to Out may block before a full queue starts to drop lines.
 	stallTimeout = time.Second
 )
@@ -32,7 +32,7 @@ type LogQueue struct {
 	mu             sync.Mutex    // protects the fields below
 	pending        [][]byte      // queued messages, oldest first
 	pendingBytes   int           // total size of pending
-	droppedLines   int           // lines that were dropped ahead of pending, and are not yet reported
+	droppedLines   int           // lines that were dropped from the front of the queue, and are not yet reported
 	writeStartedAt time.Time     // start of the current write to Out
 	writeDone      chan struct{} // closed when the current write finishes; nil if everything has been written
 }
@@ -54,7 +54,7 @@ func (q *LogQueue) Write(p []byte) (int, error) {
 		q.writeStartedAt = time.Now()
 		q.writeDone = make(chan struct{})
 		go q.writePending() // Ends when the queue is empty, or with the process: a blocked write cannot be interrupted.
-		q.waitForWrite(nil, syncWriteTimeout)
+		q.waitForWrite(nil, directWriteTimeout)
 	}
 	return len(p), nil
 }

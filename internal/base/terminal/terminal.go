@@ -19,8 +19,7 @@ import (
 const enterAltScreen, leaveAltScreen = "\x1b[?1049h\x1b[?25l\x1b[?7l", "\x1b[?7h\x1b[?25h\x1b[?1049l"
 
 // SafeWriter writes to a terminal, replacing control characters. Records, program output and names may contain escape
-// sequences, which the terminal must not interpret. weir sends its own escape sequences to the writer that Unwrap
-// returns.
+// sequences, which the terminal must not interpret. To send escape sequences on purpose, bypass it with Unwrap.
 type SafeWriter struct{ out io.Writer }
 
 // Write writes text after passing it through Sanitize.
@@ -43,7 +42,7 @@ func WrapIfTerminal(w io.Writer) io.Writer {
 	return SafeWriter{w}
 }
 
-// underlyingFile returns the file that w writes to, if w is a file or a LogQueue in front of one.
+// underlyingFile returns the file that w writes to, if w is a file, or a LogQueue that buffers log output for a file.
 func underlyingFile(w io.Writer) (*os.File, bool) {
 	if q, ok := w.(*LogQueue); ok {
 		w = q.Out
@@ -85,7 +84,7 @@ func EnterFullScreen(w io.Writer, quit func()) (leave func()) {
 	}
 	settings := *saved
 	settings.Lflag &^= unix.ICANON | unix.ECHO
-	// Disable Ctrl-Z and Ctrl-\, which would leave the shell on the alternate screen.
+	// Make a read return after one key, and disable Ctrl-Z and Ctrl-\, which would leave the shell on the alternate screen.
 	settings.Cc[unix.VMIN], settings.Cc[unix.VSUSP], settings.Cc[unix.VQUIT] = 1, 0, 0
 	_ = unix.IoctlSetTermios(unix.Stdin, platform.SetTermios, &settings) // If this fails, q has to be followed by Enter.
 	fmt.Fprint(w, enterAltScreen)

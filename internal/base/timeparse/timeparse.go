@@ -23,12 +23,14 @@ func Parse(text string) (time.Time, error) { return ParseInLocation(text, time.U
 
 // ParseInLocation is like Parse, but interprets a time without a zone in the given zone.
 func ParseInLocation(text string, zone *time.Location) (time.Time, error) {
-	// Package time is faster, but its errors allocate, so try it only on text that is likely to be RFC 3339.
+	// The standard library parses RFC 3339 faster than timeScanner does. But it allocates when it fails, so try it only on
+	// text that is likely to have that format.
 	if n := len(text); n >= len("2026-10-01T12:00:00Z") && text[10] == 'T' && (text[n-1] == 'Z' || text[n-3] == ':') {
 		if t, err := time.ParseInLocation(time.RFC3339, text, time.UTC); err == nil {
 			return t, nil
 		}
 	}
+	// Require a four-digit year, which the directive %F does not do by itself.
 	s := timeScanner{rest: text, failed: strings.IndexByte(text, '-') != len("2026")}
 	s.scan("%F")
 	if s.skipOneOf("Tt ") {
@@ -36,7 +38,8 @@ func ParseInLocation(text string, zone *time.Location) (time.Time, error) {
 		if s.skipOneOf(":") {
 			s.scan("%S")
 		}
-		for i := 0; i < 2 && s.rest != "" && s.zoneName == ""; i++ { // Go prints both an offset and a name.
+		// Accept up to two zones, because time.Time.String prints an offset and then a name, as in "+0200 CEST".
+		for i := 0; i < 2 && s.rest != "" && s.zoneName == ""; i++ {
 			s.scan(" %Z")
 		}
 	}
@@ -81,9 +84,9 @@ var (
 
 func (s *timeScanner) scan(format string) { s.scanWithLookahead(format, "") }
 
-// scanWithLookahead consumes text according to format. If format is the expansion of a shorthand, lookahead is the part
-// of the enclosing format that follows the shorthand.
-func (s *timeScanner) scanWithLookahead(format, lookahead string) {
+// scanWithLookahead consumes text according to format. Some directives must know what follows them in the format. So if
+// format is the expansion of a shorthand, followingFormat is the rest of the format that contained the shorthand.
+func (s *timeScanner) scanWithLookahead(format, followingFormat string) {
 	for i := 0; i < len(format) && !s.failed; i++ {
 		switch {
 		case format[i] == ' ':
@@ -105,7 +108,7 @@ func (s *timeScanner) scanWithLookahead(format, lookahead string) {
 			}
 			i = len(format) - len(after)
 			next := after[1:]
-			next = cmp.Or(next, lookahead)
+			next = cmp.Or(next, followingFormat)
 			s.scanDirective(after[0], next)
 		}
 	}
@@ -220,7 +223,8 @@ func (s *timeScanner) buildTime(zone *time.Location, now time.Time) (time.Time, 
 	inferYear := !s.hasYear && s.month > 0
 	if inferYear {
 		maxYear = now.UTC().Year() + 1
-		minYear = maxYear - 9 // Leap years are at most eight years apart.
+		// Search back far enough to find a year for February 29. Leap years are at most eight years apart.
+		minYear = maxYear - 9
 	} else if !s.hasYear {
 		minYear, maxYear = 1900, 1900 // as in strptime(3)
 	}

@@ -22,7 +22,7 @@ var zoneOffsetHours = map[string]float64{
 // zoneNameSyntax matches an abbreviation or an IANA zone name at the start of a text.
 var zoneNameSyntax = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[A-Za-z]+(/[A-Z][\w+-]*){0,2}`) })
 
-// namedZoneCache maps names to the IANA zones that have been loaded. The database bounds it to about 600 entries.
+// namedZoneCache maps names to the IANA zones that have been loaded. It needs no eviction, because only about 600 exist.
 var namedZoneCache sync.Map
 
 const minutesPerDay = 24 * 60
@@ -59,8 +59,9 @@ func LookupZone(name string) *time.Location {
 	return zone
 }
 
-// LookupRegion is like LookupZone, but for a configured zone that applies all year. There, WET, CET and EET mean the
-// IANA zones, which observe daylight saving time, and not their fixed winter offsets.
+// LookupRegion is like LookupZone, but for a zone that the user has configured for all timestamps, summer and winter
+// alike. It therefore takes WET, CET and EET to mean the IANA zones, which observe daylight saving time, and not their
+// fixed winter offsets.
 func LookupRegion(name string) *time.Location {
 	switch name := strings.ToUpper(name); name {
 	case "WET", "CET", "EET":
@@ -70,9 +71,10 @@ func LookupRegion(name string) *time.Location {
 	return LookupZone(name)
 }
 
-// scanZone consumes a zone name, a numeric offset, or both as in GMT+2, from s.rest, the unparsed input. restFormat is
-// the strptime format that follows the zone directive. If it begins with a directive or a sign, it may match an offset
-// itself, so an offset after a name is not consumed.
+// scanZone consumes a zone name, a numeric offset, or both as in GMT+2, from s.rest, the unparsed input.
+//
+// restFormat is the part of the strptime format that follows the zone directive. If it begins with another directive
+// or a sign, the "+2" in GMT+2 may be meant for that part of the format, so scanZone consumes only the name.
 func (s *timeScanner) scanZone(restFormat string) {
 	nameLen := 0
 	for nameLen < len(s.rest) && s.rest[nameLen]|0x20-'a' < 26 { // an ASCII letter of either case

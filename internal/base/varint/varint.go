@@ -3,11 +3,11 @@ package varint
 
 import "encoding/binary"
 
-// Reader decodes values from the start of Rest. After a failure it returns zero values, so a caller only needs to check
-// Short once, after its last read.
+// Reader decodes values from the start of its field Rest. After a failure it returns zero values, so a caller only needs
+// to check the error flag, Short, once after its last read.
 type Reader struct {
 	Rest []byte // the unread input; empty once Short is set
-	// Short is the sticky error flag: the input was truncated, or has a number of more than 64 bits.
+	// Short is set if the input was too short for a value, or has a number of more than 64 bits. It then stays set.
 	Short bool
 }
 
@@ -29,12 +29,12 @@ func (r *Reader) Bytes() []byte {
 		*r = Reader{Short: true}
 		return nil
 	}
-	text := r.Rest[:n:n]
+	value := r.Rest[:n:n]
 	r.Rest = r.Rest[n:]
-	return text
+	return value
 }
 
-// AppendBytes appends the length of text as a uvarint, followed by text itself.
-func AppendBytes[T ~string | ~[]byte](b []byte, text T) []byte {
-	return append(binary.AppendUvarint(b, uint64(len(text))), text...)
+// AppendBytes appends the length of value as a uvarint, followed by value itself.
+func AppendBytes[T ~string | ~[]byte](b []byte, value T) []byte {
+	return append(binary.AppendUvarint(b, uint64(len(value))), value...)
 }

@@ -60,8 +60,8 @@ func Sleep(ctx context.Context, d time.Duration) error {
 // changed must return a channel that is closed at the next change. Until calls changed before done, so it cannot miss
 // a change.
 func Until(ctx context.Context, changed func() <-chan struct{}, done func() bool) error {
-	for next := changed(); !done(); next = changed() {
-		if err := For(ctx, next); err != nil {
+	for nextChange := changed(); !done(); nextChange = changed() {
+		if err := For(ctx, nextChange); err != nil {
 			return err
 		}
 	}

@@ -1,7 +1,8 @@
 // Package benchmark implements `weir bench`, which measures the throughput and latency of weir's links on this machine.
 //
-// It builds a linear pipeline with one child process per node. In each of several short rounds, it measures weir's
-// records and, for comparison, a raw QUIC stream and a raw TLS stream. Run is the parent's side, and Serve the child's.
+// It builds a linear pipeline with one child process per node. The function Run runs in the parent process, and Serve in
+// each child. The measurement consists of several short rounds. Each round has phases in which it measures weir's records
+// and, for comparison, a raw QUIC stream and a raw TLS stream.
 package benchmark
 
 import (
@@ -51,7 +52,7 @@ type Config struct {
 	Hops     int            // links that each record crosses
 	Size     bytesize.Bytes // of each record
 	Data     string         // DataRandom or DataText; empty means DataRandom
-	Compress string         // compression of all edges; empty means auto
+	Compress string         // how all edges compress records: "off", "s2", "zstd", or "auto", which is the default
 	Rounds   int
 	JSON     bool   // print the report as JSON
 	HTTP     string // address on which the first node serves HTTP; empty for none
@@ -96,17 +97,17 @@ type roundSamples struct {
 	// quicRates and tlsRates are in bytes per second, recordRates in records per second, and cpuMicros in microseconds per
 	// record.
 	quicRates, tlsRates, recordRates, cpuMicros []float64
-	seconds                                     float64 // total time spent sending records at full load
+	fullLoadSeconds                             float64 // total time spent sending records at full load
 }
 
 // summarize returns a report with the medians of the samples. The caller adds the latencies.
 func (s roundSamples) summarize(cfg Config) benchReport {
 	rate := median(s.recordRates)
 	return benchReport{
-		Hops: cfg.Hops, Size: int(cfg.Size), Seconds: roundToFraction(s.seconds, 1000),
-		RecordsPerSecond: roundToFraction(rate, 1), BytesPerSecond: roundToFraction(rate*float64(cfg.Size), 1),
-		CPUMicros:          roundToFraction(median(s.cpuMicros), 1000),
-		QUICBytesPerSecond: roundToFraction(median(s.quicRates), 1), TLSBytesPerSecond: roundToFraction(median(s.tlsRates), 1),
+		Hops: cfg.Hops, Size: int(cfg.Size), Seconds: toNearestFraction(s.fullLoadSeconds, 1000),
+		RecordsPerSecond: toNearestFraction(rate, 1), BytesPerSecond: toNearestFraction(rate*float64(cfg.Size), 1),
+		CPUMicros:          toNearestFraction(median(s.cpuMicros), 1000),
+		QUICBytesPerSecond: toNearestFraction(median(s.quicRates), 1), TLSBytesPerSecond: toNearestFraction(median(s.tlsRates), 1),
 	}
 }
 
@@ -114,8 +115,10 @@ func median(xs []float64) float64 {
 	return benchharness.Median(xs, func(x float64) float64 { return x })
 }
 
-// roundToFraction rounds x to a multiple of 1/denominator.
-func roundToFraction(x, denominator float64) float64 { return math.Round(x*denominator) / denominator }
+// toNearestFraction returns the multiple of 1/denominator that is closest to x.
+func toNearestFraction(x, denominator float64) float64 {
+	return math.Round(x*denominator) / denominator
+}
 
 // write prints the report, as JSON or as a human-readable table.
 func (r benchReport) write(w io.Writer, asJSON bool) error {

@@ -26,8 +26,8 @@ import (
 )
 
 const (
-	// copyCapacity is how many records a copying role may hold at a time. It is enough for two full batches, since copying
-	// a record takes less than a microsecond.
+	// copyCapacity is how many records a copying role may hold at a time. Copying a record takes less than a microsecond, so
+	// the role works on batches of the maximum size, 256 records. The capacity allows for two of them.
 	copyCapacity = 512
 	// defaultRequestTimeout is how long a request may take beyond its own duration. The first request has to wait for the
 	// cluster to come up.
@@ -77,8 +77,8 @@ type tapsAndSink struct {
 	sink    *bench.Sink // used by the last node
 }
 
-// runNode runs the child's node and its listener for raw streams. It reports their addresses to the parent, and then
-// handles requests until stdin is closed.
+// runNode runs the child's node, and also a listener for plain QUIC and TLS streams, with which the benchmark measures
+// the network without weir. It reports their addresses to the parent, and then handles requests until stdin is closed.
 func (cfg childConfig) runNode(ctx context.Context, in *json.Decoder, out *json.Encoder) error {
 	roles := tapsAndSink{sink: new(bench.Sink)}
 	if cfg.Index == 0 {
@@ -93,7 +93,6 @@ func (cfg childConfig) runNode(ctx context.Context, in *json.Decoder, out *json.
 	if err != nil {
 		return err
 	}
-	// The raw listener accepts plain QUIC and TLS streams, which are the baselines without weir.
 	raw, err := bench.ListenRaw()
 	if err != nil {
 		return err
@@ -194,7 +193,7 @@ func (r tapsAndSink) handleRequest(ctx context.Context, req benchharness.Request
 	case benchharness.OpProfile:
 		err = setCPUProfile(req.File)
 	case benchharness.OpLatencies:
-		// Report percentiles of the tap-to-sink latencies since the previous such request.
+		// Report percentiles of the tap-to-sink latencies, which Lags returns, since the previous such request.
 		resp = benchharness.LatencyResponse(r.sink.Lags())
 	case benchharness.OpQUIC:
 		// PourQUIC and PourTLS send as fast as possible over a plain stream to the last node, and return the throughput.
@@ -211,8 +210,8 @@ func (r tapsAndSink) handleRequest(ctx context.Context, req benchharness.Request
 }
 
 // sendRecords runs the tap for the duration req.For, with one record per req.Every, or at full load if that is 0. If
-// there is a background edge, its tap runs concurrently at full load. The response has each tap's record count and
-// elapsed time.
+// there is a background edge, its tap runs concurrently at full load. The response has the number of records sent and
+// the elapsed time: in Records and Took for the measured tap, and in Bulk and BulkTook for the background tap.
 func (r tapsAndSink) sendRecords(ctx context.Context, req benchharness.Request) (resp benchharness.Response, err error) {
 	var g errgroup.Group
 	if r.bulkTap != nil {

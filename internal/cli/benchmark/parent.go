@@ -34,17 +34,20 @@ func Run(cfg Config, secret []byte, stdout, stderr io.Writer) error {
 	return report.write(stdout, cfg.JSON)
 }
 
-// runBenchmark starts the children, warms them up, repeats the measurement cfg.Rounds times, and stops the children.
+// runBenchmark starts the children, warms them up, and stops them at the end. In between, it repeats the same series of
+// measurements, called a round, cfg.Rounds times.
 func runBenchmark(cfg Config, secret []byte, stderr io.Writer) (report benchReport, err error) {
 	if err := cfg.validate(); err != nil {
 		return report, err
 	}
+	// sinkAddrs is the sink's first response, which holds the addresses at which it listens.
 	children, sinkAddrs, err := startChildren(cfg, secret, stderr)
 	defer func() { err = errors.Join(err, children.stop()) }()
 	if err != nil {
 		return report, err
 	}
-	// In each request, Do is the operation, and For is how long to send.
+	// Warm up. In each request, Do is the operation, and For is how long it lasts. OpRecords sends records through the
+	// pipeline, and waits for their acks.
 	if _, err := children.tap().roundTrip(benchharness.Request{Do: benchharness.OpRecords, For: warmUpDuration}); err != nil {
 		return report, err
 	}
@@ -56,22 +59,26 @@ func runBenchmark(cfg Config, secret []byte, stderr io.Writer) (report benchRepo
 	}
 	latencies, err := children.sink().roundTrip(benchharness.Request{Do: benchharness.OpLatencies})
 	report = samples.summarize(cfg)
-	report.P50Micros, report.P99Micros = roundToFraction(benchharness.Micros(latencies.P50), 1), roundToFraction(benchharness.Micros(latencies.P99), 1)
+	// Round the percentiles to whole microseconds.
+	report.P50Micros, report.P99Micros = toNearestFraction(benchharness.Micros(latencies.P50), 1), toNearestFraction(benchharness.Micros(latencies.P99), 1)
 	return report, err
 }
 
-// startChildren starts one process per node. resp is the first response of the last child, the sink. It holds the
-// addresses at which the sink accepts raw QUIC and TLS streams, which are the baselines for weir's throughput. After
-// an error, the caller must still stop the returned children.
+// startChildren starts one process per node. After an error, the caller must still stop the returned children.
+//
+// resp is the first response of the last child, the sink. It holds the addresses at which the sink accepts raw QUIC and
+// TLS streams. These carry plain bytes without weir's protocol, and are the baselines for weir's throughput.
 func startChildren(cfg Config, secret []byte, stderr io.Writer) (children childGroup, resp benchharness.Response, err error) {
 	exe, err := os.Executable()
 	if err != nil {
 		return nil, resp, fmt.Errorf("find the program to run nodes with: %w", err)
 	}
 	childCfg := childConfig{Hops: cfg.Hops, Size: int(cfg.Size), Data: cfg.Data, Compress: cfg.Compress, Secret: secret, HTTP: cfg.HTTP}
+	// Hops is the number of links that each record crosses, so there is one more node than that.
 	for ; childCfg.Index <= cfg.Hops; childCfg.Index++ {
 		child := &childProcess{role: childCfg.roleName(), cmd: &exec.Cmd{Path: exe, Args: []string{"weir", benchharness.ChildSubcommand}, Stderr: stderr}}
-		// Connect to the child's stdin and stdout, and start it so that it gets SIGKILL if this process dies.
+		// Attach creates the pipes to the child's stdin and stdout. Start arranges for the child to get SIGKILL if this process
+		// dies.
 		if err = child.Attach(child.cmd); err == nil {
 			err = platform.Start(child.cmd, syscall.SIGKILL)
 		}
@@ -142,7 +149,7 @@ func (g childGroup) measureRound(samples *roundSamples, sinkAddrs benchharness.R
 	samples.tlsRates = append(samples.tlsRates, tls.BytesPerSecond)
 	samples.recordRates = append(samples.recordRates, float64(records.Records)/records.Took.Seconds())
 	samples.cpuMicros = append(samples.cpuMicros, benchharness.Micros(cpuAfter-cpuBefore)/float64(records.Records))
-	samples.seconds += records.Took.Seconds()
+	samples.fullLoadSeconds += records.Took.Seconds()
 	return nil
 }
 

@@ -20,22 +20,24 @@ func Headline(res *sim.Result) string {
 	case len(res.Violations) > 0:
 		first := &res.Violations[0]
 		return fmt.Sprintf("A guarantee was violated at %.1f s: %s.", first.At.Seconds(), first.Text)
-	case res.Outcome == nil: // No user's pipeline was simulated, so there is no comparison with a reference run.
+	// Outcome is the comparison with the reference run. It is nil if the run had a synthetic workload, not a user's pipeline.
+	case res.Outcome == nil:
 		return fmt.Sprintf("All guarantees held: %s read, %s lost.", api.Plural(res.Read, "record"), api.Count(res.Lost))
-	case len(res.Outcome.Findings) == 0: // A finding explains a difference from the reference run.
+	// Each finding describes a difference from the reference run that the pipeline's own settings allow.
+	case len(res.Outcome.Findings) == 0:
 		return fmt.Sprintf("All guarantees held: the sinks have the same %s as without faults.", api.Plural(res.Outcome.Compared, "line"))
 	}
 	var total simmodel.Counts // the numbers of lines that differ from the reference run, by kind of difference
 	for _, f := range res.Outcome.Findings {
 		total.Add(f.Counts)
 	}
-	if total == (simmodel.Counts{}) {
+	if total == (simmodel.Counts{}) { // The findings count no differing lines, so quote the first one instead.
 		return fmt.Sprintf("No guarantee was violated, but %s.", res.Outcome.Findings[0].Text)
 	}
 	return fmt.Sprintf("No guarantee was violated, but this pipeline's settings allowed a different result: %v.", total)
 }
 
-// Guarantee describes the guarantee that v violates: in words, followed by the code of the checker's rule.
+// Guarantee describes the guarantee that v violates: in words, followed by the short code that identifies it (Rule).
 func Guarantee(res *sim.Result, v *check.Violation) string {
 	for _, p := range res.Properties {
 		if p.Rule == v.Rule {

@@ -10,20 +10,20 @@ import (
 )
 
 // A span is an interval that the HTML report of a simulated run draws as a bar on its time axis. From and To are in
-// seconds.
+// seconds. The time axis is divided into steps of equal length.
 type span struct {
 	From float64 `json:"from"`
 	To   float64 `json:"to"`
 	Kind string  `json:"kind"` // the CSS class: "fault", "down" or "leads"
 	Text string  `json:"text"`
-	Of   string  `json:"of,omitempty"` // what the span belongs to: the scenario step that caused a fault, or the name of the leader
+	Of   string  `json:"of,omitempty"` // what the span belongs to: the scenario line that caused a fault, or the name of the leader
 }
 
 // A nodeLane is the row of the page's timeline that shows one node across all its restarts: how much work the node did,
 // and when it was down or affected by a fault.
 type nodeLane struct {
 	Name  string   `json:"name"`
-	Work  []uint64 `json:"work"` // records read or received from links, for each fixed interval of the time axis
+	Work  []uint64 `json:"work"` // records read or received from links, for each step of the time axis
 	Spans []*span  `json:"spans"`
 
 	openSpans []*span // the spans that are not closed yet
@@ -76,8 +76,10 @@ func (l *nodeLane) applyEvent(a timeAxis, e *check.Event) {
 // buildLanes returns a lane for each node, in the order in which the nodes first started.
 func buildLanes(a timeAxis, events []*check.Event, faults []sim.Span) (lanes []*nodeLane) {
 	byName := make(map[string]*nodeLane)
-	received := make(map[check.LifeID]uint64) // the last cumulative count of records, by node incarnation (a LifeID)
-	networkFaults := make(map[string]bool)    // the scenario steps whose faults affect the network, so that their events name no node
+	dequeued := make(map[check.LifeID]uint64) // by link incarnation (a LifeID): how many records handlers have dequeued so far
+	// networkFaults holds the scenario lines whose faults affect the network, and whose events therefore name no node. A
+	// fault's line is the Text of its events, and the Step of its sim.Span.
+	networkFaults := make(map[string]bool)
 	for _, e := range events {
 		name := check.NameOf(e.Node)
 		if e.Kind == check.EventStarted && byName[name] == nil {
@@ -90,10 +92,11 @@ func buildLanes(a timeAxis, events []*check.Event, faults []sim.Span) (lanes []*
 		case l == nil:
 		case e.Kind == check.EventRead:
 			l.Work[a.stepIndex(e.At)]++
-		// EventTaken means that handlers have dequeued records. N is their total so far in the node's incarnation, e.Life.
+		// EventTaken means that handlers have dequeued records from a link. e.Life identifies the link's incarnation, and e.N
+		// is how many have been dequeued from it in total.
 		case e.Kind == check.EventTaken:
-			l.Work[a.stepIndex(e.At)] += e.N - min(received[e.Life], e.N)
-			received[e.Life] = e.N
+			l.Work[a.stepIndex(e.At)] += e.N - min(dequeued[e.Life], e.N)
+			dequeued[e.Life] = e.N
 		default:
 			l.applyEvent(a, e)
 		}
@@ -110,7 +113,7 @@ func buildLanes(a timeAxis, events []*check.Event, faults []sim.Span) (lanes []*
 	return lanes
 }
 
-// parsePlacement returns the roles of each node. It parses lines of the form "node NAME roles ROLE...".
+// parsePlacement returns the roles of each node. placement has a line of the form "node NAME roles ROLE..." for each.
 func parsePlacement(placement string) map[string]string {
 	roles := make(map[string]string)
 	for line := range strings.Lines(placement) {

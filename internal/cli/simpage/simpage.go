@@ -26,14 +26,15 @@ type Run struct {
 	Scenario string   `json:"scenario"`
 	About    string   `json:"about"`   // the scenario's description
 	Command  string   `json:"command"` // the command line that reproduces the run
-	Notes    []string `json:"notes"`   // sentences on which roles ran their real code, and which were replaced by stand-ins
+	Notes    []string `json:"notes"`   // sentences that say which roles ran their real code, and which were only simulated
 
 	Placement string      `json:"-"` // which node serves which roles, as sim.Scenario.Placement returns it
 	Result    *sim.Result `json:"-"`
 }
 
 // pageTemplate is a format string. Its arguments are the hash of the import map, the title, the style sheet, the import
-// map, the run as JSON, and the licenses.
+// map, the run as JSON, and the licenses. The import map tells the browser where to find each JavaScript module. It is
+// an inline script, which the Content-Security-Policy allows only by its hash.
 const pageTemplate = `<!doctype html>
 <html lang="en">
 <head>
@@ -61,14 +62,15 @@ func Write(w io.Writer, run Run) error {
 	}
 	imports := buildImportMap()
 	hash := sha256.Sum256(imports)
+	// page.Files holds the files of the nodes' status page.
 	style := mustReadStatic(page.Files(), "style.css") + mustReadStatic(staticFiles, "report.css")
 	_, err = fmt.Fprintf(w, pageTemplate, base64.StdEncoding.EncodeToString(hash[:]), html.EscapeString(run.Scenario), style, imports, data,
 		html.EscapeString(mustReadStatic(page.Files(), "lib/LICENSES.txt")))
 	return err
 }
 
-// buildImportMap returns a JavaScript import map that embeds each module as a data URL. Such a module has no directory,
-// so its relative imports are rewritten to bare names.
+// buildImportMap returns a JavaScript import map that embeds each module as a data URL. A browser cannot resolve a
+// relative import from such a URL, so an import of "./lib/hooks.js" is rewritten to "hooks.js", its key in the map.
 func buildImportMap() []byte {
 	relative := regexp.MustCompile(`from ?"\./(lib/)?`)
 	urls := make(map[string]string)

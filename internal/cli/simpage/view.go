@@ -10,33 +10,33 @@ import (
 )
 
 const (
-	// minStep is the shortest time step of a chart. Simulated taps read in bursts at this interval, so a step that is not a
-	// multiple of it would produce a sawtooth.
+	// minStep is the shortest of the equal steps into which a chart may divide time. Simulated taps read in bursts at this
+	// interval, so a step that is not a multiple of it would produce a sawtooth.
 	minStep = 200 * time.Millisecond
-	// maxSteps bounds the points in a chart or lane, so that the page does not grow with the length of the run.
+	// maxSteps bounds the number of time steps, so that the page does not grow with the length of the run.
 	maxSteps = 600
 )
 
-// pageData is the JSON that the page's script renders. It condenses the events of a simulated run into time series,
-// each with one value per time step. All times are in seconds.
+// pageData is the JSON from which a script renders the HTML report of a simulated run. It condenses the run's events into
+// time series, each with one value per time step. All times are in seconds.
 type pageData struct {
-	Run
+	Run                          // the scenario's name and description, and the command that reproduces the run
 	Seed       uint64            `json:"seed,string"` // a string, since JavaScript numbers have only 53 bits
-	Verdict    string            `json:"verdict"`     // the run's overall result, in short
-	Headline   string            `json:"headline"`
-	Outcome    *simmodel.Outcome `json:"outcome"` // the result of running the user's pipeline; nil if the simulator generated the workload
+	Verdict    string            `json:"verdict"`     // the run's overall result, as a short label
+	Headline   string            `json:"headline"`    // that result as one sentence
+	Outcome    *simmodel.Outcome `json:"outcome"`     // the result of running the user's pipeline; nil if the simulator generated the workload
 	Error      string            `json:"error"`
 	Tally      check.Tally       `json:"tally"` // counts of the records read, acked, lost and duplicated
 	Properties []check.Property  `json:"properties,omitempty"`
 	Violations []violation       `json:"violations,omitempty"`
 
-	End     float64     `json:"end"`     // the length of the run
-	Step    float64     `json:"step"`    // the length of a time step
-	Rate    []float64   `json:"rate"`    // records acked per second
-	Memory  []int64     `json:"memory"`  // bytes of records held in memory
-	Median  []float64   `json:"median"`  // latency from a record's first read to its ack; 0 if none was acked
-	Slowest []float64   `json:"slowest"` // the maximum of that latency
-	Faults  []*span     `json:"faults,omitempty"`
+	End     float64     `json:"end"`               // the length of the run
+	Step    float64     `json:"step"`              // the length of a time step
+	Rate    []float64   `json:"rate"`              // records acked per second
+	Memory  []int64     `json:"memory"`            // bytes of records held in memory
+	Median  []float64   `json:"median"`            // latency from a record's first read to its ack; 0 if none was acked
+	Slowest []float64   `json:"slowest"`           // the maximum of that latency
+	Faults  []*span     `json:"faults,omitempty"`  // when each fault was active; a span is drawn as a bar on the time axis
 	Leaders []*span     `json:"leaders,omitempty"` // the periods in which each Raft leader was in office
 	Lanes   []*nodeLane `json:"lanes,omitempty"`   // a timeline row for each node
 
@@ -52,38 +52,38 @@ type violation struct {
 
 func newPageData(run Run) *pageData {
 	res := run.Result
-	v := &pageData{Run: run, Seed: res.Seed, Verdict: res.Verdict(), Outcome: res.Outcome, Tally: res.Tally, Properties: res.Properties}
-	v.Headline = Headline(res)
-	if res.Outcome == nil && res.Held() { // The simulator generated the workload, and no guarantee was violated.
-		v.Verdict = "held"
+	page := &pageData{Run: run, Seed: res.Seed, Verdict: res.Verdict(), Outcome: res.Outcome, Tally: res.Tally, Properties: res.Properties}
+	page.Headline = Headline(res)
+	if res.Outcome == nil && res.Held() { // The simulator generated the workload, and all guarantees held.
+		page.Verdict = "held"
 	}
 	if res.Err != nil {
-		v.Error = res.Err.Error()
+		page.Error = res.Err.Error()
 	}
 	events := eventsBeforeShutdown(res.History)
 	end := max(res.Timeline.End, minStep)
 	if len(events) > 0 { // An aborted run may have no timeline.
 		end = max(end, events[len(events)-1].At)
 	}
-	a := timeAxis{end: end, step: (end/(maxSteps*minStep) + 1) * minStep}
-	v.End, v.Step = a.end.Seconds(), a.step.Seconds()
-	v.Rate = throughputSeries(a, events)
-	v.Memory = memorySeries(a, res.Timeline.Samples)
-	v.Median, v.Slowest = latencySeries(a, events)
-	v.Leaders = leaderTerms(a, events, res.Timeline.Samples)
-	v.Lanes = buildLanes(a, events, res.Timeline.Faults)
-	v.Roles = parsePlacement(run.Placement)
+	axis := timeAxis{end: end, step: (end/(maxSteps*minStep) + 1) * minStep}
+	page.End, page.Step = axis.end.Seconds(), axis.step.Seconds()
+	page.Rate = throughputSeries(axis, events)
+	page.Memory = memorySeries(axis, res.Timeline.Samples)
+	page.Median, page.Slowest = latencySeries(axis, events)
+	page.Leaders = leaderTerms(axis, events, res.Timeline.Samples)
+	page.Lanes = buildLanes(axis, events, res.Timeline.Faults)
+	page.Roles = parsePlacement(run.Placement)
 	for _, f := range res.Timeline.Faults {
-		// Of names the scenario statement that caused the fault.
-		v.Faults = append(v.Faults, &span{From: f.From.Seconds(), To: f.To.Seconds(), Kind: "fault", Text: f.Text, Of: f.Step})
+		// f.Step is no time step, but the statement of the scenario that caused the fault.
+		page.Faults = append(page.Faults, &span{From: f.From.Seconds(), To: f.To.Seconds(), Kind: "fault", Text: f.Text, Of: f.Step})
 	}
 	for i := range res.Violations {
 		viol := &res.Violations[i]
 		entry := viol.Entry()
 		entry.Text = viol.Text // the description alone, without the identifier of the violated property
-		v.Violations = append(v.Violations, violation{entry, Guarantee(res, viol), res.History.Path(viol)})
+		page.Violations = append(page.Violations, violation{entry, Guarantee(res, viol), res.History.Path(viol)})
 	}
-	return v
+	return page
 }
 
 // eventsBeforeShutdown returns the events up to the end of the run. It omits the final shutdown, in which the simulator
@@ -109,11 +109,11 @@ func (a timeAxis) stepIndex(t time.Duration) int { return int(min(t, a.end-1) / 
 func (a timeAxis) numSteps() int { return a.stepIndex(a.end) + 1 }
 
 // throughputSeries returns the records acked per second in each step.
-func throughputSeries(a timeAxis, events []*check.Event) []float64 {
-	rate := make([]float64, a.numSteps())
+func throughputSeries(axis timeAxis, events []*check.Event) []float64 {
+	rate := make([]float64, axis.numSteps())
 	for _, e := range events {
 		if e.Kind == check.EventAcked {
-			rate[a.stepIndex(e.At)] += 1 / a.step.Seconds()
+			rate[axis.stepIndex(e.At)] += 1 / axis.step.Seconds()
 		}
 	}
 	return rate
@@ -121,37 +121,37 @@ func throughputSeries(a timeAxis, events []*check.Event) []float64 {
 
 // memorySeries returns the highest memory sample of each step, in bytes of unacked records (Held). A step without
 // samples repeats the preceding sample.
-func memorySeries(a timeAxis, samples []sim.Sample) []int64 {
-	held := make([]int64, a.numSteps())
+func memorySeries(axis timeAxis, samples []sim.Sample) []int64 {
+	peakBytes := make([]int64, axis.numSteps())
 	var last sim.Sample
 	for _, s := range samples {
-		i := a.stepIndex(s.At)
-		for gap := a.stepIndex(last.At) + 1; gap < i; gap++ {
-			held[gap] = last.Held
+		i := axis.stepIndex(s.At)
+		for gap := axis.stepIndex(last.At) + 1; gap < i; gap++ {
+			peakBytes[gap] = last.Held
 		}
-		held[i] = max(held[i], s.Held)
+		peakBytes[i] = max(peakBytes[i], s.Held)
 		last = s
 	}
-	return held
+	return peakBytes
 }
 
 // latencySeries returns the median and the maximum latency of each step. A record counts toward the step in which it
 // was first read, so that a delay appears next to the fault that caused it.
-func latencySeries(a timeAxis, events []*check.Event) (median, slowest []float64) {
+func latencySeries(axis timeAxis, events []*check.Event) (median, slowest []float64) {
 	readAt := make(map[uint64]time.Duration)
-	latencies := make([][]time.Duration, a.numSteps())
+	latencies := make([][]time.Duration, axis.numSteps())
 	for _, e := range events {
 		switch start, inFlight := readAt[e.Record]; {
 		case e.Kind == check.EventRead && !inFlight:
 			readAt[e.Record] = e.At
 		case e.Kind == check.EventAcked && inFlight:
-			i := a.stepIndex(start)
-			latencies[i] = append(latencies[i], max(e.At-start, time.Microsecond))
+			i := axis.stepIndex(start)
+			latencies[i] = append(latencies[i], max(e.At-start, time.Microsecond)) // never 0, which would mean that nothing was acked
 			delete(readAt, e.Record)
 		}
 	}
-	median = make([]float64, a.numSteps())
-	slowest = make([]float64, a.numSteps())
+	median = make([]float64, axis.numSteps())
+	slowest = make([]float64, axis.numSteps())
 	for i, times := range latencies {
 		if len(times) > 0 {
 			slices.Sort(times)

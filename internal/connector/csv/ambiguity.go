@@ -7,13 +7,15 @@ import (
 	"strings"
 )
 
-// This file finds CSV files that can be read in two ways, because a wrong guess would silently produce wrong data. A
-// serious ambiguity puts an error message in FileFormat.Unclear, so that the file is rejected until a setting resolves
-// it. A minor one adds a warning to FileFormat.Doubts. The file does no I/O.
+// The checks below find CSV files that can be read in two ways, because a wrong guess would silently produce wrong data.
+// A serious ambiguity puts an error message in FileFormat.Unclear, so that the file is rejected until a setting resolves
+// it. A minor one adds a warning to FileFormat.Doubts. The checks do no I/O.
 //
-// Both messages suggest settings to choose from. Each suggestion is a modified copy of the user's CSV settings, a
-// Dialect, whose Skip is the number of lines above the table. Throughout, "names" are the column names in the header
-// row, a "title" is free text above the table, and the sampled rows are the first rows of the file.
+// Both kinds of message suggest settings to choose from. A Dialect holds the user's CSV settings, so each suggestion is
+// a modified copy of it. Most change Skip, the number of lines above the table, or Sep, the separator.
+//
+// Throughout, "names" are the column names in the header row, a "title" is free text above the table, and the sampled
+// rows are the first rows of the file.
 
 // resolveTitleOrSingleColumn decides whether an apparent table below title lines is really a single column whose values
 // contain the separator, such as lists of tags. It returns the sampled rows and the index of the header row, which
@@ -22,8 +24,9 @@ func (f *FileFormat) resolveTitleOrSingleColumn(text []byte, offset int, atEOF b
 	commaSyntax := f.rowSyntax
 	commaSyntax.sep = ','
 	singleColumnRows, table := commaSyntax.sampleRows(text, offset, atEOF), rows[headerIndex:]
-	// consistencyScore is the number of rows with the given number of fields, minus the number of other rows. A single
-	// column is possible only if every row is one field when it is split at commas, the default separator.
+	// A single column is possible only if every row is one field when it is split at commas, the default separator.
+	// consistencyScore adds 1 for each row with the given number of fields and subtracts 1 for any other, so it equals the
+	// number of rows only if all of them match.
 	if consistencyScore(singleColumnRows, 1) < len(singleColumnRows) || strings.HasPrefix(singleColumnRows[0].fields[0], "#") {
 		return rows, headerIndex
 	}
@@ -35,7 +38,7 @@ func (f *FileFormat) resolveTitleOrSingleColumn(text []byte, offset int, atEOF b
 	})
 	switch {
 	// Numbers or dates below the names, or consistent rows after an empty line, indicate a real table.
-	case score > 0 && hasValueBelow(table), score == len(table) && score > 1 && table[0].afterBlankLine:
+	case score > 0 && hasDataBelow(table), score == len(table) && score > 1 && table[0].afterBlankLine:
 		return rows, headerIndex
 	case score <= 0 || namesRecur:
 		f.sep = ','
@@ -48,9 +51,9 @@ func (f *FileFormat) resolveTitleOrSingleColumn(text []byte, offset int, atEOF b
 	return rows, headerIndex
 }
 
-// checkCommentAmbiguity rejects a file in which a line that was taken for a comment could be the header row, such as "#
-// of items,name". A real comment is recognized by a space after each separator, as in prose, or by an empty line below
-// it.
+// checkCommentAmbiguity rejects a file in which a line that was taken for a comment could be the header row, such as
+// "# of items,name". A real comment is recognized by a space after each separator, as in prose, or by an empty line
+// below it.
 func (f *FileFormat) checkCommentAmbiguity(text []byte, rows []sampledRow, headerIndex int, dialect Dialect) {
 	header := rows[headerIndex]
 	for k, r := range rows[:headerIndex] {
@@ -92,10 +95,10 @@ func (f *FileFormat) checkSeparatorAmbiguity(text []byte, atEOF bool, table []sa
 		if len(rows) == 0 || len(rows[0].fields) < 2 || consistencyScore(rows, len(rows[0].fields)) < consistencyScore(table, width) {
 			continue
 		}
-		first, second := dialect, dialect
-		first.Sep = string(f.sep)
-		second.Sep = string(sep)
-		reason := fmt.Sprintf("may have %q or %q as its separator: write %s or %s", first.Sep, second.Sep, first, second)
+		asDetected, alternative := dialect, dialect
+		asDetected.Sep = string(f.sep)
+		alternative.Sep = string(sep)
+		reason := fmt.Sprintf("may have %q or %q as its separator: write %s or %s", asDetected.Sep, alternative.Sep, asDetected, alternative)
 		if len(rows[0].fields) < width || other.looksLikeProse(text, rows[0]) {
 			f.Doubts = append(f.Doubts, "it "+reason)
 		} else {
@@ -113,14 +116,14 @@ func (f *FileFormat) checkHeaderAmbiguity(first sampledRow, data []sampledRow, l
 	if len(first.fields) == 1 && dialect.Sep == "" {
 		f.checkSingleColumnAmbiguity(first.fields[0], data, dialect)
 	}
-	// looksLikeValue holds for a number, a date or a time, which is rarely a column name.
-	if dialect.Skip != nil || len(data) == 0 || !slices.ContainsFunc(first.fields, looksLikeValue) || namesAreIndexes(first.fields) {
+	// There is doubt only if the first row contains a number or a date, which is rarely a column name.
+	if dialect.Skip != nil || len(data) == 0 || !slices.ContainsFunc(first.fields, isNumberOrDate) || namesAreColumnNumbers(first.fields) {
 		return
 	}
 	asDetected, alternative := dialect, dialect
 	asDetected.Skip = &linesAboveFirst
 	switch {
-	case data[0].afterBlankLine && !slices.ContainsFunc(data[0].fields, looksLikeValue):
+	case data[0].afterBlankLine && !slices.ContainsFunc(data[0].fields, isNumberOrDate):
 		alternative.Skip = &linesAboveSecond
 		f.Unclear = fmt.Sprintf("may begin with a title: if the names are in line %d, write %s", linesAboveSecond+1, alternative)
 	case slices.EqualFunc(first.fields, data[0].fields, sameValueKind):
@@ -140,14 +143,16 @@ func (f *FileFormat) checkHeaderAmbiguity(first sampledRow, data []sampledRow, l
 func (f *FileFormat) checkSingleColumnAmbiguity(name string, data []sampledRow, dialect Dialect) {
 	singleColumn := dialect
 	singleColumn.Sep, dialect.Sep = ",", ","
+	// Suggest the first character in the column's name that could be a separator.
 	if k := strings.IndexAny(name, ";\t|:^~\x01\x1f "); k >= 0 {
 		dialect.Sep = name[k : k+1]
 	}
-	differs := func(r sampledRow) bool {
-		return len(r.fields) != 1 || looksLikeValue(r.fields[0]) && strings.Contains(name, " ") ||
+	refutesSeparator := func(r sampledRow) bool {
+		return len(r.fields) != 1 || isNumberOrDate(r.fields[0]) && strings.Contains(name, " ") ||
 			strings.Count(r.fields[0], dialect.Sep) != strings.Count(name, dialect.Sep)
 	}
-	if strings.Contains(":^~\x01\x1f", dialect.Sep) && len(data) > 0 && !slices.ContainsFunc(data, differs) {
+	// Only the unusual separators, which are not detected automatically, lead to a rejection.
+	if strings.Contains(":^~\x01\x1f", dialect.Sep) && len(data) > 0 && !slices.ContainsFunc(data, refutesSeparator) {
 		f.Unclear = fmt.Sprintf("has %q in each row: if that is its separator, write %s; if the file has one column, write %s",
 			dialect.Sep, dialect, singleColumn)
 		return
@@ -158,13 +163,13 @@ func (f *FileFormat) checkSingleColumnAmbiguity(name string, data []sampledRow, 
 // sameValueKind reports whether two fields are both text, both numbers, or both dates or times.
 func sameValueKind(a, b string) bool {
 	isDate := func(v string) bool { return strings.ContainsAny(v[1:], "-/:") || strings.Count(v, ".") == 2 }
-	return looksLikeValue(a) == looksLikeValue(b) && (!looksLikeValue(a) || isDate(a) == isDate(b))
+	return isNumberOrDate(a) == isNumberOrDate(b) && (!isNumberOrDate(a) || isDate(a) == isDate(b))
 }
 
-// namesAreIndexes reports whether the numeric names just count the columns: from 0, as pandas writes them, or from 1
-// after a name that is a word.
-func namesAreIndexes(names []string) bool {
-	numbers := names[slices.IndexFunc(names, looksLikeValue):]
+// namesAreColumnNumbers reports whether the numeric names just count the columns. They may count from 0, as in "0,1,2",
+// which pandas writes. They may count from 1 only if they follow a name that is a word, as in "id,1,2".
+func namesAreColumnNumbers(names []string) bool {
+	numbers := names[slices.IndexFunc(names, isNumberOrDate):]
 	firstIndex := 0
 	if numbers[0] == "1" && len(numbers) < len(names) {
 		firstIndex = 1

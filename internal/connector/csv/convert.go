@@ -20,58 +20,64 @@ var (
 	ErrRagged         = errors.New("a row of CSV has another number of fields: it is left out")
 )
 
-// Append converts the first CSV row of text to a JSON object and appends it to body, unless the row is skipped. It is
+// Append converts the first CSV row of text to a JSON object and appends it to dst, unless the row is skipped. It is
 // the general path, which handles every format and reports errors; AppendPlain is the fast path for ordinary rows.
 //
 // n is the size of the row in text, or 0 if more text is needed. line is the row's line number, or 0 if that is
 // unknown. atEOF means that the file has no more text, and atSizeLimit that the caller's buffer cannot grow to hold
-// more. The error for an invalid row completes the sentence "the row at line 3 ...".
-func (f *FileFormat) Append(body, text []byte, line int, atEOF, atSizeLimit bool) (_ []byte, n int, err error) {
+// more. The message of an error for an invalid row has no subject, because the caller prefixes it with words such as
+// "the row at line 3".
+func (f *FileFormat) Append(dst, text []byte, line int, atEOF, atSizeLimit bool) (_ []byte, n int, err error) {
 	if n, err = f.splitRow(&f.row, text, atEOF); err != nil {
-		return body, 0, errors.New(badQuotesReason(err, text[:n], f.dialect))
+		return dst, 0, errors.New(badQuotesReason(err, text[:n], f.dialect))
 	}
-	// f.row.ends has the end offset of each field. Blank fields beyond the last column are ignored, up to maxFields.
-	fields := len(f.row.ends)
-	for fields > len(f.columns) && fields <= f.maxFields && f.isBlank(f.row.field(fields-1)) {
-		fields--
+	// f.row.ends has the end offset of each field. Blank fields beyond the last column are ignored, unless the row has more
+	// than f.maxFields fields.
+	numFields := len(f.row.ends)
+	for numFields > len(f.columns) && numFields <= f.maxFields && f.isBlank(f.row.field(numFields-1)) {
+		numFields--
 	}
 	switch {
+	// f.legacy selects the parsing of weir's first releases, which skip empty lines and nothing else. A line is empty if text
+	// starts with a line terminator.
 	case n == 0, f.legacy && f.lineEndLen(text, 0, atEOF) > 0:
-		return body, n, nil
-	case f.legacy: // The parser of weir's first releases skips only empty lines, so the cases below do not apply.
-	case len(f.columns) == 1 && fields == 1: // An empty line is an empty value, except at the end of the file.
-		// 0x1a is Ctrl-Z, which marks the end of a DOS file.
+		return dst, n, nil
+	case f.legacy: // The cases below do not apply.
+	case len(f.columns) == 1 && numFields == 1: // An empty line is an empty value, except at the end of the file.
+		// If only a few blank bytes remain, they may be the end of the file. Wait for more text, and skip them if none comes. 0x1a
+		// is Ctrl-Z, which marks the end of a DOS file.
 		if !atSizeLimit && len(text) < maxTrailingBlankBytes && (len(f.row.text) == 0 || text[0] == 0x1a) && f.isBlank(text) {
 			if !atEOF {
-				return body, 0, nil
+				return dst, 0, nil
 			}
-			return body, n, nil
+			return dst, n, nil
 		}
-	case fields == 1 && f.isBlank(f.row.text), len(f.columns) == 0:
-		return body, n, nil
+	case numFields == 1 && f.isBlank(f.row.text), len(f.columns) == 0:
+		return dst, n, nil
 	case len(f.row.text) == 0:
-		return body, n, ErrNoValues
+		return dst, n, ErrNoValues
 	case bytes.Equal(text[:n], f.header):
-		return body, n, ErrRepeatedHeader
+		return dst, n, ErrRepeatedHeader
 	}
-	if fields < f.minFields || fields > len(f.columns) {
-		// A ragged row has too few or too many fields. By default it is an error; with "fill" it is converted anyway.
+	// A row is "ragged" if it has more fields than there are columns, or if it ends before the last column that has a name.
+	if numFields < f.minFields || numFields > len(f.columns) {
+		// By default that is an error. The key "ragged" can be set to "skip", or to "fill", which converts the row anyway.
 		switch f.dialect.Ragged {
 		case "":
-			return body, 0, f.raggedRowError(line)
+			return dst, 0, f.raggedRowError(line)
 		case "skip":
-			return body, n, ErrRagged
+			return dst, n, ErrRagged
 		}
 	}
-	body, err = f.appendObject(body, max(fields, len(f.columns)))
-	return body, n, err
+	dst, err = f.appendObject(dst, max(numFields, len(f.columns)))
+	return dst, n, err
 }
 
 // appendObject appends the given number of fields of f.row to body as a JSON object.
-func (f *FileFormat) appendObject(body []byte, fields int) (_ []byte, err error) {
-	body = append(body, '{')
-	for i, start := 0, len(body); i < fields; i++ {
-		c := column{unnamed: true}
+func (f *FileFormat) appendObject(dst []byte, numFields int) (_ []byte, err error) {
+	dst = append(dst, '{')
+	for i, start := 0, len(dst); i < numFields; i++ {
+		c := column{unnamed: true} // A column without a name in the header is omitted when its value is empty.
 		if i < len(f.columns) {
 			c = f.columns[i]
 		} else {
@@ -79,32 +85,33 @@ func (f *FileFormat) appendObject(body []byte, fields int) (_ []byte, err error)
 		}
 		value, ok := f.decodeField(&f.decoded, f.row.field(i))
 		if !ok {
-			return body, errors.New(f.badEncodingReason(f.dialect))
+			return dst, errors.New(f.badEncodingReason(f.dialect))
 		}
 		if c.unnamed && len(value) == 0 {
 			continue
 		}
-		if len(body) > start {
-			body = append(body, ',')
+		if len(dst) > start {
+			dst = append(dst, ',')
 		}
-		if body = append(body, c.key...); !c.numeric {
-			body = appendJSONString(body, value)
-		} else if body, err = f.appendNumber(body, value, c.name); err != nil {
-			return body, err
+		if dst = append(dst, c.key...); !c.numeric {
+			dst = appendJSONString(dst, value)
+		} else if dst, err = f.appendNumber(dst, value, c.name); err != nil {
+			return dst, err
 		}
 	}
-	body = append(body, '}')
-	return body, nil
+	dst = append(dst, '}')
+	return dst, nil
 }
 
-// thousandsPattern matches an integer with a thousands separator, such as 1.234, as spreadsheets write it in locales
-// that separate fields by semicolons.
+// thousandsPattern matches a number such as 1.234. Spreadsheets write the integer 1234 that way in the locales in which
+// they separate fields by semicolons.
 var thousandsPattern = regexp.MustCompile(`^-?[1-9]\d{0,2}\.\d{3}$`)
 
-// appendNumber appends a value of a numeric column. It rejects thousands separators, because 1.234 could be an integer
-// or a fraction.
-func (f *FileFormat) appendNumber(body, value []byte, name string) ([]byte, error) {
-	// A dialect holds the tap's CSV settings. The errors print a modified copy, to show the user what to write.
+// appendNumber appends a value of a numeric column. It accepts no thousands separators. In a file with semicolons, a value
+// such as 1.234 could be an integer or a fraction, so it is rejected unless the key "decimal" names the decimal mark.
+func (f *FileFormat) appendNumber(dst, value []byte, name string) ([]byte, error) {
+	// dialect is a copy of the tap's CSV settings, and prints as it would appear in the pipeline file. The errors below change
+	// it and print it, to show the user the settings that would help.
 	dialect, text := f.dialect, value
 	if dialect.Decimal == "," {
 		// Turn the decimal comma into a point. Any original point becomes a "?", so that parsing fails.
@@ -112,17 +119,17 @@ func (f *FileFormat) appendNumber(body, value []byte, name string) ([]byte, erro
 	}
 	if dialect.Decimal == "" && f.sep == ';' && thousandsPattern.Match(value) {
 		dialect.Decimal = "."
-		return body, fmt.Errorf("has %q in the column %s, which may be thousands: if the point is its decimal mark, write %s", value, name, dialect)
+		return dst, fmt.Errorf("has %q in the column %s, which may be thousands: if the point is its decimal mark, write %s", value, name, dialect)
 	}
-	extended, err := parse.AppendNumber(body, text, name)
+	extended, err := parse.AppendNumber(dst, text, name)
 	if err == nil {
 		return extended, nil
 	}
 	if _, err := parse.AppendNumber(nil, bytes.Replace(value, []byte(","), []byte("."), 1), name); err == nil && dialect.Decimal != "," {
 		dialect.Decimal = ","
-		return body, fmt.Errorf("has %.40q in the column %s: if the comma is its decimal mark, write %s", value, name, dialect)
+		return dst, fmt.Errorf("has %.40q in the column %s: if the comma is its decimal mark, write %s", value, name, dialect)
 	}
-	return body, fmt.Errorf(
+	return dst, fmt.Errorf(
 		"has %.40q in the column %s, which is not a number without units or separators of thousands: correct it, or take the column out of numbers",
 		value, name)
 }
@@ -132,11 +139,12 @@ func (f *FileFormat) appendNumber(body, value []byte, name string) ([]byte, erro
 func (f *FileFormat) raggedRowError(line int) error {
 	dialect := f.dialect
 	cause := fmt.Sprintf("has %d instead of %d fields", len(f.row.ends), len(f.columns))
+	// Each suggestion is a modified copy of the tap's CSV settings.
 	fill, skip := dialect, dialect
 	fill.Ragged = "fill"
 	skip.Ragged = "skip"
 	skipTitleLines, singleColumn := dialect, dialect
-	// altHeaderSkip is the number of lines above another row that could be the header, or nil if there is no such row.
+	// If a later row could be the real header, altHeaderSkip is the number of lines above it. Otherwise it is nil.
 	skipTitleLines.Skip = f.altHeaderSkip
 	singleColumn.Sep = ";"
 	switch {

@@ -21,13 +21,18 @@ type Dialect struct {
 	Encoding string   `json:"encoding,omitempty"` // for files without a byte order mark; "" means UTF-8
 	Names    []string `json:"names,omitempty"`    // the column names, for files without a header row
 	Numbers  []string `json:"numbers,omitempty"`  // the columns that are numbers instead of strings
-	Decimal  string   `json:"decimal,omitempty"`  // the decimal mark in Numbers; "" means "."
-	Quotes   string   `json:"quotes,omitempty"`   // "backslash" or "none"; "" means that quotes are escaped by doubling
-	Ragged   string   `json:"ragged,omitempty"`   // "fill" or "skip" rows with the wrong number of fields; "" rejects them
+	Decimal  string   `json:"decimal,omitempty"`  // the decimal separator, "," or ".", in the numeric columns; "" means "."
+	// Quotes is "backslash" if a backslash escapes a quote, "none" if quotes are plain text, and "" if a quote is escaped
+	// by doubling it.
+	Quotes string `json:"quotes,omitempty"`
+	// Ragged says what to do with a row that has too few or too many fields: "fill" converts it anyway, "skip" drops it,
+	// and "" treats it as an error.
+	Ragged string `json:"ragged,omitempty"`
 }
 
-// String formats the dialect as the csv key of a pipeline file. Error messages use it to suggest settings.
-func (c Dialect) String() string {
+// String formats the dialect as the key "csv" of a pipeline file, with its value. Error messages use it to suggest
+// settings.
+func (d Dialect) String() string {
 	var parts []string
 	add := func(key string, values ...string) {
 		if len(values) == 0 || values[0] == "" {
@@ -47,16 +52,16 @@ func (c Dialect) String() string {
 		}
 		parts = append(parts, key+": "+text)
 	}
-	add("sep", c.Sep)
-	if c.Skip != nil {
-		add("skip", fmt.Sprint(*c.Skip))
+	add("sep", d.Sep)
+	if d.Skip != nil {
+		add("skip", fmt.Sprint(*d.Skip))
 	}
-	add("encoding", c.Encoding)
-	add("names", c.Names...)
-	add("numbers", c.Numbers...)
-	add("decimal", c.Decimal)
-	add("quotes", c.Quotes)
-	add("ragged", c.Ragged)
+	add("encoding", d.Encoding)
+	add("names", d.Names...)
+	add("numbers", d.Numbers...)
+	add("decimal", d.Decimal)
+	add("quotes", d.Quotes)
+	add("ragged", d.Ragged)
 	if parts == nil {
 		return "csv: true"
 	}
@@ -71,19 +76,21 @@ var encodingAliases = map[string]string{
 	"utf16": "utf-16", "utf16le": "utf-16le", "utf16be": "utf-16be",
 }
 
-// Charset returns the encoding that c.Encoding names, and its standard name. The encoding is nil if the name is unknown
+// Charset returns the encoding that d.Encoding names, and its standard name. The encoding is nil if the name is unknown
 // or unsupported. Charset accepts the names in the WHATWG Encoding Standard, some common aliases, and two code pages of
 // the Windows console.
-func (c Dialect) Charset() (encoding.Encoding, string) {
-	switch name := strings.ToLower(c.Encoding); name {
+func (d Dialect) Charset() (encoding.Encoding, string) {
+	switch name := strings.ToLower(d.Encoding); name {
 	case "cp437":
 		return charmap.CodePage437, name
 	case "cp850":
 		return charmap.CodePage850, name
 	}
-	e, _ := htmlindex.Get(cmp.Or(encodingAliases[strings.ToLower(c.Encoding)], c.Encoding))
+	e, _ := htmlindex.Get(cmp.Or(encodingAliases[strings.ToLower(d.Encoding)], d.Encoding))
 	name, err := htmlindex.Name(e)
-	if err != nil || name == "iso-2022-jp" || name == "replacement" { // In these, part of a character may look like a comma.
+	// In ISO-2022-JP, a byte of a multi-byte character may look like a comma. The same is true of encodings such as
+	// ISO-2022-KR, which the standard maps to the name "replacement".
+	if err != nil || name == "iso-2022-jp" || name == "replacement" {
 		return nil, ""
 	}
 	return e, name

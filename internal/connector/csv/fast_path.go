@@ -46,16 +46,16 @@ func (f *FileFormat) SetRequiredColumns(names []string, headBytes int) {
 	}
 }
 
-// AppendPlain is the fast path. It converts the first row of text to a JSON object, appends that to body, and returns
-// as n how many bytes of text it has consumed. It handles only a plain row: one that is valid, is one complete line and
+// AppendPlain is the fast path. It converts the first row of text to a JSON object, appends that to dst, and returns as
+// n how many bytes of text it has consumed. It handles only a plain row: one that is valid, is one complete line and
 // has at least one value. For anything else, n is 0.
 //
 // The object equals the one that Append produces. If pruned is set, it lacks the columns that are not required (see
 // SetRequiredColumns), and omitted is the number of bytes that this saves. Omitted columns are still validated.
-func (f *FileFormat) AppendPlain(body, text []byte, pruned bool) (_ []byte, n, omitted int) {
-	prevLen := len(body)
+func (f *FileFormat) AppendPlain(dst, text []byte, pruned bool) (_ []byte, n, omitted int) {
+	prevLen := len(dst)
 	valueBytes := 0
-	var scannedBits uint64 // the OR of all scanned words; a high bit means that UTF-8 must be validated
+	var scannedBits uint64 // the OR of all scanned 8-byte words; a high bit means that UTF-8 must be validated
 	seps := lowBits * uint64(f.sep)
 	for i := range f.fastPathColumns {
 		terminators := seps
@@ -97,8 +97,9 @@ func (f *FileFormat) AppendPlain(body, text []byte, pruned bool) (_ []byte, n, o
 		if c.unnamed && len(value) == 0 { // The header gave this column no name, so its empty values are left out.
 			continue
 		}
-		if c.numeric && !f.isPlainNumber(value) {
+		if c.numeric && !f.isValidJSONNumber(value) {
 			var err error
+			// Rewrite the number in JSON syntax. f.decoded is a reusable buffer.
 			if f.decoded, err = f.appendNumber(f.decoded[:0], value, c.name); err != nil {
 				return nil, 0, 0
 			}
@@ -110,24 +111,28 @@ func (f *FileFormat) AppendPlain(body, text []byte, pruned bool) (_ []byte, n, o
 		case omit:
 			omitted += len(c.prefix) + len(value) + len(`"`)
 		case c.numeric:
-			body = appendShort(appendShort(body, c.prefix), value)
+			dst = appendShort(appendShort(dst, c.prefix), value)
 		default:
-			body = append(appendShort(appendShort(body, c.prefix), value), '"')
+			dst = append(appendShort(appendShort(dst, c.prefix), value), '"')
 		}
 	}
-	if valueBytes == 0 || len(body) == prevLen || scannedBits&highBits != 0 && !utf8.Valid(text[:n]) ||
+	// Leave the row to the general path if it has no values, if all its columns were omitted, if it is not valid UTF-8,
+	// or if it repeats the file's header row.
+	if valueBytes == 0 || len(dst) == prevLen || scannedBits&highBits != 0 && !utf8.Valid(text[:n]) ||
 		len(f.fastPathColumns) > 1 && bytes.Equal(text[:n], f.header) {
 		return nil, 0, 0
 	}
-	body[prevLen] = '{' // Overwrite the first comma.
-	return append(body, '}'), n, omitted
+	dst[prevLen] = '{' // Overwrite the first comma.
+	return append(dst, '}'), n, omitted
 }
 
 // findSpecialByte returns a mask whose lowest set bit is the high bit of the first special byte in word, or 0 if there
 // is none. A byte is special if JSON must escape it, or if it equals the byte repeated in terminators. Any higher bits
 // are meaningless.
 func findSpecialByte(word, terminators uint64) uint64 {
-	controlOrQuote := (word ^ lowBits*0x02) - lowBits*0x21 // The XOR swaps the quote with the space.
+	// Subtracting n from a byte sets its high bit if the byte is below n. The XOR turns the quote (0x22) into 0x20, and the
+	// space into 0x22, so that a single test for "below 0x21" finds both control characters and quotes.
+	controlOrQuote := (word ^ lowBits*0x02) - lowBits*0x21
 	backslash := (word ^ lowBits*'\\') - lowBits
 	terminator := (word ^ terminators) - lowBits
 	return (controlOrQuote | backslash | terminator) &^ word & highBits
@@ -137,7 +142,7 @@ func findSpecialByte(word, terminators uint64) uint64 {
 // returns the JSON-escaped value, and the offset just past the terminator. That offset is 0 if the field needs the
 // general path or has a different terminator.
 func (f *FileFormat) finishField(head, text []byte, offset int, quoted bool, terminator byte) (value []byte, next int) {
-	value = append(f.row.text[:0], head...)
+	value = append(f.row.text[:0], head...) // f.row.text serves as a reusable buffer.
 	for quoteClosed := false; offset < len(text); offset++ {
 		c := text[offset]
 		var following byte
@@ -163,9 +168,9 @@ func (f *FileFormat) finishField(head, text []byte, offset int, quoted bool, ter
 	return nil, 0
 }
 
-// isPlainNumber reports whether value consists of digits, with an optional minus sign and decimal point, that
-// appendNumber would leave unchanged.
-func (f *FileFormat) isPlainNumber(value []byte) bool {
+// isValidJSONNumber reports whether value can be copied to JSON as it is, without a call to appendNumber. It recognizes
+// only digits with an optional minus sign and decimal point.
+func (f *FileFormat) isValidJSONNumber(value []byte) bool {
 	if len(value) > 0 && value[0] == '-' {
 		value = value[1:]
 	}

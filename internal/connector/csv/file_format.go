@@ -12,32 +12,37 @@ import (
 )
 
 // A FileFormat describes how to parse the rows of one CSV file: its encoding, separator, line endings and columns. CSV
-// files do not declare these. The user may state some of them in a Dialect, the tap's csv settings, and Detect infers
-// the rest from a sample at the start of the file. Titles are lines of free text above the header row.
+// files do not declare these. The user may state some of them in a Dialect, the tap's "csv" settings, and Detect infers
+// the rest from a sample at the start of the file. Detect also finds the header row, since spreadsheets often put
+// titles, which are lines of free text, above it.
 //
 // A FileFormat contains scratch buffers, and is not safe for concurrent use.
 type FileFormat struct {
 	rowSyntax
-	dialect   Dialect
-	Size      int // the size of the preamble: the bytes before the first data row, such as titles and the header row
-	Line      int // the line number at offset Size
-	columns   []column
-	minFields int // A row needs fields up to the last named column.
-	maxFields int // A row may have this many fields if those after the columns are empty.
+	dialect Dialect
+	// Size is the number of bytes before the first data row, such as titles and the header row. Line is the line number of
+	// that data row.
+	Size    int
+	Line    int
+	columns []column
+	// minFields is the fewest fields that a row may have: enough to reach the last column that the header gives a name.
+	minFields int
+	// maxFields is the most fields that a row may have. Fields beyond the last column must be blank.
+	maxFields int
 
 	header []byte // the raw header row; nil if there is none
 	// Notes describes what is unusual about the file, for the log.
 	Notes []string
-	// Doubts holds warnings about what may be misread, each with the setting that would fix it.
+	// Doubts holds warnings that the file may be misread, each with the setting that would fix that. The file is still read.
 	Doubts []string
-	// Unclear is non-empty if the file is ambiguous and must be rejected until a setting says how to read it. It holds
-	// the reason, as the rest of a sentence that starts with the file name.
+	// Unclear is the reason to reject the file as ambiguous until a setting says how to read it, or "" if there is none.
+	// It is phrased as the rest of a sentence that starts with the file name.
 	Unclear string
-	// altHeaderSkip is set if a later row might be the real header row. It is the value of the setting skip that would
-	// select that row, which is the number of lines above it.
+	// altHeaderSkip is set if a later row might be the real header row. It is the number of lines above that row, which the
+	// user would give as the setting "skip" to select it.
 	altHeaderSkip   *int
 	sampledDataRows int
-	// Sure means that a larger sample is unlikely to change the result.
+	// Sure is set if the detected format is reliable, in that a larger sample is unlikely to change it.
 	Sure bool
 
 	// fastPathColumns serves the fast conversion of simple rows to JSON. It is nil if the file's format rules that out.
@@ -62,7 +67,9 @@ const minSampleBytes = 64 << 10
 //
 // mayBlock means that the input is a pipe or similar, where more text may be slow to come, so Detect makes do with a
 // short sample. Otherwise it waits for a full sample, and the result is the same however much text the caller passes.
-// legacy selects the parsing of weir's first releases.
+//
+// If legacy is set, the file is parsed as in weir's first releases, which assumed a comma as the separator and no
+// titles, among other differences.
 func Detect(text []byte, dialect Dialect, maxRecordBytes int, atEOF, mayBlock, legacy bool) (*FileFormat, error) {
 	for size := minSampleBytes; ; size *= 2 {
 		usesAllText := len(text) <= size
@@ -73,6 +80,8 @@ func Detect(text []byte, dialect Dialect, maxRecordBytes int, atEOF, mayBlock, l
 		err := f.detectFromSample(text[:min(len(text), size)], usesAllText && atEOF, dialect)
 		f.Sure = f.Sure || !usesAllText || atEOF
 		switch {
+		// The result is final after an error, or once the sample has a data row or is the entire file. It is also final if the
+		// columns are known and the sample has outgrown the largest allowed record.
 		case err != nil || f.sampledDataRows > 0 || usesAllText && atEOF || !usesAllText && size > maxRecordBytes && f.columns != nil:
 			return f, err
 		case usesAllText:
@@ -110,9 +119,9 @@ var nonCSVSignatures = []struct {
 }
 
 var (
-	jsonStart   = regexp.MustCompile(`^\s*(\[\s*)?\{\s*"[^"]*"\s*:|^\s*\[\s*\[`)
-	markupStart = regexp.MustCompile(`(?i)^\s*<(\?xml|!doctype|html|table)[\s>]`)
-	sepLine     = regexp.MustCompile(`^"?(?i:sep)=([\t -!#-~])"?[,;\t]*\r*(\n|\r|$)`)
+	jsonStart           = regexp.MustCompile(`^\s*(\[\s*)?\{\s*"[^"]*"\s*:|^\s*\[\s*\[`)
+	markupStart         = regexp.MustCompile(`(?i)^\s*<(\?xml|!doctype|html|table)[\s>]`)
+	sepDirectivePattern = regexp.MustCompile(`^"?(?i:sep)=([\t -!#-~])"?[,;\t]*\r*(\n|\r|$)`)
 )
 
 // detectEncoding determines the file's encoding and returns the length of its byte order mark. A byte order mark
@@ -160,13 +169,13 @@ func (f *FileFormat) detectFromSample(text []byte, atEOF bool, dialect Dialect) 
 	for i := offset; i < min(len(text), 512); i += f.unitBytes {
 		start = append(start, f.charAt(text, i))
 	}
-	seps, allowTitles := cmp.Or(dialect.Sep, ",;\t|"), dialect.Skip == nil && dialect.Names == nil
+	separators, allowTitles := cmp.Or(dialect.Sep, ",;\t|"), dialect.Skip == nil && dialect.Names == nil
 	// Spreadsheets accept a first line such as "sep=;", which names the separator.
-	switch sepDirective := sepLine.FindSubmatch(start); {
+	switch sepDirective := sepDirectivePattern.FindSubmatch(start); {
 	case f.legacy:
-		seps, allowTitles = ",", false
+		separators, allowTitles = ",", false
 	case sepDirective != nil:
-		seps, offset = cmp.Or(dialect.Sep, string(sepDirective[1])), offset+len(sepDirective[0])*f.unitBytes
+		separators, offset = cmp.Or(dialect.Sep, string(sepDirective[1])), offset+len(sepDirective[0])*f.unitBytes
 	case dialect.Sep == "" && allowTitles && jsonStart.Match(start):
 		return &RowError{Why: "is JSON, not CSV: leave csv out of its tap"}
 	case dialect.Sep == "" && allowTitles && markupStart.Match(start):
@@ -176,18 +185,20 @@ func (f *FileFormat) detectFromSample(text []byte, atEOF bool, dialect Dialect) 
 	if f.crEndsLine {
 		f.Notes = append(f.Notes, "lines end with CR")
 	}
+	// Skip the number of lines that the setting "skip" gives.
 	for line := f.CountLines(text[:offset]); dialect.Skip != nil && line < *dialect.Skip && offset < len(text); {
 		n := max(f.lineEndLen(text, offset, true), 0)
 		offset, line = min(offset+max(n, f.unitBytes), len(text)), line+min(n, 1)
 	}
-	rows, headerIndex := f.guessSeparator(text, offset, atEOF, seps, allowTitles)
-	if headerIndex > 0 && len(seps) > 1 && (f.sep == ';' || f.sep == '|') {
+	rows, headerIndex := f.guessSeparator(text, offset, atEOF, separators, allowTitles)
+	// What looks like titles above a table may be a single column, in which some values contain ";" or "|".
+	if headerIndex > 0 && len(separators) > 1 && (f.sep == ';' || f.sep == '|') {
 		rows, headerIndex = f.resolveTitleOrSingleColumn(text, offset, atEOF, rows, headerIndex, dialect)
 	}
 	f.Size = offset
 	if len(rows) > 0 {
 		f.checkCommentAmbiguity(text, rows, headerIndex, dialect)
-		f.checkSeparatorAmbiguity(text, atEOF, rows[headerIndex:], seps, dialect)
+		f.checkSeparatorAmbiguity(text, atEOF, rows[headerIndex:], separators, dialect)
 		err = f.detectColumns(text, rows, headerIndex, dialect)
 	}
 	if f.legacy { // The first releases rejected no file as ambiguous.
@@ -227,7 +238,7 @@ func (f *FileFormat) detectColumns(text []byte, rows []sampledRow, headerIndex i
 	}
 	// If a later row is the first with the usual number of fields, and has no numbers or dates, it may be the real header.
 	if k := slices.IndexFunc(rows, func(r sampledRow) bool { return len(r.fields) == width }); k > headerIndex &&
-		!slices.ContainsFunc(rows[k].fields, looksLikeValue) {
+		!slices.ContainsFunc(rows[k].fields, isNumberOrDate) {
 		f.altHeaderSkip = new(f.CountLines(text[:rows[k].start]))
 	}
 	if f.sep != ',' && dialect.Sep == "" {
@@ -241,17 +252,19 @@ func (f *FileFormat) detectColumns(text []byte, rows []sampledRow, headerIndex i
 	}
 	f.buildColumns(names, dialect)
 	f.sampledDataRows, f.maxFields = len(data), len(names)
-	// consistencyScore is the number of rows with width fields minus the others, so this requires over 3/4 of the rows.
+	// If more than 3/4 of the data rows have the most common number of fields (width), accept that many. consistencyScore
+	// counts +1 for each such row and -1 for any other, so 3/4 of the rows give a score of half their number.
 	if 2*consistencyScore(data, width) > len(data) {
 		f.maxFields = max(f.maxFields, width)
 	}
 	f.Sure = len(rows) == maxSampleRows || first.nonEmpty > 1 && consistencyScore(data, first.nonEmpty) == len(data)
-	linesAboveSecond := linesAboveFirst
+	linesAboveData := linesAboveFirst
 	if len(data) > 0 {
-		linesAboveSecond = f.CountLines(text[:data[0].start])
+		linesAboveData = f.CountLines(text[:data[0].start])
 	}
-	f.checkHeaderAmbiguity(first, data, linesAboveFirst, linesAboveSecond, dialect)
-	// Title lines alone look like a table without a header row, so an ambiguous result is final only with a full sample.
+	f.checkHeaderAmbiguity(first, data, linesAboveFirst, linesAboveData, dialect)
+	// A short sample may hold only titles, which look like a table without a header row. More rows could resolve that
+	// ambiguity, so an ambiguous result is reliable only once maxSampleRows rows have been sampled.
 	f.Sure = f.Sure && (f.Unclear == "" || len(rows) == maxSampleRows)
 	for _, name := range dialect.Numbers {
 		if !slices.ContainsFunc(f.columns, func(c column) bool { return c.name == name }) && len(data) > 0 {

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// This file holds the heuristics that infer the separator and the header row from the first rows of a CSV file.
-// Exported spreadsheets often have titles or comments above the header row. The file does no I/O.
+// The heuristics below infer the separator and the header row from the first rows of a CSV file. They allow for comments
+// and for titles, lines of free text, which exported spreadsheets often have above the header row. They do no I/O.
 
 // maxSampleRows is how many non-empty rows are used to detect the format of a file.
 const maxSampleRows = 64
@@ -39,7 +39,8 @@ func (s *rowSyntax) sampleRows(text []byte, offset int, atEOF bool) (rows []samp
 				sampled.nonEmpty++
 			}
 		}
-		// A row without values is blank. In legacy mode, which parses as weir's first releases did, only an empty line is.
+		// A row whose fields are all empty counts as blank, and is left out. If s.legacy is set, to parse as weir's first
+		// releases did, only a line without any characters counts as blank.
 		blank = sampled.nonEmpty == 0 && err == nil && (!s.legacy || s.lineEndLen(text, offset, atEOF) > 0)
 		if offset += n; !blank {
 			rows = append(rows, sampled)
@@ -85,14 +86,14 @@ func commonFieldCount(rows []sampledRow) (fieldCount int) {
 }
 
 var (
-	valuePattern = regexp.MustCompile(`^[-+$€£]?\d[\d.,:/ TZ+%-]*$`) // a number, an amount, a date or a time
-	yearPattern  = regexp.MustCompile(`^(19|20)\d\d$`)
+	numberOrDatePattern = regexp.MustCompile(`^[-+$€£]?\d[\d.,:/ TZ+%-]*$`) // a number, an amount, a date or a time
+	yearPattern         = regexp.MustCompile(`^(19|20)\d\d$`)
 )
 
-// looksLikeValue reports whether a field is unlikely to be a column name. Years do not count, because they often are
-// column names.
-func looksLikeValue(field string) bool {
-	return valuePattern.MatchString(field) && !yearPattern.MatchString(field)
+// isNumberOrDate reports whether a field looks like a number, an amount, a date or a time, and so is unlikely to be a
+// column name. Years do not count, because they often are column names.
+func isNumberOrDate(field string) bool {
+	return numberOrDatePattern.MatchString(field) && !yearPattern.MatchString(field)
 }
 
 // findHeaderRow returns the index of the header row. That is the first row, unless a later row with more fields filled
@@ -107,10 +108,11 @@ func findHeaderRow(rows []sampledRow) int {
 	return 0
 }
 
-// hasValueBelow reports whether some non-empty field of the first row has a number or date below it.
-func hasValueBelow(rows []sampledRow) bool {
+// hasDataBelow reports whether some non-empty field of the first row has a number or date below it, as a column name
+// would.
+func hasDataBelow(rows []sampledRow) bool {
 	for k := 0; len(rows) > 1 && k < min(len(rows[0].fields), len(rows[1].fields)); k++ {
-		if rows[0].fields[k] != "" && looksLikeValue(rows[1].fields[k]) {
+		if rows[0].fields[k] != "" && isNumberOrDate(rows[1].fields[k]) {
 			return true
 		}
 	}
@@ -119,22 +121,23 @@ func hasValueBelow(rows []sampledRow) bool {
 
 // isHeaderBelowTitles reports whether rows[i] looks like a header row, and the rows above it like titles or comments.
 func isHeaderBelowTitles(rows []sampledRow, i int) bool {
-	r, valuesBelow := rows[i], hasValueBelow(rows[i:])
-	if r.hasBadQuotes || slices.ContainsFunc(r.fields, looksLikeValue) {
+	r, dataBelow := rows[i], hasDataBelow(rows[i:])
+	if r.hasBadQuotes || slices.ContainsFunc(r.fields, isNumberOrDate) {
 		return false
 	}
 	if top := rows[0]; !r.afterBlankLine && !rows[1].afterBlankLine && len(top.fields) == len(r.fields) &&
 		top.fields[0] == "" && top.nonEmpty == len(r.fields)-1 {
 		return false // The first row is the header: pandas and R leave the index column unnamed.
 	}
-	// Among the rows above that are not comments, find the highest number of non-empty fields, and whether any row has
-	// several words.
+	// Among the rows above that are not comments, find the highest number of non-empty fields, and whether any row contains
+	// a phrase, which here means several words separated by spaces.
 	maxNonEmpty, hasPhrase := 0, false
 	for _, above := range rows[:i] {
 		rowText := strings.Join(above.fields, "")
-		// A row that starts with "#" is a comment, unless it could be a header itself: it has as many fields as r, and several
-		// are filled. Even then it is a comment if it starts with "# " and r has numbers or dates below it.
-		if !strings.HasPrefix(rowText, "#") || len(above.fields) == len(r.fields) && above.nonEmpty > 1 && !(valuesBelow && strings.HasPrefix(rowText, "# ")) {
+		// Skip the comments. A row that starts with "#" is a comment unless it could be a header itself, because it has as many
+		// fields as r and several of them are filled. Such a row still counts as a comment if a space follows the "#" and r has
+		// data below it.
+		if !strings.HasPrefix(rowText, "#") || len(above.fields) == len(r.fields) && above.nonEmpty > 1 && !(dataBelow && strings.HasPrefix(rowText, "# ")) {
 			maxNonEmpty, hasPhrase = max(maxNonEmpty, above.nonEmpty), hasPhrase || strings.Contains(rowText, " ")
 		}
 	}
@@ -143,16 +146,17 @@ func isHeaderBelowTitles(rows []sampledRow, i int) bool {
 		return false
 	case maxNonEmpty == 0:
 		return true
-	case 2*maxNonEmpty > r.nonEmpty: // A row above is more than half as full, so require strong evidence.
-		return r.afterBlankLine && valuesBelow
+	case 2*maxNonEmpty > r.nonEmpty: // A row above has more than half as many filled fields as r, so require strong evidence.
+		return r.afterBlankLine && dataBelow
 	case i > 1 && !r.afterBlankLine && !hasPhrase: // The rows above may be the start of a sparse table.
 		return false
 	}
-	// A plain title is a single filled field. The row below it must have no comma or semicolon within its fields.
-	plainTitle := maxNonEmpty == 1 && (hasPhrase || r.nonEmpty > 2) && !strings.ContainsAny(strings.Join(r.fields, ""), ",;")
-	// Accept r if it follows a blank line, or has numbers or dates below it. Otherwise it needs a plain title above it
-	// that is a phrase or has no separator, and a row with as many fields below it.
-	return r.afterBlankLine || valuesBelow || plainTitle && (hasPhrase || len(rows[0].fields) == 1) && i+1 < len(rows) && len(rows[i+1].fields) == len(r.fields)
+	// The rows above are likely a title if none has more than one filled field, and they contain a phrase or r has at least
+	// three filled fields. A comma or semicolon within a field of r speaks against that.
+	likelyTitle := maxNonEmpty == 1 && (hasPhrase || r.nonEmpty > 2) && !strings.ContainsAny(strings.Join(r.fields, ""), ",;")
+	// Accept r if it follows a blank line, or has data below it. Otherwise there must be a likely title that is a phrase or
+	// has no separator, and the row below r must have as many fields as r.
+	return r.afterBlankLine || dataBelow || likelyTitle && (hasPhrase || len(rows[0].fields) == 1) && i+1 < len(rows) && len(rows[i+1].fields) == len(r.fields)
 }
 
 // consistencyScore returns the number of rows with fieldCount fields, minus the number of other rows. One extra empty
@@ -173,15 +177,15 @@ func consistencyScore(rows []sampledRow, fieldCount int) (score int) {
 // title rows, and then to the one with more columns. allowTitles says whether rows may precede the header.
 func (s *rowSyntax) guessSeparator(text []byte, offset int, atEOF bool, seps string, allowTitles bool) (best []sampledRow, headerIndex int) {
 	var bestScore []int
-	chosen := seps[0]
+	bestSep := seps[0]
 	for _, sep := range []byte(seps) {
 		s.sep = sep
 		rows, i := s.sampleRows(text, offset, atEOF), 0
 		if allowTitles {
 			i = findHeaderRow(rows)
 		}
-		// Scores are compared element by element: whether there is a valid header of several columns, the consistency, fewer
-		// title rows, more columns, and last the kind of separator.
+		// A score is a list of criteria, the most important first, and scores are compared element by element. The criteria are
+		// a valid header of several columns, consistent field counts, few title rows, many columns, and the separator itself.
 		score := []int{0}
 		if len(rows) > 0 && len(rows[i].fields) > 1 && !rows[i].hasBadQuotes {
 			score = []int{1, consistencyScore(rows[i:], len(rows[i].fields)), -i, len(rows[i].fields)}
@@ -193,9 +197,9 @@ func (s *rowSyntax) guessSeparator(text []byte, offset int, atEOF bool, seps str
 			best = rows
 			headerIndex = i
 			bestScore = score
-			chosen = sep
+			bestSep = sep
 		}
 	}
-	s.sep = chosen
+	s.sep = bestSep
 	return best, headerIndex
 }

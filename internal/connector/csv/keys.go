@@ -6,32 +6,34 @@ import (
 	"weir/internal/configkey"
 )
 
-// maxSkipLines is the largest number of lines that may precede a table.
+// maxSkipLines is the largest value of the key "skip", the number of lines to ignore at the start of each CSV file.
 const maxSkipLines = 10_000
 
-// DialectType parses the value of the csv key in a pipeline file. The value is either a mapping of settings, or true,
-// which selects the defaults and yields a nil *Dialect. configkey.Flag is the type of that boolean form.
+// DialectType parses the value of the key "csv" in a pipeline file into a Dialect, which describes the syntax of the CSV
+// files. The value is either a mapping of settings, or just true. The latter selects the defaults, and yields a nil
+// *Dialect. configkey.Flag parses that form, and accepts no other scalar.
 var DialectType = configkey.NewType(configkey.AnyOf(configkey.Flag.Schema, new(Dialect).keys().Schema()), readDialect)
 
 // EncodingType parses and validates the name of a character encoding.
 var EncodingType = configkey.Text.WithCheck(checkEncoding)
 
-// keys declares the CSV settings. Bind gives each key the field that receives its value, the effect of editing it, and
-// its documentation. Each setting affects how a file is split into rows, so editing one changes record IDs.
-func (c *Dialect) keys() configkey.Set {
+// keys declares the keys of the mapping under "csv". Each call of Bind names the field that receives the parsed value,
+// says what an edit of the key means for a pipeline that has already run, and gives the help text. All these keys affect
+// which records are made of a file, so an edit of any of them changes record IDs.
+func (dialect *Dialect) keys() configkey.Set {
 	return configkey.Set{
-		"sep": configkey.NewType(configkey.TextSchema, readSep).Bind(&c.Sep, configkey.ChangesRecordIDs,
+		"sep": configkey.NewType(configkey.TextSchema, readSeparator).Bind(&dialect.Sep, configkey.ChangesRecordIDs,
 			"The character between two fields, or tab (default: detected)."),
-		"skip": configkey.NewType(configkey.IntegerSchema(0), readSkip).Bind(&c.Skip, configkey.ChangesRecordIDs,
+		"skip": configkey.NewType(configkey.IntegerSchema(0), readSkip).Bind(&dialect.Skip, configkey.ChangesRecordIDs,
 			"How many lines to skip at the start of each file."),
-		"encoding": EncodingType.Bind(&c.Encoding, configkey.ChangesRecordIDs,
+		"encoding": EncodingType.Bind(&dialect.Encoding, configkey.ChangesRecordIDs,
 			"The encoding of a file without a byte order mark, as in windows-1252 (default: UTF-8)."),
-		"names":   configkey.FieldNames.Bind(&c.Names, configkey.ChangesRecordIDs, "The names of the columns, for a file without a header row."),
-		"numbers": configkey.FieldNames.Bind(&c.Numbers, configkey.ChangesRecordIDs, "The columns that are numbers instead of strings."),
-		"decimal": configkey.OneOf(",", ".").Bind(&c.Decimal, configkey.ChangesRecordIDs, "The decimal mark of the numeric columns (default: a point)."),
-		"quotes": configkey.OneOf("backslash", "none").Bind(&c.Quotes, configkey.ChangesRecordIDs,
+		"names":   configkey.FieldNames.Bind(&dialect.Names, configkey.ChangesRecordIDs, "The names of the columns, for a file without a header row."),
+		"numbers": configkey.FieldNames.Bind(&dialect.Numbers, configkey.ChangesRecordIDs, "The columns that are numbers instead of strings."),
+		"decimal": configkey.OneOf(",", ".").Bind(&dialect.Decimal, configkey.ChangesRecordIDs, "The decimal mark of the numeric columns (default: a point)."),
+		"quotes": configkey.OneOf("backslash", "none").Bind(&dialect.Quotes, configkey.ChangesRecordIDs,
 			"With backslash, a backslash escapes a quote. With none, quotes are plain text (default: a quote is escaped by doubling it)."),
-		"ragged": configkey.OneOf("fill", "skip").Bind(&c.Ragged, configkey.ChangesRecordIDs,
+		"ragged": configkey.OneOf("fill", "skip").Bind(&dialect.Ragged, configkey.ChangesRecordIDs,
 			"What to do with a row that has too few or too many fields (default: the row is invalid)."),
 	}
 }
@@ -41,15 +43,15 @@ func readDialect(d *configkey.Decoder, n configkey.Node, key string) (*Dialect, 
 		_, err := configkey.Flag.Read(d, n, key)
 		return nil, err
 	}
-	var c Dialect
-	err := d.DecodeMapping(n, key, c.keys())
-	if err == nil && c.Decimal != "" && c.Numbers == nil {
+	var dialect Dialect
+	err := d.DecodeMapping(n, key, dialect.keys())
+	if err == nil && dialect.Decimal != "" && dialect.Numbers == nil {
 		err = d.Errorf(n, "csv has decimal, which goes with numbers: name the columns, as in numbers: [price]")
 	}
-	return &c, err
+	return &dialect, err
 }
 
-func readSep(d *configkey.Decoder, n configkey.Node, _ string) (string, error) {
+func readSeparator(d *configkey.Decoder, n configkey.Node, _ string) (string, error) {
 	sep, _ := configkey.Scalar(n)
 	if sep == "tab" || sep == `\t` {
 		return "\t", nil

@@ -19,11 +19,11 @@ type rowSyntax struct {
 	crEndsLine        bool                  // A bare CR also ends a line.
 	trimsLeadingSpace bool                  // Spaces after a separator are not part of the field.
 	quotes            string                // "backslash" if a backslash escapes a quote, "none" if quotes are plain text, "" if they are doubled
-	unitBytes         int                   // the size of an ASCII character: 1, or 2 in UTF-16
+	unitBytes         int                   // the size of a code unit, which holds one ASCII character: 1, or 2 in UTF-16
 	lowByteIndex      int                   // which byte of a code unit holds the ASCII code
-	decoder           transform.Transformer // nil for UTF-8 and UTF-16
-	// legacy selects the parsing of weir's first releases: a CRLF within quotes becomes an LF, and rows without values
-	// are emitted unless they are empty lines.
+	decoder           transform.Transformer // converts other encodings to UTF-8; nil for UTF-8 and UTF-16
+	// legacy selects the parsing rules of weir's first releases. A CRLF within quotes then becomes an LF, CR CR LF is not a
+	// single line terminator, and a row of empty fields, such as ",,", is not skipped.
 	legacy bool
 }
 
@@ -116,9 +116,9 @@ var (
 	errTextAfterQuote = errors.New("has text behind the closing quote of a field")
 )
 
-// splitRow parses the first row of text into dst and returns its size, or 0 if the row does not end in text. A quote is
-// special only at the start of a field, and spaces may surround a quoted field. If the error is errTextAfterQuote, the
-// returned size is still valid.
+// splitRow parses the first row of text into dst and returns its size, or 0 if text holds only the start of the row. A
+// quote is special only at the start of a field, and spaces may surround a quoted field. If the error is
+// errTextAfterQuote, the returned size is still valid.
 func (s *rowSyntax) splitRow(dst *rawRow, text []byte, atEOF bool) (n int, err error) {
 	dst.text, dst.ends = dst.text[:0], dst.ends[:0]
 	for offset := 0; ; offset += s.unitBytes {
@@ -151,20 +151,21 @@ func (s *rowSyntax) splitRow(dst *rawRow, text []byte, atEOF bool) (n int, err e
 		if lineEndBytes < 0 || c == charEnd && !atEOF {
 			return 0, nil
 		}
-		rest := text[start:offset]
+		// bareText is the text outside quotes: an entire unquoted field, or whatever follows the closing quote of a quoted one.
+		bareText := text[start:offset]
 		if c == charEnd {
 			// Drop NUL padding and the DOS end-of-file marker Ctrl-Z (0x1a) from the end of the file.
-			for last := len(rest) - s.unitBytes; s.charAt(rest, max(last, 0)) == 0 || s.charAt(rest, max(last, 0)) == 0x1a; last -= s.unitBytes {
-				rest = rest[:last]
+			for last := len(bareText) - s.unitBytes; s.charAt(bareText, max(last, 0)) == 0 || s.charAt(bareText, max(last, 0)) == 0x1a; last -= s.unitBytes {
+				bareText = bareText[:last]
 			}
 			// A leftover byte is half a UTF-16 code unit. Keep it unless it is Ctrl-Z, so that decodeField rejects the field.
 			if lineEndBytes = len(text) - offset; lineEndBytes > 0 && text[offset] != 0x1a {
-				rest = text[start:]
+				bareText = text[start:]
 			}
 		}
 		if !quoted {
-			dst.text = append(dst.text, rest...)
-		} else if !s.isBlank(rest) {
+			dst.text = append(dst.text, bareText...)
+		} else if !s.isBlank(bareText) {
 			err = errTextAfterQuote
 		}
 		dst.ends = append(dst.ends, len(dst.text))
@@ -190,6 +191,8 @@ func (s *rowSyntax) unquote(dst *rawRow, text []byte, offset int) int {
 			dst.text = append(dst.text, text[start:offset]...)
 			return offset + s.unitBytes
 		case c == '"', c == '\r' && next == '\n' && s.legacy, c == '\\' && s.quotes == "backslash" && (next == '"' || next == c || next == '\n'):
+			// These two characters stand for the second one: a doubled quote, a CRLF under the legacy rules, or a backslash
+			// escape. Drop the first, and keep the second as ordinary text.
 			dst.text = append(dst.text, text[start:offset]...)
 			offset += s.unitBytes
 			start = offset
@@ -230,7 +233,7 @@ func (s *rowSyntax) decodeField(buf *[]byte, field []byte) (_ []byte, ok bool) {
 }
 
 // CompleteRowsLen returns the size of the complete rows at the start of text. An unfinished row longer than maxRowBytes
-// counts as complete.
+// counts as complete, so that the caller does not buffer it without limit.
 func (s *rowSyntax) CompleteRowsLen(text []byte, maxRowBytes int) (n int) {
 	var r rawRow
 	for {
@@ -244,7 +247,7 @@ func (s *rowSyntax) CompleteRowsLen(text []byte, maxRowBytes int) (n int) {
 	}
 }
 
-// FirstRowLen returns the size of the first row of text, or 0 if the row has invalid quotes or does not end in text.
+// FirstRowLen returns the size of the first row of text, or 0 if the row is incomplete or has invalid quotes.
 func (s *rowSyntax) FirstRowLen(text []byte) int {
 	n, err := s.splitRow(new(rawRow), text, false)
 	if err != nil {
@@ -253,7 +256,7 @@ func (s *rowSyntax) FirstRowLen(text []byte) int {
 	return n
 }
 
-// FirstLineLen returns the size of the first line of text, or 0 if the line does not end in text.
+// FirstLineLen returns the size of the first line of text, or 0 if text has no line terminator.
 func (s *rowSyntax) FirstLineLen(text []byte) int {
 	for offset := 0; offset < len(text); offset += s.unitBytes {
 		if n := s.lineEndLen(text, offset, false); n > 0 {
@@ -263,7 +266,8 @@ func (s *rowSyntax) FirstLineLen(text []byte) int {
 	return 0
 }
 
-// PlainTextFormat returns a format for text that is not CSV, for use with ReadLineEnd.
+// PlainTextFormat returns a FileFormat for text that is not CSV. A FileFormat embeds a rowSyntax, so a reader of plain
+// text can then use ReadLineEnd too.
 func PlainTextFormat() *FileFormat {
 	return &FileFormat{rowSyntax: rowSyntax{unitBytes: 1, legacy: true}} // legacy makes CR CR LF not count as one line terminator.
 }
@@ -279,8 +283,8 @@ func (s *rowSyntax) EndsInCR(text []byte) bool {
 	return s.crEndsLine && len(text) >= s.unitBytes && s.charAt(text, len(text)-s.unitBytes) == '\r'
 }
 
-// ReadLineEnd reads up to two characters from r. It returns them, and how many of their leading bytes form a line
-// terminator.
+// ReadLineEnd checks whether a line terminator comes next in r. It reads up to two characters, and returns them in next.
+// n is the number of bytes at their start that form a terminator, or 0.
 func (s *rowSyntax) ReadLineEnd(r io.Reader) (next []byte, n int, err error) {
 	next, err = io.ReadAll(io.LimitReader(r, int64(2*s.unitBytes)))
 	return next, max(0, s.lineEndLen(next, 0, s.crEndsLine)), err

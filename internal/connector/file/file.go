@@ -1,5 +1,5 @@
-// Package file declares the tap and sink kinds for local files: their keys in a pipeline file, their validation, and
-// how they are opened. The subpackages read and write do the actual I/O.
+// Package file declares the connector for local files, both as a tap and as a sink: their keys in a pipeline file, their
+// validation, and how they are opened. The subpackages read and write do the actual I/O.
 package file
 
 import (
@@ -17,7 +17,8 @@ import (
 const maxSymlinks = 40
 
 // IsPerProcessStream reports whether a path, such as /dev/stdin, names a different stream in each process that opens
-// it. A node that `weir up` started has /dev/null there, which is not what the author of the pipeline file meant.
+// it. A pipeline file must not use such a path. Its author means a stream of the weir command, but the path may be opened
+// by a separate node process, such as one that `weir up` started, where it leads to /dev/null.
 func IsPerProcessStream(path string) bool {
 	path = filepath.Clean(path)
 	if slices.Contains([]string{"/dev/stdin", "/dev/stdout", "/dev/stderr"}, path) {
@@ -28,23 +29,24 @@ func IsPerProcessStream(path string) bool {
 	})
 }
 
-// pathType returns the config type for the path of a tap or sink. It rejects a per-process stream, and suggests
-// alternative in the error.
-func pathType(alternative string) configkey.Type[string] {
+// pathType returns the configkey.Type that decodes and validates the path of a tap or sink. It rejects a per-process
+// stream. suggestion is what the error tells the user to write instead, such as "tap: stdin".
+func pathType(suggestion string) configkey.Type[string] {
 	return configkey.Path.WithCheck(func(d *configkey.Decoder, n configkey.Node, path string) error {
 		if IsPerProcessStream(path) {
-			return d.Errorf(n, "file is %s, which each process has its own of: write %s", path, alternative)
+			return d.Errorf(n, "file is %s, which each process has its own of: write %s", path, suggestion)
 		}
 		return nil
 	})
 }
 
-// rejectPerProcessStream returns an error if name is a per-process stream, or a symbolic link to one.
-func rejectPerProcessStream(name, alternative string) error {
-	path := name
+// rejectPerProcessStream returns an error if givenPath is a per-process stream, or a symbolic link to one. The error
+// tells the user to write suggestion instead.
+func rejectPerProcessStream(givenPath, suggestion string) error {
+	path := givenPath
 	for range maxSymlinks {
 		if IsPerProcessStream(path) {
-			return &stream.ConfigError{Err: fmt.Errorf("%s leads to a stream, which each process has its own of: write %s", name, alternative)}
+			return &stream.ConfigError{Err: fmt.Errorf("%s leads to a stream, which each process has its own of: write %s", givenPath, suggestion)}
 		}
 		target, err := os.Readlink(path)
 		if err != nil {

@@ -16,11 +16,11 @@ import (
 // or encodes lines as CSV or Parquet. name is the template for the names of the files. The file sink and the object
 // store sink share this code, and the validation below.
 func NewPartitionedConfig(name string, env connector.SinkEnv) write.PartitionedConfig {
-	// With the option hive, columns that appear in directory names such as app=web are left out of the files.
+	// With `hive: true`, columns that appear in directory names such as app=web are left out of the files.
 	if env.Hive {
 		env.RemoveColumns(write.HiveKeys(env.Dir, name))
 	}
-	// OnAllNodes is the template with {node} left unexpanded, so it matches the files of every node.
+	// Template names this node's files. OnAllNodes keeps the placeholder {node}, so that it matches the files of every node.
 	cfg := write.PartitionedConfig{SinkEnv: env, Template: env.ExpandNode(name), OnAllNodes: name}
 	if connector.IsParquet(name) {
 		cfg.Encoding = func() connector.FileEncoding { return parquet.NewEncoding(env.Columns) }
@@ -28,8 +28,8 @@ func NewPartitionedConfig(name string, env connector.SinkEnv) write.PartitionedC
 	return cfg
 }
 
-// CheckPartitionedOptions rejects sink options that do not fit the name template of the files or objects, such as
-// columns without Parquet. n is the sink's mapping in the pipeline file.
+// CheckPartitionedOptions rejects sink options that do not fit name, the template for the names of the files or objects.
+// For example, the key "columns" requires a name that ends in .parquet. n is the sink's mapping in the pipeline file.
 func CheckPartitionedOptions(d *configkey.Decoder, n configkey.Node, name string, o *connector.SinkOptions) error {
 	for _, c := range o.Columns {
 		if err := parquet.CheckType(c.Type); err != nil {
@@ -40,7 +40,8 @@ func CheckPartitionedOptions(d *configkey.Decoder, n configkey.Node, name string
 	switch csvKey := cmp.Or(keyNodes["csv"], keyNodes["header"]); {
 	case connector.IsParquet(name) && csvKey != nil:
 		return d.Errorf(csvKey, "sink has %s, and its name says Parquet: leave one out", csvKey.Value)
-	// A name that still contains a placeholder or an unset variable (IsUnresolved) cannot be checked yet.
+	// Nothing more needs checking for a Parquet name. A name that is not fully known yet, for example because it has a
+	// variable without a value, cannot be checked.
 	case connector.IsParquet(name), d.IsUnresolved(name):
 	case connector.IsParquet(strings.TrimSuffix(strings.TrimSuffix(name, ".gz"), ".zst")):
 		return d.Errorf(n, "Parquet is compressed already: end the name with .parquet")
@@ -50,8 +51,8 @@ func CheckPartitionedOptions(d *configkey.Decoder, n configkey.Node, name string
 	return cmp.Or(o.CheckTime(d, n, name), o.CheckHeader(d, n), checkHive(d, n, name, *o))
 }
 
-// checkHive validates the option hive, which omits from the files those columns that appear in directory names such as
-// app=web. It rejects the option if that would omit no column, or all of them.
+// checkHive validates the key "hive", which omits from the files those columns that appear in directory names such as
+// app=web. It rejects the key if that would omit no column, or all of them.
 func checkHive(d *configkey.Decoder, n configkey.Node, name string, o connector.SinkOptions) error {
 	if !o.Hive || d.IsUnresolved(name) {
 		return nil
@@ -83,8 +84,9 @@ func rejectURL(d *configkey.Decoder, n configkey.Node, key string) error {
 	return err
 }
 
-// checkFileName validates a file sink's name before expansion, since the pipeline's directory and the values of
-// variables may contain arbitrary braces.
+// checkFileName validates the placeholders, such as {date}, in a file sink's name, and rejects a URL. It checks the name
+// as written, with each ${VARIABLE} masked. The expanded name includes the pipeline's directory and the values of
+// variables, whose braces could be mistaken for placeholders.
 func checkFileName(d *configkey.Decoder, n configkey.Node, _ string) error {
 	if err := fileseries.CheckName(variableRE.ReplaceAllString(n.Value, "x")); err != nil {
 		return d.Errorf(n, "file: %v", err)
@@ -94,7 +96,7 @@ func checkFileName(d *configkey.Decoder, n configkey.Node, _ string) error {
 
 // checkDirectoryName rejects URLs, and placeholders other than {node}, in the path of a directory sink.
 func checkDirectoryName(d *configkey.Decoder, n configkey.Node, _ string) error {
-	// Variables are masked first, since they have braces too.
+	// Mask each ${VARIABLE} first, so that its braces are not mistaken for a placeholder.
 	if fileseries.HasPerLinePlaceholder(variableRE.ReplaceAllString(n.Value, "x")) {
 		return d.Errorf(n, "directory can have only {node}: to sort lines into files, write {file: 'out/{json:app}/{date}.jsonl'}")
 	}

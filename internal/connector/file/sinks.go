@@ -17,22 +17,23 @@ import (
 // SinkKind declares `sink: {file: PATH}`. Depending on its name and options, the sink writes a single file, a rotating
 // series of files, or files that are chosen for each line.
 var SinkKind = connector.Sink[string]{
-	Name:    "file",
-	Doc:     "A file to write. The name may have placeholders; .gz and .zst are compressed, and .parquet is Parquet.",
+	Name: "file",
+	Doc:  "A file to write. The name may have placeholders; .gz and .zst are compressed, and .parquet is Parquet.",
+	// A path such as /dev/stdout is rejected, with an error that suggests `sink: stdout` instead.
 	Type:    pathType("sink: stdout").WithCheck(checkFileName),
 	Options: []string{"append", "header", "rotate", "time", "zone", "csv", "formulas", "columns", "hive"},
 	Check: func(d *configkey.Decoder, n configkey.Node, path string, o *connector.SinkOptions) error {
-		// Series describes how the sink names and rotates its files. Check the name against those settings, unless the name is
-		// not final because it still refers to a variable that has no value.
+		// o.Series combines the name with the options for rotating files. Check that they fit together, unless the name is not
+		// final because it still refers to a variable that has no value.
 		if err := o.Series(path).Check(); err != nil && !d.IsUnresolved(path) {
 			return d.Errorf(configkey.KeyNodes(n)["rotate"], "%v", err)
 		}
-		// Reject the options that do not fit the file name, such as columns without Parquet.
+		// Reject the options that do not fit the file name, such as `columns` without Parquet.
 		return CheckPartitionedOptions(d, n, path, o)
 	},
 	Traits: fileSinkTraits,
 	Open: func(path string, env connector.SinkEnv) (stream.Sink, error) {
-		// Reject a path such as /dev/stdout. The error suggests "sink: stdout" instead.
+		// Reject a path such as /dev/stdout, which means a different stream in each process, or a symbolic link to one.
 		if err := rejectPerProcessStream(path, "sink: stdout"); err != nil {
 			return nil, err
 		}
@@ -51,27 +52,29 @@ var SinkKind = connector.Sink[string]{
 
 // fileSinkTraits describes a file sink to the planner and to lint, without opening it.
 func fileSinkTraits(path string, o connector.SinkOptions) connector.SinkTraits {
-	// Repeats says when a record can be stored twice: here, only if another node takes over. Locks says that the sink locks
-	// its file. Sample is an example of a path that it writes, and Shown is the destination in the summary of a run.
+	// The sink stores a record twice (Repeats) only if another node takes over, and it holds a lock on its file while it is
+	// open. Sample is an example of a path that it writes, against which glob patterns are tested. Shown is the destination
+	// as the summary of a run displays it.
 	t := connector.SinkTraits{Repeats: connector.DuplicatesOnOtherNode, Stores: connector.StoresText, Locks: true, File: path, Sample: path, Shown: path}
-	t.ByLine = o.ProcessesEachLine(path)
+	t.ByLine = o.ProcessesEachLine(path) // it is a partitioned sink
 	t.ReadsJSON = o.ReadsJSON(path)
 	// A Parquet sink buffers records, and acks them long after it receives them.
 	t.HoldsAcks = connector.IsParquet(path)
 	if t.HoldsAcks {
-		// Delivered runs after the sink has closed. A Parquet sink collects rows in a hidden file before it publishes them, so
-		// check that no acked rows were left there, which happens if the sink is killed after its last ack.
+		// A Parquet sink collects rows in a hidden file before it publishes them. Acked rows remain there if the sink is killed
+		// after its last ack. weir calls the function Delivered after the sink has closed, and it reports such rows as an error.
 		t.Delivered = func(node string) error { return write.CheckNoHiddenOutput(strings.ReplaceAll(path, "{node}", node)) }
 	}
-	if s := o.Series(path); s.Rotates() || t.ByLine {
-		t.Rotates = s.Rotates() || s.Numbered()
+	if series := o.Series(path); series.Rotates() || t.ByLine {
+		t.Rotates = series.Rotates() || series.Numbered()
 		t.Sample = fileseries.SampleName(path, time.Time{})
-		t.Shown = s.Shown()
-	} else if s.HasPlaceholder() {
+		t.Shown = series.Shown()
+	} else if series.HasPlaceholder() {
 		t.Warning = "has {date} or {n} in the name of its file, which are plain text without rotate: add rotate, as in rotate: {every: 24h}"
 	}
 	if !strings.Contains(path, "{node}") {
-		// Several nodes would write to the same file. Clash describes that conflict and its remedy for lint.
+		// If the role has several nodes, they would write to the same file. Clash is the part of lint's message that names the
+		// contested resource and the remedy.
 		ext := filepath.Ext(path)
 		t.Clash = "one file: name it " + strings.TrimSuffix(filepath.Base(path), ext) + "-{node}" + ext
 	}
@@ -92,6 +95,7 @@ var DirectorySinkKind = connector.Sink[string]{
 		return nil
 	},
 	Traits: func(dir string, o connector.SinkOptions) connector.SinkTraits {
+		// Build an example of a path that the sink writes, with "x" for each placeholder.
 		sample := dir + "/" + placeholderRE.ReplaceAllString(strings.TrimPrefix(o.Name, "{dir}/"), "x")
 		return connector.SinkTraits{Repeats: connector.DuplicatesOnOtherNode, Locks: true, Directory: dir, RecordName: o.Name, Sample: sample, Shown: dir}
 	},

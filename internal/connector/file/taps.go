@@ -14,8 +14,10 @@ import (
 
 // TapKind declares `tap: {file: PATH}`, which reads one file once, or follows it as it grows.
 var TapKind = connector.Tap[string]{
-	Name:    "file",
-	Doc:     "A file to read.",
+	Name: "file",
+	Doc:  "A file to read.",
+	// The path must not be a stream such as /dev/stdin, which differs in each process. The error recommends `tap: stdin`
+	// instead. Open repeats the check, and follows symbolic links.
 	Type:    pathType("tap: stdin"),
 	Options: connector.TextOptions("follow", "from", "until", "columns", "hive"),
 	Check:   checkFollowOptions[string],
@@ -27,14 +29,15 @@ var TapKind = connector.Tap[string]{
 			return nil, err
 		}
 		if env.Follow {
-			// Blocks can be resent after a restart only with a journal, whereas single lines need none. So read single lines if the
-			// user has not chosen a framing (AnyRecords), records carry line numbers, lines are not joined into events, there is no
-			// data directory for a journal, and other nodes serve the role too (not Alone).
+			// When a file is followed, timing decides which lines form a block, so only a journal can reproduce the blocks after a
+			// restart. Single lines need no journal, unless they are joined into multi-line events. A node without a data directory
+			// has no journal, and falls back to single lines if the user has left the framing open (AnyRecords). The fallback is
+			// limited to records that carry line numbers, in a role that other nodes serve too (not Alone).
 			if env.AnyRecords && env.Text.Numbered && env.Events == nil && env.DataDir == "" && !env.Alone {
 				env.Text.Block = false
 			}
 			tap, err := read.NewFollowFileTap(path, env.Text, env.FromEnd)
-			return applyUntilEnd(tap, err, env)
+			return stopAtEndIfRequested(tap, err, env)
 		}
 		return read.NewFileTap(path, env.Text)
 	},
@@ -59,16 +62,16 @@ func newGlobKind(name, doc string, patterns configkey.Type[[]string]) connector.
 		Open: func(patterns []string, env connector.TapEnv) (stream.Tap, error) {
 			if env.Follow {
 				tap, err := read.NewFollowGlobTap(patterns, env.Text, env.FromEnd)
-				return applyUntilEnd(tap, err, env)
+				return stopAtEndIfRequested(tap, err, env)
 			}
 			return read.NewGlobTap(patterns, env.Text)
 		},
 	}
 }
 
-// applyUntilEnd wraps the result of opening a tap with follow. With `until: end`, it makes the tap stop at the current
-// end of its files.
-func applyUntilEnd(tap stream.Tap, err error, env connector.TapEnv) (stream.Tap, error) {
+// stopAtEndIfRequested takes the result of opening a tap that has `follow: true`. With `until: end`, it makes the tap
+// stop at the current end of its files.
+func stopAtEndIfRequested(tap stream.Tap, err error, env connector.TapEnv) (stream.Tap, error) {
 	switch {
 	case err != nil || !env.UntilEnd:
 		return tap, err
@@ -79,7 +82,7 @@ func applyUntilEnd(tap stream.Tap, err error, env connector.TapEnv) (stream.Tap,
 	return read.StopAtEnd(tap), nil
 }
 
-// checkFollowOptions rejects invalid combinations of follow, watch, from, until and csv.
+// checkFollowOptions rejects invalid combinations of the keys `follow`, `watch`, `from`, `until` and `csv`.
 func checkFollowOptions[S any](d *configkey.Decoder, n configkey.Node, _ S, o *connector.TapOptions) error {
 	switch keyNodes := configkey.KeyNodes(n); {
 	case o.Follow && o.CSV && !o.UntilEnd:
@@ -97,16 +100,17 @@ func checkFollowOptions[S any](d *configkey.Decoder, n configkey.Node, _ S, o *c
 
 // tapTraits describes a file or glob tap to the planner and to lint, without opening it.
 func tapTraits(path string, patterns []string, o connector.TapOptions) connector.TapTraits {
+	// `watch` keeps reading new files as they appear, each of which is complete.
 	unbounded := o.Follow && !o.UntilEnd || o.Watch
 	interleavesFiles := o.Follow && patterns != nil
 	// Some of the traits need an explanation:
 	//
-	//   - Endless: the input is unbounded.
-	//   - Suspends: the tap stops although its input has not ended.
+	//   - Suspends: the tap ends the run although its input has not ended.
 	//   - Sharable: the role's nodes can divide the input among them.
-	//   - Origin: the tap knows where each line came from.
-	//   - WholeFiles: the tap reads complete files, not growing ones.
-	//   - Journals: even with one line per record, the tap needs a journal to keep the record IDs stable.
+	//   - Origin: the tap can add headers that tell where each line came from.
+	//   - WholeFiles: the tap can make one record of each file.
+	//   - Journals: timing decides the order or grouping of the lines, so record IDs are stable only with a journal, even if
+	//     the tap emits no blocks.
 	//   - SkipsOld: a first run starts at the current end of the input.
 	return connector.TapTraits{
 		Endless: unbounded, Suspends: o.UntilEnd, Resumes: true, Rereadable: !unbounded, StableIDs: true, Ordered: !o.Watch && !interleavesFiles,
@@ -137,8 +141,11 @@ func decodeGlobs(d *configkey.Decoder, n configkey.Node, _ string) ([]string, er
 	})
 }
 
-// decodePattern decodes one pattern, expands its variables, and makes it absolute. Wildcard characters are escaped in
-// the directory of the pipeline file, and in the value of a variable that names an existing file or directory.
+// decodePattern decodes one pattern, expands its variables, and makes it absolute.
+//
+// A real path may contain characters such as * or [, which must not act as wildcards. They are therefore escaped in the
+// path of the pipeline file's directory. They are also escaped in a variable's value, if the literal value names an
+// existing file or directory.
 func decodePattern(d *configkey.Decoder, n configkey.Node) (string, error) {
 	text, err := d.Text(n, "glob")
 	if err != nil {

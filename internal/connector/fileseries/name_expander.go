@@ -27,12 +27,12 @@ const (
 	// lower, but at least minValueLimitBytes.
 	maxValueBytes      = 128
 	minValueLimitBytes = 32
-	// hashBytes is how many bytes of its hash, in hex, replace the end of a value that is too long.
+	// A value that is too long is truncated, and ends with the first hashBytes bytes of its SHA-256 hash, in hex.
 	hashBytes = 8
 )
 
-// An Alphabet determines which characters of a field value may appear unchanged in a name. Its own value is the escape
-// character: each byte of any other character is written as the escape character and two hex digits.
+// An Alphabet determines which characters of a field value may appear unchanged in a name. Each byte of any other
+// character is written as an escape character and two hex digits, as in %2F. The Alphabet is that escape character.
 type Alphabet byte
 
 const (
@@ -122,15 +122,15 @@ type NameExpander struct {
 	maxEscapedBytes int             // maximum bytes of an escaped value
 	zone            Zone
 
-	hourStart, hourEnd int64 // in Unix seconds: the hour for which the time parts are formatted
+	hourStart, hourEnd int64 // in Unix seconds: the hour for which the time placeholders in parts were last formatted
 	nameBuf, valueBuf  []byte
 }
 
 // templatePart is a part of a template: literal text, a time placeholder, or a field placeholder.
 type templatePart struct {
-	text   string          // the literal text, or the formatted time
-	layout string          // set for a time placeholder
-	field  *fieldpath.Path // set for a field placeholder
+	text       string          // the literal text, or the formatted time
+	timeLayout string          // set for a time placeholder; a layout for time.Format
+	field      *fieldpath.Path // set for a field placeholder
 }
 
 // NewNameExpander returns a NameExpander for a template. timeField is the path of the field that holds a line's time.
@@ -140,10 +140,11 @@ func NewNameExpander(template, timeField string, a Alphabet) *NameExpander {
 	if timeField != "" {
 		n.timeField = new(fieldpath.Parse(timeField))
 	}
-	// Build a name with a zero byte for each field, to see how much of each path segment remains for the field values.
+	// Find out how much of each path segment remains for the field values. To that end, build a sample name in which a zero
+	// byte stands in for each field, so that the fields of a segment can be counted.
 	sampleName := ""
 	for _, t := range tokenize(template) {
-		p := templatePart{text: t, layout: timeLayouts[t]}
+		p := templatePart{text: t, timeLayout: timeLayouts[t]}
 		if isFieldPlaceholder(t) {
 			p.field = new(fieldPathOf(t))
 			t = "\x00"
@@ -181,7 +182,7 @@ func (n *NameExpander) Name(line []byte, now time.Time) (_ []byte, err error) {
 		}
 	}
 	if second := now.Unix(); second < n.hourStart || second >= n.hourEnd {
-		n.setHour(now)
+		n.formatHourAndWarn(now)
 	}
 	name := n.nameBuf[:0]
 	for i := range n.parts {
@@ -195,7 +196,9 @@ func (n *NameExpander) Name(line []byte, now time.Time) (_ []byte, err error) {
 		n.valueBuf = fieldpath.AppendCanonicalKey(n.valueBuf[:0], found)
 		if len(n.valueBuf) > 0 {
 			name = n.appendValue(name, n.valueBuf)
-		} else if found == nil || !bytes.HasSuffix(name, []byte("=")) { // Query engines read "app=" as an empty string.
+			// The field is missing, null or empty. If it is present and follows "=", append nothing, because query engines read a
+			// directory such as "app=" as an empty string. In all other cases, append missingValueName.
+		} else if found == nil || !bytes.HasSuffix(name, []byte("=")) {
 			name = append(name, missingValueName...)
 		}
 	}
@@ -209,19 +212,19 @@ func looksLikeJSON(line []byte) bool {
 	return last > 0 && (line[0] == '{' && line[last] == '}' || line[0] == '[' && line[last] == ']')
 }
 
-// setHour formats the time placeholders for the hour that contains t. It also warns if a line is filed under a
+// formatHourAndWarn formats the time placeholders for the hour that contains t. It also warns if a line is filed under a
 // different date from the one written in it. That can happen if the user chose no zone, so that names use UTC, and the
 // line's time has another UTC offset.
-func (n *NameExpander) setHour(t time.Time) {
+func (n *NameExpander) formatHourAndWarn(t time.Time) {
 	n.hourStart, n.hourEnd = n.zone.hourBounds(t)
 	for i := range n.parts {
 		p := &n.parts[i]
-		if p.layout == "" {
+		if p.timeLayout == "" {
 			continue
 		}
-		p.text = t.In(n.zone.locationOrUTC()).Format(p.layout)
-		// There is a warning only if the user chose no zone.
-		if n.zone.warning != nil && n.timeField != nil && p.layout != timeLayouts["{hour}"] && p.text != t.Format(p.layout) {
+		p.text = t.In(n.zone.locationOrUTC()).Format(p.timeLayout)
+		// zone.warning is set only if the user chose no zone. Compare the date in the name with that in the line's own offset.
+		if n.zone.warning != nil && n.timeField != nil && p.timeLayout != timeLayouts["{hour}"] && p.text != t.Format(p.timeLayout) {
 			n.zone.warning.logOnce(t)
 		}
 	}

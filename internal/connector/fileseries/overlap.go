@@ -8,7 +8,8 @@ import (
 
 // Meets reports whether a regular expression overlaps a series, the set of file names that a sink's name template can
 // produce. They overlap if expr matches the start of any such name. weir uses Meets to find patterns in a pipeline that
-// would match a sink's own outputs. The assertions \b and \B are assumed to hold.
+// would match a sink's own outputs. The word boundaries \b and \B in expr are ignored, so Meets may report an overlap
+// that they would rule out.
 func (s Series) Meets(expr string) bool {
 	namesProg, exprProg := compileProgram(s.nameRegexp().String()), compileProgram("(?:"+expr+")(?s:.*)")
 	if namesProg == nil || exprProg == nil {
@@ -28,6 +29,7 @@ func (s Series) Meets(expr string) bool {
 		}
 		visited[p] = true
 		a, b := &namesProg.Inst[p.pc[0]], &exprProg.Inst[p.pc[1]]
+		// First follow any instruction that consumes no text, in one program at a time.
 		for side, inst := range []*syntax.Inst{a, b} {
 			next, alternative := p, p
 			next.pc[side] = inst.Out
@@ -45,7 +47,8 @@ func (s Series) Meets(expr string) bool {
 		if a.Op == syntax.InstMatch && b.Op == syntax.InstMatch {
 			return true
 		}
-		// Both instructions consume a character. If their ranges overlap, one contains a bound of the other.
+		// Otherwise both programs must consume the same character. An instruction's Rune lists the endpoints of the character
+		// ranges that it accepts, and two ranges overlap exactly if one of them contains an endpoint of the other.
 		overlap := slices.ContainsFunc(a.Rune, b.MatchRune) || slices.ContainsFunc(b.Rune, a.MatchRune)
 		return overlap && !p.atEnd && reachesMatch(statePair{pc: [2]uint32{a.Out, b.Out}})
 	}
@@ -62,9 +65,10 @@ func compileProgram(expr string) *syntax.Prog {
 	return prog
 }
 
-// Typical returns a copy of the series whose template has the fixed text "x" in place of {node} and of each
-// {json:PATH}, the placeholder for a field of the line. Those placeholders could expand to almost anything. If an
-// expression still overlaps the copy, the overlap does not depend on a node or a field having a particular value.
+// Typical returns a copy of the series with sample values: its template has the fixed text "x" in place of {node} and
+// of each {json:PATH}, the placeholder for a field of the line. Those placeholders could expand to almost anything, and
+// so make the series overlap almost any expression. An overlap with the copy, in contrast, does not require a node or a
+// field to have some unusual value.
 func (s Series) Typical() Series {
 	tokens := tokenize(s.Name)
 	for i, t := range tokens {

@@ -15,8 +15,8 @@ import (
 	"time"
 )
 
-// The placeholders that every series supports. A template may also have placeholders whose values depend on each line:
-// parts of a time, such as {day} and {hour}, and the line's fields. The type NameExpander fills those in.
+// The placeholders that every series supports. A template may also have placeholders whose values come from each line:
+// its fields, or parts of its time, such as {hour} or {day}, the day of the month. Series leaves those unexpanded.
 const (
 	datePlaceholder   = "{date}"
 	numberPlaceholder = "{n}"
@@ -31,16 +31,17 @@ const (
 )
 
 // Series describes the outputs of a sink: a template for their names, and the limits at which the sink rotates to the
-// next one. In the template, {n} is a running number, {date} is the current day, and {node} is the node's name.
+// next one. In the template, {n} is a running number, {date} is the date on which the output starts, and {node} is the
+// node's name.
 type Series struct {
 	Name  string        // the template
 	Size  int64         // maximum bytes per output; 0 means no limit
-	Every time.Duration // rotation period; 0 means daily if Name has {date}, and otherwise never
+	Every time.Duration // rotation period; 0 means none, although a Name with {date} still changes at midnight
 	Zone  Zone          // the time zone of {date} and of the periods
 }
 
-// Rotates reports whether the series has a size or time limit. Without one, a sink takes the name in its pipeline file
-// literally and expands no placeholders, for compatibility with earlier releases.
+// Rotates reports whether the series has a size or time limit. If it has neither, a plain file sink does not use the
+// series. It writes one file and takes the name literally, for compatibility with earlier releases.
 func (s Series) Rotates() bool { return s.Size > 0 || s.Every > 0 }
 
 // HasPlaceholder reports whether the template has {date} or {n}.
@@ -54,7 +55,7 @@ func (s Series) Numbered() bool { return strings.Contains(s.Name, numberPlacehol
 
 // Check returns an error if rotation could give two outputs the same name.
 func (s Series) Check() error {
-	// Each day gets its own name if the template has {date} or {day} and the period is a whole number of days.
+	// If the period is a whole number of days, {date}, {day} or {n} gives each output its own name.
 	daily := (s.HasPlaceholder() || strings.Contains(s.Name, "{day}")) && s.Every%day == 0
 	hourly := strings.Contains(s.Name, "{hour}") && s.Every == time.Hour
 	if s.Numbered() || s.Size == 0 && (s.Every == 0 || daily || hourly) {

@@ -9,15 +9,17 @@ import (
 	"weir/internal/base/timeparse"
 )
 
-// Zone is the time zone for the dates and hours in the names of a sink's outputs. The zero value is UTC. A Zone is safe
-// for concurrent use.
+// Zone is the time zone for the dates and hours in the names of the files or objects that a sink writes. The zero value
+// is UTC. A Zone is safe for concurrent use.
 type Zone struct {
 	location *time.Location
-	warning  *zoneWarning // nil if the user chose the zone; a pointer, so that sink configs stay comparable
+	// warning is nil if the user chose the zone. It is a pointer, so that the sink configs that contain a Zone can be
+	// compared with ==.
+	warning *zoneWarning
 }
 
-// zoneWarning warns once that a line was stored under a date other than the one written in it, because the sink
-// defaults to UTC.
+// zoneWarning warns once about a surprise of the default zone, UTC: a line whose timestamp is in another zone can go
+// to a file that is named after a different date than the line shows.
 type zoneWarning struct {
 	log  *slog.Logger
 	role string
@@ -43,10 +45,10 @@ func NewZone(name, role string, log *slog.Logger) Zone {
 
 func (z Zone) locationOrUTC() *time.Location { return cmp.Or(z.location, time.UTC) }
 
-// periodEnd returns the end of the period that contains t, where periods of length every are aligned to the zone's wall
-// clock.
-func (z Zone) periodEnd(t time.Time, every time.Duration) time.Time {
-	return timeparse.PeriodEnd(t, every, z.locationOrUTC())
+// periodEnd returns the end of the period that contains t. Periods have the given length, and are aligned to the zone's
+// wall clock.
+func (z Zone) periodEnd(t time.Time, length time.Duration) time.Time {
+	return timeparse.PeriodEnd(t, length, z.locationOrUTC())
 }
 
 // hourBounds returns the half-open range of Unix seconds around t during which the zone's wall clock shows the same

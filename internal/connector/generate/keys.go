@@ -20,6 +20,8 @@ type TapSettings struct {
 	Rate    int `json:",omitempty"` // lines per second; 0 means as fast as they are consumed
 }
 
+// keys declares the tap's keys in the pipeline file. Bind gives each its field, the effect of editing it in a running
+// pipeline, and its documentation. An edit of a TuningOnly key changes no output.
 func (s *TapSettings) keys() configkey.Set {
 	return configkey.Set{
 		"records": configkey.Count(math.MaxInt).Bind(&s.Records, configkey.ChangesResults, "How many lines to generate (default: no limit)."),
@@ -35,8 +37,9 @@ var TapKind = connector.Tap[*TapSettings]{
 	Doc:  "Generates numbered test lines.",
 	Type: configkey.Object[TapSettings]{Keys: (*TapSettings).keys}.Type(),
 	Traits: func(s *TapSettings, _ connector.TapOptions) connector.TapTraits {
-		// Trickles means that lines arrive one at a time, as they do with a rate. Spent is set for input that can be consumed
-		// only once: it is the message that explains why a second run reads nothing.
+		// A tap without a number of records is unbounded (Endless). Each line depends only on its number, so the tap can resume
+		// from a position, and a line that is generated again has the same ID. Trickles means that lines arrive one at a time.
+		// A second run would resume at the end and find no new lines, and Spent is the message that explains this to the user.
 		return connector.TapTraits{
 			Endless: s.Records == 0, Resumes: true, Rereadable: s.Records > 0, StableIDs: true, Ordered: true, Trickles: s.Rate > 0,
 			Spent: "generates its lines only once: use a program, as in tap: {sh: seq 10}",

@@ -19,7 +19,7 @@ import (
 // Lines holds the parameters of the lines to generate.
 type Lines struct {
 	Records int     // the total number of lines; 0 means unbounded
-	Size    int     // bytes per line, without the newline; raised to the 12 digits of its number
+	Size    int     // bytes per line, without the newline; a line is never shorter than the 12-digit number at its start
 	Rate    float64 // lines per second; 0 means as fast as they are consumed
 }
 
@@ -36,8 +36,8 @@ func (l Lines) Validate() error {
 	return nil
 }
 
-// The time arithmetic is exact between these rates, in lines per second: one line in 11 days, and one
-// per nanosecond.
+// minRate and maxRate bound the rate, in lines per second, to the range in which the time of each line can be computed
+// exactly. They stand for one line in 11 days, and one per nanosecond.
 const (
 	minRate = 1e-6
 	maxRate = 1e9
@@ -61,7 +61,7 @@ func NewTap(params Lines, cfg text.Config) (stream.Tap, error) {
 	if params.Size > text.MaxRecordBytes(cfg) {
 		return nil, fmt.Errorf("tap generate: Size: %d is more than a record may hold, %d bytes: raise record-max", params.Size, text.MaxRecordBytes(cfg))
 	}
-	// The arguments mean that the partition is not divided among nodes, and that it can be read again from a position.
+	// false means that the partition is not divided among nodes, and true that it can be read again from a position.
 	return &generateTap{PartitionScope: text.NewPartitionScope(false, true), cfg: cfg, params: params}, nil
 }
 
@@ -81,15 +81,16 @@ func (t *generateTap) Open(_ context.Context, partition string, pos stream.Posit
 		return nil, fmt.Errorf("open tap generate: it has no partition %s", partition)
 	}
 	line := lineTemplate(t.params.Size)
-	// The rule says how the text is split into records. By default, blocks start small and grow with the input. Cut is the
-	// kind of framing.
+	// The rule says how the text is split into records. By default, a block's size grows with the amount of input that
+	// precedes it. With a rate, the framing mode, rule.Cut, is changed to blocks of a fixed size.
 	rule := text.NewFramingRule(t.cfg, text.FrameGrowingBlocks)
 	if t.cfg.Block && t.params.Rate > 0 {
 		rule.Cut = text.FrameFixedBlocks
 		// The block size in bytes covers the lines of one blockInterval.
 		rule.Block = int(min(t.params.Rate*blockInterval.Seconds()*float64(len(line)), text.DefaultMaxBlockBytes))
 	}
-	// A position holds a byte offset, and a hash of the framing rule and the line size, which must not have changed.
+	// A position holds the count of bytes generated so far, and a hash of the framing rule and the line size.
+	// ParseCountPosition returns the count, and fails if the rule or the size has changed.
 	offset, err := read.ParseCountPosition(rule, pos, t.params.Size)
 	if err != nil {
 		return nil, fmt.Errorf("open tap %s: %w", partition, err)
@@ -102,7 +103,7 @@ func (t *generateTap) Open(_ context.Context, partition string, pos stream.Posit
 		consumedBytes:  offset,
 		limiter:        rateLimiter{rate: t.params.Rate, startedAt: time.Now()},
 	}
-	// Of the text settings only Spread applies, which shrinks blocks to keep the workers of a cluster busy.
+	// The reader needs only one field of t.cfg: Spread, a limiter that shrinks blocks to keep the workers of a cluster busy.
 	return text.NewReader(text.Config{Spread: t.cfg.Spread}, src, rule, offset), nil
 }
 
@@ -181,12 +182,14 @@ func (s *lineSource) nextLine() {
 	s.unread = s.line
 }
 
+// Consume records that the bytes p have become a record, and returns the position after them.
 func (s *lineSource) Consume(p []byte) stream.Position {
 	s.consumedBytes += int64(len(p))
 	s.position = read.AppendCountPosition(s.position[:0], s.ruleHash, s.consumedBytes)
 	return s.position
 }
 
+// Location returns the name of the input and the offset of its first unconsumed byte, as shown to users.
 func (s *lineSource) Location() (string, int64) { return "generate", s.consumedBytes }
 
 func (s *lineSource) Close() error { return nil }
@@ -200,24 +203,26 @@ type rateLimiter struct {
 
 // dueLines returns how many lines may be generated at now. The first is due immediately, and another every 1/rate
 // seconds.
-func (p *rateLimiter) dueLines(now time.Time) int {
-	due := int64(p.rate*now.Sub(p.startedAt).Seconds()) + 1 - p.linesIssued
-	maxBurst := max(1, int64(p.rate*maxCatchUp.Seconds()))
+func (l *rateLimiter) dueLines(now time.Time) int {
+	due := int64(l.rate*now.Sub(l.startedAt).Seconds()) + 1 - l.linesIssued
+	maxBurst := max(1, int64(l.rate*maxCatchUp.Seconds()))
 	if due > maxBurst {
-		p.linesIssued += due - maxBurst
+		l.linesIssued += due - maxBurst
 		due = maxBurst
 	}
 	return int(due)
 }
 
 // wait blocks until at least one line is due, and returns how many are.
-func (p *rateLimiter) wait(ctx context.Context) (int, error) {
+func (l *rateLimiter) wait(ctx context.Context) (int, error) {
 	for {
-		if n := p.dueLines(time.Now()); n > 0 {
+		if n := l.dueLines(time.Now()); n > 0 {
 			return n, nil
 		}
-		dueAt := p.startedAt.Add(time.Duration(float64(p.linesIssued) / p.rate * float64(time.Second)))
-		if err := text.SleepIdle(ctx, max(time.Until(dueAt), time.Microsecond)); err != nil { // dueAt may be rounded down.
+		dueAt := l.startedAt.Add(time.Duration(float64(l.linesIssued) / l.rate * float64(time.Second)))
+		// SleepIdle counts the sleep as waiting for input in the tap's metrics. dueAt may have been rounded down, so sleep for at
+		// least a microsecond, or the loop would spin.
+		if err := text.SleepIdle(ctx, max(time.Until(dueAt), time.Microsecond)); err != nil {
 			return 0, err
 		}
 	}

@@ -35,14 +35,13 @@ const (
 	// maxActiveRequests limits the requests that are being read or are waiting for their acks. It equals the number of
 	// unacked records that a link can hold.
 	maxActiveRequests = 4096
-	// maxConnections allows as many further connections as there are active requests, so that their clients can be told to
-	// retry.
+	// maxConnections is twice maxActiveRequests, so that a client beyond that limit can still connect and be told to retry.
 	maxConnections = 2 * maxActiveRequests
 	// maxBufferedBodyBytes limits the memory of all bodies that are being read concurrently. A single body may exceed
 	// it.
 	maxBufferedBodyBytes = 32 << 20
-	// handoffTimeout is how long a request waits for Next to accept it before the client is told to retry. It is longer
-	// than a normal handoff, and still allows a response within 100 ms.
+	// handoffTimeout is how long a request waits for the pipeline to take its record (tapReader.Next) before the client is
+	// told to retry. The wait is normally much shorter. Even a rejected client thus gets its response within 100 ms.
 	handoffTimeout = 50 * time.Millisecond
 	// headerTimeout and bodyTimeout limit how long a client may take to send the header and the body. bodyTimeout also
 	// limits how long it may take to read the response.
@@ -55,8 +54,8 @@ const (
 
 // Listen configures where an HTTP tap listens, and how it authenticates clients.
 type Listen struct {
-	Listen string // host:port; the host defaults to 127.0.0.1
-	Path   string // "" means /
+	Listen string // the address, as host:port; the host defaults to 127.0.0.1
+	Path   string // the URL path to which clients post; "" means /
 
 	Token     string // the bearer token that each request must have; "" for none
 	Cert, Key string // paths of PEM files; "" for no TLS
@@ -96,13 +95,16 @@ func newTap(listenCfg Listen, headers []string, cfg text.Config) (stream.Tap, er
 	return &httpTap{cfg: cfg, listen: net.JoinHostPort(host, port), path: listenCfg.Path, token: listenCfg.Token, cert: cert, headers: headers}, nil
 }
 
+// httpTap is the stream.Tap of the HTTP connector. It has one partition, whose name is the URL that it listens on.
 type httpTap struct {
-	text.PartitionScope // The zero value means that the input is local to this node and cannot be read again.
-	cfg                 text.Config
-	listen              string
-	path                string
-	token               string
-	cert                serverauth.Certificate
+	// PartitionScope supplies the methods Shared and Replayable. Its zero value says that the input is local to this node and
+	// cannot be read again.
+	text.PartitionScope
+	cfg    text.Config // the settings that all taps of text have, such as the maximum record size and the logger
+	listen string
+	path   string
+	token  string
+	cert   serverauth.Certificate
 
 	headers []string // the names of the request headers to copy into records
 }
@@ -140,6 +142,7 @@ func (e *portInUseError) ExitCode() int { return 75 }
 func (t *httpTap) serve(ln net.Listener) *tapReader {
 	r := &tapReader{
 		path: t.path, token: t.token, allowedHosts: t.allowedHosts(ln),
+		// cfg.Origin is set if records should say where they came from.
 		maxRecordBytes: text.MaxRecordBytes(t.cfg), addsOriginHeaders: t.cfg.Origin != nil, headerNames: t.headers,
 		handoff: make(chan *tapRequest), stopped: make(chan struct{}), awaitingAck: make(map[uint64]*tapRequest),
 	}
@@ -206,12 +209,12 @@ type tapRequest struct {
 // Next receives the next request from its handler. If ctx ends first, the reader starts draining and rejects all
 // further requests.
 func (r *tapReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
-	defer stream.Starved(ctx)() // Count the time in Next as idle in the tap's metrics.
+	defer stream.Starved(ctx)() // Starved counts the time until Next returns as idle, in the tap's metrics.
 	select {
-	case q := <-r.handoff:
-		out := stream.Out{Body: q.body, Header: q.header}
-		q.body = nil
-		return out, binary.LittleEndian.AppendUint64(r.positionBuf[:0], q.number), nil
+	case request := <-r.handoff:
+		out := stream.Out{Body: request.body, Header: request.header}
+		request.body = nil
+		return out, binary.LittleEndian.AppendUint64(r.positionBuf[:0], request.number), nil
 	case <-ctx.Done():
 		r.mu.Lock()
 		r.draining = true
@@ -225,8 +228,8 @@ func (r *tapReader) Done(pos stream.Position, _ error) {
 	if len(pos) != len(r.positionBuf) {
 		return
 	}
-	if q := r.removeRequest(binary.LittleEndian.Uint64(pos)); q != nil {
-		close(q.acked)
+	if request := r.removeRequest(binary.LittleEndian.Uint64(pos)); request != nil {
+		close(request.acked)
 	}
 }
 
@@ -234,9 +237,9 @@ func (r *tapReader) Done(pos stream.Position, _ error) {
 func (r *tapReader) removeRequest(number uint64) *tapRequest {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	q := r.awaitingAck[number]
+	request := r.awaitingAck[number]
 	delete(r.awaitingAck, number)
-	return q
+	return request
 }
 
 // Close stops listening, and responds with 503 to the requests that are still waiting.
@@ -346,19 +349,19 @@ func (r *tapReader) handle(req *http.Request) (status int, message string) {
 	if !fits {
 		return http.StatusRequestHeaderFieldsTooLarge, fmt.Sprintf("the headers that the tap passes on have more than %d bytes", maxForwardedHeaderBytes)
 	}
-	q := &tapRequest{header: header, acked: make(chan struct{})}
+	request := &tapRequest{header: header, acked: make(chan struct{})}
 	if r.addsOriginHeaders {
 		client, _, _ := net.SplitHostPort(req.RemoteAddr)
-		q.header = map[string]string{text.HeaderHost: client, text.HeaderPath: req.URL.Path}
-		maps.Copy(q.header, header)
+		request.header = map[string]string{text.HeaderHost: client, text.HeaderPath: req.URL.Path}
+		maps.Copy(request.header, header)
 	}
 	var body io.Reader = req.Body
 	if strings.HasSuffix(contentEncoding(req), "gzip") {
 		body = &lazyGzipReader{compressed: body}
 	}
-	size, status, message := r.readBody(body, &q.body)
+	size, status, message := r.readBody(body, &request.body)
 	if status == 0 {
-		status, message = r.sendToNext(q)
+		status, message = r.sendToNext(request)
 	}
 	r.mu.Lock()
 	r.bufferedBytes -= size
@@ -367,12 +370,12 @@ func (r *tapReader) handle(req *http.Request) (status int, message string) {
 		return status, message
 	}
 	select {
-	case <-q.acked:
+	case <-request.acked:
 		return http.StatusOK, ""
 	case <-req.Context().Done(): // The client has left, but its record is still processed.
 	case <-r.stopped:
 	}
-	r.removeRequest(q.number)
+	r.removeRequest(request.number)
 	return http.StatusServiceUnavailable, "this node stops, and the record was taken: it may or may not be acked"
 }
 
@@ -422,16 +425,16 @@ func (r *tapReader) reserveMemory(n int) bool {
 }
 
 // sendToNext passes the request to Next. It returns status 0 if Next received it.
-func (r *tapReader) sendToNext(q *tapRequest) (status int, message string) {
+func (r *tapReader) sendToNext(request *tapRequest) (status int, message string) {
 	r.mu.Lock()
-	q.number = r.nextNumber
+	request.number = r.nextNumber
 	r.nextNumber++
-	r.awaitingAck[q.number] = q // Register the request before its ack can arrive.
+	r.awaitingAck[request.number] = request // Register the request before its ack can arrive.
 	draining := r.draining
 	r.mu.Unlock()
 	if !draining {
 		select {
-		case r.handoff <- q:
+		case r.handoff <- request:
 			return 0, ""
 		case <-time.After(handoffTimeout):
 			status, message = http.StatusTooManyRequests, "no record is taken now"
@@ -442,9 +445,10 @@ func (r *tapReader) sendToNext(q *tapRequest) (status int, message string) {
 	if draining {
 		status, message = http.StatusServiceUnavailable, "this node stops"
 	}
-	r.removeRequest(q.number)
+	r.removeRequest(request.number)
 	return status, message
 }
 
-// Awaited reports that a client is waiting for the ack of each record, so a buffering sink should flush immediately.
+// Awaited tells the node that a client is waiting for the ack of each record of this tap. A sink that buffers records then
+// flushes them immediately.
 func (*httpTap) Awaited() bool { return true }

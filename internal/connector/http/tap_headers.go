@@ -1,6 +1,7 @@
 package http
 
-// This file implements the headers setting of the HTTP tap, which copies selected request headers into each record.
+// This file implements the key `headers` of the HTTP tap in the pipeline file. Like a Kafka message, a record has headers.
+// The key lists the headers of an HTTP request that the tap copies into the headers of the request's record.
 
 import (
 	"net/http"
@@ -17,10 +18,10 @@ const (
 	maxForwardedHeaderBytes = 3 << 10 // the total size of names and values
 )
 
-// readHeaderNames parses the list of header names. It returns them in lower case, without duplicates, and separated by
-// spaces.
+// readHeaderNames parses the value of `headers`, which is the YAML node n. It returns the names as one string: in lower
+// case, sorted, without duplicates, and separated by spaces.
 func readHeaderNames(d *configkey.Decoder, n configkey.Node, key string) (string, error) {
-	names, err := configkey.DecodeList(d, n, key, "[X-Signature]", func(v configkey.Node) (string, error) {
+	names, err := configkey.DecodeList(d, n, key, "[X-Signature]", func(v configkey.Node) (string, error) { // "[X-Signature]" is the example for error messages.
 		name, _ := configkey.Scalar(v)
 		switch lower := strings.ToLower(name); {
 		case !httpguts.ValidHeaderFieldName(name):

@@ -14,14 +14,14 @@ import (
 )
 
 const (
-	// maxUnfinishedJobs is the upper limit for the max setting.
+	// maxUnfinishedJobs is the upper limit for the key "max".
 	maxUnfinishedJobs = 10_000_000
-	// maxHistory is both the default and the upper limit for the number of finished jobs to retain.
+	// maxHistory is both the default and the upper limit for the key "history", the number of finished jobs to retain.
 	maxHistory = 10_000
-	// minBacklogBytes and maxBacklogBytes limit the bytes setting. The minimum holds the largest possible job, and the
+	// minBacklogBytes and maxBacklogBytes limit the key "bytes". The minimum holds the largest possible job, and the
 	// maximum fits in a 32-bit int.
 	minBacklogBytes, maxBacklogBytes = 128 << 10, 2000 << 20
-	// maxJobTimeout is the upper limit for the timeout setting.
+	// maxJobTimeout is the upper limit for the key "timeout".
 	maxJobTimeout = time.Hour
 )
 
@@ -34,8 +34,8 @@ type TapSettings struct {
 	// Partial makes a job succeed if it has any result, even if one of its branches failed.
 	Partial bool `json:",omitempty"`
 
-	hasMax   bool // The pipeline file sets Max explicitly.
-	schedule topology.Schedule
+	hasMax   bool              // The pipeline file sets Max explicitly.
+	schedule topology.Schedule // when the tap submits a job by itself, as cron would; zero for never
 }
 
 func defaultSettings() *TapSettings {
@@ -44,24 +44,27 @@ func defaultSettings() *TapSettings {
 
 // limits converts the settings to the form that the Raft log stores.
 //
-// The log has no flag for "max was not set". Instead, Max == state.JobsMaxUnset with Bytes == 0 means that both limits
-// have their current defaults. JobsMaxUnset is 10,000, because that was the default of releases before 0.4.0.
+// The log has no flag that says that the file omits "max". Releases before 0.4.0 stored their default of 10,000 in that
+// case, so this number (state.JobsMaxUnset) serves as the marker. Together with Bytes == 0, it means that both limits
+// have their current defaults.
 func (s *TapSettings) limits() *topology.Jobs {
 	limits := &topology.Jobs{Max: s.Max, Bytes: s.Bytes, History: s.History, Timeout: s.Timeout, Partial: s.Partial}
 	switch {
 	// Any other Max is stored as it is.
 	case s.Max != state.JobsMaxUnset:
-	// The user wrote max: 10000, so set Bytes to keep that Max from being taken for "not set".
+	// The user really wrote "max: 10000". Store the default of Bytes explicitly, so that the pair is not the marker.
 	case s.hasMax && s.Bytes == 0:
 		limits.Bytes = state.BacklogBytesDefault
-	// NeedsBacklog reports that Bytes exceeds what releases before 0.4.0 allow. The file is then meant for a newer release,
-	// so use the newer default for Max too. A pipeline file that was written for 0.3.0 keeps its limits.
+	// The file sets only "bytes", so the pair is not the marker, and Max would count as 10,000. That is right for a file
+	// that was written for 0.3.0, which keeps its limits. But if Bytes exceeds what releases before 0.4.0 allow, which
+	// NeedsBacklog reports, the file is meant for a newer release and gets the newer default.
 	case !s.hasMax && state.NeedsBacklog(topology.Jobs{Bytes: s.Bytes}):
 		limits.Max = state.JobsMaxDefault
 	}
 	return limits
 }
 
+// keys declares the tap's keys in the pipeline file. TuningOnly marks a key whose value affects no results.
 func (s *TapSettings) keys() configkey.Set {
 	return configkey.Set{
 		"max": configkey.Count(maxUnfinishedJobs).Bind(&s.Max, configkey.TuningOnly,
@@ -85,12 +88,13 @@ func checkBytes(d *configkey.Decoder, n configkey.Node, bytes int) error {
 var TapKind = connector.Tap[*TapSettings]{
 	Name: "jobs",
 	Doc:  "Accepts jobs from weir submit and the HTTP API.",
-	Type: configkey.Object[TapSettings]{Keys: (*TapSettings).keys, Default: *defaultSettings(), Check: checkSchedule}.Type(),
+	Type: configkey.Object[TapSettings]{Keys: (*TapSettings).keys, Default: *defaultSettings(), Check: finalizeSchedule}.Type(),
 	// Bare supplies the settings for "tap: jobs" without a value.
 	Bare:    defaultSettings,
 	Ignores: []string{"csv"}, // has no effect, but an earlier release accepted it
 	Traits: func(s *TapSettings, _ connector.TapOptions) connector.TapTraits {
-		// The tap is unbounded, all nodes see the same jobs (Remote), and each job is one record (Messages).
+		// The tap is unbounded (Endless), and after a crash it continues (Resumes) with the same record IDs. All nodes see
+		// the same jobs (Remote), and each job is one record (Messages).
 		return connector.TapTraits{
 			Endless: true, Resumes: true, StableIDs: true, Remote: true, Messages: true, Jobs: s.limits(), Schedule: s.schedule,
 		}

@@ -9,8 +9,10 @@ import (
 	"weir/internal/configkey"
 )
 
-// scheduleKeys declares the keys of the pipeline file with which a jobs tap submits a job on a cron schedule. The second
-// argument of Bind is the effect of editing the key after the pipeline has run: TuningOnly means that no result changes.
+// scheduleKeys declares the keys of the pipeline file with which a "jobs" tap submits a job on a cron schedule.
+//
+// Bind connects a key to the field that receives its value. Its second argument says what happens if the user edits the
+// key after the pipeline has run. With TuningOnly no result changes, and with ChangesResults later results do.
 func (s *TapSettings) scheduleKeys() configkey.Set {
 	document := configkey.NewType(configkey.AnyOf(configkey.TextSchema, configkey.Schema{"type": "object"}), readDocument)
 	return configkey.Set{
@@ -21,9 +23,10 @@ func (s *TapSettings) scheduleKeys() configkey.Set {
 	}
 }
 
-// checkSchedule fills in the default document of a schedule, and rejects the zone and document keys if there is no
-// schedule.
-func checkSchedule(d *configkey.Decoder, n configkey.Node, s *TapSettings) error {
+// finalizeSchedule completes and validates the schedule after the tap's keys, the YAML mapping n, have been decoded. It
+// fills in the default document, and warns if the time zone makes no difference to the cron expression. Without a
+// "schedule" key, it rejects the keys "zone" and "document".
+func finalizeSchedule(d *configkey.Decoder, n configkey.Node, s *TapSettings) error {
 	if s.schedule.Cron != "" {
 		s.schedule.Document = cmp.Or(s.schedule.Document, "{}")
 		d.WarnIfZoneUnused(n, s.schedule.Cron, s.schedule.Zone)
@@ -37,8 +40,9 @@ func checkSchedule(d *configkey.Decoder, n configkey.Node, s *TapSettings) error
 	return nil
 }
 
-// readDocument parses the document of the scheduled job, a YAML mapping or JSON text, into one line of JSON. It does
-// not expand variables, which may hold secrets, because the document is visible in the Raft log and in the status.
+// readDocument parses the document of the scheduled job, a YAML mapping or JSON text, into one line of JSON. It does not
+// expand environment variables such as ${NAME}. They may hold secrets, and the document is visible in the Raft log and
+// in the output of "weir status".
 func readDocument(d *configkey.Decoder, n configkey.Node, _ string) (string, error) {
 	text, isScalar := configkey.Scalar(n)
 	if !isScalar {

@@ -18,13 +18,14 @@ import (
 
 var (
 	errIncompleteResponse = errors.New("the broker's answer lacks what was asked for")
-	// errClosedAfterHandshake means that a broker answered the ApiVersions request and then closed the connection.
-	// Some brokers reject a login in this way.
+	// errClosedAfterHandshake means that a broker completed Kafka's protocol handshake, the ApiVersions request, and then
+	// closed the connection. Some brokers reject a login in this way.
 	errClosedAfterHandshake = errors.New("the broker hangs up after its greeting")
 )
 
 // classifyError returns a *stream.ConfigError if a retry cannot help. Otherwise it returns a transientError, whose text
-// is suitable for status output. An error that has already been classified is returned unchanged.
+// is suitable for status output. An error that has already been classified is returned unchanged. The wording of both
+// depends on the connection settings, which f holds.
 func (f *clientFactory) classifyError(err error) error {
 	switch {
 	case isConfigError(err), errors.As(err, new(transientError)):
@@ -41,7 +42,7 @@ type transientError struct{ error }
 // isPermanent reports whether an error is caused by the user's settings or permissions.
 func isPermanent(err error) bool {
 	code, _ := errors.AsType[*kerr.Error](err)
-	// The broker rejects the credentials, the permissions, a name, or a feature that the client needs.
+	// With these codes, the broker rejects the credentials, the permissions, a name, or a feature that the client needs.
 	switch code {
 	case kerr.SaslAuthenticationFailed, kerr.UnsupportedSaslMechanism, kerr.IllegalSaslState, kerr.TopicAuthorizationFailed,
 		kerr.GroupAuthorizationFailed, kerr.ClusterAuthorizationFailed, kerr.InvalidTopicException, kerr.InvalidGroupID,
@@ -53,7 +54,8 @@ func isPermanent(err error) bool {
 	return untrusted || plaintext || isTLSRejection(err)
 }
 
-// isTLSRejection reports whether the broker has rejected the TLS handshake with an alert.
+// isTLSRejection reports whether the broker has rejected the TLS handshake with an alert, which crypto/tls reports as a
+// "remote error". Two alerts do not count, because they say nothing about the client's settings.
 func isTLSRejection(err error) bool {
 	op, ok := errors.AsType[*net.OpError](err)
 	return ok && op.Op == "remote error" && op.Err.Error() != "tls: internal error" && op.Err.Error() != "tls: user canceled"

@@ -1,16 +1,20 @@
 // Package kafka is weir's Kafka connector: a tap that reads topics and a sink that writes them. It uses the franz-go
 // client.
 //
+// A tap has a partitionReader for each Kafka partition. The readers share one tapSession, which fetches messages and
+// commits offsets for all of them:
+//
 //	brokers ──fetch──> tapSession ──batches──> a partitionReader for each partition ──> records
 //	                   tapSession <──acked offsets── readers; tapSession ──commit──> the consumer group
 //
 //	records ──> Sink ──one message per line, at most one batch per partition in flight──> brokers
 //
-// The package never joins a consumer group and never creates a topic. DESIGN.md explains how records are numbered.
+// The package commits offsets under the name of a consumer group, but never joins that group. It never creates a topic.
+// DESIGN.md explains how records are numbered.
 //
-// Goroutines, in addition to those of the client: a tapSession, which a tap's readers share, has one that commits
-// offsets, and one for each broker that it fetches from. They exit when the last reader closes. A sink has one while a
-// Write is in flight, and Close stops it.
+// Apart from those of the client, a tapSession has one goroutine that commits offsets, and one for each broker that it
+// fetches from. They exit when the last reader closes. A sink has one goroutine while a Write is in flight, and Close
+// stops it.
 package kafka
 
 import (
@@ -40,8 +44,8 @@ const (
 	// minRetryDelay and maxRetryDelay bound the backoff between two attempts.
 	minRetryDelay = 50 * time.Millisecond
 	maxRetryDelay = 2 * time.Second
-	// maxBatchBytes is the size limit of a decompressed record batch. It leaves ample space for the largest record that
-	// the setting record-max can allow, and is below the 100 MiB that a broker accepts in one request.
+	// maxBatchBytes is the size limit of a decompressed batch of Kafka messages. It leaves ample space for the largest weir
+	// record that "record-max" in the pipeline file can allow, and is below the 100 MiB that a broker accepts in one request.
 	maxBatchBytes = 96 << 20
 )
 
@@ -49,17 +53,17 @@ const (
 // became several messages, a hyphen and the line number follow, counting from 1.
 const HeaderID = "weir-id"
 
-// isControlHeader reports whether a header tells weir how to treat a record. Such headers are neither read from Kafka
-// nor written to it.
+// isControlHeader reports whether a header of a record is for weir's internal use. The tap ignores Kafka headers with
+// such names, and the sink does not copy such headers to its messages.
 func isControlHeader(name string) bool {
 	switch name {
-	// In order, these headers say: that a Kafka value was null or had newlines; that such a value was nevertheless one item;
-	// the offsets, times, keys and headers of a record's messages; that the record is a file; its file name and line number;
-	// its job; and that it has no final newline.
+	// The headers of package brokermsg describe the Kafka messages from which the record was made. HeaderRecord marks a
+	// record that is an entire file, and HeaderAt gives the file name and line number at which a record starts. "weir-job"
+	// names the record's job, and "weir-unended" marks a record that has no final newline.
 	case brokermsg.HeaderValue, brokermsg.HeaderSingle, brokermsg.HeaderMessages, stream.HeaderRecord, stream.HeaderAt, "weir-job", "weir-unended":
 		return true
 	}
-	return brokermsg.IsOriginHeader(name) // such as the file that the record came from
+	return brokermsg.IsOriginHeader(name) // headers that say where the record came from, such as the name of its file
 }
 
 // clientFactory holds the connection settings of a topic, and creates franz-go clients from them. The tap and the sink
@@ -73,7 +77,8 @@ type clientFactory struct {
 
 // newClientFactory builds the client options for a topic, and reads its TLS files. Any error is a *stream.ConfigError.
 func newClientFactory(t KafkaTopic) (*clientFactory, error) {
-	// Later versions of these requests identify a topic by ID, and the client may have cached the ID of a deleted topic.
+	// Use the versions of OffsetCommit and OffsetFetch that identify a topic by name. Later versions use its ID, and if the
+	// topic has been deleted and created again, the client may still have the old ID in its cache.
 	versions := kversion.Stable()
 	versions.SetMaxKeyVersion(int16(kmsg.OffsetCommit), 8)
 	versions.SetMaxKeyVersion(int16(kmsg.OffsetFetch), 7)

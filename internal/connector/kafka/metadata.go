@@ -15,7 +15,7 @@ import (
 )
 
 // requiredConfirmations is how many times in a row the brokers must close the connection, or report a topic as unknown,
-// before that is believed. A broker may be shutting down, or may not have heard of a new topic yet.
+// before the error counts as permanent. A broker may just be shutting down, or may not have heard of a new topic yet.
 const requiredConfirmations = 4
 
 // topicMetadata is the part of a Metadata response that the connector uses: the identity of a topic and the leaders of
@@ -81,8 +81,8 @@ func fetchMetadata(ctx context.Context, requestor kmsg.Requestor, topic string) 
 	return m, nil
 }
 
-// checkTopic fetches the topic's metadata over new connections, so that it also tests the credentials. An error that a
-// retry cannot fix is a *stream.ConfigError.
+// checkTopic fetches the metadata of f's topic. It creates a new client for that, which has to connect and authenticate,
+// so it also tests the credentials. An error that a retry cannot fix is a *stream.ConfigError.
 func (f *clientFactory) checkTopic(ctx context.Context) (*topicMetadata, error) {
 	for backoff, attempt := (wait.Backoff{Min: 2 * minRetryDelay, Max: maxRetryDelay}), 1; ; attempt++ {
 		m, err := f.checkTopicOnce(ctx)
@@ -115,29 +115,30 @@ func (f *clientFactory) checkTopicOnce(ctx context.Context) (*topicMetadata, err
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	seeds := client.SeedBrokers()
+	bootstrapBrokers := client.SeedBrokers()
 	results := make(chan result)
-	for _, seed := range seeds {
+	for _, broker := range bootstrapBrokers {
 		go func() { // exits on the request's timeout, or on cancel
-			m, err := fetchMetadata(ctx, seed, f.topic)
+			m, err := fetchMetadata(ctx, broker, f.topic)
 			results <- result{m, err}
 		}()
 	}
-	var chosen result
-	for range seeds {
+	var best result
+	for range bootstrapBrokers {
 		r := <-results
 		if isConnectionClosed(r.err) && handshake.completed.Load() {
 			r.err = errClosedAfterHandshake
 		}
 		_, isKafkaError := errors.AsType[*kerr.Error](r.err)
-		if chosen.m == nil && (chosen.err == nil || r.m != nil || isKafkaError || r.err == errClosedAfterHandshake || isPermanent(r.err)) {
-			chosen = r
+		// Prefer metadata to any error, and an error that names a cause to a plain network error.
+		if best.m == nil && (best.err == nil || r.m != nil || isKafkaError || r.err == errClosedAfterHandshake || isPermanent(r.err)) {
+			best = r
 		}
-		if chosen.m != nil {
+		if best.m != nil {
 			cancel()
 		}
 	}
-	return chosen.m, chosen.err
+	return best.m, best.err
 }
 
 // handshakeObserver is a client hook that records whether any broker has answered an ApiVersions request. A broker that
@@ -151,7 +152,7 @@ func (h *handshakeObserver) OnBrokerRead(_ kgo.BrokerMetadata, key int16, _ int,
 	}
 }
 
-// Special targets for listOffsets.
+// These values ask listOffsets for a particular offset of a partition, instead of the offset at a given time.
 const (
 	offsetEnd           = -1   // the last stable offset: after the last record that no open transaction holds back
 	offsetStart         = -2   // the earliest offset
@@ -161,9 +162,9 @@ const (
 // readCommitted is the value of the read_committed isolation level in requests.
 const readCommitted = 1
 
-// listOffsets looks up the offset of target in each partition. It returns the offsets that it has found, and an
-// error if any is missing. A positive target is a time in Unix milliseconds, whose offset is -1 if all records are
-// older.
+// listOffsets looks up an offset in each partition. target is one of the constants above or, if it is positive, a time in
+// Unix milliseconds. The offset for a time is -1 if all records are older. listOffsets returns the offsets that it has
+// found, and an error if any is missing.
 func listOffsets(ctx context.Context, client *kgo.Client, topic string, target int64, partitions ...int32) (map[int32]int64, error) {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.IsolationLevel, req.Topics = readCommitted, []kmsg.ListOffsetsRequestTopic{{Topic: topic}}
@@ -178,12 +179,12 @@ func listOffsets(ctx context.Context, client *kgo.Client, topic string, target i
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	offsets, lastErr := make(map[int32]int64), errIncompleteResponse
-	for _, shard := range client.RequestSharded(ctx, req) {
-		if shard.Err != nil {
-			lastErr = shard.Err
+	for _, brokerResp := range client.RequestSharded(ctx, req) {
+		if brokerResp.Err != nil {
+			lastErr = brokerResp.Err
 			continue
 		}
-		for _, t := range shard.Resp.(*kmsg.ListOffsetsResponse).Topics {
+		for _, t := range brokerResp.Resp.(*kmsg.ListOffsetsResponse).Topics {
 			for _, p := range t.Partitions {
 				if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
 					lastErr = err

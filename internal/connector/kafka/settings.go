@@ -40,8 +40,8 @@ type TapSettings struct {
 	KafkaTopic
 	Group    string `json:",omitempty"` // the consumer group to which acked offsets are committed; "" means none
 	Latest   bool   `json:",omitempty"` // `from: latest`: skip the records that exist at the first start
-	UntilEnd bool   `json:",omitempty"` // until: end (stop at the current end of the topic)
-	Trim     bool   `json:",omitempty"` // oversize: trim (omit keys and headers that exceed weir's limits)
+	UntilEnd bool   `json:",omitempty"` // `until: end`: stop at the current end of the topic
+	Trim     bool   `json:",omitempty"` // `oversize: trim`: omit message keys and headers that exceed weir's limits
 
 	Topics []string `json:",omitempty"` // topic names and patterns; used instead of Topic
 	Since  int64    `json:",omitempty"` // `from: TIME`: the start time, in Unix milliseconds
@@ -64,9 +64,11 @@ var saslMechanisms = []string{"plain", "scram-sha-256", "scram-sha-512"}
 
 const exampleSettings = "{brokers: ['127.0.0.1:9092'], topic: orders}"
 
-// configKeys declares the YAML keys that the tap and the sink share. Each entry has a parser, the field that it fills,
-// the effect that changing the key has on a pipeline with stored progress, and its documentation. The effect
-// TuningOnly means that the stored progress stays valid.
+// configKeys declares the YAML keys that the tap and the sink share.
+//
+// In each entry, NewType pairs a JSON Schema with a parser. Bind then adds the field to fill, the effect of editing the
+// key after the pipeline has run, and the documentation. The effect TuningOnly means that no result depends on the key,
+// so the pipeline's stored progress stays valid.
 func (t *KafkaTopic) configKeys() configkey.Set {
 	return configkey.Set{
 		"brokers": configkey.NewType(configkey.TextOrListSchema, readBrokers).Bind(&t.Brokers, configkey.TuningOnly, "The bootstrap brokers, as HOST:PORT."),
@@ -102,24 +104,26 @@ var TapKind = connector.Tap[*TapSettings]{
 	Traits: func(s *TapSettings, _ connector.TapOptions) connector.TapTraits {
 		names, patterns := s.namesAndPatterns()
 		return connector.TapTraits{
-			// The tap is unbounded without `until: end`. It resumes from checkpoints, and a reread record keeps its ID. With a
-			// group it also stores its offsets in Kafka, and with `from: latest` it skips the existing records.
+			// The tap is unbounded (Endless) without `until: end`. It resumes from checkpoints, and a reread record keeps its ID.
+			// With a "group" it also commits its offsets to Kafka, and with `from: latest` it skips the existing records.
 			Endless: !s.UntilEnd, Resumes: true, StableIDs: true, Commits: s.Group != "", SkipsOld: s.Latest,
-			// All nodes see the same input. Records have headers, can name the topic and offset that they came from, and can
-			// hold a value as an entire file.
+			// Remote says that all nodes see the same input. Origin says that the tap can add headers with the topic and offset
+			// of each record. WholeFiles says that it can emit each message's value as a record of the kind "file", unsplit.
 			Remote: true, Headers: true, Origin: true, WholeFiles: true,
 			Brokers: s.Brokers, Topics: names, TopicPatterns: patterns,
 		}
 	},
 	Open: func(s *TapSettings, env connector.TapEnv) (stream.Tap, error) {
-		framing := env.Text
+		framing := env.Text // how text is split into records
 		cfg := TapConfig{
 			// VolatileAcks means that a downstream role acks records that it has not stored durably, so no offsets may be
-			// committed. Counted names the downstream roles that have state.
+			// committed. Counted names the downstream roles whose results would be wrong if the tap reread or skipped input.
 			TapSettings: *s, NoCommit: env.VolatileAcks, Counted: env.Counted, Log: env.Log,
-			// The remaining fields come from the pipeline's plan. AnyRecords means that the tap may emit one value per record
-			// instead of blocks. Documents means that JSON documents must be put on one line, Tombstones that a sink stores
-			// tombstones, and Meta that a filter reads message metadata.
+			// The remaining fields come from the pipeline's plan:
+			//   - AnyRecords means that the user has not chosen between lines and blocks, so the tap may choose.
+			//   - Documents means that each JSON document must be converted to one line.
+			//   - Tombstones means that a downstream sink stores messages without a value.
+			//   - Meta means that a downstream jq filter reads the metadata of messages.
 			AnyRecords: env.AnyRecords, Documents: env.Documents, Tombstones: env.Tombstones, Meta: env.Meta,
 			Blocks: framing.Block, Files: framing.Files, Origin: framing.Origin != nil,
 			SkipBlank: framing.SkipBlank && !framing.Files, RecordMax: framing.RecordMax,
@@ -134,13 +138,14 @@ var TapKind = connector.Tap[*TapSettings]{
 // readTopics parses a list of topic names and patterns. A single name is stored in s.Topic instead of being returned.
 func (s *TapSettings) readTopics(d *configkey.Decoder, n configkey.Node, key string) (entries []string, _ error) {
 	for _, v := range configkey.AsList(n).Content {
-		entry, err := d.ExpandedText(v, key)
+		entry, err := d.ExpandedText(v, key) // reads a string, and substitutes its ${VARIABLES}
 		if err != nil {
 			return nil, err
 		}
 		if !isPattern(entry) {
 			_, err = readTopic(d, v, key)
-		} else if _, regexpErr := regexp.Compile(patternToRegexp(entry)); regexpErr != nil && !d.IsUnresolved(entry) { // Text with a variable that has no value yet cannot be validated.
+			// IsUnresolved reports that the text has a variable without a value, so that it cannot be validated yet.
+		} else if _, regexpErr := regexp.Compile(patternToRegexp(entry)); regexpErr != nil && !d.IsUnresolved(entry) {
 			err = d.Errorf(v, "topic: %s", configkey.Truncate(regexpErr.Error()))
 		}
 		if err != nil {
@@ -158,8 +163,8 @@ func (s *TapSettings) readTopics(d *configkey.Decoder, n configkey.Node, key str
 	return entries, nil
 }
 
-// readFrom parses the from key, and returns its time in Unix milliseconds. For "earliest" and "latest" it returns 0,
-// and for "latest" it also sets s.Latest.
+// readFrom parses the key "from", and returns its time in Unix milliseconds. For the values "earliest" and "latest" it
+// returns 0, and for "latest" it also sets s.Latest.
 func (s *TapSettings) readFrom(d *configkey.Decoder, n configkey.Node, key string) (int64, error) {
 	text, err := d.ExpandedText(n, key)
 	s.Latest = text == "latest"
@@ -176,18 +181,20 @@ func (s *TapSettings) readFrom(d *configkey.Decoder, n configkey.Node, key strin
 func (s *SinkSettings) configKeys() configkey.Set {
 	key := new(topology.Key)
 	return s.KafkaTopic.configKeys().With(configkey.Set{
-		"topic": configkey.NewType(configkey.TextSchema, readSinkTopic).Bind(&s.Topic, configkey.ChangesLocation,
+		"topic": configkey.NewType(configkey.TextSchema, parseSinkTopic).Bind(&s.Topic, configkey.ChangesLocation,
 			"The name of the topic, which must exist. It may have placeholders."),
+		// RecordKey parses which part of a line is the message key. s.Key stays nil unless the file has "key".
 		"key": connector.RecordKey(key, configkey.ChangesResults).OnPresent(func() { s.Key = key }),
 	})
 }
 
 // SinkKind registers the Kafka sink with weir: how to parse its settings, what it is capable of, and how to open it.
 var SinkKind = connector.Sink[*SinkSettings]{
-	Name:    "kafka",
-	Doc:     "Writes each line to a Kafka topic.",
-	Type:    configkey.Object[SinkSettings]{Keys: (*SinkSettings).configKeys, Needs: []string{"brokers", "topic"}, Example: exampleSettings}.Type(),
-	Options: []string{"time", "zone"}, // the general sink options that apply: they fill time placeholders in the topic name
+	Name: "kafka",
+	Doc:  "Writes each line to a Kafka topic.",
+	Type: configkey.Object[SinkSettings]{Keys: (*SinkSettings).configKeys, Needs: []string{"brokers", "topic"}, Example: exampleSettings}.Type(),
+	// Of the options that sinks have in common, these two apply. They fill time placeholders in the topic name.
+	Options: []string{"time", "zone"},
 	Check: func(d *configkey.Decoder, n configkey.Node, s *SinkSettings, o *connector.SinkOptions) error {
 		return o.CheckTime(d, n, s.Topic) // Rejects those options if the name has no time placeholder.
 	},
@@ -244,7 +251,7 @@ func (t *TLS) configKeys() configkey.Set {
 	}
 }
 
-// readTLS parses the tls key, which is true, false or a mapping. It returns nil for false.
+// readTLS parses the key "tls", whose value is true, false or a mapping. It returns nil for false.
 func readTLS(d *configkey.Decoder, n configkey.Node, _ string) (*TLS, error) {
 	var t TLS
 	if !configkey.IsMapping(n) {
@@ -269,8 +276,8 @@ func (s *SASL) configKeys() configkey.Set {
 	}
 }
 
-// readSASL parses the sasl mapping. If the value is a string instead, the error does not quote it, because it may
-// contain a password.
+// readSASL parses the key "sasl", whose value is a mapping. If it is a string instead, the error does not quote it,
+// because it may contain a password.
 func readSASL(d *configkey.Decoder, n configkey.Node, key string) (s *SASL, err error) {
 	s = new(SASL)
 	if configkey.IsMapping(n) {

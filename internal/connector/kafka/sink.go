@@ -29,13 +29,16 @@ type Sink struct {
 
 	inflight *inflightWrite // nil if there is none
 	// lastRejections is filled when the brokers rejected a line of the last write. It maps every record of that write to its
-	// rejected lines, or to nil if it has none. The caller then isolates the bad records by calling Write again with subsets
-	// of them. Those calls are answered from this map, so that the accepted lines are not written again.
+	// rejected lines, or to nil if it has none.
+	//
+	// When a Write of several records fails with stream.Poison, the caller finds the bad ones by calling Write again with
+	// subsets of the records. Those calls are answered from this map, so that the accepted lines are not written again.
 	lastRejections map[stream.ID]stream.FailedLines
 }
 
-// inflightWrite is a write that runs in the background, and may outlast the call of Write that started it. A retry with
-// the same records waits for it instead of resending, because the producer is idempotent only across its own retries.
+// inflightWrite is a write that runs in the background, and may outlast the call of Write that started it. If Write is
+// called again with the same records, it waits for this write instead of starting another. Kafka's idempotent producer
+// deduplicates only the retries that it makes itself, so a second write would store the messages twice.
 type inflightWrite struct {
 	ids      []stream.ID
 	messages []outgoingMessage
@@ -50,7 +53,7 @@ func NewSink(cfg SinkSettings, log *slog.Logger) (*Sink, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The producer sends messages in rounds. A round is a set of messages that are in flight together.
+	// The producer sends a round of messages, of at most maxRoundBytes, and waits for the responses before the next round.
 	s := &Sink{producer: orderedProducer{clientFactory: factory, roundBytesLimit: maxRoundBytes}, lastRejections: make(map[stream.ID]stream.FailedLines)}
 	s.encoder.log = cmp.Or(log, slog.New(slog.DiscardHandler))
 	if cfg.Key != nil {
@@ -120,7 +123,7 @@ func (s *Sink) awaitWrite(ctx context.Context) error {
 		return stream.Retry(0, *retryReason) // 0 leaves the retry delay to the caller.
 	}
 	var err error
-	if s.producer.router == nil { // The sink has one fixed topic, which can be checked.
+	if s.producer.router == nil { // A router picks a topic for each message. Without one, there is a single topic to check.
 		_, err = s.producer.checkTopic(ctx)
 	}
 	switch {
@@ -134,8 +137,9 @@ func (s *Sink) awaitWrite(ctx context.Context) error {
 	return stream.Retry(0, err)
 }
 
-// resultFromLastWrite returns the result of a Write whose records all have an entry in s.lastRejections. It removes
-// those entries, unless several records fail together and the caller will retry them in smaller parts.
+// resultFromLastWrite returns the result of a Write whose records all have an entry in s.lastRejections. If there are
+// several records and one was rejected, the caller will retry subsets of them, so the entries are kept. Otherwise the
+// result is final, and they are removed.
 func (s *Sink) resultFromLastWrite(records []stream.Record) error {
 	var failed stream.FailedLines
 	for i := 0; i < len(records) && failed == nil; i++ {

@@ -18,7 +18,8 @@ import (
 	"weir/stream"
 )
 
-// outgoingMessage is a Kafka record that the sink is about to produce.
+// outgoingMessage is a Kafka message that the sink is about to produce. This file calls Kafka's records messages, to
+// distinguish them from weir's records.
 type outgoingMessage struct {
 	key, value             []byte // nil means null
 	topic                  string // "" means the sink's only topic
@@ -27,9 +28,9 @@ type outgoingMessage struct {
 	rejection              error // why the message cannot be written; nil unless it has been rejected
 }
 
-// estimatedSize returns a close upper bound on the number of bytes that the message takes in a record batch.
+// estimatedSize returns a close upper bound on the number of bytes that the message takes in a Kafka batch.
 func (m *outgoingMessage) estimatedSize() int {
-	n := len(m.key) + len(m.value) + 32 // 32 bytes cover the fixed fields and length prefixes of a Kafka record.
+	n := len(m.key) + len(m.value) + 32 // 32 bytes cover the fixed fields and length prefixes of a message.
 	for _, h := range m.headers {
 		n += len(h.Key) + len(h.Value) + 8 // 8 bytes cover the two length prefixes.
 	}
@@ -39,9 +40,10 @@ func (m *outgoingMessage) estimatedSize() int {
 // messageEncoder converts the weir records given to the sink into Kafka messages, normally one message per line.
 // It copies all data, because a write may remain in flight after Sink.Write has returned and its records are reused.
 type messageEncoder struct {
-	// extractKey appends the configured key of a line to dst. If it is nil, messages get the key of their record.
+	// extractKey appends to dst the part of a line that the sink's setting "key" selects as the message key. It is nil
+	// without that setting, and messages then get the key of their record.
 	extractKey       func(dst []byte, r *stream.Record, line []byte) []byte
-	keyName          string // the configured key, for log messages
+	keyName          string // the value of that setting, for log messages
 	log              *slog.Logger
 	warnedMissingKey bool
 
@@ -52,14 +54,16 @@ type messageEncoder struct {
 }
 
 // isSingleMessage reports whether a record becomes one message, instead of one message per line. That is the case for
-// a file, for a single line, and for a multi-line value that a tap read from a broker. The exception is a value that
-// was one line or one JSON document, and that a program has since turned into several.
+// a file, for a single line, and for a multi-line value that a tap read from a broker.
+//
+// There is one exception. The value may have started as a single item, either a line with a final newline or one JSON
+// document. If a program has since turned it into several items, the record is split into lines.
 func isSingleMessage(r *stream.Record) bool {
 	if r.IsFile() || bytes.IndexByte(r.Body, '\n') < 0 {
 		return true
 	}
-	// A tap sets HeaderValue to the form of a Kafka value that was not a plain line: it had several lines, ended in a
-	// newline, or was null. It adds HeaderSingle if the value was one line or one JSON document despite its newlines.
+	// The tap describes the original value in two headers. HeaderValue says whether it had several lines, ended in a
+	// newline, or was null. HeaderSingle is present if it was a single item.
 	valueForm := r.Header[brokermsg.HeaderValue]
 	return (valueForm == brokermsg.ValueMultiline || valueForm == brokermsg.ValueFinalNewline) &&
 		(r.Header[brokermsg.HeaderSingle] == "" || isSingleLineOrDocument(r.Body))
@@ -72,10 +76,11 @@ func isSingleLineOrDocument(text []byte) bool {
 }
 
 // encode converts records into messages, which are valid until the next call. Each message carries the headers of its
-// record, except those that are internal to weir, and a HeaderID: the record's ID, plus the line number if the record
-// is split.
+// record, except those that are internal to weir. It also gets the header "weir-id" (HeaderID), which holds the record's
+// ID, plus the line number if the record is split.
 func (e *messageEncoder) encode(records []stream.Record) []outgoingMessage {
-	e.messages, e.arena, e.headers = e.messages[:0], slices.Grow(e.arena[:0], 1), e.headers[:0] // Grow makes the arena non-nil.
+	// Grow makes the arena non-nil. An empty slice of a nil arena would be nil, which Kafka would store as null.
+	e.messages, e.arena, e.headers = e.messages[:0], slices.Grow(e.arena[:0], 1), e.headers[:0]
 	for i := range records {
 		r := &records[i]
 		var recordHeaders []kgo.RecordHeader
@@ -142,6 +147,7 @@ func (e *messageEncoder) messageKey(r *stream.Record, text, recordKey []byte) []
 	return recordKey
 }
 
+// hexID returns the 40 bytes of a record ID as hex digits.
 func hexID(id stream.ID) (digits [80]byte) {
 	var b [store.IDBytes]byte
 	hex.Encode(digits[:], store.AppendID(b[:0], id))

@@ -22,18 +22,20 @@ const maxRoundBytes = 960_000
 //
 // It sends messages in rounds. A round has at most one record batch per partition, which a broker accepts or rejects
 // atomically. The next round starts only when every message of this one has been acknowledged or rejected, so no
-// message overtakes another. A rejected batch is bisected to find the messages at fault, so the producer need not know
-// the brokers' size limit.
+// message overtakes another.
+//
+// A rejected batch is resent in halves until the messages at fault are found. That also gets a batch through which was
+// merely too large, so the producer need not know the brokers' size limit.
 type orderedProducer struct {
 	*clientFactory
 	client           *kgo.Client     // nil before the first use and after a failure
 	router           *topicRouter    // picks each message's topic if the topic name has placeholders for fields of the record; otherwise nil
-	discoveredTopics map[string]bool // the topics whose partitions the client has discovered, keyed by outgoingMessage.topic
+	discoveredTopics map[string]bool // the topics whose partitions the client has discovered; "" is the sink's only topic
 	roundBytesLimit  int             // in bytes; lowered if the topic accepts only smaller batches
 	records          []kgo.Record    // reused by every round
 
-	// retryReason is the error after which produceAll is retrying. It is nil if there is none. Retries within the Kafka
-	// client (kgo) do not set it.
+	// retryReason is the error after which produceAll is retrying, or nil. The sink reports it when a write takes long.
+	// Retries within the Kafka client (kgo) do not set it.
 	retryReason atomic.Pointer[error]
 }
 
@@ -63,8 +65,8 @@ func (p *orderedProducer) produceAll(ctx context.Context, messages []outgoingMes
 		if err == nil {
 			continue
 		}
-		p.closeClient() // A new client gets a new producer ID, and has no cached metadata of a deleted topic.
-		topicsAssigned = p.router == nil
+		p.closeClient()                  // A new client gets a new producer ID, and has no cached metadata of a deleted topic.
+		topicsAssigned = p.router == nil // Let the router pick the topics again, since one may have been deleted.
 		if err = p.classifyError(err); isConfigError(err) {
 			return err
 		}
@@ -76,8 +78,8 @@ func (p *orderedProducer) produceAll(ctx context.Context, messages []outgoingMes
 	return nil
 }
 
-// ensureClient creates a client if there is none, after checking that the topic exists. Like the Java client, it is
-// idempotent and partitions by the murmur2 hash of the key.
+// ensureClient creates a client if there is none, after checking that the topic exists. Like Kafka's Java producer, the
+// client writes idempotently, and chooses a message's partition by the murmur2 hash of its key.
 func (p *orderedProducer) ensureClient(ctx context.Context) (err error) {
 	if p.client != nil {
 		return nil
@@ -108,7 +110,8 @@ func (p *orderedProducer) nextRoundLen(pending []*outgoingMessage) int {
 }
 
 // sendAndBisect sends a round. If the brokers reject batches, it resends their messages in halves until it has isolated
-// the ones at fault. With an error it returns, in order, the messages that are neither acknowledged nor rejected.
+// the ones at fault. If it fails for another reason, it also returns the messages that are neither acknowledged nor
+// rejected, in their order.
 func (p *orderedProducer) sendAndBisect(ctx context.Context, round []*outgoingMessage) (unresolved []*outgoingMessage, err error) {
 	failed, rejection, err := p.sendRound(ctx, round)
 	switch {
@@ -140,7 +143,7 @@ func (p *orderedProducer) sendRound(ctx context.Context, round []*outgoingMessag
 	var mu sync.Mutex
 	var outstanding sync.WaitGroup
 	recordErrs := make(map[*kgo.Record]error)
-	promise := func(r *kgo.Record, err error) {
+	onResult := func(r *kgo.Record, err error) {
 		if err != nil {
 			mu.Lock()
 			recordErrs[r] = err
@@ -152,7 +155,7 @@ func (p *orderedProducer) sendRound(ctx context.Context, round []*outgoingMessag
 	p.records = slices.Grow(p.records[:0], len(round))[:len(round)]
 	for i, m := range round {
 		p.records[i] = kgo.Record{Topic: m.topic, Key: m.key, Value: m.value, Headers: m.headers}
-		p.client.Produce(ctx, &p.records[i], promise)
+		p.client.Produce(ctx, &p.records[i], onResult)
 	}
 	if err := p.client.Flush(ctx); err != nil {
 		p.records = nil // The client still references the records, so they cannot be reused.
@@ -166,8 +169,10 @@ func (p *orderedProducer) sendRound(ctx context.Context, round []*outgoingMessag
 		switch recordErr := recordErrs[&p.records[i]]; {
 		case recordErr == nil:
 			continue
+		// The broker has rejected the batch. That includes CorruptMessage for a message without a key, which is how a compacted
+		// topic rejected it before Kafka 2.4.
 		case isTooLarge(recordErr), errors.Is(recordErr, kerr.InvalidRecord), errors.Is(recordErr, kerr.CorruptMessage) && round[i].key == nil:
-			rejection = recordErr // Before Kafka 2.4, a compacted topic reports a record without a key as corrupt.
+			rejection = recordErr
 		default:
 			err = recordErr
 		}

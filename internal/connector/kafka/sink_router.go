@@ -18,8 +18,8 @@ import (
 const (
 	// missingTopicTTL is how long a sink caches the fact that a topic does not exist.
 	missingTopicTTL = 10 * time.Second
-	// maxMissingTopics is how many missing topics within missingTopicTTL stop the sink. Such a number suggests that the
-	// topic name comes from a high-cardinality field, such as an ID.
+	// maxMissingTopics limits the cache of missing topics. A sink that exceeds it within missingTopicTTL fails, because its
+	// topic names probably come from a high-cardinality field, such as an ID.
 	maxMissingTopics = 1000
 )
 
@@ -28,15 +28,15 @@ const (
 type topicRouter struct {
 	nameExpander     *fileseries.NameExpander
 	exists           map[string]bool
-	missing          map[string]error // the rejection for each topic that is missing, invalid or not authorized
+	missing          map[string]error // by topic: why it cannot be used, because it is missing, invalid or not authorized
 	missingClearedAt time.Time
 }
 
-// readSinkTopic parses a topic name that may have placeholders. It validates the name by expanding it with sample
-// values.
-func readSinkTopic(d *configkey.Decoder, n configkey.Node, keyName string) (string, error) {
+// parseSinkTopic parses the key "topic" of a sink in the pipeline file. The name may have placeholders, so it is
+// validated by expanding it with sample values.
+func parseSinkTopic(d *configkey.Decoder, n configkey.Node, keyName string) (string, error) {
 	name, err := d.ExpandedText(n, keyName)
-	if err != nil || d.IsUnresolved(name) { // A name with a variable that has no value yet cannot be validated.
+	if err != nil || d.IsUnresolved(name) { // A name with a ${VARIABLE} that has no value yet cannot be validated.
 		return name, err
 	}
 	if err := fileseries.CheckName(name); err != nil {
@@ -48,7 +48,7 @@ func readSinkTopic(d *configkey.Decoder, n configkey.Node, keyName string) (stri
 	// Fill the placeholders with an arbitrary node ID, time and field values, and check the result as a topic name.
 	sample := *n
 	sample.Value = fileseries.SampleName(connector.Env{Node: "x"}.ExpandNode(name), time.Time{})
-	_, err = readTopic(d, &sample, keyName)
+	_, err = readTopic(d, &sample, keyName) // parses a plain name, and applies Kafka's naming rules
 	return name, err
 }
 
@@ -85,7 +85,8 @@ func NewRejectFunc(s *SinkSettings, env connector.SinkEnv) connector.RejectFunc 
 	var e messageEncoder
 	return func(r *stream.Record) (failed stream.FailedLines) {
 		for _, m := range e.encode([]stream.Record{*r}) {
-			if _, err := nameExpander.Name(m.value, time.Now()); err != nil && isSingleMessage(r) { // The entire record is one Kafka message.
+			// Most records become one Kafka message per line. Some, such as files, become a single message, and fail as a whole.
+			if _, err := nameExpander.Name(m.value, time.Now()); err != nil && isSingleMessage(r) {
 				return stream.FailedLines{{Body: r.Body, Err: err}}
 			} else if err != nil {
 				failed = append(failed, stream.FailedLine{Index: m.lineIndex, Body: slices.Clone(m.value), Err: err})
@@ -95,8 +96,9 @@ func NewRejectFunc(s *SinkSettings, env connector.SinkEnv) connector.RejectFunc 
 	}
 }
 
-// assignTopics gives each message either an existing topic or a rejection. It returns the messages that were not
-// rejected, even if it also returns an error.
+// assignTopics sets the topic of each message. If a message has no usable topic, it stores the reason in m.rejection
+// instead. It returns the messages that were not rejected, even if it also returns an error. factory creates the Kafka
+// clients with which new topics are checked.
 func (r *topicRouter) assignTopics(ctx context.Context, factory *clientFactory, pending []*outgoingMessage) (_ []*outgoingMessage, err error) {
 	now := time.Now()
 	if now.Sub(r.missingClearedAt) > missingTopicTTL {
@@ -123,7 +125,7 @@ func (r *topicRouter) checkTopicExists(ctx context.Context, factory clientFactor
 	if len(r.missing) == maxMissingTopics {
 		return factory.configError(fmt.Errorf("the lines name more than %d topics that do not exist: name them by a field with fewer values", maxMissingTopics))
 	}
-	factory.topic = topic
+	factory.topic = topic // factory is a copy, so this affects only the check below.
 	_, err := factory.checkTopicOnce(ctx)
 	// A broker that closes the connection after the handshake may be rejecting the login, or only shutting down. Several
 	// attempts tell the two apart.

@@ -24,7 +24,9 @@ import (
 // TapConfig specifies which topic a tap reads, and how it turns Kafka values into records. Topic is required.
 type TapConfig struct {
 	TapSettings
-	NoCommit   bool // commit no offsets to the consumer group; set if downstream roles ack records that are not durable
+	// NoCommit keeps the tap from committing offsets to the consumer group. It is set if a downstream role acks records
+	// that it keeps only until the run ends, since the next run must then read them again.
+	NoCommit   bool
 	Blocks     bool // put many values into each record as lines, without keys or headers; cannot be combined with Files or Origin
 	Files      bool // treat each value as an entire file instead of as text
 	Origin     bool // add headers that locate each record: host (a broker), path (TOPIC/PARTITION) and line (the offset)
@@ -32,7 +34,7 @@ type TapConfig struct {
 	Tombstones bool // keep tombstones even with SkipBlank
 	Documents  bool // reformat each multi-line JSON document as one line
 	Meta       bool // include message metadata (offset, time, key, headers) in the header brokermsg.HeaderMessages
-	AnyRecords bool // with Blocks: blocks are optional, so the tap may fall back to one value per record
+	AnyRecords bool // with Blocks: the tap may still emit one value per record, as it does for a compacted topic
 
 	// Counted names the downstream roles that have state, such as aggregates. Their results would be wrong if the tap
 	// skipped any input.
@@ -45,8 +47,10 @@ type TapConfig struct {
 // named TOPIC/NUMBER. weir assigns those partitions to nodes, and stores a position for each.
 //
 // The tap is bounded if cfg.UntilEnd is set. Its partition readers share one reference-counted connection to the
-// brokers, the session. Besides stream.Tap, it implements optional interfaces that dictate the names of its methods:
-// stream.GrowingTap for partitions that are added later, and stream.RereadTap for continuing after an earlier generation.
+// brokers, called the session.
+//
+// Besides stream.Tap, the tap implements stream.GrowingTap, so that it can read partitions that are added later, and
+// stream.RereadTap, so that a new generation can continue where the previous one ended.
 //
 // The tap waits for unreachable brokers. If the brokers reject it, as for wrong credentials, the error is a
 // *stream.ConfigError. A Tap is safe for concurrent use.
@@ -54,7 +58,9 @@ type Tap struct {
 	*clientFactory
 	cfg TapConfig
 
-	emitMu contextMutex // lets one partition reader emit at a time; shared by all topics of a multiTopicTap
+	// emitMu lets only one partition reader emit at a time, even across the topics of a tap that reads several. Sinks then
+	// get long sequences of records from the same partition, and need only one disk sync for each.
+	emitMu contextMutex
 
 	hasOldReleaseNodes  atomic.Bool // nodes of a release before 0.4.0 may read the positions
 	compactionCheck     sync.Once   // runs detectCompaction
@@ -106,8 +112,9 @@ func (t *Tap) cloneForTopic(cfg TapConfig) *Tap {
 // Shared implements stream.SharedTap. All nodes see the same partitions, and divide them among themselves.
 func (t *Tap) Shared() bool { return true }
 
-// Conform adapts the tap to its cluster. If nodes of a release before 0.4.0 serve the same role, the tap writes
-// positions in the format that those nodes can parse. The first argument, the partitions in the Raft log, is unused.
+// Conform makes the tap compatible with the other nodes that serve its role. If some of them run a release before 0.4.0,
+// the tap writes positions in the format that they can parse. The first argument, the partitions that the Raft log has
+// for the role, is unused.
 func (t *Tap) Conform(_ []string, hasOldNodes bool) { t.hasOldReleaseNodes.Store(hasOldNodes) }
 
 // Partitions returns the names of the topic's partitions, and waits for the brokers if necessary. A topic that was
@@ -121,7 +128,8 @@ func (t *Tap) Partitions(ctx context.Context) (names []string, err error) {
 		switch {
 		case listedBefore && hasSession:
 			err = t.withSession(func(s *tapSession) (err error) { meta, err = s.metadataSince(ctx, time.Now()); return err })
-		case listedBefore && t.Grows(): // Avoid checkTopic, which would treat a deleted topic as a configuration error.
+		// Request the metadata just once, since checkTopic would treat a deleted topic as a configuration error.
+		case listedBefore && t.Grows():
 			meta, err = t.checkTopicOnce(ctx)
 		default:
 			meta, err = t.checkTopic(ctx)
@@ -153,9 +161,9 @@ func (t *Tap) Partitions(ctx context.Context) (names []string, err error) {
 // Grows implements stream.GrowingTap. An unbounded tap also reads partitions that are added while it runs.
 func (t *Tap) Grows() bool { return !t.cfg.UntilEnd }
 
-// Beside implements stream.GrowingTap. It passes the tap the checkpoint of another partition of the topic. weir calls
-// it for each such checkpoint before it opens a partition that has none. Every position stores how many partitions the
-// topic had at first, which shows whether the partition to be opened was added later.
+// Beside implements stream.GrowingTap. Before weir opens a partition that has no checkpoint, it calls Beside with the
+// checkpoint of each other partition. Every position stores how many partitions the topic had at first. From that
+// number, the tap can tell whether the partition to be opened was added later.
 func (t *Tap) Beside(position stream.Position) {
 	if pos, ok := parsePosition(position); ok && pos.initialPartitions > 0 {
 		t.observePartitionCount(int(pos.initialPartitions))
@@ -218,10 +226,10 @@ func (t tapWithHistory) Open(_ context.Context, partition string, after stream.P
 	// A valid position implies that an earlier reader has begun the generation and returned its start marker.
 	r.pos, r.startMarkerReturned = parsePosition(after)
 	switch r.hasPosition, r.resumesGeneration = r.startMarkerReturned, r.startMarkerReturned; {
-	case len(after) == 0:
+	case len(after) == 0: // A new generation starts where the read history ends, with the current framing.
 		r.pos, r.hasPosition = parsePosition(t.history)
 		r.pos.endsGeneration, r.pos.framing = false, t.currentFraming()
-	case !r.startMarkerReturned:
+	case !r.startMarkerReturned: // The position could not be parsed.
 		return nil, fmt.Errorf("%s: the position is that of another tap: %w", t.errorPrefix, stream.ErrReset)
 	case r.pos.endsGeneration, !t.canResumeFraming(r.pos.framing):
 		return nil, generationResetError(r.pos.offset)
@@ -267,11 +275,11 @@ func (t *Tap) Unread(ctx context.Context, partition string, history []byte) (unr
 }
 
 // Input implements stream.RereadTap. It describes a partition's input in terms of files, which Kafka does not have. The
-// result must be nonzero nevertheless, because zero means that the partition belongs to another tap. So an unbounded
-// tap reports input that is watched for more data, and a bounded tap input that may consist of several files.
+// result must be nonzero nevertheless, because zero means that the partition belongs to another tap. Input therefore
+// sets the closest flag: Watched (more data may arrive) for an unbounded tap, and Several (there may be several files)
+// for a bounded one.
 func (t *Tap) Input(partition string) stream.Input {
 	_, err := t.parsePartition(partition)
-	// Watched means that the input is watched for more data, and Several that it may consist of several files.
 	return stream.Input{Watched: err == nil && !t.cfg.UntilEnd, Several: err == nil && t.cfg.UntilEnd}
 }
 
@@ -285,10 +293,11 @@ func (t *Tap) Waits() string {
 	return t.waitReasons[slices.Min(slices.Collect(maps.Keys(t.waitReasons)))]
 }
 
-// retryTransient calls attempt until it succeeds, the brokers reject it permanently, or ctx is done. A quick first
-// failure is the normal way to discover a new leader, so the error appears in status output only from the second
-// failure on, or after a slow attempt.
-func (t *Tap) retryTransient(ctx context.Context, partition int32, attempt func() error) error {
+// retryTransient calls attempt until it succeeds, the brokers reject it permanently, or ctx is done. While it retries,
+// the tap's status shows the error under waitKey, which is a partition number or waitKeyListing. A quick first failure
+// is the normal way to discover a new leader, so the error is shown only from the second failure on, or after a slow
+// attempt.
+func (t *Tap) retryTransient(ctx context.Context, waitKey int32, attempt func() error) error {
 	for backoff, failures := (wait.Backoff{Min: minRetryDelay, Max: maxRetryDelay}), 1; ; failures++ {
 		startedAt := time.Now()
 		err := attempt()
@@ -297,7 +306,7 @@ func (t *Tap) retryTransient(ctx context.Context, partition int32, attempt func(
 			return nil
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
-		case partition != waitKeyListing && t.cfg.UntilEnd && (isConnectionClosed(err) || errors.Is(err, kerr.UnknownTopicOrPartition)):
+		case waitKey != waitKeyListing && t.cfg.UntilEnd && (isConnectionClosed(err) || errors.Is(err, kerr.UnknownTopicOrPartition)):
 			if _, probeErr := t.checkTopic(ctx); isConfigError(probeErr) { // A bounded tap does not wait for a deleted topic.
 				err = probeErr
 			}
@@ -306,10 +315,10 @@ func (t *Tap) retryTransient(ctx context.Context, partition int32, attempt func(
 			return err
 		}
 		if failures == 1 {
-			defer t.setWaitReason(partition, nil)
+			defer t.setWaitReason(waitKey, nil)
 		}
 		if failures > 1 || time.Since(startedAt) > time.Second {
-			t.setWaitReason(partition, err)
+			t.setWaitReason(waitKey, err)
 		}
 		if err := wait.Sleep(ctx, backoff.Next()); err != nil {
 			return err
@@ -317,13 +326,13 @@ func (t *Tap) retryTransient(ctx context.Context, partition int32, attempt func(
 	}
 }
 
-// setWaitReason records why a partition is waiting, or clears that if reason is nil. It logs only when the first
-// partition starts to wait and when the last one stops.
-func (t *Tap) setWaitReason(partition int32, reason error) {
+// setWaitReason stores reason in waitReasons under waitKey, or deletes that entry if reason is nil. It logs only when
+// the first entry is added and when the last one is deleted.
+func (t *Tap) setWaitReason(waitKey int32, reason error) {
 	t.mu.Lock()
 	before := len(t.waitReasons)
-	if delete(t.waitReasons, partition); reason != nil {
-		t.waitReasons[partition] = reason.Error()
+	if delete(t.waitReasons, waitKey); reason != nil {
+		t.waitReasons[waitKey] = reason.Error()
 	}
 	after := len(t.waitReasons)
 	t.mu.Unlock()

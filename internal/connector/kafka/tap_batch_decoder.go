@@ -9,9 +9,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// batchDecoder decodes the record batches that were fetched for one partition, and filters out the records of aborted
-// transactions. It decodes one batch at a time, because a compressed batch may expand to a hundred times its size.
-// It does no I/O.
+// batchDecoder decodes the Kafka record batches that were fetched for one partition of a topic, and filters out the
+// records of aborted transactions. In this file, a record is a Kafka message and not one of weir's records. The decoder
+// handles one batch at a time, because a compressed batch may expand to a hundred times its size. It does no I/O.
 type batchDecoder struct {
 	fetchedBytes int    // total size of the fetched batches, decoded or not
 	undecoded    []byte // the batches that remain to be decoded
@@ -33,7 +33,7 @@ func (d *batchDecoder) reset(result fetchResult) {
 // decodeNext decodes the next batch. It returns the batch's committed records at or after offset from, and the offset
 // that follows the batch. The records are valid only until the next call.
 func (d *batchDecoder) decodeNext(from int64, decompressor kgo.Decompressor) ([]*kgo.Record, int64, error) {
-	size, nextOffset := peekBatch(d.undecoded)
+	size, nextOffset := peekBatch(d.undecoded) // reads only the header of the first batch
 	// Count the aborted transactions that begin in this batch or before it. Only those can have records in it.
 	numStartedTxns := 0
 	for numStartedTxns < len(d.abortedTxns) && d.abortedTxns[numStartedTxns].FirstOffset < nextOffset {
@@ -52,7 +52,8 @@ func (d *batchDecoder) decodeNext(from int64, decompressor kgo.Decompressor) ([]
 	case len(decoded.Records) == 0 || !decoded.Records[0].Attrs.IsControl():
 		return decoded.Records, decodedUpTo, nil
 	}
-	// The batch holds a transaction marker, whose key is a two-byte version and a two-byte type. Type 0 means abort.
+	// The batch holds a transaction marker, whose key is a two-byte version and a two-byte type. Type 0 means abort, and
+	// ends the producer's oldest aborted transaction. Remove that one, or it would hide the producer's later records too.
 	if marker := decoded.Records[0]; len(marker.Key) >= 4 && marker.Key[2] == 0 && marker.Key[3] == 0 {
 		for i, txn := range d.abortedTxns[:numStartedTxns] {
 			if txn.ProducerID == marker.ProducerID {

@@ -1,11 +1,13 @@
 package kafka
 
-// This file builds blocks: weir records that carry many Kafka values as lines, which saves per-record overhead.
+// This file builds blocks: weir records that carry the values of many Kafka messages as lines, which saves per-record
+// overhead. Kafka also calls its messages records, and r.records holds those of the current batch that are still unread.
 //
-// A block holds the values of one record batch, or of part of one. Sinks detect duplicates by sequence number, so a
-// reader that resumes after a failure must build exactly the same blocks as the reader that failed. A batch changes
-// only when records are removed from it, so the blocks are the same as long as the reader finds every offset. If an
-// offset is missing, the reader starts a new generation, which restarts the partition's sequence numbers.
+// A block holds the values of one Kafka record batch, or of part of one. Sinks detect duplicates by sequence number, so
+// a reader that resumes after a failure must build exactly the same blocks as the reader that failed. A batch changes
+// only when Kafka removes messages from it, as compaction does, and that leaves gaps in its offsets. The blocks are thus
+// the same as long as there are no gaps. If there is one, the reader starts a new generation, which restarts the
+// partition's sequence numbers.
 
 import (
 	"bytes"
@@ -31,7 +33,8 @@ import (
 const maxBlockBytes = 128 << 10
 
 // framingWithMeta is a flag in a framing code (see currentFraming). It means that each block has a header with the
-// metadata of its Kafka messages (TapConfig.Meta), and also ends when that header is full.
+// offset, timestamp, key and headers of each of its messages, as cfg.Meta requests. The size of that header is limited,
+// so a block also ends when the header is full.
 const framingWithMeta = 1 << 6
 
 // currentFraming returns the framing code for a new generation. The code is stored in every position and tells how
@@ -44,8 +47,9 @@ func (t *Tap) currentFraming() uint8 {
 	return t.configuredFraming()
 }
 
-// canResumeFraming reports whether the tap can continue a generation that was read with the given framing code. Code 0,
-// one record per value, is also acceptable if the pipeline works with both blocks and single values (AnyRecords).
+// canResumeFraming reports whether the tap can continue a generation that was read with the given framing code. That is
+// so if the code is the configured one. Code 0, one record per value, is also acceptable if cfg.AnyRecords says that
+// blocks are optional.
 func (t *Tap) canResumeFraming(framing uint8) bool {
 	return framing == t.configuredFraming() || framing == 0 && t.cfg.AnyRecords
 }
@@ -83,8 +87,8 @@ func (t *Tap) configuredFraming() uint8 {
 	return framing
 }
 
-// nextBlock returns the next values of the current batch as one block. If the batch has no value to return, it returns
-// stream.ErrGap, which uses up a sequence number without a record.
+// nextBlock returns the next values of the current batch as one block. If the batch has no value left, or the next one
+// is skipped as too large, it returns stream.ErrGap. The caller then uses up a sequence number without emitting a record.
 func (r *partitionReader) nextBlock(ctx context.Context) (stream.Out, stream.Position, error) {
 	n, size := 0, 0                              // size counts the values as Kafka stores them, before any conversion.
 	lines, maxLines := 0, linelimit.LineCap(ctx) // --limit may cap the lines of this block; 0 means no cap
@@ -99,11 +103,11 @@ func (r *partitionReader) nextBlock(ctx context.Context) (stream.Out, stream.Pos
 			if err := r.skipBadInput(ctx, fmt.Errorf("the value has %d bytes, more than %d: raise record-max", len(value), limit)); err != nil {
 				return stream.Out{}, nil, err
 			}
-			r.records = r.records[1:] // An oversized value fits no block, so it is always the first here.
+			r.records = r.records[1:] // The oversized value is the first, since the size check above ends any block that has begun.
 			break
 		}
 		size += len(value) + 1
-		if r.tap.cfg.Documents { // Put each multi-line JSON document on one line.
+		if r.tap.cfg.Documents { // The values are JSON documents, and each must be put on a single line.
 			value = brokermsg.FlattenDocuments(value)
 		}
 		if maxLines > 0 {
@@ -114,7 +118,7 @@ func (r *partitionReader) nextBlock(ctx context.Context) (stream.Out, stream.Pos
 		}
 		if r.tap.cfg.Meta && !r.appendMessageMeta(r.records[n], value) {
 			if n == 0 { // The value's key and headers are so large that they need a record of their own.
-				return r.nextRecordAsBlock(ctx)
+				return r.nextSingleMessage(ctx)
 			}
 			break
 		}
@@ -132,7 +136,7 @@ func (r *partitionReader) nextBlock(ctx context.Context) (stream.Out, stream.Pos
 	return out, r.encodedPos, nil
 }
 
-// advancePastBlock moves the position to the next unread record of the batch, or to the end of the batch.
+// advancePastBlock moves the position to the next unread message of the batch, or to the end of the batch.
 func (r *partitionReader) advancePastBlock() {
 	r.pos.offset = r.decodedUpTo // the offset after the batch
 	if len(r.records) > 0 {
@@ -141,27 +145,27 @@ func (r *partitionReader) advancePastBlock() {
 	r.encodedPos = r.pos.appendTo(r.encodedPos[:0])
 }
 
-// nextRecordAsBlock returns the next Kafka record of the batch by itself, in place of a block.
-func (r *partitionReader) nextRecordAsBlock(ctx context.Context) (stream.Out, stream.Position, error) {
+// nextSingleMessage returns the next message of the batch as a weir record of its own, in place of a block.
+func (r *partitionReader) nextSingleMessage(ctx context.Context) (stream.Out, stream.Position, error) {
 	r.pos.offset = r.records[0].Offset
 	out, position, err := r.nextRecord(ctx)
-	if position == nil {
+	if position == nil { // The read has failed, and no message was consumed.
 		return out, nil, err
 	}
 	r.advancePastBlock()
 	return out, r.encodedPos, err
 }
 
-// resetMessagesHeader starts a new brokermsg.HeaderMessages value, which begins with TOPIC/PARTITION.
+// resetMessagesHeader starts the header that describes the messages of a new block. It begins with TOPIC/PARTITION.
 func (r *partitionReader) resetMessagesHeader() {
 	r.messagesHeader = append(append(r.messagesHeader[:0], r.tap.topic...), '/')
 	r.messagesHeader = strconv.AppendInt(r.messagesHeader, int64(r.partition), 10)
 }
 
-// appendMessageMeta adds the offset, timestamp, key and headers of rec to the block's brokermsg.HeaderMessages value.
-// If they do not fit, it leaves that value unchanged and returns false.
+// appendMessageMeta adds the offset, timestamp, key and Kafka headers of rec to r.messagesHeader. If they do not fit, it
+// leaves r.messagesHeader unchanged and returns false.
 func (r *partitionReader) appendMessageMeta(rec *kgo.Record, value []byte) bool {
-	clear(r.header)
+	clear(r.header) // r.header is a reusable map, which copyHeader fills with the Kafka headers of rec.
 	for _, h := range rec.Headers {
 		r.copyHeader(h)
 	}

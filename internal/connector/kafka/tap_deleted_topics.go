@@ -17,13 +17,13 @@ import (
 	"weir/internal/base/wait"
 )
 
-// deletionCheckInterval is the time between the requests that confirm a deletion. A broker that has just started may
-// have outdated metadata.
+// deletionCheckInterval is the time between the requests that confirm a deletion. One response is not enough, because a
+// broker that has just started may have outdated metadata.
 const deletionCheckInterval = time.Second
 
-// Deleted returns those of the given partitions that the brokers report as nonexistent in requiredConfirmations
-// consecutive responses. The partitions may belong to any topics. A timeout, a rejected login or any other error is no
-// evidence of a deletion.
+// Deleted returns those of the given partitions that the brokers report as nonexistent several times in a row. A
+// timeout, a rejected login or any other error is no evidence of a deletion. Each partition is named TOPIC/NUMBER, and
+// need not belong to the topic that t reads.
 func (t *Tap) Deleted(ctx context.Context, partitions []string) []string {
 	return t.confirmDeleted(ctx, partitions, deletionCheckInterval)
 }
@@ -81,7 +81,7 @@ func (t *Tap) Idle() string {
 // Deleted returns those of the given partitions that no longer exist. A multiTopicTap reads several topics, through one
 // Tap for each.
 func (t *multiTopicTap) Deleted(ctx context.Context, partitions []string) []string {
-	return t.lister.Deleted(ctx, partitions) // Deleted works for any topic, so the Tap that lists the topics can serve it.
+	return t.lister.Deleted(ctx, partitions) // lister is a Tap without a topic of its own, which serves for metadata requests.
 }
 
 // Idle explains, for status output, why the tap has nothing to read: an explicitly named topic was deleted, or no topic
@@ -100,8 +100,8 @@ func (t *multiTopicTap) Idle() string {
 	return ""
 }
 
-// dropAbsentTapsLocked drops the taps of topics that no longer exist and have no readers. Otherwise, topics that are
-// named by date would make the map grow forever. t.mu must be held.
+// dropAbsentTapsLocked removes from t.taps the taps whose topics no longer exist, unless they are still in use.
+// Otherwise, topics that are named by date would make that map grow forever. t.mu must be held.
 func (t *multiTopicTap) dropAbsentTapsLocked() {
 	maps.DeleteFunc(t.taps, func(topic string, tap *Tap) bool {
 		_, present := t.partitionCounts[topic]

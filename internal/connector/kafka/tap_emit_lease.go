@@ -1,9 +1,10 @@
 package kafka
 
-// A sink syncs to disk once for each sequence of consecutive records from the same partition. Under backpressure,
-// partition readers that emit concurrently interleave their records ever more finely, until nearly every record needs
-// its own sync. To keep the sequences long, only one reader of a tap emits at a time, under a lease that is limited in
-// records and in time.
+// A Kafka tap has one reader for each partition, and they all emit to the same downstream roles. A sink writes the
+// records of one partition at a time, and syncs to disk after each write. It therefore syncs whenever the partition
+// changes from one record to the next. Under backpressure, concurrent readers take turns at the little credit that is
+// free, until nearly every record needs its own sync. To prevent that, only one reader of a tap emits at a time, under a
+// lease that is limited in records and in time.
 
 import (
 	"context"
@@ -18,14 +19,16 @@ const (
 	maxLeaseDuration = 100 * time.Millisecond
 )
 
-// emitLease is one reader's temporary hold on the mutex that a tap's readers must have in order to emit. Readers use it
-// only if each record is a single message, and not if records are blocks of lines. The zero value is not held.
+// emitLease is one reader's temporary hold on emitMu, the mutex that the readers of a tap share and must hold in order
+// to emit. Waiting for that mutex can be canceled through a context. Readers take leases only if each record is a single
+// Kafka message, and not if they pack many messages into a block. The zero value is not held.
 type emitLease struct {
 	remaining   atomic.Int32 // how many more records the lease covers
 	expiryTimer *time.Timer  // unlocks the mutex after maxLeaseDuration
 }
 
-// acquireForRecord charges one record to the lease. If the lease is used up or has expired, it waits for a new one.
+// acquireForRecord must be called before each record is emitted. It counts the record against the current lease. If
+// there is none, or it is used up or has expired, acquireForRecord waits for a new one.
 func (l *emitLease) acquireForRecord(ctx context.Context, emitMu contextMutex) error {
 	if l.remaining.Add(-1) >= 0 {
 		return nil

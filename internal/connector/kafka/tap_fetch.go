@@ -1,8 +1,8 @@
 package kafka
 
 // This file fetches record batches for all partition readers of a tapSession, the Kafka client that a tap's readers
-// share on one node. weir sends its own Fetch requests, because the consumer of the client library, franz-go, discards
-// its buffer when a partition is paused.
+// share on one node. weir sends its own Fetch requests instead of using the consumer of the client library, franz-go.
+// With that consumer, backpressure would have to pause a partition, and pausing discards the data that is already fetched.
 //
 //  1. A reader that has capacity for more data queues a pendingFetch for its partition's leader.
 //  2. One goroutine per broker combines all queued fetches into a single Fetch request.
@@ -110,7 +110,10 @@ func (s *tapSession) runFetchLoop(ctx context.Context, broker int32) {
 }
 
 // dequeueFetches waits until the session buffers less than maxBufferedBytes, and returns the fetches for the broker's
-// next request. They all have the same topic ID. If it returns none, the fetch loop must exit.
+// next request. If it returns none, the fetch loop must exit.
+//
+// A topic gets a new UUID when it is deleted and recreated. sendFetch names only one UUID, so fetches with another one
+// stay in the queue.
 func (s *tapSession) dequeueFetches(ctx context.Context, broker int32) (fetches []*pendingFetch) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -123,17 +126,17 @@ func (s *tapSession) dequeueFetches(ctx context.Context, broker int32) (fetches 
 		_ = wait.For(ctx, bufferFreed)
 		s.mu.Lock()
 	}
-	var otherTopicID []*pendingFetch
+	var deferred []*pendingFetch
 	for _, pending := range s.fetchQueues[broker] {
 		switch {
 		case pending.canceled || ctx.Err() != nil: // Drop the fetch.
 		case len(fetches) > 0 && pending.topicMeta.uuid != fetches[0].topicMeta.uuid:
-			otherTopicID = append(otherTopicID, pending)
+			deferred = append(deferred, pending)
 		default:
 			fetches = append(fetches, pending)
 		}
 	}
-	if s.fetchQueues[broker] = otherTopicID; len(fetches) == 0 {
+	if s.fetchQueues[broker] = deferred; len(fetches) == 0 {
 		delete(s.fetchQueues, broker)
 	}
 	return fetches
@@ -143,7 +146,8 @@ func (s *tapSession) dequeueFetches(ctx context.Context, broker int32) (fetches 
 func (s *tapSession) sendFetch(ctx context.Context, broker int32, fetches []*pendingFetch, maxWait time.Duration) (map[int32]fetchResult, error) {
 	req := kmsg.NewPtrFetchRequest()
 	req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.IsolationLevel = int32(maxWait.Milliseconds()), 1, maxFetchBytes, readCommitted
-	req.SessionEpoch, req.Topics = -1, []kmsg.FetchRequestTopic{{Topic: s.tap.topic, TopicID: fetches[0].topicMeta.uuid}} // Session epoch -1 disables Kafka's incremental fetch sessions.
+	// Session epoch -1 disables Kafka's incremental fetch sessions, which are unrelated to tapSession.
+	req.SessionEpoch, req.Topics = -1, []kmsg.FetchRequestTopic{{Topic: s.tap.topic, TopicID: fetches[0].topicMeta.uuid}}
 	for _, pending := range fetches {
 		p := kmsg.NewFetchRequestTopicPartition()
 		p.Partition, p.FetchOffset, p.PartitionMaxBytes = pending.partition, pending.offset, maxPartitionFetchBytes
@@ -170,9 +174,10 @@ func (s *tapSession) sendFetch(ctx context.Context, broker int32, fetches []*pen
 	return results, kerr.ErrorForCode(resp.ErrorCode)
 }
 
-// deliverResults sends each result to its reader, and reports whether any had records. Fetches that got no records go
-// to the front of the next request, because a broker returns a batch above the size limits only for the first
-// partition that has data.
+// deliverResults sends each result to its reader, and reports whether any had records.
+//
+// Fetches that got no records go to the front of the next request. A broker returns a batch that exceeds the size limits
+// only for the first partition that has data, so a partition with such a batch could otherwise be passed over forever.
 func (s *tapSession) deliverResults(broker int32, fetches []*pendingFetch, results map[int32]fetchResult, err error) (gotData bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -184,8 +189,8 @@ func (s *tapSession) deliverResults(broker int32, fetches []*pendingFetch, resul
 			continue
 		case err != nil:
 			result = fetchResult{err: err}
-		// The topic was deleted and recreated since the fetch was queued. The broker may not notice, because older Fetch
-		// versions identify the topic only by name.
+		// The topic was deleted and recreated since the fetch was queued, which shows in topicID, a 64-bit digest of its UUID. The
+		// broker may not notice, because older Fetch versions identify the topic only by name.
 		case pending.topicMeta.topicID() != s.topicID:
 			result = fetchResult{err: kerr.InconsistentTopicID}
 		case result.err == nil && len(result.batches) == 0 && !pending.returnIfEmpty:
@@ -200,8 +205,8 @@ func (s *tapSession) deliverResults(broker int32, fetches []*pendingFetch, resul
 	return gotData
 }
 
-// Byte positions in the header of a record batch (see "Record Batch" in Kafka's documentation). The older message set
-// formats begin with the same layout.
+// Byte positions in the header of a record batch (see "Record Batch" in Kafka's documentation). Before version 0.11,
+// Kafka had "message sets" instead of batches, and those have the same layout up to the magic byte.
 const (
 	batchLengthPos          = 8
 	batchLengthEnd          = 12
@@ -220,7 +225,9 @@ func peekBatch(b []byte) (size int, nextOffset int64) {
 	if size <= batchMagicPos || size > len(b) {
 		return 0, 0
 	}
-	nextOffset = int64(binary.BigEndian.Uint64(b)) + 1     // A message set starts with the offset of its last message.
+	// The first field is an offset. In a message set it is that of the last message. In a record batch it is that of the
+	// first, so the distance to the last one must be added.
+	nextOffset = int64(binary.BigEndian.Uint64(b)) + 1
 	if b[batchMagicPos] >= 2 && size >= batchHeaderBytes { // Magic 2 is the record batch format of Kafka 0.11 and later.
 		nextOffset += int64(int32(binary.BigEndian.Uint32(b[batchLastOffsetDeltaPos:])))
 	}

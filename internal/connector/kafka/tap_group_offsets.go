@@ -28,9 +28,10 @@ const (
 	// finalCommitTimeout is how long a closing reader waits for its commit. It is shorter than the 5 s after which
 	// `weir up` kills a node.
 	finalCommitTimeout = 3 * time.Second
-	// partitionCountPrefix begins the metadata string of a committed offset. It is followed by the number of partitions
-	// that the topic had when the tap first saw it. A run of weir that has no stored positions of its own uses that count
-	// to recognize partitions that were added later.
+	// partitionCountPrefix begins the metadata string of a committed offset. It is followed by the initial partition count:
+	// the number of partitions that the topic had when the tap first saw it. A partition that was added later has only new
+	// records, so the tap reads it from its start even with `from: latest`. The metadata lets a run of weir recognize such a
+	// partition when it has no stored positions of its own.
 	partitionCountPrefix = "weir-partitions="
 )
 
@@ -53,16 +54,17 @@ func (t *Tap) fetchGroupOffsets(ctx context.Context, client *kgo.Client, topics 
 	return resp, kerr.ErrorForCode(resp.ErrorCode)
 }
 
-// fetchCommittedOffset returns the group's offset for a partition, which is negative if the group has none, and its
-// leader epoch plus one, which is 0 if the epoch is unknown. As a side effect, the tap records how many partitions the
-// topic had when the group started to read it.
+// fetchCommittedOffset returns the group's offset for a partition, which is negative if the group has none. It also
+// returns the leader epoch of that offset, plus one so that 0 stands for an unknown epoch. As a side effect, the tap
+// records the initial partition count from the offset's metadata.
 //
-// A tapSession is the Kafka client that all partition readers of a tap share on one node.
+// The receiver s holds the Kafka client that all partition readers of a tap share on one node.
 func (s *tapSession) fetchCommittedOffset(ctx context.Context, partition int32) (offset int64, epochPlusOne int32, _ error) {
 	if s.tap.cfg.Group == "" {
 		return -1, 0, nil
 	}
-	partitions := slices.Compact([]int32{0, partition}) // A new partition has no commit yet, so also get the partition count from partition 0.
+	// A newly added partition has no committed offset, and so no metadata. Fetch partition 0 too, for its metadata.
+	partitions := slices.Compact([]int32{0, partition})
 	resp, err := s.tap.fetchGroupOffsets(ctx, s.client, []kmsg.OffsetFetchRequestTopic{{Topic: s.tap.topic, Partitions: partitions}})
 	if errors.Is(err, kerr.GroupIDNotFound) {
 		return -1, 0, nil
@@ -118,7 +120,9 @@ func (t *Tap) committedTopics(ctx context.Context) (topics []string, _ error) {
 
 // recordAck records that a partition has been acked up to pos, so that the next commit includes it.
 func (s *tapSession) recordAck(partition int32, pos partitionPosition) {
-	if s.tap.cfg.Group == "" || s.tap.cfg.NoCommit || pos.offset < 0 { // NoCommit means that acked records may not be durable.
+	// NoCommit is set if a downstream role acks records that it has not stored durably. A commit could then make the next
+	// run skip records that were lost.
+	if s.tap.cfg.Group == "" || s.tap.cfg.NoCommit || pos.offset < 0 {
 		return
 	}
 	s.mu.Lock()
@@ -156,8 +160,9 @@ func (s *tapSession) commitPending(ctx context.Context) {
 	pending := make(map[int32]partitionPosition)
 	s.mu.Lock()
 	for partition, progress := range s.commits {
-		// An offset in a deleted topic must not be committed for a new topic with the same name.
-		isCurrentTopic := progress.acked.topicID == s.topicID || progress.acked.topicID == 0 || s.topicID == 0 // An ID of 0 is unknown.
+		// The topic may have been deleted and created again since the ack, which changes its Kafka topic ID. An offset in the
+		// old topic must not be committed for the new one. An ID of 0 is unknown.
+		isCurrentTopic := progress.acked.topicID == s.topicID || progress.acked.topicID == 0 || s.topicID == 0
 		if isCurrentTopic && (progress.acked != progress.committed || time.Since(progress.committedAt) > recommitInterval) {
 			pending[partition] = progress.acked
 		}

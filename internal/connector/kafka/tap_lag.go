@@ -20,7 +20,7 @@ type offsetRanges struct {
 }
 
 // Lag implements stream.LagTap. It reports how far the acked position is from the end of the partition, for status
-// output. Like Kafka's own tools it counts offsets, including those that have no record.
+// output. Like Kafka's own tools it subtracts offsets, so it also counts gaps, such as those that compaction leaves.
 func (t *Tap) Lag(ctx context.Context, partition string, acked stream.Position) (stream.Lag, error) {
 	lag := stream.Lag{Unit: stream.LagOffsets}
 	n, err := t.parsePartition(partition)
@@ -31,7 +31,7 @@ func (t *Tap) Lag(ctx context.Context, partition string, acked stream.Position) 
 	start, hasStart := ranges.starts[n]
 	end, hasEnd := ranges.ends[n]
 	switch {
-	case ranges.topicMeta != nil && int(n) >= len(ranges.topicMeta.leaders):
+	case ranges.topicMeta != nil && int(n) >= len(ranges.topicMeta.leaders): // leaders has one element for each partition.
 		return lag, nil // The topic no longer has this partition.
 	case !hasStart || !hasEnd:
 		return lag, t.classifyError(ranges.err)

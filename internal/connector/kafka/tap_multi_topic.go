@@ -18,7 +18,8 @@ import (
 // reads it.
 const maxTopics = 128
 
-// isPattern reports whether an entry of the topic key is a pattern. Kafka allows neither ^ nor * in a topic name.
+// isPattern reports whether an entry of the tap's "topic" setting is a pattern. Kafka allows neither ^ nor * in a topic
+// name.
 func isPattern(entry string) bool {
 	return strings.HasPrefix(entry, "^") || strings.Contains(entry, "*")
 }
@@ -50,14 +51,15 @@ func (s *TapSettings) namesAndPatterns() (names, patterns []string) {
 // multiTopicTap reads a list of topics, or all topics that match patterns. It delegates each topic to its own Tap, so
 // partition names and positions are the same as if the topic were read alone.
 type multiTopicTap struct {
-	lister   *Tap     // has no topic of its own; lists the topics of the cluster
+	lister   *Tap     // has no topic of its own; asks the brokers for the list of topics
 	names    []string // the explicitly named topics
 	patterns []*regexp.Regexp
 
 	mu   sync.Mutex
 	taps map[string]*Tap // by topic; created on demand
-	// initialTopics holds the topics that existed when the pipeline first started, or that the cluster's Raft log has
-	// recorded since. `from: latest` applies only to these and to named topics. It is empty until they are known.
+	// initialTopics holds the topics that do not count as having appeared later: those whose partitions are in weir's Raft
+	// log or, on a first start, those of the first listing. `from: latest` applies only to these and to named topics. The map
+	// is empty until they are known.
 	initialTopics map[string]bool
 	// partitionCounts holds the number of partitions of each topic at the last listing. It is nil before the first.
 	partitionCounts map[string]int
@@ -86,10 +88,10 @@ func (t *multiTopicTap) matchesPattern(topic string) bool {
 	return !strings.HasPrefix(topic, "__") && slices.ContainsFunc(t.patterns, func(re *regexp.Regexp) bool { return re.MatchString(topic) })
 }
 
-// tapFor returns the tap for a topic name or a partition name. For a topic that is neither named nor matched, it
-// returns the lister, which has no partitions.
-func (t *multiTopicTap) tapFor(partition string) *Tap {
-	topic, _, _ := strings.Cut(partition, "/")
+// tapFor returns the tap for name, which is a topic or a partition of the form TOPIC/NUMBER. For a topic that is neither
+// named nor matched, it returns the lister, which has no partitions.
+func (t *multiTopicTap) tapFor(name string) *Tap {
+	topic, _, _ := strings.Cut(name, "/")
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	named := slices.Contains(t.names, topic)
@@ -116,9 +118,9 @@ func (t *multiTopicTap) activeTaps() (taps []*Tap) {
 	return taps
 }
 
-// Conform is how weir tells a tap what the cluster already knows: it passes the partitions that the Raft log has for the
-// role. Conform adds their topics to initialTopics. It ignores the second argument, which says whether nodes of an older
-// release serve the role, because no older release can read several topics.
+// Conform is called by weir to pass the tap the partitions that the Raft log already has for its role. Conform adds their
+// topics to initialTopics. The second argument says whether nodes of an older release serve the role. It is ignored,
+// because no older release can read several topics.
 func (t *multiTopicTap) Conform(knownPartitions []string, _ bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -138,7 +140,8 @@ func (t *multiTopicTap) listTopics(ctx context.Context) (map[string]int, error) 
 	if len(t.patterns) == 0 {
 		return topics, nil
 	}
-	// While the call is retried, the tap's status shows the error as a reason for waiting, stored under waitKeyListing.
+	// retryTransient repeats the call while the brokers are unavailable. Meanwhile it stores the error under waitKeyListing,
+	// and the tap's status shows it as the reason why the tap is waiting.
 	err := t.lister.retryTransient(ctx, waitKeyListing, func() error {
 		meta, err := t.lister.checkTopic(ctx) // The lister has no topic, so this fetches the metadata of all topics.
 		if err != nil {
@@ -233,9 +236,10 @@ func (t *multiTopicTap) Shared() bool { return true }
 // does. It implements stream.GrowingTap.
 func (t *multiTopicTap) Grows() bool { return t.lister.Grows() }
 
-// Beside tells the tap about the checkpoint of a sibling partition. Before weir opens a partition that has no checkpoint,
-// it calls Beside once for each other partition, so that a Tap can tell whether that partition was added later. A
-// position holds its topic's ID but not its name, so the Tap is found by ID. Beside implements stream.GrowingTap.
+// Beside passes the tap the checkpoint of a sibling partition. Before weir opens a partition that has no checkpoint, it
+// calls Beside with the checkpoint of each other partition. A position records how many partitions its topic had at
+// first, so the topic's Tap learns whether the partition to be opened was added later. A position holds its topic's ID but
+// not its name, so that Tap is found by ID. Beside implements stream.GrowingTap.
 func (t *multiTopicTap) Beside(position stream.Position) {
 	pos, _ := parsePosition(position)
 	t.mu.Lock()
@@ -253,8 +257,8 @@ func (t *multiTopicTap) Open(ctx context.Context, partition string, after stream
 	return t.tapFor(partition).Open(ctx, partition, after)
 }
 
-// Again implements stream.Comparer. It reopens a partition at the start of a generation, given that generation's first
-// position, so that the caller can check whether the input was replaced.
+// Again implements stream.Comparer. It reopens a partition at first, the position at which the current generation began,
+// so that the caller can read from there again and check whether the input was replaced.
 func (t *multiTopicTap) Again(ctx context.Context, partition string, first stream.Position) (stream.Reader, error) {
 	return t.tapFor(partition).Again(ctx, partition, first)
 }
@@ -264,7 +268,8 @@ func (t *multiTopicTap) Beyond(history []byte) stream.Tap {
 	return multiTopicTapWithHistory{t, history}
 }
 
-// multiTopicTapWithHistory is a multiTopicTap that opens a partition without a position where its read history ends.
+// multiTopicTapWithHistory is a multiTopicTap that has a read history. If Open is given no position, it starts where that
+// history ends.
 type multiTopicTapWithHistory struct {
 	*multiTopicTap
 	history []byte

@@ -11,17 +11,19 @@ import (
 // partition.
 //
 // weir numbers the records of a partition within a generation, and sinks detect duplicates by those numbers. When a
-// reader cannot continue the numbering, for example after a truncation, it ends the generation. The last position is
-// then stored as the partition's read history, and the next generation starts from it.
+// reader cannot continue the numbering, for example after Kafka has truncated the partition, it ends the generation.
+// The last position is then stored as the partition's read history, and the next generation starts from it.
 type partitionPosition struct {
 	endsGeneration bool // the generation ends here, and the next one starts at this offset
-	// framing says how Kafka messages become records. 0 means one record per message. Any other code means that messages
-	// are grouped into blocks, and stands for the size limit of a block.
-	framing           uint8
-	initialPartitions uint16 // how many partitions the topic had when the tap first saw it
+	// framing is a code for how Kafka messages become records. 0 means one record per message. Any other value means that
+	// messages are grouped into blocks, and encodes the size limit of a block.
+	framing uint8
+	// initialPartitions is how many partitions the topic had when the tap first saw it. A partition that was added later is
+	// read from its start, even if the tap is set to read only new messages.
+	initialPartitions uint16
 	topicID           uint64 // the topic's UUID folded into 64 bits; 0 if the brokers report none
-	offset            int64  // of the next record; offsetStart means the earliest one in the partition
-	epochPlusOne      int32  // the leader epoch of the last batch read, plus one; 0 if it is unknown
+	offset            int64  // the Kafka offset of the next message, or offsetStart for the earliest one in the partition
+	epochPlusOne      int32  // Kafka's leader epoch of the last batch read, plus one so that 0 can mean unknown
 }
 
 const (
@@ -75,8 +77,8 @@ func (p *partitionPosition) belongsTo(topic *topicMetadata) bool {
 }
 
 // generationResetError returns the error that a reader reports after the last position of a generation. It is a
-// stream.ErrReset, which makes weir start a new generation. It is marked as routine, meaning that it is no cause for a
-// warning, because no record is delivered twice and the reader has already logged any problem.
+// stream.ErrReset, which makes weir start a new generation. RoutineReset tells weir not to warn about that. No warning
+// is needed, because no record is delivered twice and the reader has already logged any problem.
 func generationResetError(offset int64) error {
 	if offset == offsetStart {
 		return connector.RoutineReset("the partition is read from its start")

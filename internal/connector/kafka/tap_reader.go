@@ -36,16 +36,17 @@ const (
 // partitionReader is the stream.Reader for one Kafka partition.
 //
 // weir gives each result of Next a sequence number, and sinks use those numbers to detect duplicates. A record must
-// therefore get the same number every time it is read, even if compaction or retention has removed earlier records:
+// therefore get the same number every time it is read, even if compaction or retention has removed earlier records. To
+// use up a number without a record, Next returns stream.ErrGap. Such a result is called a gap.
 //
-//  1. The first number is the start marker, which is a gap (stream.ErrGap, a number without a record). Its position
-//     fixes the starting offset, so that `from: latest` means the same offset after a restart.
+//  1. The first result of a generation is a gap, called the start marker. Its position holds the starting offset. Once
+//     that position is stored, the setting "from: latest" means the same offset after a restart.
 //  2. Every later number stands for one offset. An offset without a record is a gap.
 //  3. If the numbering cannot continue, as after a truncation, the reader ends the generation: it waits until all its
 //     records are acked and returns stream.ErrReset. A new reader then numbers from the beginning.
 //
-// pos.framing is 0 if each Kafka value is a record of its own. Any other value encodes a size limit for blocks, which
-// hold many values in one record. The reader then returns blocks, and each number stands for one block.
+// That describes a reader whose pos.framing is 0, for which each Kafka value is a record of its own. If pos.framing is
+// greater, the reader groups values into blocks, whose size limit it encodes. Each number then stands for one block.
 type partitionReader struct {
 	tap       *Tap
 	session   *tapSession // the Kafka client that the tap's readers on this node share
@@ -61,10 +62,12 @@ type partitionReader struct {
 	inflightFetch *pendingFetch // the fetch in flight, or nil
 	decoder       batchDecoder
 	records       []*kgo.Record // the records of the current batch from pos on
-	decodedUpTo   int64         // the offsets from pos up to this one are decoded; those that are not in records are gaps
+	decodedUpTo   int64         // offsets from pos up to this one have been decoded; any of them that records lacks is a gap
 
-	emitLease emitLease // this reader's temporary hold on tap.emitMu, which keeps readers from interleaving their records
-	refetches int       // how many times the batch at the current offset has been fetched again
+	// emitLease is held while this reader has locked tap.emitMu, which it does for a limited time and number of records. The
+	// tap's readers take turns in this way because a sink syncs to disk whenever the partition of its records changes.
+	emitLease emitLease
+	refetches int // how many times the batch at the current offset has been fetched again
 
 	// The buffers in this group back the results of Next, and are reused by every call.
 	encodedPos     []byte
@@ -99,7 +102,8 @@ func (r *partitionReader) Next(ctx context.Context) (stream.Out, stream.Position
 		case r.pos.framing > 0 && r.decodedUpTo > r.pos.offset && r.decoder.fetchedBytes > 0:
 			return r.nextBlock(ctx)
 		case min(nextOffset, r.endOffset)-r.pos.offset > maxGapOffsets, r.pos.framing > 0 && nextOffset > r.pos.offset:
-			// The gap is too long to step through, or it would change the numbering of blocks.
+			// Skip the missing offsets by starting a new generation after them. Either they are too many to step through, or the
+			// reader returns blocks, which would not get the same numbers as when those offsets had records.
 			r.pos.offset, r.pos.endsGeneration = min(nextOffset, r.endOffset), true
 		case nextOffset > r.pos.offset:
 			r.pos.offset++
@@ -147,13 +151,13 @@ func (r *partitionReader) nextRecord(ctx context.Context) (stream.Out, stream.Po
 	}
 	r.encodedPos = r.pos.appendTo(r.encodedPos[:0])
 	if r.tap.cfg.SkipBlank && jsonl.IsBlank(out.Body) && !(r.tap.cfg.Tombstones && brokermsg.IsTombstone(out.Body, out.Header)) {
-		return stream.Out{}, r.encodedPos, stream.ErrGone // Skip the blank value. Like a gap, it uses up its sequence number.
+		return stream.Out{}, r.encodedPos, stream.ErrGone // The blank value is skipped. Like ErrGap, ErrGone uses up a sequence number.
 	}
 	return out, r.encodedPos, nil
 }
 
 // skipBadInput counts and reports the unreadable input at the current offset, so that the caller can skip it. If the
-// tap is bounded (until: end), it returns an error that stops the run instead.
+// tap is bounded ("until: end" in the pipeline file), it returns an error that stops the run instead.
 func (r *partitionReader) skipBadInput(ctx context.Context, cause error) error {
 	cause = fmt.Errorf("%s, partition %d, offset %d: %w", r.tap.errorPrefix, r.partition, r.pos.offset, cause)
 	if r.tap.cfg.UntilEnd {
@@ -194,7 +198,7 @@ func (r *partitionReader) decodeNextBatch(ctx context.Context) (err error) {
 // initialize does the setup that needs the brokers. Before the generation's start marker has been returned, it finds
 // the starting offset. After that, it validates the position and, for a bounded tap, finds the end offset.
 func (r *partitionReader) initialize(ctx context.Context) error {
-	defer stream.Starved(ctx)()           // Counts the wait as idle time in the role's statistics.
+	defer stream.Starved(ctx)()           // Until this function returns, the role's statistics count the reader as waiting for input.
 	since := time.Now().Add(-time.Second) // Readers that are opened together share one metadata response.
 	return r.tap.retryTransient(ctx, r.partition, func() error {
 		topic, err := r.awaitPartition(ctx, since)
@@ -227,7 +231,7 @@ func (r *partitionReader) initialize(ctx context.Context) error {
 // resolveStart determines the offset at which a new generation starts.
 func (r *partitionReader) resolveStart(ctx context.Context, topic *topicMetadata) (err error) {
 	pos := partitionPosition{framing: r.pos.framing, initialPartitions: r.pos.initialPartitions, topicID: topic.topicID()}
-	if r.hasPosition { // The previous generation asked for the earliest offset, which must be looked up.
+	if r.hasPosition { // The position holds offsetStart, which the previous generation left to mean "the earliest offset".
 		pos.offset, err = r.session.lookupOffset(ctx, r.partition, offsetStart)
 	} else {
 		pos, err = r.session.initialPosition(ctx, r.partition, topic)
@@ -273,10 +277,10 @@ func (r *partitionReader) verifyTopicID() bool {
 	return false
 }
 
-// fetchBatches waits for more batches, and then prefetches the ones after them. Instead of returning batches, it may
-// find that offsets are missing, or end the generation.
+// fetchBatches waits for more batches, passes them to the decoder, and prefetches the ones after them. It may also return
+// nil without any batches, after it has found that retention has removed the next offsets, or has ended the generation.
 func (r *partitionReader) fetchBatches(ctx context.Context) error {
-	defer stream.Starved(ctx)() // Counts the wait as idle time in the role's statistics.
+	defer stream.Starved(ctx)() // Until this function returns, the role's statistics count the reader as waiting for input.
 	r.emitLease.release(r.tap.emitMu)
 	r.session.releaseBytes(r.decoder.fetchedBytes)
 	r.decoder.reset(fetchResult{})
@@ -388,8 +392,8 @@ func (r *partitionReader) Acked(position stream.Position) {
 	}
 }
 
-// Browse tells the reader that it serves a dry run, which acks nothing. The generation then ends without waiting for
-// acks.
+// Browse tells the reader that it is used by "weir run --dry", which previews the input and acks nothing. The generation
+// then ends without waiting for acks.
 func (r *partitionReader) Browse() { wait.Notify(r.generationAcked) }
 
 // Ledger implements stream.LedgerReader. The read history of a Kafka partition is simply its last position.
@@ -397,8 +401,9 @@ func (r *partitionReader) Ledger(ctx context.Context, position stream.Position, 
 	return r.tap.Ledger(ctx, "", nil, position)
 }
 
-// releaseBuffers frees everything that the reader has fetched. A finished reader must not use up the session's buffer
-// limit and block other readers, because its own acks may depend on their records.
+// releaseBuffers frees everything that the reader has fetched. The readers of a session share a limit on fetched bytes,
+// so a finished reader that kept its buffers could block the others. That could deadlock, because a downstream role may
+// need their records before it acks those of this reader.
 func (r *partitionReader) releaseBuffers() {
 	r.emitLease.release(r.tap.emitMu)
 	if r.inflightFetch != nil {

@@ -1,7 +1,8 @@
 package kafka
 
 // This file keeps the offsets of a consumer group consistent with the state of a pipeline. When --from-start discards
-// the state, the offsets must be cleared too. When the offsets exist but the state does not, the user must be told.
+// the state, the offsets must be cleared too. When the offsets exist but the state does not, the tap skips messages that
+// the pipeline's results should include, so the user gets a warning or an error.
 
 import (
 	"context"
@@ -52,7 +53,8 @@ func (t *Tap) retryOffsetReset(ctx context.Context, attempt func(context.Context
 	timeoutErr := exitcode.Errorf(exitcode.Busy, "%s: the offsets of group %s cannot be forgotten, since the brokers do not answer", t.errorPrefix, t.cfg.Group)
 	ctx, cancel := context.WithTimeoutCause(ctx, offsetResetTimeout, timeoutErr)
 	defer cancel()
-	// Status output shows the error of a retry under a key. waitKeyListing stands for the entire tap, not one partition.
+	// retryTransient shows the current error in status output, by partition number. waitKeyListing takes the place of that
+	// number for a request that concerns the entire tap.
 	return t.retryTransient(ctx, waitKeyListing, func() error { return attempt(ctx) })
 }
 
@@ -83,8 +85,9 @@ func isGroupInUse(err error) bool {
 }
 
 // checkDownstreamState is called when a partition without a stored position starts at the group's offset. No role has
-// seen the records before that offset. It returns an error if an upsert would then overwrite complete totals with
-// partial ones, and logs one warning if any other downstream role has state.
+// seen the records before that offset, so a downstream aggregate would compute totals that lack them. If a sink with
+// "upsert" would write those partial totals over the complete ones in its table, checkDownstreamState returns an error.
+// If any other downstream role has state, it logs one warning.
 func (t *Tap) checkDownstreamState() error {
 	// cfg.Counted names the downstream roles that count this tap's lines, or accumulate other state from them.
 	statefulRoles := t.cfg.Counted

@@ -34,8 +34,8 @@ type tapSession struct {
 	topicID       uint64                    // from the last metadata response
 	fetchQueues   map[int32][]*pendingFetch // by broker; a broker has an entry exactly while the goroutine that fetches from it runs
 	bufferedBytes int                       // fetched bytes that readers have not released yet
-	bufferFreed   chan struct{}             // closed when bufferedBytes drops below the limit; nil if nobody waits
-	commits       map[int32]*commitProgress // by partition
+	bufferFreed   chan struct{}             // closed when bufferedBytes drops below maxBufferedBytes, so that fetching resumes; nil if nobody waits
+	commits       map[int32]*commitProgress // by partition: how far it is acked, and how much of that is committed to the consumer group
 }
 
 // contextMutex is a mutex that may be held during a network request, because waiting for it can be canceled through a
@@ -125,17 +125,22 @@ func (s *tapSession) metadataSince(ctx context.Context, since time.Time) (*topic
 	return m, nil
 }
 
-// lookupOffset returns an offset in one partition. target is offsetStart, offsetEnd, offsetHighWatermark, or a time in
-// Unix milliseconds. For a time after all records, the offset is -1.
+// lookupOffset returns an offset in one partition. target is one of:
+//
+//   - offsetStart, for the earliest offset;
+//   - offsetEnd, for the last stable offset, which precedes the messages of open transactions;
+//   - offsetHighWatermark, for the offset after the last message;
+//   - a time in Unix milliseconds. If that is after all messages, the offset is -1.
 func (s *tapSession) lookupOffset(ctx context.Context, partition int32, target int64) (int64, error) {
 	offsets, err := listOffsets(ctx, s.client, s.tap.topic, target, partition)
 	return offsets[partition], err
 }
 
-// offsetForStartTime returns the offset of the first record that is not older than the configured start time, or the
-// end offset if there is no such record.
+// offsetForStartTime returns the offset of the first message that is not older than the configured start time, or the
+// end offset if there is no such message.
 func (s *tapSession) offsetForStartTime(ctx context.Context, partition int32) (int64, error) {
-	end, err := s.lookupOffset(ctx, partition, offsetEnd) // Query the end first, so that no record is lost between the two requests.
+	// Query the end first. In the other order, a message that arrived between the two requests would be skipped.
+	end, err := s.lookupOffset(ctx, partition, offsetEnd)
 	if err != nil {
 		return 0, err
 	}
@@ -147,20 +152,23 @@ func (s *tapSession) offsetForStartTime(ctx context.Context, partition int32) (i
 }
 
 // initialPosition returns where to start a partition for which weir has no position: at the consumer group's committed
-// offset if there is one, and otherwise as the `from` setting specifies. A partition or topic that was added after the
-// tap's first start ignores `from: latest`, because all of its records are new.
+// offset if there is one, and otherwise as the tap's key "from" specifies. A partition or topic that was added after the
+// tap's first start ignores `from: latest`, because all of its messages are new.
 func (s *tapSession) initialPosition(ctx context.Context, partition int32, topic *topicMetadata) (pos partitionPosition, err error) {
-	// A position also stores how Kafka messages are grouped into records (framing), and Kafka's leader epoch plus one, so
-	// that 0 means unknown.
+	// Besides the offset, a position stores the framing, which says how Kafka messages are grouped into weir's records. It
+	// also stores Kafka's leader epoch, increased by one so that 0 can mean unknown.
 	pos = partitionPosition{framing: s.tap.currentFraming(), topicID: topic.topicID()}
 	pos.offset, pos.epochPlusOne, err = s.fetchCommittedOffset(ctx, partition)
-	// observePartitionCount returns the fewest partitions that the topic is known to have had. Any others were added later.
+	// topic.leaders has one entry for each partition. observePartitionCount records that count, and returns the lowest one
+	// seen so far. Partitions beyond that were added later.
 	initialPartitions := s.tap.observePartitionCount(len(topic.leaders))
 	pos.initialPartitions = uint16(initialPartitions)
 	if pos.offset < 0 || s.tap.hasOldReleaseNodes.Load() { // Nodes of older releases cannot parse a position with an epoch.
 		pos.epochPlusOne = 0
 	}
-	if err == nil && pos.offset > 0 { // Starting here skips records, which downstream roles with state may need.
+	// Starting at the group's offset skips the earlier messages, so a downstream role with state would compute its results
+	// from only part of the topic. That is an error if those would overwrite complete results, and otherwise a warning.
+	if err == nil && pos.offset > 0 {
 		err = s.tap.checkDownstreamState()
 	}
 	if err != nil || pos.offset >= 0 {

@@ -21,13 +21,14 @@ func batchEpochPlusOne(b []byte) int32 {
 	return max(int32(binary.BigEndian.Uint32(b[batchLengthEnd:]))+1, 0) // In a batch header, the epoch follows the length field.
 }
 
-// validEndOffset returns the offset up to which the partition still holds the records that were read before pos.
-// The result is pos.offset unless a new leader has truncated the log.
+// validEndOffset returns the offset at which a reader at pos can safely continue. That is pos.offset, unless a new
+// leader has truncated the log below it. The result is then the first offset whose record was lost.
 func (s *tapSession) validEndOffset(ctx context.Context, topic *topicMetadata, partition int32, pos partitionPosition) (int64, error) {
 	p := kmsg.NewOffsetForLeaderEpochRequestTopicPartition()
 	p.Partition = partition
 	p.LeaderEpoch = pos.epochPlusOne - 1
 	p.CurrentLeaderEpoch = topic.leaders[partition].leaderEpoch
+	// There is nothing to ask if the position has no epoch, or if no later leader has been elected since.
 	if pos.epochPlusOne == 0 || p.CurrentLeaderEpoch <= p.LeaderEpoch {
 		return pos.offset, nil
 	}
@@ -48,12 +49,13 @@ func (s *tapSession) validEndOffset(ctx context.Context, topic *topicMetadata, p
 	return min(result.EndOffset, pos.offset), kerr.ErrorForCode(result.ErrorCode)
 }
 
-// applyMetadata switches the reader to new topic metadata, and reports whether the partition still holds what has been
-// read. If it does not, the reader rewinds. The records that it reads from there on belong to a new generation, so
-// their IDs differ from those of the lost records.
+// applyMetadata switches the reader to new topic metadata, and reports whether the partition still holds all records
+// that were read from it. If it does not, the reader rewinds. The records that it reads from there on belong to a new
+// generation, so their IDs differ from those of the lost records.
 func (r *partitionReader) applyMetadata(ctx context.Context, topic *topicMetadata) (positionValid bool, err error) {
 	r.topicMeta = topic
-	if !r.verifyTopicID() { // The topic was deleted and recreated, and the reader has been rewound.
+	// If the topic was deleted and recreated, verifyTopicID rewinds the reader to its earliest offset and returns false.
+	if !r.verifyTopicID() {
 		return false, nil
 	}
 	validOffset, err := r.session.validEndOffset(ctx, topic, r.partition, r.pos)

@@ -8,7 +8,8 @@ import (
 	"weir/internal/base/fieldpath"
 )
 
-// DescribeDestination names the table or stream to which a sink writes, for use in a message.
+// DescribeDestination names the table or stream to which a sink writes, for use in a message. s is the sink's
+// configuration, in which only the field for its kind of connector is set.
 func DescribeDestination(s *Sink) string {
 	switch {
 	case s.SQLite != nil:
@@ -21,8 +22,9 @@ func DescribeDestination(s *Sink) string {
 	return "its destination"
 }
 
-// UpsertKeyFunc returns a function that appends the upsert key of the row that the sink would make of a line, formatted
-// as in user="ann". tableID identifies the table and its key columns, so it differs between sinks if either differs.
+// UpsertKeyFunc is for a database sink with the setting "upsert", which lists the key columns by which the sink finds
+// the row to update. appendKey appends the values that a line has for those columns to dst, formatted as in user="ann".
+// tableID combines the names of the table and of the key columns, so two sinks have the same tableID only if both match.
 func UpsertKeyFunc(s *Sink) (tableID string, appendKey func(dst, line []byte, header map[string]string) []byte) {
 	var columns map[string]string // maps each column to where its value comes from, such as "json:PATH" or "header:NAME"
 	var keyColumns []string
@@ -46,7 +48,7 @@ func UpsertKeyFunc(s *Sink) (tableID string, appendKey func(dst, line []byte, he
 				dst = fieldpath.AppendCanonicalKey(dst, paths[i].Find(line))
 			case "header":
 				dst = strconv.AppendQuote(dst, header[rest])
-			default:
+			default: // "body": the column holds the entire line
 				dst = strconv.AppendQuote(dst, string(line))
 			}
 		}

@@ -1,5 +1,5 @@
-// Package kinds is the registry of all kinds of taps and sinks. It parses the tap and sink keys of a role in a pipeline
-// file, returns their traits, and opens them.
+// Package kinds is the registry of all kinds of taps and sinks. It parses the keys "tap" and "sink" of a role in a
+// pipeline file, returns the traits of the chosen kind, and opens the tap or sink.
 package kinds
 
 import (
@@ -16,13 +16,15 @@ import (
 	"weir/internal/connector/stdio"
 )
 
-// Taps registers every kind of tap, in the order in which error messages list them. The function in each row returns
-// the field of the struct Tap that holds the settings of that kind. To add a kind, pass nil instead of a function: its
-// settings are then stored in Tap.Other, and it needs no field.
+// Taps registers every kind of tap, in the order in which error messages list them.
+//
+// The settings of a tap are parsed into the struct Tap, in which each of these kinds has a field. The function in each
+// row returns a pointer to that field. A new kind needs no field: pass nil instead of a function, and its settings go to
+// the general-purpose field Tap.Other.
 var Taps = tapRegistry{
 	NewTapRow(file.TapKind, func(t *Tap) *string { return &t.File }),
 	NewTapRow(file.GlobTapKind, func(t *Tap) *[]string { return &t.Glob }),
-	NewTapRow(file.DirectoryTapKind, func(t *Tap) *[]string { return &t.Glob }),
+	NewTapRow(file.DirectoryTapKind, func(t *Tap) *[]string { return &t.Glob }), // stores its patterns in the same field as the glob tap
 	NewTapRow(stdio.StdinKind, func(t *Tap) *bool { return &t.Stdin }),
 	NewTapRow(generate.TapKind, func(t *Tap) **generate.TapSettings { return &t.Generate }),
 	NewTapRow(http.TapKind, func(t *Tap) **http.TapSettings { return &t.HTTP }),
@@ -32,7 +34,7 @@ var Taps = tapRegistry{
 	NewTapRow(postgres.TapKind, func(t *Tap) **postgres.TapSettings { return &t.Postgres }),
 	NewTapRow(program.ExecTapKind, func(t *Tap) *[]string { return &t.Exec }),
 	NewTapRow(program.ShTapKind, func(t *Tap) *string { return &t.Sh }),
-	NewTapRow(stdio.PutKind, func(t *Tap) *bool { return &t.Put }),
+	NewTapRow(stdio.PutKind, func(t *Tap) *bool { return &t.Put }), // the lines that "weir put" sends
 	NewTapRow(jobs.TapKind, func(t *Tap) **jobs.TapSettings { return &t.Jobs }),
 }
 
@@ -42,7 +44,7 @@ var Sinks = sinkRegistry{
 	NewSinkRow(file.DirectorySinkKind, func(s *Sink) *string { return &s.Directory }),
 	NewSinkRow(stdio.StdoutKind, func(s *Sink) *bool { return &s.Stdout }),
 	NewSinkRow(stdio.DiscardKind, func(s *Sink) *bool { return &s.Discard }),
-	NewSinkRow(jobs.SinkKind, func(s *Sink) *bool { return &s.Result }),
+	NewSinkRow(jobs.SinkKind, func(s *Sink) *bool { return &s.Result }), // stores the result of a job
 	NewSinkRow(postgres.SinkKind, func(s *Sink) **postgres.SinkSettings { return &s.Postgres }),
 	NewSinkRow(sqlite.SinkKind, func(s *Sink) **sqlite.SinkSettings { return &s.SQLite }),
 	NewSinkRow(redis.SinkKind, func(s *Sink) **redis.SinkSettings { return &s.Redis }),

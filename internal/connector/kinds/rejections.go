@@ -14,17 +14,18 @@ import (
 	tables "weir/internal/connector/table"
 )
 
-// HeaderFidelity says whether the records of a test, dry run or simulation carry the headers and keys that they would
-// have in a real run.
+// HeaderFidelity says whether the records of a test, dry run or simulation carry the same headers and routing keys as in
+// a real run. If they do not, a sink's checks that depend on them must be skipped.
 type HeaderFidelity bool
 
 const (
 	RealHeaders    HeaderFidelity = true
-	UnknownHeaders HeaderFidelity = false // No line is rejected for a missing header or key.
+	UnknownHeaders HeaderFidelity = false
 )
 
-// RejectFuncOf returns the validation that a sink performs on its own, without opening the sink. Runs that replace the
-// sink with a stub use it to produce the same dead letters. The result is nil if the sink accepts everything.
+// RejectFuncOf returns a function that finds the lines that the sink s would reject, without opening the sink or
+// contacting its server. Runs that replace the sink with a stub use it to produce the same dead letters. The result is
+// nil if there is nothing to check.
 func RejectFuncOf(s *Sink, headers HeaderFidelity) (connector.RejectFunc, error) {
 	if s == nil {
 		return nil, nil
@@ -39,26 +40,29 @@ func RejectFuncOf(s *Sink, headers HeaderFidelity) (connector.RejectFunc, error)
 		return kafka.NewRejectFunc(s.Kafka, env), nil
 	case s.HTTP != nil:
 		return endpoint.RejectFunc(string(s.HTTP.URL)), nil
-	// RecordName is set if the sink writes a file or object for each record. Its name may depend on the record's headers.
+	// A sink that writes a file or object for each record has a template for its name, RecordName. The template may use the
+	// record's headers, so the name cannot be checked without them.
 	case traits.RecordName != "" && headers == UnknownHeaders:
 		return nil, nil
 	case traits.RecordName != "" && s.S3 != nil:
 		return s3.NewRecordKeyValidator(s.S3.Address, env), nil
 	case traits.RecordName != "":
 		return write.DirectoryRejectFunc(s.Name), nil
-	// The sink parses each line as JSON in order to encode it or to choose its output file.
+	// The sink parses each line as JSON, in order to encode it or to choose its output file. s.Time names a field of the
+	// line whose date goes into the file's name.
 	case traits.ReadsJSON || s.Time != "":
-		// traits.File or traits.Objects is the template that names the outputs, from which NewPartitionedConfig configures the sink.
+		// The template for the output names is in traits.File for local files, and in traits.Objects for an object store.
 		return write.PartitionedRejectFunc(file.NewPartitionedConfig(cmp.Or(traits.File, traits.Objects), env))
 	}
 	return nil, nil
 }
 
-// tableRejectFunc returns the validation of a database sink. With UnknownHeaders, it ignores the key columns that are
-// filled from headers.
-func tableRejectFunc(columns map[string]string, upsert []string, headers HeaderFidelity) connector.RejectFunc {
+// tableRejectFunc returns the validation of a database sink. columns maps each column to the source of its value, such
+// as "header:NAME". uniqueKey lists the columns that identify a row, and a line without a value for one of them is
+// rejected. With UnknownHeaders, the columns that are filled from headers are exempt from that rule.
+func tableRejectFunc(columns map[string]string, uniqueKey []string, headers HeaderFidelity) connector.RejectFunc {
 	if headers == UnknownHeaders {
-		upsert = slices.DeleteFunc(slices.Clone(upsert), func(name string) bool { return strings.HasPrefix(columns[name], "header:") })
+		uniqueKey = slices.DeleteFunc(slices.Clone(uniqueKey), func(name string) bool { return strings.HasPrefix(columns[name], "header:") })
 	}
-	return tables.NewLineValidator(tables.NewConfig("", columns, upsert, connector.SinkEnv{}))
+	return tables.NewLineValidator(tables.NewConfig("", columns, uniqueKey, connector.SinkEnv{}))
 }

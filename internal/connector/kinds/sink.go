@@ -14,16 +14,18 @@ import (
 	"weir/stream"
 )
 
-// Sink is the parsed configuration of a sink, the destination of a pipeline's records. Exactly one field that selects a
-// kind is set, along with any options of that kind. Its JSON encoding is part of the program hash, by which nodes check
-// that they run the same role.
+// Sink is the parsed configuration of a sink, the destination of a pipeline's records. Some fields select the kind of
+// sink, such as File or Kafka. Exactly one of those is set, along with any options of that kind.
+//
+// Nodes check that they run the same role by comparing a hash of its settings, called the program hash. The JSON encoding
+// of Sink is part of that hash.
 type Sink struct {
 	File   string           `json:",omitempty"` // a path; {node} is the node's ID; .gz and .zst files are compressed
 	Append bool             `json:",omitempty"` // for File: preserve the content from before the run
 	Header string           `json:",omitempty"` // for File or S3: the first line of each file or object
 	Rotate connector.Rotate `json:",omitzero"`  // for File or S3, whose name must then contain {date} or {n}
 
-	Directory string `json:",omitempty"` // a path at which each record becomes a file; {node} is the node's ID
+	Directory string `json:",omitempty"` // a directory in which each record becomes a file; {node} is the node's ID
 	Name      string `json:",omitempty"` // for Directory: the template for file names
 
 	Stdout  bool `json:",omitempty"`
@@ -41,18 +43,18 @@ type Sink struct {
 
 	Other settingsByKind `json:",omitempty"` // a kind without a field of its own; only a pipeline file can set it
 
-	Time         string             `json:",omitempty"` // for File, S3 or Kafka: the path of the field with the date for the name
-	Zone         string             `json:",omitempty"` // the time zone of that date
+	Time         string             `json:",omitempty"` // for File, S3 or Kafka: the JSON field whose time fills placeholders such as {date} in the name
+	Zone         string             `json:",omitempty"` // the time zone for those placeholders
 	CSV          bool               `json:",omitempty"` // for File, S3 or Stdout
 	Columns      []connector.Column `json:",omitempty"` // for a File or S3 sink that writes Parquet
 	Hive         bool               `json:",omitempty"` // for File or S3: omit the columns that key=value directories hold
 	KeepFormulas bool               `json:",omitempty"` // for CSV: do not escape cells that spreadsheets treat as formulas
-	// ByLine only affects the program hash. It is set for a sink that routes or encodes each line, because releases
-	// before 0.4.0 would mistake the name template of such a sink for a literal name.
+	// ByLine is set for a sink that chooses a file for each line, or encodes each line. Its only purpose is to change the
+	// program hash, so that releases before 0.4.0 do not run such a sink. They would take its name template literally.
 	ByLine bool `json:",omitempty"`
 }
 
-// Series returns the series of rotated files that the sink writes.
+// Series describes the names of the local files that the sink writes as it rotates its output.
 func (s *Sink) Series() fileseries.Series {
 	if s.S3 != nil {
 		return fileseries.Series{} // An S3 sink writes no local files.
@@ -79,12 +81,12 @@ func NewSinkRow[S any](k connector.Sink[S], field func(*Sink) *S) SinkRow {
 	return newRow(k, field, func(s *Sink) *settingsByKind { return &s.Other })
 }
 
-// SinkType parses the value of the sink key in a pipeline file.
+// SinkType returns the parser and the schema for the value of the key "sink" in a pipeline file.
 func SinkType() configkey.Type[*Sink] {
 	return configkey.NewType(Sinks.schema(new(connector.SinkOptions).Keys()), func(d *configkey.Decoder, n configkey.Node, key string) (*Sink, error) {
 		var s Sink
 		var o connector.SinkOptions
-		err := Sinks.read(d, n, key, &s, &o, o.Keys(), "sink-grace") // sink-grace is a reserved key, and is rejected.
+		err := Sinks.parse(d, n, key, &s, &o, o.Keys(), "sink-grace") // The key "sink-grace" is reserved for a future feature, and is rejected.
 		s.Append = o.Append
 		s.Header = o.Header
 		s.Rotate = o.Rotate
@@ -96,7 +98,7 @@ func SinkType() configkey.Type[*Sink] {
 		s.Columns = o.Columns
 		s.Hive = o.Hive
 		if err == nil {
-			// Reject the option formulas unless the sink writes CSV.
+			// Reject the key "formulas", which sets KeepFormulas, unless the sink writes CSV.
 			err = o.CheckFormulas(d, n)
 		}
 		s.ByLine = err == nil && SinkTraits(&s).ByLine

@@ -15,9 +15,9 @@ import (
 	"weir/stream"
 )
 
-// Tap is the parsed configuration of a tap, the source of a pipeline's records. Exactly one field that selects a kind
-// is set, along with any options such as Follow and CSV. A kind is "shared" if the nodes of the role divide its input
-// among themselves. An option "for text" applies to every kind that reads lines of text.
+// Tap is the parsed configuration of a tap, the source of a pipeline's records. Each kind of tap, such as File or Kafka,
+// has a field, and exactly one of those is set. The other fields are options, and their comments say what they are for.
+// "For text" means every kind that reads lines of text.
 //
 // The JSON encoding of a Tap is part of the hash by which nodes check that they run the same role.
 type Tap struct {
@@ -30,14 +30,14 @@ type Tap struct {
 	Stdin    bool                  `json:",omitempty"`
 	Generate *generate.TapSettings `json:",omitempty"`
 	HTTP     *http.TapSettings     `json:",omitempty"`
-	Redis    *redis.TapSettings    `json:",omitempty"` // shared by all nodes of the role
-	S3       *s3.TapSettings       `json:",omitempty"` // shared by all nodes of the role
-	Kafka    *kafka.TapSettings    `json:",omitempty"` // shared by all nodes of the role
-	Postgres *postgres.TapSettings `json:",omitempty"` // shared by all nodes of the role
-	Exec     []string              `json:",omitempty"` // a program and its arguments, given as for a role
+	Redis    *redis.TapSettings    `json:",omitempty"` // the role's nodes divide the input among themselves
+	S3       *s3.TapSettings       `json:",omitempty"` // likewise
+	Kafka    *kafka.TapSettings    `json:",omitempty"` // likewise
+	Postgres *postgres.TapSettings `json:",omitempty"` // likewise
+	Exec     []string              `json:",omitempty"` // a program and its arguments; the tap reads its output
 	Sh       string                `json:",omitempty"` // a script for sh -c
-	Put      bool                  `json:",omitempty"` // records from `weir put`; no node serves the role
-	Jobs     *jobs.TapSettings     `json:",omitempty"` // jobs from `weir submit`; shared by all nodes of the role
+	Put      bool                  `json:",omitempty"` // runs on no node; `weir put` supplies its records
+	Jobs     *jobs.TapSettings     `json:",omitempty"` // jobs from `weir submit`, divided among the role's nodes
 	CSV      bool                  `json:",omitempty"` // for text: parse CSV rows into JSON objects
 	Dialect  *csv.Dialect          `json:",omitempty"` // for CSV; nil if there are no further settings
 	Events   *text.Events          `json:",omitempty"` // for text: join log lines into events, as JSON objects
@@ -57,7 +57,7 @@ func (t *Tap) options() connector.TapOptions {
 }
 
 type (
-	// A TapRow is an entry of the registry Taps.
+	// A TapRow describes one kind of tap. The variable Taps is the table of all such rows.
 	TapRow      = registryRow[Tap, connector.TapOptions, connector.TapTraits, connector.TapEnv, stream.Tap]
 	tapRegistry = registry[Tap, connector.TapOptions, connector.TapTraits, connector.TapEnv, stream.Tap]
 )
@@ -68,12 +68,12 @@ func NewTapRow[S any](k connector.Tap[S], field func(*Tap) *S) TapRow {
 	return newRow(k, field, func(t *Tap) *settingsByKind { return &t.Other })
 }
 
-// TapType parses the value of the tap key in a pipeline file.
+// TapType returns the parser for the value of the key "tap" in a pipeline file.
 func TapType() configkey.Type[*Tap] {
 	return configkey.NewType(Taps.schema(new(connector.TapOptions).Keys()), func(d *configkey.Decoder, n configkey.Node, key string) (*Tap, error) {
 		var t Tap
 		var o connector.TapOptions
-		err := Taps.read(d, n, key, &t, &o, o.Keys())
+		err := Taps.parse(d, n, key, &t, &o, o.Keys())
 		t.Follow = o.Follow
 		t.FromEnd = o.FromEnd
 		t.UntilEnd = o.UntilEnd
@@ -86,18 +86,18 @@ func TapType() configkey.Type[*Tap] {
 		t.Columns = o.Columns
 		t.Hive = o.Hive
 		if err == nil {
-			err = o.CheckText(d, n)
+			err = o.CheckText(d, n) // rejects options that ask for conflicting interpretations of the input
 		}
 		return &t, err
 	})
 }
 
 // TapTraits returns the static properties of a tap, or the zero value if t is nil.
-func TapTraits(t *Tap) (none connector.TapTraits) {
+func TapTraits(t *Tap) (zero connector.TapTraits) {
 	if r := Taps.find(t); r != nil {
 		return r.traits(t, t.options())
 	}
-	return none
+	return zero
 }
 
 // FormatTapKinds lists the kinds of taps whose default traits satisfy hasTrait, as in "a, b or c", for use in a
@@ -106,12 +106,14 @@ func FormatTapKinds(hasTrait func(connector.TapTraits) bool) string {
 	return configkey.JoinOr(Taps.names(func(i int) bool { return hasTrait(Taps[i].defaultTraits()) }))
 }
 
-// OpenTap opens the tap that t describes. It must be of a kind that nodes serve, which excludes put.
+// OpenTap opens the tap that t describes. t.Put must not be set, because such a tap runs on no node.
 func OpenTap(t *Tap, env connector.TapEnv) (stream.Tap, error) {
 	env.TapOptions = t.options()
-	// The path of a file may have directories named key=value, as in Hive, whose values can be added to each row as
-	// columns. That applies only to a tap that reads files (the trait WholeFiles), and only if it splits them into rows,
-	// instead of making each file one record (Text.Files).
+	// The path of a file may have directories named key=value, as in Apache Hive. With t.Hive, their values are added to
+	// each row as columns. Without it, the tap warns if its rows lack such a column.
+	//
+	// Both apply only to the kinds of tap that read files, which have the trait WholeFiles. The tap must also split its
+	// files into rows, instead of making each file one record (Text.Files).
 	if TapTraits(t).WholeFiles && !env.Text.Files && t.Events == nil && (t.Hive || t.Columns == nil) {
 		env.Text = text.WithHive(env.Text, t.Hive, env.Dir)
 	}

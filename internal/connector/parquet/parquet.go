@@ -1,4 +1,8 @@
-// Package parquet converts the rows of Parquet files into JSON lines, and JSON lines into Parquet files:
+// Package parquet converts the rows of Parquet files into JSON lines, and JSON lines into Parquet files.
+//
+// A Parquet file divides its rows into row groups. Each column of a row group is stored as a column chunk, which is a
+// sequence of compressed pages. A page has the column's values, along with small integers, called levels, that record
+// where nulls and list boundaries occur. The file ends in a footer with the metadata. Data flows through these types:
 //
 //	reading: file ──> chunkReader (pages) ──> columnReader (levels, values) ──> schemaNode (nesting) ──> Reader
 //	writing: line ──> rowBuffer (levels, values), guided by a tree of fieldSchema ──> file
@@ -39,7 +43,8 @@ type rejectionError string
 func (r rejectionError) Error() string { return string(r) }
 
 // describeError turns an error from reading the named file into a message for the user. Errors of the disk or the
-// object store are returned unchanged. Anything else that is not a rejectionError is reported as a damaged file.
+// object store both arrive as a *fs.PathError, and are returned unchanged. Anything else that is not a rejectionError is
+// reported as a damaged file.
 func describeError(name string, err error) error {
 	if _, ok := errors.AsType[*fs.PathError](err); ok {
 		return err
@@ -50,7 +55,8 @@ func describeError(name string, err error) error {
 	return text.BadDataErrorf("%s is a damaged Parquet file (%.200v): copy or write it again", name, err)
 }
 
-// readFooter returns the metadata of a file, and the offset at which the metadata starts.
+// readFooter returns the metadata of a file, and the offset at which the metadata starts. T is format.FileMetaData for
+// all of the metadata, or fileFooter for only the fields that are needed to read the rows.
 func readFooter[T fileFooter | format.FileMetaData](f io.ReaderAt, size int64) (*T, int64, error) {
 	var trailer [trailerBytes]byte
 	if size > trailerBytes {
@@ -101,7 +107,8 @@ func readFullAt(f io.ReaderAt, p []byte, offset int64) error {
 	}
 }
 
-// unmarshalThrift decodes the start of data into dst, and returns the number of bytes consumed. dst may alias data.
+// unmarshalThrift decodes the start of data into dst, and returns the number of bytes consumed. The decoded fields may
+// point into data.
 func unmarshalThrift[T fileFooter | format.FileMetaData | format.PageHeader](data []byte, dst *T) (_ int, err error) {
 	defer recoverAsError(&err)
 	r := &boundedThriftReader{BytesReader: new(thrift.CompactProtocol).NewReaderFromBytes(data), size: len(data)}
@@ -134,7 +141,8 @@ func (r *boundedThriftReader) ReadList() (thrift.List, error) {
 	return list, err
 }
 
-// Discard forwards to the underlying reader. The decoder calls it to skip unknown fields.
+// Discard forwards to the underlying reader, whose own Discard the embedded interface does not expose. The decoder needs
+// this method to skip unknown fields.
 func (r *boundedThriftReader) Discard(n int) (int, error) {
 	return r.BytesReader.(interface{ Discard(int) (int, error) }).Discard(n)
 }

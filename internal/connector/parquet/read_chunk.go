@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	// maxPageBytes limits the size of a page, whether compressed or not, and of a row. Most writers end a page at 1
-	// MiB.
+	// maxPageBytes limits the size of a page, whether compressed or not. A page is the unit in which Parquet compresses the
+	// values of a column, and most writers end one at 1 MiB. The same limit applies to a row that is converted to JSON.
 	maxPageBytes = 256 << 20
 	// A page header is usually a few dozen bytes, but its statistics may contain long values. readPageHeader therefore
 	// starts with minPageHeaderBytes of input, and retries with more up to maxPageHeaderBytes.
@@ -89,6 +89,7 @@ func (c *chunkReader) nextPage() (*format.PageHeader, []byte, error) {
 		return nil, nil, err
 	}
 	if max(h.CompressedPageSize, h.UncompressedPageSize) > maxPageBytes {
+		// The caller puts the file's name before the text of a rejectionError.
 		return nil, nil, rejectionError(fmt.Sprintf("has a Parquet page above %d MiB: write it with smaller row groups", maxPageBytes>>20))
 	}
 	size := int(h.CompressedPageSize)
@@ -119,7 +120,7 @@ func (c *chunkReader) decompress(data []byte, size int) (_ []byte, err error) {
 	if size < 0 {
 		return nil, errCorruptPage
 	}
-	c.decompressed = slices.Grow(c.decompressed[:0], size+1)[:size]
+	c.decompressed = slices.Grow(c.decompressed[:0], size+1)[:size] // The spare byte is for gunzip.
 	n := 0
 	switch c.codec {
 	case format.Zstd:
@@ -133,7 +134,7 @@ func (c *chunkReader) decompress(data []byte, size int) (_ []byte, err error) {
 		n, err = lz4.UncompressBlock(data, c.decompressed)
 	case format.Lz4:
 		n, err = decompressHadoopLZ4(c.decompressed, data)
-		if err != nil || n != size { // Older releases of Arrow wrote an unframed block under this codec.
+		if err != nil || n != size { // Under this codec, older releases of Apache Arrow wrote one LZ4 block without Hadoop's framing.
 			n, err = lz4.UncompressBlock(data, c.decompressed)
 		}
 	case format.Brotli:
@@ -152,10 +153,10 @@ func (c *chunkReader) decompress(data []byte, size int) (_ []byte, err error) {
 // decompressHadoopLZ4 decompresses LZ4 in Hadoop's framing, where each block starts with its uncompressed size and its
 // compressed size.
 func decompressHadoopLZ4(dst, data []byte) (n int, _ error) {
-	const sizesBytes = 8
-	for len(data) >= sizesBytes {
+	const blockHeaderBytes = 8
+	for len(data) >= blockHeaderBytes {
 		compressedSize := int64(binary.BigEndian.Uint32(data[4:]))
-		data = data[sizesBytes:]
+		data = data[blockHeaderBytes:]
 		if compressedSize > int64(len(data)) {
 			return 0, errCorruptPage
 		}

@@ -10,7 +10,8 @@ import (
 	"github.com/parquet-go/parquet-go/format"
 )
 
-// maxPageEntries limits the entries of a page, because a few bytes of run-length encoding can claim any number of them.
+// maxPageEntries limits the number of entries (values and nulls) in one page of a column. A limit is needed because a few
+// bytes of run-length encoding can claim any number of them.
 const maxPageEntries = 64 << 20
 
 // levels holds Parquet's definition and repetition levels, which say where in the nesting an entry of a column belongs.
@@ -18,7 +19,9 @@ const maxPageEntries = 64 << 20
 // the entry continues, or 0 if the entry starts a row.
 type levels struct{ def, rep uint8 }
 
-// columnReader is a cursor over the entries of one leaf column of a Parquet file, which it decodes a page at a time.
+// columnReader is a cursor over the entries of one leaf column of a Parquet file. Such a file is divided into row groups.
+// A row group stores each column as one column chunk, which is a sequence of pages. The reader decodes a page at a time.
+//
 // Every entry has levels, but only those with the maximum definition level have a value. The others stand for a null or
 // an empty list somewhere on the column's path.
 type columnReader struct {
@@ -31,7 +34,7 @@ type columnReader struct {
 
 	chunk            chunkReader
 	remainingEntries int64       // in the pages of the chunk after the current one
-	dictionary       valueBuffer // already rendered as JSON
+	dictionary       valueBuffer // the chunk's table of distinct values, to which pages may refer by index; already rendered as JSON
 
 	defs, reps  []uint8 // the levels of each entry in the current page
 	nextEntry   int     // index into defs and reps
@@ -40,7 +43,8 @@ type columnReader struct {
 	nextValue   int      // index into values or dictIndexes
 }
 
-// startChunk moves the cursor to the start of a column chunk, reusing the buffers.
+// startChunk moves the cursor to the start of a column chunk, reusing the buffers. If the chunk is valid but unsupported,
+// the error is a rejectionError, whose text is shown to the user after the file's name.
 func (c *columnReader) startChunk(in Input, chunkInfo *columnChunk) error {
 	m := &chunkInfo.MetaData
 	first := firstPageOffset(m)
@@ -153,17 +157,17 @@ func (c *columnReader) readDataPageV1(h *format.DataPageHeader, data []byte) err
 // readDataPageV2 decodes a version 2 data page, in which only the values are compressed. size is the page's
 // uncompressed size.
 func (c *columnReader) readDataPageV2(h *format.DataPageHeaderV2, page []byte, size int) (err error) {
-	reps, defs := int(h.RepetitionLevelsByteLength), int(h.DefinitionLevelsByteLength)
-	if reps < 0 || defs < 0 || defs > len(page)-reps {
+	repBytes, defBytes := int(h.RepetitionLevelsByteLength), int(h.DefinitionLevelsByteLength)
+	if repBytes < 0 || defBytes < 0 || defBytes > len(page)-repBytes {
 		return errCorruptPage
 	}
-	data := page[reps+defs:]
-	if !h.IsCompressed.Valid || h.IsCompressed.V {
-		if data, err = c.chunk.decompress(data, size-reps-defs); err != nil {
+	data := page[repBytes+defBytes:]
+	if !h.IsCompressed.Valid || h.IsCompressed.V { // The field is optional, and the values are compressed if it is absent.
+		if data, err = c.chunk.decompress(data, size-repBytes-defBytes); err != nil {
 			return err
 		}
 	}
-	return c.readEntries(int(h.NumValues), page[:reps], page[reps:reps+defs], h.Encoding, data)
+	return c.readEntries(int(h.NumValues), page[:repBytes], page[repBytes:repBytes+defBytes], h.Encoding, data)
 }
 
 // readEntries decodes the levels and the values of a page with n entries, and moves the cursor to the first of them.

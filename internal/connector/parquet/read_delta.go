@@ -14,15 +14,16 @@ import (
 
 // decodeDeltas decodes the values of a page in one of the delta encodings into c.values.
 func (c *columnReader) decodeDeltas(e format.Encoding, data []byte) error {
-	// Each encoding starts with a sequence of integers: the values themselves, their lengths, or their prefix lengths. There
-	// are at most as many as the page has entries, each of which has a definition level in c.defs.
+	// Each encoding starts with a sequence of integers: the values themselves, their lengths, or their prefix lengths.
+	// c.defs has one element for each value of the page, including the nulls, which are not encoded. Its length is
+	// therefore an upper bound for the number of integers.
 	ints, data, err := decodeDeltaInts(data, len(c.defs))
 	switch v := &c.values; {
 	case err != nil:
 		return err
 	case e == format.DeltaBinaryPacked && (c.typ == format.Int32 || c.typ == format.Int64):
 		for i, n := range ints {
-			v.data = binary.LittleEndian.AppendUint64(v.data, uint64(n))[:(i+1)*v.width] // Keep 4 or 8 bytes.
+			v.data = binary.LittleEndian.AppendUint64(v.data, uint64(n))[:(i+1)*v.width] // v.width is the size of a value, 4 or 8 bytes, so an Int32 is cut to 4.
 		}
 		return nil
 	case e == format.DeltaLengthByteArray && c.typ == format.ByteArray:
@@ -43,6 +44,7 @@ func (v *valueBuffer) appendPrefixCoded(prefixLengths, suffixLengths []int64, da
 	total, prevLen, remaining := 0, 0, len(data)
 	for i := range suffixLengths {
 		prefix, suffix := int(int32(prefixLengths[i])), int(int32(suffixLengths[i]))
+		// v.width is nonzero if all values of the column must have that length.
 		if prefix < 0 || prefix > prevLen || suffix < 0 || suffix > remaining || v.width > 0 && prefix+suffix != v.width {
 			return errCorruptPage
 		}
@@ -77,8 +79,10 @@ func decodeDeltaInts(data []byte, limit int) (ints []int64, rest []byte, _ error
 		n := readUvarint()
 		return int64(n>>1) ^ -int64(n&1)
 	}
-	// The header gives the values per block, the miniblocks per block, the total count, and the first value. Each block
-	// then has a minimum delta, a bit width for each miniblock, and the bit-packed deltas above that minimum.
+	// The format groups the deltas into blocks, which are unrelated to weir's blocks of lines, and divides each block into
+	// equal parts called miniblocks. The header gives the values per block, the miniblocks per block, the total count, and
+	// the first value. Each block then has a minimum delta, a bit width for each miniblock, and the bit-packed amounts by
+	// which the deltas exceed that minimum.
 	perBlock := readUvarint()
 	miniblocks := readUvarint()
 	count := readUvarint()

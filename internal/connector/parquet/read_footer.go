@@ -4,21 +4,24 @@ import "github.com/parquet-go/parquet-go/format"
 
 // fileFooter is the subset of a Parquet footer (format.FileMetaData in parquet-go) that reading requires. The other
 // fields are skipped, because parquet-go rejects some valid content in them, such as a metadata key without a value.
+// The footer is encoded with Thrift, and the struct tags give the field numbers of the Parquet specification.
 type fileFooter struct {
 	Schema    []format.SchemaElement `thrift:"2,required"`
 	NumRows   int64                  `thrift:"3,required"`
 	RowGroups []rowGroup             `thrift:"4,required"`
 }
 
+// rowGroup describes a group of consecutive rows, which are stored column by column.
 type rowGroup struct {
 	Columns []columnChunk `thrift:"1,required"`
 	NumRows int64         `thrift:"3,required"`
 }
 
+// columnChunk describes the values of one column in one row group.
 type columnChunk struct {
-	FilePath       string                      `thrift:"1,optional"`
+	FilePath       string                      `thrift:"1,optional"` // set if the values are in another file
 	MetaData       chunkMetadata               `thrift:"3,optional"`
-	CryptoMetadata format.ColumnCryptoMetaData `thrift:"8,optional"`
+	CryptoMetadata format.ColumnCryptoMetaData `thrift:"8,optional"` // set if the column is encrypted
 }
 
 type chunkMetadata struct {

@@ -26,13 +26,14 @@ const maxDecimalScale = 1000
 // A renderer appends one binary value of a column to dst as JSON.
 type renderer func(dst, value []byte) []byte
 
-// hasConvertedType reports whether e has one of the given converted types, Parquet's legacy type annotations.
+// hasConvertedType reports whether the schema element e has one of the given converted types, which are Parquet's legacy
+// type annotations.
 func hasConvertedType(e *format.SchemaElement, types ...deprecated.ConvertedType) bool {
 	return e.ConvertedType.Valid && slices.Contains(types, e.ConvertedType.V)
 }
 
-// logicalType returns the logical type of a leaf column, translating a legacy converted type if that is all it has. It
-// returns nil if there is neither.
+// logicalType returns the logical type of a column of primitive values, translating a legacy converted type if that is
+// all it has. It returns nil if there is neither.
 func logicalType(e *format.SchemaElement) format.LogicalTypeValue {
 	unit := format.TimeUnit{Value: new(format.MicroSeconds)}
 	if hasConvertedType(e, deprecated.TimeMillis, deprecated.TimestampMillis) {
@@ -54,13 +55,13 @@ func logicalType(e *format.SchemaElement) format.LogicalTypeValue {
 	case hasConvertedType(e, deprecated.TimestampMillis, deprecated.TimestampMicros):
 		return &format.TimestampType{Unit: unit}
 	case hasConvertedType(e, deprecated.Uint8, deprecated.Uint16, deprecated.Uint32, deprecated.Uint64):
-		return new(format.IntType)
+		return new(format.IntType) // IsSigned is false
 	}
 	return nil
 }
 
-// rendererOf returns the renderer for a leaf column, or nil if the column's type is invalid. width is the size of each
-// value in bytes, or 0 if it varies.
+// rendererOf returns the renderer for a column of primitive values, or nil if the column's type is invalid. width is the
+// size of each value in bytes, or 0 if it varies.
 func rendererOf(e *format.SchemaElement) (_ renderer, width int) {
 	if t, ok := logicalType(e).(*format.DecimalType); ok && (t.Scale < 0 || t.Scale > maxDecimalScale) {
 		return nil, 0
@@ -117,6 +118,7 @@ func intRenderer(e *format.SchemaElement) renderer {
 		})
 	case *format.IntType:
 		if !t.IsSigned {
+			// decodeInt extends the sign, so mask its result back to the width of the value.
 			return func(dst, v []byte) []byte { return strconv.AppendUint(dst, uint64(decodeInt(v))&(1<<(8*len(v))-1), 10) }
 		}
 	}
@@ -179,16 +181,16 @@ func appendBlob(dst, v []byte) []byte {
 }
 
 // appendFloat appends f as a JSON number, or as a string for NaN and the infinities, which JSON lacks. An integral
-// value keeps a ".0", so that a sink infers the same type from it.
+// value keeps a ".0", so that a sink that infers column types from JSON still takes it for a float.
 func appendFloat(dst []byte, f float64) []byte {
-	switch size := math.Abs(f); {
+	switch magnitude := math.Abs(f); {
 	case math.IsNaN(f):
 		return append(dst, `"NaN"`...)
 	case math.IsInf(f, 1):
 		return append(dst, `"Infinity"`...)
 	case math.IsInf(f, -1):
 		return append(dst, `"-Infinity"`...)
-	case size >= 1e21 || size < 1e-6 && size > 0:
+	case magnitude >= 1e21 || magnitude < 1e-6 && magnitude > 0:
 		digits, exponent, _ := strings.Cut(strconv.FormatFloat(f, 'e', -1, 64), "e")
 		power, _ := strconv.Atoi(exponent)
 		return fmt.Appendf(dst, "%se%d", digits, power)
@@ -223,20 +225,21 @@ func appendBigInt(dst, v []byte) []byte {
 	return n.Append(dst, 10)
 }
 
-// insertDecimalPoint applies a decimal's scale to the unscaled integer at dst[start:]. If a double could hold the
-// type's precision, the value is formatted like a double, without extra trailing zeros.
+// insertDecimalPoint turns the integer at dst[start:] into a decimal with t.Scale digits after the point. If t has few
+// enough digits to fit into a float64, the value is written like a float: trailing zeros are dropped, but at least one
+// digit follows the point.
 func insertDecimalPoint(dst []byte, start int, t *format.DecimalType) []byte {
-	digits := int(t.Scale)
-	if digits == 0 {
+	fractionDigits := int(t.Scale)
+	if fractionDigits == 0 {
 		return dst
 	}
 	if dst[start] == '-' {
 		start++
 	}
-	for len(dst)-start <= digits {
+	for len(dst)-start <= fractionDigits {
 		dst = slices.Insert(dst, start, '0')
 	}
-	point := len(dst) - digits
+	point := len(dst) - fractionDigits
 	dst = slices.Insert(dst, point, '.')
 	if t.Precision > doublePrecision { // the 15 decimal digits that a double always preserves
 		return dst

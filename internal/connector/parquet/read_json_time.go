@@ -21,21 +21,22 @@ const (
 )
 
 // timeRenderer returns the renderer for a time or timestamp column: a function that appends the JSON for a raw column
-// value v to dst. The renderer formats the value with appendTime, and adds the quotes. timeRenderer returns nil if the
+// value to dst. Such a value is an integer that counts ticks of the given unit, such as microseconds. The renderer
+// formats it with appendTime, and adds the quotes and, if isUTC is set, the offset +00. timeRenderer returns nil if the
 // unit is unknown.
-func timeRenderer(unit format.TimeUnit, utc bool, appendTime func(dst []byte, n int64, unit time.Duration) []byte) renderer {
+func timeRenderer(unit format.TimeUnit, isUTC bool, appendTime func(dst []byte, ticks int64, unit time.Duration) []byte) renderer {
 	if unit.Value == nil {
 		return nil
 	}
 	suffix := `"`
-	if utc {
+	if isUTC {
 		suffix = `+00"`
 	}
-	return func(dst, v []byte) []byte {
-		if literal := infinityLiteral(decodeInt(v), math.MaxInt64); literal != "" {
+	return func(dst, raw []byte) []byte {
+		if literal := infinityLiteral(decodeInt(raw), math.MaxInt64); literal != "" {
 			return append(dst, literal...)
 		}
-		return append(appendTime(append(dst, '"'), decodeInt(v), unit.Value.Duration()), suffix...)
+		return append(appendTime(append(dst, '"'), decodeInt(raw), unit.Value.Duration()), suffix...)
 	}
 }
 
@@ -51,17 +52,18 @@ func infinityLiteral(n, maxValue int64) string {
 	return ""
 }
 
-func appendDate(dst, v []byte) []byte {
-	if literal := infinityLiteral(decodeInt(v), math.MaxInt32); literal != "" {
+// appendDate is the renderer for a date column, whose values count the days since 1970-01-01.
+func appendDate(dst, raw []byte) []byte {
+	if literal := infinityLiteral(decodeInt(raw), math.MaxInt32); literal != "" {
 		return append(dst, literal...)
 	}
-	return append(appendCalendarDate(append(dst, '"'), time.Unix(decodeInt(v)*secondsPerDay, 0)), '"')
+	return append(appendCalendarDate(append(dst, '"'), time.Unix(decodeInt(raw)*secondsPerDay, 0)), '"')
 }
 
 // appendInt96 appends a legacy timestamp of Spark and Impala, which consists of the nanoseconds within the day and the
 // Julian day number.
-func appendInt96(dst, v []byte) []byte {
-	t := time.Unix((decodeInt(v[8:])-julianEpoch)*secondsPerDay, decodeInt(v[:8]))
+func appendInt96(dst, raw []byte) []byte {
+	t := time.Unix((decodeInt(raw[8:])-julianEpoch)*secondsPerDay, decodeInt(raw[:8]))
 	return append(appendTimestamp(append(dst, '"'), t), '"')
 }
 
@@ -70,6 +72,7 @@ func appendTimestamp(dst []byte, t time.Time) []byte {
 	return appendTimeOfDay(append(appendCalendarDate(dst, t), ' '), time.Duration(seconds)*time.Second+time.Duration(t.Nanosecond()))
 }
 
+// appendCalendarDate appends the date of t as YYYY-MM-DD, without quotes.
 func appendCalendarDate(dst []byte, t time.Time) []byte {
 	year, month, day := t.UTC().Date()
 	if year < 1 {
@@ -100,9 +103,9 @@ func appendPadded(dst []byte, n, powerOfTen int64) []byte {
 }
 
 // appendInterval appends an interval, which Parquet stores as months, days and milliseconds.
-func appendInterval(dst, v []byte) []byte {
-	months, days := decodeInt(v[:4]), decodeInt(v[4:8])
-	rest := time.Duration(binary.LittleEndian.Uint32(v[8:])) * time.Millisecond
+func appendInterval(dst, raw []byte) []byte {
+	months, days := decodeInt(raw[:4]), decodeInt(raw[4:8])
+	timePart := time.Duration(binary.LittleEndian.Uint32(raw[8:])) * time.Millisecond
 	units := [...]string{"year", "month", "day"}
 	dst = append(dst, '"')
 	for i, n := range [...]int64{months / 12, months % 12, days} {
@@ -112,8 +115,8 @@ func appendInterval(dst, v []byte) []byte {
 			dst = fmt.Appendf(dst, "%d %ss ", n, units[i])
 		}
 	}
-	if rest > 0 || months == 0 && days == 0 {
-		dst = appendTimeOfDay(dst, rest)
+	if timePart > 0 || months == 0 && days == 0 {
+		dst = appendTimeOfDay(dst, timePart)
 	}
 	return append(bytes.TrimRight(dst, " "), '"')
 }

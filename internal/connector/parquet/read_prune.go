@@ -7,19 +7,19 @@ import (
 	"weir/internal/fieldprune"
 )
 
-// minUnprunedRows is how many rows at the start of a file always have all their columns. Steps examine their first
-// lines in order to warn about mistakes such as a misspelled field, and need complete rows for that.
+// minUnprunedRows is how many rows at the start of a file are exempt from pruning. The Reader converts the rows of a Parquet
+// file to JSON lines, and pruning speeds that up by leaving out the columns that no downstream step reads. But steps examine
+// their first lines in order to warn about mistakes such as a misspelled field, and need complete rows for that.
 const minUnprunedRows = 1000
 
-// withOnlyFields prunes the schema whose root is n, so that the Reader can skip the columns that no downstream step
-// reads. It returns a root with only the needed fields, in their existing order, or with just the first field if none
-// is needed.
+// withOnlyFields prunes the schema whose root is n. It returns a root with only the needed fields, in their existing
+// order, or with just the first field if none is needed.
 //
 // It returns n unchanged in two cases:
 //
-//   - A needed field is missing. The warning about a misspelled field looks for a similar name among the other fields.
-//   - A needed field is not a scalar, and a step may combine JSON objects into one (needed.Merges). The order of the
-//     members in that step's output then depends on the entire line.
+//   - The file lacks a needed field. A step then warns of a misspelling, and needs the other fields to suggest a name.
+//   - A needed field has nested values, and a jq step may combine nested objects into one (needed.Merges). The order of the
+//     members in such an object depends on the entire line, so pruning could change the step's output.
 func (n *schemaNode) withOnlyFields(needed fieldprune.Columns) *schemaNode {
 	names := needed.Fields
 	for _, name := range names {
@@ -38,7 +38,8 @@ func (n *schemaNode) withOnlyFields(needed fieldprune.Columns) *schemaNode {
 }
 
 // planPruning computes the pruned schema, and disables pruning if the file has nothing to skip. r.in.Pruning lists the
-// needed fields. Its Gate is the pipeline's switch for pruning, and is nil if pruning is off.
+// needed fields. Its Gate is a switch with which the node can turn pruning off while the tap runs. The Gate is nil if
+// pruning is off from the start.
 func (r *Reader) planPruning() {
 	r.fullRoot = r.root
 	r.prunedRoot = r.root.withOnlyFields(r.in.Pruning)
@@ -48,10 +49,11 @@ func (r *Reader) planPruning() {
 }
 
 // choosePrunedOrFullSchema decides whether the next rows are pruned, and sets the offset at which to decide again. It
-// consults the pipeline's Gate, which is turned off for good once complete rows are needed. The gate also remembers up
-// to which offset each file is pruned, so that reading a file again gives the same lines.
+// consults the Gate, which is turned off for good once complete rows are needed, as by a new edge. The Gate also remembers
+// up to which offset each file is pruned, so that reading a file again gives the same lines. These offsets count the bytes
+// of the JSON lines, not those of the Parquet file.
 func (r *Reader) choosePrunedOrFullSchema() error {
-	// While pruning is on, Extend moves the end of the file's pruned range past the current offset.
+	// Extend returns that offset. While pruning is on, it first moves the offset beyond the current one.
 	prunedUntil := r.in.Pruning.Gate.Extend(r.in.Name, r.pos.Offset)
 	if prunedUntil <= r.pos.Offset {
 		r.recheckPruningAt = math.MaxInt64
@@ -64,8 +66,8 @@ func (r *Reader) choosePrunedOrFullSchema() error {
 	return nil
 }
 
-// stopPruning switches back to complete rows. The readers of the skipped columns have fallen behind, so it reads the
-// current row group again up to the next row.
+// stopPruning switches back to complete rows. The readers of the skipped columns have not advanced with the others. To
+// align them, it rewinds all columns to the start of the row group, and reads and discards the rows that were returned.
 func (r *Reader) stopPruning() error {
 	if r.root == r.fullRoot {
 		return nil

@@ -38,8 +38,8 @@ type schemaNode struct {
 	name       string
 	jsonKey    []byte // the name as a JSON key, with its colon
 	form       jsonForm
-	defLevel   uint8 // below this level the field is null; at exactly this level a list is empty
-	repLevel   uint8 // an entry with this level continues the list
+	defLevel   uint8 // an entry with a lower definition level means that the field is null; for a list, this level means empty
+	repLevel   uint8 // an entry with this repetition level continues the list
 	listDepth  uint8 // the number of enclosing lists
 	children   []*schemaNode
 	columns    []*columnReader // all leaf columns below the node
@@ -56,6 +56,8 @@ type schemaParser struct {
 	numColumns int
 }
 
+// buildSchemaTree returns the root of the tree for a file's schema. Here and below, the text of a rejectionError
+// continues a sentence that starts with the file's name.
 func buildSchemaTree(schema []format.SchemaElement) (*schemaNode, error) {
 	if len(schema) < 2 {
 		return nil, rejectionError("is a Parquet file without columns: leave it out")
@@ -65,16 +67,16 @@ func buildSchemaTree(schema []format.SchemaElement) (*schemaNode, error) {
 	return root, p.parseGroup(root, &schema[0], levels{}, 0)
 }
 
-// parseGroup makes n an object, and parses the children of the group element e into it. lv holds the levels of the
-// group.
-func (p *schemaParser) parseGroup(n *schemaNode, e *format.SchemaElement, lv levels, depth int) error {
+// parseGroup makes n an object, and parses the children of the group element e into it. groupLevels holds the
+// definition and repetition levels of the group.
+func (p *schemaParser) parseGroup(n *schemaNode, e *format.SchemaElement, groupLevels levels, depth int) error {
 	if e.NumChildren.V <= 0 || depth > maxSchemaDepth {
 		return errInvalidSchema
 	}
 	n.form = formObject
 	_, n.hasVariant = e.LogicalType.Value.(*format.VariantType)
 	for range e.NumChildren.V {
-		child, err := p.parseField(lv, depth+1)
+		child, err := p.parseField(groupLevels, depth+1)
 		if err != nil {
 			return err
 		}
@@ -110,6 +112,7 @@ func (p *schemaParser) parseField(lv levels, depth int) (*schemaNode, error) {
 	} else if err := p.parseGroup(n, e, lv, depth); err != nil {
 		return nil, err
 	} else if len(n.children) == 1 && n.children[0].form == formList && n.children[0].defLevel == n.defLevel {
+		// The group's only child is a repeated field, which is how Parquet represents a list or a map.
 		n.unwrapListOrMap(e)
 	}
 	if e.RepetitionType.V != format.Repeated {
@@ -217,8 +220,9 @@ func (n *schemaNode) appendJSON(dst []byte) ([]byte, error) {
 	return n.appendElements(append(dst, '{'), (*schemaNode).appendMapEntry, '}')
 }
 
-// skipNullOrEmpty consumes the one entry that each column has for a null or an empty list. For a null fixed-length array,
-// DuckDB writes an entry for each element, so it consumes those too.
+// skipNullOrEmpty consumes the entries that stand for a null or an empty list, which have the definition level def. Each
+// column normally has exactly one such entry. But for a null array of fixed length, DuckDB writes one for each element,
+// and skipNullOrEmpty consumes them all.
 func (n *schemaNode) skipNullOrEmpty(def uint8) error {
 	for _, c := range n.columns {
 		if err := c.ensureEntry(); err != nil {
@@ -254,7 +258,7 @@ func (n *schemaNode) appendObject(dst []byte) (_ []byte, err error) {
 // appendElements appends the elements of a non-empty list or map, followed by the closing bracket.
 func (n *schemaNode) appendElements(dst []byte, appendElement func(*schemaNode, []byte) ([]byte, error), closing byte) (_ []byte, err error) {
 	first := n.columns[0]
-	for len(dst) <= maxPageBytes {
+	for len(dst) <= maxPageBytes { // the limit on the size of a page applies to a row too
 		dst, err = appendElement(n.children[0], dst)
 		if err == nil && !first.atEnd() {
 			err = first.ensureEntry()

@@ -9,8 +9,8 @@ import (
 	"github.com/parquet-go/parquet-go/format"
 )
 
-// valueBuffer holds the decoded values of one page of a Parquet column, back to back. Numbers are little-endian, and a
-// boolean takes one byte.
+// valueBuffer holds the decoded values of one page, which is the unit in which Parquet encodes and compresses a column.
+// The values are concatenated. Numbers are little-endian, and a boolean takes one byte.
 type valueBuffer struct {
 	data    []byte
 	width   int      // bytes per value; 0 if the lengths vary and offsets has the boundaries
@@ -76,28 +76,31 @@ func cutLengthPrefixed(data []byte) (content, rest []byte) {
 	return data[4:end], data[end:]
 }
 
-// decodeRLE decodes n numbers of width bits from Parquet's hybrid of run-length encoding and bit packing, reusing dst.
-// Unlike the decoder of parquet-go, it stops after n numbers, whatever length a run claims.
-func decodeRLE[T uint8 | uint32](dst []T, data []byte, width, n int) ([]T, error) {
+// decodeRLE decodes n numbers of bitWidth bits each from Parquet's hybrid of run-length encoding and bit packing,
+// reusing dst. Unlike the decoder of parquet-go, it stops after n numbers, whatever length a run claims.
+//
+// The data is a sequence of runs, each with a varint header. The header's lowest bit is 1 if the run consists of
+// bit-packed numbers, and 0 if it repeats one number. The other bits are the run's count.
+func decodeRLE[T uint8 | uint32](dst []T, data []byte, bitWidth, n int) ([]T, error) {
 	dst = slices.Grow(dst[:0], n)
-	if width == 0 {
+	if bitWidth == 0 { // The only number that fits in 0 bits is 0.
 		clear(dst[:n])
 		return dst[:n], nil
 	}
 	for len(dst) < n {
 		header, size := binary.Uvarint(data)
-		if size <= 0 || width > 32 {
+		if size <= 0 || bitWidth > 32 {
 			return nil, errCorruptPage
 		}
 		data = data[size:]
 		count := int(min(header>>1, uint64(n-len(dst))))
 		if header&1 == 1 { // A bit-packed run, whose count is in groups of eight numbers.
-			dst = unpackBits(dst, data, width, min(8*count, n-len(dst)))
-			data = data[min(int64(count)*int64(width), int64(len(data))):]
+			dst = unpackBits(dst, data, bitWidth, min(8*count, n-len(dst)))
+			data = data[min(int64(count)*int64(bitWidth), int64(len(data))):]
 			continue
 		}
 		var value [4]byte
-		size = (width + 7) / 8
+		size = (bitWidth + 7) / 8
 		if copy(value[:size], data) < size {
 			return nil, errCorruptPage
 		}
@@ -109,14 +112,14 @@ func decodeRLE[T uint8 | uint32](dst []T, data []byte, width, n int) ([]T, error
 	return dst, nil
 }
 
-// unpackBits appends n bit-packed numbers of width bits each, or as many as data holds.
-func unpackBits[T uint8 | uint32](dst []T, data []byte, width, n int) []T {
-	word, numBits := uint64(0), 0
+// unpackBits appends n bit-packed numbers of bitWidth bits each, or as many as data holds.
+func unpackBits[T uint8 | uint32](dst []T, data []byte, bitWidth, n int) []T {
+	pendingBits, numBits := uint64(0), 0
 	for i := 0; i < len(data) && n > 0; i++ {
-		word |= uint64(data[i]) << numBits
-		for numBits += 8; numBits >= width && n > 0; numBits -= width {
-			dst = append(dst, T(word&(1<<width-1)))
-			word >>= width
+		pendingBits |= uint64(data[i]) << numBits
+		for numBits += 8; numBits >= bitWidth && n > 0; numBits -= bitWidth {
+			dst = append(dst, T(pendingBits&(1<<bitWidth-1)))
+			pendingBits >>= bitWidth
 			n--
 		}
 	}

@@ -10,8 +10,9 @@ import (
 	"weir/internal/fieldprune"
 )
 
-// readAheadBudgetBytes is roughly how much of a row group is read ahead, over all of its columns. A smaller row group
-// is read from front to back, which takes only one request to an object store.
+// readAheadBudgetBytes is roughly how much of a row group is read ahead, over all of its columns. If a row group is
+// smaller than this budget, each column is read in full, one after the other. The file is then read sequentially, so an
+// object store can serve it with a single request.
 const readAheadBudgetBytes = 16 << 20
 
 // Input describes the file that a Reader reads, and which parts of it.
@@ -24,7 +25,9 @@ type Input struct {
 	// read. If End is not positive, the range extends to the end of the file.
 	First, End int64
 	Pruning    fieldprune.Columns // lets the Reader skip columns that no downstream step reads
-	Hive       []hivepath.Column  // columns from key=value directories, added to each row unless the file has them
+	// Hive holds the columns that the file's path defines in the style of Apache Hive, with directories such as year=2024.
+	// They are added to each row, unless the file has columns of the same names.
+	Hive []hivepath.Column
 }
 
 // A RowPosition is a position in the output of a Reader: the number of rows before it, and the total bytes of their
@@ -44,13 +47,14 @@ type Reader struct {
 	totalRows     int64         // in all selected row groups
 
 	// fullRoot is the schema with all selected columns. prunedRoot omits those that no downstream step reads. root is one
-	// of the two: pruning is switched off for good once the pipeline needs complete rows.
+	// of the two. The pipeline may switch pruning off during a run, if it turns out to need complete rows, and never
+	// switches it on again.
 	fullRoot, prunedRoot *schemaNode
 	recheckPruningAt     int64 // the output offset at which to choose again between fullRoot and prunedRoot
 
 	lines         []byte // buffered output
 	returnedBytes int    // bytes of lines that Read has already returned
-	err           error  // returned once lines is drained
+	err           error  // returned after Read has returned all buffered output
 }
 
 // NewReader returns a Reader for in. It does no I/O.
@@ -156,7 +160,7 @@ func (r *Reader) readMetadata() error {
 	root.addPathColumns(r.in.Hive)
 	r.root, err = root.selectFields(r.in.Columns)
 	if err == nil {
-		r.planPruning()
+		r.planPruning() // sets fullRoot and prunedRoot
 	}
 	return err
 }
@@ -201,7 +205,7 @@ func (r *Reader) startNextGroup() error {
 }
 
 // rewindColumns moves the column readers to the start of the current row group, and divides the read-ahead budget among
-// them in proportion to their sizes.
+// them in proportion to their sizes. Parquet calls the data of one column in one row group a chunk.
 func (r *Reader) rewindColumns() error {
 	size := int64(0)
 	for _, c := range r.root.columns {

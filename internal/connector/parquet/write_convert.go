@@ -16,44 +16,47 @@ import (
 	"weir/internal/base/timeparse"
 )
 
-// appendConverted appends a non-null JSON value in the PLAIN encoding of the field's type, and reports whether the
-// value fits that type. text is the unescaped content if value is a JSON string, and otherwise the same as value.
+// appendConverted appends a non-null JSON value in Parquet's PLAIN encoding for the column type that s describes, and
+// reports whether the value fits that type. text is the unescaped content if value is a JSON string, and otherwise the
+// same as value.
 //
-// If the user declared the type, it does not matter whether the value is quoted, because logs and CSV provide only
-// strings. If the type was inferred, the conversion must not lose anything.
-func (s *fieldSchema) appendConverted(dst, value, text []byte, declared bool) (_ []byte, fits bool) {
+// If the user declared the type, a number or a boolean may also be given as a string, because logs and CSV provide only
+// strings. If the type was inferred from earlier lines, a value fits only if the conversion loses nothing, not even its
+// quotes.
+func (s *fieldSchema) appendConverted(dst, value, text []byte, typeDeclared bool) (_ []byte, fits bool) {
 	quoted := value[0] == '"'
 	// A number or a boolean may be quoted only if its type was declared.
-	quotingAllowed := declared || !quoted
+	quotingOK := typeDeclared || !quoted
 	switch s.Kind {
 	case kindText:
-		return appendLengthPrefixed(dst, text), declared || quoted
+		return appendLengthPrefixed(dst, text), typeDeclared || quoted
 	case kindJSON:
 		return appendLengthPrefixed(dst, value), true
 	case kindBoolean:
 		if string(text) == "true" {
-			return append(dst, 1), quotingAllowed
+			return append(dst, 1), quotingOK
 		}
-		return append(dst, 0), quotingAllowed && string(text) == "false"
+		return append(dst, 0), quotingOK && string(text) == "false"
 	case kindBigint:
 		n, ok := parseInt(text)
-		return binary.LittleEndian.AppendUint64(dst, uint64(n)), quotingAllowed && ok
+		return binary.LittleEndian.AppendUint64(dst, uint64(n)), quotingOK && ok
 	case kindInteger:
 		n, ok := parseInt(text)
-		return binary.LittleEndian.AppendUint32(dst, uint32(n)), quotingAllowed && ok && n == int64(int32(n))
+		return binary.LittleEndian.AppendUint32(dst, uint32(n)), quotingOK && ok && n == int64(int32(n))
 	case kindDouble:
 		f, err := strconv.ParseFloat(string(text), 64)
-		return binary.LittleEndian.AppendUint64(dst, math.Float64bits(f)), err == nil && (declared || !quoted && !losesDigits(text, f))
+		// losesDigits reports whether f would be read back as a different number than text.
+		return binary.LittleEndian.AppendUint64(dst, math.Float64bits(f)), err == nil && (typeDeclared || !quoted && !losesDigits(text, f))
 	case kindDecimal:
 		dst, fits = s.appendDecimal(dst, text)
-		return dst, quotingAllowed && fits
+		return dst, quotingOK && fits
 	case kindDate:
 		t, err := time.Parse(time.DateOnly, string(text))
 		return binary.LittleEndian.AppendUint32(dst, uint32(t.Unix()/secondsPerDay)), err == nil
 	case kindTimestamp, kindTimestampTZ:
 		t, err := timeparse.Parse(string(text))
 		// The column holds microseconds.
-		return binary.LittleEndian.AppendUint64(dst, uint64(t.UnixMicro())), err == nil && (declared || t.Nanosecond()%1000 == 0)
+		return binary.LittleEndian.AppendUint64(dst, uint64(t.UnixMicro())), err == nil && (typeDeclared || t.Nanosecond()%1000 == 0)
 	}
 	return dst, false
 }
@@ -74,7 +77,7 @@ func parseInt(text []byte) (int64, bool) {
 // shiftDecimalPoint multiplies a JSON number by 10^shift, and returns the result as a string of digits. It returns ""
 // unless the result is an integer of at most precision digits.
 func shiftDecimalPoint(number []byte, shift, precision int) string {
-	if len(number) == 0 || fieldpath.NumberLength(number) < len(number) {
+	if len(number) == 0 || fieldpath.NumberLength(number) < len(number) { // The text is not exactly one JSON number.
 		return ""
 	}
 	if i := bytes.IndexAny(number, "eE"); i >= 0 {
@@ -86,22 +89,23 @@ func shiftDecimalPoint(number []byte, shift, precision int) string {
 		number = number[:i]
 	}
 	integer, fraction, _ := strings.Cut(string(number), ".")
-	allDigits := strings.TrimLeft(integer+fraction, "-0")
-	digits := strings.TrimRight(allDigits, "0")
-	zeros := shift - len(fraction) + len(allDigits) - len(digits)
+	withoutLeadingZeros := strings.TrimLeft(integer+fraction, "-0")
+	digits := strings.TrimRight(withoutLeadingZeros, "0")
+	// The result is digits followed by this many zeros. A negative count means that it is not an integer.
+	trailingZeros := shift - len(fraction) + len(withoutLeadingZeros) - len(digits)
 	switch {
 	case digits == "":
 		return "0"
-	case zeros < 0 || len(digits)+zeros > precision:
+	case trailingZeros < 0 || len(digits)+trailingZeros > precision:
 		return ""
 	case number[0] == '-':
 		digits = "-" + digits
 	}
-	return digits + strings.Repeat("0", zeros)
+	return digits + strings.Repeat("0", trailingZeros)
 }
 
-// appendDecimal appends the unscaled value of a decimal: as an int64 if the precision allows, and otherwise as 16
-// big-endian bytes.
+// appendDecimal appends a decimal as Parquet stores it: multiplied by 10^Scale, which makes it an integer. That is written
+// as an int64 if the column's precision allows, and otherwise as 16 big-endian bytes.
 func (s *fieldSchema) appendDecimal(dst, text []byte) ([]byte, bool) {
 	digits := shiftDecimalPoint(text, s.Scale, s.Precision)
 	if s.Precision <= int64Precision {

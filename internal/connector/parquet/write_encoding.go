@@ -14,14 +14,15 @@ import (
 	"weir/internal/connector"
 )
 
-// fileEncoding is the connector.FileEncoding with which a sink writes JSON lines as Parquet. It holds the sink's
-// columns, which the user declares or the sink infers from its first rows. Once the columns are known, it is immutable.
+// fileEncoding implements connector.FileEncoding, through which a sink converts JSON lines to Parquet files. It holds the
+// sink's columns, which the user declares or the sink infers from its first rows. Once the columns are known, it is
+// immutable.
 type fileEncoding struct {
 	// columnsDeclared is set if the user listed the columns. Fields that are not listed are then dropped, and JSON strings
 	// are converted to the type of their column.
 	columnsDeclared bool
-	root            *fieldSchema           // nil while the columns are not known
-	schemaJSON      []byte                 // root as JSON, the form in which a sink stores it
+	root            *fieldSchema           // a struct whose fields are the columns; nil while they are not known
+	schemaJSON      []byte                 // root as JSON, which the sink stores so that it uses the same columns after a restart
 	schema          []format.SchemaElement // root as the schema of a Parquet footer
 	leafColumns     []leafColumn
 }
@@ -35,8 +36,8 @@ type leafColumn struct {
 	path []string
 }
 
-// NewEncoding returns an encoding for the given columns, whose types must have passed CheckType. If there are none, the
-// columns are inferred later.
+// NewEncoding returns an encoding for the given columns. The caller must have validated their types with CheckType. If
+// there are no columns, they are inferred later.
 func NewEncoding(columns []connector.Column) connector.FileEncoding {
 	e := &fileEncoding{columnsDeclared: len(columns) > 0}
 	root := &fieldSchema{Kind: kindStruct}
@@ -51,6 +52,7 @@ func NewEncoding(columns []connector.Column) connector.FileEncoding {
 	return e
 }
 
+// Schema returns the columns in the form that RestoreSchema accepts, or nil while they are not known.
 func (e *fileEncoding) Schema() []byte { return e.schemaJSON }
 
 // InferSchema derives the columns from sample lines. Lines that are not JSON objects are ignored.
@@ -68,9 +70,10 @@ func (e *fileEncoding) InferSchema(lines [][]byte) {
 	e.setSchema(root)
 }
 
+// RestoreSchema adopts the columns that Schema returned before a restart.
 func (e *fileEncoding) RestoreSchema(schema []byte) error {
 	root := new(fieldSchema)
-	if json.Unmarshal(schema, root) != nil || root.Kind != kindStruct || !root.isValid(0) {
+	if json.Unmarshal(schema, root) != nil || root.Kind != kindStruct || !root.isValid(0) { // 0 is the nesting depth.
 		return errors.New("the stored columns are not those of a Parquet sink")
 	}
 	e.setSchema(root)
@@ -87,12 +90,12 @@ func (e *fileEncoding) setSchema(root *fieldSchema) {
 	e.root = root
 	e.schemaJSON, _ = json.Marshal(root) // Marshaling strings, numbers and lists cannot fail.
 	e.addToSchema(root, []string{"schema"}, levels{})
-	e.schema[0].RepetitionType = thrift.New(format.Required)
+	e.schema[0].RepetitionType = thrift.New(format.Required) // All fields are optional, except for the root.
 }
 
 // addToSchema appends a field and its descendants to e.schema and e.leafColumns, depth first. In each fieldSchema, it
-// also sets what follows from the field's place in the schema, such as the range of its leaf columns. lv holds the
-// field's definition and repetition levels. A list gets Parquet's standard three-level structure.
+// also fills in the values that depend on the field's position in the schema, such as the range of its leaf columns. lv
+// holds the field's definition and repetition levels. A list gets Parquet's standard three-level structure.
 func (e *fileEncoding) addToSchema(field *fieldSchema, path []string, lv levels) {
 	element := field.schemaElement()
 	element.Name = path[len(path)-1]
@@ -119,7 +122,8 @@ func (e *fileEncoding) addToSchema(field *fieldSchema, path []string, lv levels)
 	field.endColumn = len(e.leafColumns)
 }
 
-// schemaElement returns the field's entry in a Parquet schema. Its Type is set only if the field is a valid primitive.
+// schemaElement returns the field's entry in a Parquet schema. Its Type stays unset for a struct, a list, an unknown kind,
+// and a decimal without a precision.
 func (field *fieldSchema) schemaElement() format.SchemaElement {
 	e := format.SchemaElement{RepetitionType: thrift.New(format.Optional)}
 	annotate := func(logical format.LogicalTypeValue, legacy deprecated.ConvertedType) {
@@ -154,7 +158,7 @@ func (field *fieldSchema) schemaElement() format.SchemaElement {
 		micros := format.TimeUnit{Value: new(format.MicroSeconds)}
 		annotate(&format.TimestampType{IsAdjustedToUTC: field.Kind == kindTimestampTZ, Unit: micros}, deprecated.TimestampMicros)
 	case kindDecimal:
-		if field.Precision > int64Precision {
+		if field.Precision > int64Precision { // more digits than fit into an int64
 			e.Type = thrift.New(format.FixedLenByteArray)
 			e.TypeLength = thrift.New[int32](16)
 		} else if field.Precision > 0 {

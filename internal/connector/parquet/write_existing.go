@@ -1,7 +1,12 @@
 package parquet
 
-// This file deals with the columns of existing Parquet files. A sink without declared columns adopts those of an
-// existing file. A sink with declared columns converts an existing file to them before it adds rows.
+// This file deals with the columns of Parquet files that exist before a sink starts. If the pipeline file declares the
+// sink's `columns`, the sink converts an existing file to those before it adds rows. Otherwise the sink adopts the
+// columns of the existing file.
+//
+// A fileEncoding holds the columns with which a sink writes JSON lines as Parquet. They form a tree of fieldSchemas, whose
+// root is nil until the columns are known. HasColumn and SchemaOf implement connector.SeriesEncoding, which lets a sink
+// continue the sequence of files that an earlier run has written.
 
 import (
 	"bufio"
@@ -20,14 +25,12 @@ import (
 // convertedRowGroupBytes is the size of the row groups in a converted file, before compression.
 const convertedRowGroupBytes = 16 << 20
 
-// HasColumn reports whether the sink writes a top-level column of that name. e.root is the schema of the sink's rows, and
-// nil while that is unknown. HasColumn implements connector.SeriesEncoding.
+// HasColumn reports whether the sink writes a top-level column of that name.
 func (e *fileEncoding) HasColumn(column string) bool {
 	return e.root != nil && slices.ContainsFunc(e.root.Fields, func(f *fieldSchema) bool { return f.Name == column })
 }
 
-// SchemaOf returns the columns of an existing file in the JSON form in which a sink stores them, or nil if the file has
-// no rows. It implements connector.SeriesEncoding.
+// SchemaOf returns the columns of an existing file as a JSON-encoded fieldSchema, or nil if the file has no rows.
 func (e *fileEncoding) SchemaOf(_ string, file *io.SectionReader) ([]byte, error) {
 	meta, _, err := readFooter[fileFooter](file, file.Size())
 	if err != nil || meta.NumRows == 0 {
@@ -56,7 +59,8 @@ func schemaFromFile(schema []format.SchemaElement) (*fieldSchema, error) {
 	return root, nil
 }
 
-// schemaFromNode translates a field of a file that was read. If weir cannot write its type, the result is not valid.
+// schemaFromNode translates n, a field in the schema of an existing file. n.form is the JSON shape of the field's values,
+// and the result's Kind is the column type that weir would write. If there is no such type, the result fails isValid.
 func schemaFromNode(n *schemaNode) *fieldSchema {
 	s := new(fieldSchema)
 	switch {
@@ -106,8 +110,8 @@ func schemaFromLeaf(e *format.SchemaElement) (s fieldSchema) {
 
 // findMissingField returns the name of a field that old has and s lacks, at any depth, or "" if there is none.
 func (s *fieldSchema) findMissingField(old *fieldSchema) string {
-	// If the types differ, the fields need not be compared: either s stores the entire old value, for example as JSON, or
-	// the conversion of the value fails later.
+	// If the type has changed, there are no fields to compare, and none can be lost silently. Either the new type holds the
+	// entire old value, as a JSON column does, or the conversion of that value will fail.
 	if s.Kind != old.Kind {
 		return ""
 	}
@@ -125,8 +129,8 @@ func (s *fieldSchema) findMissingField(old *fieldSchema) string {
 }
 
 // convertFile rewrites an existing file, whose columns are oldSchema, so that it has the sink's declared columns. It
-// decodes the rows to JSON lines and encodes them again. It yields the result as a sequence of files with one row group
-// each. It fails rather than lose a value.
+// decodes the rows to JSON lines and encodes them again. Only one row group is in memory at a time: each is yielded as a
+// complete Parquet file, and the caller joins those. convertFile fails rather than lose a value.
 func (e *fileEncoding) convertFile(file *io.SectionReader, oldSchema []format.SchemaElement) iter.Seq2[*io.SectionReader, error] {
 	return func(yield func(*io.SectionReader, error) bool) {
 		old, err := schemaFromFile(oldSchema)

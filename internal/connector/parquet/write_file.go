@@ -8,13 +8,16 @@ import (
 	"weir/internal/connector"
 )
 
-// createdBy marks the files that weir wrote. weir adds rows to an existing file only if it has this mark. The version is
-// that of the file layout. It must be present, because readers ignore the statistics of a file without one.
+// createdBy marks the files that weir wrote. weir adds rows to an existing file only if it has this mark. The version
+// number in it is that of the file layout. Parquet readers ignore a file's statistics if the mark has no version number.
 const createdBy = "weir version 1.0.0"
 
-// Finish encodes the buffered rows as a complete Parquet file with one row group.
+// Finish encodes the rows that the buffer has collected as a complete Parquet file with one row group. The buffer's
+// column data is released. Parquet flattens nested fields, and stores only the leaves of the schema tree as columns.
 func (b *rowBuffer) Finish() ([]byte, error) {
-	if b.root == nil { // No row has provided columns, and readers reject a file without any.
+	// The schema tree, b.root, is nil if no columns were declared and none could be inferred from a row. Readers reject a
+	// file without columns, so write one with a placeholder column and no rows.
+	if b.root == nil {
 		return NewEncoding([]connector.Column{{Name: "empty", Type: string(kindText)}}).NewRowBuffer().Finish()
 	}
 	file := []byte(magic)
@@ -25,19 +28,19 @@ func (b *rowBuffer) Finish() ([]byte, error) {
 	}
 	group := format.RowGroup{NumRows: b.numRows}
 	size := 0
-	for i, l := range b.leafColumns {
-		b.writer.flushPage(l, &b.columns[i])
-		for _, p := range b.columns[i].pages {
-			if p.err != nil {
-				return nil, p.err
+	for i, leaf := range b.leafColumns {
+		b.writer.flushPage(leaf, &b.columns[i])
+		for _, page := range b.columns[i].pages {
+			if page.err != nil {
+				return nil, page.err
 			}
-			size += len(p.bytes)
+			size += len(page.bytes)
 		}
 	}
 	file = slices.Grow(file, size)
-	for i, l := range b.leafColumns {
+	for i, leaf := range b.leafColumns {
 		var chunk format.ColumnMetaData
-		file, chunk = appendColumnChunk(file, l, b.columns[i].pages)
+		file, chunk = appendColumnChunk(file, leaf, b.columns[i].pages)
 		group.Columns = append(group.Columns, format.ColumnChunk{MetaData: chunk})
 		group.TotalByteSize += chunk.TotalUncompressedSize
 	}
@@ -48,23 +51,23 @@ func (b *rowBuffer) Finish() ([]byte, error) {
 }
 
 // appendColumnChunk appends the pages of one column to file, and returns the chunk's metadata for the footer.
-func appendColumnChunk(file []byte, l leafColumn, pages []encodedPage) ([]byte, format.ColumnMetaData) {
+func appendColumnChunk(file []byte, leaf leafColumn, pages []encodedPage) ([]byte, format.ColumnMetaData) {
 	chunk := format.ColumnMetaData{
-		Type:           l.typ,
+		Type:           leaf.typ,
 		Encoding:       []format.Encoding{format.Plain, format.RLE},
-		PathInSchema:   l.path,
+		PathInSchema:   leaf.path,
 		Codec:          format.Zstd,
 		DataPageOffset: int64(len(file)),
 	}
-	for _, p := range pages {
-		file = append(file, p.bytes...)
-		chunk.NumValues += int64(p.numEntries)
-		chunk.TotalUncompressedSize += int64(p.uncompressedSize)
-		chunk.TotalCompressedSize += int64(len(p.bytes))
-		chunk.Statistics.NullCount += p.stats.NullCount
-		if p.stats.MinValue != nil {
-			extendBounds(&chunk.Statistics, p.stats.MinValue)
-			extendBounds(&chunk.Statistics, p.stats.MaxValue)
+	for _, page := range pages {
+		file = append(file, page.bytes...)
+		chunk.NumValues += int64(page.numEntries)
+		chunk.TotalUncompressedSize += int64(page.uncompressedSize)
+		chunk.TotalCompressedSize += int64(len(page.bytes))
+		chunk.Statistics.NullCount += page.stats.NullCount
+		if page.stats.MinValue != nil {
+			extendBounds(&chunk.Statistics, page.stats.MinValue)
+			extendBounds(&chunk.Statistics, page.stats.MaxValue)
 		}
 	}
 	return file, chunk

@@ -19,17 +19,18 @@ const (
 	// minAppendInPlaceBytes is the smallest file that is appended to in place. Copying a smaller one costs about as much as
 	// reading its footer.
 	minAppendInPlaceBytes = 256 << 10
-	// obsoleteFooterDivisor limits the obsolete footers that appending leaves inside a file to 1/32 of its size, about 3%.
+	// Appending in place leaves the old footer inside the file. Once the footers take up more than 1/obsoleteFooterDivisor
+	// of its size, about 3%, the file is copied instead.
 	obsoleteFooterDivisor = 32
 )
 
-// Join concatenates files into one Parquet file, which it writes to w. A Parquet file ends with its metadata, so a sink
-// cannot simply append to it. To add rows, the sink either joins the old file with the new ones, or uses
-// AppendableSuffix.
+// Join concatenates files into one Parquet file, which it writes to w. A Parquet file ends with a footer that holds its
+// metadata, so a sink cannot simply append to it. To add rows, the sink writes them to new files. It then either joins
+// the old file with those, or appends the result of AppendableSuffix to it.
 //
 // Join copies the row groups without decoding them. It rejects files that weir did not write, because it would not
-// preserve all of their metadata. If the user declared the columns, Join rewrites (converts) the rows of any file with
-// different columns, so that they have the declared ones.
+// preserve all of their metadata. If the pipeline file declares the sink's columns, Join converts the rows of any file
+// with different columns to the declared ones.
 func (e *fileEncoding) Join(w io.Writer, files []*io.SectionReader) error {
 	if _, err := io.WriteString(w, magic); err != nil {
 		return err
@@ -49,8 +50,8 @@ func (e *fileEncoding) withDeclaredColumns(files []*io.SectionReader) iter.Seq2[
 				}
 				continue
 			}
-			for part, err := range e.convertFile(f, meta.Schema) {
-				if !yield(part, err) {
+			for converted, err := range e.convertFile(f, meta.Schema) {
+				if !yield(converted, err) {
 					return
 				}
 			}
@@ -79,11 +80,12 @@ func (e *fileEncoding) AppendableSuffix(file *io.SectionReader, newFiles []*io.S
 	if err != nil {
 		return nil, err
 	}
-	footerBytes := file.Size()
+	// All that is outside the row groups is overhead: mostly the current footer and the obsolete ones.
+	overheadBytes := file.Size()
 	for _, g := range meta.RowGroups {
-		footerBytes -= rowGroupBytes(g)
+		overheadBytes -= rowGroupBytes(g)
 	}
-	if footerBytes > file.Size()/obsoleteFooterDivisor || e.needsConversion(meta) {
+	if overheadBytes > file.Size()/obsoleteFooterDivisor || e.needsConversion(meta) {
 		return nil, nil
 	}
 	var tail bytes.Buffer
@@ -115,7 +117,7 @@ func readOwnFooter(f *io.SectionReader) (*format.FileMetaData, error) {
 		if len(g.Columns) == 0 {
 			return nil, errForeignFile
 		}
-		offset = max(offset, g.Columns[0].MetaData.DataPageOffset)
+		offset = max(offset, g.Columns[0].MetaData.DataPageOffset) // Skip an obsolete footer that precedes the row group.
 		for i := range g.Columns {
 			chunk := &g.Columns[i].MetaData
 			if chunk.DataPageOffset != offset || chunk.TotalCompressedSize < 0 || chunk.TotalCompressedSize > footerOffset-offset {

@@ -12,10 +12,12 @@ import (
 // minFullPrecisionDouble is roughly the magnitude below which doubles become subnormal and hold fewer digits.
 const minFullPrecisionDouble = 1e-300
 
-// losesDigits reports whether f, the double nearest to a JSON number, would be read back as a different number. A
-// fraction that is f printed with C's %.17g counts as exact, because it came from that very double.
+// losesDigits reports whether f, the double nearest to a JSON number, would be read back as a different number.
+//
+// There is one exception. Some programs print doubles with C's %.17g, which turns 0.1 into 0.10000000000000001. If the
+// number is not an integer and has exactly those 17 digits of f, it came from that very double, and nothing is lost.
 func losesDigits(number []byte, f float64) bool {
-	// A double always preserves 15 significant digits (doublePrecision), so a short number is safe.
+	// doublePrecision is 15, the number of significant digits that a double always preserves. A shorter number is safe.
 	if len(number) <= doublePrecision && math.Abs(f) > minFullPrecisionDouble && !math.IsInf(f, 0) {
 		return false
 	}
@@ -61,8 +63,8 @@ func (n *numberStats) observe(number []byte) {
 	n.fractionDigits = max(n.fractionDigits, len(fraction)-int(exponent))
 }
 
-// losslessType returns the type for numbers that fit neither bigint nor double: a decimal if possible, and otherwise
-// JSON.
+// losslessType returns the column type for numbers that fit neither a 64-bit integer nor a double. That is a decimal if
+// one has enough digits, and otherwise a JSON column, which stores the numbers as text.
 func (n numberStats) losslessType() fieldSchema {
 	if n.integerDigits+n.fractionDigits > maxDecimalPrecision {
 		return fieldSchema{Kind: kindJSON}

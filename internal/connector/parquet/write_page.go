@@ -16,16 +16,17 @@ import (
 	"weir/internal/connector"
 )
 
-// A rowBuffer collects the rows of a Parquet file, column by column. Each entry of a column is a value or a null. It
-// has a definition level (defs) and a repetition level (reps), with which Parquet encodes nulls and list nesting.
-// Entries are pending until they are compressed into a page. The rowBuffer's Finish method writes the file.
+// This file encodes the pages of a Parquet file. The file's rows are collected in a rowBuffer, column by column. Each entry
+// of a column is a value or a null. It has a definition level (defs) and a repetition level (reps), with which Parquet
+// encodes nulls and list nesting. Entries are called pending until they are compressed into a page. Finally,
+// rowBuffer.Finish compresses the remaining ones and writes the file.
 //
 // minEarlyPageBytes is how many bytes of values a column needs before EncodePending turns them into a page, ahead of
 // Finish. Smaller pages compress worse.
 const minEarlyPageBytes = 32 << 10
 
-// zstdEncoder is shared by all sinks, and compresses one page per core at a time. Thanks to that and its small
-// compression window, its memory does not grow with the number of files being written.
+// zstdEncoder is shared by all sinks, so its memory does not grow with the number of files being written. It compresses at
+// most one page per core at a time, and its small compression window keeps the memory for each of them low.
 var zstdEncoder = sync.OnceValue(func() *zstd.Encoder {
 	e, _ := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(512<<10)) // The options are valid.
 	return e
@@ -41,8 +42,8 @@ type encodedPage struct {
 	err              error // an encoding error, which Finish reports
 }
 
-// EncodePending compresses the pending entries, those not yet in a page, of each column that has enough for a page.
-// Several cores can thus each compress their own rowBuffer, which leaves less work for Finish.
+// EncodePending compresses the pending entries of each column that has enough for a page. Goroutines that fill separate
+// rowBuffers call it to do that work in parallel, which leaves less for Finish.
 func (b *rowBuffer) EncodePending() {
 	for i := range b.columns {
 		if c := &b.columns[i]; len(c.data) >= minEarlyPageBytes {
@@ -67,9 +68,10 @@ func (b *rowBuffer) MoveFrom(chunk connector.ChunkedRowBuffer) {
 		dst.defs = append(dst.defs, src.defs...)
 		dst.reps = append(dst.reps, src.reps...)
 		dst.data = append(dst.data, src.data...)
-		// A row that fails halfway is rolled back to the committed sizes. All entries so far belong to complete rows.
-		dst.committedEntries = len(dst.defs)
-		dst.committedBytes = len(dst.data)
+		// committedEntries and committedBytes mark the end of the last complete row. If adding a row fails halfway, the column is
+		// truncated to them. The moved entries all belong to complete rows.
+		dst.completeEntries = len(dst.defs)
+		dst.completeBytes = len(dst.data)
 		src.resetPending()
 	}
 	b.numRows += other.numRows
@@ -88,8 +90,8 @@ type pageWriter struct {
 	uncompressed, compressed []byte
 }
 
-// flushPage encodes the pending entries of a column, if it has any, as a new page. leaf gives the column's type, and its
-// maximum definition and repetition levels (def and rep).
+// flushPage encodes the pending entries of a column, if it has any, as a new page. leaf describes the column, which is a
+// leaf of the Parquet schema: its type (typ), and its maximum definition and repetition levels (def and rep).
 func (w *pageWriter) flushPage(leaf leafColumn, c *columnBuffer) {
 	if len(c.defs) == 0 {
 		return

@@ -19,15 +19,19 @@ var errNotRow = errors.New("the line is no JSON object with fields, which a row 
 // Parquet stores nested data as flat leaf columns. Each entry of a column has a definition level (def: how much of its
 // path is present) and a repetition level (rep: which list it continues, or 0 at the start of a row).
 type rowBuffer struct {
-	*fileEncoding                // the schema, and whether the user has declared its columns or they were inferred
-	columns       []columnBuffer // indexed like leafColumns
-	numRows       int64
-	size          int // uncompressed bytes of all rows
-	writer        pageWriter
+	// fileEncoding describes the columns, which the user has declared or the sink has inferred from its first rows. Its root
+	// is the tree of a row's fields, its schema lists the same fields, and leafColumns are the columns that store them.
+	*fileEncoding
+	columns []columnBuffer // indexed like leafColumns
+	numRows int64
+	size    int // uncompressed bytes of all rows
+	writer  pageWriter
 
-	unparsed          []byte  // the rest of the line that is being added
-	numObjects        int64   // JSON objects started so far; gives each one an ID
-	lastObjectByField []int64 // by fieldSchema.id: the ID of the last object that had the field
+	unparsed   []byte // the rest of the line that is being added
+	numObjects int64  // JSON objects started so far; gives each one an ID
+	// lastObjectByField holds, for each fieldSchema.id, the ID of the last JSON object that had the field. Comparing it with
+	// the current object's ID reveals duplicate and missing fields.
+	lastObjectByField []int64
 }
 
 // columnBuffer holds the entries of one leaf column. An entry is pending until it is encoded into a Parquet page.
@@ -35,7 +39,7 @@ type columnBuffer struct {
 	defs, reps []uint8 // levels of the pending entries; reps is empty unless the column is in a list
 	data       []byte  // their values in the PLAIN encoding, but with one byte per boolean
 
-	committedEntries, committedBytes int // how much of defs and data belongs to complete rows
+	completeEntries, completeBytes int // how much of defs and data belongs to complete rows
 
 	pages []encodedPage // entries that are already encoded, and precede the pending ones
 }
@@ -51,7 +55,7 @@ func (b *rowBuffer) initColumns() {
 
 // Add appends a JSON line as a row. If it returns an error, the buffer is unchanged.
 func (b *rowBuffer) Add(line []byte) error {
-	if b.root == nil {
+	if b.root == nil { // The columns are not known, because no row has provided any.
 		return errNotRow
 	}
 	b.initColumns()
@@ -71,9 +75,9 @@ func (b *rowBuffer) Add(line []byte) error {
 	b.numRows++
 	for i := range b.columns {
 		c := &b.columns[i]
-		b.size += len(c.defs) - c.committedEntries + max(len(c.reps)-c.committedEntries, 0) + len(c.data) - c.committedBytes
-		c.committedEntries = len(c.defs)
-		c.committedBytes = len(c.data)
+		b.size += len(c.defs) - c.completeEntries + max(len(c.reps)-c.completeEntries, 0) + len(c.data) - c.completeBytes
+		c.completeEntries = len(c.defs)
+		c.completeBytes = len(c.data)
 		if spare := cap(c.data) - len(c.data); spare < len(c.data)/16 { // Doubling leaves much less garbage than append does.
 			c.data = append(make([]byte, 0, 2*len(c.data)), c.data...)
 		}
@@ -85,9 +89,9 @@ func (b *rowBuffer) Add(line []byte) error {
 func (b *rowBuffer) rollBackRow() {
 	for i := range b.columns {
 		c := &b.columns[i]
-		c.defs = c.defs[:c.committedEntries]
-		c.reps = c.reps[:min(c.committedEntries, len(c.reps))]
-		c.data = c.data[:c.committedBytes]
+		c.defs = c.defs[:c.completeEntries]
+		c.reps = c.reps[:min(c.completeEntries, len(c.reps))]
+		c.data = c.data[:c.completeBytes]
 	}
 }
 
@@ -136,7 +140,7 @@ func (b *rowBuffer) appendLevels(s *fieldSchema, def, rep uint8) {
 	for i := s.firstColumn; i < s.endColumn; i++ {
 		c := &b.columns[i]
 		c.defs = append(c.defs, def)
-		if b.leafColumns[i].rep > 0 {
+		if b.leafColumns[i].rep > 0 { // the column is inside a list
 			c.reps = append(c.reps, rep)
 		}
 	}
@@ -156,7 +160,7 @@ func (b *rowBuffer) parseValue(s *fieldSchema, rep uint8) error {
 	case value == nil:
 		return errNotRow
 	case value[0] == 'n': // null
-		b.appendLevels(s, s.def-1, rep) // One level below the field's own means that it is absent.
+		b.appendLevels(s, s.def-1, rep) // A definition level of s.def-1 says that the parent of s is present, but s is not.
 		return nil
 	}
 	c := &b.columns[s.firstColumn]
@@ -232,8 +236,10 @@ func (b *rowBuffer) parseObject(s *fieldSchema, rep uint8) error {
 }
 
 // parseMemberName consumes the name of an object member and its colon, and returns the index of that field in s. It
-// tries the expected index first, because members usually come in schema order. If the member is to be dropped, it
-// consumes the value too and returns -1.
+// tries the expected index first, because members usually come in schema order.
+//
+// A member that is not in the schema is dropped if the user has declared the columns, or if its value is null. In that
+// case parseMemberName consumes the value too, and returns -1. Any other unknown member is an error.
 func (b *rowBuffer) parseMemberName(s *fieldSchema, expected int) (int, error) {
 	if b.peek() != '"' {
 		return 0, errNotRow

@@ -2,6 +2,9 @@ package parquet
 
 // This file defines the types of the columns that a Parquet sink writes. They are either parsed from the user's
 // declarations or inferred from sample rows. The file does no I/O.
+//
+// Parquet stores only primitive values. A field that is a struct or a list is therefore stored as one "leaf column" for
+// each primitive field nested within it.
 
 import (
 	"errors"
@@ -16,7 +19,7 @@ import (
 const (
 	// maxNestingDepth is how deeply lists and structs may nest. Anything deeper is inferred as JSON.
 	maxNestingDepth = 16
-	// maxInferredFields is the most fields that are inferred for a row.
+	// maxInferredFields is the most fields that are inferred for one JSON object. Further ones are ignored.
 	maxInferredFields = 2000
 	// maxColumnsPerField is the most leaf columns that are inferred for one field. An object with more is most likely a
 	// map, and is stored as JSON.
@@ -66,11 +69,11 @@ type fieldSchema struct {
 	indexByName map[string]int // index into Fields
 	numbers     numberStats    // what inference has seen of the field's numbers, such as whether a double preserves them
 
-	// fileEncoding.addToSchema sets the fields below.
+	// The fields below are set when the schema is prepared for writing a file, by fileEncoding.addToSchema.
 	jsonKey                string // the name as a JSON key, with its colon
 	displayPath            string // the field's path, for error messages
 	id                     int    // index into fileEncoding.schema
-	levels                        // the definition and repetition levels of a non-null value
+	levels                        // Parquet's definition and repetition levels, which encode nesting, for a non-null value
 	firstColumn, endColumn int    // the half-open range of the field's leaf columns
 }
 
@@ -120,7 +123,7 @@ func parseType(text string, depth int) (*fieldSchema, error) {
 	if k, ok := typeAliases[lower]; ok {
 		return &fieldSchema{Kind: k}, nil
 	}
-	// Accept the name if it has a physical Parquet type, which only the primitive kinds do.
+	// Accept the name if it is that of a primitive kind. Only those have a valid Type in their Parquet schema element.
 	if s := (&fieldSchema{Kind: typeKind(lower)}); s.schemaElement().Type.Valid {
 		return s, nil
 	}
@@ -196,6 +199,7 @@ func (s *fieldSchema) observe(value []byte, depth int) {
 	default:
 		s.Kind = k
 	}
+	// For an array, Members yields all elements with an empty name, so they widen the list's single element type.
 	for name, child := range fieldpath.Members(value) {
 		i, known := s.indexByName[string(name)]
 		if !known && len(s.Fields) == maxInferredFields {
@@ -209,7 +213,7 @@ func (s *fieldSchema) observe(value []byte, depth int) {
 	}
 }
 
-// finishInference fixes the final type of a field, and returns its number of leaf columns. If the samples revealed no
+// finishInference chooses the final type of a field, and returns its number of leaf columns. If the samples revealed no
 // type, the field becomes JSON, which accepts any value.
 func (s *fieldSchema) finishInference() (columns int) {
 	if s.Kind == kindDouble && s.numbers.exceedsDouble {
@@ -220,6 +224,7 @@ func (s *fieldSchema) finishInference() (columns int) {
 	for _, f := range s.Fields {
 		columns += f.finishInference()
 	}
+	// A field without leaf columns that is not primitive itself was null or empty in all samples.
 	if columns > maxColumnsPerField || columns == 0 && !s.schemaElement().Type.Valid {
 		*s = fieldSchema{Name: s.Name, Kind: kindJSON}
 		return 1

@@ -12,10 +12,10 @@ import (
 	"weir/stream"
 )
 
-// maxPollInterval is the largest value of the key poll, which is the time between two checks for new rows.
+// maxPollInterval is the largest value of the key "poll", which is the time between two checks for new rows.
 const maxPollInterval = 24 * time.Hour
 
-// urlConfigKey declares the key url of a pipeline file. editEffect states what happens to the stored progress of a
+// urlConfigKey declares the key "url" of a pipeline file. editEffect states what happens to the stored progress of a
 // pipeline if the user edits the URL between two runs.
 func urlConfigKey(dst *connector.URL, editEffect configkey.EditEffect) configkey.Key {
 	return connector.URLType("postgres", "postgresql").Bind(dst, editEffect, "The database, as in postgres://USER:${PASSWORD}@HOST/DB.")
@@ -44,19 +44,22 @@ func (s *TapSettings) configKeys() configkey.Set {
 	}
 }
 
-// TapKind defines the postgres tap, which reads a table or a query. It does not declare that its input can be read
-// again with the same result (the trait Rereadable), because there is no way to tell whether rows have changed since
-// they were read. The record IDs of a table's rows are stable as long as the node keeps its data directory.
+// TapKind defines the postgres tap, which reads a table or a query.
+//
+// The tap cannot tell whether rows have changed since it read them, so it lacks the trait Rereadable, which would let a
+// run read the input again from its start. After a crash, a table's rows still get the same record IDs as before, because
+// the tap replays them from a journal in the node's data directory.
 var TapKind = connector.Tap[*TapSettings]{
 	Name: "postgres",
 	Doc:  "Reads rows of Postgres as JSON objects.",
 	// Needs lists the required keys.
 	Type: configkey.Object[TapSettings]{Keys: (*TapSettings).configKeys, Needs: []string{"url"}, Check: validateTapSettings}.Type(),
 	Traits: func(s *TapSettings, _ connector.TapOptions) connector.TapTraits {
-		// The tap is unbounded if it polls, and all nodes see the same database (Remote).
+		// The tap is unbounded if it polls, and it can resume from a stored position. Remote says that its input is on a server
+		// that all nodes can reach.
 		t := connector.TapTraits{Endless: s.Poll > 0, Resumes: true, StableIDs: true, Ordered: true, Remote: true}
 		if s.Query != "" {
-			// Spent is the message that explains why a second run would read nothing.
+			// The first run uses up a query, so a second run would read nothing. Spent is the message that tells the user so.
 			t.Spent = "reads its query only once: make a view of it, and read that by table and cursor"
 		}
 		return t
@@ -99,7 +102,7 @@ func decodeTableName(d *configkey.Decoder, n configkey.Node, _ string) (string, 
 	return s, err
 }
 
-// decodeCursor decodes the key cursor, which is a column name or a list of distinct column names.
+// decodeCursor decodes the key "cursor", which is a column name or a list of distinct column names.
 func decodeCursor(d *configkey.Decoder, n configkey.Node, _ string) ([]string, error) {
 	if _, isScalar := configkey.Scalar(n); isScalar {
 		name, err := d.Text(n, "cursor")
@@ -147,7 +150,8 @@ var SinkKind = connector.Sink[*SinkSettings]{
 		},
 	}.Type(),
 	Traits: func(s *SinkSettings, _ connector.SinkOptions) connector.SinkTraits {
-		// The table's unique key keeps the sink from storing a record twice.
+		// A redelivered record is never stored twice, because the table has a unique index: on the record ID and line number, or
+		// on the Upsert columns.
 		return connector.SinkTraits{Repeats: connector.DuplicatesNever, Stores: connector.StoresRows, Upserts: len(s.Upsert) > 0}
 	},
 	Open: func(s *SinkSettings, env connector.SinkEnv) (stream.Sink, error) {

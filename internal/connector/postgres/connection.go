@@ -34,8 +34,9 @@ func ParseURL(url, applicationName string) (*pgx.ConnConfig, error) {
 	return cfg, nil
 }
 
-// describeConnectionError condenses an error that did not come from the server into one sentence. The driver's own
-// message has a line for each connection attempt.
+// describeConnectionError shortens an error that did not come from the server to one sentence. The driver's own message
+// has a line for each connection attempt. store.NetworkCause, a helper for all sinks that write to an external store,
+// strips the operation and the address from a network error.
 func describeConnectionError(err error) error {
 	if _, ok := errors.AsType[*pgconn.ConnectError](err); !ok {
 		return store.NetworkCause(err)
@@ -57,13 +58,13 @@ var loginRejectedPattern = regexp.MustCompile(`(?i)^(\S+ )?(authentication|auth)
 const CodeQueryCanceled = "57014"
 
 // classBySQLState classifies errors by their SQLSTATE (PostgreSQL manual, appendix A). A full code takes precedence
-// over its two-character class. Codes that are not listed are store.Unclassified.
+// over its two-character prefix. Codes that are not listed are store.Unclassified.
 var classBySQLState = map[string]store.ErrorClass{
 	"08": store.Transient, // connection exception
 	"0A": store.Permanent, // feature not supported
 	"22": store.BadRecord, // data exception
 	"23": store.BadRecord, // integrity constraint violation
-	"25": store.Transient, // invalid transaction state: a standby, or a transaction that took too long
+	"25": store.Transient, // invalid transaction state: the server is a read-only standby, or a transaction took too long
 	"26": store.Transient, // the prepared statement is on another connection of a pooler
 	"28": store.Permanent, // invalid authorization
 	"3D": store.Permanent, // no such database
@@ -106,7 +107,7 @@ func ClassifyError(e *pgconn.PgError) store.ErrorClass {
 			return store.Unclassified
 		}
 	}
-	// Where is the call stack of the SQL functions in which the error occurred.
+	// The field Where holds the call stack of the SQL functions in which the error occurred.
 	if class != store.Transient && userFunctionPattern.MatchString(e.Where) {
 		return store.Unclassified
 	}

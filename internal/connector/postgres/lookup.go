@@ -52,15 +52,16 @@ func NewLookup(s *LookupSettings, column string) (*Lookup, error) {
 	return &Lookup{session{dataSource: src, setupSQL: "; SAVEPOINT lookup", txTimeout: responseTimeout}, column}, err
 }
 
-// Select calls yield for each row whose column equals one of texts. It passes the index of that text, and the row
-// as the same JSON that the tap would emit. Equality follows the type and collation of the column, and a text that
-// is not a valid value of the type matches nothing. An outage is returned as a stream.Retry.
+// Select calls yield for each row whose column equals one of texts, the keys to search for. It passes the index of that
+// text, and the row as the same JSON that a Postgres tap would emit. Equality follows the type and collation of the
+// column, and a text that is not a valid value of the type matches nothing. An outage is returned as a stream.Retry.
 func (l *Lookup) Select(ctx context.Context, texts []string, yield func(textIndex int, row []byte) error) error {
 	err := l.session.runTxWithTimeout(ctx, func(ctx context.Context) error { return l.query(ctx, texts, yield) })
 	if err == nil {
 		return nil
 	}
-	// Only permanent errors carry an exit code. An error that still has none after classifyError is retried.
+	// An error is marked as permanent by attaching the exit code with which weir should stop. classifyError adds that mark
+	// if a retry cannot help. Any error that is still unmarked afterwards is retried.
 	if stream.ExitCode(err) == 0 {
 		err = l.session.classifyError(err)
 	}
@@ -73,21 +74,22 @@ func (l *Lookup) Select(ctx context.Context, texts []string, yield func(textInde
 // query does the work of Select inside a transaction.
 func (l *Lookup) query(ctx context.Context, texts []string, yield func(textIndex int, row []byte) error) error {
 	table := pgx.Identifier(strings.Split(l.session.Table, ".")).Sanitize()
+	// The encoder converts rows to JSON. It is a slice that describes each column of the table.
 	encoder, err := l.session.newRowEncoder(ctx, "SELECT * FROM "+table)
 	if err != nil {
 		return err
 	}
-	i := encoder.columnIndex(l.column)
-	if i < 0 {
+	keyColumn := encoder.columnIndex(l.column)
+	if keyColumn < 0 {
 		return configErrorf("it has no column %s", l.column)
 	}
-	// The encoder is a slice with one element for each column of the table.
-	expr, typeName, err := l.comparisonExpr(ctx, encoder[i])
+	expr, typeName, err := l.comparisonExpr(ctx, encoder[keyColumn])
 	if err != nil {
 		return err
 	}
-	// OFFSET 0 stops the planner from merging the search into the join. The search can then use an index, even through
-	// a view that groups its rows.
+	// The subquery finds the matching rows. They are then joined with the numbered keys, to tell which key each row
+	// matches. OFFSET 0 stops the planner from merging the subquery into the join. The subquery can then use an index, even
+	// through a view that groups its rows.
 	sql := fmt.Sprintf("SELECT %[1]s, k.n FROM (SELECT * FROM %[2]s r WHERE %[3]s = ANY ($1::%[4]s[]) OFFSET 0) r "+
 		"JOIN unnest($1::%[4]s[]) WITH ORDINALITY k (value, n) ON %[3]s = k.value", strings.Join(encoder.selectList(), ", "), table, expr, typeName)
 	searchKeys := func(keys []lookupKey) error {
@@ -105,7 +107,7 @@ func (l *Lookup) query(ctx context.Context, texts []string, yield func(textIndex
 	}
 	var candidates []lookupKey
 	for index, text := range texts {
-		if mayBeValidValue(encoder[i].typeOID, text) {
+		if mayBeValidValue(encoder[keyColumn].typeOID, text) {
 			candidates = append(candidates, lookupKey{index, text})
 		}
 	}
@@ -142,9 +144,10 @@ func arrayLiteral(keys []lookupKey) []byte {
 	return []byte("{" + strings.Join(items, ",") + "}")
 }
 
-// comparisonExpr returns the SQL expression by which the column c of the relation r is compared, and its type. The
-// type has no modifier, since a modifier would truncate or round the searched text. JSON, XML, arrays, composite
-// types and geometric types are compared by the text that they have in an emitted row.
+// comparisonExpr returns the SQL expression by which the column c is compared with a key, and the type of that
+// expression. The expression refers to the table by the alias r. The type has no length or precision, since a cast to a
+// type such as varchar(5) would truncate or round the key. JSON, XML, arrays, composite types and geometric types are
+// compared by the text that they have in an emitted row.
 func (l *Lookup) comparisonExpr(ctx context.Context, c resultColumn) (expr, typeName string, err error) {
 	expr = "r." + quoteIdent(c.name)
 	row, err := l.session.queryRow(ctx, "SELECT format_type(oid, -1), typcategory FROM pg_type WHERE oid = $1", fmt.Append(nil, c.typeOID))
@@ -156,7 +159,7 @@ func (l *Lookup) comparisonExpr(ctx context.Context, c resultColumn) (expr, type
 	if c.format == formatJSON || c.typeOID == pgtype.XMLOID || strings.Contains("ACG", category) {
 		return "(to_json(" + expr + ") #>> '{}')", "text", nil
 	}
-	return expr + "::" + typeName, typeName, nil // The cast turns a domain into its base type.
+	return expr + "::" + typeName, typeName, nil // If the column's type comes from CREATE DOMAIN, this casts to the underlying type.
 }
 
 // uuidPattern matches every spelling of a UUID that the server accepts.
@@ -182,8 +185,8 @@ func mayBeValidValue(oid uint32, text string) bool {
 	return err == nil
 }
 
-// mayBeInvalidValueError reports whether err may mean that the server rejected a value. The test is broad, because
-// types from extensions use arbitrary SQLSTATE codes for that.
+// mayBeInvalidValueError reports whether err may mean that the server rejected a value. That includes every error from
+// the server except a transient one and a cancellation, because types from extensions use arbitrary SQLSTATE codes.
 func mayBeInvalidValueError(err error) bool {
 	pe, ok := errors.AsType[*pgconn.PgError](err)
 	return ok && ClassifyError(pe) != store.Transient && pe.Code != CodeQueryCanceled

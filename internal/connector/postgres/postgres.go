@@ -1,5 +1,7 @@
 // Package postgres connects weir to PostgreSQL. It has taps that read a table or a query, a sink that fills a table,
-// and the client of the lookup step. In a tap, data flows as follows:
+// and the client of the lookup step, which adds the matching row of a table to each line.
+//
+// In a tap, each row is encoded as JSON, buffered, and then framed into a record, by these types:
 //
 //	server ──rows as text──> rowEncoder ──JSON──> rowBuffer ──> recordFramer ──> lines or blocks
 //
@@ -29,7 +31,7 @@ const tapApplicationName = "weir tap"
 type Config struct {
 	URL    string
 	Table  string        // NAME or SCHEMA.NAME
-	Cursor []string      // columns in whose order Table is read; nil means its primary key
+	Cursor []string      // the columns by which Table is ordered, and whose values tell how far it was read; nil means its primary key
 	Poll   time.Duration // interval between checks for new rows of Table; 0 means read it once
 	Query  string
 
@@ -38,7 +40,7 @@ type Config struct {
 	RecordMax  int    // maximum size of a record in bytes; 0 means stream.RecordBytesMax
 	Dir        string // directory for results that do not fit in memory; "" means the temporary directory
 	// JournalDir stores the rows of Table until they are acked, so that a restarted reader emits them with the same
-	// record IDs. If it is "", each reader gives them new IDs.
+	// record IDs. If it is "", unacked rows get new IDs after a restart.
 	JournalDir string
 	Log        *slog.Logger // nil discards the log
 }
@@ -56,6 +58,7 @@ func NewTap(cfg Config) (stream.Tap, error) {
 	case cfg.Query != "":
 		return &queryTap{dataSource: src}, nil
 	}
+	// The lagMeter counts the rows that are not yet acked, over a connection of its own.
 	return tableTap{dataSource: src, lag: &lagMeter{session: newTableSession(src)}}, nil
 }
 
@@ -69,7 +72,7 @@ func newDataSource(cfg Config, applicationName string) (*dataSource, error) {
 	cfg.RecordMax, cfg.Log = cmp.Or(cfg.RecordMax, stream.RecordBytesMax), cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	addr := net.JoinHostPort(conn.Host, strconv.Itoa(int(conn.Port)))
 	src := &dataSource{Config: cfg, connConfig: &conn.Config, databaseURL: fmt.Sprintf("postgres://%s/%s", addr, cmp.Or(conn.Database, conn.User))}
-	src.waitReportDelay = defaultWaitReportDelay // how long a wait may last before the status reports it
+	src.waitReportDelay = defaultWaitReportDelay // how long the server may take to respond before the node's status mentions it
 	src.displayName = "postgres at " + addr + ", table " + cfg.Table
 	if cfg.Query != "" {
 		src.displayName = "postgres at " + addr + ", query"
@@ -85,7 +88,9 @@ type dataSource struct {
 	databaseURL string // without credentials; prefix of the partition name
 	displayName string // identifies the source in errors and logs
 
-	rewindCount atomic.Int64 // how often the tap had to go back to the start of its table
+	// rewindCount is how often the tap went back to the start of its table, for example because the table was replaced. A
+	// downstream aggregate uses it to avoid adding the rows of the new table to those of the old one.
+	rewindCount atomic.Int64
 }
 
 // Shared implements stream.SharedTap. All nodes see the same database, so the orchestrator assigns the partition to

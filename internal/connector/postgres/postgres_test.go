@@ -323,7 +323,7 @@ func testQueryResumes(d *testDatabase) {
 }
 
 func TestTablePositionEncoding(t *testing.T) {
-	pos := tablePosition{keyHash: 1 << 31, filenodeHash: 7, lower: roundBound{newRowKey([]string{""}), 1 << 40}, upper: roundBound{newRowKey([]string{"é"}), 9}, lastKey: newRowKey([]string{"a", ""})}
+	pos := tablePosition{keyColumnsHash: 1 << 31, filenodeHash: 7, lower: roundBound{newRowKey([]string{""}), 1 << 40}, upper: roundBound{newRowKey([]string{"é"}), 9}, lastKey: newRowKey([]string{"a", ""})}
 	b := pos.appendTo(nil)
 	if got := parseTablePosition(b); got != pos || !slices.Equal(got.lastKey.values(), []string{"a", ""}) {
 		t.Errorf("got %+v, want %+v", got, pos)

@@ -25,17 +25,18 @@ var (
 // constant that it is in.
 func decodeQuery(d *configkey.Decoder, n configkey.Node, key string) (string, error) {
 	sql, err := d.Text(n, key)
-	// To check that they run the same role, nodes compare a hash of the pipeline file. For that hash the file is decoded a
-	// second time, without the values of its variables, which may differ between machines. ShouldValidate is false then,
-	// and the query is returned as written.
+	// To check that they run the same role, nodes compare a hash of the pipeline file. That hash must not depend on the
+	// values of variables, which may differ between machines, so the file is decoded a second time without them.
+	// d.ShouldValidate is false during that second decoding, and the query is then returned as written.
 	if err != nil || !d.ShouldValidate() {
 		return sql, err
 	}
 	expand := func(text string) string {
 		if text[0] == '\\' {
-			return text
+			return text // a backslash escape, and not a variable
 		}
-		// Replace the variable by its escaped value. That cannot fail, since the pattern only matches well-formed variables.
+		// ExpandFunc looks up the variable, and replaces it with what the callback makes of its value. That cannot fail, since
+		// the pattern only matches well-formed variables.
 		text, _ = d.ExpandFunc(n, text, func(_, value, _ string) string { return escapeAllRunes(value) })
 		return text
 	}
@@ -51,11 +52,12 @@ func decodeQuery(d *configkey.Decoder, n configkey.Node, key string) (string, er
 			// Turn a plain string into an escape string, E'...', which can hold the output of escapeAllRunes.
 			token = "E" + strings.ReplaceAll(token, `\`, `\\`)
 		case strings.HasPrefix(token, "${"):
-			token = "E'" + token + "'"
+			token = "E'" + token + "'" // a variable outside any quotes becomes a string of its own
 		case token[0] == '"', token[0] == '$':
 			return "", d.Errorf(n, "query has %[1]s in a quoted name or between dollar quotes, and a variable can only be a value: write '%[1]s'",
 				variablePattern.FindString(searchText))
 		}
+		// The spaces keep the string, with its new prefix E, from merging with an adjacent token.
 		out.WriteString(" " + escapeOrVariablePattern.ReplaceAllStringFunc(token, expand) + " ")
 	}
 	return out.String(), nil

@@ -15,8 +15,8 @@ import (
 type jsonFormat int
 
 const (
-	formatServerJSON jsonFormat = iota // the server converts it: the statement wraps the column in to_json
-	formatJSON                         // the value is already JSON
+	formatViaToJSON jsonFormat = iota // any other type: the statement wraps the column in to_json, so the server converts it
+	formatJSON                        // the column's type is json or jsonb, so the value needs no conversion
 	formatString
 	formatNumber
 	formatBool
@@ -36,7 +36,7 @@ func jsonFormatOf(oid uint32) jsonFormat {
 	case pgtype.TimestampOID, pgtype.TimestamptzOID:
 		return formatTimestamp
 	}
-	return formatServerJSON
+	return formatViaToJSON
 }
 
 // resultColumn describes one column of a statement's result.
@@ -47,16 +47,17 @@ type resultColumn struct {
 	jsonPrefix []byte // the JSON that precedes the value: a brace or comma, the quoted name and a colon
 }
 
-// selectExpr returns the column's entry in a select list over a relation with the alias r.
+// selectExpr returns the expression that selects the column. The caller must give the table or subquery in the FROM
+// clause the alias r.
 func (c resultColumn) selectExpr() string {
-	if c.format == formatServerJSON {
+	if c.format == formatViaToJSON {
 		return "to_json(r." + quoteIdent(c.name) + ")"
 	}
 	return "r." + quoteIdent(c.name)
 }
 
-// rowEncoder encodes a result row as a JSON object, with one member for each of its columns. A row may have
-// further values after those columns, which are ignored.
+// rowEncoder encodes a result row as a JSON object, with one member for each of its columns. A caller may select more
+// values after those columns for its own use, such as a sort key. The encoder ignores them.
 type rowEncoder []resultColumn
 
 // newRowEncoder returns the encoder for the result of sql. It only prepares the statement, and does not run it.
@@ -85,7 +86,7 @@ func (e rowEncoder) columnIndex(name string) int {
 	return slices.IndexFunc(e, func(c resultColumn) bool { return c.name == name })
 }
 
-// selectList returns the select list that produces the encoder's columns from a relation with the alias r.
+// selectList returns the expressions that select the encoder's columns from a table or subquery with the alias r.
 func (e rowEncoder) selectList() (list []string) {
 	for _, c := range e {
 		list = append(list, c.selectExpr())
@@ -109,7 +110,7 @@ func (e rowEncoder) appendRow(b []byte, values [][]byte) []byte {
 			b = append(b, "false"...)
 		case format == formatTimestamp:
 			b = appendTimestamp(b, v)
-		case format == formatJSON, format == formatServerJSON:
+		case format == formatJSON, format == formatViaToJSON:
 			b = appendSingleLineJSON(b, v)
 		default:
 			b = appendJSONString(b, v)
@@ -148,7 +149,9 @@ func appendSingleLineJSON(b, v []byte) []byte {
 
 // appendJSONString appends v as a JSON string. The server has already checked that v is valid UTF-8.
 func appendJSONString(b, v []byte) []byte {
-	const hexDigits, shortEscapes = "0123456789abcdef", "btn.fr" // shortEscapes is indexed from '\b'
+	// shortEscapes has the letters of the escapes \b, \t, \n, \f and \r, indexed by c-'\b'. The dot fills the position of \v,
+	// for which JSON has no such escape.
+	const hexDigits, shortEscapes = "0123456789abcdef", "btn.fr"
 	b = append(b, '"')
 	uncopiedStart := 0
 	for i, c := range v {

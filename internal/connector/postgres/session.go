@@ -18,11 +18,10 @@ import (
 
 const (
 	// responseTimeout is how long the server may take before the connection is considered dead. The sink uses the same
-	// value. A slow statement is indistinguishable from a dead connection, so each attempt that times out doubles the
-	// session's limit.
+	// value. A slow statement is indistinguishable from a dead connection, so each attempt that times out doubles
+	// session.txTimeout, the limit for the next attempt.
 	responseTimeout = 30 * time.Second
-	// defaultWaitReportDelay is how long a tap waits for the server, or for the transactions of other sessions, before its
-	// status reports the wait.
+	// defaultWaitReportDelay is how long a tap waits before the node's status shows the reason.
 	defaultWaitReportDelay = 2 * time.Second
 	// closeTimeout limits the graceful shutdown of a connection.
 	closeTimeout = time.Second
@@ -32,8 +31,8 @@ const (
 )
 
 // beginReadOnlySQL starts a transaction. The settings are local to it, because a connection pooler may run each
-// transaction on a different connection. They fix the text format of values, and make the server abort the
-// transaction of a node that hangs.
+// transaction on a different connection. They make the text format of values independent of the server's defaults, and
+// make the server abort the transaction of a node that hangs.
 const beginReadOnlySQL = `BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL TimeZone = 'UTC'; SET LOCAL DateStyle = 'ISO';
 	SET LOCAL IntervalStyle = 'postgres'; SET LOCAL extra_float_digits = 3; SET LOCAL bytea_output = 'hex';
 	SET LOCAL lock_timeout = '20s'; SET LOCAL idle_in_transaction_session_timeout = '60s'`
@@ -41,13 +40,14 @@ const beginReadOnlySQL = `BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET L
 // codeReadOnlyTransaction is the SQLSTATE of a statement that tries to write in a read-only transaction.
 const codeReadOnlyTransaction = "25006"
 
-// session runs the read-only transactions of a tap or a lookup. It connects on demand, and closes the connection
-// after any error, so that the next transaction starts from a clean state. It is not safe for concurrent use.
+// session runs the read-only transactions of a tap, or of the `lookup` step, which queries the database for its input
+// lines. It connects on demand, and closes the connection after any error, so that the next transaction starts from a
+// clean state. It is not safe for concurrent use.
 type session struct {
-	*dataSource
-	conn      *pgconn.PgConn // nil if not connected
-	setupSQL  string         // extra statements to run after BEGIN, each preceded by a semicolon
-	txTimeout time.Duration  // time limit of a transaction; 0 means none
+	*dataSource                // the configuration and the waitStatus of the tap or step
+	conn        *pgconn.PgConn // nil if not connected
+	setupSQL    string         // extra statements to run after BEGIN, each preceded by a semicolon
+	txTimeout   time.Duration  // time limit of a transaction; 0 means none
 }
 
 // runTx runs fn in a transaction, and connects first if necessary. It closes the connection on any error.
@@ -87,14 +87,14 @@ func (s *session) runTxWithRetry(ctx context.Context, fn func(context.Context) e
 		case err == nil:
 			return nil
 		}
-		// Only permanent errors carry an exit code.
+		// An error that must stop the run carries the exit code for weir. Any other error is retried.
 		if err = s.wrapError(s.classifyError(err)); stream.ExitCode(err) != 0 {
 			return err
 		}
 		if s.setLastError(err.Error()); !warned {
 			s.Log.Warn("postgres cannot be read, trying again", "err", err)
 		}
-		// SleepIdle counts the delay as idle time in the tap's metrics.
+		// Sleep through the helper that the taps share, which counts the delay as idle time in the tap's metrics.
 		if err := text.SleepIdle(ctx, backoff.Next()); err != nil {
 			return err
 		}
@@ -127,8 +127,9 @@ func (s *session) classifyError(err error) error {
 	}
 	err = fmt.Errorf("%s (SQLSTATE %s)", pe.Message, pe.Code)
 	switch class := ClassifyError(pe); {
-	// These errors may go away on a retry. That includes a statement timeout while reading a table, because the retry
-	// selects fewer rows. A user's query would only time out again.
+	// Transient errors may go away on a retry, except for a statement that tries to write, since the transaction is always
+	// read-only. A statement timeout is retried if the tap reads a table, because it then selects fewer rows. If it runs the
+	// user's own SQL (s.Query), that would only time out again.
 	case class == store.Transient && pe.Code != codeReadOnlyTransaction, pe.Code == CodeQueryCanceled && s.Query == "":
 		return err
 	case class == store.BadRecord:
@@ -183,14 +184,16 @@ func (s *session) close() {
 type waitStatus struct {
 	waitReportDelay time.Duration // defaultWaitReportDelay, except in tests
 
-	mu               sync.Mutex
-	lastError        string    // error of the latest attempt, while it is being retried
-	openTxWaitReason string    // describes the open transaction of another session that the tap waits for
+	mu        sync.Mutex
+	lastError string // error of the latest attempt, while it is being retried
+	// openTxWaitReason describes another client's open transaction. A tap that reads a table waits for it to end, because it
+	// may still commit rows that sort before those that the tap would read next.
+	openTxWaitReason string
 	requestStartedAt time.Time // zero if no request is in flight
 }
 
-// Waits returns the wait reason for the node's status: why the tap is not making progress. It returns "" if the tap
-// is reading, or if there is nothing to read.
+// Waits returns, from the embedded waitStatus, why the tap is not making progress. It returns "" if the tap is reading, or
+// if there is nothing to read.
 func (s *dataSource) Waits() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -20,9 +20,10 @@ import (
 	"weir/stream"
 )
 
-// timeoutSettingsSQL returns the SET LOCAL statements that make the server time out before the client does, at
-// store.ResponseTimeout. The server's error then distinguishes a lock, which the sink waits for, from a slow row. A
-// server limit that is already shorter is left alone. The column "most" is the largest allowed limit, in milliseconds.
+// timeoutSettingsSQL is a query that yields SET LOCAL statements for lock_timeout and statement_timeout. They make the
+// server give up before the client does, which happens after store.ResponseTimeout. The server's error then tells the sink
+// whether it was waiting for a lock, which it retries, or whether a row is slow to insert. A timeout that is already
+// shorter on the server is left alone. The column "most" is the longest allowed timeout, in milliseconds.
 const timeoutSettingsSQL = `SELECT coalesce(string_agg('; SET LOCAL ' || name || ' = ' || most, ''), '')
 	FROM (VALUES ('lock_timeout', 20000), ('statement_timeout', 25000)) v (name, most)
 	WHERE extract(epoch FROM current_setting(name)::interval) * 1000 NOT BETWEEN 1 AND most`
@@ -39,11 +40,11 @@ const timeoutSettingsSQL = `SELECT coalesce(string_agg('; SET LOCAL ' || name ||
 // Errors are handled as follows, and none contains the password of the URL:
 //
 //   - The sink waits for a server that is unavailable, full or read-only.
-//   - A row that the table rejects (invalid JSON, a NUL in text, a constraint) is a stream.Poison, and becomes a dead
-//     letter. In a block of lines, only that line does.
-//   - So does a row that fails for any other reason while other rows succeed.
-//   - If no row succeeds, the error is a stream.Defer, which retries these records later while others proceed. If that
-//     lasts too long, the error is a *stream.ConfigError.
+//   - A row that the table rejects (invalid JSON, a NUL in text, a constraint) yields a stream.Poison, and its line becomes
+//     a dead letter. The other lines of its block are stored.
+//   - A row that fails for any other reason also becomes a dead letter, provided that other rows succeed.
+//   - If no row succeeds, the error is a stream.Defer, so that weir retries these records later while others proceed. If
+//     that lasts too long, the error is a *stream.ConfigError, which is permanent.
 func NewSink(url string, tableCfg table.Config) (stream.Sink, error) {
 	cfg, err := ParseURL(url, "weir")
 	if err != nil {
@@ -61,7 +62,8 @@ func NewSink(url string, tableCfg table.Config) (stream.Sink, error) {
 // sink is the Postgres implementation of table.Database. The embedded table.Writer turns records into rows and
 // decides which rows are bad, and calls back into the sink to run transactions.
 //
-// In upsert mode, rows are matched by a key that the user chooses, and have no columns for the record ID and line.
+// With the key "upsert" in the pipeline file, a line updates the row that has the same values in the columns listed there.
+// The table then has no columns for the record ID and line.
 type sink struct {
 	*table.Writer
 	connConfig      *pgx.ConnConfig
@@ -91,9 +93,9 @@ func (s *sink) Transact(ctx context.Context, useSavepoints bool, fn func(table.T
 	defer watchdog.Stop()
 	err := s.ensureConnected(attemptCtx)
 	if err != nil {
-		err = s.classifyError(err)
-	} else if err = s.runTx(attemptCtx, useSavepoints, fn, watchdog); err != nil && !store.HasErrorClass(err) {
-		err = s.classifyError(err)
+		err = s.handleError(err)
+	} else if err = s.runTx(attemptCtx, useSavepoints, fn, watchdog); err != nil && !store.HasErrorClass(err) { // Skip errors that are classified already.
+		err = s.handleError(err)
 	}
 	switch {
 	case err == nil:
@@ -112,6 +114,7 @@ func (s *sink) Transact(ctx context.Context, useSavepoints bool, fn func(table.T
 func (s *sink) runTx(ctx context.Context, useSavepoints bool, fn func(table.Transaction) error, watchdog *time.Timer) error {
 	begin := s.beginSQL
 	if useSavepoints {
+		// Check deferred constraints immediately, so that a bad row fails its own insert instead of the commit.
 		begin += "; SET CONSTRAINTS ALL IMMEDIATE; SAVEPOINT weir"
 	}
 	return pgx.BeginTxFunc(ctx, s.conn, pgx.TxOptions{BeginQuery: begin}, func(tx pgx.Tx) error {
@@ -135,8 +138,8 @@ func (s *sink) runTx(ctx context.Context, useSavepoints bool, fn func(table.Tran
 // insertUnderSavepoint inserts rows. If the table rejects them, it rolls back only these rows, and the transaction
 // remains usable.
 func (s *sink) insertUnderSavepoint(ctx context.Context, tx pgx.Tx, rows []table.Row, watchdog *time.Timer) error {
-	// Restore maxStatementRows afterwards. With savepoints, table.Writer is bisecting the rows to find a bad one. That
-	// shrinks the statements anyway, and one slow row must not slow down all later Writes.
+	// Restore maxStatementRows afterwards, in case a timeout lowers it. table.Writer uses savepoints to bisect the rows in
+	// search of a bad one, which makes the statements smaller anyway. One slow row must not make all later statements small.
 	defer func(saved int) {
 		if ctx.Err() == nil {
 			s.maxStatementRows = saved
@@ -148,7 +151,7 @@ func (s *sink) insertUnderSavepoint(ctx context.Context, tx pgx.Tx, rows []table
 		return err
 	}
 	pe, _ := errors.AsType[*pgconn.PgError](insertErr)
-	if insertErr = s.classifyError(insertErr); !store.MayBeBadRecord(insertErr) {
+	if insertErr = s.handleError(insertErr); !store.MayBeBadRecord(insertErr) {
 		return insertErr
 	}
 	if _, err := tx.Exec(ctx, "ROLLBACK TO weir"); err != nil {
@@ -164,7 +167,7 @@ func (s *sink) insertUnderSavepoint(ctx context.Context, tx pgx.Tx, rows []table
 	case duplicate:
 		return table.ErrDuplicate
 	case pe.Code == codeUniqueViolation && ClassifyError(pe) == store.BadRecord:
-		// The row violates some other unique key, so it is a bad record.
+		// The row violates some other unique key, so it is a bad record. errors.New drops the class that insertErr has.
 		return stream.Poison(errors.New(insertErr.Error()))
 	}
 	return insertErr
@@ -188,7 +191,7 @@ func (s *sink) insertInChunks(ctx context.Context, tx pgx.Tx, rows []table.Row, 
 // copyOrInsert writes rows with COPY if possible, and otherwise with one INSERT.
 func (s *sink) copyOrInsert(ctx context.Context, tx pgx.Tx, rows []table.Row) error {
 	if s.stmts.copy != "" && len(rows) >= MinCopyRows {
-		if done, err := s.copyRows(ctx, tx, rows); done || err != nil {
+		if copied, err := s.copyRows(ctx, tx, rows); copied || err != nil {
 			return err
 		}
 	}
@@ -280,9 +283,9 @@ func (s *sink) prepareDedupTable(ctx context.Context) error {
 	return nil
 }
 
-// classifyError marks err as a bad record, a transient failure to retry, a permanent configuration error, or an error
-// whose cause is unknown. It closes the connection unless the error may have been caused by a row.
-func (s *sink) classifyError(err error) error {
+// handleError marks err as a bad record, a transient failure to retry, a permanent configuration error, or an error
+// whose cause is unknown. It also closes the connection, unless the error may have been caused by a row.
+func (s *sink) handleError(err error) error {
 	if stream.IsPoison(err) {
 		return err
 	}
@@ -311,7 +314,7 @@ func (s *sink) classifyError(err error) error {
 		s.disconnect() // the server may have become a standby, or may be shutting down
 	}
 	if err = fmt.Errorf("%s: %s (SQLSTATE %s)", s.displayName, pe.Message, pe.Code); class == store.Unclassified {
-		// Either the row or the database may be at fault. Where is the server's stack of function calls.
+		// Either the row or the database may be at fault. The field pe.Where holds the server's stack of function calls.
 		return store.UnclassifiedError{Err: err, Where: pe.Where}
 	}
 	return class.Wrap(err)

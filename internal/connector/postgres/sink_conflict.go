@@ -44,13 +44,16 @@ func (s *sink) loadUniqueIndexes(ctx context.Context) ([]uniqueIndex, error) {
 	return pgx.CollectRows(rows, pgx.RowToStructByPos[uniqueIndex])
 }
 
-// conflictClause returns the clause that ends the sink's INSERT. explainSQL is an EXPLAIN of that INSERT, which tests a
-// clause without writing anything. conflictClause picks the first of these options that the server accepts:
+// conflictClause returns the ON CONFLICT clause to append to the sink's INSERT. A sink that upserts always gets the
+// clause that updates the existing row. For any other sink, conflictClause picks the first of these options that the
+// server accepts:
 //
-//   - ON CONFLICT with the key columns. This needs the SELECT privilege on them.
+//   - ON CONFLICT with the columns of the unique key. This needs the SELECT privilege on them.
 //   - ON CONFLICT without columns, but only if no other index could reject a row. Otherwise it would silently drop
 //     rows that are not duplicates.
 //   - No clause, returned as "". A duplicate then causes an error, which isDuplicate recognizes.
+//
+// explainSQL is an EXPLAIN of the INSERT, with which a clause can be tried without writing anything.
 func (s *sink) conflictClause(ctx context.Context, schema table.Schema, explainSQL string) (string, error) {
 	indexes, err := s.loadUniqueIndexes(ctx)
 	if err != nil {
@@ -75,7 +78,8 @@ func (s *sink) conflictClause(ctx context.Context, schema table.Schema, explainS
 	key := []string{id, line}
 	keyIndex := slices.IndexFunc(indexes, func(idx uniqueIndex) bool { return idx.hasColumns(key) })
 	if keyIndex < 0 && isBaseTable {
-		return schema.OnConflictSQL(), nil // the INSERT will fail, and the server reports the missing key
+		// The table lacks the unique key. Name its columns anyway, so that the server rejects the INSERT and reports the problem.
+		return schema.OnConflictSQL(), nil
 	}
 	if keyIndex >= 0 {
 		key = indexes[keyIndex].Columns // the key of a partitioned table also includes the partitioning columns
@@ -84,7 +88,9 @@ func (s *sink) conflictClause(ctx context.Context, schema table.Schema, explainS
 	var clauses []string
 	// ON CONFLICT does not work with a deferrable key.
 	if !slices.ContainsFunc(indexes, func(idx uniqueIndex) bool { return !idx.Immediate && idx.hasColumns(key) }) {
-		if !hasRowSecurity { // if the clause names columns, each row must also pass the row security policies for SELECT
+		// If the clause names columns, the server also checks each new row against the row security policies for SELECT, which
+		// could reject a row that the sink may insert.
+		if !hasRowSecurity {
 			clauses = append(clauses, " ON CONFLICT ("+quoteIdentList(key)+") DO NOTHING")
 		}
 		if isBaseTable && !slices.ContainsFunc(indexes, func(idx uniqueIndex) bool { return !idx.Immediate || !idx.hasColumns([]string{id, line}) }) {
@@ -93,6 +99,7 @@ func (s *sink) conflictClause(ctx context.Context, schema table.Schema, explainS
 	}
 	for _, clause := range clauses {
 		_, err := s.conn.Exec(ctx, explainSQL+clause)
+		// Try the next clause only if the server has rejected this one for good. Return after a success or any other error.
 		if pe, ok := errors.AsType[*pgconn.PgError](err); !ok || ClassifyError(pe) == store.Transient {
 			return clause, err
 		}
@@ -104,8 +111,8 @@ func (s *sink) conflictClause(ctx context.Context, schema table.Schema, explainS
 	return "", nil
 }
 
-// warnOfUnfilledKeyColumns warns about key columns that get their value from a default. That value may differ when a
-// row is delivered again, so the key would not catch the duplicate.
+// warnOfUnfilledKeyColumns warns about columns of the unique key for which the sink's INSERT supplies no value. Such a
+// column gets its default, which may differ when a row is delivered again, so the key would not catch the duplicate.
 func (s *sink) warnOfUnfilledKeyColumns(schema table.Schema, key []string) {
 	for _, name := range key {
 		if !schema.FillsColumn(name) {
@@ -124,7 +131,8 @@ func quoteIdentList(names []string) string {
 }
 
 // isDuplicate reports whether e is a violation of a unique index that includes the record ID and the line number.
-// That index may belong to a partition, or to the table that underlies a view.
+// That index may belong to a partition, or to the table that underlies a view. If it is not on the sink's own table, its
+// ID column must also have the type of a record ID, bytea.
 func (s *sink) isDuplicate(ctx context.Context, e *pgconn.PgError) (duplicate bool, err error) {
 	if e.Code != codeUniqueViolation || s.IsUpsert() || e.ConstraintName == "" {
 		return false, nil
@@ -151,10 +159,10 @@ const (
 	triggerInstead = 1 << 6
 )
 
-// MayComeFromAfterTrigger implements table.Database, whose caller needs to know whether an insert failed before or
-// after the unique keys were checked. It searches cause.Where, the server's stack of function calls, for the function
-// of an AFTER INSERT trigger. The search covers all triggers, since the one in question may be on a partition, or on
-// the table that underlies a view.
+// MayComeFromAfterTrigger reports whether an insert may have failed in an AFTER INSERT trigger. Such a trigger runs after
+// the unique keys are checked, so a duplicate row never reaches it. The method looks for the function of such a trigger in
+// cause.Where, the server's call stack. It considers the triggers of all tables, since the one in question may be on a
+// partition, or on the table that underlies a view.
 func (s *sink) MayComeFromAfterTrigger(tx table.Transaction, cause store.UnclassifiedError) (bool, error) {
 	mask := triggerBefore | triggerInsert | triggerInstead
 	if s.IsUpsert() {

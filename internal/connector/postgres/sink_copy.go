@@ -17,8 +17,8 @@ import (
 	"weir/internal/step/jq"
 )
 
-// MinCopyRows is the smallest batch that the sink writes with COPY. For fewer rows, the three round trips of COPY
-// cost more than it saves.
+// MinCopyRows is the smallest batch that the sink writes with COPY. That takes three round trips, to set a savepoint, to
+// copy and to release the savepoint. For fewer rows, they cost more than COPY saves.
 const MinCopyRows = 128
 
 // copyRows is the fast path of the sink: it writes rows with COPY, under a savepoint. COPY cannot skip duplicates.
@@ -26,7 +26,7 @@ const MinCopyRows = 128
 // INSERT, which skips the rows that already exist, or reports what is wrong.
 func (s *sink) copyRows(ctx context.Context, tx pgx.Tx, rows []table.Row) (copied bool, err error) {
 	// The sink's INSERT fails if the table has lost the unique key that detects duplicates, or if its column types have
-	// changed. COPY would not notice either, so first check the table by running EXPLAIN on the INSERT.
+	// changed. COPY would not notice either. So first run EXPLAIN on the INSERT, which fails likewise but writes nothing.
 	if _, err := tx.Exec(ctx, s.stmts.explain+"; SAVEPOINT weir_copy"); err != nil {
 		return false, err
 	}
@@ -42,14 +42,15 @@ func (s *sink) copyRows(ctx context.Context, tx pgx.Tx, rows []table.Row) (copie
 		_, err = tx.Exec(ctx, "RELEASE weir_copy")
 		return true, err
 	}
-	pe, ok := errors.AsType[*pgconn.PgError](err)
-	if !ok || s.conn.IsClosed() || pe.Code == CodeQueryCanceled {
+	pgErr, ok := errors.AsType[*pgconn.PgError](err)
+	if !ok || s.conn.IsClosed() || pgErr.Code == CodeQueryCanceled {
 		return false, err
 	}
-	// Stop using COPY if it will keep failing. It cannot parse a value of a container type (array, composite or hstore)
-	// that is written as JSON, and later rows will be written the same way.
-	if ClassifyError(pe) == store.Permanent ||
-		pe.Code != codeUniqueViolation && slices.ContainsFunc(s.stmts.columnTypes, func(typ columnType) bool { return typ.containerKind != "" }) {
+	// Stop using COPY if it will keep failing. That is so after a permanent error. It is also likely if the table has an
+	// array, composite or hstore column, and the error is not just a duplicate: the input may have such values as JSON,
+	// which the INSERT converts but COPY cannot parse.
+	if ClassifyError(pgErr) == store.Permanent ||
+		pgErr.Code != codeUniqueViolation && slices.ContainsFunc(s.stmts.columnTypes, func(typ columnType) bool { return typ.containerKind != "" }) {
 		s.stmts.copy = "" // disables COPY until the next connect
 	}
 	_, err = tx.Exec(ctx, "ROLLBACK TO weir_copy; RELEASE weir_copy")
@@ -61,7 +62,8 @@ func (s *sink) copyRows(ctx context.Context, tx pgx.Tx, rows []table.Row) (copie
 type copyReader struct {
 	encode func([]byte, *table.Row) ([]byte, error)
 
-	// mu guards the fields below. If the connection breaks, the driver returns without waiting for its call of Read.
+	// mu guards the fields below. The driver calls Read on a goroutine of its own, and does not wait for it if the
+	// connection breaks. Read can therefore run concurrently with stop.
 	mu         sync.Mutex
 	pending    []table.Row // rows that are not encoded yet
 	encoded    []byte
@@ -77,7 +79,8 @@ func (c *copyReader) Read(p []byte) (int, error) {
 		for ; len(c.pending) > 0 && len(c.encoded) < len(p)/2; c.pending = c.pending[1:] { // fill half of p, so that the last row usually fits too
 			c.encoded, c.encodeErr = c.encode(c.encoded, &c.pending[0])
 			if c.encodeErr != nil {
-				return 0, errors.New("a line does not fit the columns") // this message appears in the server's log
+				// The driver sends this text to the server, which logs it. The caller gets the real error from stop.
+				return 0, errors.New("a line does not fit the columns")
 			}
 		}
 	}
@@ -105,7 +108,7 @@ func appendCopyRow(b []byte, r *table.Row, values []table.Value, types []columnT
 	for i, v := range values {
 		b = append(b, '\t')
 		switch {
-		case v.Kind == jq.Null, len(v.Text) == 0 && types[i].emptyIsNull:
+		case v.Kind == jq.Null, len(v.Text) == 0 && types[i].emptyIsNull: // Types such as numbers and dates have no empty value, so an empty text is NULL.
 			b = append(b, `\N`...)
 		case types[i].name == "bytea":
 			b = hex.AppendEncode(append(b, `\\x`...), v.Text)

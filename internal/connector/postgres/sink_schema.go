@@ -19,7 +19,7 @@ import (
 // after each connect.
 type sinkStatements struct {
 	insert           string       // takes one array parameter for each column
-	explain          string       // EXPLAIN of insert, without parameters
+	explain          string       // EXPLAIN of insert, without parameters; run before a COPY to check that the table still fits
 	copy             string       // "" if the server rejects COPY, or if COPY might store other values than insert
 	columnTypes      []columnType // in the order of the configured columns
 	failsOnDuplicate bool         // insert has no ON CONFLICT clause
@@ -40,7 +40,7 @@ func (s *sink) buildStatements(ctx context.Context) (stmts sinkStatements, err e
 		nullArrays = append(nullArrays, "NULL::"+elemType+"[]")
 	}
 	// Unless the sink upserts by the user's key columns, each row starts with a key of two columns: the record's ID and
-	// the number of the line within that record. KeySQL lists them.
+	// the number of the line within that record. KeySQL returns the names of the key columns.
 	if !s.IsUpsert() {
 		selectExprs = []string{s.KeySQL()}
 		stmts.copy = `COPY ` + s.quotedTable + ` (` + schema.ColumnListSQL() + `) FROM STDIN (ENCODING 'UTF8')`
@@ -59,14 +59,15 @@ func (s *sink) buildStatements(ctx context.Context) (stmts sinkStatements, err e
 		selectExprs = append(selectExprs, value+" AS "+c.Quoted())
 		stmts.columnTypes = append(stmts.columnTypes, typ)
 		addArrayParam("bytea")
-		// Tell the code that extracts the column's value from each line whether the column stores JSON, accepts any bytes,
-		// and is NOT NULL. c.Header is set if the value comes from a record header instead.
+		// The sink extracts this column's value from each line, or from the record header that c.Header names. For that it needs
+		// to know three things: whether to keep the value as JSON, whether any bytes are allowed, and whether NULL is forbidden.
 		s.SetColumnType(i, typ.isJSON() && c.Header == "", typ.name == "bytea", typ.notNull)
 		if !typ.supportsCopy {
 			stmts.copy = ""
 		}
 	}
 	explain := "EXPLAIN " + s.insertSQL(schema, selectExprs, nullArrays)
+	// Choose the ON CONFLICT clause, which skips or updates existing rows. The EXPLAIN tests which form the server accepts.
 	clause, err := s.conflictClause(ctx, schema, explain)
 	if err != nil {
 		return sinkStatements{}, err
@@ -130,7 +131,9 @@ func (t columnType) castExpr(c table.Column) (string, error) {
 	case t.emptyIsNull:
 		text = "nullif(" + text + ", '')"
 	}
-	if t.name == "interval" { // for the type "interval day", an INSERT reads 1 as a day, but a cast reads it as a second
+	// A cast would ignore the unit of a type such as "interval day": it reads 1 as a second, whereas a literal in an INSERT
+	// means a day. So call the type's input function, and pass it the modifier that holds the unit.
+	if t.name == "interval" {
 		return fmt.Sprintf("interval_in(textout(%s), 0, %d)", text, t.modifier), nil
 	}
 	if t.containerKind != "" {
@@ -139,8 +142,8 @@ func (t columnType) castExpr(c table.Column) (string, error) {
 	return text + "::" + t.name, nil
 }
 
-// fromJSONExpr returns the SQL expression that parses text as a value of a container type. It accepts the JSON that
-// to_json produces, and otherwise the type's own syntax, such as {1,2} or [0:1]={1,2}.
+// fromJSONExpr returns the SQL expression that parses text as an array, a composite value or an hstore. It accepts the
+// JSON that to_json produces, and otherwise the type's own syntax, such as {1,2} or [0:1]={1,2}.
 func (t columnType) fromJSONExpr(text string) string {
 	isJSON := `%[1]s LIKE '[%%]'`
 	if t.containerKind != "array" {
@@ -158,8 +161,8 @@ func (t columnType) fromJSONExpr(text string) string {
 
 // columnType describes the Postgres type of a column.
 type columnType struct {
-	// name is the type without its length, and for a domain its base type. A cast to the full type would silently
-	// truncate a text that is too long, whereas the INSERT rejects it.
+	// name is the type without its length, such as varchar for varchar(5). A cast to the full type would silently truncate a
+	// text that is too long, whereas the INSERT rejects it. For a type from CREATE DOMAIN, name is the underlying type.
 	name          string
 	modifier      int32  // the type's parameters, such as its length, as encoded in atttypmod
 	emptyIsNull   bool   // for numbers, dates, times and booleans, which have no empty value
@@ -216,7 +219,7 @@ func (s *sink) resolveTableName(ctx context.Context) error {
 
 // loadColumnTypes reads the types of the table's columns from the catalog, keyed by column name.
 func (s *sink) loadColumnTypes(ctx context.Context) (map[string]columnType, error) {
-	// The last output column is supportsCopy. It is false in these cases:
+	// The last expression that the query selects becomes columnType.supportsCopy. It is false in these cases:
 	//
 	//   - The table has rules, or the type has a user-defined cast (OID 16384 or higher). COPY ignores both.
 	//   - The relation is a view or has row security. COPY fails on both.

@@ -8,11 +8,12 @@ import (
 // ackedBlocks tracks which blocks of a Postgres table tap must not change when they are sent again.
 //
 // The tap sends rows in blocks, and keeps a copy of each block on disk, in its journal. After a restart, the next reader
-// sends the journal's blocks again, and may first update their rows to the table's current values. It must not do so for
-// a block that was acked with exactly the contents that the journal has. A record's ID includes a hash of its body, so
-// one changed row would give the block a new ID, and sinks would store all of its rows a second time.
+// sends the journal's blocks again. It may first read their rows from the table again, to send their current values. It
+// must not do so for a block that was acked with exactly the contents that the journal has. A record's ID includes a hash of
+// its body, so one changed row would give the block a new ID, and sinks would store all of its rows a second time.
 //
-// ackedBlocks is safe for concurrent use.
+// A block that was sent with current values no longer matches the journal, so its ack must not count. ackedBlocks
+// remembers those blocks too. It is safe for concurrent use.
 type ackedBlocks struct {
 	mu sync.Mutex
 	// matchesJournal maps the record number of a block to true if it was acked with the contents that the journal has,
@@ -20,8 +21,8 @@ type ackedBlocks struct {
 	matchesJournal map[int64]bool
 }
 
-// addIfAbsent adds a block that was either acked (true) or sent with updated rows (false). The first call wins, so
-// the later ack of a block with updated rows has no effect.
+// addIfAbsent records that a block was acked, if matchesJournal is true, or that it was sent with current values, if it is
+// false. The first call for a block wins, so the later ack of a block with current values has no effect.
 func (a *ackedBlocks) addIfAbsent(number int64, matchesJournal bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -33,15 +34,15 @@ func (a *ackedBlocks) addIfAbsent(number int64, matchesJournal bool) {
 	}
 }
 
-// contains reports whether a block was acked with the contents that the journal has.
-func (a *ackedBlocks) contains(number int64) bool {
+// isAckedUnchanged reports whether a block was acked with the contents that the journal has.
+func (a *ackedBlocks) isAckedUnchanged(number int64) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.matchesJournal[number]
 }
 
-// recordNumbers returns the numbers of the blocks for which contains is true, in no particular order.
-func (a *ackedBlocks) recordNumbers() (numbers []int64) {
+// ackedUnchanged returns the record numbers of the blocks for which isAckedUnchanged is true, in no particular order.
+func (a *ackedBlocks) ackedUnchanged() (numbers []int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for number, unchanged := range a.matchesJournal {

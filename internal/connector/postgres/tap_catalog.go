@@ -13,9 +13,9 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// tableInfo describes how the tap pages through a table. The tap reads rows in the order of a sort key, and
-// remembers the last key as its position. The sort key starts with the cursor: the columns whose values grow with
-// each new row, as configured by the user, or else the primary key.
+// tableInfo describes how the tap pages through a table. The tap reads rows in the order of a sort key, and remembers the
+// last key as its position. The sort key starts with the cursor, which here is not an SQL cursor. It is the list of columns
+// whose values grow with each new row: those in the setting "cursor", or else the primary key.
 type tableInfo struct {
 	quotedName string
 	// sortKey is the cursor, followed by the other columns of a unique key if the table has one.
@@ -23,13 +23,15 @@ type tableInfo struct {
 	// isBaseTable is false for views and similar relations, whose rows have no xmin system column.
 	isBaseTable bool
 	keyIsUnique bool // no two rows have the same sortKey
-	// mayGetLateTies is true if a late tie is possible. A late tie is a row that is inserted after the tap has read
-	// another row with the same value in the first key column, and that does not sort after the tap's position. Paging
-	// by key would miss it, so the tap finds it by its xmin, the ID of the inserting transaction.
+	// mayGetLateTies is true if a new row can tie with one that was already read, in the first column of the sort key, as two
+	// rows can have the same timestamp. Such a late tie may sort at or before the tap's position, where paging by key would
+	// miss it. The tap therefore finds it by its xmin, the ID of the inserting transaction.
 	mayGetLateTies   bool
-	indexedPrefixLen int   // length of the longest prefix of sortKey that an index covers
-	identityHash     int64 // hash of the table's OID and the sort key's collations; never 0
-	orderingRisks          // reasons why rows may enter the table out of cursor order
+	indexedPrefixLen int // length of the longest prefix of sortKey that an index covers
+	// identityHash covers the table's OID and the sort key's collations. It is stored in positions, so that the tap notices
+	// if the table is replaced or sorts differently. It is never 0.
+	identityHash  int64
+	orderingRisks // reasons why rows may enter the table out of cursor order
 }
 
 // tableColumn describes a column of a table, as found in pg_attribute.
@@ -63,8 +65,8 @@ const partitionTreeCTE = `WITH RECURSIVE tree (oid) AS (SELECT $1::regclass::oid
 
 func quoteIdent(name string) string { return pgx.Identifier{name}.Sanitize() }
 
-// loadTableInfo reads the definition of the configured table from the catalog. The schema and table names are used
-// as written, unless only their lower-case form exists.
+// loadTableInfo reads the definition of the configured table from the catalog. It first looks for the schema and table
+// names exactly as they are written, and then in lower case.
 func (s *session) loadTableInfo(ctx context.Context) (*tableInfo, error) {
 	quoteName := func(name string) []byte { return []byte(pgx.Identifier(strings.Split(name, ".")).Sanitize()) }
 	info := &tableInfo{quotedName: string(quoteName(s.Table))}
@@ -82,7 +84,7 @@ func (s *session) loadTableInfo(ctx context.Context) (*tableInfo, error) {
 	if _, err := s.queryRows(ctx, "SELECT FROM "+info.quotedName+" LIMIT 0"); err != nil {
 		return nil, err
 	}
-	// A unique index does not cover the rows of tables that inherit from this one, so check for such children.
+	// Get whether the relation is a table, whether other tables inherit from it, and its OID.
 	classRow, err := s.queryRow(ctx, `SELECT relkind IN ('r', 'p'), relkind = 'r' AND relhassubclass, oid
 		FROM pg_class WHERE oid = $1::regclass`, []byte(info.quotedName))
 	if err != nil {
@@ -99,8 +101,9 @@ func (s *session) loadTableInfo(ctx context.Context) (*tableInfo, error) {
 	if err := info.chooseSortKey(s.Cursor, columns, indexes); err != nil {
 		return nil, err
 	}
-	// classRow holds: whether it is a table, whether other tables inherit from it, and its OID.
+	// A unique index does not cover the rows of tables that inherit from this one, so with such tables no key is unique.
 	info.isBaseTable, info.keyIsUnique = classRow[0] == "t", info.keyIsUnique && classRow[1] == "f"
+	// Rows cannot tie in the first column if that column alone is unique. Ties are not considered without a configured cursor.
 	info.mayGetLateTies = info.isBaseTable && len(s.Cursor) > 0 && (len(info.sortKey) > 1 || !info.keyIsUnique)
 	identity := classRow[2]
 	for _, col := range info.sortKey {
@@ -166,7 +169,7 @@ func (info *tableInfo) chooseSortKey(cursor []string, columns []tableColumn, ind
 	}
 	var tieBreakers []tableColumn
 	for _, idx := range indexes {
-		if extra, ok := idx.columnsBeyond(info.sortKey, columns); ok && (!info.keyIsUnique || len(extra) == 0) {
+		if extra, ok := idx.tieBreakingColumns(info.sortKey, columns); ok && (!info.keyIsUnique || len(extra) == 0) {
 			info.keyIsUnique, tieBreakers = true, extra
 		}
 	}
@@ -181,9 +184,9 @@ func (info *tableInfo) chooseSortKey(cursor []string, columns []tableColumn, ind
 	return nil
 }
 
-// columnsBeyond returns the columns of the index that are not in cursor, and whether the cursor together with those
+// tieBreakingColumns returns the columns of the index that are not in cursor, and whether the cursor together with those
 // columns identifies a row. That is not so if the index adds an expression or a nullable column.
-func (idx tableIndex) columnsBeyond(cursor, columns []tableColumn) (extra []tableColumn, unique bool) {
+func (idx tableIndex) tieBreakingColumns(cursor, columns []tableColumn) (extra []tableColumn, unique bool) {
 	for _, attnum := range idx.attnums {
 		matches := func(col tableColumn) bool { return col.attnum == attnum }
 		switch i := slices.IndexFunc(columns, matches); {
@@ -209,7 +212,7 @@ func joinColumnNames(columns []tableColumn, format func(string) string) string {
 
 func unquotedName(name string) string { return name }
 
-// qualifiedName returns the SQL reference to a column of the relation with the alias r.
+// qualifiedName returns the SQL reference to a column of the table, which the tap's queries give the alias r.
 func qualifiedName(name string) string { return "r." + quoteIdent(name) }
 
 // keyHash identifies the sort key. The key values in a stored position are valid only while this hash is unchanged.
@@ -217,9 +220,10 @@ func (info *tableInfo) keyHash() uint32 {
 	return crc32.ChecksumIEEE(fmt.Append(nil, joinColumnNames(info.sortKey, quoteIdent), info.mayGetLateTies))
 }
 
-// boundColumns returns the columns whose values mark where one scan of the table stops. If late ties are possible,
-// that is only the first key column.
-func (info *tableInfo) boundColumns() []tableColumn {
+// upperBoundColumns returns the columns of a scan's upper bound. Before each scan for new rows, the tap notes the greatest
+// value of these columns, and then reads only up to it. If late ties are possible, the bound has only the first key
+// column, and the rows that tie in it are told apart by their xmin.
+func (info *tableInfo) upperBoundColumns() []tableColumn {
 	if info.mayGetLateTies {
 		return info.sortKey[:1]
 	}

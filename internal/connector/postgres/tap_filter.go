@@ -12,15 +12,19 @@ import (
 // rowFilter builds the FROM and WHERE clauses of a SELECT on the tap's table, which has the alias r. Values that came
 // from the table are always passed as parameters.
 //
-// The tap polls the table, and reads new rows in the order of a sort key. One such scan is a round. Its end is fixed
-// when it starts, as a roundBound: the greatest key in the table, and the snapshot's xmax, the first transaction ID that
-// the snapshot does not see. A tablePosition holds the bound of the previous round (lower), that of the current round
-// (upper), and the last key read.
+// The tap polls the table, and reads new rows in the order of a sort key, which may have several columns. One such scan
+// is a round. The end of a round is fixed when it starts, and is called a bound (roundBound). A bound has two parts:
 //
-// In some tables, a row can be inserted later with the same first key column as a bound, for example with the same
-// timestamp. Such a row is a late tie, and its key alone does not show that it is new. If mayGetLateTies is set, a bound
-// therefore has only the first column. A row that equals it counts as after the bound if the transaction that wrote the
-// row (its xmin) is not below the bound's xmax.
+//   - key is the greatest key in the table at that time.
+//   - xmax is the first transaction ID that the snapshot did not see.
+//
+// A tablePosition holds the bound of the previous round (lower), that of the current round (upper), and the last key read.
+//
+// In some tables, a row that is inserted later can tie with a bound in the first column of the key, for example by
+// having the same timestamp. Its other columns may sort before the bound, so its key does not show that it is new. Such a
+// row is a late tie, and tableInfo.mayGetLateTies says whether the table can have any. If so, the key of a bound has only
+// the first column. A row that ties with it counts as new if the row's xmin, the ID of the transaction that wrote it,
+// is at least the bound's xmax.
 type rowFilter struct {
 	*tableInfo
 	snapshotXmax int64 // first transaction ID that the current snapshot does not see as finished
@@ -50,9 +54,9 @@ func (f *rowFilter) compareKey(operator string, key rowKey) string {
 	return comparisonSQL(f.sortKey[:len(params)], operator, params)
 }
 
-// comparisonSQL returns a lexicographic comparison of columns with params. A row comparison makes the best use of an
-// index, but it has a single operator name for all columns. If the columns need different operators, the comparison
-// is expanded column by column.
+// comparisonSQL returns a lexicographic comparison of columns with params. The form (a, b) > ($1, $2) makes the best use
+// of an index, but it names one operator for all columns. If the types of the columns need different operators, the
+// comparison is expanded column by column.
 func comparisonSQL(columns []tableColumn, operator string, params []string) string {
 	firstOperator := columns[0].operatorFor(operator)
 	if !slices.ContainsFunc(columns, func(col tableColumn) bool { return col.operatorFor(operator) != firstOperator }) {
@@ -63,12 +67,13 @@ func comparisonSQL(columns []tableColumn, operator string, params []string) stri
 		comparisonSQL(columns[:1], strictOperator, params[:1]), comparisonSQL(columns[1:], operator, params[1:]))
 }
 
-// btreeStrategies lists the comparisons of a B-tree operator class, in the order of their strategy numbers.
+// btreeStrategies lists the five comparisons that a B-tree index supports. Postgres calls them strategies, and numbers
+// them in this order.
 var btreeStrategies = []string{"<", "<=", "=", ">=", ">"}
 
 // operatorFor returns the schema-qualified operator that implements one of btreeStrategies for the column.
 func (c tableColumn) operatorFor(strategy string) string {
-	if len(c.operators) != len(btreeStrategies) {
+	if len(c.operators) != len(btreeStrategies) { // The column has no operators of its own, so use the built-in one.
 		return "OPERATOR(pg_catalog." + strategy + ")"
 	}
 	return c.operators[slices.Index(btreeStrategies, strategy)]
@@ -106,14 +111,15 @@ func (f *rowFilter) afterBound(b roundBound, lastKey rowKey) *rowFilter {
 
 // upToBound selects the rows up to and including the bound b.
 func (f *rowFilter) upToBound(b roundBound) *rowFilter {
+	// Exclude the late ties, which belong to the next round. There are none if the snapshot still has the bound's xmax.
 	if f.where("%s", f.compareKey("<=", b.key)); f.mayGetLateTies && f.snapshotXmax != b.xmax {
 		f.where("(%s OR NOT %s)", f.compareKey("<", b.key), f.writtenSince(b.xmax))
 	}
 	return f
 }
 
-// beforePosition selects the rows whose keys sort too early for a reader that resumes at pos. That reader would miss
-// them even if they were inserted later. pos must not be at the start of the table.
+// beforePosition selects the rows that a reader which resumes at pos will never read, even if they are new, because
+// their keys sort before the point at which it resumes. pos must not be at the start of the table.
 func (f *rowFilter) beforePosition(pos tablePosition) *rowFilter {
 	last := cmp.Or(pos.lastKey, pos.lower.key)
 	if f.mayGetLateTies {

@@ -21,8 +21,10 @@ import (
 // pageJournal is the write-ahead log of a tap that reads a table. Sinks recognize a duplicate by its record number and
 // the hash of its body, so a restarted reader must produce the same records under the same numbers, even though the
 // table may have changed. The reader therefore syncs each page (the rows of one SELECT) to the journal before it emits
-// any of them, and the next reader replays those pages. A round is a series of pages that scans the table up to a fixed
-// value of the cursor columns, by which the tap orders the rows.
+// any of them, and the next reader replays those pages.
+//
+// The tap reads the rows in the order of some columns, its cursor. It does so in rounds: each round fixes an upper limit
+// for the cursor, and reads pages until it gets there.
 //
 // A journal belongs to one generation, that is, one numbering of the tap's records. It has a file for each page
 // whose records may have been sent and are not all acked yet.
@@ -38,16 +40,17 @@ type pageJournal struct {
 	// rows from the table again.
 	staleBelow int64
 
-	// ackedBlocks lists the blocks that were acked. A replay must emit them unchanged even from a stale page, because one
-	// changed row would give a block a new ID, and sinks would store all its rows again.
+	// ackedBlocks lists the blocks (records of several rows) that were acked with exactly the rows that the journal has. A
+	// replay must emit them unchanged even from a stale page, because one changed row would give a block a new ID, and sinks
+	// would store all its rows again. It also tracks blocks that were sent with changed rows, so as to ignore their acks.
 	ackedBlocks ackedBlocks
 }
 
-// pageHeader starts the file of a page. It is followed by the encoded tablePosition before the page, and then by
-// the rows. The fields are exported for encoding/binary.
+// pageHeader starts the file of a page. It is followed by the tap's encoded position at the start of the page, which is
+// MarkBytes long, and then by the rows. The fields are exported for encoding/binary.
 type pageHeader struct {
-	// Before is the number of bytes in all records before the page, and RecordMax the size limit of a record. Both
-	// determine how the page's rows are grouped into blocks.
+	// Before is a byte count: the total size of all records of earlier pages, which recordFramer calls bytesFramed.
+	// RecordMax is the size limit of a record. Both determine how the page's rows are grouped into blocks.
 	Before, RecordMax int64
 	Rows              int64  // number of rows in the page
 	MarkBytes         uint16 // length of the encoded position, in bytes
@@ -99,7 +102,8 @@ func findJournal(t tableTap, id int64) *pageJournal {
 	staleBelowText, ackedBlocksText, _ := strings.Cut(string(stale), " ")
 	j.staleBelow = parseInt(staleBelowText)
 	for block := range strings.FieldsSeq(ackedBlocksText) {
-		j.ackedBlocks.addIfAbsent(parseInt(block), true) // true: acked with the contents that the journal has
+		// The stale file lists only acked blocks. The argument false would add a block that was sent with changed rows.
+		j.ackedBlocks.addIfAbsent(parseInt(block), true)
 	}
 	return j
 }
@@ -165,8 +169,8 @@ func decodePage(r io.Reader, framer *recordFramer) (pos tablePosition, lastInRou
 	return parseTablePosition(encodedPos), header.Last, framer.load(r, header.Rows)
 }
 
-// removeAckedPages removes the pages whose record numbers are all below ackedBelow. The last page is always retained,
-// because the checkpoint from which the next reader resumes may be older than the acks.
+// removeAckedPages removes the pages whose record numbers are all below ackedBelow. The last page is always retained.
+// The checkpoint may lag behind the acks, and a reader that resumes from it needs at least one page to find the journal.
 func (j *pageJournal) removeAckedPages(ackedBelow int64) {
 	for len(j.pageStarts) > 1 && j.pageStarts[1] <= ackedBelow && os.Remove(j.pagePath(j.pageStarts[0])) == nil {
 		j.pageStarts = j.pageStarts[1:]
@@ -178,7 +182,7 @@ func (j *pageJournal) removeAckedPages(ackedBelow int64) {
 // crashed. The file holds staleBelow and then the numbers of the acked blocks, separated by spaces.
 func (j *pageJournal) markStale() error {
 	text := fmt.Append(nil, slices.Max(j.pageStarts)+1)
-	for _, block := range j.ackedBlocks.recordNumbers() {
+	for _, block := range j.ackedBlocks.ackedUnchanged() {
 		text = fmt.Append(text, " ", block)
 	}
 	if err := atomicfile.Replace(j.pathPrefix+staleFileSuffix, text, false); err != nil { // without fsync

@@ -13,8 +13,9 @@ import (
 // query planner.
 const maxExactCount = 10_000
 
-// lagMeter measures the lag of a tap that reads a Postgres table: the number of rows that come after a position. It has
-// its own connection, which stays open between measurements only while the tap has an open reader.
+// lagMeter measures the lag of a tap that reads a Postgres table. The tap reads the rows in the order of a sort key, and
+// its lag is the number of rows that come after its position in that order. The meter has its own connection, which
+// stays open between measurements only while the tap has an open reader.
 type lagMeter struct {
 	// mu guards the fields below. It is held during a query, for as long as the caller's deadline allows.
 	mu         sync.Mutex
@@ -22,7 +23,8 @@ type lagMeter struct {
 	readerOpen bool
 }
 
-// setReaderOpen records whether the tap has an open reader, and closes the meter's current connection.
+// setReaderOpen records whether the tap has an open reader. It also closes the meter's connection, so that none outlives
+// a reader. The next measurement connects again.
 func (m *lagMeter) setReaderOpen(open bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -34,19 +36,19 @@ func (m *lagMeter) setReaderOpen(open bool) {
 func (m *lagMeter) measure(ctx context.Context, pos tablePosition) (stream.Lag, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	ts, lag := m.session, stream.Lag{Unit: stream.LagRows}
+	session, lag := m.session, stream.Lag{Unit: stream.LagRows}
 	if !m.readerOpen {
-		defer ts.close()
+		defer session.close()
 	}
-	err := ts.runTx(ctx, func(ctx context.Context) (err error) {
-		// checkTable rewinds pos if the table was replaced. lag.Behind is the number of rows that are not acked yet.
-		if _, err = ts.checkTable(ctx, &pos); err == nil {
-			lag.Behind, err = ts.countRowsAfter(ctx, pos)
+	err := session.runTx(ctx, func(ctx context.Context) (err error) {
+		// If the table has been replaced, checkTable resets pos to the start of the table, so that all its rows count as lag.
+		if _, err = session.checkTable(ctx, &pos); err == nil {
+			lag.Behind, err = session.countRowsAfter(ctx, pos)
 		}
 		return err
 	})
 	if err != nil {
-		return lag, ts.wrapError(ts.classifyError(err))
+		return lag, session.wrapError(session.classifyError(err))
 	}
 	return lag, nil
 }
@@ -57,8 +59,8 @@ func (m *lagMeter) measure(ctx context.Context, pos tablePosition) (stream.Lag, 
 // the previous round ended. It ends at pos.upper, the greatest key that the table had when the round started. If pos is
 // in the middle of a round, the result is the rest of that round plus all rows beyond it.
 func (ts *tableSession) countRowsAfter(ctx context.Context, pos tablePosition) (int64, error) {
-	if pos.upper.key == "" { // between two rounds
-		// The empty key means that no row after pos.lower has been read yet.
+	if pos.upper.key == "" { // No round is in progress.
+		// The second argument of afterBound is the key of the last row that was read beyond the bound. There is none here.
 		return ts.countRows(ctx, ts.newFilter().afterBound(pos.lower, ""))
 	}
 	leftInRound, err := ts.countRows(ctx, ts.newFilter().restOfRound(pos))
@@ -72,7 +74,7 @@ func (ts *tableSession) countRowsAfter(ctx context.Context, pos tablePosition) (
 // countRows returns the number of rows that match filter. From maxExactCount on, the result is an estimate.
 func (ts *tableSession) countRows(ctx context.Context, filter *rowFilter) (int64, error) {
 	order := ""
-	// If an index covers the first column of the sort key, an ORDER BY makes the server use it.
+	// If an index covers the first column of the sort key, an ORDER BY makes the server use it instead of scanning the table.
 	if ts.info.indexedPrefixLen > 0 {
 		order = " ORDER BY " + joinColumnNames(ts.info.sortKey[:1], qualifiedName)
 	}

@@ -1,6 +1,7 @@
 package postgres
 
-// This file defines the position of a table tap and its stored encoding. It does no I/O.
+// This file defines the position of a table tap, and its stored encoding. It does no I/O. A table tap polls a Postgres
+// table for new rows, and reads them in the order of some of its columns, the sort key.
 
 import (
 	"encoding/binary"
@@ -25,24 +26,26 @@ func (k rowKey) values() []string {
 // roundBound is the upper limit of a round. The tap reads a table in rounds, and each round covers the rows up to
 // the greatest key that the table had when the round started. The zero value sorts before all rows.
 type roundBound struct {
-	// key is that greatest key. If rows that are inserted later may have the same value in the first key column, key holds
-	// only that column. For a row with that value, the ID of the transaction that wrote it (its xmin) is then compared with
-	// xmax to decide whether the row belongs to the round.
+	// key is that greatest key.
+	//
+	// In some tables, a row that is inserted later may have the same value in the first key column, such as a timestamp, and
+	// yet sort before that greatest key. For those tables, key holds only the first column. A row with exactly that value
+	// is within the bound if the ID of the transaction that wrote it is below xmax.
 	key rowKey
 	// xmax is the xmax of the snapshot that saw the key: no transaction with this ID or a higher one had finished.
 	xmax int64
 }
 
-// tablePosition records which rows have been read: all rows up to the bound lower, and of the rows up to the bound
-// upper, those whose key is not greater than lastKey.
+// tablePosition records which rows have been read. Earlier rounds have read all rows up to lower. The current round
+// covers the rows between lower and upper, and has read them in order as far as lastKey.
 type tablePosition struct {
-	keyHash      uint32     // identifies the sort key columns that the keys below belong to
-	filenodeHash int64      // hash of the table's data files, which changes when it is truncated or rewritten
-	lower, upper roundBound // bounds of the previous and the current round; upper is zero between rounds
-	lastKey      rowKey     // empty if no row of the current round has been read
+	keyColumnsHash uint32     // identifies the sort key columns that the keys below belong to
+	filenodeHash   int64      // hash of the table's data files, which changes when it is truncated or rewritten
+	lower, upper   roundBound // bounds of the previous and the current round; upper is zero between rounds
+	lastKey        rowKey     // empty if no row of the current round has been read
 
 	// Release 0.3.0 ignores the following fields, and they are zero in the positions that it wrote.
-	identityHash int64 // hash of the table's OID and the sort key's collations
+	identityHash int64 // hash of the table's OID and the sort key's collations, to detect that either has changed
 	journalID    int64 // ID of the on-disk journal from which the next records are resent after a crash; 0 if there is none
 	nextRecord   int64 // number of the next record; the numbering restarts with each journal
 }
@@ -54,7 +57,7 @@ func (p tablePosition) isAtStart() bool { return p.lower.key == "" && p.lastKey 
 
 func (p tablePosition) appendTo(b []byte) []byte {
 	b = append(b, tablePositionTag)
-	for _, n := range [...]int64{int64(p.keyHash), p.filenodeHash, p.lower.xmax, p.upper.xmax} {
+	for _, n := range [...]int64{int64(p.keyColumnsHash), p.filenodeHash, p.lower.xmax, p.upper.xmax} {
 		b = binary.AppendUvarint(b, uint64(n))
 	}
 	for _, k := range [...]rowKey{p.lower.key, p.upper.key, p.lastKey} {
@@ -72,7 +75,7 @@ func parseTablePosition(b []byte) (p tablePosition) {
 		return tablePosition{}
 	}
 	r := varint.Reader{Rest: b[1:]}
-	p.keyHash, p.filenodeHash, p.lower.xmax, p.upper.xmax = uint32(r.Uvarint()), int64(r.Uvarint()), int64(r.Uvarint()), int64(r.Uvarint())
+	p.keyColumnsHash, p.filenodeHash, p.lower.xmax, p.upper.xmax = uint32(r.Uvarint()), int64(r.Uvarint()), int64(r.Uvarint()), int64(r.Uvarint())
 	p.lower.key, p.upper.key, p.lastKey = rowKey(r.Bytes()), rowKey(r.Bytes()), rowKey(r.Bytes())
 	if len(r.Rest) > 0 { // a position of release 0.3.0 ends here
 		p.identityHash = int64(r.Uvarint())

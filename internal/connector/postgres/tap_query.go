@@ -27,7 +27,7 @@ type queryTap struct {
 
 // queryPosition is a position in the result of a query. The fields are exported for encoding/binary.
 type queryPosition struct {
-	Version byte // queryPositionTag, or 0 if the query has not run yet
+	Version byte // identifies the format: queryPositionTag, or 0 if the query has not run yet
 	Result  resultFingerprint
 	Taken   int64 // number of rows that were emitted before the position
 }
@@ -68,8 +68,8 @@ func (t *queryTap) Open(_ context.Context, _ string, resumeAt stream.Position) (
 }
 
 // Again implements stream.Comparer. It reopens the result at its first row, so that weir can check whether the input has
-// changed since an earlier read. firstPos is the position after the first record of that read. The new reader fails
-// unless the result has the fingerprint in firstPos.
+// changed since an earlier read. firstPos is the position after the first record of that read. The new reader runs the
+// query again, and fails unless the result has the fingerprint in firstPos.
 func (t *queryTap) Again(ctx context.Context, partition string, firstPos stream.Position) (stream.Reader, error) {
 	opened, err := t.Open(ctx, partition, firstPos)
 	if r, ok := opened.(*queryReader); ok {
@@ -90,13 +90,14 @@ func (t *queryTap) Lag(_ context.Context, _ string, acked stream.Position) (stre
 	return stream.Lag{}, errors.New("the query has not ended yet")
 }
 
-// queryReader is the stream.Reader of a queryTap.
+// queryReader is the stream.Reader of a queryTap. The embedded recordFramer buffers the rows, and groups them into
+// records. Its field rowsFramed counts the rows that it has grouped so far.
 type queryReader struct {
-	recordFramer // buffers the rows, and groups them into records; rowsFramed counts the rows grouped so far
-	tap          *queryTap
-	pos          queryPosition // zero if there was no earlier reader and the query has not run yet
-	fetched      bool          // the query does not need to run any more
-	posBuf       []byte        // reused for the position that Next returns
+	recordFramer
+	tap     *queryTap
+	pos     queryPosition // zero if there was no earlier reader and the query has not run yet
+	fetched bool          // the query does not need to run any more
+	posBuf  []byte        // reused for the position that Next returns
 }
 
 // Next implements stream.Reader.
@@ -136,7 +137,8 @@ func (p queryPosition) appendTo(b []byte) []byte {
 }
 
 // runQuery fills the buffer with the result, and checks it against the fingerprint of an earlier reader. It turns off
-// synchronized scans, because a scan that joins a running one would return the rows in a different order each time.
+// synchronized scans. With those, Postgres starts to scan a table wherever a concurrent scan happens to be, and so would
+// return the rows in a different order each time.
 func (r *queryReader) runQuery(ctx context.Context) error {
 	s := &session{dataSource: r.tap.dataSource, setupSQL: "; SET LOCAL synchronize_seqscans = off"}
 	defer s.close()
@@ -165,7 +167,8 @@ func (r *queryReader) fetchResult(ctx context.Context, s *session) (resultFinger
 	if err != nil {
 		return resultFingerprint{}, err
 	}
-	if slices.ContainsFunc(encoder, func(c resultColumn) bool { return c.format == formatServerJSON }) {
+	// If a column has a type that weir cannot convert to JSON itself, wrap the query so that the server applies to_json.
+	if slices.ContainsFunc(encoder, func(c resultColumn) bool { return c.format == formatViaToJSON }) {
 		sql = "SELECT " + strings.Join(encoder.selectList(), ", ") + " FROM (" + sql + "\n) r"
 	}
 	crcTable := crc32.MakeTable(crc32.Castagnoli)
@@ -178,7 +181,7 @@ func (r *queryReader) fetchResult(ctx context.Context, s *session) (resultFinger
 	for result.NextRow() {
 		line = encoder.appendRow(line[:0], result.Values())
 		sum = crc32.Update(sum, crcTable, line)
-		if err := r.add(nil, line); err != nil { // the rows of a query have no sort key
+		if err := r.add(nil, line); err != nil { // nil: only the rows of a table are buffered with a key
 			return resultFingerprint{}, err
 		}
 	}

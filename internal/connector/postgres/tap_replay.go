@@ -1,8 +1,9 @@
 package postgres
 
 // This file lets a table reader continue where an earlier reader stopped. A reader works in rounds: each round scans
-// the table in the order of its cursor column, such as updated_at, up to a fixed value. A round is fetched in pages,
-// each the rows of one SELECT, and a row's key is its position in that order.
+// the table in the order of its cursor column, such as updated_at, up to the greatest value that the column had when the
+// round began. A round is fetched in pages, each the rows of one SELECT. A row's key consists of its values in the
+// columns that the scan is ordered by, and its line is the row as JSON.
 //
 // The earlier reader wrote each page to a journal on disk. Replaying those pages yields the same records under the same
 // numbers, so sinks can drop the ones that they already have.
@@ -16,8 +17,11 @@ import (
 	"weir/stream"
 )
 
-// replayNextPage loads the next page of the journal into the reader's row buffer. If the earlier reader was closed and
-// did not crash, its pages count as stale, and their rows are also read from the table again (refreshPage).
+// replayNextPage loads the next page of the journal into r.recordFramer, which buffers rows and groups them into records.
+//
+// If the earlier reader was closed and did not crash, it may have stopped because of a bad row, which the user has
+// corrected since. Its pages, those that start below the record number staleBelow, therefore count as stale. Their rows
+// are also read from the table again (refreshPage).
 func (r *tableReader) replayNextPage(ctx context.Context) error {
 	firstRecord := r.pagesToReplay[0]
 	pos, lastInRound, err := r.journal.readPage(firstRecord, &r.recordFramer)
@@ -38,34 +42,34 @@ func (r *tableReader) replayNextPage(ctx context.Context) error {
 	return r.runTxWithRetry(ctx, r.refreshPage)
 }
 
-// refreshPage makes the reader emit the current version of each row of the page. The previous run may have stopped
-// because of one of these rows, and the user may have corrected it since. Every row stays in the record that it was
-// in, so records without a change keep their IDs. Blocks that were already acked are not refreshed.
+// refreshPage makes the reader emit the current version of each row of the page. Every row stays in the record that it
+// was in, so records without a change keep their IDs. Blocks that were already acked are not refreshed.
 func (r *tableReader) refreshPage(ctx context.Context) error {
 	pos := r.pos
 	restartReason, err := r.checkTable(ctx, &pos)
 	if err != nil {
 		return err
 	}
-	current := &currentRows{lineByKey: make(map[string]string), lineCounts: make(map[string]int)}
+	tableRows := &currentRows{lineByKey: make(map[string]string), lineCounts: make(map[string]int)}
 	// The reader calls rewriteRow for each row of the page, and emits the result in its place.
 	r.rewriteRow = func(key, line []byte) ([]byte, error) {
-		revised, err := current.currentLine(key, line)
+		currentLine, err := tableRows.currentLine(key, line)
 		switch {
-		case r.journal.ackedBlocks.contains(r.pos.nextRecord):
+		case r.journal.ackedBlocks.isAckedUnchanged(r.pos.nextRecord):
 			return line, nil
-		case !bytes.Equal(revised, line):
-			// With false, this marks the block as differing from the journal, so that its later ack does not add it to ackedBlocks.
+		case !bytes.Equal(currentLine, line):
+			// A later replay emits the blocks in ackedBlocks as the journal has them. This block differs from the journal, so it must
+			// not count as one of those. Adding it with false ensures that, because its ack cannot overwrite the entry.
 			r.journal.ackedBlocks.addIfAbsent(r.pos.nextRecord, false)
 		}
-		return revised, err
+		return currentLine, err
 	}
 	if restartReason != "" { // The table was replaced, so reading restarts with the next page.
 		return nil
 	}
 	filter := r.newFilter().restOfRound(pos)
 	// Fetch the page's key range, with no row limit.
-	return r.fetchRows(ctx, filter.where("%s", filter.compareKey("<=", rowKey(r.lastLoadedKey))), math.MaxInt32, current.add)
+	return r.fetchRows(ctx, filter.where("%s", filter.compareKey("<=", rowKey(r.lastLoadedKey))), math.MaxInt32, tableRows.add)
 }
 
 // currentRows holds the rows of a journaled page as they are in the table at present.
@@ -75,7 +79,7 @@ type currentRows struct {
 	hasDuplicateKeys bool           // some rows share a key, so a key does not identify a row
 }
 
-// add stores a row. Among rows with equal keys, all but the last are passed with an empty key.
+// add stores a row. The reader marks a row whose key equals that of the next row by passing an empty key.
 func (c *currentRows) add(key, line []byte) error {
 	text := string(line)
 	c.lineByKey[string(key)] = text

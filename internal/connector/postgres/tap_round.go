@@ -1,14 +1,18 @@
 package postgres
 
-// The table tap reads rows in the order of a cursor column, such as a serial ID or a timestamp. A row's key is its
-// values in the columns that the tap sorts by. Transactions do not commit in cursor order, so a row may appear after
-// the tap has passed its value. To miss no row, the tap reads in rounds:
+// The table tap reads rows in the order of its cursor, a column whose value grows with each new row, such as a serial ID
+// or a timestamp. Its complete sort key is the cursor, followed by the other columns of a unique key if the table has one.
+// A row's key is its values in those columns.
+//
+// Transactions do not commit in cursor order, so a row may appear after the tap has passed its cursor value. To miss no
+// row, the tap reads in rounds:
 //
 //  1. Take the greatest cursor value in the table as the bound of the round.
 //  2. Wait until the transactions that are open at that moment have finished.
 //  3. Read the rows up to the bound in pages, with one SELECT for each page.
 //
-// A row that appears after step 2 comes from a later transaction, so its cursor value is not below the bound.
+// A row that appears after step 2 comes from a transaction that began after step 1. Cursor values only grow, so the value
+// that this transaction took is not below the bound, and a later round finds the row.
 //
 // The reader's position holds the bounds of the previous round (lower) and the current one (upper), and the key of the
 // last row that was read in this round.
@@ -31,8 +35,9 @@ const (
 	// initialPageRows is the row limit of the first page. The limit grows up to fourfold with each page, until pages
 	// reach their target size in bytes.
 	initialPageRows = 256
-	// targetPageBytes is small enough that the reader's row buffer holds a page without spilling to disk. Without an
-	// index on the complete sort key, the server has to sort for every page, so the larger targetSortedPageBytes applies.
+	// targetPageBytes is the usual target size of a page. The reader buffers each page, and one of this size fits in memory
+	// without spilling to disk. If no index covers the sort key, the server has to sort the rows anew for every page. The
+	// reader then aims for targetSortedPageBytes, so that it needs fewer pages.
 	targetPageBytes       = 2 << 20
 	targetSortedPageBytes = 64 << 20
 	// minOpenTxPollDelay and maxOpenTxPollDelay bound the backoff between two checks of the open transactions.
@@ -51,8 +56,8 @@ func (r *tableReader) startRound(ctx context.Context) error {
 	defer r.setOpenTxWaitReason("")
 	var bound roundBound
 	var openTxs []openTransaction
-	// boundConn is the connection that determined bound and openTxs. A restarted server reuses virtual transaction IDs,
-	// so on a new connection both are determined again.
+	// boundConn is the connection that determined bound and openTxs. A new connection may mean that the server has restarted,
+	// after which it reuses the transaction IDs shown in pg_locks. On a new connection, both are therefore determined again.
 	var boundConn *pgconn.PgConn
 	backoff, warned := wait.Backoff{Min: minOpenTxPollDelay, Max: maxOpenTxPollDelay}, false
 	for {
@@ -107,7 +112,8 @@ func (r *tableReader) checkTableAndWarn(ctx context.Context) error {
 	}
 	if !r.warningsLogged {
 		r.warningsLogged = true
-		// The warnings about the cursor matter only to a tap that polls, or that continues after an earlier round.
+		// logCursorWarnings warns if the cursor may not grow with each new row. That matters only to a tap that looks for new
+		// rows: one that polls, or that continues after an earlier round.
 		if r.logTableWarnings(); r.Poll > 0 || r.pos.lower.key != "" {
 			r.logCursorWarnings()
 		}
@@ -180,7 +186,8 @@ func (r *tableReader) fetchPage(ctx context.Context) error {
 	}
 	// Choose the next row limit from the average size of this page's rows.
 	r.pageRowLimit = max(1, min(4*limit, target/(r.rowBuffer.lineBytes/(r.rowBuffer.rowCount+1)+1)))
-	// A short page ends the round. The framer, which groups the rows into records, starts from the position's key.
+	// A page with fewer rows than the limit is the last of the round. recordFramer groups the rows into records, and tracks
+	// the key that it has reached. Initialize that to the key of the last row before this page.
 	r.isLastPage, r.recordFramer.lastKey = r.rowBuffer.rowCount < limit, append(r.recordFramer.lastKey[:0], r.pos.lastKey...)
 	return r.rowBuffer.prepareToRead()
 }
@@ -192,7 +199,7 @@ func (info *tableInfo) pageSQL(encoder rowEncoder, limit int64) (selectList, suf
 	columns := encoder.selectList()
 	for _, col := range info.sortKey {
 		i := encoder.columnIndex(col.name)
-		if i < 0 || encoder[i].format == formatServerJSON { // The column is not selected, or only as JSON, so add it.
+		if i < 0 || encoder[i].format == formatViaToJSON { // The column is not selected, or only as JSON, so add it.
 			i, columns = len(columns), append(columns, qualifiedName(col.name))
 		}
 		keyIndexes = append(keyIndexes, i)
@@ -206,8 +213,9 @@ func (info *tableInfo) pageSQL(encoder rowEncoder, limit int64) (selectList, suf
 	return strings.Join(columns, ", "), suffix, keyIndexes
 }
 
-// fetchRows runs the statement of a page, and calls add for each row. Among rows with equal keys, only the last is
-// passed with its key, and the others with an empty one. A position therefore never falls between equal keys.
+// fetchRows runs the statement of a page, and calls add for each row. Among rows with equal keys, only the last is passed
+// with its key, and the others with an empty one. The reader's position thus advances to a key only after all rows with
+// that key, and resuming after the key skips none of them.
 func (r *tableReader) fetchRows(ctx context.Context, filter *rowFilter, limit int64, add func(key, line []byte) error) error {
 	encoder, err := r.newRowEncoder(ctx, "SELECT * FROM "+r.info.quotedName)
 	if err != nil {

@@ -16,23 +16,24 @@ import (
 const (
 	// bufferSegmentBytes is how much of a rowBuffer is held in memory, not counting its last row.
 	bufferSegmentBytes = 4 << 20
-	// Blocks start at minBlockBytes and grow up to maxBlockBytes. In between, the size of a block is the number of bytes
-	// before it, divided by blockGrowthDivisor.
+	// Blocks grow as the tap reads on. The target size of a block is the total size of all earlier records, divided by
+	// blockGrowthDivisor, but at least minBlockBytes and at most maxBlockBytes.
 	minBlockBytes      = 4 << 10
 	maxBlockBytes      = 512 << 10
 	blockGrowthDivisor = 16
 )
 
 // rowBuffer holds the rows of one query result, so that a tap can finish its transaction without waiting for the
-// pipeline. Each row is a line of JSON with its sort key. Of consecutive rows with equal keys, only the last stores the
-// key, and the others have an empty one.
+// pipeline. Each row is a line of JSON with its sort key: the values of the columns in whose order the tap reads the
+// table. The tap resumes after a key, which it may do only once it has read all rows with that key. Of consecutive rows
+// with equal keys, only the last therefore stores the key, and the others have an empty one.
 //
 // A buffer is filled, completed with prepareToRead, and then read once. It has one segment of rows in memory, and
 // further segments spill to an unlinked temporary file.
 type rowBuffer struct {
 	rowCount      int64  // rows added since the last reset
 	lineBytes     int64  // total size of their lines
-	lastLoadedKey []byte // key of the last row that load read
+	lastLoadedKey []byte // key of the last row that the method load has added
 
 	segment      []byte // for each row: the key length and line length (4 bytes each), the key, the line
 	readOffset   int    // start of the next row in segment
@@ -41,51 +42,51 @@ type rowBuffer struct {
 	spilledSizes []int     // sizes of the segments in file that have not been read yet
 }
 
-func (s *rowBuffer) add(key, line []byte) error {
-	if len(s.segment) >= bufferSegmentBytes {
-		if err := s.spill(); err != nil {
+func (b *rowBuffer) add(key, line []byte) error {
+	if len(b.segment) >= bufferSegmentBytes {
+		if err := b.spill(); err != nil {
 			return err
 		}
 	}
-	s.segment = binary.LittleEndian.AppendUint32(s.segment, uint32(len(key)))
-	s.segment = binary.LittleEndian.AppendUint32(s.segment, uint32(len(line)))
-	s.segment = append(append(s.segment, key...), line...)
-	s.rowCount, s.lineBytes = s.rowCount+1, s.lineBytes+int64(len(line))
+	b.segment = binary.LittleEndian.AppendUint32(b.segment, uint32(len(key)))
+	b.segment = binary.LittleEndian.AppendUint32(b.segment, uint32(len(line)))
+	b.segment = append(append(b.segment, key...), line...)
+	b.rowCount, b.lineBytes = b.rowCount+1, b.lineBytes+int64(len(line))
 	return nil
 }
 
 // spill moves the segment in memory to the file.
-func (s *rowBuffer) spill() error {
-	if _, err := s.file.Write(s.segment); err != nil {
+func (b *rowBuffer) spill() error {
+	if _, err := b.file.Write(b.segment); err != nil {
 		return wrapDiskError(err)
 	}
-	s.spilledSizes = append(s.spilledSizes, len(s.segment))
-	s.segment = s.segment[:0]
+	b.spilledSizes = append(b.spilledSizes, len(b.segment))
+	b.segment = b.segment[:0]
 	return nil
 }
 
 // prepareToRead ends the filling of the buffer, so that its rows can be read.
-func (s *rowBuffer) prepareToRead() error {
-	if s.file.Size() == 0 {
+func (b *rowBuffer) prepareToRead() error {
+	if b.file.Size() == 0 {
 		return nil
 	}
-	err := s.spill()
-	s.fileReader = s.file.Reader()
+	err := b.spill()
+	b.fileReader = b.file.Reader()
 	return err
 }
 
 // contents returns all rows in the format that load accepts. Call it after prepareToRead, and before reading any row.
-func (s *rowBuffer) contents() io.Reader {
-	if s.file.Size() > 0 {
-		return s.file.Reader()
+func (b *rowBuffer) contents() io.Reader {
+	if b.file.Size() > 0 {
+		return b.file.Reader()
 	}
-	return bytes.NewReader(s.segment)
+	return bytes.NewReader(b.segment)
 }
 
 // load replaces the contents of the buffer with rowCount rows from r, and prepares it for reading.
-func (s *rowBuffer) load(r io.Reader, rowCount int64) error {
-	s.reset()
-	var row bytes.Buffer // grows only with the bytes that r delivers, so a corrupt length allocates nothing
+func (b *rowBuffer) load(r io.Reader, rowCount int64) error {
+	b.reset()
+	var row bytes.Buffer // grows only as r delivers bytes, so a corrupt length cannot cause a huge allocation
 	var lengths [8]byte
 	for range rowCount {
 		if _, err := io.ReadFull(r, lengths[:]); err != nil {
@@ -97,38 +98,38 @@ func (s *rowBuffer) load(r io.Reader, rowCount int64) error {
 		if _, err := io.CopyN(&row, r, int64(keyLen)+int64(lineLen)); err != nil {
 			return err
 		}
-		s.lastLoadedKey = row.Next(int(keyLen))
-		if err := s.add(s.lastLoadedKey, row.Bytes()); err != nil {
+		b.lastLoadedKey = row.Next(int(keyLen))
+		if err := b.add(b.lastLoadedKey, row.Bytes()); err != nil {
 			return err
 		}
 	}
-	return s.prepareToRead()
+	return b.prepareToRead()
 }
 
-func (s *rowBuffer) isEmpty() bool { return s.readOffset == len(s.segment) && len(s.spilledSizes) == 0 }
+func (b *rowBuffer) isEmpty() bool { return b.readOffset == len(b.segment) && len(b.spilledSizes) == 0 }
 
 // peek returns the next row without consuming it. The buffer must not be empty. The slices are valid until the next
 // call.
-func (s *rowBuffer) peek() (key, line []byte, err error) {
-	if s.readOffset == len(s.segment) {
-		s.segment, s.readOffset = slices.Grow(s.segment[:0], s.spilledSizes[0])[:s.spilledSizes[0]], 0
-		s.spilledSizes = s.spilledSizes[1:]
-		if _, err := io.ReadFull(s.fileReader, s.segment); err != nil {
+func (b *rowBuffer) peek() (key, line []byte, err error) {
+	if b.readOffset == len(b.segment) {
+		b.segment, b.readOffset = slices.Grow(b.segment[:0], b.spilledSizes[0])[:b.spilledSizes[0]], 0
+		b.spilledSizes = b.spilledSizes[1:]
+		if _, err := io.ReadFull(b.fileReader, b.segment); err != nil {
 			return nil, nil, wrapDiskError(err)
 		}
 	}
-	row := s.segment[s.readOffset:]
+	row := b.segment[b.readOffset:]
 	keyLen, lineLen := binary.LittleEndian.Uint32(row), binary.LittleEndian.Uint32(row[4:])
 	return row[8:][:keyLen], row[8+keyLen:][:lineLen], nil
 }
 
-// skipRow consumes the row that peek has returned.
-func (s *rowBuffer) skipRow(key, line []byte) { s.readOffset += 8 + len(key) + len(line) }
+// consumeRow advances past the row that peek has returned.
+func (b *rowBuffer) consumeRow(key, line []byte) { b.readOffset += 8 + len(key) + len(line) }
 
 // reset empties the buffer and frees its file.
-func (s *rowBuffer) reset() {
-	s.file.Reset()
-	*s = rowBuffer{file: s.file, segment: s.segment[:0]}
+func (b *rowBuffer) reset() {
+	b.file.Reset()
+	*b = rowBuffer{file: b.file, segment: b.segment[:0]}
 }
 
 // diskError reports that rows could not be stored on the local disk.
@@ -165,7 +166,7 @@ func newRecordFramer(cfg *Config) recordFramer {
 // returned as a record by itself.
 func (f *recordFramer) frameRecord(cfg *Config) ([]byte, error) {
 	targetBytes := 1 // without blocks, the first row completes the record
-	if cfg.Block {
+	if cfg.Block {   // the tap emits blocks
 		targetBytes = cmp.Or(cfg.BlockBytes, int(min(max(f.bytesFramed/blockGrowthDivisor, minBlockBytes), maxBlockBytes)))
 	}
 	f.body = f.body[:0]
@@ -179,7 +180,9 @@ func (f *recordFramer) frameRecord(cfg *Config) ([]byte, error) {
 			break
 		}
 		output := line
-		if f.rewriteRow != nil { // On an error the row is not consumed, or else the buffer might appear to be finished.
+		// Rewrite the row before consuming it. If the last row were consumed and then failed, the buffer would be empty, as if
+		// all its rows had been emitted.
+		if f.rewriteRow != nil {
 			if output, err = f.rewriteRow(key, line); err != nil {
 				return nil, err
 			}
@@ -188,7 +191,7 @@ func (f *recordFramer) frameRecord(cfg *Config) ([]byte, error) {
 			f.lastKey = append(f.lastKey[:0], key...)
 		}
 		f.lastRowSharesKey = len(key) == 0
-		f.skipRow(key, line)
+		f.consumeRow(key, line)
 		f.rowsFramed++
 		size += len(line) + 1
 		if len(output) > 0 {

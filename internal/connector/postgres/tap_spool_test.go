@@ -30,7 +30,7 @@ func TestSpoolSpillsToFile(t *testing.T) {
 			if err != nil || key[0] != i || !bytes.Equal(line, row(i)) {
 				t.Fatalf("row %d of %d is wrong: %v", i, rows, err)
 			}
-			framer.skipRow(key, line)
+			framer.consumeRow(key, line)
 		}
 		if !framer.isEmpty() {
 			t.Errorf("there are more than %d rows", rows)

@@ -16,10 +16,10 @@ import (
 
 // tableTap reads a table in the order of its cursor: the columns whose values grow with each new row.
 //
-// Sinks drop duplicates by record number, within one generation (one numbering of the tap's records). Rows change,
-// so a reader can reproduce the numbering of an earlier reader only from that reader's journal, a copy on disk of the
-// rows that it sent. A reader without the journal must return a stream.ErrReset, which starts a new generation.
-// Otherwise sinks would drop new rows as duplicates.
+// The tap's records are numbered consecutively within a generation, and sinks drop duplicates by those numbers. Rows
+// change, so a reader can reproduce the numbering of an earlier reader only from that reader's journal, a copy on disk of
+// the rows that it sent. Without the journal, new rows could get numbers that sinks have seen, and be dropped. A reader
+// that lacks the journal therefore returns an error that wraps stream.ErrReset, which makes weir start a new generation.
 //
 // A new generation starts after the read history, which is simply the last acked position of the earlier ones.
 type tableTap struct {
@@ -28,8 +28,8 @@ type tableTap struct {
 	history []byte // read history: an encoded tablePosition, or nil
 }
 
-// errJournalMissing is the stream.ErrReset that a reader returns if this node lacks the journal of its generation.
-// RoutineReset marks it as a part of normal operation.
+// errJournalMissing is returned by a reader if this node lacks the journal of its generation. Its type wraps
+// stream.ErrReset, and tells weir that the new generation is a normal event and no sign of changed input.
 const errJournalMissing = connector.RoutineReset("the rows of a table may have changed since they were read")
 
 func (t tableTap) partitionName() string { return t.databaseURL + "/" + t.Table }
@@ -107,30 +107,32 @@ func (t tableTap) Unread(ctx context.Context, _ string, history []byte) (bool, e
 	}
 	ts := newTableSession(t.dataSource)
 	defer ts.close()
-	var bound roundBound // the last key that a new scan would read; its key is empty if there are no new rows
+	var nextUpper roundBound // the last key that a new scan would read; its key is empty if there are no new rows
 	err := ts.runTxWithTimeout(ctx, func(ctx context.Context) (err error) {
 		if _, err = ts.checkTable(ctx, &pos); err == nil {
-			bound, err = ts.nextBound(ctx, pos)
+			nextUpper, err = ts.nextBound(ctx, pos)
 		}
 		return err
 	})
-	if err == nil && bound.key == "" {
+	if err == nil && nextUpper.key == "" {
 		ts.logCursorWarnings()
 	}
-	return err != nil || bound.key != "", nil
+	return err != nil || nextUpper.key != "", nil
 }
 
-// Input describes the partition to the runner, and implements stream.RereadTap. Watched means that the tap polls for
-// more input.
+// Input describes the partition to the node that reads it, and implements stream.RereadTap. Watched means that the tap
+// polls for more input.
 func (t tableTap) Input(partition string) stream.Input {
 	isOurs := partition == t.partitionName()
-	// Despite its name, Several is set for this single table, because of its effect: a node does not read such input while
-	// there is no leader, since its copy of the cluster state may not show that the generation has started.
+	// While the cluster has no leader, a node's copy of the cluster state may be too old to show that a generation has
+	// started, so the node must not start to read the table. Several, which normally marks an input of several files, is set
+	// because it makes the node wait for a leader.
 	return stream.Input{Several: isOurs, Watched: isOurs && t.Poll > 0}
 }
 
-// Replaced returns how often the tap went back to the start of the table, so that an aggregate does not add the rows
-// of a new table to those of the old one. It is one of the connector.TapCapabilities.
+// Replaced returns how often the tap went back to the start of the table, as it does when the table is replaced. If the
+// number grows, weir reports an error rather than let a downstream aggregate add the new rows to the old ones. Replaced
+// is one of the optional methods in connector.TapCapabilities.
 func (t tableTap) Replaced(string) int { return int(t.rewindCount.Load()) }
 
 // Lag implements stream.LagTap.
@@ -155,13 +157,15 @@ type tableReader struct {
 	nextToEmit    int64        // number of the record that the next call of Next returns
 	ackedBelow    atomic.Int64 // all records below this number are acked
 
-	pos            tablePosition // position after the last framed record; it is before nextToEmit while a replay skips records
-	pageRowLimit   int64         // LIMIT of the next page
-	isLastPage     bool          // the row buffer holds the last rows of the round
-	roundStartedAt time.Time     // zero if this reader has not started a round
-	warningsLogged bool          // the warnings about the table were logged
-	hasHistory     bool          // an earlier generation has read rows
-	posBuf         []byte        // reused for the position that Next returns
+	// pos is the position after the last record that was built from the buffered rows. A replay begins at the start of a page,
+	// so pos may be earlier than nextToEmit. The records in between are built and discarded.
+	pos            tablePosition
+	pageRowLimit   int64     // LIMIT of the next page
+	isLastPage     bool      // the row buffer holds the last rows of the round
+	roundStartedAt time.Time // zero if this reader has not started a round
+	warningsLogged bool      // the warnings about the table were logged
+	hasHistory     bool      // an earlier generation has read rows
+	posBuf         []byte    // reused for the position that Next returns
 }
 
 // Next implements stream.Reader.
@@ -214,7 +218,7 @@ func (r *tableReader) readRecord(ctx context.Context) (body []byte, err error) {
 // refillStep takes one step toward refilling the empty row buffer: it replays a page, finishes the round, fetches a
 // page or starts a round. The buffer may still be empty afterwards.
 func (r *tableReader) refillStep(ctx context.Context) error {
-	r.rewriteRow = nil // only a replay sets this function, which substitutes rows
+	r.rewriteRow = nil // set only for the replay of a stale page (see Close), to replace its rows with their current versions
 	if len(r.pagesToReplay) > 0 {
 		return r.replayNextPage(ctx)
 	}
@@ -267,15 +271,18 @@ func (r *tableReader) Acked(pos stream.Position) {
 
 // Done implements stream.Reader. It records the ack of a block, which may be far ahead of the checkpoint.
 func (r *tableReader) Done(pos stream.Position, err error) {
+	// The journal's id is 0 if the node has no data directory, and so stores no journal.
 	if err == nil && r.Block && r.journal.id != 0 {
-		// Record that the block was acked with the rows that the journal has (true), so that a replay emits it unchanged.
+		// A replay must emit an acked block unchanged, or sinks would store its rows again. Record the block with the value true,
+		// which means that it was acked with the rows that are in the journal. A block whose rows a replay has changed is already
+		// recorded with false, and stays so.
 		r.journal.ackedBlocks.addIfAbsent(parseTablePosition(pos).nextRecord-1, true)
 	}
 }
 
-// Close closes the connections. If all rows are acked, it replaces the journal's pages with an empty one, so that no
-// rows remain on disk. Otherwise it marks the pages as stale: the next reader reads their rows from the table again,
-// since the user may have corrected them.
+// Close closes the connections. If all rows are acked, it replaces the journal's pages with an empty page that holds only
+// the position, so that no rows remain on disk. Otherwise it marks the pages as stale: the next reader reads their rows
+// from the table again, since the user may have corrected them.
 func (r *tableReader) Close() error {
 	finished := r.isEmpty() && len(r.pagesToReplay) == 0 && r.ackedBelow.Load() == r.pos.nextRecord
 	r.lag.setReaderOpen(false)

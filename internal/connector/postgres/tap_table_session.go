@@ -9,10 +9,12 @@ import (
 )
 
 // tableSession is a database session for reading the tap's table. The tap reads rows in the order of a sort key, which
-// starts with the cursor: the columns that the user has chosen to tell new rows from old ones. It reads in rounds, each
-// of which covers the rows up to the greatest key that the table had when the round started. That key, with the xmax of
-// the snapshot that saw it, is the round's bound. A tablePosition has the bounds of the previous round (lower) and of
-// the current one (upper).
+// starts with the cursor: the columns that the user has chosen to tell new rows from old ones.
+//
+// The tap reads in rounds. Each round covers the rows up to its bound, which is the greatest key that the table had when
+// the round started. A bound also holds the xmax of the snapshot that saw that key: the transaction ID from which on no
+// transaction had finished. That lets the next round find rows that were written later but tie with the bound. A
+// tablePosition has the bound of the previous round in lower, and that of the current one in upper.
 //
 // The table may be truncated, replaced or altered between two transactions. Each transaction that reads rows therefore
 // starts with checkTable, which verifies that the tap's position still applies.
@@ -43,8 +45,11 @@ func (ts *tableSession) checkTable(ctx context.Context, pos *tablePosition) (res
 			return "", err
 		}
 	}
-	// The last subquery locks the table, so it cannot be altered during the transaction. enable_sort is turned off if
-	// there is an index, because without statistics the server would sort all rows for each page instead of using it.
+	// partitionTreeCTE defines "tree" as the table and all its Postgres partitions. The last subquery locks the table, so it
+	// cannot be altered during the transaction.
+	//
+	// enable_sort is turned off if an index covers the start of the sort key. Otherwise a server that lacks statistics would
+	// ignore the index, and sort the entire table for each SELECT.
 	state, err := ts.queryRow(ctx, partitionTreeCTE+`SELECT txid_snapshot_xmax(txid_current_snapshot()), pg_is_in_recovery(),
 		(SELECT sum(coalesce(pg_relation_filenode(oid), oid)::int8) FROM tree), set_config('enable_sort', $2, true),
 		(SELECT 1 FROM `+ts.info.quotedName+` LIMIT 0)`, []byte(ts.info.quotedName), fmt.Append(nil, ts.info.indexedPrefixLen == 0))
@@ -59,10 +64,12 @@ func (ts *tableSession) checkTable(ctx context.Context, pos *tablePosition) (res
 	ts.filenodeHash = parseInt(state[2])
 	switch lastXmax := max(pos.lower.xmax, pos.upper.xmax); {
 	case lastXmax == 0: // pos has not started any round, so it fits every table
-	case pos.keyHash != ts.info.keyHash():
+	case pos.keyColumnsHash != ts.info.keyHash():
 		restartReason = "its cursor or its unique key has other columns than before"
+	// identityHash is a hash of the table's OID and of the sort key's collations. It is 0 in positions of release 0.3.0.
 	case pos.identityHash != 0 && pos.identityHash != ts.info.identityHash:
 		restartReason = "it was replaced, or its cursor has another collation"
+	// The data files have changed. A TRUNCATE does that, but so does a rewrite that keeps the rows, so examine the rows.
 	case pos.filenodeHash != ts.filenodeHash && ts.info.isBaseTable:
 		if restartReason, err = ts.detectReplacedRows(ctx, *pos, lastXmax); err != nil {
 			return "", err
@@ -72,7 +79,7 @@ func (ts *tableSession) checkTable(ctx context.Context, pos *tablePosition) (res
 		// Forget which rows were read, but keep the tap's crash recovery journal and its numbering of records.
 		*pos = tablePosition{journalID: pos.journalID, nextRecord: pos.nextRecord}
 	}
-	pos.keyHash, pos.filenodeHash = ts.info.keyHash(), ts.filenodeHash
+	pos.keyColumnsHash, pos.filenodeHash = ts.info.keyHash(), ts.filenodeHash
 	pos.identityHash = ts.info.identityHash
 	return restartReason, nil
 }
@@ -83,7 +90,7 @@ func (ts *tableSession) nextBound(ctx context.Context, pos tablePosition) (round
 	if err := ts.rejectNullKeys(ctx, pos.lower); err != nil {
 		return roundBound{}, err
 	}
-	filter, columns := ts.newFilter().afterBound(pos.lower, ""), ts.info.boundColumns()
+	filter, columns := ts.newFilter().afterBound(pos.lower, ""), ts.info.upperBoundColumns()
 	inFutureExpr := "false"
 	if columns[0].baseTypeName == "timestamp with time zone" {
 		inFutureExpr = qualifiedName(columns[0].name) + " > now() + '1 minute'"
@@ -118,8 +125,8 @@ func (ts *tableSession) rejectNullKeys(ctx context.Context, lower roundBound) er
 			continue
 		}
 		filter := ts.newFilter().where("%s IS NULL", qualifiedName(col.name))
-		// For a NULL in a later column, only check the rows whose first column is not below the bound. The values in a key are
-		// separated by zero bytes.
+		// If the NULL is not in the key's first column, that column still shows whether the row sorts before the bound, and so
+		// no longer matters. Leave out such rows. The values in a key are separated by zero bytes.
 		if first, _, _ := strings.Cut(string(lower.key), "\x00"); i > 0 && lower.key != "" {
 			filter.where("%s", filter.compareKey(">=", newRowKey([]string{first})))
 		}

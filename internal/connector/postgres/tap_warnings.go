@@ -1,7 +1,11 @@
 package postgres
 
-// The table tap finds new rows by a cursor: columns whose values grow with each new row. Some tables and servers
-// cannot guarantee that, so the tap may miss rows. This file detects those cases and logs warnings about them.
+// The table tap finds new rows by a cursor: columns whose values grow with each new row. The user names them with the
+// key "cursor", which defaults to the primary key. Some tables and servers cannot guarantee that the values grow, so the
+// tap may miss rows. This file detects those cases and logs warnings about them.
+//
+// The tap reads the rows in pages, one for each SELECT. It orders them by tableInfo.sortKey, which begins with the
+// columns of the cursor.
 
 import (
 	"context"
@@ -12,16 +16,18 @@ import (
 // orderingRisks lists the ways, according to the catalog, in which rows may enter a table out of cursor order.
 type orderingRisks struct {
 	isSubscriber bool // the table is filled by logical replication
-	// unorderedSequence names a sequence that may fill the cursor and does not return ascending values, or is "".
+	// unorderedSequence names a sequence that may supply the cursor's values and does not return them in ascending order.
+	// It is "" if there is no such sequence.
 	unorderedSequence string
 }
 
-// loadOrderingRisks inspects a table, its partitions and, for a view, the tables that it reads. If the cursor has
-// no sequence of its own, a function or the application may fill it from any sequence that no column owns, so all
-// of those are checked.
+// loadOrderingRisks inspects a table, its partitions and, for a view, the tables that it reads. If no sequence is
+// attached to the cursor's first column, a function or the application may take its values from any sequence that
+// belongs to no column. All such sequences are then checked.
 func (s *session) loadOrderingRisks(ctx context.Context, info *tableInfo) (orderingRisks, error) {
-	// In the query, "sources" are the relations to inspect, "owned" the sequences that belong to any column, and "own" the
-	// sequences of the cursor's first column. $3 is true if that column is a number.
+	// In the query, "sources" lists the relations to inspect. "owned" lists every sequence of the database that belongs to
+	// some column. "own" lists the sequences that are attached to the cursor's first column, because they belong to it or
+	// appear in its default. $3 is true if that column is a number.
 	row, err := s.queryRow(ctx, `WITH RECURSIVE sources (oid) AS (SELECT $1::regclass::oid UNION SELECT part FROM sources, LATERAL (
 			SELECT inhrelid FROM pg_inherits WHERE inhparent = sources.oid
 			UNION ALL SELECT refobjid FROM pg_rewrite w JOIN pg_depend ON classid = 'pg_rewrite'::regclass AND objid = w.oid
@@ -41,8 +47,7 @@ func (s *session) loadOrderingRisks(ctx context.Context, info *tableInfo) (order
 	return orderingRisks{isSubscriber: row[0] == "t", unorderedSequence: row[1]}, nil
 }
 
-// logTableWarnings logs the conditions that make reading slow, or may make the tap miss rows. ts.info.sortKey lists the
-// columns of the cursor, and indexedPrefixLen says how many of its leading columns an index covers.
+// logTableWarnings logs the properties of the table and its server that make reading slow, or may make the tap miss rows.
 func (ts *tableSession) logTableWarnings() {
 	if ts.info.indexedPrefixLen == 0 && ts.info.isBaseTable {
 		ts.Log.Warn("no index begins with the cursor, so the server scans the whole table for each page and each poll", "tap", ts.displayName,
@@ -67,6 +72,7 @@ func (ts *tableSession) logTableWarnings() {
 func (ts *tableSession) logCursorWarnings() {
 	first := ts.info.sortKey[0]
 	isNumberOrTime := first.typeCategory == categoryNumber || first.typeCategory == categoryTime
+	// If ts.Cursor is empty, the user has named no columns, and the primary key serves as the cursor.
 	if len(ts.Cursor) == 0 && (!isNumberOrTime || len(ts.info.sortKey) > 1) {
 		ts.Log.Warn("a new row is read only if its primary key sorts after all earlier ones", "tap", ts.displayName,
 			"key", joinColumnNames(ts.info.sortKey, unquotedName), "remedy", "set cursor to a column that grows")

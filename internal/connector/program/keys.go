@@ -11,8 +11,8 @@ import (
 	"weir/stream"
 )
 
-// Four kinds of taps and sinks run an external program. The exec kinds take an argument vector, and the
-// sh kinds take a shell script.
+// Four kinds of taps and sinks run an external program. In a pipeline file, the key "exec" takes an argument vector, and
+// the key "sh" takes a shell script.
 var (
 	ExecTapKind  = newTapKind("exec", "A program and its arguments.", ArgvType, programFromArgv)
 	ShTapKind    = newTapKind("sh", "A command for sh -c.", configkey.Text, programFromScript)
@@ -37,16 +37,17 @@ func newTapKind[S any](name, doc string, value configkey.Type[S], toProgram func
 		Open: func(s S, env connector.TapEnv) (stream.Tap, error) {
 			cfg := workerConfig(toProgram(s), env.Env)
 			cfg.OK = shellcmd.DefaultOKCodes(cfg.Exec, cfg.Sh) // the exit codes that count as success
-			// worker.Prints prepares the program as a source of text. It returns a function that runs the program once, and writes
-			// its output to a given file.
-			run, err := worker.Prints(cfg)
+			// worker.Prints does not start the program. It returns a function that runs the program once, without input, and with
+			// a given file as its standard output.
+			runOnce, err := worker.Prints(cfg)
 			if err != nil {
 				return nil, err
 			}
+			// The tap is named after the program. For a shell script, cfg.Exec is empty and the name is "sh".
 			name := filepath.Base(append(cfg.Exec, "sh")[0])
-			// A restarted program prints its lines again. Counted.By names a downstream role, such as an aggregate, that would then
-			// count them twice. It is "" if there is no such role.
-			return &programTap{cfg: env.Text, name: name, run: run, countingRole: env.Counted.By}, env.Text.Validate()
+			// A restarted program prints its lines again, and a downstream role that accumulates lines, such as an aggregate, would
+			// count them twice. env.Counted.By is the name of such a role, or "" if there is none.
+			return &programTap{cfg: env.Text, name: name, run: runOnce, accumulatingRole: env.Counted.By}, env.Text.Validate()
 		},
 	}
 }
@@ -72,7 +73,7 @@ func workerConfig(p connector.Program, env connector.Env) worker.Config {
 	return worker.Config{Exec: p.Exec, Sh: p.Sh, Dir: env.Dir, Env: env.Environ, Pipeline: env.Pipeline, Role: env.Role, Node: env.Node, Log: env.Log}
 }
 
-// ArgvType parses the value of an exec key: a list of a program and its arguments.
+// ArgvType parses the value of the key "exec": a list of a program and its arguments.
 var ArgvType = configkey.NewType(configkey.ListOf(configkey.TextSchema), readArgv)
 
 // readArgv expands the variables in each argument. A program path that contains a slash is resolved relative to the

@@ -1,6 +1,6 @@
 // Package program implements the tap that reads the standard output of a program, and restarts the program if it fails.
-// It also declares the sinks that run a program. One goroutine waits for the tap's process, and closing the reader ends
-// both.
+// It also declares the sinks that run a program. The tap starts one goroutine, which waits for the process. Closing the
+// tap's reader ends the process and that goroutine.
 package program
 
 import (
@@ -22,31 +22,30 @@ const (
 	// minRestartDelay and maxRestartDelay bound the exponential backoff before a failed program is restarted.
 	minRestartDelay = time.Second
 	maxRestartDelay = 30 * time.Second
-	// minHealthyRuntime is how long a program must have run for its failure not to count as an attempt.
+	// minHealthyRuntime is how long a program must have run for its failure not to count towards the limit on attempts.
 	minHealthyRuntime = 30 * time.Second
 	// leftoverChildTimeout is how long the tap waits, after the program has exited, for leftover child processes that
 	// hold its stdout open but print nothing. The timer runs only during a read.
 	leftoverChildTimeout = 2 * time.Second
 )
 
-// NewTap returns a tap of the lines that a program prints. One goroutine calls run, which runs the program once. If run
+// NewTap returns a tap of the lines that a program prints. It calls runProgram for each start of the program. If that
 // returns nil or a *stream.ConfigError, the tap ends. After any other error, the program is restarted with a delay of
-// 1 s to 30 s, and its output makes new records. The tap fails if the program fails within 30 s of its start
-// cfg.Attempts times in a row.
+// 1 s to 30 s. Lines that it then prints again are new records, and are not dropped as duplicates. The tap fails if the
+// program fails within 30 s of its start cfg.Attempts times in a row.
 //
 // A program's output cannot be read again, so unacked lines are lost if the node fails. Closing the reader terminates
 // the program.
-//
-// Once its process has exited, run must call awaitOutputRead, which blocks while the tap reads the output of any
-// leftover child processes. If they keep stdout open but print nothing for 2 s, it returns true and run must kill them.
-func NewTap(name string, run RunFunc, cfg text.Config) (stream.Tap, error) {
+func NewTap(name string, runProgram RunFunc, cfg text.Config) (stream.Tap, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("tap program: %w", err)
 	}
-	return &programTap{cfg: cfg, name: name, run: run}, nil
+	return &programTap{cfg: cfg, name: name, run: runProgram}, nil
 }
 
-// A RunFunc runs a program once. See NewTap for its contract.
+// A RunFunc runs a program once, with the given stdout. Once the process has exited, the function must call
+// awaitOutputRead, which blocks while the tap reads the remaining output, including that of leftover child processes. If
+// those keep stdout open but print nothing for 2 s, awaitOutputRead returns true, and the function must kill them.
 type RunFunc = func(ctx context.Context, stdout *os.File, awaitOutputRead func() (heldOpen bool)) error
 
 type programTap struct {
@@ -55,9 +54,9 @@ type programTap struct {
 	name                string
 	run                 RunFunc
 
-	// countingRole names a downstream role in mode: whole that accumulates the tap's lines, or is "" if there is none. With
+	// accumulatingRole names a downstream whole-input role that accumulates the tap's lines, or is "" if there is none. With
 	// such a role, a program that has printed anything cannot be restarted, because its lines would be counted twice.
-	countingRole string
+	accumulatingRole string
 }
 
 func (t *programTap) Partitions(context.Context) ([]string, error) {
@@ -82,7 +81,7 @@ type programSource struct {
 
 	stdout        *os.File      // the read end of the process's stdout; nil if no process is running
 	exited        chan struct{} // closed when the process has exited; its children may still print
-	heldOpen      chan bool     // capacity 1; after the output is drained, whether a child still holds it open
+	heldOpen      chan bool     // capacity 1; passes the result of awaitOutputRead to it, once all output has been read
 	result        chan error    // capacity 1; the result of the RunFunc
 	startedAt     time.Time
 	restartDelay  time.Duration // the delay before the most recent or upcoming start
@@ -99,15 +98,15 @@ func (s *programSource) Read(ctx context.Context, p []byte) (int, error) {
 		}
 	}
 	for {
-		// Clear the deadline before checking exited, because the goroutine that closes exited sets a deadline
-		// afterwards.
+		// When the process exits, the goroutine in start closes s.exited, and then wakes this read with a deadline in the past.
+		// Clear the deadline before checking s.exited. In the opposite order, that wake-up could be erased unnoticed.
 		_ = s.stdout.SetReadDeadline(time.Time{})
 		exited := wait.Poll(s.exited)
 		if exited {
 			_ = s.stdout.SetReadDeadline(time.Now().Add(leftoverChildTimeout))
 		}
-		stop := context.AfterFunc(ctx, func() { _ = s.stdout.SetReadDeadline(time.Unix(1, 0)) })
-		// Until doneWaiting is called, the time counts in the tap's metrics as idle for lack of input.
+		stop := context.AfterFunc(ctx, func() { _ = s.stdout.SetReadDeadline(time.Unix(1, 0)) }) // A deadline in the past interrupts the read.
+		// The tap's metrics count the time from Starved to doneWaiting as waiting for input.
 		doneWaiting := stream.Starved(ctx)
 		n, err := s.stdout.Read(p[:min(len(p), text.MaxReadBytes)])
 		doneWaiting()
@@ -122,7 +121,7 @@ func (s *programSource) Read(ctx context.Context, p []byte) (int, error) {
 			return 0, context.Cause(ctx)
 		case !errors.Is(err, os.ErrDeadlineExceeded):
 			return 0, fmt.Errorf("read what %s prints: %w", s.tap.name, err)
-		case exited && pipes.Unread(s.stdout) == 0: // A timeout alone does not prove that the pipe has no unread bytes.
+		case exited && pipes.Unread(s.stdout) == 0: // The timeout may have passed although bytes are still in the pipe, so check that too.
 			text.Logger(s.tap.cfg).Warn("a program has ended, and something it started holds its output and prints nothing: it is killed",
 				"program", s.tap.name, "after", leftoverChildTimeout, "remedy", "have the program wait for it, or send its output elsewhere")
 			return 0, s.waitForExit(ctx, true)
@@ -133,7 +132,7 @@ func (s *programSource) Read(ctx context.Context, p []byte) (int, error) {
 // start waits for any restart delay, and then starts a process.
 func (s *programSource) start(ctx context.Context) error {
 	if s.restartDelay > 0 {
-		if err := text.SleepIdle(ctx, s.restartDelay); err != nil {
+		if err := text.SleepIdle(ctx, s.restartDelay); err != nil { // The tap's metrics count this sleep as waiting for input.
 			return err
 		}
 	}
@@ -167,9 +166,9 @@ func (s *programSource) start(ctx context.Context) error {
 	return nil
 }
 
-// waitForExit waits for the result of a process whose output has been drained. heldOpen says whether a child process
-// still holds stdout open. It returns io.EOF if the program succeeded. If the program will be restarted, it returns
-// text.ErrNextFile, so that the reader treats the output of each run like a separate file.
+// waitForExit waits for the result of a process whose output has been read completely. heldOpen says whether a child
+// process still holds stdout open. It returns io.EOF if the program succeeded. If the program will be restarted, it
+// returns text.ErrNextFile, so that the reader treats the output of each process like a separate file.
 func (s *programSource) waitForExit(ctx context.Context, heldOpen bool) (err error) {
 	select {
 	case s.heldOpen <- heldOpen:
@@ -180,16 +179,16 @@ func (s *programSource) waitForExit(ctx context.Context, heldOpen bool) (err err
 	case <-ctx.Done(): // The process is still running, with its stdout closed.
 		return context.Cause(ctx)
 	}
-	_ = s.stdout.Close() // The pipe is drained.
+	_ = s.stdout.Close() // The pipe is empty.
 	s.stdout = nil
 	switch _, isConfigErr := errors.AsType[*stream.ConfigError](err); {
 	case err == nil:
 		return io.EOF
 	case isConfigErr:
 		return err
-	case s.sawOutput && s.tap.countingRole != "":
+	case s.sawOutput && s.tap.accumulatingRole != "":
 		return fmt.Errorf("its program failed (%v), and role %s would count its lines twice if it started again: "+
-			"repeat the run, with --from-start if it has a --data-dir", err, s.tap.countingRole)
+			"repeat the run, with --from-start if it has a --data-dir", err, s.tap.accumulatingRole)
 	case time.Since(s.startedAt) > minHealthyRuntime:
 		s.restartDelay, s.earlyFailures = 0, 0
 	default:

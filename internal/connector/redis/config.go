@@ -9,17 +9,17 @@ import (
 	"weir/stream"
 )
 
-// maxStreamNameBytes limits the name of a stream. A longer name is almost certainly a mistake.
+// maxStreamNameBytes limits the name of a Redis stream. A longer name is almost certainly a mistake.
 const maxStreamNameBytes = 512
 
 const exampleSettings = "{url: 'redis://127.0.0.1:6379', stream: lines}"
 
 // commonConfigKeys declares the keys of a pipeline file that the tap and the sink share. urlEditEffect states what
 // happens to the stored progress of a pipeline if the user edits the URL between two runs.
-func commonConfigKeys(url *connector.URL, stream *string, urlEditEffect configkey.EditEffect) configkey.Set {
+func commonConfigKeys(url *connector.URL, streamName *string, urlEditEffect configkey.EditEffect) configkey.Set {
 	return configkey.Set{
 		"url":    connector.URLType("redis", "rediss").Bind(url, urlEditEffect, "The server, as in redis://HOST:6379/0."),
-		"stream": configkey.LimitedText(maxStreamNameBytes).Bind(stream, configkey.ChangesLocation, "The name of the stream."),
+		"stream": configkey.LimitedText(maxStreamNameBytes).Bind(streamName, configkey.ChangesLocation, "The name of the stream."),
 	}
 }
 
@@ -45,12 +45,13 @@ var TapKind = connector.Tap[*TapSettings]{
 	// Needs lists the required keys.
 	Type: configkey.Object[TapSettings]{Keys: (*TapSettings).configKeys, Needs: []string{"url", "stream"}, Example: exampleSettings}.Type(),
 	Traits: func(*TapSettings, connector.TapOptions) connector.TapTraits {
-		// The tap is unbounded (Endless), and continues from a stored position (Resumes). All nodes see the same stream
-		// (Remote). Each entry is one record (Messages), and the tap can add headers that tell where it came from (Origin).
+		// A Redis stream is unbounded and totally ordered, and all nodes see the same one on the server. The tap resumes from a
+		// stored position, and an entry that is read again keeps its record ID. Messages means that each entry is one record.
+		// Origin means that the tap can add headers that tell where a record came from.
 		return connector.TapTraits{Endless: true, Resumes: true, StableIDs: true, Ordered: true, Remote: true, Messages: true, Origin: true}
 	},
 	Open: func(s *TapSettings, env connector.TapEnv) (stream.Tap, error) {
-		return NewTap(Stream{URL: string(s.URL), Stream: s.Stream, Field: s.Field}, env.Text)
+		return NewTap(Stream{URL: string(s.URL), Stream: s.Stream, Field: s.Field}, env.Text) // env.Text says how text is split into records.
 	},
 }
 
@@ -73,11 +74,12 @@ var SinkKind = connector.Sink[*SinkSettings]{
 	Doc:  "Appends each line to a Redis stream.",
 	Type: configkey.Object[SinkSettings]{Keys: (*SinkSettings).configKeys, Needs: []string{"url", "stream"}, Example: exampleSettings}.Type(),
 	Traits: func(s *SinkSettings, _ connector.SinkOptions) connector.SinkTraits {
-		// Repeats says when the sink can write a record twice. The dedup set is stored with this node's stream, so that happens
-		// only if the record is redelivered to another node.
+		// Repeats says when the sink can write a record twice. Each node stores its dedup set in Redis, together with the Redis
+		// stream that it writes. A duplicate therefore gets through only if the record is redelivered to another node.
 		t := connector.SinkTraits{Repeats: connector.DuplicatesOnOtherNode}
 		if !strings.Contains(s.Stream, "{node}") {
-			// A stream can have only one writer. Clash names what several nodes would conflict on, and gives the remedy.
+			// Without {node} in the name, all nodes of the role would write to the same Redis stream, but only one may. Clash is
+			// the message for that conflict: it names the shared resource and gives the remedy.
 			t.Clash = "one stream: name it " + s.Stream + "-{node}"
 		}
 		return t

@@ -1,6 +1,6 @@
 // Package redis connects weir to Redis Streams. It has a tap that reads a stream, a sink that appends to one, and the
-// connection that both use. The connection never retries a command by itself. The goroutines of its client exit on
-// Close.
+// connection that both use. The connection never retries a command by itself. Closing it stops the goroutines of the
+// Redis client library, rueidis.
 package redis
 
 import (
@@ -15,8 +15,8 @@ import (
 	"weir/internal/base/dialerror"
 )
 
-// Conn is a lazily opened connection to a Redis server, or to the cluster that the server belongs to. It is not safe
-// for concurrent use.
+// Conn is a lazily opened connection to a Redis server, or to the Redis Cluster that the server belongs to. It is not
+// safe for concurrent use.
 type Conn struct {
 	Addr string // host:port, or the path of a Unix socket
 	DB   int
@@ -41,15 +41,15 @@ func NewConn(address string, timeout time.Duration) (*Conn, error) {
 	if err != nil || opt.InitAddress[0] == "" {
 		return nil, errBadURL
 	}
-	// The node addresses that a cluster advertises may not be reachable from outside it. So cluster mode stays off until
-	// the server responds with a redirect.
+	// The addresses that a Redis Cluster advertises for its servers may not be reachable from outside it. So if the URL has
+	// one address, the client uses only that server, until the server responds with a redirect.
 	opt.ForceSingleClient = len(opt.InitAddress) == 1
 	opt.DisableCache, opt.DisableRetry, opt.ConnWriteTimeout = true, true, timeout
 	return &Conn{Addr: opt.InitAddress[0], DB: opt.SelectDB, options: opt}, nil
 }
 
-// Client returns the client, and connects if necessary. isNew reports whether this call connected. It takes no context;
-// the connection's timeouts bound the wait.
+// Client returns the client, and connects if necessary. isNew reports whether this call connected. Connecting cannot
+// be canceled, but the connection's timeouts bound the wait.
 func (c *Conn) Client() (client rueidis.Client, isNew bool, err error) {
 	if c.client != nil {
 		return c.client, false, nil
@@ -67,8 +67,8 @@ func (c *Conn) Client() (client rueidis.Client, isNew bool, err error) {
 	return client, true, nil
 }
 
-// Prefixes of the server errors that are known to be transient or permanent. The client strips the word ERR from errors
-// that have no code of their own.
+// Prefixes of the server errors that are known to be transient or permanent. Most are error codes. Errors with the
+// generic code ERR are recognized by the start of their text instead, because rueidis strips that code.
 var (
 	transientPrefixes = []string{"ASK ", "BUSY ", "CLUSTERDOWN ", "LOADING ", "MASTERDOWN ", "MISCONF ", "MOVED ", "NOREPLICAS ", "OOM ", "READONLY ",
 		"TRYAGAIN ", "UNBLOCKED ", "UNKILLABLE ", "max number of clients"}
@@ -76,8 +76,9 @@ var (
 		"invalid password", "AUTH ", "SELECT is not allowed", "The user executing the script", "ACL failure in script"}
 )
 
-// HandleServerError reports whether an error response is known to be transient, or known to be permanent. If a
-// different server may do better, it also closes the connection, so that the next call of Client reconnects.
+// HandleServerError reports whether an error response is known to be transient, or known to be permanent. After a
+// redirect, or an error which shows that the server is a replica, it also closes the connection. The next call of
+// Client then reconnects, and may reach the right server.
 func (c *Conn) HandleServerError(serverErr *rueidis.RedisError) (transient, permanent bool) {
 	hasPrefix := func(s string) bool { return strings.HasPrefix(serverErr.Error(), s) }
 	switch {

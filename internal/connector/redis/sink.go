@@ -34,11 +34,12 @@ type SinkConfig struct {
 // index in the record, from 0), body, and header:NAME for each header of the record.
 //
 // A record is acked once Redis has its entries, together with the update to the sink's dedup set. They survive a power
-// failure only with appendfsync always, and the sink warns when it connects if Redis is configured otherwise.
+// failure only with the Redis setting "appendfsync always", and the sink warns when it connects if that is not set.
 //
 // A record that is delivered twice is stored once, even if a connection breaks before the response arrives: each Write
-// has a sequence number, and Redis applies each number once. Therefore a stream can have only one sink, and a sink
-// waits if another one has started to write to its stream. For a stream STREAM, the sink uses these additional keys:
+// has a sequence number, and Redis applies each number once. Redis holds only one such number per stream, so a stream
+// can have only one sink. A sink waits if another one has started to write to its stream. For a stream STREAM, the sink
+// uses these additional keys:
 //
 //   - weir:seen:{STREAM}:writer, the writer key, identifies the current sink and counts its Writes.
 //   - weir:seen:{STREAM}:SOURCE holds the dedup set of one source, that is, of one partition of a tap.
@@ -60,7 +61,8 @@ func NewSink(cfg SinkConfig) (stream.Sink, error) {
 }
 
 // sinkResponseTimeout is how long Redis may take to respond before the connection is considered dead. It is shorter
-// than for other stores, because a single thread serves all requests, and retrying a Write costs nothing.
+// than the timeout of weir's other database sinks, because a single thread serves all of Redis's requests, and because
+// a needless retry is harmless: Redis applies each Write only once.
 const sinkResponseTimeout = store.ResponseTimeout / 3
 
 // appendScript is the Lua script that performs a Write atomically on the server.
@@ -78,7 +80,7 @@ type sink struct {
 	writerID    string // random; distinguishes this sink from all others
 	displayName string // identifies the sink in errors
 
-	retryBudget store.RetryBudget // limits how long errors that are neither known to be transient nor permanent are retried
+	retryBudget store.RetryBudget // limits how long an error is retried if it is unknown whether it is transient
 
 	client     rueidis.Client // client of conn, as of the last call of ensureOwnership
 	ownsStream bool           // this sink has stored its token in the writer key
@@ -128,7 +130,8 @@ func (s *sink) Write(ctx context.Context, records []stream.Record, dedupUpdate s
 		s.writeCount++
 		s.retryBudget.RecordSuccess()
 		return nil
-	case storedToken == "", writerID == s.writerID: // Redis has reverted to an earlier state of this sink.
+	// The writer key is missing, or holds another token of this sink. Redis has thus lost Writes, as it can in a crash.
+	case storedToken == "", writerID == s.writerID:
 		s.cfg.Log.Warn("redis lost what it had acknowledged: appendfsync always would keep it",
 			"stream", s.cfg.Stream, "writes", s.writeCount, "kept", count)
 		s.ownsStream = false
@@ -138,9 +141,9 @@ func (s *sink) Write(ctx context.Context, records []stream.Record, dedupUpdate s
 		"in the name", s.displayName))
 }
 
-// appendHeaderArgs appends a record's headers to the script arguments, as field names and values. It also appends the
-// number of those arguments to the record's ID argument. A negative number tells the script that the record is an
-// entire file, and must not be split into lines.
+// appendHeaderArgs appends a record's headers to the script arguments, as field names and values. args must end with the
+// record's ID and body. To tell the script how many header arguments follow, their count is added to the end of the ID
+// string. A negative count means that the record is an entire file, and must not be split into lines.
 func appendHeaderArgs(args []string, r *stream.Record) []string {
 	argCount := 2 * len(r.Header)
 	if r.IsFile() {
@@ -210,7 +213,8 @@ func (s *sink) classifyError(ctx context.Context, err error) error {
 	}
 	text, _, _ := strings.Cut(re.Error(), " script: ") // The rest is a location in the Lua script.
 	err = fmt.Errorf("%s: %s", s.displayName, text)
-	class := store.Unclassified // Redis never rejects an individual entry, so there is no bad record to search for
+	// Redis never rejects an individual entry, so the error is never classified as that of a bad record.
+	class := store.Unclassified
 	if transient, permanent := s.conn.HandleServerError(re); transient {
 		class = store.Transient
 	} else if permanent {

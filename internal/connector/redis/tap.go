@@ -31,14 +31,16 @@ const (
 	// xreadBlockTimeout is how long XREAD waits for an entry before it returns none. It is also the interval at which the
 	// tap checks that the stream has not been replaced.
 	xreadBlockTimeout = time.Second
-	// tapResponseTimeout is how long Redis may take beyond that before the connection is considered dead.
+	// tapResponseTimeout is how long Redis may take to respond, in addition to xreadBlockTimeout, before the connection is
+	// considered dead.
 	tapResponseTimeout = 5 * time.Second
 	// minTapRetryDelay and maxTapRetryDelay bound the backoff before a retry.
 	minTapRetryDelay = 100 * time.Millisecond
 	maxTapRetryDelay = 2 * time.Second
 )
 
-// Stream is the configuration of a tap: the server and the Redis stream that it reads.
+// Stream is the configuration of a tap: the server and the Redis stream that it reads. It is unrelated to weir's package
+// stream, which defines the interfaces that the tap implements.
 type Stream struct {
 	URL    string // redis://[USER:PASSWORD@]HOST[:PORT][/DB], rediss:// or unix://
 	Stream string
@@ -63,7 +65,8 @@ func NewTap(streamCfg Stream, cfg text.Config) (stream.Tap, error) {
 		return nil, &stream.ConfigError{Err: err}
 	}
 	return &redisTap{
-		// The two arguments say that all nodes see the same partition, and that it can be reread from any stored position.
+		// PartitionScope tells weir two things, both true here: all nodes see the same partition, and it can be read again from
+		// any stored position.
 		PartitionScope: text.NewPartitionScope(true, true), cfg: cfg, streamCfg: streamCfg, connTemplate: *conn,
 		name: fmt.Sprintf("redis://%s/%d/%s", conn.Addr, conn.DB, streamCfg.Stream),
 	}, nil
@@ -93,7 +96,8 @@ func (t *redisTap) Open(_ context.Context, partition string, resumeAt stream.Pos
 	if partition != t.name {
 		return nil, fmt.Errorf("open tap %s: it has no partition %s", t.name, partition)
 	}
-	// The position includes a hash of the settings that determine a record's body, so that an edit of them is detected.
+	// The position includes a hash of the settings that determine a record's body, namely the size limit and the chosen
+	// field. If the user has edited them since the position was stored, the hashes differ.
 	r := &entryReader{tap: t, conn: t.connTemplate,
 		pos: entryPosition{settingsHash: text.FramingRule{RecordMax: text.MaxRecordBytes(t.cfg)}.Hash("redis", t.streamCfg.Field)}, batchSize: maxBatchEntries}
 	if len(resumeAt) > 0 {
@@ -110,9 +114,9 @@ func (t *redisTap) Open(_ context.Context, partition string, resumeAt stream.Pos
 	return r, nil
 }
 
-// Again implements stream.Comparer, by which weir checks whether a tap's input has been replaced. It reopens the stream
-// at its start. firstPos is the position that an earlier reader returned for its first entry. If the first entry is a
-// different one now, the new reader returns a stream.ErrReset.
+// Again reopens the stream at its start, so that weir can check whether the input has been replaced. It implements
+// stream.Comparer. firstPos is the position that an earlier reader returned for its first entry. If the first entry is
+// a different one now, the new reader returns a stream.ErrReset.
 func (t *redisTap) Again(ctx context.Context, partition string, firstPos stream.Position) (stream.Reader, error) {
 	opened, err := t.Open(ctx, partition, firstPos) // does no I/O
 	if err != nil {
@@ -214,7 +218,7 @@ func (r *entryReader) Next(ctx context.Context) (stream.Out, stream.Position, er
 		return stream.Out{}, r.posBuf, stream.ErrGap
 	}
 	out := stream.Out{Body: r.body}
-	if r.tap.cfg.Origin != nil { // the user has requested headers that tell where each record came from
+	if r.tap.cfg.Origin != nil { // Origin is set if the user wants headers that tell where each record came from.
 		out.Header = map[string]string{text.HeaderHost: r.conn.Addr, text.HeaderPath: r.tap.streamCfg.Stream, text.HeaderLine: entry.ID}
 	}
 	return out, r.posBuf, nil
@@ -235,7 +239,7 @@ func (r *entryReader) fetchBatch(ctx context.Context) error {
 	}
 	from := cmp.Or(r.pos.entryID, "0-0")
 	cmd := r.client.B().Xread().Count(r.batchSize).Block(xreadBlockTimeout.Milliseconds()).Streams().Key(r.tap.streamCfg.Stream).Id(from).Build()
-	// Count the blocking read as idle time in the tap's metrics.
+	// Until doneWaiting is called, the tap's metrics count the time as waiting for input, and not as reading.
 	doneWaiting := stream.Starved(ctx)
 	streams, err := r.client.Do(ctx, cmd).AsXReadSlices()
 	doneWaiting()
@@ -291,7 +295,7 @@ func (r *entryReader) checkStream(ctx context.Context) error {
 }
 
 // backOffOrFail handles an error of fetchBatch. If a retry may help, it sleeps and returns nil. Otherwise it returns
-// the error that stops the reader.
+// the error that stops the reader. It sleeps with text.SleepIdle, so that metrics count the time as waiting for input.
 func (r *entryReader) backOffOrFail(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)

@@ -18,7 +18,8 @@ func (t *redisTap) Lag(ctx context.Context, _ string, acked stream.Position) (st
 		err  error
 	}
 	resultCh := make(chan infoResult, 1) // buffered, since the result may arrive after Lag has returned
-	// The goroutine exits when ctx is done. Connecting ignores ctx, and gives up after tapResponseTimeout instead.
+	// Connecting ignores ctx, and may block for up to tapResponseTimeout. The request therefore runs in a goroutine, so that
+	// Lag can return as soon as ctx is done. Once connected, the goroutine obeys ctx too.
 	go func() {
 		info, err := t.fetchStreamInfo(ctx)
 		resultCh <- infoResult{info, err}
@@ -35,9 +36,10 @@ func (t *redisTap) Lag(ctx context.Context, _ string, acked stream.Position) (st
 	}
 }
 
-// fetchStreamInfo returns the response to XINFO STREAM, or nil if the stream does not exist. It follows one redirect.
+// fetchStreamInfo returns the response to XINFO STREAM, or nil if the stream does not exist. It follows one MOVED
+// redirect of Redis Cluster.
 func (t *redisTap) fetchStreamInfo(ctx context.Context) (map[string]rueidis.RedisMessage, error) {
-	conn := t.connTemplate
+	conn := t.connTemplate // a copy of the template, which has not connected yet
 	defer conn.Close()
 	for redirected := false; ; redirected = true {
 		client, _, err := conn.Client()
@@ -70,14 +72,17 @@ func countEntriesAfter(pos entryPosition, info map[string]rueidis.RedisMessage) 
 	last, _ := field("last-entry").AsXRangeEntry()
 	lag := stream.Lag{Unit: stream.LagEntries}
 	switch {
-	// All entries are unread if there is no position, if it precedes the first entry, or if the stream was recreated.
+	// All entries are unread if there is no position, or if it precedes the first entry. The same holds if it lies beyond
+	// the last ID that Redis has generated, because the stream must then have been deleted and recreated.
 	case pos.entryID == "", entryIDLess(pos.entryID, first.ID), entryIDLess(lastGeneratedID, pos.entryID):
 		lag.Behind = length
 	case !entryIDLess(pos.entryID, last.ID): // all entries are read
-	case added == 0:
+	case added == 0: // Redis before version 7 does not report entries-added
 		return stream.Lag{} // the lag is unknown
 	default:
-		lag.Behind = min(max(added-int64(pos.entryOrdinal), 1), length) // entryOrdinal is the value of entries-added as of the entry at pos.
+		// entryOrdinal is the value that entries-added had when the entry at pos was added. Keep the difference within what is
+		// known: at least the last entry is unread, and at most all that the stream still holds.
+		lag.Behind = min(max(added-int64(pos.entryOrdinal), 1), length)
 	}
 	return lag
 }

@@ -41,18 +41,20 @@ var (
 )
 
 // Bucket sends the requests of the S3 sinks. It attempts each request once, within a time limit, and leaves retries to
-// the caller. It wraps a transient error with stream.Retry, and returns a permanent one as a *stream.ConfigError, unless
-// the context is done or a method documents other errors. It is safe for concurrent use.
+// the caller. It is safe for concurrent use.
+//
+// Its methods wrap a transient error with stream.Retry, and return a permanent one as a *stream.ConfigError. The
+// exceptions are the error of a context that is done, and the errors that a method documents.
 type Bucket struct {
 	Client *Client
 	Name   string
-	Own    bool // Own is true for exclusive access: no other node writes the same keys.
+	Own    bool // This node owns the keys that it writes: no other node writes them.
 }
 
 // Upload is an object to be stored.
 type Upload struct {
 	Key     string
-	Body    [][]byte          // in chunks, so that it can grow without being copied
+	Body    [][]byte          // in several slices, so that it can grow without being copied
 	Meta    map[string]string // user metadata; the names are in the canonical form of HTTP headers
 	Replace bool              // if false, an existing object is left alone and Put returns ErrKeyExists
 }
@@ -105,12 +107,14 @@ func (b Bucket) putIfAbsent(ctx context.Context, in sdk.PutObjectInput, body [][
 // putOnce sends one PutObject request, and translates the error responses that are specific to uploads.
 func (b Bucket) putOnce(ctx context.Context, in sdk.PutObjectInput, body [][]byte) error {
 	addr := Address{Bucket: b.Name, Key: *in.Key}
+	// The watchdog cancels ctx if the upload makes no progress.
 	ctx, watchdog := withStallTimeout(ctx, uploadStallTimeout)
-	defer watchdog.finish(nil)
+	defer watchdog.stop(nil)
 	// callInBucketRegion supplies the option that signs the request for the bucket's AWS region.
-	err := b.Client.callInBucketRegion(ctx, b.Name, func(signingOption requestOption) error {
+	err := b.Client.callInBucketRegion(ctx, b.Name, func(signingOption signingOption) error {
 		// Each read of the body counts as progress, and restarts the watchdog's timeout.
 		in.Body = io.TeeReader(new(net.Buffers(slices.Clone(body))), watchdog)
+		// The second option keeps the SDK from computing a SHA-256 hash of the body. ContentMD5 detects damage instead.
 		_, err := b.Client.api.PutObject(ctx, &in, signingOption, sdk.WithAPIOptions(v4.SwapComputePayloadSHA256ForUnsignedPayloadMiddleware))
 		return err
 	})
@@ -134,7 +138,7 @@ func (b Bucket) putOnce(ctx context.Context, in sdk.PutObjectInput, body [][]byt
 // error response to HEAD has no body that gives the reason.
 func (b Bucket) GetMetadata(ctx context.Context, key string) (map[string]string, error) {
 	ctx, watchdog := withStallTimeout(ctx, responseTimeout)
-	defer watchdog.finish(nil)
+	defer watchdog.stop(nil)
 	out, err := b.Client.getObject(ctx, &sdk.GetObjectInput{Bucket: &b.Name, Key: &key})
 	if err = b.classifyError(ctx, err, key); errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -149,17 +153,17 @@ func (b Bucket) GetMetadata(ctx context.Context, key string) (map[string]string,
 	return meta, nil
 }
 
-// ListKeys calls yield for the keys that have the prefix and sort after the key after, in ascending order, until yield
+// ListKeys calls yield for each key that has the prefix and is greater than startAfter, in ascending order, until yield
 // returns false.
-func (b Bucket) ListKeys(ctx context.Context, prefix, after string, yield func(key string) bool) error {
-	return b.listObjects(ctx, prefix, after, func(key string, _ read.Object) bool { return yield(key) })
+func (b Bucket) ListKeys(ctx context.Context, prefix, startAfter string, yield func(key string) bool) error {
+	return b.listObjects(ctx, prefix, startAfter, func(key string, _ read.Object) bool { return yield(key) })
 }
 
 // listObjects is like ListKeys, but also passes the size, time and version of each object.
-func (b Bucket) listObjects(ctx context.Context, prefix, after string, yield func(key string, o read.Object) bool) error {
+func (b Bucket) listObjects(ctx context.Context, prefix, startAfter string, yield func(key string, o read.Object) bool) error {
 	ctx, watchdog := withStallTimeout(ctx, responseTimeout)
-	defer watchdog.finish(nil)
-	l := &listCursor{prefix: Address{Bucket: b.Name, Key: prefix}, recursive: true, lastKey: after}
+	defer watchdog.stop(nil)
+	l := &listCursor{prefix: Address{Bucket: b.Name, Key: prefix}, recursive: true, lastKey: startAfter}
 	err := b.Client.listObjects(ctx, l, watchdog.resetTimer, yield)
 	return b.classifyError(ctx, err, prefix)
 }

@@ -47,7 +47,7 @@ type Client struct {
 	defaultRegion string   // from the AWS settings
 	bucketRegions sync.Map // bucket name -> region, for buckets that the store reported to be elsewhere
 
-	lacksConditionalPut atomic.Bool // the store rejects uploads with If-None-Match
+	lacksConditionalPut atomic.Bool // set once the store has rejected a conditional upload (If-None-Match) as unsupported
 }
 
 // NewClient returns a client with the settings from the environment. It sends no request. An error is a
@@ -88,29 +88,29 @@ func endpointHost(endpoint string) (string, error) {
 // Close closes the idle connections. The client remains usable.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 
-// requestOption sets the region and the credentials with which a request is signed.
-type requestOption = func(*sdk.Options)
+// signingOption sets the region and the credentials with which the SDK signs a request.
+type signingOption = func(*sdk.Options)
 
 // callInBucketRegion runs a request for a bucket. If the response shows that the bucket is in another region, it
 // remembers that region and repeats the request there, as the AWS CLI does.
-func (c *Client) callInBucketRegion(ctx context.Context, bucket string, request func(requestOption) error) error {
+func (c *Client) callInBucketRegion(ctx context.Context, bucket string, request func(signingOption) error) error {
 	creds, err := c.credentials.Retrieve(ctx)
 	if err != nil {
 		return err
 	}
 	region := c.regionOf(bucket)
-	sign := func(o *sdk.Options) {
+	signing := func(o *sdk.Options) {
 		o.Region = region
-		if creds.Source == anonymousSource {
+		if creds.Source == anonymousSource { // These placeholder credentials stand for anonymous access, so do not sign at all.
 			o.Credentials = nil
 		}
 	}
-	err = request(sign)
+	err = request(signing)
 	response := errorResponseOf(err)
 	// These responses may mean a wrong region without naming the right one. A HEAD request for the bucket reveals it.
 	if response.region == "" && (response.status == http.StatusMovedPermanently ||
 		response.code == "BadRequest" || response.code == "AuthorizationHeaderMalformed") {
-		head, headErr := c.api.HeadBucket(ctx, &sdk.HeadBucketInput{Bucket: &bucket}, sign)
+		head, headErr := c.api.HeadBucket(ctx, &sdk.HeadBucketInput{Bucket: &bucket}, signing)
 		response.region = errorResponseOf(headErr).region
 		if headErr == nil {
 			response.region = aws.ToString(head.BucketRegion)
@@ -121,7 +121,7 @@ func (c *Client) callInBucketRegion(ctx context.Context, bucket string, request 
 	}
 	region = response.region
 	c.bucketRegions.Store(bucket, region)
-	return request(sign)
+	return request(signing)
 }
 
 func (c *Client) regionOf(bucket string) string {
@@ -133,8 +133,8 @@ func (c *Client) regionOf(bucket string) string {
 
 // getObject starts a download. The caller must close the body.
 func (c *Client) getObject(ctx context.Context, in *sdk.GetObjectInput) (out *sdk.GetObjectOutput, err error) {
-	err = c.callInBucketRegion(ctx, *in.Bucket, func(sign requestOption) error {
-		out, err = c.api.GetObject(ctx, in, sign)
+	err = c.callInBucketRegion(ctx, *in.Bucket, func(signing signingOption) error {
+		out, err = c.api.GetObject(ctx, in, signing)
 		return err
 	})
 	return out, err
@@ -143,7 +143,7 @@ func (c *Client) getObject(ctx context.Context, in *sdk.GetObjectInput) (out *sd
 // listCursor describes a listing of the objects with a prefix, and tracks its progress so that a retry can resume it.
 type listCursor struct {
 	prefix    Address
-	recursive bool   // also list the keys that have a slash after the prefix
+	recursive bool   // also list the keys in subdirectories, which have a further slash after the prefix
 	lastKey   string // the listing continues after this key
 }
 
@@ -156,8 +156,8 @@ func (c *Client) listObjects(ctx context.Context, l *listCursor, onPage func(), 
 	}
 	for {
 		var page *sdk.ListObjectsV2Output
-		err := c.callInBucketRegion(ctx, l.prefix.Bucket, func(sign requestOption) (err error) {
-			page, err = c.api.ListObjectsV2(ctx, in, sign)
+		err := c.callInBucketRegion(ctx, l.prefix.Bucket, func(signing signingOption) (err error) {
+			page, err = c.api.ListObjectsV2(ctx, in, signing)
 			return err
 		})
 		if err != nil {
@@ -175,7 +175,8 @@ func (c *Client) listObjects(ctx context.Context, l *listCursor, onPage func(), 
 			}
 		}
 		switch next := aws.ToString(page.NextContinuationToken); {
-		case in.ContinuationToken != nil && page.IsTruncated == nil && len(page.Contents) == 0: // The SDK parses any body as an empty page.
+		// The SDK parses a body that is not a listing as an empty page without IsTruncated. Do not mistake that for the end.
+		case in.ContinuationToken != nil && page.IsTruncated == nil && len(page.Contents) == 0:
 			return errors.New("a page of the listing is missing")
 		case !aws.ToBool(page.IsTruncated):
 			return nil
@@ -186,8 +187,8 @@ func (c *Client) listObjects(ctx context.Context, l *listCursor, onPage func(), 
 	}
 }
 
-// newObjectInfo builds the description of an object, in which Written is the modification time. The stored positions
-// of taps depend on the precision of that time and on the format of the version, so neither may change.
+// newObjectInfo builds the description of an object, in which Written is the modification time and Version comes from the
+// ETag. Taps have stored positions that depend on the precision of the one and the format of the other, so neither may change.
 func newObjectInfo(addr Address, size *int64, modifiedAt *time.Time, etag *string) read.Object {
 	return read.Object{Path: addr.String(), Size: aws.ToInt64(size), Written: aws.ToTime(modifiedAt).Truncate(time.Millisecond), Version: versionFromETag(etag)}
 }
@@ -262,9 +263,9 @@ func (w *watchdog) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// finish stops the timer and cancels the context. It returns err, or the cause of the cancellation if the request
-// failed after its context was canceled.
-func (w *watchdog) finish(err error) error {
+// stop stops the timer and cancels the context, once the request has ended with err. It returns err, or the cause of the
+// cancellation if the request failed after its context was canceled.
+func (w *watchdog) stop(err error) error {
 	if w.timer.Stop(); err != nil && w.ctx.Err() != nil {
 		err = context.Cause(w.ctx)
 	}

@@ -27,10 +27,13 @@ var TapKind = connector.Tap[*TapSettings]{
 	Name:    "s3",
 	Doc:     "The objects that match a pattern, as in s3://bucket/logs/*.gz.",
 	Type:    configkey.NewType(configkey.TextOrListSchema, decodePatterns),
-	Options: connector.TextOptions("watch", "columns", "hive"),
+	Options: connector.TextOptions("watch", "columns", "hive"), // the keys that the tap accepts, besides those of every text tap
 	Traits: func(s *TapSettings, o connector.TapOptions) connector.TapTraits {
-		// With watch, the tap is unbounded. All nodes see the same objects (Remote) and can divide them (Sharable). The tap
-		// can report where each line came from (Origin), and can make one record of each object (WholeFiles).
+		// With `watch`, the tap keeps looking for new objects. It is then unbounded (Endless), cannot read its input again from
+		// the start, and has no total order. It always resumes from a stored position, with the same record IDs.
+		//
+		// All nodes see the same objects (Remote), so they can divide them among themselves (Sharable). The tap can also add
+		// headers that say where each line came from (Origin), and can make one record of each object (WholeFiles).
 		return connector.TapTraits{
 			Endless: o.Watch, Resumes: true, Rereadable: !o.Watch, StableIDs: true, Ordered: !o.Watch,
 			Sharable: true, Remote: true, Origin: true, WholeFiles: true,
@@ -43,7 +46,7 @@ var TapKind = connector.Tap[*TapSettings]{
 			return nil, err
 		}
 		cfg := env.Text
-		cfg.Shared = !env.Alone     // other nodes serve the role, and see the same objects
+		cfg.Shared = !env.Alone     // unless this is the role's only node, others see the same objects
 		cfg.Series = env.OwnObjects // the name templates of this pipeline's own output objects, which the tap must not read
 		if env.Divided {            // the user wants the nodes to split the objects among them
 			return read.NewObjectsTap(NewStore(client, env.Log), s.Patterns, cfg)
@@ -57,7 +60,7 @@ var TapKind = connector.Tap[*TapSettings]{
 func decodePatterns(d *configkey.Decoder, n configkey.Node, _ string) (*TapSettings, error) {
 	patterns, err := configkey.DecodeList(d, configkey.AsList(n), "s3", "['s3://bucket/logs/*.gz']", func(v configkey.Node) (string, error) {
 		pattern, err := d.ExpandedText(v, "s3")
-		if err != nil || d.IsUnresolved(pattern) {
+		if err != nil || d.IsUnresolved(pattern) { // a pattern with a variable that has no value cannot be checked yet
 			return pattern, err
 		}
 		addr, err := urltemplate.ParseS3(pattern)
@@ -77,8 +80,8 @@ func decodePatterns(d *configkey.Decoder, n configkey.Node, _ string) (*TapSetti
 
 // SinkSettings is the configuration of an s3 sink in a pipeline file.
 type SinkSettings struct {
-	// Address is s3://BUCKET/KEY, where KEY is a template. It contains either {n}, a running number, or the per-record
-	// placeholders of write.CheckFileName. It may also contain the placeholders of fileseries.CheckName, such as {date}.
+	// Address is s3://BUCKET/KEY, where KEY is a template. It contains either {n}, a running number, or placeholders that
+	// each record fills in, such as {name} or {id}. It may also contain placeholders for times, such as {date}.
 	Address string
 }
 
@@ -94,14 +97,15 @@ var SinkKind = connector.Sink[*SinkSettings]{
 	Options: []string{"header", "rotate", "time", "zone", "csv", "formulas", "columns", "hive"},
 	Check:   validateSinkOptions,
 	Traits: func(s *SinkSettings, o connector.SinkOptions) connector.SinkTraits {
-		// Repeats says when a record may be stored twice. Shown is the destination as a run's summary displays it. Stored is a
-		// function that lists the existing objects. RecordName is the template for the name of each record's object.
+		// Without {n}, the address is the template for the name of each record's object (RecordName). A redelivered record
+		// overwrites its own object, so there are never duplicates (Repeats). In both forms, the summary of a run displays the
+		// address as the destination (Shown), and Stored is the function that lists the objects which exist there.
 		if !s.isNumbered() {
 			return connector.SinkTraits{Repeats: connector.DuplicatesNever, Objects: s.Address, RecordName: s.Address,
 				Shown: s.Address, Stored: s.listStoredObjects}
 		}
-		// The sink acks a record only when its object is uploaded (HoldsAcks). ByLine means that it routes or encodes each
-		// line, instead of copying blocks unchanged.
+		// With {n}, the sink collects lines, and acks their records only when the object is uploaded (HoldsAcks). ByLine is set
+		// for a partitioned sink, which chooses an object for each line or encodes it, instead of copying blocks unchanged.
 		return connector.SinkTraits{
 			Repeats: connector.DuplicatesAfterCrash, Stores: connector.StoresText, HoldsAcks: true,
 			ByLine: o.ProcessesEachLine(s.Address), ReadsJSON: o.ReadsJSON(s.Address),
@@ -180,9 +184,9 @@ func validateSinkOptions(d *configkey.Decoder, n configkey.Node, s *SinkSettings
 		return d.Errorf(present["rotate"], "the size in rotate is above 5GiB, the most that S3 takes in one request")
 	}
 	if !s.isNumbered() {
-		// Reject a time or zone option if the address has no placeholder for a time.
+		// Reject the options `time` and `zone` if the address has no placeholder for a time.
 		return o.CheckTime(d, n, s.Address)
 	}
-	// Reject the options that do not fit the address, such as columns without Parquet. The file sink has the same rules.
+	// Reject the options that do not fit the address, such as `columns` without Parquet. The file sink has the same rules.
 	return file.CheckPartitionedOptions(d, n, s.Address, o)
 }

@@ -33,12 +33,13 @@ const (
 	credentialRefreshInterval = 5 * time.Minute
 	// credentialFetchTimeout is how long a service such as STS may take to return credentials.
 	credentialFetchTimeout = 10 * time.Second
-	// anonymousSource is the Source (provider name) of the placeholder credentials for anonymous requests. A placeholder
-	// is needed because the SDK does not cache empty credentials.
+	// anonymousSource marks the placeholder credentials that stand for anonymous access. It goes into the field Source, which
+	// normally names the SDK provider that found the credentials. A placeholder is needed because the SDK does not cache empty
+	// credentials.
 	anonymousSource = "nobody"
 )
 
-// loadConfig reads the AWS_* environment variables and the shared configuration files.
+// loadConfig reads the AWS settings: the AWS_* environment variables and the shared configuration files.
 func loadConfig(ctx context.Context, extraOptions ...func(*config.LoadOptions) error) (aws.Config, error) {
 	if (os.Getenv("AWS_ACCESS_KEY_ID") == "") != (os.Getenv("AWS_SECRET_ACCESS_KEY") == "") { // The SDK would silently use other credentials.
 		return aws.Config{}, errors.New("only one of AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY is set: set both")
@@ -90,6 +91,8 @@ func (c *credentialCache) resolve(ctx context.Context) (creds aws.Credentials, e
 	}
 	switch {
 	case err == nil:
+	// The SDK falls back to the EC2 instance role if the settings name no credentials. That has failed too, and there never
+	// were any credentials, so use anonymous access.
 	case c.isAnonymous() && aws.IsCredentialsProvider(provider, new(ec2rolecreds.Provider)):
 		creds = aws.Credentials{AccessKeyID: anonymousSource, SecretAccessKey: anonymousSource, Source: anonymousSource}
 	// No credentials were ever found, and retrying will not help, so the settings are wrong.
@@ -98,6 +101,8 @@ func (c *credentialCache) resolve(ctx context.Context) (creds aws.Credentials, e
 	default:
 		return creds, credentialsError{err}
 	}
+	// The cache calls resolve again when Expires has passed. Make that time earlier, by at most half of the remaining
+	// lifetime, so that credentials are replaced while they are still valid. Those that never expire get an expiry too.
 	if creds.CanExpire {
 		creds.Expires = creds.Expires.Add(-min(credentialRefreshInterval, time.Until(creds.Expires)/2))
 	} else {
@@ -108,9 +113,12 @@ func (c *credentialCache) resolve(ctx context.Context) (creds aws.Credentials, e
 	return creds, nil
 }
 
-// loadProvider returns the credentials provider that the settings select. The SDK creates its STS clients before it has
-// resolved a custom endpoint such as AWS_ENDPOINT_URL, so they would ask Amazon for an IAM role that belongs to another
-// S3-compatible service. The settings are therefore loaded twice, and the second load fixes those clients.
+// loadProvider returns the credentials provider that the settings select.
+//
+// To assume an IAM role, the SDK calls the Security Token Service (STS). It creates its STS clients before it has read a
+// custom endpoint such as AWS_ENDPOINT_URL. Those clients would thus contact Amazon, even if the role belongs to another
+// S3-compatible service. loadProvider therefore loads the settings once to learn the endpoint, and a second time with
+// options that give that endpoint to the STS clients.
 func loadProvider(ctx context.Context) (aws.CredentialsProvider, error) {
 	baseConfig, err := loadConfig(ctx)
 	if err != nil {
@@ -131,8 +139,9 @@ func loadProvider(ctx context.Context) (aws.CredentialsProvider, error) {
 	return withoutProcessStdin(cfg.Credentials, baseConfig), err
 }
 
-// withoutProcessStdin replaces a credential_process provider with one whose command has no standard input. The SDK's
-// provider passes on that of weir, which may be the input of the pipeline. Other providers are returned unchanged.
+// withoutProcessStdin replaces a credential_process provider with one whose command has no standard input. With the SDK's
+// provider, the command inherits weir's standard input, and could consume the input of the pipeline. Other providers are
+// returned unchanged.
 func withoutProcessStdin(provider aws.CredentialsProvider, cfg aws.Config) aws.CredentialsProvider {
 	for _, source := range cfg.ConfigSources {
 		profile, ok := source.(config.SharedConfig)
@@ -155,9 +164,12 @@ func withoutProcessStdin(provider aws.CredentialsProvider, cfg aws.Config) aws.C
 // restoreQuotes returns a credential_process command as it is written in its file. The SDK strips the first and last
 // character of a value if both are quotes, which breaks a command such as "my program" "an argument".
 func restoreQuotes(command string) string {
+	// Lost quotes matter only if the command still contains other quotes, or is the path of a program, which may contain
+	// spaces. Otherwise any quotes enclosed the entire command line, and the SDK was right to strip them.
 	if _, err := os.Stat(command); err != nil && !strings.ContainsAny(command, `"'`) {
-		return command // If there were quotes, they enclosed the entire command line.
+		return command
 	}
+	// Look in the files to see whether the command was quoted.
 	for _, path := range []string{
 		cmp.Or(os.Getenv("AWS_SHARED_CREDENTIALS_FILE"), config.DefaultSharedCredentialsFilename()),
 		cmp.Or(os.Getenv("AWS_CONFIG_FILE"), config.DefaultSharedConfigFilename()),
@@ -199,8 +211,8 @@ func (c *credentialCache) invalidateForRetry() bool {
 
 func (c *credentialCache) isAnonymous() bool { return c.current.Load().Source == anonymousSource }
 
-// describeSource returns where the user should look for a bad credential. variable is the environment variable that
-// could hold that credential.
+// describeSource returns, for an error message, the place from which the current credentials came. variable names the
+// credential that the server has rejected by its environment variable, such as AWS_ACCESS_KEY_ID.
 func (c *credentialCache) describeSource(variable string) string {
 	switch source := c.current.Load().Source; {
 	case source == config.CredentialsSourceName, source == anonymousSource:
@@ -218,7 +230,7 @@ func (c *credentialCache) redact(text string) string {
 	creds := c.current.Load()
 	var secrets urltemplate.Secrets
 	for _, secret := range []string{creds.SessionToken, creds.SecretAccessKey} {
-		if len(secret) >= 8 { // no store accepts a shorter key, and a short string could match ordinary text
+		if len(secret) >= 8 { // no S3 server accepts a shorter key, and a short string could match ordinary text
 			secrets = append(secrets, secret)
 		}
 	}

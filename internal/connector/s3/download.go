@@ -20,12 +20,12 @@ import (
 
 const (
 	// maxRangeBytes is the most that one request asks for. Each request verifies that the object is unchanged, and costs a
-	// round trip. A tap splits a large object into byte ranges, and reads a little past the end of each to finish its last
-	// line. The extra 32 KiB let two requests cover all of that.
+	// round trip. A tap splits a large object into partitions of at least 64 MiB, and reads a little past the end of each to
+	// finish its last line. Thanks to the extra 32 KiB, a partition of 64 MiB takes two requests and not three.
 	maxRangeBytes = 32<<20 + 32<<10
-	// versionRecheckThreshold is a limit on the duration of the last request for an object. If that request took longer,
-	// an extra request verifies that the object is unchanged.
-	versionRecheckThreshold = time.Second
+	// longRequestThreshold is how long the last request for an object may take before an extra request verifies that the
+	// object was not replaced in the meantime.
+	longRequestThreshold = time.Second
 	// maxSkipBytes is how much of a response is discarded in one step, when a store ignores the Range header and sends
 	// bytes that were already read. Even a slow connection delivers that much before the request counts as stalled.
 	maxSkipBytes = 64 << 10
@@ -39,8 +39,8 @@ func (s *Store) Open(o read.Object, offset int64) read.Download {
 	return &download{store: s, object: o, addr: addr, offset: offset, size: unknownOffset, lastConnCloseOffset: unknownOffset}
 }
 
-// download reads one version of an object for the S3 tap, in range requests of up to maxRangeBytes. If a request
-// breaks, it is repeated from the first missing byte.
+// download reads one version of an object for the S3 tap, in range requests of up to maxRangeBytes. The version is
+// identified by its ETag. If a request breaks, it is repeated from the first missing byte.
 //
 // The responses determine where the object ends. The size in the listing may differ, for example if the store
 // decompresses the object while serving it.
@@ -55,16 +55,19 @@ type download struct {
 	// unknownOffset.
 	lastConnCloseOffset int64
 
-	watchdog       *watchdog // cancels the open request if it stalls; nil if there is none
-	body           io.ReadCloser
-	bodyOffset     int64     // offset of the body's next byte; less than offset if the store ignores Range
-	bodyEnd        int64     // offset at which the body ends, or unknownOffset
-	closeDelimited bool      // the body is not chunked, so without a length only the closing connection ends it
+	watchdog   *watchdog // cancels the open request if it stalls; nil if there is none
+	body       io.ReadCloser
+	bodyOffset int64 // offset of the body's next byte; less than offset if the store ignores Range
+	bodyEnd    int64 // offset at which the body ends, or unknownOffset
+	// closeDelimited is set if the response does not use chunked encoding. If it has no length either, the server marks its
+	// end only by closing the connection.
+	closeDelimited bool
 	requestedAt    time.Time // start of the last request; zero if there is nothing to verify at EOF
 }
 
-// Read implements read.Download. It retries transient errors until ctx is done. An object that keeps failing while the
-// store otherwise works is reported as fs.ErrPermission, which makes the tap go on with other objects.
+// Read implements read.Download. It retries transient errors until ctx is done. If an object keeps failing while the
+// store otherwise works, Read gives up with a permanent error that wraps fs.ErrPermission. The tap treats that like an
+// object that it may not read, and goes on with the others.
 func (d *download) Read(ctx context.Context, p []byte) (n int, err error) {
 	var failingSince time.Time // since when the store has failed for this object while it still serves listings
 	err = d.store.retry(ctx, d.addr, func() (err error) {
@@ -91,7 +94,8 @@ func (d *download) Read(ctx context.Context, p []byte) (n int, err error) {
 // isObjectSpecificFailure reports whether err means that this object cannot be opened, although the store can be
 // listed.
 func (d *download) isObjectSpecificFailure(ctx context.Context, err error) bool {
-	// The failure must be a status 500 before the first byte. The listing is only a test, and stops at its first object.
+	// The failure must be a status 500 before the first byte. To test whether the store works otherwise, request a listing,
+	// and stop at its first object.
 	return d.offset == 0 && errorResponseOf(err).status == http.StatusInternalServerError &&
 		d.store.listOnce(ctx, &listCursor{prefix: d.addr}, func(read.Object) bool { return false }) == nil
 }
@@ -99,7 +103,7 @@ func (d *download) isObjectSpecificFailure(ctx context.Context, err error) bool 
 // verifyVersionAtEOF returns io.EOF, or read.ErrReplaced if the object was replaced during a long request. Such a
 // request keeps delivering the old version, so it does not reveal the replacement.
 func (d *download) verifyVersionAtEOF(ctx context.Context) error {
-	if !d.requestedAt.IsZero() && time.Since(d.requestedAt) > versionRecheckThreshold {
+	if !d.requestedAt.IsZero() && time.Since(d.requestedAt) > longRequestThreshold {
 		switch current, err := d.store.Stat(ctx, d.object.Path); {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
@@ -132,7 +136,7 @@ func (d *download) readOnce(ctx context.Context, p []byte) (n int, err error) {
 		n, err = d.readBody(p)
 	}
 	if err != nil || d.offset >= min(d.bodyEnd, d.size) {
-		err = w.finish(err)
+		err = w.stop(err)
 		d.Close()
 	}
 	if n > 0 {
@@ -156,8 +160,8 @@ func (d *download) readBody(p []byte) (n int, err error) {
 	if err != io.EOF || d.bodyEnd != unknownOffset {
 		return n, err
 	}
-	// A closed connection looks the same as a broken one. At an unexpected offset, it counts as the end of the object only
-	// if a second response ends there too.
+	// The response had no length. If only the closed connection marks its end, it may just as well have been cut off. Accept
+	// that as the end of the object if it agrees with the size in the listing, or if an earlier response ended there too.
 	if d.closeDelimited && d.bodyOffset != d.object.Size && d.bodyOffset != d.lastConnCloseOffset {
 		d.lastConnCloseOffset = d.bodyOffset
 		return n, io.ErrUnexpectedEOF
@@ -182,6 +186,7 @@ func (d *download) sendRequest() error {
 	d.requestedAt = time.Now()
 	out, err := d.store.client.getObject(d.watchdog.ctx, in)
 	switch status := errorResponseOf(err).status; {
+	// No response has given the size, and there are no bytes after the size in the listing, so the object ends here.
 	case status == http.StatusRequestedRangeNotSatisfiable && d.offset >= d.object.Size && d.size == unknownOffset:
 		d.size = d.offset
 		return nil
@@ -221,7 +226,7 @@ func (d *download) parseResponseRange(res *http.Response) error {
 // Close implements read.Download. It aborts the open request, if there is one.
 func (d *download) Close() {
 	if d.watchdog != nil {
-		_ = d.watchdog.finish(nil)
+		_ = d.watchdog.stop(nil)
 	}
 	if d.body != nil {
 		_ = d.body.Close() // the body is only read, so an error loses nothing

@@ -50,8 +50,11 @@ func IsPermanent(err error) bool {
 	return ok
 }
 
-// rejectionError describes why a request was rejected. It may wrap a sentinel error: fs.ErrNotExist for a missing
-// object, fs.ErrPermission for an object that the store denies while it may still serve others, or ErrObjectRejected.
+// rejectionError describes why a request was rejected. It may wrap one of these sentinel errors:
+//
+//   - fs.ErrNotExist: the object is missing.
+//   - fs.ErrPermission: this object cannot be accessed, but others may work, so a tap can go on with those.
+//   - ErrObjectRejected: the store does not accept the object's size or key.
 type rejectionError struct {
 	message  string
 	sentinel error
@@ -71,46 +74,47 @@ func (c *Client) ExplainError(err error, addr Address) error {
 		return credsErr
 	}
 	host := c.host
-	permanent := func(sentinel error, format string, args ...any) error {
+	permanentf := func(sentinel error, format string, args ...any) error {
 		return &stream.ConfigError{Err: rejectionError{c.credentials.redact(fmt.Sprintf(format, args...)), sentinel}}
 	}
 	response, cause := errorResponseOf(err), rootCause(err)
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	switch code, status := response.code, response.status; {
 	case untrusted:
-		return permanent(nil, "the certificate of %s is not trusted (%v): name its authority in AWS_CA_BUNDLE", host, cause)
+		return permanentf(nil, "the certificate of %s is not trusted (%v): name its authority in AWS_CA_BUNDLE", host, cause)
 	case errors.Is(err, http.ErrSchemeMismatch):
-		return permanent(nil, "%s does not speak TLS: begin AWS_ENDPOINT_URL with http://", host)
+		return permanentf(nil, "%s does not speak TLS: begin AWS_ENDPOINT_URL with http://", host)
 	case requestBuildError(err) != nil:
-		return permanent(nil, "the AWS_* variables and files allow no request for %s: %v", addr, requestBuildError(err))
+		return permanentf(nil, "the AWS_* variables and files allow no request for %s: %v", addr, requestBuildError(err))
 	case status == 0: // there was no HTTP response
 		return errors.New(c.credentials.redact(fmt.Sprintf("the object store at %s does not answer: %v", host, cause)))
 	case code == "NoSuchBucket":
-		return permanent(nil, "there is no bucket %s at %s", addr.Bucket, host)
-	case code == "NoSuchKey", code == "NotFound": // The response to a HEAD request has only a status, and no code.
-		return permanent(fs.ErrNotExist, "there is no object %s", addr)
+		return permanentf(nil, "there is no bucket %s at %s", addr.Bucket, host)
+	case code == "NoSuchKey", code == "NotFound": // The response to HEAD has no body with an error code, so the SDK derives NotFound from the status.
+		return permanentf(fs.ErrNotExist, "there is no object %s", addr)
 	case code == "InvalidAccessKeyId":
-		return permanent(nil, "%s does not know the access key: check %s", host, c.credentials.describeSource("AWS_ACCESS_KEY_ID"))
+		return permanentf(nil, "%s does not know the access key: check %s", host, c.credentials.describeSource("AWS_ACCESS_KEY_ID"))
 	case code == "SignatureDoesNotMatch":
-		return permanent(nil, "%s refuses the secret key: check %s", host, c.credentials.describeSource("AWS_SECRET_ACCESS_KEY"))
-	case code == "ExpiredToken" && c.credentials.invalidateForRetry(): // the next request uses fresh credentials
+		return permanentf(nil, "%s refuses the secret key: check %s", host, c.credentials.describeSource("AWS_SECRET_ACCESS_KEY"))
+	// Discard the cached credentials. If fresh ones can be obtained, the error is transient.
+	case code == "ExpiredToken" && c.credentials.invalidateForRetry():
 	case code == "ExpiredToken", code == "InvalidToken", code == "InvalidTokenId":
-		return permanent(nil, "%s refuses the session token, which is wrong or has expired: check %s", host, c.credentials.describeSource("AWS_SESSION_TOKEN"))
+		return permanentf(nil, "%s refuses the session token, which is wrong or has expired: check %s", host, c.credentials.describeSource("AWS_SESSION_TOKEN"))
 	case code == "PermanentRedirect", code == "AuthorizationHeaderMalformed":
-		return permanent(nil, "%s does not serve bucket %s in region %s: check AWS_REGION and AWS_ENDPOINT_URL", host, addr.Bucket, c.regionOf(addr.Bucket))
+		return permanentf(nil, "%s does not serve bucket %s in region %s: check AWS_REGION and AWS_ENDPOINT_URL", host, addr.Bucket, c.regionOf(addr.Bucket))
 	case code == "RequestTimeTooSkewed":
-		return permanent(nil, "%s refuses the time of the request: set the clock of this machine", host)
+		return permanentf(nil, "%s refuses the time of the request: set the clock of this machine", host)
 	case (code == "AccessDenied" || code == "Forbidden") && c.credentials.isAnonymous():
-		return permanent(fs.ErrPermission, "access to %s is denied without credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE", addr)
+		return permanentf(fs.ErrPermission, "access to %s is denied without credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE", addr)
 	case code == "AccessDenied", code == "Forbidden":
-		return permanent(fs.ErrPermission, "access to %s is denied: check the policies of the bucket and of the access key", addr)
+		return permanentf(fs.ErrPermission, "access to %s is denied: check the policies of the bucket and of the access key", addr)
 	case code == "InvalidObjectState":
-		return permanent(fs.ErrPermission, "%s is archived: restore it first", addr)
+		return permanentf(fs.ErrPermission, "%s is archived: restore it first", addr)
 	case status >= 500 && status != http.StatusNotImplemented, status == 408, status == 429, status == 499: // 499 is the nonstandard "client closed request"
 	case code == "RequestTimeout", code == "IncompleteBody", code == "OperationAborted", code == "ConditionalRequestConflict":
 	case code == "InternalError", code == "SlowDown":
 	default:
-		return permanent(fs.ErrPermission, "%s refuses the request for %s: %.200s (%s)", host, addr, response.message, code)
+		return permanentf(fs.ErrPermission, "%s refuses the request for %s: %.200s (%s)", host, addr, response.message, code)
 	}
 	return errors.New(c.credentials.redact(fmt.Sprintf("the object store at %s fails: %.200s (%s)", host, response.message, response.code)))
 }
@@ -132,10 +136,10 @@ func rootCause(err error) error {
 }
 
 // requestBuildError returns the reason why the SDK could not build a request from the settings. It returns nil if the
-// request was sent.
+// request was sent, in which case the SDK wraps any failure in a ResponseError.
 func requestBuildError(err error) error {
 	op, failed := errors.AsType[*smithy.OperationError](err)
-	if _, sent := errors.AsType[*smithyhttp.ResponseError](err); failed && !sent {
+	if _, wasSent := errors.AsType[*smithyhttp.ResponseError](err); failed && !wasSent {
 		return op.Err
 	}
 	return nil

@@ -21,11 +21,11 @@ import (
 
 // SinkConfig specifies where and how a sink stores objects. Only Address is required.
 type SinkConfig struct {
-	// Address is s3://BUCKET/KEY, where KEY is a template. If it contains {n}, the sink writes a series of numbered
-	// objects, like rotated files. Otherwise each record becomes an object, and the key contains placeholders that are
-	// filled in from the record (write.CheckFileName validates them). Both forms may contain {date}.
+	// Address is s3://BUCKET/KEY, where KEY is a template. If it contains {n}, a running number, the sink writes a series of
+	// numbered objects, like rotated files. Otherwise each record becomes an object, and the key contains placeholders such
+	// as {name} or {id} that are filled in from the record. Both forms may contain {date}.
 	Address string
-	Size    int64         // size limit of a numbered object in bytes, unless it has a single line; 0 means 128 MiB
+	Size    int64         // size limit of a numbered object in bytes, which only a single long line may exceed; 0 means 128 MiB
 	Every   time.Duration // rotation interval of numbered objects; 0 means one minute
 	Header  string        // first line of each numbered object; "" means none
 	Role    string        // distinguishes this sink from others that write to the same address
@@ -51,8 +51,8 @@ func NewSink(cfg SinkConfig) (stream.Sink, error) {
 		return newSeriesSink(bucket, key, cfg), nil
 	}
 	return &recordObjectSink{
-		// PathAlphabet selects the escaping for values that go into a path. FormatOf picks the compression from the key's
-		// extension, and "" means no header line.
+		// Values that fill a placeholder are percent-escaped (PathAlphabet). The key's extension determines the compression, and
+		// the objects get no header line.
 		bucket: bucket, nameExpander: fileseries.NewNameExpander(key, cfg.timeField, fileseries.PathAlphabet).WithZone(cfg.zone),
 		format: write.FormatOf(key, ""), keyCollisions: write.NewCollisionDetector(cfg.Log),
 	}, nil
@@ -65,7 +65,7 @@ func openBucket(address string, exclusive bool) (Bucket, string, error) {
 		return Bucket{}, "", &stream.ConfigError{Err: err}
 	}
 	client, err := NewClient()
-	return Bucket{Client: client, Name: addr.Bucket, Own: exclusive}, addr.Key, err // Own: exclusive access to the keys
+	return Bucket{Client: client, Name: addr.Bucket, Own: exclusive}, addr.Key, err // Own: no other node writes the same keys
 }
 
 // recordObjectSink stores each record as an object of its own, and overwrites any object with the same key. That makes
@@ -94,7 +94,7 @@ func (s *recordObjectSink) Write(ctx context.Context, records []stream.Record, _
 	g.SetLimit(maxConcurrentUploads)
 	for key, body := range bodies {
 		if ctx.Err() != nil {
-			g.Go(func() error { return context.Cause(ctx) })
+			g.Go(func() error { return context.Cause(ctx) }) // makes Wait fail, since some objects were not uploaded
 			break
 		}
 		body = s.format.CompressFile(body)
@@ -127,11 +127,12 @@ func recordObjectKey(nameExpander *fileseries.NameExpander, r *stream.Record, no
 // contacting the store. It is for a sink that stores each record as an object. It returns nil if the address is
 // unusable.
 func NewRecordKeyValidator(address string, env connector.SinkEnv) connector.RejectFunc {
-	addr, err := urltemplate.ParseS3(env.ExpandNode(address))
-	if err != nil || strings.Contains(addr.Key, "${") { // The address contains an unresolved variable.
+	addr, err := urltemplate.ParseS3(env.ExpandNode(address)) // ExpandNode fills in {node}
+	if err != nil || strings.Contains(addr.Key, "${") {       // The address contains an unresolved variable.
 		return nil
 	}
 	nameExpander := fileseries.NewNameExpander(addr.Key, env.Time, fileseries.PathAlphabet)
+	// A record is accepted or rejected as a unit, since all its lines go into one object.
 	return connector.RejectWholeRecord(func(r *stream.Record) error {
 		_, _, err := recordObjectKey(nameExpander, r, time.Now())
 		return err
@@ -145,7 +146,8 @@ func (s *recordObjectSink) Close() error {
 
 // SplitObjectKey splits a key template into its leading directories that do not depend on the record, and the rest.
 func SplitObjectKey(key string) (prefix, name string) {
-	// {date} and {node} count as fixed text. Masking them with text of equal length preserves the offsets.
+	// {date} and {node} do not depend on the record. Hide them from the search for the first placeholder, with text of equal
+	// length so that the offsets remain valid for key.
 	masked := strings.NewReplacer("{date}", "------", "{node}", "------").Replace(key)
 	fixed, _, _ := strings.Cut(masked, "{")
 	split := strings.LastIndex(fixed, "/") + 1

@@ -1,16 +1,18 @@
 package s3
 
-// A sink that writes numbered objects must not store a record again after a restart. So it saves the updates to its
-// dedup set in the user metadata of each object. An update is a stream.Seen, and belongs to one source (the reader of
-// one tap partition). This file has the encoding, and does no I/O. The metadata is the base64 of:
+// If its key template has {n}, the S3 sink collects many records in each of a series of numbered objects. It must not
+// store a record again after a restart, so it saves the updates to its dedup set in the user metadata of each object. An
+// update is a stream.Seen, and belongs to one source (the reader of one tap partition). This file has the encoding, and
+// does no I/O. The metadata is the base64 of:
 //
 //	hash of the role (8 bytes), then for each entry: source (8), length (2), that many bytes of stream.Seen
 //
 // An entry lists only records that are stored, so any subset of the entries is still correct. Omitting an entry may
 // cause duplicates, but never loses data.
 //
-// An update consists of pages, which are bitmaps of sequence numbers. Most pages list the IDs of stored records. Result
-// pages instead list the source records for which all outputs, their result, are stored.
+// An update consists of pages, which are bitmaps of sequence numbers. Most pages list the IDs of stored records. The
+// others are result pages. The result of a source record is the set of all outputs that descend from it, and a result
+// page lists the source records whose result is completely stored.
 
 import (
 	"encoding/base64"
@@ -26,8 +28,8 @@ const (
 	// maxDedupMetadataBytes is the limit before base64 encoding. Together with the random token that identifies an upload,
 	// the result fits into the 2 KB of user metadata that S3 allows.
 	maxDedupMetadataBytes = 1440
-	// maxObjectsToRecover is the number of newest objects whose metadata a sink reads when it starts. A tap's checkpoint is
-	// rarely older than those.
+	// maxObjectsToRecover is the number of newest objects whose metadata a sink reads when it starts. Only records after a
+	// tap's checkpoint are delivered again, and those are rarely in older objects.
 	maxObjectsToRecover   = 32
 	dedupEntryHeaderBytes = 8 + 2
 )
@@ -42,9 +44,11 @@ func newDedupMetadata(role string) dedupMetadata {
 	return dedupMetadata{xxh3.HashString(role), make(map[uint64][]byte)}
 }
 
-// encode returns the metadata for an object, or "" if nothing fits. writes are the calls of the sink's Write whose
-// records are all stored once that object is. If space is short, encode keeps only the record IDs, and drops the result
-// pages. The IDs usually suffice, since most redelivered records are unchanged.
+// encode returns the metadata for an object, or "" if nothing fits. writes has an element for each call of the sink's
+// Write that this object completes, which means that none of the call's records is left for a later object.
+//
+// If space is short, encode drops the result pages, and keeps the pages of record IDs. Those suffice to recognize a record
+// that is redelivered unchanged, which is the usual case.
 func (d dedupMetadata) encode(writes []pendingWrite) string {
 	meta, complete := d.encodeEntries(writes, func(seen []byte) []byte { return seen })
 	if !complete {
@@ -79,19 +83,20 @@ func (d dedupMetadata) encodeEntries(writes []pendingWrite, filter func(seen []b
 	return base64.RawURLEncoding.EncodeToString(b), complete
 }
 
-// These constants belong to the encoding of stream.Seen, which stream/dedup_set.go describes. It is part of stored
-// objects, so it does not change. An update starts with a version byte and a 4-byte length. Each of its pages is a
-// bitmap of 64 sequence numbers. A page starts with an 8-byte path, which is not a file path, but the part of a record's
-// ID that tells the outputs of one source record apart.
+// These constants belong to the encoding of stream.Seen, which stream/dedup_set.go describes. That encoding is part of
+// stored objects, so it does not change. An update starts with a version byte and a 4-byte length.
+//
+// Each page covers 64 sequence numbers of one ID path. The ID path is the 8-byte hash in a record's ID that tells the
+// outputs of one source record apart. Result pages use reserved ID paths.
 const (
 	seenVersion      = 1
 	seenHeaderBytes  = 1 + 4
-	resultPathPrefix = "rslt" // starts the path of each result page
+	resultPathPrefix = "rslt" // starts the ID path of each result page
 )
 
-// stripResultPages returns one encoded update of a dedup set without its result pages. Those only serve to drop the
-// outputs of a source record that is processed again, if they differ from the first ones. Bytes in an unknown format are
-// returned unchanged.
+// stripResultPages returns one encoded update of a dedup set without its result pages. Those matter only if a source
+// record is processed again and yields different outputs, whose IDs the sink would not recognize as duplicates. Bytes in
+// an unknown format are returned unchanged.
 func stripResultPages(update []byte) []byte {
 	if len(update) < seenHeaderBytes || update[0] != seenVersion {
 		return update
@@ -124,8 +129,8 @@ func stripResultPages(update []byte) []byte {
 	return out
 }
 
-// firstPage returns the page at the start of b, or nil if it is truncated. A page consists of an 8-byte path, a
-// varint, a 64-bit bitmap, and 4 bytes for each bit that is set.
+// firstPage returns the page at the start of b, or nil if it is truncated. A page consists of an 8-byte ID path, a varint
+// that locates its sequence numbers, a 64-bit bitmap, and a 4-byte hash of the record's body for each bit that is set.
 func firstPage(b []byte) []byte {
 	headerLen := uint64AndVarintLen(b)
 	if headerLen == 0 || len(b) < headerLen+8 {

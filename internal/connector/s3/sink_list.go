@@ -11,13 +11,16 @@ import (
 	"weir/internal/connector/fileseries"
 )
 
-// maxListedKeys limits how many keys listStoredObjects reads. That is 200 pages, which take a few seconds.
+// maxListedKeys limits how many keys listStoredObjects reads. S3 lists 1,000 keys per request, so that takes 200 requests
+// and a few seconds.
 const maxListedKeys = 200_000
 
-// listStoredObjects finds the existing objects that match the sink's key template. It returns a map from the address of
-// each to a string that changes when the object is overwritten. The sink offers it as connector.SinkTraits.Stored.
+// listStoredObjects finds the existing objects that match the sink's key template, such as logs/{date}/{n}.jsonl. It
+// returns a map from the address of each to a string that changes when the object is overwritten. Other packages call it
+// through the sink's traits, as the function Stored.
 func (s *SinkSettings) listStoredObjects(ctx context.Context) (map[string]string, error) {
-	bucket, key, err := openBucket(s.Address, false) // false: no exclusive access, which only uploads need
+	// The second argument would declare that no other node writes these keys, which matters only for uploads.
+	bucket, key, err := openBucket(s.Address, false)
 	if err != nil {
 		return nil, err
 	}
@@ -41,14 +44,16 @@ func (s *SinkSettings) listStoredObjects(ctx context.Context) (map[string]string
 
 // newKeyMatcher returns a function that reports whether a sink with the given key template could have written a key.
 func newKeyMatcher(template string) func(key string) bool {
-	names := fileseries.Series{Name: template}
-	if names.Numbered() { // the template has {n}, a running number
-		numberOf := names.Numbers() // extracts {n} from a key; 0 if the key does not match the template
+	// If the template has {n}, the sink writes a series of objects, and replaces {n} with a running number.
+	series := fileseries.Series{Name: template}
+	if series.Numbered() {
+		numberOf := series.Numbers() // extracts {n} from a key; 0 if the key does not match the template
 		return func(key string) bool { return numberOf(key) > 0 }
 	}
+	// Otherwise each record becomes an object. Translate the template into a regular expression.
 	var pattern strings.Builder
 	writePlaceholder := func(name string) error {
-		// The values of these placeholders may contain slashes.
+		// {dir}, {key} and {header:NAME} are filled in from the record, with values that may contain slashes.
 		if name == "dir" || name == "key" || strings.HasPrefix(name, "header:") {
 			pattern.WriteString(".*")
 		} else {

@@ -18,18 +18,19 @@ import (
 	"weir/stream"
 )
 
-// openPartitionedSink returns the sink that writes numbered objects to S3. It is used if the keys depend on the contents
-// of each line, as in Hive-style partitioning, or if the objects have an encoding such as CSV or Parquet. Package write
-// buffers and encodes the lines, and this file stores the objects.
+// openPartitionedSink returns the sink that writes numbered objects to S3. It is used if the objects' keys depend on the
+// contents of each line, as in Hive-style partitioning, or if the objects have an encoding such as CSV or Parquet. Package
+// write buffers and encodes the lines, and this file stores the objects.
 func openPartitionedSink(address string, env connector.SinkEnv) (stream.Sink, error) {
-	// With {node} in the address, this node has exclusive access to its keys.
+	// The address may contain the placeholder {node}, which expands to this node's name. No other node then writes the same
+	// keys, and the second argument tells the bucket that its access is exclusive.
 	bucket, key, err := openBucket(env.ExpandNode(address), strings.Contains(address, "{node}"))
 	if err != nil {
 		return nil, err
 	}
 	env.Rotate.Size = cmp.Or(env.Rotate.Size, defaultObjectBytes)
 	objects := &numberedObjectStore{bucket: bucket, keyTemplate: fileseries.Series{Name: key},
-		allNodesTemplate: fileseries.Series{Name: address}, store: NewStore(bucket.Client, env.Log)}
+		allNodesTemplate: fileseries.Series{Name: address}, downloader: NewStore(bucket.Client, env.Log)}
 	// NewPartitionedConfig builds the same settings for naming, rotation and encoding that the file sink uses.
 	return write.NewPartitionedObjectSink(file.NewPartitionedConfig(key, env), address, objects), nil
 }
@@ -40,8 +41,8 @@ type numberedObjectStore struct {
 	bucket           Bucket
 	keyTemplate      fileseries.Series // template of this node's keys
 	allNodesTemplate fileseries.Series // template of the full addresses, with {node} unexpanded so that it matches all nodes
-	store            *Store            // for downloads
-	listed           bool              // LastNumber has listed the bucket
+	downloader       *Store
+	listed           bool // LastNumber has listed the bucket
 
 	mu            sync.Mutex
 	highestNumber int64 // highest number that is known to be in use; protected by mu
@@ -60,8 +61,8 @@ func (s *numberedObjectStore) LastNumber(ctx context.Context) (last int64, err e
 	return s.recordUsedNumber(last), err
 }
 
-// InspectNewest implements write.ObjectStore. It lists the objects of all nodes, and calls inspect for the one with the highest
-// number.
+// InspectNewest implements write.ObjectStore. It lists the objects of all nodes, and lets inspect read the one with the
+// highest number. The sink uses this to find out which columns an earlier run has written.
 func (s *numberedObjectStore) InspectNewest(ctx context.Context, inspect write.InspectFunc) error {
 	prefix, _, _ := strings.Cut(s.allNodesTemplate.Prefix(), "{node}")
 	addr, err := urltemplate.ParseS3(prefix)
@@ -80,7 +81,7 @@ func (s *numberedObjectStore) InspectNewest(ctx context.Context, inspect write.I
 	if err != nil || highest == 0 {
 		return err
 	}
-	body := &objectReaderAt{nextOffset: -1, open: func(offset int64) read.Download { return s.store.Open(newest, offset) }, ctx: ctx}
+	body := &objectReaderAt{nextOffset: -1, open: func(offset int64) read.Download { return s.downloader.Open(newest, offset) }, ctx: ctx}
 	defer body.close()
 	return inspect(newest.Path, io.NewSectionReader(body, 0, newest.Size))
 }
@@ -125,8 +126,10 @@ func (s *numberedObjectStore) recordUsedNumber(n int64) int64 {
 // Create implements write.ObjectStore. name is a key that contains {n}. Create stores body under that key, with {n}
 // replaced by the first free number that is at least number. token is a random value that identifies this object, and
 // goes into its metadata. Create tries the numbers in order, so a retry finds the object of an earlier attempt, and
-// recognizes it by the token. It checks each key before uploading, because some stores ignore the condition of a
-// conditional upload.
+// recognizes it by the token.
+//
+// The upload asks the server to fail if the key exists. Some S3-compatible servers ignore that request, so Create also
+// looks up each key first.
 func (s *numberedObjectStore) Create(ctx context.Context, name string, number int64, token string, body []byte) error {
 	for putConflicted := false; ; {
 		key := fileseries.WithNumber(name, number)
@@ -138,7 +141,7 @@ func (s *numberedObjectStore) Create(ctx context.Context, name string, number in
 			number++
 			putConflicted = false
 			continue
-		case putConflicted:
+		case putConflicted: // The last upload failed because the key exists, yet the lookup finds no object.
 			return stream.Retry(0, fmt.Errorf("the store says that s3://%s/%s exists, and does not have it", s.bucket.Name, key))
 		}
 		switch err := s.bucket.Put(ctx, Upload{Key: key, Body: [][]byte{body}, Meta: map[string]string{tokenMetadataKey: token}}); {

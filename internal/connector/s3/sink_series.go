@@ -18,7 +18,8 @@ import (
 const (
 	// defaultObjectBytes is an object size that query engines read efficiently.
 	defaultObjectBytes = 128 << 20
-	// defaultRotationInterval keeps acks from waiting long, and limits a slow input to 1,440 objects a day.
+	// defaultRotationInterval is a compromise. Records are acked only when their object is uploaded, so it must be short.
+	// Yet it should not create many tiny objects: a slow input gets at most 1,440 a day.
 	defaultRotationInterval = time.Minute
 	// tokenMetadataKey names the metadata that holds an object's random token. If the response to a PUT is lost, the sink
 	// recognizes its own object by that token.
@@ -45,7 +46,7 @@ type seriesSink struct {
 	pendingWrites []pendingWrite   // Writes that are not completely uploaded, oldest first
 	firstWriteAt  time.Time        // when pendingWrites became non-empty
 
-	listed        bool  // recoverFromBucket has succeeded
+	recovered     bool  // recoverFromBucket has succeeded
 	highestNumber int64 // highest number that is known to be in use
 }
 
@@ -82,7 +83,7 @@ func newSeriesSink(bucket Bucket, key string, cfg SinkConfig) *seriesSink {
 // Load implements stream.Sink. It returns the dedup set of a source (the records that are already stored), as recovered
 // from the metadata of the newest objects. The first call lists the bucket.
 func (s *seriesSink) Load(ctx context.Context, source uint64) ([]byte, error) {
-	if !s.listed {
+	if !s.recovered {
 		if err := s.recoverFromBucket(ctx); err != nil {
 			return nil, err
 		}
@@ -97,6 +98,7 @@ func (s *seriesSink) recoverFromBucket(ctx context.Context) error {
 	err := s.bucket.ListKeys(ctx, s.keySeries.Prefix(), "", func(key string) bool {
 		if n := numberOf(key); n > 0 {
 			s.highestNumber = max(s.highestNumber, n)
+			// Keys are listed in ascending order, so keep only the last maxObjectsToRecover of them.
 			newest = append(newest[max(len(newest)+1-maxObjectsToRecover, 0):], key)
 		}
 		return true
@@ -107,12 +109,13 @@ func (s *seriesSink) recoverFromBucket(ctx context.Context) error {
 	clear(s.dedup.loaded)
 	for _, key := range newest {
 		meta, err := s.bucket.GetMetadata(ctx, key)
-		if err != nil && !IsPermanent(err) { // Skipping an object that is archived or denied can only cause duplicates.
+		// An object that is archived, or to which access is denied, is skipped. At worst, its records are then stored twice.
+		if err != nil && !IsPermanent(err) {
 			return err
 		}
 		s.dedup.load(meta[dedupMetadataKey])
 	}
-	s.listed = true
+	s.recovered = true
 	return nil
 }
 
@@ -136,9 +139,10 @@ func (s *seriesSink) Write(_ context.Context, records []stream.Record, dedupUpda
 	}
 	dedupUpdate.Bytes = slices.Clone(dedupUpdate.Bytes)
 	s.pendingWrites = append(s.pendingWrites, pendingWrite{s.inputOffset, dedupUpdate})
-	// Encode once there is a full batch, or the text might not fit into the current object.
+	// Small amounts of text compress badly, so wait until there are WriteBatchBytes of it, or until it might no longer fit
+	// into the current object.
 	if len(s.unencodedText) >= write.WriteBatchBytes || int64(len(s.unencodedText)) > s.format.TextCapacity(s.keySeries.Size-s.current.size) {
-		s.encodeIntoObjects() // Smaller amounts of text would compress badly.
+		s.encodeIntoObjects()
 	}
 	return nil
 }
@@ -219,15 +223,15 @@ func (s *seriesSink) upload(ctx context.Context, o *pendingObject, dedupValue st
 	if dedupValue != "" {
 		meta[dedupMetadataKey] = dedupValue
 	}
-	for putConflicted := false; ; putConflicted = true {
+	for keyReportedTaken := false; ; keyReportedTaken = true {
 		if o.attemptedKey != "" {
 			existing, err := s.bucket.GetMetadata(ctx, o.attemptedKey)
 			switch {
-			case err != nil || existing[tokenMetadataKey] == o.token:
+			case err != nil || existing[tokenMetadataKey] == o.token: // The lookup has failed, or an earlier attempt has stored this very object.
 				return err
-			case existing != nil:
+			case existing != nil: // Another object has the key, so take the next number.
 				o.attemptedKey = ""
-			case putConflicted:
+			case keyReportedTaken: // The last PUT was rejected because the key exists, yet there is no such object.
 				return stream.Retry(0, fmt.Errorf("the store says that s3://%s/%s exists, and does not have it", s.bucket.Name, o.attemptedKey))
 			}
 		}
@@ -247,14 +251,15 @@ func (s *seriesSink) upload(ctx context.Context, o *pendingObject, dedupValue st
 	}
 }
 
-// skipUsedNumbers advances highestNumber past the numbers that other sinks have used under the current date. That
-// avoids uploads that the store would reject.
+// skipUsedNumbers advances highestNumber past the numbers that other sinks have used. If the key template has {date}, it
+// looks only at the keys with the date of the pending upload. That avoids uploads that the store would reject.
 func (s *seriesSink) skipUsedNumbers(ctx context.Context) error {
 	// prefix is the part of the current keys that precedes {n}.
 	numberOf, prefix := s.keySeries.Numbers(), s.keySeries.BeforeNumber(s.firstWriteAt)
 	return s.bucket.ListKeys(ctx, prefix, s.keySeries.Path(s.firstWriteAt, s.highestNumber), func(key string) bool {
 		s.highestNumber = max(s.highestNumber, numberOf(key))
-		return strings.TrimPrefix(key, prefix) < ":" // ':' follows '9', so no later key has a number here.
+		// Stop at the first key whose character after the prefix sorts after all digits. In ASCII, ':' follows '9'.
+		return strings.TrimPrefix(key, prefix) < ":"
 	})
 }
 
@@ -264,7 +269,7 @@ func (s *seriesSink) Close() error {
 	s.current = pendingObject{}
 	s.sealed = nil
 	s.pendingWrites = nil
-	s.listed = false
+	s.recovered = false
 	s.bucket.Client.Close()
 	return nil
 }

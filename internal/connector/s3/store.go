@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// defaultStallTimeout is how long the store may send nothing before the request is retried.
+	// defaultStallTimeout is how long the server may send nothing before the request is retried.
 	defaultStallTimeout = 10 * time.Second
 	// minRetryDelay and maxRetryDelay bound the backoff between two attempts.
 	minRetryDelay = 50 * time.Millisecond
@@ -34,12 +34,12 @@ type Store struct {
 	lastErr       atomic.Pointer[error] // latest transient error
 }
 
-// NewStore returns a Store that logs a warning when the object store becomes unavailable.
+// NewStore returns a Store that logs a warning when the S3 server becomes unavailable.
 func NewStore(c *Client, log *slog.Logger) *Store {
 	return &Store{client: c, log: log, stallTimeout: defaultStallTimeout}
 }
 
-// Away reports an outage: it returns the error that is being retried, or nil if the store is available. It implements
+// Away reports an outage: it returns the error that is being retried, or nil if the server is available. It implements
 // read.Store.
 func (s *Store) Away() error {
 	if lastErr := s.lastErr.Load(); lastErr != nil && s.retryingCount.Load() > 0 {
@@ -48,13 +48,13 @@ func (s *Store) Away() error {
 	return nil
 }
 
-// retry calls attempt until it succeeds, fails permanently, or ctx is done. The first failure is not reported, because
-// stores routinely close idle connections.
+// retry calls attempt until it succeeds, fails permanently, or ctx is done. A single failure does not count as an outage,
+// because servers routinely close idle connections. From the second failure until retry returns, Away reports one.
 func (s *Store) retry(ctx context.Context, addr Address, attempt func() error) error {
 	backoff := wait.Backoff{Min: minRetryDelay, Max: maxRetryDelay}
 	for attempts := 1; ; attempts++ {
 		err := attempt()
-		if err == nil || errors.Is(err, read.ErrReplaced) {
+		if err == nil || errors.Is(err, read.ErrReplaced) { // The object has changed since it was listed, which the caller handles.
 			return err
 		}
 		if ctx.Err() != nil {
@@ -76,7 +76,8 @@ func (s *Store) retry(ctx context.Context, addr Address, attempt func() error) e
 	}
 }
 
-// startWatchdog returns a watchdog that cancels a request if the store sends nothing for stallTimeout.
+// startWatchdog returns a watchdog whose context, w.ctx, is canceled if the server sends nothing for stallTimeout. The
+// caller passes the request's error through w.finish, which stops the watchdog, and names the stall if there was one.
 func (s *Store) startWatchdog(ctx context.Context) *watchdog {
 	return newWatchdog(ctx, s.stallTimeout, fmt.Errorf("it has sent nothing for %v", s.stallTimeout))
 }
@@ -94,7 +95,7 @@ func (s *Store) List(ctx context.Context, prefix string, recursive bool, yield f
 // listOnce makes one attempt to read the rest of a listing.
 func (s *Store) listOnce(ctx context.Context, l *listCursor, yield func(read.Object) bool) error {
 	w := s.startWatchdog(ctx)
-	return w.finish(s.client.listObjects(w.ctx, l, w.resetTimer, func(_ string, o read.Object) bool { return yield(o) }))
+	return w.stop(s.client.listObjects(w.ctx, l, w.resetTimer, func(_ string, o read.Object) bool { return yield(o) }))
 }
 
 // Stat implements read.Store.
@@ -105,8 +106,8 @@ func (s *Store) Stat(ctx context.Context, path string) (o read.Object, err error
 	}
 	err = s.retry(ctx, addr, func() error {
 		w := s.startWatchdog(ctx)
-		return w.finish(s.client.callInBucketRegion(w.ctx, addr.Bucket, func(sign requestOption) error {
-			head, err := s.client.api.HeadObject(w.ctx, &sdk.HeadObjectInput{Bucket: &addr.Bucket, Key: &addr.Key}, sign)
+		return w.stop(s.client.callInBucketRegion(w.ctx, addr.Bucket, func(regionOption signingOption) error {
+			head, err := s.client.api.HeadObject(w.ctx, &sdk.HeadObjectInput{Bucket: &addr.Bucket, Key: &addr.Key}, regionOption)
 			if err == nil {
 				o = newObjectInfo(addr, head.ContentLength, head.LastModified, head.ETag)
 			}

@@ -12,16 +12,17 @@ type SinkSettings struct {
 	File  string // path of the database; {node} is replaced by the node's ID
 	Table string
 
-	// Columns maps each column to its source: body, header:NAME or json:FIELD. If it is empty, there is a single column
-	// named body.
+	// Columns maps each column to where its value comes from: "body" for the entire line, "header:NAME" for a header of the
+	// record, or "json:FIELD" for a field of the line. If it is empty, the line goes into a column named "body".
 	Columns map[string]string `json:",omitempty"`
-	// Upsert lists the Columns that form the table's unique key. A line then updates the row that has its key.
+	// Upsert lists the Columns that identify a row. If it is set, a line updates the row that has the same values in them.
 	Upsert []string `json:",omitempty"`
 }
 
+// configKeys declares the sink's keys in the pipeline file: those that all SQL sinks have, and "file". An edit of "file"
+// sends the output to another place, which ChangesLocation declares.
 func (s *SinkSettings) configKeys() configkey.Set {
-	// The keys that all SQL sinks have, plus "file". The argument 1 is how many dot-separated parts a table's name may have,
-	// so it cannot include a schema. ChangesLocation says that an edit of the key sends the output to another place.
+	// A table's name may have only 1 dot-separated part, so it cannot include a schema.
 	return table.ConfigKeys(&s.Table, 1, &s.Columns).With(configkey.Set{"file": configkey.Path.Bind(&s.File,
 		configkey.ChangesLocation, "The path of the database file.")})
 }
@@ -40,13 +41,14 @@ var SinkKind = connector.Sink[*SinkSettings]{
 		},
 	}.Type(),
 	Traits: func(s *SinkSettings, _ connector.SinkOptions) connector.SinkTraits {
-		// The table's unique key keeps the sink from storing a record twice. Shown is the destination in a run's summary.
+		// A redelivered line is never stored twice, because the table has a unique index: on the Upsert columns, or else on
+		// the record's ID and the line's index. Shown is how a run's summary names the destination.
 		return connector.SinkTraits{Repeats: connector.DuplicatesNever, Stores: connector.StoresRows,
 			Upserts: len(s.Upsert) > 0, Database: s.File, Shown: s.File}
 	},
 	Open: func(s *SinkSettings, env connector.SinkEnv) (stream.Sink, error) {
 		cfg := table.NewConfig(s.Table, s.Columns, s.Upsert, env)
-		// The wrapper warns of a column that is always NULL, since its source is probably misspelled.
+		// The wrapper warns of a column that is always NULL, since the name of its header or field is probably misspelled.
 		return table.WarnOfNullColumns(NewSink(env.ExpandNode(s.File), cfg), cfg.Columns, env.Log), nil
 	},
 }

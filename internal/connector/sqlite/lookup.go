@@ -25,7 +25,8 @@ type LookupSettings struct {
 	Table string
 }
 
-// LookupType decodes LookupSettings from a pipeline file.
+// LookupType decodes LookupSettings from a pipeline file. Both settings are marked ChangesResults: editing them gives
+// later lines different results, but leaves stored positions and state valid.
 var LookupType = configkey.Object[LookupSettings]{
 	Keys: func(s *LookupSettings) configkey.Set {
 		return configkey.Set{
@@ -52,17 +53,18 @@ func NewLookup(path, table, column string) (*Lookup, error) {
 		return nil, &stream.ConfigError{Err: err}
 	}
 	l := &Lookup{path, table, column}
-	err = l.Select(context.Background(), nil, nil) // with no texts, Select only checks the table and the column
-	if _, locked := stream.RetryAfter(err); locked {
+	err = l.Select(context.Background(), nil, nil)   // with no keys, Select only checks the table and the column
+	if _, locked := stream.RetryAfter(err); locked { // only a locked database causes an error that asks for a retry
 		return l, nil
 	}
 	return l, err
 }
 
-// Select calls yield for each row whose column equals one of texts. It passes the index of that text, and the row as
-// JSON. Equality follows the affinity and collation of the column. A locked database is returned as a stream.Retry.
-func (l *Lookup) Select(ctx context.Context, texts []string, yield func(textIndex int, row []byte) error) error {
-	err := l.query(ctx, texts, yield)
+// Select calls yield for each row whose column equals one of keys. It passes the index of that key, and the row as JSON.
+// Equality follows SQLite's rules for the column: its type affinity and its collation. If the database is locked, the
+// error is a stream.Retry.
+func (l *Lookup) Select(ctx context.Context, keys []string, yield func(keyIndex int, row []byte) error) error {
+	err := l.query(ctx, keys, yield)
 	if err == nil {
 		return nil
 	}
@@ -76,7 +78,7 @@ func (l *Lookup) Select(ctx context.Context, texts []string, yield func(textInde
 	return &stream.ConfigError{Err: err}
 }
 
-func (l *Lookup) query(ctx context.Context, texts []string, yield func(textIndex int, row []byte) error) error {
+func (l *Lookup) query(ctx context.Context, keys []string, yield func(keyIndex int, row []byte) error) error {
 	options := url.Values{"mode": {"ro"}, "_pragma": {fmt.Sprintf("busy_timeout(%d)", busyTimeoutMillis)}}
 	db, err := sql.Open("sqlite", (&url.URL{Scheme: "file", Path: l.path, RawQuery: options.Encode()}).String())
 	if err != nil {
@@ -84,35 +86,41 @@ func (l *Lookup) query(ctx context.Context, texts []string, yield func(textIndex
 	}
 	defer db.Close() // The database is read-only, so an error loses nothing.
 	statement, err := l.buildQuery(ctx, db)
-	if err != nil || len(texts) == 0 {
+	if err != nil || len(keys) == 0 {
 		return err
 	}
-	textsJSON, _ := json.Marshal(texts) // Strings always marshal.
-	rows, err := db.QueryContext(ctx, statement, string(textsJSON))
+	keysJSON, _ := json.Marshal(keys) // Strings always marshal.
+	rows, err := db.QueryContext(ctx, statement, string(keysJSON))
 	if err != nil {
 		return err
 	}
 	defer rows.Close()
 	for rows.Next() {
-		var textIndex int
+		var keyIndex int
 		var row sql.RawBytes
-		if err := rows.Scan(&textIndex, &row); err != nil {
+		if err := rows.Scan(&keyIndex, &row); err != nil {
 			return err
 		}
-		if err := yield(textIndex, row); err != nil {
+		if err := yield(keyIndex, row); err != nil {
 			return err
 		}
 	}
 	return rows.Err()
 }
 
-// lookupQuery finds the rows that match a JSON array of texts. Its format arguments are the json_object arguments for
-// a row, the table and the column.
+// lookupQuery finds the rows that match a JSON array of keys, all given as text. Its format arguments are the
+// json_object arguments for a row, the table and the column. It has these parts:
 //
-// weir_forms lists up to three forms of each text: the text itself; a blob, because rows show blobs in hexadecimal;
-// and a number, because a column without a type performs no conversion. To avoid finding a row twice for one text,
-// is_text restricts a form to stored texts (1) or to other values (0), or is NULL for no restriction. A unary plus
-// removes the affinity of an operand. The table is searched once, and only the matching rows are joined with the texts.
+//  1. weir_texts numbers the keys, and notes which of them look like numbers.
+//  2. weir_forms lists up to three forms in which each key may be stored. The first is the text itself. The second is a
+//     number, because SQLite does not convert text to a number for a column without a type. The third is a blob,
+//     because weir shows blobs as hexadecimal text.
+//  3. weir_rows searches the table once, for all forms.
+//  4. The final SELECT joins the rows that were found with the keys.
+//
+// Two forms of one key could match the same row. To prevent that, is_text restricts a form to stored texts if it is 1,
+// and to other values if it is 0. NULL means no restriction. A unary plus removes the affinity of an operand, so that
+// the affinity of the table's column decides the comparison.
 const lookupQuery = `WITH
 weir_texts AS MATERIALIZED (
 	SELECT key AS n, value, iif(json_valid(value), json_type(value) IN ('integer', 'real'), 0) AS is_number FROM json_each(?1)),
@@ -140,11 +148,11 @@ func (l *Lookup) buildQuery(ctx context.Context, db *sql.DB) (string, error) {
 	if !slices.Contains(columns, l.column) {
 		return "", fmt.Errorf("it has no column %s, only %s", l.column, strings.Join(columns, ", "))
 	}
-	var members []string
+	var jsonObjectArgs []string
 	for _, name := range columns {
-		members = append(members, fmt.Sprintf("%s, iif(typeof(%[2]s) = 'blob', lower(hex(%[2]s)), %[2]s)", quoteWith(name, "'"), quoteWith(name, `"`)))
+		jsonObjectArgs = append(jsonObjectArgs, fmt.Sprintf("%s, iif(typeof(%[2]s) = 'blob', lower(hex(%[2]s)), %[2]s)", quoteWith(name, "'"), quoteWith(name, `"`)))
 	}
-	return fmt.Sprintf(lookupQuery, strings.Join(members, ", "), table, quoteWith(l.column, `"`)), nil
+	return fmt.Sprintf(lookupQuery, strings.Join(jsonObjectArgs, ", "), table, quoteWith(l.column, `"`)), nil
 }
 
 // quoteWith encloses text in quote, and doubles any quotes inside it.

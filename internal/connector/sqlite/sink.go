@@ -33,11 +33,11 @@ import (
 // Errors are handled as follows:
 //
 //   - The sink waits while the disk is full, or while another process has locked the database.
-//   - A row that the table rejects (a CHECK constraint) is a stream.Poison, and becomes a dead letter. In a block of
-//     lines, only that line does.
-//   - So does a row that a trigger rejects while other rows succeed.
-//   - If no row succeeds, the error is a stream.Defer, which retries these records later while others proceed. If that
-//     lasts too long, the error is a *stream.ConfigError.
+//   - A row that violates a constraint, such as CHECK, causes a stream.Poison error and becomes a dead letter. The other
+//     lines of its block are stored.
+//   - A row that a trigger rejects also becomes a dead letter, provided that other rows succeed.
+//   - If no row succeeds, the database may be at fault. The sink returns a stream.Defer error, so that these records are
+//     retried later while others proceed. If that lasts too long, it stops the run with a *stream.ConfigError.
 func NewSink(path string, cfg table.Config) stream.Sink {
 	s := &sink{
 		path:        path,
@@ -47,12 +47,13 @@ func NewSink(path string, cfg table.Config) stream.Sink {
 	return s
 }
 
-// busyTimeoutMillis is how long SQLite itself waits for another writer. It equals the longest backoff between two
-// attempts of a Write.
+// busyTimeoutMillis is how long SQLite itself waits for another writer, before it fails and weir retries the Write. The
+// value equals weir's longest pause between such retries.
 const busyTimeoutMillis = 1000
 
-// pageCacheKiB is the size of SQLite's page cache. It holds the pages that a Write of 4 MiB changes. A transaction that
-// outgrows the cache syncs its journal early, and locks out readers from then on.
+// pageCacheKiB is the size of SQLite's page cache. It holds the pages that one Write changes, given that weir batches up to
+// 4 MiB of records in a Write. A transaction that outgrows the cache syncs its journal early, and locks out readers from
+// then on.
 const pageCacheKiB = 12 << 10
 
 // sink is the SQLite implementation of table.Database. The embedded table.Writer turns records into rows and decides
@@ -71,7 +72,8 @@ type sink struct {
 // IsOpen implements table.Database.
 func (s *sink) IsOpen() bool { return s.db != nil }
 
-// Transact implements table.Database. It checks before and after the transaction that the file is still in place.
+// Transact implements table.Database. It checks before and after the transaction that the file is still in place. With
+// useSavepoints, a failed insert is undone on its own, and leaves the rest of the transaction intact.
 func (s *sink) Transact(ctx context.Context, useSavepoints bool, fn func(table.Transaction) error) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -88,7 +90,7 @@ func (s *sink) Transact(ctx context.Context, useSavepoints bool, fn func(table.T
 		return s.checkFilesUnmoved()
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
-	case store.HasErrorClass(err):
+	case store.HasErrorClass(err): // classifyError has already been applied
 		return err
 	}
 	return s.classifyError(err)
@@ -125,7 +127,8 @@ func (s *sink) ensureOpen(ctx context.Context) error {
 	db.SetMaxOpenConns(1)
 	// Record IDs are BLOBs. Columns for JSON fields get no type, so numbers stay numbers and strings stay text.
 	_, err = db.ExecContext(ctx, s.CreateTableSQL(s.quotedTable, "BLOB", ""))
-	if err == nil { // prepare an INSERT, so that an unsuitable table is detected before any line is blamed
+	// Prepare a one-row INSERT. An unsuitable table then fails here, and its error is not mistaken for that of a bad line.
+	if err == nil {
 		var insert *sql.Stmt
 		if insert, err = db.PrepareContext(ctx, s.insertSQL(insertShape{rows: 1})); err == nil {
 			err = insert.Close()
@@ -187,6 +190,7 @@ var notNullColumnPattern = regexp.MustCompile(`NOT NULL constraint failed: [^.]*
 // classifyError wraps err with a store.ErrorClass, from which table.Writer decides what to do: retry (Transient), stop
 // (Permanent), or make a dead letter (BadRecord). Unclassified means that either the row or the table may be at fault.
 func (s *sink) classifyError(err error) error {
+	// Keep the class of an error that is already marked as BadRecord or Unclassified.
 	if store.MayBeBadRecord(err) {
 		return err
 	}
@@ -204,11 +208,11 @@ func (s *sink) classifyError(err error) error {
 		err = fmt.Errorf("%w: the sink needs a table with its columns, %s BLOB, %s INTEGER, and a unique key of these two", err, id, line)
 	}
 	switch {
-	// Acked rows may be lost, so moving the sink to another node cannot save the run. MarkNonLocal keeps the error from
-	// being treated as a fault of only this node.
+	// A corrupt database may have lost acked rows, so the run must fail. MarkNonLocal prevents weir from treating the error as
+	// a fault of only this node, and continuing on another.
 	case code == sqlite3.SQLITE_CORRUPT:
 		return health.MarkNonLocal(class.Wrap(err))
-	case se.Code() == sqlite3.SQLITE_CONSTRAINT_TRIGGER:
+	case se.Code() == sqlite3.SQLITE_CONSTRAINT_TRIGGER: // A trigger may reject just this row, or every row.
 		class = store.Unclassified
 	case se.Code() == sqlite3.SQLITE_CONSTRAINT_NOTNULL:
 		if column := notNullColumnPattern.FindStringSubmatch(se.Error()); column != nil && !s.FillsColumn(column[1]) {

@@ -21,16 +21,16 @@ import (
 	"weir/stream"
 )
 
-// Limits of one INSERT statement. A multi-row statement keeps its B-tree cursors in the table and its indexes from row
-// to row, which halves the cost of a row. But the driver scans all arguments for each one that it binds, so very large
-// statements are slow.
+// Limits of one INSERT statement. With many rows in a statement, SQLite reuses its B-tree cursors from row to row, which
+// halves the cost of a row. But the time that the driver takes to bind the arguments is quadratic in their number, so
+// very large statements are slow.
 const (
 	maxRowsPerStatement   = 64
 	maxValuesPerStatement = 256
 )
 
-// maxQueuedStatements is how many bound statements may wait for SQLite. That is a few milliseconds of work, enough
-// that SQLite does not sit idle until the producing goroutine is scheduled.
+// maxQueuedStatements is the capacity of the queue between the goroutine that builds statements and the one that
+// executes them. That is a few milliseconds of work, enough to keep SQLite busy while the first one waits for a CPU.
 const maxQueuedStatements = 16
 
 // insertShape holds everything that the text of an INSERT depends on. It is the key of the prepared statement cache.
@@ -39,8 +39,9 @@ type insertShape struct {
 	// consecutiveLines is true if the rows are consecutive lines of one record. The record ID and the first line number
 	// are then bound only once.
 	consecutiveLines bool
-	// orFail selects INSERT OR FAIL, which saves SQLite from copying each page that the statement changes. It also
-	// overrides the conflict clauses of the table and its triggers, so a failure does not prove that a row is bad.
+	// orFail selects INSERT OR FAIL. SQLite then need not be able to undo a partly executed statement, which saves it from
+	// copying each page that the statement changes. But OR FAIL also overrides the conflict clauses of the table and its
+	// triggers. It can thus fail on a row that a plain INSERT would accept, so a failure does not prove that a row is bad.
 	orFail bool
 }
 
@@ -68,12 +69,13 @@ func (s *sink) insertSQL(shape insertShape) string {
 type txInserter struct {
 	*sink
 	tx            *sql.Tx
-	useSavepoints bool                      // run each insert under a savepoint, so that a rejection keeps the earlier rows
+	useSavepoints bool                      // run each insert under a savepoint, so that the earlier rows survive if SQLite rejects a row
 	prepared      map[insertShape]*sql.Stmt // closed automatically when tx ends
 	inserted      []table.Row               // rows inserted so far; tracked only with useSavepoints
 }
 
-// insert inserts rows. With useSavepoints, a rejection rolls back only these rows, and the transaction remains usable.
+// insert inserts rows. If SQLite rejects one of them and useSavepoints is set, only the rows of this call are rolled
+// back, and the transaction remains usable.
 func (ins *txInserter) insert(ctx context.Context, rows []table.Row) error {
 	if !ins.useSavepoints {
 		return ins.insertPipelined(ctx, rows)
@@ -171,8 +173,9 @@ func (ins *txInserter) execute(ctx context.Context, stmt boundInsert) (err error
 	}
 	_, err = prepared.ExecContext(ctx, stmt.args...)
 	if se, ok := errors.AsType[*sqlite.Error](err); ok && se.Code() == sqlite3.SQLITE_ERROR && !strings.Contains(se.Error(), "no such ") {
-		// The statement itself is valid, so an SQL function has failed, for example on malformed JSON or an overflow. Either a
-		// row or the database may be at fault.
+		// SQLITE_ERROR is a generic code. The statement was prepared, so its syntax is valid, and the message does not report
+		// a missing table or column. What remains is a failed SQL function, for example on malformed JSON or an overflow.
+		// Either a row or the database may be at fault, so the error is left unclassified.
 		return store.UnclassifiedError{Err: fmt.Errorf("%s: %w", ins.displayName, err)}
 	}
 	return err
@@ -193,7 +196,7 @@ func driverValue(v table.Value) any {
 		} else if n, err := strconv.ParseInt(string(v.Text), 10, 64); err == nil {
 			return n
 		}
-		// SQLite would round this number, so it is stored as text.
+		// The number fits neither an int64 nor a float64. SQLite would round it, so it is stored as text.
 	}
 	if utf8.Valid(v.Text) && bytes.IndexByte(v.Text, 0) < 0 {
 		return string(v.Text)

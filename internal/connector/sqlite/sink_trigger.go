@@ -19,12 +19,13 @@ var (
 // MayComeFromAfterTrigger implements table.Database. It reports whether cause, the error of a failed insert, may come
 // from an AFTER INSERT trigger.
 //
-// To tell a bad row from a failing database, the caller also inserts a control row, which may be a copy of a stored
-// row. If a unique key rejects that copy, the database normally counts as working. But an AFTER trigger runs after the
-// unique keys are checked, so the copy never reaches it, and proves nothing about an error from such a trigger.
+// The caller must decide whether the row is bad or the database is failing. It tests the database by inserting a control
+// row, which may be a copy of a row that is already stored. If a unique key rejects that copy, the database normally
+// counts as working. But AFTER triggers run only once the unique keys have been checked, so the copy never reaches them.
+// The test thus proves nothing if the error came from such a trigger.
 //
-// SQLite's errors do not name the trigger. So the result is true if the table has an AFTER INSERT trigger, and the
-// error's message does not occur in the SQL of any other trigger that could have fired.
+// SQLite's errors do not name the trigger, but they do quote the message of its RAISE. So the result is true if the table
+// has an AFTER INSERT trigger, unless that message occurs in the SQL of another kind of trigger that could have fired.
 func (s *sink) MayComeFromAfterTrigger(tx table.Transaction, cause store.UnclassifiedError) (hasAfterTrigger bool, err error) {
 	triggersJSON, err := tx.Query(`SELECT json_group_array(sql) FROM sqlite_master WHERE type = 'trigger' AND '"' || tbl_name || '"' = ? COLLATE NOCASE`,
 		s.quotedTable)
@@ -43,6 +44,8 @@ func (s *sink) MayComeFromAfterTrigger(tx table.Transaction, cause store.Unclass
 		switch {
 		case onInsert && event[1] != "":
 			hasAfterTrigger = true
+		// Another kind of trigger has this message. It could have fired if it is on INSERT, or if the sink does upserts, which
+		// also update rows.
 		case raised != nil && (onInsert || s.IsUpsert()) && strings.Contains(triggerSQL, strings.ReplaceAll(raised[1], "'", "''")):
 			return false, nil
 		}

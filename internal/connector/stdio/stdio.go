@@ -10,22 +10,22 @@ import (
 	"weir/stream"
 )
 
-// StdinKind declares the tap that reads standard input. The input can be read again only if it is a file, which the
-// caller has to check.
+// StdinKind declares the tap that reads standard input. Its traits do not promise that the input can be read again.
+// That is possible only if stdin is a regular file, which is not known until the command runs.
 var StdinKind = connector.Tap[bool]{
 	Name:    "stdin",
 	Doc:     "Reads standard input.",
-	Type:    configkey.Flag,
-	Bare:    connector.NoSettings, // The bare form "tap: stdin", without a value, is allowed.
-	Options: connector.TextOptions(),
+	Type:    configkey.Flag,          // The only value that the key "stdin" accepts is true.
+	Bare:    connector.NoSettings,    // The value may be left out, as in "tap: stdin".
+	Options: connector.TextOptions(), // the other keys that may appear next to "stdin"
 	Traits: func(bool, connector.TapOptions) connector.TapTraits {
 		return connector.TapTraits{Stdin: true, Ordered: true}
 	},
 	Open: func(_ bool, env connector.TapEnv) (stream.Tap, error) { return text.Stdin(env.Stdin, env.Text) },
 }
 
-// PutKind declares the tap for the records that "weir put" sends. It has no Open function, because any node can accept
-// these records from the command.
+// PutKind declares the tap for the records that the command "weir put" sends to a node. There is no input to open, and
+// so no Open function: whichever node the command connects to passes the records into the pipeline.
 var PutKind = connector.Tap[bool]{
 	Name:    "put",
 	Doc:     "Accepts the lines that weir put sends.",
@@ -33,8 +33,8 @@ var PutKind = connector.Tap[bool]{
 	Bare:    connector.NoSettings,
 	Options: []string{"csv"},
 	Traits: func(bool, connector.TapOptions) connector.TapTraits {
-		// Endless: the input is unbounded. Unserved: no node is assigned to run the tap. Origin: it is known where each
-		// line came from. Trickles: lines arrive one at a time.
+		// The input never ends, and its lines trickle in, more or less one at a time. The tap is Unserved because no node is
+		// assigned to run it. Origin says that it can add headers that tell where each line came from.
 		return connector.TapTraits{Endless: true, Unserved: true, Origin: true, Trickles: true}
 	},
 }
@@ -53,8 +53,8 @@ var StdoutKind = connector.Sink[bool]{
 		return o.CheckHeader(d, n)
 	},
 	Traits: func(_ bool, o connector.SinkOptions) connector.SinkTraits {
-		// Repeats says when the sink may write a record twice. With CSV, the sink parses each line as JSON (ReadsJSON) and
-		// encodes it separately (ByLine), instead of copying bytes.
+		// The sink writes plain lines of text, and may repeat some after a crash. With CSV, it parses each line as JSON and
+		// encodes it separately, which ReadsJSON and ByLine declare. Otherwise it copies the bytes.
 		return connector.SinkTraits{Repeats: connector.DuplicatesAfterCrash, Stores: connector.StoresText, Stdout: true, ByLine: o.CSV, ReadsJSON: o.CSV}
 	},
 	Open: func(_ bool, env connector.SinkEnv) (stream.Sink, error) {

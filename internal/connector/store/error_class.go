@@ -31,18 +31,22 @@ func (c ErrorClass) Wrap(err error) error {
 	case Transient:
 		return stream.Retry(0, err) // A delay of 0 lets the caller choose when to retry.
 	case Permanent:
-		// A ConfigError stops the run, unless another node can take over. MarkLocal permits such a takeover: it says that the
-		// fault may be specific to this node, because credentials and files may differ between machines.
+		// A ConfigError normally stops the run. But credentials and files may differ between machines, so MarkLocal says that
+		// the cause may be specific to this node. The run then continues if another node can do the sink's work.
 		return &stream.ConfigError{Err: health.MarkLocal(err)}
 	}
 	return UnclassifiedError{Err: err}
 }
 
-// UnclassifiedError wraps an error whose class is unknown. It is internal to a sink: no Write returns one.
+// UnclassifiedError wraps an error whose class is unknown. A sink uses it only internally: before its Write returns, it
+// must decide on a bad record, a retry or a stop.
 type UnclassifiedError struct {
 	Err   error
-	Where string // Postgres's error context: the call stack of the functions in which the error occurred
-	Late  bool   // the error may come from an AFTER trigger, and so after the rows have passed the check of the unique keys
+	Where string // for Postgres: the stack of SQL functions in which the error occurred
+	// Late is true if the error may come from an AFTER trigger, which runs after the table's unique keys are checked. That
+	// matters when the sink inserts a known good row to find out whether the rejected row is at fault: if a unique key
+	// rejects the good row, it has not reached the trigger, and proves nothing.
+	Late bool
 }
 
 func (e UnclassifiedError) Error() string { return e.Err.Error() }
@@ -56,8 +60,8 @@ func IsUnclassified(err error) bool {
 // MayBeBadRecord reports whether the rows being written may have caused err.
 func MayBeBadRecord(err error) bool { return stream.IsPoison(err) || IsUnclassified(err) }
 
-// HasErrorClass reports whether err has already been wrapped for a class, including Unclassified. The error types of
-// the other three classes are recognized by their exit codes.
+// HasErrorClass reports whether err has already been wrapped by ErrorClass.Wrap. The errors for BadRecord, Transient
+// and Permanent each specify a nonzero exit code for the process, which a store's own errors do not.
 func HasErrorClass(err error) bool { return stream.ExitCode(err) != 0 || IsUnclassified(err) }
 
 const (
@@ -72,7 +76,7 @@ const (
 // RetryBudget limits how long a sink retries unclassified errors before it stops the run. The zero value is ready to
 // use.
 type RetryBudget struct {
-	Endless bool          // no limit: retry forever
+	Endless bool          // if true, there is no time limit, and the sink retries forever
 	timeout time.Duration // 0 means InitialRetryTimeout
 	Since   time.Time     // when the current series of failures started; zero after a success
 }

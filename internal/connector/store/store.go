@@ -16,8 +16,8 @@ import (
 )
 
 // ResponseTimeout is how long a server may take to respond before its connection is considered dead and the sink retries
-// the write on another one. It is longer than any supported server normally stalls, and equals the timeout with which a
-// worker calls an HTTP endpoint.
+// the write on another one. It is longer than any supported server normally stalls. Roles that call an HTTP endpoint
+// wait equally long.
 const ResponseTimeout = 30 * time.Second
 
 // NetworkCause returns the underlying cause of a network error, without the operation and the address.
@@ -40,8 +40,8 @@ const IDBytes = 40
 // AppendID appends the binary encoding of a record ID. Encoded IDs sort in the order of the records of their source.
 func AppendID(b []byte, id stream.ID) []byte {
 	// An ID has five parts. Source is a number that identifies the partition, Gen is its generation, and Seq is the
-	// sequence number of the source record. Path is a hash of the route by which the record descends from that source
-	// record, and Sum is the checksum of its body.
+	// sequence number of the source record. Path tells apart the records that descend from that source record: it hashes the
+	// roles that this one has passed, and which output of each it was. Sum is the checksum of the body.
 	for _, part := range [...]uint64{id.Source, id.Gen, id.Seq, id.Path, id.Sum} {
 		b = binary.BigEndian.AppendUint64(b, part)
 	}
@@ -64,5 +64,5 @@ func HexSource(source uint64) string { return fmt.Sprintf("%016x", source) }
 // after a restart.
 type NoDedup struct{}
 
-// Load implements stream.Sink, where it returns the stored dedup set. There is none, so it returns nil.
+// Load is the method by which a stream.Sink returns its stored dedup set. There is none here, so Load returns nil.
 func (NoDedup) Load(context.Context, uint64) ([]byte, error) { return nil, nil }

@@ -13,16 +13,18 @@ import (
 // MaxNameBytes is the longest identifier that Postgres stores without truncation (NAMEDATALEN - 1).
 const MaxNameBytes = 63
 
-// maxColumns limits the configured columns of a table, not counting the record ID and the line number. With more
-// columns, a batch of short lines would become large.
+// maxColumns limits the configured columns of a table, not counting the record ID and the line number. The sink
+// inserts rows in batches, which are limited by the number and size of their lines. Each line needs a value for every
+// column, so with more columns a batch of many short lines would take too much memory.
 const maxColumns = 256
 
-// columnSourceKinds lists what a column can hold: the line itself, a header of its record, or a JSON field of the line.
+// columnSourceKinds lists where a column can get its value. The sink writes a row for each line that it receives, and a
+// column holds the line itself, a header of the line's record, or a JSON field of the line.
 var columnSourceKinds = []string{"body", "header", "json"}
 
-// ConfigKeys declares the keys of a pipeline file that the Postgres and SQLite sinks share: table, columns and upsert.
-// The table name may have up to maxNameParts dot-separated parts. The value of upsert depends on columns, so the
-// caller decodes it afterwards with DecodeUpsert.
+// ConfigKeys declares the keys of a pipeline file that the Postgres and SQLite sinks share: "table", "columns" and
+// "upsert". The table name may have up to maxNameParts dot-separated parts. The valid values of "upsert" depend on
+// "columns", so the caller decodes it afterwards with DecodeUpsert.
 func ConfigKeys(name *string, maxNameParts int, columns *map[string]string) configkey.Set {
 	checkName := func(d *configkey.Decoder, n configkey.Node, text string) error {
 		names := strings.Split(text, ".")
@@ -33,13 +35,14 @@ func ConfigKeys(name *string, maxNameParts int, columns *map[string]string) conf
 		}
 		return nil
 	}
-	// Bind gives each key the variable that receives its value, the effect of editing it, and its documentation.
-	// ChangesLocation means that an edit selects a different output, and ChangesResults that later lines get other results.
+	// Bind gives each key the variable that receives its value, the effect of editing the key, and its documentation. An
+	// edit either directs the output to another place (ChangesLocation), or changes how lines are written from then on
+	// (ChangesResults).
 	return configkey.Set{
 		"table": configkey.Text.WithCheck(checkName).Bind(name, configkey.ChangesLocation, "The name of the table."),
 		"columns": configkey.NewType(configkey.MapOf(configkey.TextSchema), decodeColumns).Bind(columns,
 			configkey.ChangesResults, "Maps each column to its source: body, header:NAME or json:FIELD."),
-		// Deferred accepts the key without decoding it.
+		// Deferred accepts the key without decoding it. DecodeUpsert looks it up again, so the variable here is never read.
 		"upsert": configkey.Deferred(configkey.TextOrListSchema).Bind(new(configkey.Node), configkey.ChangesResults,
 			"The columns of a unique key. A line whose key already exists updates that row."),
 	}

@@ -10,24 +10,26 @@ import (
 	"weir/stream"
 )
 
-// fullDedupRowBytes is the size at which a row of weir_seen is full, and the dedup set continues in another row. An
-// append rewrites the entire row, and the set can grow to megabytes while one slow record is unacked.
+// fullDedupRowBytes is the size at which a row of the table weir_seen is full, and the dedup set continues in another
+// row. This bounds the cost of an append, which rewrites an entire row. The set can grow to megabytes while one slow
+// record is unacked and holds back the low-water mark.
 const fullDedupRowBytes = 16 << 10
 
 // dedupStore persists a sink's dedup set (the IDs of the records that it has already written) in the table weir_seen,
-// in the same transaction as the rows. A restarted sink needs the set for two reasons:
+// in the same transaction that writes the records to the user's table. The unique key of the user's table is not enough
+// to drop duplicates after a restart, for two reasons:
 //
-//   - A record that is processed again upstream may produce a different result. That has a different ID, so the
-//     table's unique key would not catch it.
-//   - With upsert, a redelivered record would overwrite the row of a later one.
+//   - A record that is processed again upstream may produce a different result. A record's ID covers its body, so the
+//     second result has a new ID, and the unique key would not catch it.
+//   - With "upsert", which updates existing rows by key, a redelivered record would overwrite the row of a later one.
 //
 // There is one set for each source (the reader of one tap partition), which a uint64 identifies. A set is stored as a
-// chain of rows, which ends with the first row that is not full.
+// chain of rows in weir_seen, which ends with the first row that is not full.
 type dedupStore struct {
 	role    string // "pipeline/role"; the value of the column sink
 	enabled bool   // false if the sink lacks the privileges for weir_seen
-	// isUpsert is set if the sink updates existing rows by key. Only such a sink needs saveRejectedLines. A sink that
-	// only inserts can write a redelivered block again, because the table's unique key skips the rows that it has.
+	// isUpsert is set if the sink updates existing rows by key. Such a sink must not write the same block twice, which
+	// saveRejectedLines helps to prevent. A sink that only inserts may do so, because the unique key skips existing rows.
 	isUpsert bool
 
 	// fullRowCounts caches, for each source, how many rows of its chain were full at the last append.
@@ -58,8 +60,8 @@ func (d *dedupStore) load(tx Transaction, source uint64) (encodedSet []byte, err
 	return nil, nil
 }
 
-// save appends an update of the dedup set to the chain of its source. If the update is a complete snapshot (Whole), it
-// replaces the chain instead.
+// save appends an update of the dedup set to the chain of its source. If update.Whole is set, the update is a complete
+// snapshot, and replaces the chain instead.
 func (d *dedupStore) save(tx Transaction, update stream.Seen) (err error) {
 	if !d.enabled || len(update.Bytes) == 0 {
 		return nil
@@ -74,7 +76,8 @@ func (d *dedupStore) save(tx Transaction, update stream.Seen) (err error) {
 	if err := d.put(tx, dedupRowKey(update.Source, row), value); err != nil || len(value) < fullDedupRowBytes {
 		return err
 	}
-	// This row is full, so the next one becomes part of the chain. Clear it, since it may be left from a longer chain.
+	// This row is full, so load will read the next one too. Clear that row, since it may still hold data from before a
+	// snapshot shortened the chain.
 	_, err = tx.Query(`UPDATE weir_seen SET seen = '' WHERE sink = $1 AND source = $2`, d.role, dedupRowKey(update.Source, row+1))
 	return err
 }
@@ -94,7 +97,7 @@ func (d *dedupStore) readLastRow(tx Transaction, source uint64) ([]byte, error) 
 }
 
 // dropStaleFullRowCount discards the cached count of a source unless that many rows are still full. Another node may
-// have restarted the chain in the meantime.
+// have replaced the chain with a shorter snapshot in the meantime.
 func (d *dedupStore) dropStaleFullRowCount(tx Transaction, source uint64) error {
 	keys := make([]string, d.fullRowCounts[source])
 	if len(keys) == 0 {
@@ -121,9 +124,9 @@ func (d *dedupStore) put(tx Transaction, key string, value []byte) error {
 }
 
 // saveRejectedLines records that a block (a record of several lines) was written, except for some lines that the
-// database rejected. The block cannot be added to the dedup set, because if it is delivered again, those lines must
-// still become dead letters. The entry is an extra row of weir_seen, whose column source holds the block's ID instead
-// of a source.
+// database rejected. If the block is delivered again, the sink then only reports those lines again, and writes nothing.
+// The dedup set cannot serve for this: it would drop the entire block, and the rejected lines might never become dead
+// letters. The entry is an extra row of weir_seen, whose column "source" holds the block's ID.
 func (d *dedupStore) saveRejectedLines(tx Transaction, block *stream.Record, rejected rejectedLines) error {
 	if !d.enabled || !d.isUpsert {
 		return nil
@@ -132,7 +135,8 @@ func (d *dedupStore) saveRejectedLines(tx Transaction, block *stream.Record, rej
 	return d.put(tx, store.HexID(block.ID), text)
 }
 
-// loadRejectedLines returns what saveRejectedLines stored for one of the records, if there is such a record.
+// loadRejectedLines looks for a block among records for which saveRejectedLines has stored an entry. It returns the
+// rejected lines of one such block, or none if there is no entry.
 func (d *dedupStore) loadRejectedLines(tx Transaction, records []stream.Record) (rejected rejectedLines, err error) {
 	if !d.enabled || !d.isUpsert {
 		return rejected, nil

@@ -13,21 +13,23 @@ import (
 )
 
 const (
-	// nullWarningRows is the number of rows after which the columns that were NULL in all of them are logged.
+	// nullWarningRows is how many rows are inspected before a warning is logged for each column that was NULL in all of them.
 	nullWarningRows = 1000
-	// nullSampleInterval is the sampling interval for later rows, since inspecting a row costs a second scan of its line.
-	// It is a prime, so that the samples cover all kinds of lines in an input that cycles through them.
+	// After that, only one in nullSampleInterval rows is inspected, since that costs a second scan of its line. The interval
+	// is a prime, so that input with a repeating pattern, such as two alternating kinds of lines, is not always sampled at
+	// the same point of the pattern.
 	nullSampleInterval = 101
 )
 
-// WarnOfNullColumns wraps a table sink to detect typos in its configuration. Each column has a source, the record header
-// or JSON field that supplies its value. A source that does not exist is not an error, and just leaves its column NULL.
-// The wrapper logs the columns that are NULL in all of the first rows, and lets the node's status list those that are
-// NULL in most rows. log may be nil.
+// WarnOfNullColumns wraps a sink that writes to a database table, to detect typos in its configuration. Each column has a
+// source, the record header or JSON field that supplies its value. A source that does not exist is not an error, and just
+// leaves its column NULL. The wrapper logs the columns that are NULL in all of the first rows, and lets the node's status
+// list those that are NULL in most rows. log may be nil.
 func WarnOfNullColumns(s stream.Sink, columns []Column, log *slog.Logger) stream.Sink {
 	m := &nullMonitor{Sink: s, extractor: newValueExtractor(columns, nil), log: cmp.Or(log, slog.New(slog.DiscardHandler))}
 	for i, c := range columns {
-		if !c.IsLine() { // a column that holds the entire line is never NULL
+		// IsLine reports that the column names neither a header nor a JSON field. It then holds the entire line, and is never NULL.
+		if !c.IsLine() {
 			// The field named What holds the column's label for the warning.
 			m.columns = append(m.columns, monitoredColumn{Column: c, index: i,
 				count: fieldpath.Count{What: "the column " + c.Name + " (" + c.sourceText() + ")"}})
@@ -53,7 +55,7 @@ type monitoredColumn struct {
 	Column
 	index       int             // among all columns of the table
 	lastWasNull bool            // in the last sampled row, which stands in for the rows up to the next sample
-	count       fieldpath.Count // rows examined (Lines), and how many of them were NULL (Missing)
+	count       fieldpath.Count // count.Lines is the number of rows so far, and count.Missing the estimated number with a NULL here
 }
 
 func (m *nullMonitor) Write(ctx context.Context, records []stream.Record, seen stream.Seen) error {
@@ -96,7 +98,8 @@ func (m *nullMonitor) countRow(ctx context.Context, r *Row) {
 		for i := range m.columns {
 			c := &m.columns[i]
 			c.lastWasNull = values[c.index].Kind == jq.Null
-			// For the first few NULLs, look for a similar name in the row, and store it in Near for a "did you mean" hint.
+			// Look for a similar name in the row, and store it in Near for a "did you mean" hint. WantsSample allows only a few such
+			// searches, and none once a name was found.
 			if c.lastWasNull && c.count.WantsSample() {
 				c.count.Near = c.suggestSource(r)
 			}

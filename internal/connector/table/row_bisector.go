@@ -11,8 +11,9 @@ import (
 	"weir/stream"
 )
 
-// rowBisector inserts as many rows of a failed Write as the table accepts. It runs in one transaction, inserts each
-// batch under a savepoint, and bisects the batches that fail until it has isolated single rows.
+// rowBisector is used after Writer.Write has failed to insert a batch of records into a database table. It inserts as
+// many of their rows as the table accepts. It runs in one transaction, inserts each batch of rows under a savepoint, and
+// bisects the batches that fail until it has isolated single rows.
 //
 // If a single row fails with an error that clearly blames it, the row is rejected. If the error is unclassified (a
 // store.UnclassifiedError, as from a trigger), the row is undecided, since the database may be failing for all rows.
@@ -41,7 +42,10 @@ type undecidedRow struct {
 
 // run inserts the rows of the records, and returns nil if the transaction may commit. It returns errRollback if a row
 // is still undecided. It also does so if a row was rejected and there are several records, because Write can report
-// rejected lines only for a single record. dedupUpdate is stored with the rows if none was rejected.
+// rejected lines only for a single record.
+//
+// dedupUpdate adds the records to the sink's dedup set. It is stored only if no row was rejected, because a rejected
+// line must still become a dead letter if its record is redelivered.
 func (b *rowBisector) run(records []stream.Record, dedupUpdate stream.Seen) error {
 	err := forEachRowBatch(records, func(batch []Row) error {
 		batch = slices.DeleteFunc(batch, b.rejectIfKnownBad)
@@ -57,6 +61,7 @@ func (b *rowBisector) run(records []stream.Record, dedupUpdate stream.Seen) erro
 	case !isBlock(&records[0]):
 		return nil
 	}
+	// Remember which lines of the block were rejected, so that a redelivery does not insert the others again.
 	return b.writer.dedup.saveRejectedLines(b.tx, &records[0], b.rejected)
 }
 
@@ -81,7 +86,8 @@ func (b *rowBisector) tryInsert(rows []Row) (split bool, err error) {
 	switch err := b.tx.Insert(rows); {
 	case err == nil:
 		for _, r := range slices.Backward(rows) {
-			if !fieldpath.IsBlank(r.Body) { // a blank line may have been skipped, so it proves nothing
+			// Insert may skip a blank line without sending it to the database, so such a line does not prove that the database works.
+			if !fieldpath.IsBlank(r.Body) {
 				b.recordSuccess(r)
 				break
 			}
@@ -94,7 +100,8 @@ func (b *rowBisector) tryInsert(rows []Row) (split bool, err error) {
 	case store.IsUnclassified(err):
 		b.undecided = append(b.undecided, undecidedRow{rows[0], err, time.Now()})
 		// After too many undecided rows in succession, the database is probably broken. Stop instead of trying every row. The
-		// limit is minFailureStreak, plus any number by which the Writer has raised it for this bisection.
+		// rows may really all be bad, though, so the Writer raises extraFailuresAllowed after each bisection that ends with
+		// undecided rows.
 		if len(b.undecided) >= minFailureStreak+b.writer.extraFailuresAllowed || time.Since(b.undecided[0].failedAt) > failureStreakTimeout {
 			return false, errRollback
 		}

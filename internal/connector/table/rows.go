@@ -22,8 +22,8 @@ type Row struct {
 	header map[string]string // headers of the record
 }
 
-// lastNonBlankRow returns the last row of the records that is not blank, or nil if there is none. Its Line is left at
-// 0.
+// lastNonBlankRow returns the last row of the records that is not blank, or nil if there is none. After a commit, the
+// sink keeps this row as an example of one that the table accepts. The row's Line is not computed, and is left at 0.
 func lastNonBlankRow(records []stream.Record) *Row {
 	for i := len(records) - 1; i >= 0; i-- {
 		for rest := records[i].Body; len(rest) > 0; {
@@ -103,24 +103,27 @@ func NewLineValidator(cfg Config) connector.RejectFunc {
 //   - a stream.Poison, if the rows are at fault;
 //   - a stream.Retry, if the error is transient;
 //   - a *stream.ConfigError, if it is permanent;
-//   - a store.UnclassifiedError, if it is unclassified: either the rows or the database may be at fault.
+//   - a store.UnclassifiedError, if there is no telling whether the rows or the database are at fault.
 type Database interface {
 	// IsOpen reports whether a connection is still open from an earlier transaction.
 	IsOpen() bool
 	// Transact runs fn in a transaction, and commits if fn succeeds.
 	//
-	// With useSavepoints, an insert that fails with a stream.Poison or a store.UnclassifiedError writes nothing, and leaves
-	// the other inserts intact. Without it, such an error aborts the transaction, and shows which row is at fault only if
-	// the transaction had a single row.
+	// useSavepoints decides what happens when an insert fails with a stream.Poison or a store.UnclassifiedError. If it is
+	// set, that insert writes nothing, and the other inserts remain intact. Otherwise the entire transaction is aborted,
+	// and if it had several rows, the caller cannot tell which of them is at fault.
 	Transact(ctx context.Context, useSavepoints bool, fn func(Transaction) error) error
-	// MayComeFromAfterTrigger reports whether an error may come from an SQL AFTER trigger, which runs after the unique keys
-	// are checked. A row with a duplicate key never reaches such a trigger.
+	// MayComeFromAfterTrigger reports whether an error may come from an SQL AFTER trigger.
+	//
+	// To find out who is at fault for an unclassified error, the sink inserts a copy of a row that it has already stored.
+	// If that copy fails only as a duplicate of a unique key, the database normally counts as working. But AFTER triggers
+	// run after the unique keys are checked, so such a copy says nothing about whether they work.
 	MayComeFromAfterTrigger(tx Transaction, cause store.UnclassifiedError) (bool, error)
 }
 
 // Transaction provides the operations that are available inside Database.Transact.
 type Transaction struct {
-	validate func(*Row) error // set by the Writer; returns a stream.Poison if a row does not fit the columns
+	validate func(*Row) error // set by the sink, not by the Database; returns a stream.Poison if a row does not fit the columns
 	Insert   func([]Row) error
 	Query    func(sql string, args ...any) ([]byte, error) // returns the single selected value, or nil if there is none
 }
@@ -137,12 +140,13 @@ func (r rejectedLines) add(line int32, reason error) {
 	r[text] = append(r[text], line)
 }
 
-// poisonError returns the error that turns each rejected line of block into a dead letter.
-func (r rejectedLines) poisonError(block *stream.Record) error {
+// poisonError returns the error that turns each rejected line of a block into a dead letter. If the record is a single
+// row instead, the error applies to the entire record.
+func (r rejectedLines) poisonError(record *stream.Record) error {
 	reasons := make(map[int]error)
 	for text, lines := range r {
 		reason := errors.New(text)
-		if !isBlock(block) {
+		if !isBlock(record) {
 			return stream.Poison(reason)
 		}
 		for _, line := range lines {
@@ -150,7 +154,7 @@ func (r rejectedLines) poisonError(block *stream.Record) error {
 		}
 	}
 	failed, index := make(stream.FailedLines, 0, len(reasons)), 0
-	for line := range bytes.SplitSeq(block.Body, newline) {
+	for line := range bytes.SplitSeq(record.Body, newline) {
 		if reason := reasons[index]; reason != nil {
 			failed = append(failed, stream.FailedLine{Index: index, Body: line, Err: reason})
 		}

@@ -8,21 +8,24 @@ import (
 	"strings"
 )
 
-// Config specifies the table that a Postgres or SQLite sink fills, and how lines map to its columns.
+// Config specifies the table that a Postgres or SQLite sink fills, and how lines map to its columns. Each line becomes a
+// row. By default the table has two more columns, the record's ID and the line's number, which form its unique key.
 type Config struct {
 	Table   string
 	Columns []Column // if empty, there is a single column named body
 
-	// Upsert names the Columns that form a unique key of the table. The table then has no columns for the record ID and
-	// the line number. A line with the key of an existing row updates that row, so the sink must receive its records in
-	// order. A line that has no value for the key is a stream.Poison, and becomes a dead letter.
+	// Upsert, if set, names the Columns that form the unique key instead, and the two default columns are left out. A line
+	// with the key of an existing row updates that row, so the sink must receive its records in order. A line that has no
+	// value for the key fails with a stream.Poison error, and becomes a dead letter.
 	Upsert []string
 
-	// Endless is true if the input is unbounded. The sink then waits forever for a table that accepts no rows. Otherwise
-	// it fails after 5 minutes, or after 30 s if the table has never accepted a row.
+	// Endless is true if the input is unbounded. If writes to the table keep failing, the sink then retries forever.
+	// Otherwise it gives up after 5 minutes, or after 30 s if no write has ever succeeded.
 	Endless bool
 
-	Role string       // "pipeline/role"; identifies the sink's dedup state in the table weir_seen
+	// Role is the sink's name, as "pipeline/role". The sink stores its dedup set under this name in a table of its own,
+	// weir_seen.
+	Role string
 	Log  *slog.Logger // nil discards the log
 }
 
@@ -48,8 +51,8 @@ func (s Schema) RowValues(ctx context.Context, r *Row) ([]Value, error) {
 	return s.extractor.extractValues(ctx, r)
 }
 
-// SetColumnType records how the database types column i: whether it has a JSON type, in which a string keeps its
-// quotes, whether it accepts any bytes, and whether it is NOT NULL.
+// SetColumnType records the type that column i has in the database. isJSON means a JSON type, so a string value is
+// stored as JSON, with its quotes. isBinary means that the column accepts any bytes, and notNull that it is NOT NULL.
 func (s Schema) SetColumnType(i int, isJSON, isBinary, notNull bool) {
 	s.extractor.columns[i].isJSONType = isJSON
 	s.extractor.columns[i].isBinaryType = isBinary

@@ -20,9 +20,10 @@ import (
 // its memory.
 const maxRetainedBufferBytes = 4 << 20
 
-// Value is the content of one column of a row, with its JSON kind. A column that holds the entire line or a header has
-// the kind jq.String, although it may contain any bytes. A JSON null that must be stored as the JSON text null, and not
-// as SQL NULL, also has the kind jq.String.
+// Value is the content of one column of a row, with its JSON kind. The kind jq.Null stands for SQL NULL.
+//
+// The kind jq.String is also used for two things that are not JSON strings. One is an entire line or a header, which may
+// contain any bytes. The other is the text null, where a column must store it as JSON instead of as SQL NULL.
 type Value struct {
 	Kind jq.Kind
 	Text []byte // a string without its quotes, or any other value as JSON
@@ -33,9 +34,11 @@ type Value struct {
 //
 // The extractor scans each line once and does not allocate for it. It is not safe for concurrent use.
 type valueExtractor struct {
-	columns         []columnSource
-	jqMachine       *jq.Machine // parses each line, and selects its top-level fields; nil if no column holds a JSON field
-	firstJSONColumn string      // name of the first column that does, for error messages
+	columns []columnSource
+	// jqMachine is an interpreter for jq filters. It parses each line, and selects its top-level fields. It is nil if no
+	// column holds a JSON field.
+	jqMachine       *jq.Machine
+	firstJSONColumn string // name of the first column that holds a JSON field, for error messages
 
 	values []Value // reused for the result of extractValues
 	buf    []byte  // backing storage for the Text of values
@@ -44,14 +47,14 @@ type valueExtractor struct {
 // columnSource is a column together with the information needed to extract its value.
 type columnSource struct {
 	Column
-	isUpsertKey  bool
+	isUpsertKey  bool // the column is part of the unique key by which an upsert finds the row to replace
 	isJSONType   bool // the column has a JSON type, so a string keeps its quotes
 	isBinaryType bool // the column accepts any bytes, so the line is stored unchanged
 	notNull      bool // the column is NOT NULL; if it has a JSON type, null is stored as a JSON value
 
-	path fieldpath.Path
-	// filterIndex is the index of the jq filter that selects the column's field. It is used only if path is a plain
-	// top-level name, since the scan that validates the line has then already located that member.
+	path fieldpath.Path // Column.JSON in parsed form: the path of the field within the line
+	// filterIndex says which of jqMachine's filters selects the column's field. Only a top-level field has a filter,
+	// because jqMachine locates those anyway while it validates the line. Nested fields are found through path.
 	filterIndex int
 }
 
@@ -85,8 +88,8 @@ func (e *valueExtractor) shouldSkip(r Row) bool {
 	return fieldpath.IsBlank(r.Body) && slices.ContainsFunc(e.columns, func(c columnSource) bool { return c.JSON != "" || c.isJSONType && c.IsLine() })
 }
 
-// wrapTransaction returns a function that calls fn with an adjusted transaction: its validate hook is set, and its
-// Insert ignores the rows for which shouldSkip is true.
+// wrapTransaction returns a function that calls fn with an adjusted transaction. Its validate function checks that a row
+// fits the columns, and its Insert ignores the rows for which shouldSkip is true.
 func (e *valueExtractor) wrapTransaction(ctx context.Context, fn func(Transaction) error) func(Transaction) error {
 	return func(tx Transaction) error {
 		insert := tx.Insert
@@ -145,7 +148,8 @@ func (e *valueExtractor) extractValues(ctx context.Context, r *Row) (_ []Value, 
 			}
 			v.Text = e.buf[start:]
 		}
-		// In a unique key, NULL differs from every value, so each load of the same input would add this row again.
+		// Reject a row whose key is missing or empty. In a unique key, NULL differs from every value, even from another NULL,
+		// so loading the same input again would add the row again instead of replacing it.
 		if c.isUpsertKey && (len(v.Text) == 0 || c.isJSONType && string(v.Text) == `""`) {
 			return nil, stream.Poison(fmt.Errorf("column %s is the key of upsert, and the line has no value for it", c.Name))
 		}

@@ -18,28 +18,31 @@ import (
 )
 
 const (
-	// A row is undecided if its insert fails, and it is not known whether the row or the database is at fault. A bisection
-	// inserts ever smaller halves of a batch to find the failing rows.
+	// If a batch of rows fails, a bisection inserts ever smaller halves of it to find the rows that fail on their own. Such a
+	// row is undecided as long as it is not known whether the row or the database is at fault. A failure streak is a
+	// sequence of undecided rows without a successful insert in between.
 	//
-	// minFailureStreak is the number of consecutive undecided rows after which the first bisection stops, so that a broken
-	// database is not tried for every row. Each further bisection allows about eight times as many, up to maxFailureStreak.
+	// minFailureStreak is the length of the streak at which the first bisection stops, so that a broken database is not
+	// tried for every row. Each further bisection allows a streak about eight times as long, up to maxFailureStreak.
 	minFailureStreak = 16
 	maxFailureStreak = 1 << 20
-	// failureStreakTimeout also ends a streak, in case each of its rows waits for a timeout.
+	// failureStreakTimeout stops a bisection whose streak has lasted this long. Otherwise even a short streak could take very
+	// long, if each insert fails only after a timeout.
 	failureStreakTimeout = 10 * time.Second
 	// maxBisectionsPerWrite is large enough for the streak limit to grow to its maximum within one Write.
 	maxBisectionsPerWrite = 20
-	// maxTrackedFailures bounds Writer.inconclusiveRows and Writer.badLines. A map that exceeds it is cleared, and its
+	// maxTrackedFailures bounds Writer.probedUndecidedRows and Writer.badLines. A map that exceeds it is cleared, and its
 	// rows are simply tested again.
 	maxTrackedFailures = 1 << 16
 	// minDeferDelay is the minimum time between two attempts at records whose rows remain undecided.
 	minDeferDelay = time.Second
 )
 
-// errSplitBatch makes the caller of Write retry with fewer records, until it has found the one with the bad lines.
+// errSplitBatch means that a Write of several records has bad lines. Write can report those only for a single record, so
+// this error makes the caller retry with fewer records, until the one with the bad lines is alone.
 var errSplitBatch = stream.Poison(errors.New("the table has refused lines of one of these records"))
 
-// errRollback aborts a transaction that served only as an experiment.
+// errRollback aborts a transaction that only tested which rows the table accepts.
 var errRollback = stream.Poison(errors.New("the transaction was a trial"))
 
 // Writer writes records to a table, one row for each line.
@@ -62,14 +65,15 @@ type Writer struct {
 	retryBudget store.RetryBudget // limits how long unclassified errors are retried
 	log         *slog.Logger
 
-	// knownGoodRow is a copy of the last committed row, with its ID inverted so that no real record has it.
+	// knownGoodRow is a copy of the last committed row, for use as a control row. The bits of its ID are inverted, so that it
+	// does not conflict with the ID of a stored row.
 	knownGoodRow *Row
 	commitCount  uint64 // transactions that stored rows
-	// inconclusiveRows holds the rows that failed a probe without proof of fault, each with the commitCount at that time.
-	inconclusiveRows map[rowID]uint64
+	// probedUndecidedRows holds the rows that are still undecided after a probe, each with the commitCount at that time.
+	probedUndecidedRows map[rowID]uint64
 	// badLines holds the lines that failed while other rows succeeded, until their record has been written.
 	badLines             map[stream.ID]map[int32]error
-	extraFailuresAllowed int // how far the next bisection may go beyond minFailureStreak
+	extraFailuresAllowed int // the next bisection stops at a streak of minFailureStreak plus this many rows
 
 	// deferredRecords holds the records of the last deferred Write. Until deferredUntil, Write returns deferErr for them.
 	deferredRecords map[stream.ID]bool
@@ -93,7 +97,8 @@ func (w *Writer) SetDedupEnabled(enabled bool) { w.dedup.enabled = enabled }
 // table was dropped or replaced. So it makes a second attempt, which inspects the table again and creates it if it is
 // missing.
 func (w *Writer) transact(ctx context.Context, useSavepoints bool, fn func(Transaction) error) error {
-	fn = w.extractor.wrapTransaction(ctx, fn) // adds the validation of column values, and omits the rows that are to be skipped
+	// Let the transaction check that a row's values fit the columns, and skip blank lines if a column needs JSON.
+	fn = w.extractor.wrapTransaction(ctx, fn)
 	wasOpen := w.db.IsOpen()
 	err := w.db.Transact(ctx, useSavepoints, fn)
 	if _, isConfigErr := errors.AsType[*stream.ConfigError](err); isConfigErr && wasOpen {
@@ -186,8 +191,9 @@ func (w *Writer) recordCommit(r *Row) {
 // isolateBadRows bisects the records repeatedly, until each row is either inserted or proven bad, and commits only
 // then. cause is the error of the plain attempt.
 func (w *Writer) isolateBadRows(ctx context.Context, records []stream.Record, dedupUpdate stream.Seen, cause error) (rejectedLines, error) {
-	// failedBeforeSuccess collects the rows that failed before another row succeeded. The database may just have recovered in
-	// between, so the bisector asks for another transaction (needsRerun). A row that fails like that twice is at fault.
+	// A row that fails just before another one succeeds is probably bad, but the database may also have recovered in between.
+	// The bisector therefore adds the row to failedBeforeSuccess, and sets needsRerun to request another transaction. If the
+	// same happens there, the row is at fault.
 	startedAt, failedBeforeSuccess := time.Now(), make(map[rowID]bool)
 	for range maxBisectionsPerWrite {
 		var bisector rowBisector
@@ -225,8 +231,11 @@ func (w *Writer) isolateBadRows(ctx context.Context, records []stream.Record, de
 // probeUndecidedRows inserts each undecided row on its own, and inserts the control row before and after them. Every
 // insert is rolled back. The control row is one that succeeded earlier; if it is nil, knownGoodRow is used.
 //
-// A row is marked bad if it fails while both control inserts get past the point at which it fails. It is also marked
-// bad if it has failed both before and after a commit of other rows, and the control row does not fail the same way.
+// A row that fails is marked bad if there is evidence that the database works:
+//
+//   - Both inserts of the control row pass the check that has rejected the row (see controlPassed).
+//   - Or the row also failed an earlier probe, other rows have been committed since, and the control row does not fail
+//     with the same error.
 func (w *Writer) probeUndecidedRows(ctx context.Context, undecided []undecidedRow, control *Row) (foundBad bool, err error) {
 	if len(undecided) == 0 {
 		return false, nil
@@ -247,35 +256,37 @@ func (w *Writer) probeUndecidedRows(ctx context.Context, undecided []undecidedRo
 		}
 	}
 	before, after := results[0], results[len(probes)]
-	if w.inconclusiveRows == nil || len(w.inconclusiveRows) > maxTrackedFailures {
-		w.inconclusiveRows = make(map[rowID]uint64)
+	if w.probedUndecidedRows == nil || len(w.probedUndecidedRows) > maxTrackedFailures {
+		w.probedUndecidedRows = make(map[rowID]uint64)
 	}
 	for i, r := range probes[1:] {
 		id, rowErr := rowIDOf(r), results[i+1]
-		commitsAtFailure, failedBefore := w.inconclusiveRows[id]
+		commitsAtFailure, failedBefore := w.probedUndecidedRows[id]
 		controlPassed := func(result error) bool {
-			// Late means that the row may have failed in a trigger that runs after the unique keys are checked. A control row
-			// that a unique key rejects never reaches that trigger, so only a successful insert counts.
+			// A copy of a committed row may be rejected by one of the table's own unique keys. That normally counts as passing,
+			// because it shows that the database works. But Late means that the undecided row may have failed in an AFTER
+			// trigger, which a row with a duplicate key never reaches. In that case only a successful insert counts.
 			if unclassified, _ := errors.AsType[store.UnclassifiedError](rowErr); controlIsCommitted && unclassified.Late {
 				return result == nil && !w.IsUpsert() // with upsert, the control row is an update, which fires no insert trigger
 			}
-			return result == nil || controlIsCommitted && stream.IsPoison(result) // another unique key may reject the copy of a stored row
+			return result == nil || controlIsCommitted && stream.IsPoison(result)
 		}
 		switch {
 		case rowErr == nil:
-			delete(w.inconclusiveRows, id)
+			delete(w.probedUndecidedRows, id)
 		case controlPassed(before) && controlPassed(after),
 			failedBefore && commitsAtFailure < w.commitCount && (after == nil || after.Error() != rowErr.Error()):
 			w.markBadLine(id, rowErr)
 			foundBad = true
 		default:
-			w.inconclusiveRows[id] = w.commitCount
+			w.probedUndecidedRows[id] = w.commitCount
 		}
 	}
 	return foundBad, nil
 }
 
-// probeRow inserts a single row, rolls back, and returns the result of the insert. A nil row counts as rejected.
+// probeRow inserts a single row, rolls back, and returns the result of the insert. r is nil if no control row is known yet.
+// probeRow then returns an error, as if the table had rejected the row.
 func (w *Writer) probeRow(ctx context.Context, r *Row) (err error) {
 	if r == nil {
 		return errRollback
@@ -311,11 +322,12 @@ func (w *Writer) markBadLine(id rowID, reason error) {
 		w.badLines[id.record] = make(map[int32]error)
 	}
 	w.badLines[id.record][id.line] = reason
-	delete(w.inconclusiveRows, id)
+	delete(w.probedUndecidedRows, id)
 }
 
-// deferRecords returns a stream.Defer for records whose failure may be the database's fault. Other records can be
-// written in the meantime, and prove that it is not. Once the retry budget is used up, the error stops the run.
+// deferRecords returns a stream.Defer, which postpones records whose failure may be the database's fault. If other records
+// are written in the meantime, that proves that the database works. Once the retry budget is used up, deferRecords
+// returns an error that stops the run instead.
 func (w *Writer) deferRecords(records []stream.Record, cause error, startedAt time.Time) error {
 	err := errors.New(cause.Error() + "; no other row goes in, so the store may be at fault")
 	if fatal := w.retryBudget.RecordFailure(err); fatal != nil {

@@ -34,10 +34,11 @@ func EncodeUTF16(text string, bigEndian bool) string {
 	return string(b)
 }
 
-// ReadCSV reads a tap from pos to its end. It returns the rows separated by spaces, and the position after each record.
-func ReadCSV(t *testing.T, tp stream.Tap, pos stream.Position) (string, []stream.Position, error) {
+// ReadCSV reads a tap from pos to its end. It returns all lines joined by spaces, so that a test can compare them with one
+// short string, and the position after each record. It parses no CSV itself, and works for any tap that emits text.
+func ReadCSV(t *testing.T, tap stream.Tap, pos stream.Position) (string, []stream.Position, error) {
 	t.Helper()
-	r, err := Open(t, tp, pos)
+	r, err := Open(t, tap, pos)
 	if err != nil {
 		return "", nil, err
 	}
@@ -48,14 +49,14 @@ func ReadCSV(t *testing.T, tp stream.Tap, pos stream.Position) (string, []stream
 // ReadAll reads r to its end, and returns copies of the body and the position of each record.
 func ReadAll(r stream.Reader) (bodies [][]byte, positions []stream.Position, err error) {
 	for {
-		o, pos, err := r.Next(context.Background())
+		record, pos, err := r.Next(context.Background())
 		if errors.Is(err, io.EOF) {
 			return bodies, positions, nil
 		}
 		if err != nil {
 			return bodies, positions, err
 		}
-		bodies = append(bodies, bytes.Clone(o.Body))
+		bodies = append(bodies, bytes.Clone(record.Body))
 		positions = append(positions, bytes.Clone(pos))
 	}
 }
@@ -87,13 +88,13 @@ func ErrorMessage(err error) string {
 }
 
 // Open opens the only partition of a tap at pos. The reader is closed when the test ends.
-func Open(t *testing.T, tp stream.Tap, pos stream.Position) (stream.Reader, error) {
+func Open(t *testing.T, tap stream.Tap, pos stream.Position) (stream.Reader, error) {
 	t.Helper()
-	parts, err := tp.Partitions(t.Context())
-	if err != nil || len(parts) != 1 {
-		t.Fatalf("partitions %q, %v", parts, err)
+	partitions, err := tap.Partitions(t.Context())
+	if err != nil || len(partitions) != 1 {
+		t.Fatalf("partitions %q, %v", partitions, err)
 	}
-	r, err := tp.Open(t.Context(), parts[0], pos)
+	r, err := tap.Open(t.Context(), partitions[0], pos)
 	if err == nil {
 		t.Cleanup(func() {
 			if err := r.Close(); err != nil {
@@ -117,15 +118,16 @@ func WriteFile(t testing.TB, dir, name, text string) string {
 	return path
 }
 
-// TotalLag returns the lag after pos, summed over all partitions. In the result, Behind is the amount of unacked input.
-func TotalLag(t *testing.T, tp stream.Tap, pos stream.Position) (sum stream.Lag) {
+// TotalLag returns how much input a tap has left to read from pos on, summed over all partitions. That amount is in the
+// result's field Behind.
+func TotalLag(t *testing.T, tap stream.Tap, pos stream.Position) (sum stream.Lag) {
 	t.Helper()
-	parts, err := tp.Partitions(t.Context())
+	partitions, err := tap.Partitions(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, part := range parts {
-		lag, err := tp.(stream.LagTap).Lag(t.Context(), part, pos)
+	for _, partition := range partitions {
+		lag, err := tap.(stream.LagTap).Lag(t.Context(), partition, pos)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -135,9 +137,9 @@ func TotalLag(t *testing.T, tp stream.Tap, pos stream.Position) (sum stream.Lag)
 }
 
 // ReadPositions opens a tap at its start, and returns the reader and the positions after each of its first n records.
-func ReadPositions(t *testing.T, tp stream.Tap, n int) (r stream.Reader, positions []stream.Position) {
+func ReadPositions(t *testing.T, tap stream.Tap, n int) (r stream.Reader, positions []stream.Position) {
 	t.Helper()
-	r, err := Open(t, tp, nil)
+	r, err := Open(t, tap, nil)
 	for i := 0; i < n && err == nil; i++ {
 		var pos stream.Position
 		_, pos, err = NextWithin(t, r, time.Minute)
@@ -165,14 +167,14 @@ func NextWithin(t *testing.T, r stream.Reader, timeout time.Duration) (string, s
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
-	o, pos, err := r.Next(ctx)
-	return string(o.Body), bytes.Clone(pos), err
+	record, pos, err := r.Next(ctx)
+	return string(record.Body), bytes.Clone(pos), err
 }
 
 // PositionAfter reads the first n records of a tap, and returns the position after them.
-func PositionAfter(t *testing.T, tp stream.Tap, n int) stream.Position {
+func PositionAfter(t *testing.T, tap stream.Tap, n int) stream.Position {
 	t.Helper()
-	r, err := Open(t, tp, nil)
+	r, err := Open(t, tap, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -185,7 +187,7 @@ func PositionAfter(t *testing.T, tp stream.Tap, n int) stream.Position {
 	return append(stream.Position{}, pos...)
 }
 
-// BlockingPipe returns a pipe in blocking mode, as a shell creates it. Those from os.Pipe are non-blocking.
+// BlockingPipe returns a pipe in blocking mode, as a shell creates it. os.Pipe would return a non-blocking one.
 func BlockingPipe(t *testing.T) (r, w *os.File) {
 	t.Helper()
 	var fds [2]int

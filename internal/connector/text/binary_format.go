@@ -24,7 +24,7 @@ const maxMagicBytes = 10
 
 var binaryFormats = []binaryFormat{
 	{"gzip", []string{"\x1f\x8b\x08"}, "gzip -dc", true},
-	{"zstd", []string{"\x28\xb5\x2f\xfd", "P*M\x18"}, "zstd -dc", true}, // pzstd begins with a skippable frame.
+	{"zstd", []string{"\x28\xb5\x2f\xfd", "P*M\x18"}, "zstd -dc", true}, // The second prefix is the metadata frame that the tool pzstd writes first.
 	{"xz", []string{"\xfd\x37zXZ\x00"}, "xz -dc", false},
 	{"lzma", []string{"]\x00\x00??\xff\xff\xff\xff"}, "xz -dc", false},
 	{"bzip2", []string{"BZh?1AY&SY", "BZh?\x17rE8P\x90"}, "bzip2 -dc", false},
@@ -59,8 +59,8 @@ func isPartialCompressionMagic(head []byte) bool {
 	return slices.ContainsFunc(binaryFormats, func(f binaryFormat) bool { return f.canDecompress && slices.ContainsFunc(f.magic, isPrefixOf) })
 }
 
-// RejectUnsupportedFormat returns a *FormatError if f is in a binary format that taps cannot decompress. A pipe always
-// passes, because it does not support ReadAt.
+// RejectUnsupportedFormat returns a *FormatError if f is in a binary format that taps cannot decompress. It returns nil
+// for a pipe, whose first bytes cannot be inspected with ReadAt. checkIsText checks those when they are read.
 func RejectUnsupportedFormat(f InputFile) error {
 	var head [maxMagicBytes]byte
 	n, _ := f.ReadAt(head[:], 0) // The next read will hit and report any error.
@@ -95,7 +95,7 @@ func rejectBinary(name string, head []byte, allowsBinary bool) error {
 	return nil
 }
 
-// FormatError reports a file in a format that the tap cannot decompress. Its exit code is 65.
+// FormatError reports a file in a format that the tap cannot decompress.
 type FormatError struct {
 	file string
 	*binaryFormat
@@ -116,8 +116,9 @@ func (e *FormatError) Error() string {
 // ExitCode returns EX_DATAERR from sysexits.h.
 func (e *FormatError) ExitCode() int { return 65 }
 
-// checkIsJSONLines rejects a file that should be JSON Lines but does not start that way. pending is the buffered text,
-// after any conversion from other JSON layouts. Without this check every line of the file would become a dead letter.
+// checkIsJSONLines rejects a file that should be JSON Lines but does not start that way. Without this check every line
+// of the file would become a dead letter. pending is the buffered text. If the tap converts its input to JSON Lines, as
+// it can for a JSON array, pending is the result of that conversion.
 func (r *Reader) checkIsJSONLines(pending []byte) error {
 	if !r.expectsJSON || len(pending) == 0 {
 		return nil
@@ -126,9 +127,9 @@ func (r *Reader) checkIsJSONLines(pending []byte) error {
 	if offset != 0 {
 		return nil
 	}
-	// After log rotation, an unbounded tap starts another file at offset 0, although it has read earlier bytes of the
-	// partition (bytesBefore). If the source cannot skip that file, an error would stop the tap, so the file is accepted
-	// and its lines become dead letters.
+	// An unbounded tap that has already read something (bytesBefore) gets here when a rotated log starts a new file. Unless
+	// the source can skip that file, an error would stop the tap. The file is therefore accepted, and its lines become
+	// dead letters.
 	if _, canSkipFile := r.src.(FileSkipper); r.unbounded && !canSkipFile && r.bytesBefore > 0 {
 		return nil
 	}

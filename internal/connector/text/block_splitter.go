@@ -12,10 +12,10 @@ import (
 var ErrNoLines = errors.New("the input is binary, or has a line above record-max")
 
 // A BlockSplitter splits a pipe or a file into blocks of complete lines, with the same sizes that a stdin tap would
-// choose. Unlike a tap, it neither adds nor drops anything: the blocks, followed by what Rest writes, reproduce the
-// input byte for byte. A BlockSplitter is not safe for concurrent use.
+// choose. Unlike a tap, it neither adds nor drops anything: the blocks that Next returns, followed by the remainder that
+// the method Rest copies, reproduce the input byte for byte. A BlockSplitter is not safe for concurrent use.
 type BlockSplitter struct {
-	// Binary makes the BlockSplitter continue when the input contains NUL bytes.
+	// Binary allows NUL bytes in the input. Otherwise a NUL byte shows that the input is not text, and ends the splitting.
 	Binary bool
 
 	reader Reader
@@ -24,10 +24,10 @@ type BlockSplitter struct {
 }
 
 // NewBlockSplitter returns a BlockSplitter that reads f and never closes it. Only the fields of cfg that determine
-// block sizes apply: the size limits RecordMax and BlockMax, the number of Workers that process the blocks, and Spread,
-// which shrinks blocks to keep all workers of a cluster busy.
+// block sizes apply. RecordMax and BlockMax are upper limits. Workers is the number of workers that will process the
+// blocks, and Spread is an optional limiter that shrinks blocks to keep all workers of a cluster busy.
 func NewBlockSplitter(f *os.File, cfg Config) *BlockSplitter {
-	cfg.Block = true
+	cfg.Block = true // make blocks instead of single lines
 	src := newStdinSource(f, cfg)
 	// FrameAvailableLines ends a block at the last newline that has arrived, instead of waiting for a fixed size.
 	return &BlockSplitter{reader: Reader{src: src, rule: NewFramingRule(cfg, FrameAvailableLines), blockLimiter: cfg.Spread}, src: src}
@@ -36,15 +36,15 @@ func NewBlockSplitter(f *os.File, cfg Config) *BlockSplitter {
 // Next returns the next block, which is valid until the next call. Only the last block may lack its final newline. Next
 // returns io.EOF at the end of the input, and ErrNoLines once it has read a NUL byte or reaches a line longer than
 // RecordMax.
-func (c *BlockSplitter) Next(ctx context.Context) ([]byte, error) {
-	for r := &c.reader; ; {
+func (s *BlockSplitter) Next(ctx context.Context) ([]byte, error) {
+	for r := &s.reader; ; {
 		pending := r.buf[r.head:] // read from f, but not yet returned
 		switch n, ok := r.nextRecordLen(pending, r.atEOF); {
-		case !ok || c.sawNUL:
+		case !ok || s.sawNUL:
 			return nil, ErrNoLines
 		case n > 0:
 			r.head, r.bytesBefore = r.head+n, r.bytesBefore+int64(n)
-			c.src.Consume(pending[:n])
+			s.src.Consume(pending[:n])
 			return pending[:n], nil
 		case r.atEOF:
 			return nil, io.EOF
@@ -52,24 +52,24 @@ func (c *BlockSplitter) Next(ctx context.Context) ([]byte, error) {
 		if err := r.fill(ctx); err != nil {
 			return nil, err
 		}
-		c.sawNUL = !c.Binary && bytes.IndexByte(r.buf[r.head+len(pending):], 0) >= 0
+		s.sawNUL = !s.Binary && bytes.IndexByte(r.buf[r.head+len(pending):], 0) >= 0 // Check only the bytes that fill has just added.
 	}
 }
 
 // Read reads input that Next has not returned in a block. It returns at least one byte or an error, and stops waiting
 // when ctx is done.
-func (c *BlockSplitter) Read(ctx context.Context, p []byte) (int, error) {
-	if n := copy(p, c.reader.buf[c.reader.head:]); n > 0 {
-		c.reader.head += n
+func (s *BlockSplitter) Read(ctx context.Context, p []byte) (int, error) {
+	if n := copy(p, s.reader.buf[s.reader.head:]); n > 0 {
+		s.reader.head += n
 		return n, nil
 	}
-	return c.src.Read(ctx, p)
+	return s.src.Read(ctx, p)
 }
 
 // Rest copies all remaining input to w, starting after the last block that Next returned.
-func (c *BlockSplitter) Rest(ctx context.Context, w io.Writer) error {
+func (s *BlockSplitter) Rest(ctx context.Context, w io.Writer) error {
 	for buf := make([]byte, MinReadBytes); ; {
-		n, err := c.Read(ctx, buf)
+		n, err := s.Read(ctx, buf)
 		if err == nil {
 			_, err = w.Write(buf[:n])
 		}
@@ -81,19 +81,20 @@ func (c *BlockSplitter) Rest(ctx context.Context, w io.Writer) error {
 	}
 }
 
-// An AdaptiveSplitter is a BlockSplitter whose caller can request larger blocks, and owns the blocks that it receives.
+// An AdaptiveSplitter is a BlockSplitter whose caller can request larger blocks. The caller may also keep the blocks,
+// since later calls do not overwrite them.
 type AdaptiveSplitter struct {
 	splitter       *BlockSplitter
 	requestedBytes int // the block size that the caller last passed to Next
 }
 
 // NewAdaptiveSplitter wraps a BlockSplitter that was created with Config.Workers set. Such a BlockSplitter derives a
-// target block size from the size of the input and the number of workers, and the splitter raises that target on
-// request.
-func NewAdaptiveSplitter(c *BlockSplitter) *AdaptiveSplitter {
-	s := &AdaptiveSplitter{splitter: c}
-	defaultBlockBytes := c.src.plannedBlockBytes
-	c.src.plannedBlockBytes = func() int { return max(defaultBlockBytes(), s.requestedBytes) }
+// target block size from the size of the input and the number of workers. The AdaptiveSplitter raises that target to the
+// size that its caller requests.
+func NewAdaptiveSplitter(splitter *BlockSplitter) *AdaptiveSplitter {
+	s := &AdaptiveSplitter{splitter: splitter}
+	defaultBlockBytes := splitter.src.targetBlockBytes
+	splitter.src.targetBlockBytes = func() int { return max(defaultBlockBytes(), s.requestedBytes) }
 	return s
 }
 
@@ -103,9 +104,11 @@ func NewAdaptiveSplitter(c *BlockSplitter) *AdaptiveSplitter {
 func (s *AdaptiveSplitter) Next(ctx context.Context, size int, newBuffer func() []byte) ([]byte, error) {
 	s.requestedBytes = size
 	r := &s.splitter.reader
-	// rule.Block is the target block size. Set it directly too, so that it applies to input that is already buffered.
+	// The reader keeps its current target block size in rule.Block. Raise that too, so that the request also applies to
+	// input that is already buffered.
 	r.rule.Block = max(r.rule.Block, size)
 	block, err := s.splitter.Next(ctx)
+	// The read buffer can be given away only if the block is at its start.
 	if len(block) <= DefaultMaxBlockBytes || r.head != len(block) {
 		return bytes.Clone(block), err
 	}

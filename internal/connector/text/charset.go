@@ -24,9 +24,9 @@ var byteOrderMarks = map[string]string{"\xef\xbb\xbf": "utf-8", "\xff\xfe": "utf
 // maxBOMBytes is the length of the longest key of byteOrderMarks.
 const maxBOMBytes = 3
 
-// A charset is the character encoding of one input file. A tap with the encoding setting splits its input into lines
-// but stores positions as offsets into the undecoded file, so it must be able both to find line ends in the raw bytes
-// and to convert them to UTF-8.
+// A charset is the character encoding of one input file. A tap with the key `encoding` emits its lines in UTF-8, but its
+// positions are offsets into the undecoded file. It must therefore be able both to find line ends in the raw bytes and
+// to convert the lines.
 type charset struct {
 	encoding encoding.Encoding
 	name     string // the name in the WHATWG Encoding Standard
@@ -35,24 +35,25 @@ type charset struct {
 	decoder  transform.Transformer
 }
 
-// detectCharset returns the charset of a file that starts with head. c must be valid and have an Encoding.
-func detectCharset(c Config, head []byte) *charset {
-	s := &charset{name: c.Encoding, lineEnd: newline}
+// detectCharset returns the charset of a file that starts with head. cfg must be valid and have an Encoding.
+func detectCharset(cfg Config, head []byte) *charset {
+	cs := &charset{name: cfg.Encoding, lineEnd: newline}
 	for bom, name := range byteOrderMarks {
 		if bytes.HasPrefix(head, []byte(bom)) {
-			s.bom = bom
-			s.name = name
+			cs.bom = bom
+			cs.name = name
 		}
 	}
-	s.encoding, s.name = csv.Dialect{Encoding: s.name}.Charset()
-	s.decoder = s.encoding.NewDecoder()
-	switch s.name {
+	// Look the name up in the table of encodings, which package csv has even though this text need not be CSV.
+	cs.encoding, cs.name = csv.Dialect{Encoding: cs.name}.Charset()
+	cs.decoder = cs.encoding.NewDecoder()
+	switch cs.name {
 	case "utf-16le":
-		s.lineEnd = []byte("\n\x00")
+		cs.lineEnd = []byte("\n\x00")
 	case "utf-16be":
-		s.lineEnd = []byte("\x00\n")
+		cs.lineEnd = []byte("\x00\n")
 	}
-	return s
+	return cs
 }
 
 // isPartialBOM reports whether head is a proper prefix of a byte order mark, so that more bytes are needed to decide.
@@ -113,21 +114,24 @@ func (s *charset) hasUndecodableBytes(text, raw []byte) bool {
 }
 
 // DecodesLines reports whether the tap converts its input to UTF-8 line by line, while offsets count the undecoded
-// bytes. In that mode a record never spans two files. CSV and input with a JSONPath are decoded by their own converters
-// instead, and with c.Files each file is one record of unchanged bytes.
-func DecodesLines(c Config) bool { return c.Encoding != "" && !c.CSV && !c.Files && c.JSONPath == "" }
+// bytes. In that mode a record never spans two files. The mode does not apply to CSV, or to JSON from which the tap
+// extracts the documents at cfg.JSONPath, since their parsers do the decoding. Nor does it apply with cfg.Files, which
+// makes each file one record of unchanged bytes.
+func DecodesLines(cfg Config) bool {
+	return cfg.Encoding != "" && !cfg.CSV && !cfg.Files && cfg.JSONPath == ""
+}
 
 // DetectRowFormat returns the format with which a caller can find the row boundaries of CSV, or the line boundaries of
 // UTF-16 text. in must read the file from its start. The result is nil for other text, and for CSV that cannot be
 // parsed.
-func DetectRowFormat(c Config, in io.Reader) *csv.FileFormat {
-	if c.CSV {
-		f, _ := csv.ReadFormat(in, Dialect(c), MaxRecordBytes(c), false) // false: use the current CSV parser, not the legacy one
+func DetectRowFormat(cfg Config, in io.Reader) *csv.FileFormat {
+	if cfg.CSV {
+		f, _ := csv.ReadFormat(in, Dialect(cfg), MaxRecordBytes(cfg), false) // false: use the current CSV parser, not the legacy one
 		return f
 	}
-	head, _ := io.ReadAll(io.LimitReader(in, maxBOMBytes)) // The line reader will hit and report any error.
-	if s := detectCharset(c, head); s.isUTF16() {
-		return csv.UTF16TextFormat(bytes.IndexByte(s.lineEnd, '\n'))
+	head, _ := io.ReadAll(io.LimitReader(in, maxBOMBytes)) // The tap reports any error when it reads the file's lines.
+	if s := detectCharset(cfg, head); s.isUTF16() {
+		return csv.UTF16TextFormat(bytes.IndexByte(s.lineEnd, '\n')) // The argument gives the byte order: 0 is little-endian, and 1 big-endian.
 	}
 	return nil
 }
@@ -135,23 +139,23 @@ func DetectRowFormat(c Config, in io.Reader) *csv.FileFormat {
 // SplitsEvent reports whether offset falls inside a multi-line log event, that is, whether the line before offset
 // belongs to the same event as a later line. excerpt is a part of a file, offset is an index into excerpt, and head is
 // the start of the same file.
-func SplitsEvent(c Config, head, excerpt []byte, offset int) bool {
+func SplitsEvent(cfg Config, head, excerpt []byte, offset int) bool {
 	before := excerpt[:min(offset, len(excerpt))]
-	if DecodesLines(c) {
-		s := detectCharset(c, head)
+	if DecodesLines(cfg) {
+		s := detectCharset(cfg, head)
 		before, _ = s.appendUTF8(nil, before, true)
 		excerpt, _ = s.appendUTF8(nil, excerpt, true)
 	}
 	lastLineStart := bytes.LastIndexByte(bytes.TrimSuffix(before, newline), '\n') + 1
-	// Parse the event that starts at the last line before offset. In a log that interleaves stdout and stderr, an earlier
-	// event can own some of the following lines; the empty ConsumedAhead assumes that none does. Reach is the offset at
-	// which the event ends.
-	_, event := NewEventJoiner(c).Next(nil, excerpt[lastLineStart:], ConsumedAhead{}, InputEnded)
+	// Parse the event that starts at the last line before offset, and see whether its end, event.Reach, lies beyond offset.
+	// In a log that interleaves stdout and stderr, some of the following lines could belong to an earlier event. The empty
+	// ConsumedAhead tells the parser to assume that none does.
+	_, event := NewEventJoiner(cfg).Next(nil, excerpt[lastLineStart:], ConsumedAhead{}, InputEnded)
 	return event.Reach > len(before)-lastLineStart
 }
 
-// IsUTF16 reports whether c.Encoding is UTF-16.
-func IsUTF16(c Config) bool {
-	_, name := csv.Dialect{Encoding: c.Encoding}.Charset()
+// IsUTF16 reports whether cfg.Encoding is UTF-16.
+func IsUTF16(cfg Config) bool {
+	_, name := csv.Dialect{Encoding: cfg.Encoding}.Charset()
 	return strings.HasPrefix(name, "utf-16")
 }

@@ -11,8 +11,9 @@ import (
 	"golang.org/x/text/encoding/charmap"
 )
 
-// A charsetDecoder converts the input of a tap with an Encoding to UTF-8. It sits between a Source and the Reader that
-// splits the text into records.
+// A charsetDecoder converts a tap's input to UTF-8, if the tap has the `encoding` key (Config.Encoding). It sits
+// between a Source, which supplies the bytes of one file after another, and the Reader that splits the text into
+// records.
 //
 // Positions count the undecoded bytes of a file, so each record must be mapped back to the raw bytes that it came from.
 // The decoder retains those bytes until the reader has consumed their text. Every decoded line corresponds to exactly
@@ -30,7 +31,7 @@ type charsetDecoder struct {
 	decoderFileState
 
 	warnedOfInvalidBytes bool
-	utf8CheckDone        bool // looksLikeUTF8 has reached its decision.
+	utf8CheckDone        bool // updateUTF8Check has decided whether the input is really UTF-8, despite `encoding`.
 	utf8CharsSeen        int  // characters so far that suggest UTF-8
 }
 
@@ -41,8 +42,10 @@ type decoderFileState struct {
 	padding      int      // 1 if initCharset inserted a byte at the start of raw to realign UTF-16, and otherwise 0
 	decodedBytes int      // length of the prefix of raw that is already decoded
 	text         []byte   // decoded, and not yet returned by read
-	endErr       error    // io.EOF or ErrNextFile, to return once text is drained
-	fileEnded    bool     // read has returned ErrNextFile.
+	// endErr is returned once text is empty. It is io.EOF at the end of the input, or ErrNextFile at the end of a file
+	// that another one follows.
+	endErr    error
+	fileEnded bool // read has returned ErrNextFile.
 }
 
 // A fileReopener is a Source that can read a file again from its start. A decoder that resumes within a file needs that
@@ -57,6 +60,7 @@ func withCharsetDecoding(c Config, name string, readRaw readFunc) readFunc {
 	if c.Encoding == "" || c.CSV {
 		return readRaw
 	}
+	// WithSharedWarnings gives the Config a set of the warnings already logged, so that each is logged only once.
 	return (&charsetDecoder{cfg: WithSharedWarnings(c), readRaw: readRaw, streamName: name}).read
 }
 
@@ -71,7 +75,7 @@ func (d *charsetDecoder) read(ctx context.Context, p []byte) (int, error) {
 		switch {
 		case errors.Is(err, io.EOF), errors.Is(err, ErrNextFile):
 			d.endErr = err
-		case errors.Is(err, ErrRewind):
+		case errors.Is(err, ErrRewind): // The source will deliver the unconsumed bytes again.
 			d.resetFile()
 			return 0, err
 		case err != nil:
@@ -118,7 +122,7 @@ func (d *charsetDecoder) initCharset() error {
 	}
 	name, offset := d.location()
 	if offset == 0 && detectBinaryFormat(d.raw) != nil {
-		return rejectBinary(name, d.raw, false)
+		return rejectBinary(name, d.raw, false) // false: binary formats are not allowed
 	}
 	head := d.raw
 	if files, ok := d.src.(fileReopener); ok && offset > 0 {
@@ -137,11 +141,13 @@ func (d *charsetDecoder) initCharset() error {
 		d.decodedBytes = len(d.charset.bom)
 	}
 	if d.charset.isUTF16() && offset%2 == 1 {
-		// The source of a followed file skips leading NUL bytes. In UTF-16, an odd offset means that the skipped NUL was half
-		// of a big-endian character or of a little-endian newline. Restore it to realign the code units.
+		// The source of a followed file skips the NUL bytes at the file's start. But in UTF-16, a NUL can be half of a
+		// two-byte code unit, and an odd offset shows that the last skipped NUL was. Put it back to realign the code units.
 		d.raw = slices.Insert(d.raw, 0, 0)
 		d.padding = 1
-		// If the restored code unit is the little-endian newline, whose NUL is at index 1, skip its two bytes.
+		// In big-endian text, the NUL is the first half of the next character, which must be decoded. In little-endian text,
+		// it is the second half of the previous newline, so two bytes must be skipped. The index of the NUL in the encoded
+		// newline tells the two apart: it is 0 for big-endian and 1 for little-endian.
 		d.decodedBytes = 2 * bytes.IndexByte(d.charset.lineEnd, 0)
 	}
 	return nil
@@ -154,7 +160,7 @@ func (d *charsetDecoder) decodePending() {
 	raw = raw[:n]
 	d.text = text
 	d.decodedBytes += n
-	if !d.utf8CheckDone && d.looksLikeUTF8(raw) {
+	if !d.utf8CheckDone && d.updateUTF8Check(raw) {
 		d.warn("the input looks like UTF-8, and is decoded as another encoding", "leave encoding out if its letters arrive garbled")
 	}
 	if !d.warnedOfInvalidBytes && d.charset.hasUndecodableBytes(text, raw) {
@@ -175,10 +181,11 @@ func (d *charsetDecoder) warn(message, remedy string) {
 // sequences. One is not enough, because one in seven GBK characters is valid UTF-8 by chance.
 const minUTF8Chars = 6
 
-// looksLikeUTF8 reports true once the bytes seen so far are more likely UTF-8 than the configured encoding.
-func (d *charsetDecoder) looksLikeUTF8(raw []byte) bool {
+// updateUTF8Check examines the next raw bytes for signs that the user has configured the wrong encoding. It returns true
+// once the bytes seen so far are more likely UTF-8. When it has decided either way, it sets utf8CheckDone.
+func (d *charsetDecoder) updateUTF8Check(raw []byte) bool {
 	isUTF16 := d.charset.isUTF16()
-	if d.charset.bom != "" || d.charset.name == "utf-8" {
+	if d.charset.bom != "" || d.charset.name == "utf-8" { // A byte order mark leaves no doubt about the encoding.
 		return false
 	}
 	if !utf8.Valid(raw) || isUTF16 && bytes.IndexByte(raw, 0) >= 0 {
@@ -186,11 +193,15 @@ func (d *charsetDecoder) looksLikeUTF8(raw []byte) bool {
 		return false
 	}
 	for _, r := range string(raw) {
+		// A valid multi-byte character suggests UTF-8. If UTF-16 is configured, so does ASCII: there it would come with NUL
+		// bytes, and raw has none.
 		if isUTF16 || r >= utf8.RuneSelf {
 			d.utf8CharsSeen++
 		}
 	}
 	_, isSingleByte := d.charset.encoding.(*charmap.Charmap)
+	// With a single-byte encoding, one such character is enough. With UTF-16, also require a newline byte, since real UTF-16
+	// would have a NUL next to it.
 	d.utf8CheckDone = (d.utf8CharsSeen >= minUTF8Chars || isSingleByte && d.utf8CharsSeen > 0) && (!isUTF16 || bytes.Contains(raw, newline))
 	return d.utf8CheckDone
 }
@@ -233,9 +244,11 @@ func (d *charsetDecoder) consume(n int) {
 	d.padding = 0
 }
 
-// hasLeftover reports whether a file has ended with bytes that belong to no record, as a file with only a byte order
-// mark does.
-func (d *charsetDecoder) hasLeftover() bool { return d != nil && d.fileEnded && len(d.raw) > 0 }
+// hasBytesAfterLastRecord reports whether a file has ended with bytes that belong to no record, as a file with only a
+// byte order mark does.
+func (d *charsetDecoder) hasBytesAfterLastRecord() bool {
+	return d != nil && d.fileEnded && len(d.raw) > 0
+}
 
 // isUTF16 reports whether the current file is UTF-16.
 func (d *charsetDecoder) isUTF16() bool { return d != nil && d.charset != nil && d.charset.isUTF16() }

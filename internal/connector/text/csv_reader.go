@@ -24,24 +24,25 @@ import (
 // the CSV text, so a reader that resumes within a file reopens that file to detect the format again.
 type CSVReader struct {
 	// Reader buffers the input from its Source: buf[head:] is the text that is read but not yet consumed, and fill reads
-	// more. Its numberer is nil unless records carry line numbers.
+	// more. If damaged input ends the source early, the Reader keeps the error in corruptionErr. Its numberer, which puts
+	// line numbers into a header of each record, is nil if none are needed.
 	Reader
 	files         FileSource // the source, or nil if the source is a single stream
 	cfg           Config
 	legacyParsing bool // This generation of the partition was started by an early release, and keeps that release's CSV parsing.
-	// polled is set if the reader belongs to a PolledReader, whose source returns ErrWouldBlock instead of blocking. Such
-	// a source knows its current file only after it has read from it.
+	// polled is set if one goroutine polls this source among many others, so the source returns ErrWouldBlock instead of
+	// blocking. Such a source knows its current file only after it has read from it.
 	polled        bool
 	warningCounts map[string]int // how often each warning was logged
 
 	csvFileState
 
 	// The following fields describe the record under construction.
-	textBytes int
-	body      []byte // the JSON of its rows
-	rowCount  int
-	rowLines  []int // the line on which each row starts, if records carry their line numbers
-	pruned    bool  // Further rows are pruned: they contain only the fields that later steps read.
+	csvBytes int    // the size of its rows as CSV
+	body     []byte // the JSON of its rows
+	rowCount int
+	rowLines []int // the line on which each row starts, if records carry their line numbers
+	pruned   bool  // Further rows are pruned: they contain only the fields that later steps read.
 	// omittedBytes is how much JSON pruning has left out. It counts towards the target size, so that a pruned block
 	// ends where the unpruned one would.
 	omittedBytes int
@@ -52,14 +53,15 @@ type csvFileState struct {
 	path           string          // "" until the file is started
 	format         *csv.FileFormat // nil until it is detected
 	uncertainSince time.Time       // when a pipe or a program first gave too few rows to be sure of the format
-	// preambleBytes is the size of the unconsumed text before the first data row, such as titles and the header row. It
-	// is consumed together with the first record, so the first position in a file lies after both.
+	// preambleBytes is the size of the unconsumed text before the first data row, such as titles and the header row. That
+	// text is consumed together with the first record, so it has no position of its own.
 	preambleBytes  int
 	line           int   // the line number of the next row, not counting the lines in uncountedBytes
-	uncountedBytes int64 // size of the file's prefix whose lines were not counted on resuming
+	uncountedBytes int64 // size of the text before the offset at which reading resumed, until its lines are counted
 	hasRows        bool
 
-	hiveColumns []hivepath.Column // the columns from key=value directories in path, which are added to each row
+	// hiveColumns are added to each row. They come from Hive-style directory names in path, such as year=2024.
+	hiveColumns []hivepath.Column
 }
 
 // Dialect returns the CSV settings of c, with c.Encoding as the default encoding. Settings that c lacks are zero.
@@ -118,10 +120,11 @@ func (r *CSVReader) setFormat(f *csv.FileFormat) {
 	r.hiveColumns = HiveColumns(r.cfg, r.path)
 	r.preambleBytes = f.Size
 	r.line = f.Line
+	// f.Notes describes what is unusual about the format.
 	if found := strings.Join(f.Notes, "; "); found != "" {
 		r.warn(1, "detected the form of a CSV file", "form", found)
 	}
-	// Doubts are warnings about ambiguities that are too minor to reject the file.
+	// f.Doubts describes the ambiguities that are too minor to reject the file.
 	for _, warning := range f.Doubts {
 		r.warn(1, "a CSV file may be misread", "why", warning)
 	}
@@ -168,7 +171,7 @@ func (r *CSVReader) Next(ctx context.Context) (stream.Out, stream.Position, erro
 			err = r.startFile()
 		case r.format == nil:
 			err = r.detectFormat(ctx)
-		case r.head+r.preambleBytes+r.textBytes > len(r.buf) && fileEnded: // Corruption has truncated the buffered text.
+		case r.head+r.preambleBytes+r.csvBytes > len(r.buf) && fileEnded: // Damaged input has ended the file short of the text that was expected.
 			err = io.EOF
 		default:
 			var complete bool
@@ -188,7 +191,7 @@ func (r *CSVReader) Next(ctx context.Context) (stream.Out, stream.Position, erro
 			}
 		}
 		if err != nil {
-			// Corruption takes precedence over the error of a row that it has truncated.
+			// If damaged input has cut a row short, report the damage instead of the resulting error in that row.
 			return r.handleBadFile(ctx, cmp.Or(r.corruptionErr, r.withFileName(err)))
 		}
 	}
@@ -210,14 +213,14 @@ func (r *CSVReader) detectFormat(ctx context.Context) error {
 	case r.uncertainSince.IsZero():
 		r.uncertainSince = time.Now()
 	}
-	// Sure means that more rows are unlikely to change the detected format.
+	// f.Sure is set if more rows are unlikely to change the detected format.
 	if !f.Sure && r.polled {
 		if err := r.fill(ctx); err != ErrWouldBlock { // If no more data is available, detect from what is there.
 			return err
 		}
 	}
 	if f.Sure || r.polled || time.Since(r.uncertainSince) >= formatDetectionTimeout {
-		// Unclear is the reason why the file is too ambiguous to be read without a further setting.
+		// f.Unclear is empty unless the file is too ambiguous to be read without a further setting, and then says why.
 		if f.Unclear != "" {
 			return &csv.RowError{Why: f.Unclear}
 		}
@@ -245,6 +248,7 @@ func (r *CSVReader) fillOrNextFile(ctx context.Context) error {
 	}
 	if r.atEOF {
 		r.hasRows = true // A further call must not warn again.
+		// If bad rows of a stream were skipped, end with the error of the first one.
 		return cmp.Or(r.firstSkipErr, io.EOF)
 	}
 	r.atFileEnd = false
@@ -266,6 +270,7 @@ func (r *CSVReader) startFile() error {
 // finishRecord consumes the preamble and the rows of the record under construction, and returns the record.
 func (r *CSVReader) finishRecord() (stream.Out, stream.Position) {
 	out := stream.Out{Body: r.body}
+	// Check, for the first record only, whether the rows lack a column that a Hive-style directory name has.
 	if r.hive != nil && len(r.body) > 0 {
 		r.warnIfHiveColumnMissing(r.body)
 	}
@@ -276,12 +281,12 @@ func (r *CSVReader) finishRecord() (stream.Out, stream.Position) {
 	if len(r.rowLines) > 0 {
 		r.numberRows(&out)
 	}
-	text := r.buf[r.head:][:r.preambleBytes+r.textBytes]
+	text := r.buf[r.head:][:r.preambleBytes+r.csvBytes]
 	r.head += len(text)
 	r.bytesBefore += int64(len(text))
 	r.hasRows = r.hasRows || len(r.body) > 0
 	r.preambleBytes = 0
-	r.textBytes = 0
+	r.csvBytes = 0
 	r.rowCount = 0
 	r.pruned = false
 	r.omittedBytes = 0
@@ -290,21 +295,21 @@ func (r *CSVReader) finishRecord() (stream.Out, stream.Position) {
 	return out, r.src.Consume(text)
 }
 
-// maxLineBitmapBits limits the bitmap that setLineNumbers writes. It takes 2 KiB in base64, out of the 4 KiB available
-// to all headers of a record.
+// maxLineBitmapBits limits the bitmap that setLineNumbers writes. At 6 bits for each character of base64, it takes 2 KiB
+// of the 4 KiB that are available to all headers of a record.
 const maxLineBitmapBits = 2 << 10 * 6
 
-// numberRows adds the header stream.HeaderAt, which holds line numbers and the file name, to a record.
+// numberRows adds to a record the header stream.HeaderAt, which says at which lines of which file its rows are.
 func (r *CSVReader) numberRows(out *stream.Out) {
 	if ln := r.numberer; r.files != nil && ln.path != r.path {
-		ln.path, ln.displayName = r.path, ln.formatName(r.path)
+		ln.path, ln.headerSuffix = r.path, ln.formatName(r.path)
 	}
 	r.setLineNumbers(out, r.rowLines)
 }
 
 // setLineNumbers sets the header stream.HeaderAt for rows that start on the given lines. For consecutive lines, the
-// first number is enough. Otherwise a bitmap follows it, in which a 1 is a row and a 0 advances to the next line. If
-// that bitmap might not fit, no header is set.
+// first number is enough. Otherwise a bitmap follows it, in which a 1 is a row and a 0 advances to the next line. No
+// header is set if that bitmap might not fit, because it is too long or because the headers of r.origin need space too.
 func (r *Reader) setLineNumbers(out *stream.Out, numbers []int) {
 	ln := r.numberer
 	first := numbers[0]
@@ -329,23 +334,24 @@ func (r *Reader) setLineNumbers(out *stream.Out, numbers []int) {
 // limits the rows in the record; 0 means no limit.
 func (r *CSVReader) collectRows(text []byte, atEOF bool, maxRows int) (complete bool, err error) {
 	limit, target := r.rule.RecordMax, r.rule.targetBytes(r.bytesBefore+int64(r.preambleBytes))
+	// Use smaller blocks if that spreads the input better over a cluster's workers.
 	if r.blockLimiter != nil {
-		target = min(target, r.blockLimiter.targetBytes(r.bytesBefore+int64(r.preambleBytes), 0)) // Use smaller blocks if that keeps a cluster's workers busy.
+		target = min(target, r.blockLimiter.targetBytes(r.bytesBefore+int64(r.preambleBytes), 0))
 	}
 	scannable, atSizeLimit := text[:min(len(text), limit+1)], len(text) > limit
-	for len(r.body)+r.omittedBytes < target && r.textBytes < target && (maxRows == 0 || r.rowCount < maxRows) {
+	for len(r.body)+r.omittedBytes < target && r.csvBytes < target && (maxRows == 0 || r.rowCount < maxRows) {
 		prevLen := len(r.body)
 		if prevLen > 0 {
 			r.body = append(r.body, '\n')
 		}
 		start, lines := len(r.body), 1
 		// Try the fast path for ordinary rows first. It returns n == 0 for any other row.
-		body, n, omitted := r.format.AppendPlain(r.body, scannable[r.textBytes:], r.pruned)
+		body, n, omitted := r.format.AppendPlain(r.body, scannable[r.csvBytes:], r.pruned)
 		if n > 0 {
 			r.body = body
-		} else if r.textBytes < len(scannable) {
-			n, err = r.appendRow(scannable[r.textBytes:], atEOF && !atSizeLimit, atSizeLimit && r.textBytes == 0)
-			lines = r.format.CountLines(scannable[r.textBytes:][:n])
+		} else if r.csvBytes < len(scannable) {
+			n, err = r.appendRow(scannable[r.csvBytes:], atEOF && !atSizeLimit, atSizeLimit && r.csvBytes == 0)
+			lines = r.format.CountLines(scannable[r.csvBytes:][:n])
 		}
 		if r.hiveColumns != nil && err == nil {
 			r.body = hivepath.AddColumns(r.body, start, r.hiveColumns)
@@ -363,19 +369,19 @@ func (r *CSVReader) collectRows(text []byte, atEOF bool, maxRows int) (complete 
 			return false, err
 		case err != nil:
 			return true, nil // This row starts the next record.
-		case n == 0 && atSizeLimit && r.textBytes == 0:
+		case n == 0 && atSizeLimit && r.csvBytes == 0:
 			return false, r.rowError("%s", csv.TooLongReason(limit))
-		case n == 0:
-			return r.textBytes > 0 && (atSizeLimit || atEOF || r.rule.Cut == FrameAvailableLines), nil
+		case n == 0: // No complete row is left. A pipe's framing, FrameAvailableLines, does not wait for more.
+			return r.csvBytes > 0 && (atSizeLimit || atEOF || r.rule.Cut == FrameAvailableLines), nil
 		}
-		r.textBytes, r.line = r.textBytes+n, r.line+lines
+		r.csvBytes, r.line = r.csvBytes+n, r.line+lines
 		r.omittedBytes += omitted
 		if len(r.body) > prevLen {
 			r.rowCount++
 		}
-		// After a block's first row, decide whether to prune the rest. That row must have all required fields, because the
-		// warning about a misspelled field searches the other fields for a similar name. tryEnterGate then registers the block
-		// as pruned. It fails once pruning has been switched off, because some role needs complete rows.
+		// After a block's first row, decide whether to prune the rest. If that row lacks a field that later steps read, the user
+		// may have misspelled it, and the warning needs the other fields to suggest a similar name. Otherwise tryEnterGate asks
+		// for permission to prune the block. That is denied once some role needs complete rows.
 		if prevLen == 0 && len(r.body) > 0 && r.pruneMarker != nil && r.hiveColumns == nil {
 			r.pruned = fieldprune.HasAllFields(r.body, r.cfg.pruning.fields) && r.pruneMarker.tryEnterGate(r.bytesBefore)
 		}
@@ -388,7 +394,7 @@ func (r *CSVReader) collectRows(text []byte, atEOF bool, maxRows int) (complete 
 func (r *CSVReader) appendRow(text []byte, atEOF, atSizeLimit bool) (n int, err error) {
 	line := r.line
 	if r.uncountedBytes > 0 {
-		line = 0
+		line = 0 // The line number is unknown.
 	}
 	r.body, n, err = r.format.Append(r.body, text, line, atEOF, atSizeLimit)
 	switch err {

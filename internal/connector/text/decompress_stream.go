@@ -16,14 +16,14 @@ import (
 // The decoder therefore runs as a coroutine (see iter.Pull). When a read is interrupted, the coroutine is suspended
 // inside that read, and the decoder never sees the error.
 type streamDecompressor struct {
-	name      string // names the input in errors
-	readInput readFunc
+	name      string   // names the input in errors
+	readInput readFunc // reads the raw input, like io.Reader.Read but with a context
 
 	formatKnown bool
 	out         bytes.Buffer // pending output; until the format is known, everything that was read
 	err         error        // returned once out is drained
 
-	resume func() (error, bool) // resumes the decoder coroutine; nil if there is none
+	resume func() (error, bool) // runs the decoder coroutine until it yields, and returns the yielded error; nil if there is no coroutine
 	stop   func()               // ends the coroutine; nil if there is none
 	ctx    context.Context      // the context of the read that last resumed the coroutine
 }
@@ -38,6 +38,7 @@ func (z *streamDecompressor) read(ctx context.Context, p []byte) (n int, err err
 		}
 		z.out.Write(p[:n])
 		z.err = err
+		// More bytes are needed only while those so far could be the start of a magic number.
 		z.formatKnown = err != nil || !isPartialCompressionMagic(z.out.Bytes())
 		// If the stream is compressed, start the decoder, and give it the bytes that were already read.
 		if f := detectBinaryFormat(z.out.Bytes()); f != nil && f.canDecompress {
@@ -70,23 +71,26 @@ func (z *streamDecompressor) read(ctx context.Context, p []byte) (n int, err err
 // runDecoder is the body of the coroutine. It appends to z.out until the stream ends or fails, and then sets z.err.
 // head has the bytes that were read to detect the format.
 //
-// The coroutine yields nil when z.out is full, and also before a read that might block, if z.out has data. When a read
-// is interrupted, it yields that read's error.
+// The coroutine yields nil when z.out has reached MaxReadBytes, and also before a read that might block, if z.out has
+// data. When a read is interrupted, it yields that read's error.
 func (z *streamDecompressor) runDecoder(compression string, head io.Reader, yield func(error) bool) {
-	var sourceErr error // a failure of the source, as opposed to corrupt data
-	input := readerFunc(func(p []byte) (int, error) {
-		for keepReading := sourceErr == nil && (z.out.Len() == 0 || yield(nil)); keepReading; {
+	var inputErr error // a failure to read the input, as opposed to corrupt data
+	input := readerAdapter(func(p []byte) (int, error) {
+		// Hand over any pending output first, and then repeat the read until it is not interrupted. yield returns false once the
+		// decompressor is closed.
+		for keepReading := inputErr == nil && (z.out.Len() == 0 || yield(nil)); keepReading; {
 			n, err := z.readInput(z.ctx, p)
 			if !isInterrupted(z.ctx, err) {
 				if err != io.EOF {
-					sourceErr = err
+					inputErr = err
 				}
 				return n, err
 			}
 			keepReading = yield(err)
 		}
-		sourceErr = cmp.Or(sourceErr, io.ErrClosedPipe)
-		return 0, sourceErr
+		// An earlier read has failed, or the decompressor was closed. In both cases, an error makes the decoder stop.
+		inputErr = cmp.Or(inputErr, io.ErrClosedPipe)
+		return 0, inputErr
 	})
 	dec := newFileDecoder(io.MultiReader(head, input), z.name, compression)
 	err := dec.initDecompressor()
@@ -96,7 +100,7 @@ func (z *streamDecompressor) runDecoder(compression string, head io.Reader, yiel
 		n, err = dec.decompressed.Read(buf)
 		z.out.Write(buf[:n])
 	}
-	z.err = cmp.Or(sourceErr, dec.wrapCorruption(err))
+	z.err = cmp.Or(inputErr, dec.wrapCorruption(err))
 }
 
 func (z *streamDecompressor) close() {

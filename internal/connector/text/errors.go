@@ -8,7 +8,7 @@ import (
 )
 
 // BadDataErrorf returns an error for input that cannot be turned into records. Reading it again would not help, so the
-// exit code is 65.
+// error makes weir exit with 65, the code for bad data (EX_DATAERR in sysexits.h).
 func BadDataErrorf(format string, args ...any) error {
 	return badDataError{fmt.Errorf(format, args...)}
 }
@@ -18,8 +18,8 @@ type badDataError struct{ error }
 // ExitCode returns EX_DATAERR from sysexits.h.
 func (badDataError) ExitCode() int { return 65 }
 
-// DataError reports an input line that is too long for a record. Reading it again would not help, so the exit code is
-// 65.
+// DataError reports one particular kind of bad data: a line that is longer than the setting "record-max" allows. Reading
+// it again would not help, so the exit code is 65.
 type DataError struct {
 	File      string // the name of the file or other input
 	Offset    int64  // the byte offset at which the line starts
@@ -33,8 +33,8 @@ func (e *DataError) Error() string {
 // ExitCode returns EX_DATAERR from sysexits.h.
 func (e *DataError) ExitCode() int { return 65 }
 
-// EncodingError reports UTF-16 input for a tap without an encoding, which cannot split it into lines. Reading it again
-// would not help, so the exit code is 65.
+// EncodingError reports that the input is in UTF-16, but the tap lacks the key "encoding", without which it cannot split
+// such input into lines. Reading it again would not help, so the exit code is 65.
 type EncodingError struct{ File string }
 
 func (e *EncodingError) Error() string {
@@ -49,13 +49,13 @@ func HasUTF16BOM(text []byte) bool {
 	return bytes.HasPrefix(text, []byte("\xff\xfe")) || bytes.HasPrefix(text, []byte("\xfe\xff"))
 }
 
-// resetError is a stream.ErrReset whose message is the reason for the reset.
+// resetError wraps stream.ErrReset with a reason. A tap returns that error when it cannot reproduce the records after
+// a stored position, for example because a file was replaced. weir then starts a new generation.
 type resetError struct{ reason string }
 
 func (e *resetError) Error() string { return e.reason }
 
 func (e *resetError) Unwrap() error { return stream.ErrReset }
 
-// ResetErrorf returns a stream.ErrReset with a formatted reason. A tap returns it when it cannot reproduce the records
-// after a position, so that a new generation starts.
+// ResetErrorf returns a resetError with a formatted reason.
 func ResetErrorf(format string, args ...any) error { return &resetError{fmt.Sprintf(format, args...)} }

@@ -9,11 +9,12 @@ import (
 	"weir/internal/base/jsonl"
 )
 
-// This file parses the log formats of container runtimes, CRI and Docker's json-file. Both wrap each line that a
-// container prints with a timestamp and a stream name, and both break a long line into several entries. The file does
-// no I/O.
+// This file parses the log formats of container runtimes: that of Kubernetes' Container Runtime Interface (CRI), and
+// Docker's json-file. Both wrap each line that a container prints with a timestamp and a stream name, and both break a
+// long line into several entries. An EventJoiner, which builds multi-line events, uses these parsers to unwrap the lines.
+// The parsers do no I/O.
 
-// streamNames lists the output streams of a container. Other types identify a stream by its index in this list.
+// streamNames lists the output streams of a container. A stream is identified by its index in this list.
 var streamNames = []string{"stdout", "stderr"}
 
 // noStream is the stream of a line that does not match the format of its log.
@@ -25,8 +26,8 @@ type logEntry struct {
 	stream  int // an index into streamNames, or noStream
 	text    []byte
 	partial bool // The next entry of the same stream continues this line.
-	// attrs holds the tag and labels of a Docker container as a JSON member with a leading comma. It is nil if there
-	// are none.
+	// attrs holds the tag and labels that Docker has logged for the container, or is nil if there are none. It has the form
+	// ,"attrs":{...} so that it can be appended to the members of the event's JSON object.
 	attrs []byte
 }
 
@@ -52,19 +53,19 @@ func (j *EventJoiner) parseEntry(line []byte) logEntry {
 func parseCRIEntry(line []byte) logEntry {
 	space := []byte(" ")
 	time, rest, _ := bytes.Cut(line, space)
-	name, rest, _ := bytes.Cut(rest, space)
+	streamName, rest, _ := bytes.Cut(rest, space)
 	tags, text, _ := bytes.Cut(rest, space)
 	tag, _, _ := bytes.Cut(bytes.TrimSuffix(tags, []byte("\r")), []byte(":"))
 	if string(tag) != "P" && string(tag) != "F" {
 		return logEntry{stream: noStream}
 	}
-	return logEntry{time: time, stream: slices.Index(streamNames, string(name)), text: text, partial: tag[0] == 'P'}
+	return logEntry{time: time, stream: slices.Index(streamNames, string(streamName)), text: text, partial: tag[0] == 'P'}
 }
 
 // parseDockerEntry parses a line written by the json-file log driver. The entry is partial unless its text ends with a
 // newline.
 func (j *EventJoiner) parseDockerEntry(line []byte) logEntry {
-	quoted, name, time, isTypical := splitTypicalDockerLine(line)
+	quotedText, streamName, time, isTypical := splitTypicalDockerLine(line)
 	var attrs []byte
 	if !isTypical {
 		var fields struct {
@@ -74,21 +75,21 @@ func (j *EventJoiner) parseDockerEntry(line []byte) logEntry {
 		if json.Unmarshal(line, &fields) != nil || !bytes.HasPrefix(fields.Log, []byte(`"`)) {
 			return logEntry{stream: noStream}
 		}
-		quoted = fields.Log
-		name = []byte(fields.Stream)
+		quotedText = fields.Log
+		streamName = []byte(fields.Stream)
 		time = []byte(fields.Time)
 		if bytes.HasPrefix(fields.Attrs, []byte("{")) {
 			attrs = append([]byte(`,"attrs":`), jsonl.FixUnicode(fields.Attrs)...)
 		}
 	}
-	j.unquoted = fieldpath.AppendUnquoted(j.unquoted[:0], quoted)
+	j.unquoted = fieldpath.AppendUnquoted(j.unquoted[:0], quotedText)
 	text, complete := bytes.CutSuffix(j.unquoted, newline)
-	return logEntry{time: time, stream: slices.Index(streamNames, string(name)), text: text, partial: !complete, attrs: attrs}
+	return logEntry{time: time, stream: slices.Index(streamNames, string(streamName)), text: text, partial: !complete, attrs: attrs}
 }
 
-// splitTypicalDockerLine is a fast path that avoids encoding/json. It handles a line with exactly the members log,
-// stream and time, laid out as Docker writes them. quoted is the JSON string of the log member, including its quotes.
-func splitTypicalDockerLine(line []byte) (quoted, name, time []byte, ok bool) {
+// splitTypicalDockerLine is a fast path that avoids encoding/json. It handles a line with exactly the members "log",
+// "stream" and "time", laid out as Docker writes them. quotedText is the value of "log", including its quotes.
+func splitTypicalDockerLine(line []byte) (quotedText, streamName, time []byte, ok bool) {
 	const prefix = `{"log":"`
 	end := len(prefix)
 	for ; end < len(line) && line[end] != '"'; end++ {
@@ -100,7 +101,7 @@ func splitTypicalDockerLine(line []byte) (quoted, name, time []byte, ok bool) {
 		return nil, nil, nil, false
 	}
 	rest, ok := bytes.CutPrefix(line[end:], []byte(`","stream":"`))
-	name, rest, _ = bytes.Cut(rest, []byte(`","time":"`))
+	streamName, rest, _ = bytes.Cut(rest, []byte(`","time":"`))
 	time, rest, _ = bytes.Cut(rest, []byte(`"`))
-	return line[len(prefix)-1 : end+1], name, time, ok && len(name) == len("stdout") && string(rest) == "}"
+	return line[len(prefix)-1 : end+1], streamName, time, ok && len(streamName) == len("stdout") && string(rest) == "}"
 }

@@ -13,12 +13,13 @@ import (
 // This file decides which log lines form an event. It does no I/O.
 
 const (
-	// maxScanFactor limits the input that one event may span, as a multiple of the maximum record size (record-max). The
-	// input is longer than the event, because a container log adds metadata to each line, and interleaves stdout and stderr.
+	// maxScanFactor limits the input that one event may span, as a multiple of the maximum record size, which the key
+	// "record-max" sets. The input is longer than the event, because a container log adds metadata to each line, and
+	// interleaves two streams, stdout and stderr.
 	maxScanFactor = 4
 	// minPartialLineTimeout is the least time that a partial line waits for its remainder. Container runtimes split a long
 	// line into several log entries, of which all but the last are marked as partial. The remainder is certain to come, but
-	// the wait must be bounded because it also holds up the other stream.
+	// the wait must be bounded, because no later event of either stream is emitted in the meantime.
 	minPartialLineTimeout = 10 * time.Second
 	// eventJSONSuffix closes the message string and the JSON object of an event.
 	eventJSONSuffix = `"}`
@@ -31,10 +32,11 @@ const (
 // does the following:
 //
 //  1. It parses the first line, and skips it if an earlier event already contains it.
-//  2. It collects the following lines of the same stream for as long as the multiline pattern says that they continue
-//     the event.
-//  3. It tells the caller to advance to the end of the event, or only to the first line of the other stream that it
-//     passed. In the latter case, ConsumedAhead records which lines to skip later.
+//  2. It collects the following lines of the same stream for as long as they continue the event, according to the
+//     regular expression under the tap's key "multiline".
+//  3. It tells the caller how far to advance, which is normally to the end of the event. If lines of the other stream
+//     lie within the event, the caller advances only to the first of them. It will then pass some of the event's lines
+//     again, and a ConsumedAhead records that these must be skipped.
 //
 // Events are therefore emitted in the order of their first lines. The joiner keeps no state between calls, so one
 // goroutine may use it for many logs.
@@ -48,7 +50,8 @@ type EventJoiner struct {
 	unquoted, joined, escaped []byte // scratch space
 }
 
-// NewEventJoiner returns a joiner for c, which must be valid and have Events.
+// NewEventJoiner returns a joiner for the settings in c.Events, which must be valid and not nil. Their fields Start and
+// Continue are regular expressions for an event's first line and for its other lines. At most one of the two is set.
 func NewEventJoiner(c Config) *EventJoiner {
 	e := c.Events
 	j := &EventJoiner{format: e.Format, matchesContinuation: e.Start == "", timeout: cmp.Or(e.Wait, defaultEventTimeout), maxRecordBytes: MaxRecordBytes(c)}
@@ -64,15 +67,16 @@ type InputState int
 const (
 	// InputGrowing means that more input may arrive.
 	InputGrowing InputState = iota
-	// InputIdle means that JoinResult.Wait has elapsed, so the first event ends with the complete lines that are
-	// present.
+	// InputIdle means that no further line has arrived in time (see JoinResult.Wait). Next then stops waiting, and ends the
+	// event with the complete lines that it has.
 	InputIdle
 	// InputEnded means that nothing follows.
 	InputEnded
 )
 
-// ConsumedAhead tells which lines after the read offset were already emitted. That happens when an event of one stream
-// extends past the start of an event of the other stream, where the offset then stops.
+// ConsumedAhead tells which lines after the read offset were already emitted. Suppose that an event of stdout has a
+// stderr line in its middle. Once the event is emitted, the offset moves only to that stderr line, so the rest of the
+// event still lies ahead of it.
 //
 // There is one byte count for stdout and one for stderr. A line is skipped if it starts within its stream's count of
 // bytes after the offset. Both counts are zero unless events overlap. An offset and its ConsumedAhead are all that is
@@ -116,7 +120,8 @@ type JoinResult struct {
 	attrsBytes int // bytes of the event's JSON that hold the Docker container's tag and labels ("attrs")
 }
 
-// MaxScanBytes returns how many bytes of its text Next examines at most. Given that many, Next never needs more input.
+// MaxScanBytes returns how many bytes of its text Next examines at most. If the text is at least that long, Next never
+// asks for more input.
 func (j *EventJoiner) MaxScanBytes() int {
 	return maxScanFactor * max(j.maxRecordBytes, stream.RecordBytesMax)
 }
@@ -148,8 +153,9 @@ func (j *EventJoiner) Next(dst, text []byte, ahead ConsumedAhead, state InputSta
 		return dst, skipResult
 	case result.Wait > 0 && state == InputGrowing:
 		return dst, result
-	// The event has not ended at the scan limit. Report it as split only if its last line is partial, or if its own stream
-	// makes up most of the scanned text.
+	// The event has not ended at the scan limit. It is certainly unfinished if its last line is partial, and probably too long
+	// if its own stream makes up most of the scanned text. Otherwise its stream has mostly been silent, and the event counts
+	// as complete.
 	case result.Wait > 0 && atScanLimit && (s.lastLinePartial || s.ownStreamBytes > len(text)/2):
 		result.Flaw = DefectSplit
 	case first.stream == noStream:
@@ -163,7 +169,8 @@ func (j *EventJoiner) Next(dst, text []byte, ahead ConsumedAhead, state InputSta
 	return out, result
 }
 
-// DefectError returns an error that describes the defect of the event at an offset of a file. Its exit code is 65.
+// DefectError returns an error that describes the defect of the event at an offset of a file. If the error ends the run,
+// weir exits with code 65 (EX_DATAERR).
 func (j *EventJoiner) DefectError(f EventDefect, file string, offset int64) error {
 	switch f {
 	case DefectWrongFormat:
@@ -192,13 +199,13 @@ type eventScanner struct {
 	lastLinePartial  bool // The event so far ends with a partial line.
 }
 
-// appendEvent appends the event whose first entry is next. The result has a nonzero Wait if more input could extend the
-// event.
-func (s *eventScanner) appendEvent(dst []byte, next logEntry) (_ []byte, result JoinResult) {
+// appendEvent appends the event that begins with the given entry. The result has a nonzero Wait if more input could
+// extend the event.
+func (s *eventScanner) appendEvent(dst []byte, entry logEntry) (_ []byte, result JoinResult) {
 	limit := len(dst) + s.maxRecordBytes - len(eventJSONSuffix)
-	dst = s.appendJSONPrefix(dst, next)
+	dst = s.appendJSONPrefix(dst, entry)
 	for capacity := limit - len(dst); ; {
-		l := s.joinPartialEntries(next, capacity)
+		l := s.joinPartialEntries(entry, capacity)
 		prevLen := len(dst)
 		if result.Reach > 0 { // The line is not the event's first.
 			if s.pattern.Match(l.text) != s.matchesContinuation {
@@ -230,7 +237,7 @@ func (s *eventScanner) appendEvent(dst []byte, next logEntry) (_ []byte, result 
 		case l.incomplete:
 			result.Wait = max(s.timeout, minPartialLineTimeout)
 		case s.pattern != nil && s.stream != noStream:
-			if next, more = s.nextOwnEntry(); !more {
+			if entry, more = s.nextOwnEntry(); !more {
 				result.Wait = s.timeout
 			}
 		}

@@ -20,8 +20,11 @@ const minReadTimeout = 20 * time.Millisecond
 // An EventJoiner decides which lines form an event. The EventReader buffers the input for it, collects the events into
 // records, and ends an event whose next line does not arrive in time. An event never spans two files.
 //
-// An event may have a defect, which the joiner reports in JoinResult.Flaw: its line does not match the log format, its
-// first line is too long (DefectLineTooLong), or the event is so long that it must be split (DefectSplit).
+// An event may have one of three defects, which the joiner reports in the field Flaw of its result:
+//
+//   - A line does not match the log format.
+//   - The first line is too long (DefectLineTooLong).
+//   - The event is so long that it must be split (DefectSplit).
 type EventReader struct {
 	// The embedded Reader buffers the input. Its unconsumed text is buf[head:], and bytesBefore counts the bytes before it.
 	Reader
@@ -35,11 +38,12 @@ type EventReader struct {
 	body            []byte
 	textBytes       int   // input bytes that the record covers
 	textLines       int   // input lines that the record covers
-	attrsBytes      int   // bytes of body that hold a Docker container's tag and labels ("attrs")
+	attrsBytes      int   // bytes of body that hold the attributes of a Docker container: its tag and labels
 	eventStartLines []int // the first line of each event, counted from 0
-	// consumedAhead holds, for stdout and for stderr, the number of bytes after the record within which that stream's lines
-	// already belong to earlier events. A container log interleaves both streams, and an event collects the lines of only
-	// one, so it may skip over lines of the other.
+	// consumedAhead says which lines after the record are already part of an event. A container's log interleaves stdout
+	// and stderr, and an event collects the lines of only one of them. An event can therefore extend past the start of the
+	// next one, where the record ends. The value has a byte count for each of the two streams, and a line is skipped if it
+	// starts within that many bytes after the record.
 	consumedAhead ConsumedAhead
 
 	pending pendingEvent
@@ -65,10 +69,10 @@ type ConsumedAheadStore interface {
 	LoadConsumedAhead() ConsumedAhead
 }
 
-// NewEventReader returns a reader of the events in src. r says how they are grouped into records. bytesBefore is the
-// amount of input that precedes src, and ahead is the ConsumedAhead at that point.
-func NewEventReader(c Config, src Source, r FramingRule, bytesBefore int64, ahead ConsumedAhead) *EventReader {
-	return &EventReader{Reader: *NewReader(c, src, r, bytesBefore), joiner: NewEventJoiner(c),
+// NewEventReader returns a reader of the events in src. rule says how they are grouped into records. bytesBefore is the
+// amount of input that precedes src, and ahead says which lines at the start of src are already part of an event.
+func NewEventReader(c Config, src Source, rule FramingRule, bytesBefore int64, ahead ConsumedAhead) *EventReader {
+	return &EventReader{Reader: *NewReader(c, src, rule, bytesBefore), joiner: NewEventJoiner(c),
 		cfg: WithSharedWarnings(c), lastWarnedFile: make(map[EventDefect]string), consumedAhead: ahead}
 }
 
@@ -84,15 +88,16 @@ func (r *EventReader) Next(ctx context.Context) (stream.Out, stream.Position, er
 			}
 		}
 		var err error
-		switch complete, bad := r.collectEvents(r.maxLines(ctx)); {
+		switch complete, defective := r.collectEvents(r.maxLines(ctx)); {
 		case complete:
 			if out, position, err := r.finishRecord(ctx); err != nil || len(out.Body) > 0 {
 				return out, position, err
 			}
-		case bad.Flaw != 0: // The next event has a defect that cannot be tolerated.
-			return r.rejectEvent(ctx, bad)
+		case defective.Flaw != 0: // The next event has a defect that cannot be tolerated.
+			return r.rejectEvent(ctx, defective)
 		case r.atEOF:
 			r.checkPatternAtEOF() // Warn if the multiline pattern never matched.
+			// If the input was corrupt, or bad input was skipped earlier, report that instead of a normal end.
 			return r.handleBadFile(ctx, cmp.Or(r.corruptionErr, r.firstSkipErr, io.EOF))
 		case r.atFileEnd:
 			r.atFileEnd = false
@@ -110,17 +115,19 @@ func (r *EventReader) Next(ctx context.Context) (stream.Out, stream.Position, er
 
 // collectEvents adds events to the record and reports whether the record is complete. If it is not, either more input
 // is needed or bad describes a defect in the next event. maxEvents limits the events in the record; 0 means no limit.
-func (r *EventReader) collectEvents(maxEvents int) (complete bool, bad JoinResult) {
+func (r *EventReader) collectEvents(maxEvents int) (complete bool, defective JoinResult) {
 	if src, ok := r.src.(ConsumedAheadStore); ok && r.textBytes == 0 && r.head < len(r.buf) {
 		r.consumedAhead = src.LoadConsumedAhead()
 	}
 	target := r.rule.targetBytes(r.bytesBefore)
 	if r.blockLimiter != nil {
-		target = min(target, r.blockLimiter.targetBytes(r.bytesBefore, 0)) // Use smaller blocks if that keeps a cluster's workers busy.
+		target = min(target, r.blockLimiter.targetBytes(r.bytesBefore, 0)) // Smaller blocks spread better over a cluster's workers.
 	}
-	// Docker's tag and labels do not count towards the target size. Release 0.4.0 omitted them, and a run that it started
-	// must keep its block boundaries. The record's header stores the events' line numbers as a bitmap of one bit per line
-	// and one per event, which must fit in maxLineBitmapBits.
+	// Add events until the record reaches the target size. Docker's tag and labels do not count towards it: release 0.4.0
+	// did not emit them, and a run that it started must keep its block boundaries when it is resumed.
+	//
+	// The number of lines and events is limited too. The record's header stores the events' line numbers as a bitmap, with
+	// one bit for each line and one for each event, and that must fit in maxLineBitmapBits.
 	for max(len(r.body)-r.attrsBytes, r.textBytes) < target && r.textLines+len(r.eventStartLines) < maxLineBitmapBits &&
 		(maxEvents == 0 || len(r.eventStartLines) < maxEvents) {
 		text := r.buf[r.head+r.textBytes:]
@@ -134,7 +141,8 @@ func (r *EventReader) collectEvents(maxEvents int) (complete bool, bad JoinResul
 			return true, JoinResult{} // This event starts the next record.
 		case result.Flaw != 0 && !r.tolerateDefect(result.Flaw):
 			return false, result
-		// The event needs more input. Reach is the end of its last line so far, so the timer restarts whenever a line is added.
+		// The joiner has consumed nothing, because the event needs more input. Reach is where its last line so far ends. If that
+		// has moved, a line was added, so restart the timeout.
 		case result.Size == 0:
 			if result.Reach != r.pending.endOffset {
 				r.pending = pendingEvent{endOffset: result.Reach, timeout: result.Wait}
@@ -143,7 +151,7 @@ func (r *EventReader) collectEvents(maxEvents int) (complete bool, bad JoinResul
 				r.pending.timedOut = true
 				continue
 			}
-			// Send the record as it is if no more input will come, or if its framing does not wait for full blocks.
+			// Send the record as it is if no more input will come, or if its framing, rule.Cut, does not wait for full blocks.
 			return r.textBytes > 0 && (r.inputState() == InputEnded || r.rule.Cut == FrameAvailableLines), JoinResult{}
 		case len(body) > len(prefix):
 			r.checkEvent(text, body[len(prefix):], result) // Warn if the encoding or the multiline pattern seems wrong.
@@ -169,17 +177,19 @@ func (r *EventReader) inputState() InputState {
 	return InputGrowing
 }
 
-// tolerateDefect reports whether the next event is emitted despite a defect, and if so logs a warning once per file. A
-// bounded input normally fails instead, because it can be read again with better settings. The exception is a malformed
-// line in the middle of a log, such as one torn by a crash, which no setting can fix.
-func (r *EventReader) tolerateDefect(f EventDefect) bool {
+// tolerateDefect reports whether the next event is emitted despite a defect, and if so logs a warning once per file.
+//
+// A line that is too long is never emitted. Unbounded input tolerates the other defects. Bounded input normally fails
+// instead, because it can be read again with better settings. The exception is a malformed line after the start of the
+// file, such as one torn by a crash, which no setting can fix.
+func (r *EventReader) tolerateDefect(defect EventDefect) bool {
 	name, offset := r.src.Location()
-	if f == DefectLineTooLong || !r.unbounded && (f == DefectSplit || offset == 0) {
+	if defect == DefectLineTooLong || !r.unbounded && (defect == DefectSplit || offset == 0) {
 		return false
 	}
-	if r.lastWarnedFile[f] != name {
-		r.lastWarnedFile[f] = name
-		if cause := r.joiner.DefectError(f, name, offset); f == DefectSplit {
+	if r.lastWarnedFile[defect] != name {
+		r.lastWarnedFile[defect] = name
+		if cause := r.joiner.DefectError(defect, name, offset); defect == DefectSplit {
 			Logger(r.cfg).Warn("an event is passed on in pieces", "err", cause)
 		} else {
 			Logger(r.cfg).Warn("a line is passed on as the message of an event", "err", cause)
@@ -188,13 +198,14 @@ func (r *EventReader) tolerateDefect(f EventDefect) bool {
 	return true
 }
 
-// rejectEvent handles a defective event: it skips the line if the source is unbounded, and fails otherwise.
-func (r *EventReader) rejectEvent(ctx context.Context, bad JoinResult) (stream.Out, stream.Position, error) {
+// rejectEvent handles an event whose defect is not tolerated: it skips the line if the source is unbounded, and fails
+// otherwise.
+func (r *EventReader) rejectEvent(ctx context.Context, defective JoinResult) (stream.Out, stream.Position, error) {
 	name, offset := r.src.Location()
 	r.pending = pendingEvent{}
-	r.consumedAhead = bad.Ahead
+	r.consumedAhead = defective.Ahead
 	r.storeConsumedAhead()
-	return r.handleBadLine(ctx, r.joiner.DefectError(bad.Flaw, name, offset))
+	return r.handleBadLine(ctx, r.joiner.DefectError(defective.Flaw, name, offset))
 }
 
 func (r *EventReader) storeConsumedAhead() {
@@ -251,6 +262,7 @@ func (r *EventReader) setEventLineNumbers(out *stream.Out) {
 	if len(r.eventStartLines) == 0 || r.numberer.nextLine == 0 || out.Header[stream.HeaderAt] == "" {
 		return
 	}
+	// out.Body is still the input text, and nextLine is the number of the line after it.
 	first := int(r.numberer.nextLine) - int(stream.Lines(out.Body))
 	for i := range r.eventStartLines {
 		r.eventStartLines[i] += first

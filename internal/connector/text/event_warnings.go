@@ -9,10 +9,11 @@ import (
 // This file detects two settings that silently distort a log's events, which are groups of lines such as stack traces.
 // One is a wrong encoding, which replaces bytes. The other is a multiline pattern that does not fit the log.
 //
-// A start pattern (multiline.start) matches the first line of each event. A continue pattern (multiline.continue)
-// matches all other lines instead, and EventJoiner.matchesContinuation is then set. A tap warns about each problem once.
+// An EventReader reads the log, and its EventJoiner groups the lines by one pattern from the pipeline file. A start
+// pattern ("multiline.start") matches the first line of each event. A continue pattern ("multiline.continue") matches all
+// other lines instead, and the joiner's matchesContinuation is then set. A tap warns about each problem once.
 
-// WithSharedWarnings returns a Config whose readers share one record of logged warnings, so that each warning is logged
+// WithSharedWarnings returns a Config whose readers share one set of logged warnings, so that each warning is logged
 // once for all of them. Otherwise each reader logs it once.
 func WithSharedWarnings(c Config) Config {
 	if c.warned == nil {
@@ -35,9 +36,9 @@ const (
 	minLinesWithoutStartOnResume = 10
 )
 
-// maxSingleLineEvents is how many events may pass, all of a single line, before the continue pattern is suspected of
-// being wrong. An event that is indented like a line of a stack trace raises that suspicion sooner.
-const maxSingleLineEvents = 20
+// minEventsForWarning is how many events a log must have, none with a second line, before the reader warns that the
+// continue pattern matches nothing. If an event is indented like a line of a stack trace, the reader warns with fewer.
+const minEventsForWarning = 20
 
 // multilineStats is what an EventReader has observed about how well the multiline pattern fits the log.
 type multilineStats struct {
@@ -52,15 +53,16 @@ type multilineStats struct {
 }
 
 // checkEvent updates the statistics for an event that is being added to the record, and warns if needed. text is the
-// input from the event's first line on, and result.Reach is the offset in text at which the event ends.
+// input from the event's first line on. result is what the joiner found out about the event: Reach is the offset in text
+// at which it ends, and Flaw is its defect, or 0 if it has none.
 func (r *EventReader) checkEvent(text, eventJSON []byte, result JoinResult) {
 	if bytes.Contains(eventJSON, replacementChar) && !utf8.Valid(text[:result.Reach]) {
 		name, _ := r.src.Location()
 		r.cfg.warnOnce("bytes that are not UTF-8 become U+FFFD", "file", name, "remedy", "set encoding on the tap, as in encoding: gbk")
 	}
 	j, stats := r.joiner, &r.patternStats
-	// Skip the check if there is no pattern, if the line is not in the log's format (Flaw is the defect found in an
-	// event), or if the pattern has already been seen to work.
+	// Skip the check if there is no pattern, if a line of a container log is not in the runtime's format, or if the pattern
+	// has already been seen to work.
 	if j.pattern == nil || result.Flaw == DefectWrongFormat || stats.sawEventStart && (stats.sawMultilineEvent || !j.matchesContinuation) {
 		return
 	}
@@ -70,18 +72,19 @@ func (r *EventReader) checkEvent(text, eventJSON []byte, result JoinResult) {
 	stats.sawMultilineEvent = stats.sawMultilineEvent || lines > 1
 	stats.sawIndentedEvent = stats.sawIndentedEvent || stats.sawEventStart && bytes.IndexAny(j.firstLineText(text), " \t") == 0
 	if !stats.sawEventStart {
-		r.checkFirstEvent(text, lines, result)
+		r.checkForEventStart(text, lines, result)
 	} else if r.unbounded && !stats.sawMultilineEvent && stats.sawIndentedEvent { // An unbounded log never reaches checkPatternAtEOF.
 		r.warnContinueNeverMatches()
 	}
 }
 
-// checkFirstEvent warns if the lines of a file run together because none of them starts an event.
-func (r *EventReader) checkFirstEvent(text []byte, lines int, result JoinResult) {
+// checkForEventStart is called for each event of a file until a line has been seen that starts an event according to the
+// pattern. It warns if there is no such line, so that the lines run together.
+func (r *EventReader) checkForEventStart(text []byte, lines int, result JoinResult) {
 	j, stats := r.joiner, &r.patternStats
-	// A start has been seen if the next event's first line ended this event, which is the case if result.Wait is 0.
-	// Otherwise the event ran to the end of the available text, and its own first line is tested. An event with a defect
-	// is too long, which has its own message, so it needs no warning here.
+	// result.Wait is how long the joiner would wait for more lines of this event. It is 0 if the first line of the next event
+	// has ended this one, and so a start has been seen. Otherwise the event ran to the end of the available text, and its own
+	// first line is tested. The only defect possible here is an event that is too long, which has a message of its own.
 	stats.sawEventStart = result.Wait == 0 || result.Flaw != 0 || j.pattern.Match(j.firstLineText(text)) != j.matchesContinuation
 	name, offset := r.src.Location()
 	if stats.linesBeforeStart == 0 {
@@ -106,7 +109,7 @@ func (r *EventReader) warnLinesRunTogether(message, file string, text []byte) {
 // checkPatternAtEOF warns at the end of the input if the continue pattern never matched. A log may go without a stack
 // trace for a while, so a reader that resumed in the middle of a file does not warn.
 func (r *EventReader) checkPatternAtEOF() {
-	if j, stats := r.joiner, r.patternStats; j.pattern != nil && j.matchesContinuation && (stats.sawIndentedEvent || stats.events >= maxSingleLineEvents) &&
+	if j, stats := r.joiner, r.patternStats; j.pattern != nil && j.matchesContinuation && (stats.sawIndentedEvent || stats.events >= minEventsForWarning) &&
 		!stats.sawMultilineEvent && !stats.resumedMidFile {
 		r.warnContinueNeverMatches()
 	}

@@ -16,8 +16,9 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// maxZstdWindowBytes limits the history that a zstd file can make its reader keep. The value is what zstd -d allows,
-// and what --long and --ultra need by default. A file uses only the window size that it declares.
+// maxZstdWindowBytes limits the window, the recent output that a zstd decompressor must keep in memory. The value is
+// what "zstd -d" allows, and is enough for files from "zstd --long" and "zstd --ultra" with their default settings. A
+// file uses only the window size that it declares.
 const maxZstdWindowBytes = 128 << 20
 
 // A FileDecoder reads the text of a file that cannot be split into lines as it is. It has two optional stages:
@@ -48,9 +49,12 @@ func CompressionByName(name string) string {
 // sniffBytes is how much of a file is inspected to tell corrupt compressed data from text.
 const sniffBytes = 512
 
-// DetectCompression returns the compression that a file's first bytes indicate: "gzip", "zstd", or "" for none. The
-// name is consulted only for a pipe, and for bytes that are neither text nor a known format, so that a corrupt header
-// is reported as such.
+// DetectCompression returns the compression that a file's first bytes indicate: "gzip", "zstd", or "" for none. It falls
+// back on the extension of name in two cases:
+//
+//   - ReadAt fails, as it does on a pipe.
+//   - The bytes are neither text nor a known format. The file may then be compressed but have a corrupt header, which
+//     the decompressor will report.
 func DetectCompression(f io.ReaderAt, name string) string {
 	head := make([]byte, sniffBytes)
 	n, err := f.ReadAt(head, 0)
@@ -95,12 +99,12 @@ func (dec *FileDecoder) Converter() io.Reader { return dec.converter }
 
 func newFileDecoder(f io.Reader, name, compression string) *FileDecoder {
 	dec := &FileDecoder{name: name, compression: compression, Free: func() {}}
-	counted := readerFunc(func(p []byte) (int, error) {
+	countingReader := readerAdapter(func(p []byte) (int, error) {
 		n, err := f.Read(p)
 		dec.inputBytesRead += int64(n)
 		return n, err
 	})
-	dec.input = bufio.NewReaderSize(counted, MinReadBytes)
+	dec.input = bufio.NewReaderSize(countingReader, MinReadBytes)
 	return dec
 }
 
@@ -111,7 +115,7 @@ func Decompress(f *os.File) io.Reader {
 		return dec
 	}
 	if err := RejectUnsupportedFormat(f); err != nil {
-		return readerFunc(func([]byte) (int, error) { return 0, err })
+		return readerAdapter(func([]byte) (int, error) { return 0, err })
 	}
 	return f
 }
@@ -124,15 +128,16 @@ func (dec *FileDecoder) Read(p []byte) (int, error) {
 	return dec.readDecompressed(p)
 }
 
-// readDecompressed fills p completely if it can. A decompressor returns little data per call, and after each short read
-// the caller would scan an incomplete long row from its start again, looking for its end.
+// readDecompressed fills p completely if it can, although a decompressor returns little data per call. After each read,
+// the caller searches for the end of the current row, such as a CSV row, from that row's start. With short reads it
+// would scan a long row many times.
 func (dec *FileDecoder) readDecompressed(p []byte) (n int, err error) {
 	if dec.decompressed == nil && dec.err == nil {
 		dec.err = dec.wrapCorruption(dec.initDecompressor())
 	}
 	for n < len(p) && dec.err == nil {
-		more, err := dec.decompressed.Read(p[n:])
-		n += more
+		read, err := dec.decompressed.Read(p[n:])
+		n += read
 		dec.err = dec.wrapCorruption(err)
 	}
 	if n > 0 {
@@ -169,8 +174,8 @@ func (dec *FileDecoder) initDecompressor() error {
 	return err
 }
 
-// A gzipMemberReader reads all members of a gzip file. Like gzip itself, it ignores zero bytes after the last member,
-// which tape drives and block copies leave behind.
+// A gzipMemberReader reads all members, or concatenated streams, of a gzip file. Like gzip itself, it ignores zero bytes
+// after the last member. Tape drives and tools such as dd add those to fill their last block.
 type gzipMemberReader struct {
 	*gzip.Reader
 	input *bufio.Reader
@@ -215,7 +220,7 @@ func (dec *FileDecoder) wrapCorruption(err error) error {
 }
 
 // DamagedError reports a compressed file that cannot be decompressed any further. All complete lines before the problem
-// have been read. Reading again would not help, so the exit code is 65.
+// have been read. Reading again would not help, so the process exits with the code for bad input data.
 type DamagedError struct {
 	File   string
 	Kind   string // "gzip" or "zstd"
@@ -227,7 +232,8 @@ func (e *DamagedError) Error() string {
 	switch {
 	case errors.Is(e.Err, io.ErrUnexpectedEOF):
 		return fmt.Sprintf("%s: the %s data ends in the middle, at byte %d: the file was cut short", e.File, e.Kind, e.Offset)
-	// zstd returns ErrDecoderSizeExceeded for a single-segment frame, whose size is its window.
+	// Both errors mean that the window is too large. A zstd frame may declare that its window is its entire content, and
+	// the library then returns ErrDecoderSizeExceeded.
 	case errors.Is(e.Err, zstd.ErrWindowSizeExceeded), errors.Is(e.Err, zstd.ErrDecoderSizeExceeded):
 		return fmt.Sprintf("%s: the frame at byte %d needs a window above %d MiB: compress it with --long=27 or less, "+
 			"or read it by tap: {sh: 'zstd -dc --long=31 PATH'}", e.File, e.Offset, maxZstdWindowBytes>>20)

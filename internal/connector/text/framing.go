@@ -9,21 +9,21 @@ import (
 // This file implements framing: deciding where each record ends in a stream of bytes. It does no I/O.
 
 // These constants control the size of a block, which is a record of several complete lines. A small input gets small
-// blocks, so that every worker receives some. A large input gets large blocks, so that few processes are started for
-// it.
+// blocks, so that every worker receives some. A large input gets large blocks, because a role may start a new process for
+// each block.
 const (
 	MinBlockBytes        = 4 << 10
 	DefaultMaxBlockBytes = 512 << 10
 	// blockGrowthDivisor limits how fast blocks grow: a block holds at most 1/64 of the bytes that precede it.
 	blockGrowthDivisor = 64
-	// minLiveBlockBytes and liveGrowthDivisor replace MinBlockBytes and blockGrowthDivisor for live input, which cannot
-	// be read again. Such input is often a short list in which each line is a lot of work, so its first blocks are
-	// smaller.
+	// minLiveBlockBytes and liveGrowthDivisor replace MinBlockBytes and blockGrowthDivisor for live input, such as a pipe,
+	// which is framed as it arrives and cannot be read again. Such input is often a short list in which each line is a lot of
+	// work, so its first blocks are smaller.
 	minLiveBlockBytes = 128
 	liveGrowthDivisor = 8
-	// maxRampUpFactor limits the first blocks when a block size is planned, that is, chosen in advance from the size of the
-	// input and the number of workers. A block then holds at most 3 times the bytes that precede it. The first results or
-	// errors therefore appear immediately, and five blocks lead from MinBlockBytes to 1 MiB.
+	// A tap may plan its block size in advance, from the size of the input and the number of workers. It still begins with
+	// small blocks, so that the first results or errors appear immediately. maxRampUpFactor says how fast they grow to the
+	// planned size: a block holds at most 3 times the bytes that precede it. Five blocks lead from MinBlockBytes to 1 MiB.
 	maxRampUpFactor = 3
 )
 
@@ -34,7 +34,7 @@ const (
 // input, and never on timing or on the size of reads. Positions contain the Hash of the rule, so that a changed rule is
 // detected.
 type FramingRule struct {
-	// Cut is the framing mode.
+	// Cut is the framing mode, which selects where the input is split.
 	Cut FramingMode
 	// RecordMax is the maximum size of a record's body, in bytes.
 	RecordMax int
@@ -55,8 +55,9 @@ const (
 	FrameGrowingBlocks
 	// FrameFixedBlocks ends a record at the first newline after FramingRule.Block bytes.
 	FrameFixedBlocks
-	// FrameAvailableLines ends a record at the last newline that has arrived, within a fraction of the preceding input.
-	// The result depends on timing, so this mode is for input that cannot be read again.
+	// FrameAvailableLines makes a block of the complete lines that have arrived, without waiting for more. The block's size is
+	// limited to a fraction of the preceding input. The result depends on timing, so this mode is for input that cannot be
+	// read again.
 	FrameAvailableLines
 	// FrameFiles makes one record of each file.
 	FrameFiles
@@ -94,8 +95,8 @@ func (r FramingRule) growingTarget(bytesBefore, divisor, minBytes int64) int {
 	return int(max(minBytes, min(bytesBefore/divisor, DefaultMaxBlockBytes), min(maxRampUpFactor*bytesBefore, int64(r.Block))))
 }
 
-// MaxBodyBytes returns the maximum size of a record. It exceeds RecordMax only for large planned blocks, where
-// RecordMax limits each line instead.
+// MaxBodyBytes returns the maximum size of a record. That is normally RecordMax. But if the planned block size is above
+// DefaultMaxBlockBytes, a block may reach that size even if it exceeds RecordMax, which then only limits each line.
 func (r FramingRule) MaxBodyBytes() int {
 	if r.Cut != FrameFixedBlocks && r.Block > DefaultMaxBlockBytes {
 		return max(r.RecordMax, r.Block)
@@ -110,11 +111,11 @@ func (r FramingRule) readSize(pending int, bytesBefore int64) int {
 	missing := r.targetBytes(bytesBefore) - pending
 	switch {
 	case r.Cut == FrameAvailableLines && r.Block > 0 && missing >= MinReadBytes:
-		return missing // Bytes beyond this block would become a small block of their own.
+		return missing // This mode does not wait to fill a block, so any surplus would become a small block of its own.
 	case r.Cut == FrameAvailableLines:
 		return max(DefaultMaxBlockBytes, pending)
 	}
-	return MinReadBytes + max(missing, -missing)
+	return MinReadBytes + max(missing, -missing) // missing is negative while a long line runs past the target size.
 }
 
 // nextRecordLen returns how many of the pending bytes belong to the next record, including its newline. A result of 0

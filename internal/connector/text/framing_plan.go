@@ -6,8 +6,8 @@ import (
 	"weir/stream"
 )
 
-// This file plans the block size for a tap of files, that is, derives it from the size of the input and the number of
-// workers.
+// This file plans the block size for a tap of files. It derives that size from the size of the input and from
+// Config.Workers, the number of handlers or processes that work on the blocks concurrently.
 //
 // The size is chosen once per generation. A reader that resumes the generation must produce the same blocks, even on a
 // machine with a different number of workers. The size is part of the FramingRule, the settings that decide where
@@ -15,8 +15,9 @@ import (
 // the rule by trying them all.
 
 const (
-	// MaxPlannedBlockBytes is the upper limit for Config.BlockMax. A program is started for each block, and at this size
-	// the startup of jq 1.6 costs only a fifth as much as processing the block's JSON.
+	// MaxPlannedBlockBytes is the upper limit for Config.BlockMax, the size to which a tap may let its blocks grow. Large
+	// blocks help when a program is started for each one: at this size, starting jq 1.6 takes only a fifth as long as
+	// processing the block's JSON.
 	MaxPlannedBlockBytes = 4 << 20
 	// minBlocksPerWorker is the least number of blocks that each worker should get. The last block then keeps the other
 	// workers idle for at most 1/16 of the run.
@@ -24,7 +25,8 @@ const (
 )
 
 // plannedBlockLimit returns the largest block size that may be planned, in bytes. Config.BlockMax can raise it above the
-// default, except for CSV, for multi-line log events (Events), and if the user has lowered the record size limit.
+// default. That has no effect if the input is CSV, if the tap joins lines into multi-line events, or if the user has
+// lowered the record size limit.
 func (c Config) plannedBlockLimit() int {
 	if c.CSV || c.Events != nil || MaxRecordBytes(c) < stream.RecordBytesMax {
 		return DefaultMaxBlockBytes
@@ -32,9 +34,11 @@ func (c Config) plannedBlockLimit() int {
 	return max(c.BlockMax, DefaultMaxBlockBytes)
 }
 
-// OversizedBlockLimit returns the maximum size of a block if blocks may exceed the record size limit, which is so when
-// c.BlockMax is set. Otherwise it returns 0. The result is not c.BlockMax itself, because the generation may have
-// planned its blocks on another machine.
+// OversizedBlockLimit returns the largest size of a block that exceeds the record size limit. Such blocks are allowed
+// only if c.BlockMax is set, and otherwise the result is 0.
+//
+// c.BlockMax depends on the machine, and a resumed generation keeps the block size with which it started, perhaps on a
+// larger machine. The result is therefore the limit for all machines, and not c.BlockMax.
 func OversizedBlockLimit(c Config) int {
 	if c.BlockMax == 0 {
 		return 0
@@ -54,8 +58,9 @@ func (c Config) planBlockBytes(inputBytes int64) int {
 // that the tap is configured with now, and settings are the tap's other settings that are part of the hash. ok is false
 // if the tap may not continue that generation.
 //
-// Normally only r itself may match. But if the mode of r (Cut) is FramePlannedBlocks and it has no block size yet,
-// FindByHash tries every rule with which a generation of files may have started, including that of earlier releases.
+// Normally only r itself may match. The exception is a rule whose framing mode, r.Cut, is FramePlannedBlocks, and whose
+// block size has not been planned yet. FindByHash then tries every rule with which a generation of files may have
+// started, including that of earlier releases.
 func (r FramingRule) FindByHash(hash uint32, settings ...any) (_ FramingRule, ok bool) {
 	if r.Hash(settings...) == hash {
 		return r, true
@@ -63,8 +68,9 @@ func (r FramingRule) FindByHash(hash uint32, settings ...any) (_ FramingRule, ok
 	if r.Cut != FramePlannedBlocks {
 		return r, false
 	}
-	// Each candidate is {mode, RecordMax, block size}. FrameGrowingBlocks has no planned size, and FramePlannedPerFile also
-	// ends a block at the end of each file. The loop visits every size that planBlockBytes can return.
+	// Each candidate consists of a framing mode, the record size limit and a block size. With FrameGrowingBlocks, blocks
+	// grow with the amount read so far, and there is no planned size. FramePlannedPerFile is like FramePlannedBlocks, but
+	// also ends a block at the end of each file. The loop visits every size that planBlockBytes can return.
 	candidates := []FramingRule{{FrameGrowingBlocks, r.RecordMax, 0}, {FramePlannedPerFile, r.RecordMax, 0}}
 	for n := MinBlockBytes; n <= MaxPlannedBlockBytes; n += 1 << (bits.Len(uint(n)) - 2) {
 		candidates = append(candidates, FramingRule{FramePlannedBlocks, r.RecordMax, n}, FramingRule{FramePlannedPerFile, r.RecordMax, n})
@@ -78,7 +84,7 @@ func (r FramingRule) FindByHash(hash uint32, settings ...any) (_ FramingRule, ok
 }
 
 // PlanBlockBytes returns the block size for an input whose size is expensive to measure. countUnread returns the number
-// of unread bytes, and may stop counting once it has reached enough.
-func PlanBlockBytes(c Config, countUnread func(enough int64) int64) int {
+// of unread bytes. It may stop counting at limit, since any larger input gets the same block size.
+func PlanBlockBytes(c Config, countUnread func(limit int64) int64) int {
 	return c.planBlockBytes(countUnread(int64(minBlocksPerWorker * c.Workers * c.plannedBlockLimit())))
 }

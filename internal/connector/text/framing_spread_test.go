@@ -18,7 +18,7 @@ func TestSpreadSizesBlocksForWorkers(t *testing.T) {
 	}
 	s.SetWorkers(workers)
 	half := split(size / 2)
-	if half[workers-1] != 1 || slices.Max(half) != size/workers/spreadBlocksPerWorker {
+	if half[workers-1] != 1 || slices.Max(half) != size/workers/fullBlocksPerWorker {
 		t.Errorf("block %d has %d bytes, and the largest %d", workers, half[workers-1], slices.Max(half))
 	}
 	s.SetWorkers(2 * workers)
@@ -26,7 +26,7 @@ func TestSpreadSizesBlocksForWorkers(t *testing.T) {
 	if !slices.Equal(all[:len(half)], half) {
 		t.Error("the first half is cut in another way when it is read again")
 	}
-	if last := all[len(all)-1]; last != size/(2*workers)/spreadBlocksPerWorker/spreadTaperFactor {
+	if last := all[len(all)-1]; last != size/(2*workers)/fullBlocksPerWorker/endShrinkFactor {
 		t.Errorf("the last block has %d bytes", last)
 	}
 }

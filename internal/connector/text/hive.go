@@ -15,20 +15,20 @@ import (
 	"weir/internal/base/jsonl"
 )
 
-// hivePartitioning holds a tap's settings and warning state for key=value directories. If Config.hive is nil, such
-// directories are ignored.
+// hivePartitioning holds a tap's settings and warning state for key=value directories. A tap whose Config has none
+// ignores such directories.
 type hivePartitioning struct {
 	addsColumns    bool
 	baseDir        string // the directory of the pipeline file
 	log            *slog.Logger
-	warned         atomic.Bool
-	isStringColumn sync.Map // maps a column name to whether the first value seen for it was a string
+	warned         atomic.Bool // the tap has logged a warning about these columns; it logs at most one
+	isStringColumn sync.Map    // maps a column name to whether the first value seen for it was a string
 }
 
-// WithHive returns c configured for the key=value directories below dir. With addColumns, the tap adds their columns to
-// each row. Otherwise it warns once if rows lack such a column.
-func WithHive(c Config, addColumns bool, dir string) Config {
-	c.hive = &hivePartitioning{addsColumns: addColumns, baseDir: dir, log: Logger(c)}
+// WithHive returns c configured for the key=value directories below baseDir, the directory of the pipeline file. With
+// addColumns, the tap adds their columns to each row. Otherwise it warns once if rows lack such a column.
+func WithHive(c Config, addColumns bool, baseDir string) Config {
+	c.hive = &hivePartitioning{addsColumns: addColumns, baseDir: baseDir, log: Logger(c)}
 	return c
 }
 
@@ -79,17 +79,18 @@ func (r *Reader) warnIfHiveColumnMissing(lines []byte) {
 // f or converts its format to lines, and is nil if f needs neither. dec is returned unchanged if there is nothing to add.
 func withHiveColumns(f InputFile, dec *FileDecoder, c Config) *FileDecoder {
 	columns := HiveColumns(c, f.Name())
-	if len(columns) == 0 || c.CSV {
+	if len(columns) == 0 || c.CSV { // The CSV reader adds the columns itself.
 		return dec
 	}
 	if dec == nil {
 		dec = newFileDecoder(f, f.Name(), "")
-		dec.decompressed = dec.input // The file is not compressed, so read it as it is.
+		dec.decompressed = dec.input // The file is not compressed, so the decoder skips decompression.
 	}
-	// converter is the decoder's last stage, and is nil if the file is only decompressed. Put the new reader after it.
+	// A FileDecoder passes the decompressed bytes through its converter, if it has one. Make the hiveColumnReader the
+	// converter, and let it read what the decoder would have returned without it.
 	input := dec.converter
 	if input == nil {
-		input = readerFunc(dec.readDecompressed)
+		input = readerAdapter(dec.readDecompressed)
 	}
 	dec.converter = &hiveColumnReader{name: f.Name(), input: bufio.NewReaderSize(input, MinReadBytes), columns: columns, maxLineBytes: MaxRecordBytes(c)}
 	return dec
@@ -101,7 +102,7 @@ type hiveColumnReader struct {
 	name         string
 	input        *bufio.Reader
 	columns      []hivepath.Column
-	maxLineBytes int // A longer line is passed through in chunks.
+	maxLineBytes int // limits buffering: a longer line is passed on unchanged, a part at a time
 
 	sawFirstRow bool
 	line        []byte

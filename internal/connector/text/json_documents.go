@@ -13,10 +13,10 @@ import (
 // A readFunc is like the Read method of an io.Reader, but takes a context. It returns ErrNextFile between two files.
 type readFunc func(ctx context.Context, p []byte) (int, error)
 
-// readerFunc adapts a function to io.Reader.
-type readerFunc func(p []byte) (int, error)
+// readerAdapter turns a function into an io.Reader.
+type readerAdapter func(p []byte) (int, error)
 
-func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
+func (f readerAdapter) Read(p []byte) (int, error) { return f(p) }
 
 // convertsJSON reports whether the tap converts other JSON layouts, such as pretty-printed documents, to JSON Lines.
 // The tap also has to convert if it adds Hive partition columns, which are fields taken from directories named
@@ -34,27 +34,27 @@ func CanStartAtAnyLine(c Config) bool {
 }
 
 // WithJSONConversion returns a FileDecoder that converts f to JSON Lines and adds any Hive partition columns. A
-// FileDecoder reads a file through two optional stages: decompression, and then a converter. decompressor has only the
-// first stage, and is nil for an uncompressed file. It is returned unchanged if f needs no conversion.
-func WithJSONConversion(f InputFile, decompressor *FileDecoder, c Config) *FileDecoder {
-	return withHiveColumns(f, withDocumentSplitting(f, decompressor, c), c)
+// FileDecoder reads a file through two optional stages: decompression, and then a converter. base is the FileDecoder
+// that decompresses f, or nil if f is not compressed. If f needs no conversion, base is returned unchanged.
+func WithJSONConversion(f InputFile, base *FileDecoder, c Config) *FileDecoder {
+	return withHiveColumns(f, withDocumentSplitting(f, base, c), c)
 }
 
-// withDocumentSplitting adds the conversion to JSON Lines on top of decompressor, if f needs it.
-func withDocumentSplitting(f InputFile, decompressor *FileDecoder, c Config) *FileDecoder {
-	// DecodesLines means that the file is not UTF-8, and that the line reader decodes it. That reader maps each line back
-	// to offsets in the undecoded file, so lines cannot be rewritten.
-	if !c.convertsJSON() || DecodesLines(c) || decompressor == nil && c.JSONPath == "" && !needsDocumentSplit(f) {
-		return decompressor
+// withDocumentSplitting adds the conversion to JSON Lines on top of base, if f needs it.
+func withDocumentSplitting(f InputFile, base *FileDecoder, c Config) *FileDecoder {
+	// If the file is not UTF-8, the reader that splits it into lines may transcode them one by one (DecodesLines). That
+	// reader must know each line's offset in the original file, so the lines cannot be rewritten here.
+	if !c.convertsJSON() || DecodesLines(c) || base == nil && c.JSONPath == "" && !needsDocumentSplit(f) {
+		return base
 	}
-	dec := decompressor
+	dec := base
 	if dec == nil {
 		dec = newFileDecoder(f, f.Name(), "")
-		dec.decompressed = dec.input
+		dec.decompressed = dec.input // The file is not compressed, so the first stage passes its bytes through.
 	}
 	decompress := func(_ context.Context, p []byte) (int, error) { return dec.readDecompressed(p) }
 	converter := &jsonLinesConverter{cfg: c, name: f.Name(), readInput: withCharsetDecoding(c, f.Name(), decompress)}
-	dec.converter = readerFunc(func(p []byte) (int, error) { return converter.read(context.Background(), p) })
+	dec.converter = readerAdapter(func(p []byte) (int, error) { return converter.read(context.Background(), p) })
 	return dec
 }
 
@@ -82,77 +82,77 @@ type jsonLinesConverter struct {
 	splitter    *jsonl.Splitter // nil if the text is passed through
 	head        []byte          // everything read before the format is known
 	out         bytes.Buffer
-	err         error // returned once out is drained
+	err         error // returned once out is empty
 }
 
 // read is a readFunc that returns the converted text. The format is detected again for each file.
-func (d *jsonLinesConverter) read(ctx context.Context, p []byte) (n int, err error) {
-	for d.out.Len() == 0 && d.err == nil && (!d.formatKnown || d.splitter != nil) {
-		if err := d.convertChunk(ctx, p); err != nil {
+func (c *jsonLinesConverter) read(ctx context.Context, p []byte) (n int, err error) {
+	for c.out.Len() == 0 && c.err == nil && (!c.formatKnown || c.splitter != nil) {
+		if err := c.convertChunk(ctx, p); err != nil {
 			return 0, err
 		}
 	}
 	switch {
-	case d.out.Len() > 0:
-		return d.out.Read(p)
-	case d.err != nil:
-		err = d.err
+	case c.out.Len() > 0:
+		return c.out.Read(p)
+	case c.err != nil:
+		err = c.err
 	default:
-		n, err = d.readInput(ctx, p)
+		n, err = c.readInput(ctx, p)
 	}
 	if errors.Is(err, ErrNextFile) {
-		*d = jsonLinesConverter{cfg: d.cfg, name: d.name, readInput: d.readInput}
+		*c = jsonLinesConverter{cfg: c.cfg, name: c.name, readInput: c.readInput}
 	}
 	return n, err
 }
 
 // convertChunk reads once into scratch and converts the result. It returns an error only if ctx interrupted the read,
-// and stores other errors in d.err.
-func (d *jsonLinesConverter) convertChunk(ctx context.Context, scratch []byte) error {
-	n, err := d.readInput(ctx, scratch)
+// and stores other errors in c.err.
+func (c *jsonLinesConverter) convertChunk(ctx context.Context, scratch []byte) error {
+	n, err := c.readInput(ctx, scratch)
 	if isInterrupted(ctx, err) {
 		return err
 	}
-	d.err = err
+	c.err = err
 	chunk := scratch[:n]
-	if !d.formatKnown {
-		d.head = append(d.head, chunk...)
-		if d.detectFormat(); !d.formatKnown {
+	if !c.formatKnown {
+		c.head = append(c.head, chunk...)
+		if c.detectFormat(); !c.formatKnown {
 			return nil
 		}
-		chunk = d.head
-		d.head = nil
+		chunk = c.head
+		c.head = nil
 	}
-	if d.splitter == nil {
-		d.out = *bytes.NewBuffer(chunk)
+	if c.splitter == nil {
+		c.out = *bytes.NewBuffer(chunk)
 		return nil
 	}
-	d.out.Reset()
-	lines, splitErr := d.splitter.Append(d.out.AvailableBuffer(), chunk)
+	c.out.Reset()
+	lines, splitErr := c.splitter.Append(c.out.AvailableBuffer(), chunk)
 	if splitErr == nil && err == io.EOF {
-		lines, splitErr = d.splitter.Finish(lines)
+		lines, splitErr = c.splitter.Finish(lines)
 	}
-	d.out = *bytes.NewBuffer(lines)
+	c.out = *bytes.NewBuffer(lines)
 	if splitErr != nil {
-		d.err = BadDataErrorf("%s %w", d.name, splitErr)
+		c.err = BadDataErrorf("%s %w", c.name, splitErr)
 	}
 	return nil
 }
 
-// detectFormat decides whether the stream must be split into documents, provided that d.head is long enough to tell.
-func (d *jsonLinesConverter) detectFormat() {
+// detectFormat decides whether the stream must be split into documents, provided that c.head is long enough to tell.
+func (c *jsonLinesConverter) detectFormat() {
 	needsSplit, certain := true, true
-	if d.cfg.JSONPath == "" {
-		needsSplit, certain = jsonl.NeedsSplit(d.head)
-	} else if err := rejectBinary(d.name, d.head, false); err != nil {
+	if c.cfg.JSONPath == "" {
+		needsSplit, certain = jsonl.NeedsSplit(c.head)
+	} else if err := rejectBinary(c.name, c.head, false); err != nil { // Fails for UTF-16 text and for known binary formats.
 		needsSplit = false
-		d.head = nil
-		d.err = err
+		c.head = nil
+		c.err = err
 	}
-	d.formatKnown = certain || d.err != nil
+	c.formatKnown = certain || c.err != nil
 	if needsSplit {
-		path, _ := jsonl.ParsePath(cmp.Or(d.cfg.JSONPath, ".")) // Config.Validate has checked the path.
-		d.splitter = jsonl.NewSplitter(path, MaxRecordBytes(d.cfg))
+		path, _ := jsonl.ParsePath(cmp.Or(c.cfg.JSONPath, ".")) // Config.Validate has checked the path.
+		c.splitter = jsonl.NewSplitter(path, MaxRecordBytes(c.cfg))
 	}
 }
 

@@ -18,8 +18,9 @@ const (
 	maxPatternBytes = 4 << 10
 )
 
-// Events configures how a tap turns the lines of a log into events, which are JSON objects whose message may span
-// several lines. Its JSON encoding is part of the program hash, by which nodes check that they run the same role.
+// Events holds the settings with which a tap turns the lines of a log into events, which are JSON objects whose message
+// may span several lines. Nodes check that they run the same role by comparing a hash of its settings, and the JSON
+// encoding of Events is part of that hash.
 type Events struct {
 	Format   string        `json:",omitempty"` // the container log format to unwrap, "cri" or "docker"; "" for plain lines
 	Start    string        `json:",omitempty"` // a regular expression for the first line of an event
@@ -27,8 +28,9 @@ type Events struct {
 	Wait     time.Duration `json:",omitempty"` // how long to wait for an event's next line; 0 means 1 s
 }
 
-// String returns the settings that determine where events begin and end. It omits Wait, which matters only while a file
-// is growing. A tap's positions contain a hash of this string.
+// String returns the settings that determine where events begin and end. A tap's positions contain a hash of this
+// string, which shows whether a position was stored under other settings. Wait is omitted, because a tap waits for an
+// event's next line only at the end of a file that is still growing.
 func (e *Events) String() string {
 	return fmt.Sprintf("events %q %q %q", e.Format, e.Start, e.Continue)
 }
@@ -39,7 +41,8 @@ func EventKeys(dst **Events) configkey.Set {
 	e := new(Events)
 	enable := func() { *dst = e }
 	pattern := configkey.LimitedText(maxPatternBytes).WithCheck(checkPattern)
-	// The second argument of Bind says what editing the key means for a pipeline that has already run.
+	// Bind ties a key to a field. Its second argument says what editing the key means for a pipeline that has already run:
+	// the edit either changes the IDs of the records, or only tunes how the tap runs.
 	multilineKeys := configkey.Set{
 		"start": pattern.Bind(&e.Start, configkey.ChangesRecordIDs, "A regular expression that matches the first line of each event."),
 		"continue": pattern.Bind(&e.Continue, configkey.ChangesRecordIDs,
@@ -72,7 +75,8 @@ func checkPattern(d *configkey.Decoder, n configkey.Node, pattern string) error 
 	return nil
 }
 
-// JSONPathType parses and validates the value of the pipeline file key "json".
+// JSONPathType parses and validates the value of the pipeline file key "json". That value is a jq path, such as
+// .Records[], which selects the values of a JSON file that the tap emits as lines.
 var JSONPathType = configkey.Text.WithCheck(func(d *configkey.Decoder, n configkey.Node, path string) error {
 	if _, err := jsonl.ParsePath(path); err != nil {
 		return d.Errorf(n, "json is %q: %v", configkey.Truncate(path), err)

@@ -17,19 +17,19 @@ import (
 // Positions hold byte offsets but no line numbers. When reading starts in the middle of a file, the preceding lines are
 // therefore counted once.
 type lineNumberer struct {
-	dir     string            // the working directory and a slash; names are relative to it
-	header  map[string]string // reused for one record after another
-	buf     []byte            // scratch space for the header's value
-	decoder *charsetDecoder   // the reader's decoder; may be nil
+	workDirPrefix string            // the working directory and a slash, which is cut from the paths in headers
+	header        map[string]string // reused for one record after another
+	buf           []byte            // scratch space for the header's value
+	decoder       *charsetDecoder   // the reader's decoder; may be nil
 
-	path        string // the file of the last record
-	displayName string // path as shown to users, with a leading space
-	nextOffset  int64  // the offset just after the last record
-	nextLine    int64  // the line number at nextOffset; 0 if unknown
+	path         string // the file of the last record
+	headerSuffix string // what follows the line number in the header: a space and a short form of path
+	nextOffset   int64  // the offset just after the last record
+	nextLine     int64  // the line number at nextOffset; 0 if unknown
 }
 
-// maxHeaderPathBytes limits the length of a path in a header, because all headers of a record together must fit in 4
-// KiB.
+// maxHeaderPathBytes is the longest path that a header holds. A longer one is reduced to its base name, because the
+// headers of a record must fit in 4 KiB together.
 const maxHeaderPathBytes = 1 << 10
 
 // A NumberedSource is a Source that reads files, and can therefore supply file names and line numbers.
@@ -43,7 +43,7 @@ type NumberedSource interface {
 
 func newLineNumberer(d *charsetDecoder) *lineNumberer {
 	dir, _ := os.Getwd() // If this fails, names stay absolute.
-	return &lineNumberer{dir: cmp.Or(dir, ".") + "/", header: make(map[string]string, 1), decoder: d}
+	return &lineNumberer{workDirPrefix: cmp.Or(dir, ".") + "/", header: make(map[string]string, 1), decoder: d}
 }
 
 // numberRecord adds the header to out, which consists of the next n bytes of src. It fails only if ctx is done.
@@ -67,7 +67,7 @@ func (ln *lineNumberer) numberRecord(ctx context.Context, src Source, out *strea
 			return context.Cause(ctx)
 		}
 		ln.path = path
-		ln.displayName = ln.formatName(path)
+		ln.headerSuffix = ln.formatName(path)
 		ln.nextLine = line
 	}
 	ln.nextOffset = offset + int64(n)
@@ -85,7 +85,7 @@ func (ln *lineNumberer) setHeader(out *stream.Out) {
 	if out.Header == nil {
 		out.Header = ln.header
 	}
-	ln.buf = append(ln.buf, ln.displayName...)
+	ln.buf = append(ln.buf, ln.headerSuffix...)
 	out.Header[stream.HeaderAt] = string(ln.buf)
 }
 
@@ -94,7 +94,7 @@ func (ln *lineNumberer) formatName(path string) string {
 	if path == "" {
 		return ""
 	}
-	if path = strings.TrimPrefix(path, ln.dir); len(path) > maxHeaderPathBytes {
+	if path = strings.TrimPrefix(path, ln.workDirPrefix); len(path) > maxHeaderPathBytes {
 		path = filepath.Base(path)
 	}
 	return " " + path

@@ -8,17 +8,18 @@ import (
 	"weir/internal/brokermsg"
 )
 
-// Origin configures the headers that tell where a record came from.
+// Origin configures the headers that tell where a record came from. Host and Path apply only to taps that read text,
+// such as files or stdin. Other taps fill in those headers themselves.
 type Origin struct {
-	// Host is the name of the machine that has the input. It applies to taps that read text, such as files or stdin.
+	// Host is the name of the machine on which the input is read.
 	Host string
-	// Path, if not empty, is reported in place of the name of the file or other input. It also applies to text only.
+	// Path, if not empty, is reported in place of the name of the file or other input.
 	Path string
 
-	// fileNamer is set if records get brokermsg.HeaderFile, the header with the name of their file. It serves only to
-	// shorten that name, and numbers no lines here.
-	fileNamer    *lineNumberer
-	fileNameOnly bool // Records get no header but brokermsg.HeaderFile.
+	// nameFormatter is set if records get brokermsg.HeaderFile, the header with the name of their file. It is a lineNumberer
+	// only because that type has the method that shortens file names.
+	nameFormatter *lineNumberer
+	fileNameOnly  bool // Records get no header but brokermsg.HeaderFile.
 	// listsFiles makes a tap that follows the files of a glob also report which files the glob matches.
 	listsFiles bool
 }
@@ -27,12 +28,13 @@ type Origin struct {
 // dir. Records also get the headers of o, which may be nil.
 func WithFileNames(o *Origin, dir string) *Origin {
 	origin := *cmp.Or(o, &Origin{fileNameOnly: true})
-	origin.fileNamer = &lineNumberer{dir: dir + "/"}
+	origin.nameFormatter = &lineNumberer{workDirPrefix: dir + "/"}
 	return &origin
 }
 
 // WithFileListing is like WithFileNames, and also makes a tap that follows a glob report which files the glob matches.
-// A downstream role that aggregates by time window needs that list.
+// A downstream role that aggregates by time window needs that list, because it must not close a window while one of the
+// files can still add lines to it.
 func WithFileListing(o *Origin, dir string) *Origin {
 	origin := WithFileNames(o, dir)
 	origin.listsFiles = true
@@ -42,8 +44,9 @@ func WithFileListing(o *Origin, dir string) *Origin {
 // ListsFiles reports whether the Origin of c came from WithFileListing.
 func ListsFiles(c Config) bool { return c.Origin != nil && c.Origin.listsFiles }
 
-// NamesFiles reports whether records carry the name of their file. If so, a block must not span two files.
-func NamesFiles(c Config) bool { return c.Origin != nil && c.Origin.fileNamer != nil }
+// NamesFiles reports whether records carry the name of their file. A record has only one such name, so a block must then
+// not span two files.
+func NamesFiles(c Config) bool { return c.Origin != nil && c.Origin.nameFormatter != nil }
 
 // OriginHeader returns the headers of a record that starts at an offset of a file. It returns nil if o is nil.
 func OriginHeader(o *Origin, path string, offset int64) map[string]string {
@@ -55,9 +58,9 @@ func OriginHeader(o *Origin, path string, offset int64) map[string]string {
 
 // The origin headers tell where a record came from.
 const (
-	HeaderHost = "host" // the machine with the text, the client of a request, or the server of a stream
-	HeaderPath = "path" // the path of the file or request, or the name of the stream
-	HeaderLine = "line" // where the record starts: a byte offset from 0, or a stream entry's ID
+	HeaderHost = "host" // the machine with the text, the client of an HTTP request, or the server of a Redis stream
+	HeaderPath = "path" // the path of the file or HTTP request, or the name of the Redis stream
+	HeaderLine = "line" // where the record starts: not a line number, but a byte offset from 0, or the ID of a Redis stream entry
 )
 
 // newHeader builds the headers of a text record.
@@ -68,8 +71,9 @@ func (o *Origin) newHeader(path string, offset int64) map[string]string {
 		header[HeaderPath] = cmp.Or(o.Path, path)
 		header[HeaderLine] = strconv.FormatInt(offset, 10)
 	}
-	if o.fileNamer != nil {
-		header[brokermsg.HeaderFile] = strings.TrimPrefix(o.fileNamer.formatName(path), " ")
+	if o.nameFormatter != nil {
+		// formatName puts a space before the name, which this header must not have.
+		header[brokermsg.HeaderFile] = strings.TrimPrefix(o.nameFormatter.formatName(path), " ")
 	}
 	return header
 }

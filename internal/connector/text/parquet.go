@@ -10,9 +10,10 @@ import (
 // This file holds what every text tap must know about Parquet: how to recognize it, and which settings apply to it.
 // Package parquet decodes the rows.
 
-// parquetFormat matches "PAR1" (or "PARE" if encrypted) and the bytes after it, so that text which merely starts with
-// these letters does not match. What follows is a page header or the footer, both of which start with an integer field,
-// or else padding, the length of an encrypted part, or the name of a cipher.
+// parquetFormat recognizes a Parquet file by its first bytes, where ? matches any byte. The magic number is "PAR1", or
+// "PARE" for an encrypted file. Text could start with those letters too, so the patterns include what Parquet writes next.
+// That is usually a page header or the footer, both of which start with an integer field (\x15). It may also be padding,
+// the length of an encrypted part, or the name of a cipher.
 var parquetFormat = binaryFormat{name: "Parquet", magic: []string{"PAR1\x15", "PAR1\x00", "PAR1???\x00", "PARE\x15", "PARE\x1c", "PARE???\x00"}}
 
 // IsParquet reports whether a file starts like Parquet, or was truncated right after the magic number.
@@ -39,6 +40,7 @@ func RejectCompressedParquet(name string, head []byte) error {
 // CheckParquet returns an error if a file is Parquet and the settings are for text, or the other way around.
 func CheckParquet(c Config, name string, isParquet bool) error {
 	switch {
+	// c.Events is set if the tap joins or parses log lines, with the key "multiline" or "format".
 	case isParquet && (c.CSV || c.Events != nil || c.JSONPath != ""):
 		return BadDataErrorf("%s is Parquet, whose rows become JSON by themselves: leave csv, json, format and multiline out", name)
 	case isParquet && c.Encoding != "":
@@ -52,9 +54,10 @@ func CheckParquet(c Config, name string, isParquet bool) error {
 // WithReadColumns returns c configured to prune Parquet files, which means that the tap decodes only the given columns.
 // columns.Gate is a switch that turns pruning off for good when something needs complete rows, such as a new edge.
 //
-// Positions are offsets into the JSON text of the rows, which pruning shortens. The gate also records which parts of each
-// file were pruned, so the tap's positions are valid only with that gate. Each block must come from a single file, and
-// each file must be read from its start.
+// The tap converts rows to JSON text, and its positions are offsets in that text. Pruning shortens the text, so a position
+// is meaningful only if it is known which rows were pruned. columns.Gate records that too, for each file, and the tap's
+// positions are therefore valid only with the same Gate. In addition, each block must come from a single file, and each
+// file must be read from its start.
 func WithReadColumns(c Config, columns fieldprune.Columns) Config {
 	c.readColumns = columns
 	return c
@@ -63,10 +66,12 @@ func WithReadColumns(c Config, columns fieldprune.Columns) Config {
 // ReadColumns returns the value that was passed to WithReadColumns, or the zero value.
 func ReadColumns(c Config) fieldprune.Columns { return c.readColumns }
 
-// prunedBlockLen returns the size in bytes of the first fieldprune.MaxNumberedLines lines of block, which is the most
-// lines that a pruned block may have. The limit exists because an error identifies a pruned line by its number within the
-// block. A step that drops lines must therefore pass on the numbers of the remaining ones, as a bitmap in a record header
-// of limited size.
+// prunedBlockLen returns how many bytes of block may be sent as one pruned block: its first fieldprune.MaxNumberedLines
+// lines.
+//
+// The number of lines is limited because an error message cannot quote a pruned line in full, and gives its number within
+// the block instead. To keep those numbers right, a step that drops lines passes on a bitmap of the remaining ones. That
+// bitmap must fit into a record header.
 func prunedBlockLen(block []byte) (n int) {
 	for linesLeft := fieldprune.MaxNumberedLines; linesLeft > 0 && n < len(block); {
 		end := min(len(block), n+linesLeft) // A line has at least one byte, so this cannot overshoot.

@@ -13,39 +13,41 @@ import (
 // of likely mistakes, and need them complete.
 const unprunedPrefixBytes = 64 << 10
 
-// pruneConfig is the part of a Config that WithPruning sets.
+// pruneConfig is the part of a reader's Config that WithPruning sets.
 type pruneConfig struct {
-	gate   *fieldprune.Gate
-	fields []string
+	gate   *fieldprune.Gate // permits pruning until it is closed, and counts the prunable blocks in flight
+	fields []string         // the fields that later steps read
 }
 
-// WithPruning returns c configured to mark blocks as prunable for as long as gate allows it. In a marked block of CSV,
-// rows need to contain only the given fields.
+// WithPruning returns c configured to mark blocks as prunable until gate is closed. A CSV reader also prunes such
+// blocks itself: when it converts their rows to JSON, it may omit all but the given fields.
 func WithPruning(c Config, gate *fieldprune.Gate, fields []string) Config {
 	c.pruning = pruneConfig{gate, fields}
 	return c
 }
 
 // A pruneMarker marks the blocks of one reader as prunable: the roles that process such a block may drop the fields
-// that no later step reads. The tap makes this choice, so that every attempt at a block yields the same records.
+// that no later step reads. The mark is a header that the tap sets once. If each role decided for itself, a redelivered
+// block could be pruned in one attempt and not in another, and so yield different records.
 //
-// A fieldprune.Gate is a counter of the marked blocks in flight. The marker increments it (Enter) for each block that it
-// marks, and decrements it (Leave) when that block is acked or the reader is closed. Once something needs complete
-// lines, such as a new edge, the gate closes: Enter fails from then on, and no more blocks are marked.
+// Once something needs complete lines, such as a new edge, it closes the fieldprune.Gate and waits until no marked block
+// is in flight. The gate therefore counts these blocks. The marker calls Enter before it marks a block, and Leave when
+// that block is acked or the reader is closed. Enter fails on a closed gate, so no more blocks are marked.
 //
 // A nil *pruneMarker marks nothing.
 type pruneMarker struct {
-	gate    *fieldprune.Gate
-	entered bool // The block under construction has entered the gate.
+	gate             *fieldprune.Gate
+	nextBlockEntered bool // Enter has succeeded for the block under construction, which is not yet marked.
 
 	mu      sync.Mutex
 	unacked map[string]bool // the positions of marked blocks in flight; protected by mu
 }
 
-// newPruneMarker returns nil if pruning is off, if records are single lines, or if the input is a pipe, where a block
-// may wait a long time for its end.
+// newPruneMarker returns nil if pruning is off, if records are single lines, or if the input is a pipe. A pipe may take
+// a long time to complete a block, and that block would hold up whoever has closed the gate and is waiting on it.
 func newPruneMarker(c Config, r FramingRule) *pruneMarker {
-	if c.pruning.gate == nil || r.Cut == FrameLines || r.Cut == FrameAvailableLines { // Cut is the framing; FrameAvailableLines is that of a pipe.
+	// r.Cut is the framing. Pipes use FrameAvailableLines.
+	if c.pruning.gate == nil || r.Cut == FrameLines || r.Cut == FrameAvailableLines {
 		return nil
 	}
 	return &pruneMarker{gate: c.pruning.gate, unacked: make(map[string]bool)}
@@ -56,16 +58,16 @@ func (m *pruneMarker) tryEnterGate(bytesBefore int64) bool {
 	if m == nil || bytesBefore < unprunedPrefixBytes {
 		return false
 	}
-	m.entered = m.entered || m.gate.Enter()
-	return m.entered
+	m.nextBlockEntered = m.nextBlockEntered || m.gate.Enter()
+	return m.nextBlockEntered
 }
 
 // markIfEntered marks the block at pos if tryEnterGate succeeded for it.
 func (m *pruneMarker) markIfEntered(out *stream.Out, pos stream.Position) {
-	if m == nil || !m.entered {
+	if m == nil || !m.nextBlockEntered {
 		return
 	}
-	m.entered = false
+	m.nextBlockEntered = false
 	setPruneHeader(out)
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -40,14 +40,15 @@ type Source interface {
 // holds the last record.
 //
 // A Reader also takes part in pruning, an optimization that omits the fields which no later step reads. It marks a
-// block with a header if later roles may prune it, or if it holds Parquet rows that were decoded without their unused
-// columns. A fieldprune.Gate permits the marking until something needs complete lines, such as a new edge.
+// block with a header to let later roles prune it. Parquet rows can be pruned earlier, while they are decoded, and
+// their blocks get the same header. A fieldprune.Gate is a switch that allows pruning, and counts the marked blocks in
+// flight. It closes for good when something needs complete lines, such as a new edge.
 type Reader struct {
 	src          Source
 	readDecoded  readFunc            // reads src through decoders; nil if src is read directly
 	decompressor *streamDecompressor // nil unless readDecoded includes one
-	// decoder maps decoded text back to the bytes of src. It is nil if they are the same, or if the source is never
-	// resumed.
+	// decoder converts other character sets to UTF-8. Positions count the bytes of src, so it also maps the converted text
+	// back to those bytes. It is nil if no conversion is needed, or if the source is never resumed.
 	decoder *charsetDecoder
 	rule    FramingRule
 	// blockLimiter makes blocks smaller, so that they spread over a cluster's workers. It is nil if only rule applies.
@@ -56,7 +57,7 @@ type Reader struct {
 	numberer     *lineNumberer     // nil if records get no line numbers
 	pruneMarker  *pruneMarker      // marks the blocks that later roles may prune; may be nil
 	columnGate   *fieldprune.Gate  // knows which Parquet rows were pruned of unused columns; nil if none are
-	hive         *hivePartitioning // handles columns that are given as key=value directories in a path; may be nil
+	hive         *hivePartitioning // handles Hive-style columns, which are key=value directories in a path; may be nil
 
 	// expectsJSON is set if the lines must be JSON, allowsBinary if the input need not be text, and skipBlank if blank
 	// records are dropped.
@@ -71,8 +72,8 @@ type Reader struct {
 
 	unbounded    bool // Bad lines, rows and files are skipped instead of failing the tap.
 	skippingLine bool // The pending bytes start inside a line that is being skipped.
-	// firstSkipErr is the error for the first bad input that was skipped in a stream, as opposed to a sequence of files.
-	// Next returns it at the end, instead of io.EOF.
+	// firstSkipErr is the error for the first bad input that was skipped. It is set only if the source does not read files,
+	// as with a pipe. Next returns it at the end, instead of io.EOF.
 	firstSkipErr error
 }
 
@@ -103,13 +104,13 @@ func NewLiveReader(c Config, src Source) stream.Reader {
 	rule := NewFramingRule(c, FrameAvailableLines)
 	switch {
 	case c.CSV:
-		r := NewCSVReader(c, src, rule, 0, false) // no preceding bytes, and not the legacy CSV parser
+		r := NewCSVReader(c, src, rule, 0, false) // 0 bytes precede src; false selects the current CSV parser
 		r.addStreamDecoders(c)
 		return r
 	case c.Events != nil:
-		// The empty ConsumedAhead says that no bytes of src already belong to earlier events.
+		// When an EventReader resumes, a ConsumedAhead tells it which lines it has already emitted. Here there are none.
 		r := NewEventReader(c, src, rule, 0, ConsumedAhead{})
-		r.mayBlock = true
+		r.mayBlock = true // a read from src may have to wait for input
 		r.addStreamDecoders(c)
 		return r
 	}
@@ -178,7 +179,8 @@ func (r *Reader) Next(ctx context.Context) (stream.Out, stream.Position, error) 
 			}
 			pos := r.advance(n, raw)
 			if r.skipBlank && jsonl.IsBlank(out.Body) {
-				return stream.Out{}, pos, stream.ErrGone // The record uses up its sequence number, but is not sent.
+				// ErrGone tells the caller to use up the record's sequence number without sending anything.
+				return stream.Out{}, pos, stream.ErrGone
 			}
 			if pruned {
 				setPruneHeader(&out)
@@ -188,6 +190,7 @@ func (r *Reader) Next(ctx context.Context) (stream.Out, stream.Position, error) 
 			}
 			return out, pos, nil
 		case r.atEOF:
+			// The source has ended. handleBadFile skips a corrupt file if it can, and returns any other error, such as io.EOF.
 			return r.handleBadFile(ctx, cmp.Or(r.corruptionErr, r.firstSkipErr, io.EOF))
 		}
 		r.atFileEnd = false
@@ -208,7 +211,7 @@ func (r *Reader) advance(n int, raw []byte) stream.Position {
 
 // maxLines returns how many lines the next block may have in a run with --limit, or 0 if there is no limit.
 func (r *Reader) maxLines(ctx context.Context) int {
-	// rule.Cut is the framing. Records that are single lines need no limit.
+	// rule.Cut says whether records are lines or blocks. A record that is a single line needs no limit.
 	if r.rule.Cut == FrameLines {
 		return 0
 	}
@@ -237,13 +240,15 @@ func (r *Reader) fill(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	if r.decoder.hasLeftover() {
-		r.discard(0) // Consume the rest of the ended file, such as a lone byte order mark.
+	if r.decoder.hasBytesAfterLastRecord() {
+		// The file has ended with bytes that decode to no text, such as a lone byte order mark. Discarding 0 bytes of text
+		// consumes them.
+		r.discard(0)
 	}
 	pending := r.buf[r.head:]
 	// The target block size for standard input grows with the amount that has been read.
-	if in, ok := r.src.(*stdinSource); ok && in.plannedBlockBytes != nil {
-		r.rule.Block = in.plannedBlockBytes()
+	if in, ok := r.src.(*stdinSource); ok && in.targetBlockBytes != nil {
+		r.rule.Block = in.targetBlockBytes()
 	}
 	size := r.rule.readSize(len(pending), r.bytesBefore)
 	if cap(pending)-len(pending) < size {

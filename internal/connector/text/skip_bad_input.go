@@ -10,9 +10,12 @@ import (
 	"weir/stream"
 )
 
-// This file handles bad input. A bounded tap fails, because its input can be corrected and read again. An unbounded tap
-// must keep running, so it skips the bad line, row or file. Each skipped item becomes a gap (stream.ErrGap), which has
-// a sequence number and a position like a record, but no content.
+// This file handles bad input for a Reader, which splits the bytes of a Source, such as files or a program's output,
+// into records. A bounded tap fails on bad input, because it can be corrected and read again. An unbounded tap must
+// keep running, so it skips the bad line, row or file.
+//
+// For a skipped item, the Reader returns stream.ErrGap and the position after the item. The item takes up a sequence
+// number like a record, but has no content.
 
 // UnboundedSource may be implemented by a Source. If Endless reports true, the input may never end, so bad lines and
 // rows are skipped.
@@ -20,8 +23,8 @@ type UnboundedSource interface{ Endless() bool }
 
 // FileSkipper may be implemented by an UnboundedSource, in which case bad files are skipped too.
 type FileSkipper interface {
-	// SkipFile abandons the rest of the file that Location names, and returns the position after it. The next Read
-	// starts the next file.
+	// SkipFile abandons the rest of the current file, and returns the position after it. The source's next Read starts
+	// the next file.
 	SkipFile() stream.Position
 }
 
@@ -31,14 +34,15 @@ const maxLineEndBytes = 6
 
 // maxSkippedLineBytes applies to a source that does not read files, such as a program's output. After discarding this
 // much of one line, the reader concludes that the source has no lines at all, like /dev/zero. It is four times the
-// largest value of record-max, the setting that limits the size of a record.
+// largest value of the key "record-max", which limits the size of a record.
 const maxSkippedLineBytes = 256 << 20
 
 // reportSkip counts and logs a skipped item. For a source that does not read files, such as a program, it also saves
-// the first cause. If that source ends after all, its input was incomplete, so the reader then returns that error.
+// the first cause in r.firstSkipErr. Even an unbounded source of that kind may end, for example when the program exits.
+// The reader then returns the saved error instead of io.EOF, to show that the input was incomplete.
 func (r *Reader) reportSkip(ctx context.Context, cause error) {
 	badinput.Report(ctx, cause)
-	// Only a source that reads files can supply line numbers, so NumberedSource identifies one.
+	// The sources that read files are those that implement NumberedSource, which supplies file names and line numbers.
 	if _, readsFiles := r.src.(NumberedSource); !readsFiles {
 		r.firstSkipErr = cmp.Or(r.firstSkipErr, cause)
 	}
@@ -48,7 +52,7 @@ func (r *Reader) reportSkip(ctx context.Context, cause error) {
 // bytes, r.buf[r.head:], have been read from the source but are not in a record yet.
 func (r *Reader) discard(n int) stream.Position {
 	raw := r.decoder.rawBytesOf(r.buf[r.head:][:n]) // Positions count the bytes before charset decoding.
-	if r.numberer != nil {
+	if r.numberer != nil {                          // r.numberer gives records their line numbers, and tracks the offset for that.
 		r.numberer.nextOffset += int64(len(raw))
 	}
 	return r.advance(n, raw)
@@ -71,12 +75,13 @@ func (r *Reader) skipLine(ctx context.Context, firstLineLen func([]byte) int) (s
 			return stream.Out{}, nil, err
 		}
 	}
+	// The line is longer than maxSkippedLineBytes. Give up, with the error that reportSkip has saved.
 	return stream.Out{}, nil, r.firstSkipErr
 }
 
 func plainLineLen(text []byte) int { return bytes.IndexByte(text, '\n') + 1 }
 
-// handleLongLine handles a line longer than record-max at the start of the pending bytes.
+// handleLongLine handles a line longer than "record-max" at the start of the pending bytes.
 func (r *Reader) handleLongLine(ctx context.Context) (stream.Out, stream.Position, error) {
 	name, offset := r.src.Location()
 	return r.handleBadLine(ctx, &DataError{File: name, Offset: offset, RecordMax: r.rule.RecordMax})
@@ -118,7 +123,7 @@ func (r *CSVReader) handleBadFile(ctx context.Context, cause error) (stream.Out,
 	out, position, err := r.Reader.handleBadFile(ctx, cause)
 	if err == stream.ErrGap {
 		r.csvFileState = csvFileState{}
-		r.textBytes = 0
+		r.csvBytes = 0
 	}
 	return out, position, err
 }
@@ -126,7 +131,9 @@ func (r *CSVReader) handleBadFile(ctx context.Context, cause error) (stream.Out,
 // handleBadRow skips the next row. If the row has invalid quotes or is too long, its end is unknown, so only its first
 // line is skipped.
 func (r *CSVReader) handleBadRow(ctx context.Context, cause *csv.RowError) (stream.Out, stream.Position, error) {
-	r.finishRecord() // Consume the header row and any empty rows before the bad one.
+	// Only the header row and empty rows can precede the bad row in the unfinished record. Finish that record to consume
+	// them, and discard it.
+	r.finishRecord()
 	pending := r.buf[r.head:]
 	n := r.format.FirstRowLen(pending[:min(len(pending), r.rule.RecordMax+1)])
 	if n == 0 && r.corruptionErr != nil { // The row is incomplete because the compressed file is corrupt from here on.

@@ -29,10 +29,10 @@ func Stdin(r io.Reader, cfg Config) (stream.Tap, error) {
 }
 
 type stdinTap struct {
-	PartitionScope // The zero value means that the input is local to this node and cannot be read again.
+	PartitionScope // tells which nodes can read the input; the zero value means only this node, and only once
 	cfg            Config
 	r              io.Reader
-	src            *stdinSource // the source of the last Open; nil before the first
+	src            *stdinSource // created by the last Open; nil before the first
 }
 
 func (t *stdinTap) Partitions(context.Context) ([]string, error) {
@@ -51,24 +51,25 @@ func (t *stdinTap) Open(_ context.Context, partition string, pos stream.Position
 		return nil, errors.New("the tap has started again, but standard input cannot be read again: run the pipeline once more")
 	}
 	t.src = newStdinSource(t.r, t.cfg)
-	return NewLiveReader(t.cfg, t.src), nil
+	return NewLiveReader(t.cfg, t.src), nil // splits input that cannot be read again into records
 }
 
-// stdinSource is the Source for standard input.
+// stdinSource implements Source, the stream of bytes that a reader splits into records, for standard input.
 type stdinSource struct {
 	r             io.Reader
 	file          *os.File // r, if r is a file
 	consumedBytes int64    // bytes that are part of records
 	readBytes     int64    // bytes read, including an incomplete line
 	err           error    // the error of the last read; stored because a socket reports it only once
-	// plannedBlockBytes returns the target size of a block, which depends on the size of the input and the number of
-	// workers. Blocks start small and reach the target quickly. If it is nil, there is no target, and blocks grow slowly.
-	plannedBlockBytes func() int
+	// targetBlockBytes returns the target size of a block. That depends on the size of the input, and on Config.Workers, the
+	// number of handlers that process the blocks concurrently. Blocks start small and reach the target quickly. If the function
+	// is nil, there is no target, and blocks grow slowly.
+	targetBlockBytes func() int
 }
 
 const (
-	// MaxReadBytes limits one read from a pipe to one block. Further data is better left in the pipe, where the next
-	// block accumulates.
+	// MaxReadBytes limits one read from a pipe to the size of one block. Any further data stays in the pipe, where more can
+	// join it before the next block is read.
 	MaxReadBytes = DefaultMaxBlockBytes
 	// blockFillTimeout is how long Read waits for more data to reach the target block size, if the writer is faster than
 	// the tap. A pipe holds less than such a block, and the writer needs CPU time to refill it.
@@ -85,12 +86,12 @@ func newStdinSource(r io.Reader, cfg Config) *stdinSource {
 		return s
 	}
 	size := RemainingBytes(s.file)
-	s.plannedBlockBytes = func() int {
+	s.targetBlockBytes = func() int {
 		if size > 0 {
 			return cfg.planBlockBytes(size)
 		}
-		// For a pipe, take the larger of two sizes: the target for a file as long as the input so far, and a fixed fraction of
-		// the consumed bytes. The second never exceeds the target for a file of unlimited size.
+		// The size of a pipe's input is unknown, so take the larger of two estimates. One is the target for a file as long as the
+		// input so far. The other is an eighth (liveGrowthDivisor) of the consumed bytes, but at most the target for a huge file.
 		return max(cfg.planBlockBytes(s.readBytes), int(min(s.consumedBytes/liveGrowthDivisor, int64(cfg.planBlockBytes(math.MaxInt64)))))
 	}
 	return s
@@ -106,12 +107,12 @@ func RemainingBytes(f *os.File) int64 {
 	return info.Size() - offset
 }
 
-// Read implements Source. A first read of at least MinReadBytes shows that the writer is faster than the tap. Read then
-// keeps filling p for up to blockFillTimeout.
+// Read implements Source. If the first read returns at least MinReadBytes, the default capacity of a pipe, the writer is
+// evidently faster than the tap. Read then keeps filling p for up to blockFillTimeout.
 func (s *stdinSource) Read(ctx context.Context, p []byte) (int, error) {
 	defer stream.Starved(ctx)() // Count the time in Read as idle in the tap's metrics.
 	n, err := s.readOnce(ctx, p)
-	if s.plannedBlockBytes == nil || n < MinReadBytes || n == len(p) {
+	if s.targetBlockBytes == nil || n < MinReadBytes || n == len(p) {
 		return n, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, blockFillTimeout)
@@ -140,7 +141,8 @@ func (s *stdinSource) readOnce(ctx context.Context, p []byte) (int, error) {
 	return 0, err
 }
 
-// Consume returns no position, because standard input cannot be resumed.
+// Consume implements Source. It notes that the bytes p have become a record. It returns no position, because standard
+// input cannot be resumed.
 func (s *stdinSource) Consume(p []byte) stream.Position {
 	s.consumedBytes += int64(len(p))
 	return nil
@@ -187,6 +189,6 @@ func WaitReadable(ctx context.Context, f *os.File) error {
 	return errors.Join(err, pollErr)
 }
 
-// BlockMax returns the maximum size of a block if the tap's blocks may be larger than the setting record-max, which
-// normally limits every record. It returns 0 if record-max applies.
+// BlockMax returns the maximum size of a block if the tap's blocks may be larger than the setting "record-max", which
+// normally limits every record. It returns 0 if "record-max" applies.
 func (t *stdinTap) BlockMax() int { return OversizedBlockLimit(t.cfg) }

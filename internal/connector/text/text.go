@@ -1,15 +1,18 @@
 // Package text splits streams of bytes into records. It is shared by the taps for files, objects, standard input,
-// programs and generated lines:
+// programs and generated lines. Each of them supplies a Source of bytes. This package's Reader turns those bytes into
+// records, and returns each with the position after it:
 //
-//	Source ──bytes──> Reader ──> Out{Body: a line, or a block of lines}, Position
+//	Source ──bytes──> Reader ──> stream.Out{Body: a line, or a block of lines}, stream.Position
 //
 // A record's body has no final newline. The records of a tap, each followed by a newline, equal what `cat` prints for
 // its input, except that a missing last newline is added. Before that, gzip and zstd data is decompressed, and text in
 // another encoding is converted to UTF-8. CSV rows, log events and JSON in other layouts become JSON Lines.
 //
-// Config is public as tap.Config, so the accessors that only connectors need are functions rather than methods. The
-// package never writes, reads at most one buffer ahead, and starts no goroutines except the coroutine of a
-// streamDecompressor.
+// Go programs see Config as tap.Config, and any method would become part of that public API. Helpers that only connectors
+// need, such as Logger, are therefore functions.
+//
+// The package never writes, and reads at most one buffer ahead. Its only goroutine is the coroutine (iter.Pull) that
+// decompresses a pipe.
 package text
 
 import (
@@ -45,7 +48,8 @@ type Config struct {
 	RecordMax int
 	// Shared means that all nodes of the role see the same files.
 	Shared bool
-	// Watch makes a glob unbounded: its node reads each new file once that file is complete.
+	// Watch makes a glob tap, which reads the files that match a pattern, unbounded. It then keeps looking for new files, and
+	// reads each once that file is complete.
 	Watch bool
 	// Attempts is how many times in a row the program that a tap runs may fail soon after it starts. 0 means
 	// stream.AttemptsDefault.
@@ -64,8 +68,7 @@ type Config struct {
 	// Log receives the tap's log messages. If it is nil, they are discarded.
 	Log *slog.Logger
 
-	// Encoding names the encoding of files without a byte order mark, as Dialect.Encoding does. If it is empty, bytes
-	// are not converted.
+	// Encoding names the character encoding of files that have no byte order mark. If it is empty, bytes are not converted.
 	Encoding string
 	// JSON means that lines will be parsed as JSON. If an input starts with documents in another layout, each document
 	// becomes one line.
@@ -78,8 +81,8 @@ type Config struct {
 	Events *Events
 	// Columns means that the input is Parquet, and names the columns to read. If it is nil, all columns are read.
 	Columns []string
-	// Raw makes a File tap split compressed data and archives at their newline bytes instead of rejecting them. It
-	// cannot be combined with Shared.
+	// Raw makes a tap that reads a single file treat compressed data and archives as plain bytes, and split them at newlines,
+	// instead of rejecting them. It cannot be combined with Shared.
 	Raw bool
 	// SkipBlank skips records that contain only blank lines. They still use up sequence numbers, so the other records
 	// keep their IDs.
@@ -89,26 +92,31 @@ type Config struct {
 	// from spanning files. The header is omitted in two cases, in which the number is unknown:
 	//
 	//   - Nodes divide a shared file into byte ranges, and the record is not in the first range.
-	//   - A block has lines from two files. That still happens in a run that was started without Numbered.
+	//   - A block has lines from two files. That happens if the tap resumes a run that was started without Numbered, because
+	//     it must produce the same blocks as before.
 	Numbered bool
 	// Workers is how many handlers or processes work on the blocks concurrently. Blocks from files and stdin then
 	// quickly reach a size that gives each worker at least 16 blocks. If it is 0, blocks grow slowly, to 1/64 of the
 	// bytes before them.
 	Workers int
 	// BlockMax is the size in bytes to which blocks may grow if Workers is set. It may be up to 4 MiB (tap.BlockBytesMax),
-	// and values below 512 KiB count as 512 KiB. Set it only if every role that reads from the tap accepts blocks larger
-	// than RecordMax, as a program does that is started once for each record (mode "each"). RecordMax then limits lines
-	// instead of records. BlockMax has no effect on CSV or Events, or if RecordMax is below its default.
+	// and values below 512 KiB count as 512 KiB. It has no effect on CSV or Events, or if RecordMax is below its default.
+	//
+	// With BlockMax, a block may exceed RecordMax, which then only limits each line. So set it only if every role that reads
+	// from the tap accepts such blocks. One that does is a role with `mode: each`, which starts its program for each record.
 	BlockMax int
-	// Spread is a block size limiter. Together with Block, it shrinks blocks as needed to keep the workers of a cluster
-	// busy. It may be nil.
+	// Spread, if not nil, limits the size of blocks, so that there are enough of them to keep all workers of a cluster busy.
+	// It applies only if Block is set.
 	Spread *BlockSizeLimiter
 
-	rowGroupRange [2]int64           // restricts a Parquet file to the row groups that start in this byte range
-	pruning       pruneConfig        // lets roles drop the fields that no later step reads; see WithPruning
-	readColumns   fieldprune.Columns // the Parquet columns that later steps read; see WithReadColumns
-	warned        *sync.Map          // the warnings already logged; see WithSharedWarnings
-	hive          *hivePartitioning  // handles columns that are given as key=value directories; see WithHive
+	// The remaining fields are not part of the public API. Connectors set them through functions of this package.
+	//
+	// rowGroupRange restricts a Parquet file to the row groups that start in this byte range.
+	rowGroupRange [2]int64
+	pruning       pruneConfig        // says which fields of the lines may be dropped because no later step reads them
+	readColumns   fieldprune.Columns // the Parquet columns that later steps read
+	warned        *sync.Map          // the warnings that were already logged, so that they are not repeated
+	hive          *hivePartitioning  // adds the columns that a file's path gives as key=value directories
 }
 
 // Validate returns an error that names the first invalid field.

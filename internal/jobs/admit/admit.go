@@ -1,10 +1,14 @@
 // Package admit decides how many jobs of a pipeline may be open, that is, released from the priority backlog into the
-// pipeline. The package is pure: the job tap feeds it load samples, and applies the limits that it returns.
+// pipeline. The package is pure: the job tap feeds it load samples, and applies the limits that it returns. Here a worker
+// is the capacity of any role to handle one record at a time.
 //
 // A job with a higher priority cannot overtake an open job. Ideally, then, no open job waits for a worker, and no worker
 // waits for a job:
 //
-//	limit = open jobs + free workers - jobs queued for a worker + jobs that finish during a few log commits
+//	limit = open jobs + free workers - jobs queued for a worker + lookahead
+//
+// Opening a job requires the Raft log to commit an entry, and a free worker would be idle meanwhile. The lookahead covers
+// that delay: it is the number of jobs that finish during a few commits. The limit without it is called the base limit.
 //
 // A job that is blocked on anything else, such as a retry backoff, a merge or a dead node, leaves a worker free. That
 // raises the limit by itself, so the package does not need to know what the job is waiting for.
@@ -37,18 +41,18 @@ type Sample struct {
 	Flying   int           // jobs in flight: emitted by the tap and not yet acked
 	Waiting  bool          // the backlog has jobs that are ready to start
 	Ended    uint64        // total number of jobs that the tap has seen acked
-	Ahead    time.Duration // lookahead: how much work may queue up, so that workers do not wait for a log commit
+	Ahead    time.Duration // the period that the lookahead covers: the duration of a few log commits
 }
 
 // Sizer computes the limit on open jobs from a series of samples. The zero value is ready to use.
 type Sizer struct {
-	prevBaseLimit   int     // limit that the previous sample called for, without lookahead
-	blockedBaseline int     // open jobs without a worker when the exponential growth in rampUpIncrement last restarted
-	prevLookahead   int     // extra jobs that the roles could have started within Sample.Ahead, at the previous sample
-	completionRate  float64 // jobs per second
-	rateSampledAt   time.Time
-	rateSampleCount uint64                  // Sample.Ended at rateSampledAt
-	lastActivity    map[string]roleActivity // by role
+	prevBaseLimit        int     // base limit that the previous sample called for
+	blockedBaseline      int     // number of blocked jobs from which rampUpIncrement measures their increase
+	prevCapacityEstimate int     // extra jobs that the roles could have started within Sample.Ahead, at the previous sample
+	completionRate       float64 // jobs per second
+	rateSampledAt        time.Time
+	endedAtRateSample    uint64                  // Sample.Ended at rateSampledAt
+	lastActivity         map[string]roleActivity // by role
 }
 
 // roleActivity holds a role's counters from the last time that it was seen to start or finish a record.
@@ -62,21 +66,24 @@ type roleActivity struct {
 func (s *Sizer) Next(sample Sample) (limit int, steady bool) {
 	isFirst := s.rateSampledAt.IsZero()
 	s.updateRate(sample)
-	// The load graph combines the loads of all nodes by role, to estimate how many more jobs the pipeline can take.
+	// The load graph adds up the loads of each role over all nodes. Its method spareCapacity(d) estimates how many more jobs
+	// the pipeline could start within the time d.
 	g := newLoadGraph(sample, s.completionRate)
-	s.countBypasses(g, sample.Ended)
+	s.updateBypassCounts(g, sample.Ended)
 	spare := g.spareCapacity(0) // jobs that could start without any wait for a worker
-	// lookaheadJobs is how many extra jobs are opened to keep the workers busy for sample.Ahead. It is the smaller of two
-	// estimates, one from the roles' capacity and one from the measured completion rate, because each can be too high by
-	// itself. Slow jobs that finish together inflate the rate, and idle, fast roles appear to have unlimited capacity. The
-	// capacity is the higher of this sample's and the previous one's, because a single slow record makes its role appear slow.
+	// There are two estimates of the lookahead, and the smaller one is used, because each can be too high:
+	//
+	//   - The estimate from the roles' capacity is too high if fast roles are idle, which makes them appear unlimited.
+	//   - The estimate from the measured completion rate is too high if slow jobs have just finished together.
+	//
+	// A single slow record can also make the capacity estimate too low, so the higher of the last two is taken.
 	capacityEstimate := g.spareCapacity(sample.Ahead) - spare
-	lookaheadJobs := min(max(capacityEstimate, s.prevLookahead), int(s.completionRate*sample.Ahead.Seconds()))
-	s.prevLookahead = capacityEstimate
+	lookaheadJobs := min(max(capacityEstimate, s.prevCapacityEstimate), int(s.completionRate*sample.Ahead.Seconds()))
+	s.prevCapacityEstimate = capacityEstimate
 	baseLimit := sample.Flying + spare + s.rampUpIncrement(sample, spare)
 	confirmedLimit := baseLimit
-	// Raise the limit only if two samples in a row call for it. A worker also appears free while the end of its job is
-	// being committed, and that commit opens the next job anyway.
+	// Raise the limit only if two samples in a row call for it. A worker appears free for a moment while the end of its job
+	// is being committed. That needs no higher limit, because the ended job leaves room for the next one anyway.
 	if sample.Flying > 0 && !isFirst {
 		confirmedLimit = min(baseLimit, s.prevBaseLimit)
 	}
@@ -84,8 +91,9 @@ func (s *Sizer) Next(sample Sample) (limit int, steady bool) {
 	return max(confirmedLimit+lookaheadJobs, 1), confirmedLimit == baseLimit && lookaheadJobs == 0
 }
 
-// rampUpIncrement returns an increment that grows the limit exponentially while newly opened jobs leave the workers free.
-// That happens when most jobs fail immediately and back off, or when they all wait for the same key.
+// rampUpIncrement returns an amount to add to the limit if newly opened jobs are blocked, that is, occupy no worker. That
+// happens when most jobs fail immediately and back off, or when they all wait for the same key. The amount grows with the
+// number of jobs that have become blocked, so the limit rises exponentially until the workers are busy.
 func (s *Sizer) rampUpIncrement(sample Sample, spare int) int {
 	blocked := sample.Flying
 	for _, load := range sample.Loads {
@@ -104,15 +112,16 @@ func (s *Sizer) updateRate(sample Sample) {
 		return
 	}
 	if !s.rateSampledAt.IsZero() {
-		s.completionRate = float64(max(sample.Ended, s.rateSampleCount)-s.rateSampleCount) / elapsed.Seconds()
+		s.completionRate = float64(max(sample.Ended, s.endedAtRateSample)-s.endedAtRateSample) / elapsed.Seconds()
 	}
 	s.rateSampledAt = sample.At
-	s.rateSampleCount = sample.Ended
+	s.endedAtRateSample = sample.Ended
 }
 
-// countBypasses estimates for each role how many jobs have bypassed it, for example because an upstream filter dropped
-// them. The estimate is the number of jobs that have finished since the role last started or finished a record.
-func (s *Sizer) countBypasses(g *loadGraph, ended uint64) {
+// updateBypassCounts estimates how many jobs have bypassed each role, for example because an upstream filter dropped
+// them, and stores that in g. The estimate is the number of jobs that have finished since the role last started or
+// finished a record.
+func (s *Sizer) updateBypassCounts(g *loadGraph, ended uint64) {
 	activity := make(map[string]roleActivity, len(g.roles))
 	for name, r := range g.roles {
 		last, known := s.lastActivity[name]
@@ -120,7 +129,7 @@ func (s *Sizer) countBypasses(g *loadGraph, ended uint64) {
 			last = roleActivity{r.busy, r.handled, ended}
 		}
 		activity[name] = last
-		r.bypassed = int(min(ended-last.jobsEnded, unlimited))
+		r.bypassed = int(min(ended-last.jobsEnded, unlimited)) // unlimited is a large constant that keeps the int from overflowing
 	}
 	s.lastActivity = activity
 }

@@ -8,15 +8,16 @@ import (
 )
 
 const (
-	// unlimited exceeds any real limit on open jobs.
+	// unlimited exceeds any real limit on the number of jobs that may be in progress.
 	unlimited = 1 << 20
 	// sinkBatchRecords is the number of records that a sink is assumed to start concurrently, because they share one write.
 	sinkBatchRecords = 256
-	// defaultServiceTime is the assumed time per record for a role that has not handled any yet. With a lower value, jobs
-	// would pile up after a fast first step. With a higher one, a slow first step would take long to become busy.
+	// defaultServiceTime is the assumed time per record for a role that has not handled any yet. With a lower value, too many
+	// jobs would start, and pile up after a fast first role. With a higher one, too few would start to keep a slow first
+	// role busy.
 	defaultServiceTime = 200 * time.Millisecond
-	// maxUpstreamWait is how long a job may queue at a fast role that precedes a slow one. This allowance lets two fast
-	// workers fill a downstream batch of thousands of records without delay.
+	// maxUpstreamWait limits the extra time for which a job may queue at a fast role that precedes a slow one. Some queue
+	// is useful there: it lets two fast workers fill a downstream batch of thousands of records without delay.
 	maxUpstreamWait = 50 * time.Millisecond
 )
 
@@ -39,7 +40,7 @@ type roleLoad struct {
 	ports         map[string][]*roleLoad // downstream roles, by output port
 
 	// busy counts the records in handlers, free the idle handlers, and queued the waiting records. bypassed counts the jobs
-	// that have finished since the role was last active, and so did not pass through it.
+	// that have finished since the role last started or finished a record. Those jobs evidently did not pass through it.
 	busy, free, queued, bypassed int
 	handled                      uint64        // records that the role has processed
 	throughput                   float64       // records per second that the role could handle
@@ -74,7 +75,7 @@ func newLoadGraph(sample Sample, completionRate float64) *loadGraph {
 			to.hasKeyedInput = true
 		}
 	}
-	for _, load := range sample.Loads { // a node may be running another version of the pipeline
+	for _, load := range sample.Loads { // The names may be unknown, because a node may be running another version of the pipeline.
 		if r := g.roles[load.Role]; r != nil {
 			r.addLoad(load)
 		}
@@ -99,7 +100,7 @@ func newLoadGraph(sample Sample, completionRate float64) *loadGraph {
 func (r *roleLoad) addLoad(l Load) {
 	r.busy += l.Busy
 	r.free += l.Free
-	r.queued += l.Lined // Lined counts the records that wait their turn behind earlier ones, because of a key or an ordering
+	r.queued += l.Lined // records that are lined up behind earlier ones, because of a key or an ordering
 	r.handled += l.Handled
 	// Service is the recent time per record, and Age is how long the handlers have held their current records.
 	r.serviceTime = max(r.serviceTime, l.Service, l.Age)
@@ -107,7 +108,8 @@ func (r *roleLoad) addLoad(l Load) {
 	if l.Handled == 0 {
 		service = defaultServiceTime
 	}
-	working := l.Busy + min(l.Free, 0) // a negative Free counts busy records that are queued inside a program
+	// If Free is -n, then n of the Busy records are only waiting in the input of a program, and are not being worked on.
+	working := l.Busy + min(l.Free, 0)
 	rate := float64(max(l.Free, 0))/service.Seconds() + float64(working)/max(service, l.Age).Seconds()
 	if l.Rate > 0 { // the role has a rate limit
 		rate = min(rate, l.Rate)
@@ -125,7 +127,7 @@ func (r *roleLoad) computeUpstream() {
 		from.computeUpstream()
 		r.upstreamTime = max(r.upstreamTime, from.upstreamTime+from.serviceTime)
 		// With several ports, or with each record sent to only one target, the records may all go elsewhere.
-		if len(from.ports) == 1 && from.Send != topology.SendSplit { // With several ports, or with each record sent to only one target, the records may all go elsewhere.
+		if len(from.ports) == 1 && from.Send != topology.SendSplit {
 			r.incoming = max(r.incoming, from.incoming+from.busy)
 		}
 	}
@@ -140,9 +142,9 @@ func (g *loadGraph) spareCapacity(maxWait time.Duration) int {
 	return g.tap.downstreamCapacity(maxWait, make(map[*roleLoad]int))
 }
 
-// downstreamCapacity returns the spare capacity of r together with everything downstream of it. The targets of one port
-// add up if r splits its records between them, and otherwise the smallest counts. It is unknown which port a job will
-// take, so the port with the most capacity counts.
+// downstreamCapacity returns the spare capacity of r together with everything downstream of it. If r splits the records
+// of a port among the port's targets, their capacities add up. If it copies them to all, the smallest capacity is the
+// limit. It is unknown which port a job will take, so the result assumes the port with the most capacity.
 func (r *roleLoad) downstreamCapacity(maxWait time.Duration, memo map[*roleLoad]int) int {
 	if spare, ok := memo[r]; ok {
 		return spare
@@ -150,10 +152,10 @@ func (r *roleLoad) downstreamCapacity(maxWait time.Duration, memo map[*roleLoad]
 	memo[r] = unlimited // guards against cycles
 	var portCapacities []int
 	for _, targets := range r.ports {
-		least, sum := unlimited, 0
+		smallest, sum := unlimited, 0
 		for _, to := range targets {
 			spare := to.downstreamCapacity(maxWait, memo)
-			least = min(least, spare)
+			smallest = min(smallest, spare)
 			sum += spare
 			if !to.Kind.Ends() {
 				r.downstreamTime = max(r.downstreamTime, to.downstreamTime+to.serviceTime)
@@ -162,7 +164,7 @@ func (r *roleLoad) downstreamCapacity(maxWait time.Duration, memo map[*roleLoad]
 		if r.Send == topology.SendSplit {
 			portCapacities = append(portCapacities, sum)
 		} else {
-			portCapacities = append(portCapacities, least)
+			portCapacities = append(portCapacities, smallest)
 		}
 	}
 	memo[r] = r.ownCapacity(maxWait + min(r.downstreamTime/2, maxUpstreamWait))
@@ -172,19 +174,21 @@ func (r *roleLoad) downstreamCapacity(maxWait time.Duration, memo map[*roleLoad]
 	return memo[r]
 }
 
-// ownCapacity returns how many of the role's workers will be free once a new job has reached the role and has waited
-// there for maxWait.
+// ownCapacity returns the spare capacity of r alone, regardless of downstream roles. That is how many of its workers
+// will be free once a new job has reached the role and has waited there for maxWait.
 func (r *roleLoad) ownCapacity(maxWait time.Duration) int {
-	freed := int(min(r.throughput*(r.upstreamTime+maxWait).Seconds(), unlimited))
+	finishedByThen := int(min(r.throughput*(r.upstreamTime+maxWait).Seconds(), unlimited))
 	switch {
 	case r.Kind == topology.KindTap:
 		return unlimited
 	case r.Kind.Ends():
-		return sinkBatchRecords + freed - r.queued
+		return sinkBatchRecords + finishedByThen - r.queued
 	case r.hasKeyedInput && r.free > 0: // queued records wait for their keys, and a new job may have another key
-		return r.free + freed - r.incoming
-	case r.upstreamTime > 0 && r.queued == 0 && r.bypassed > r.busy+r.free: // an upstream filter keeps most jobs away from this role
-		return r.free + freed - r.incoming + r.bypassed
+		return r.free + finishedByThen - r.incoming
+	// Most jobs never reach this role, for example because an upstream filter drops them. Allow as many extra jobs as have
+	// recently bypassed it.
+	case r.upstreamTime > 0 && r.queued == 0 && r.bypassed > r.busy+r.free:
+		return r.free + finishedByThen - r.incoming + r.bypassed
 	}
-	return r.free + freed - r.queued - r.incoming
+	return r.free + finishedByThen - r.queued - r.incoming
 }

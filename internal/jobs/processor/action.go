@@ -16,14 +16,15 @@ import (
 	"weir/topology"
 )
 
-// completeTimeout bounds the RPC that forwards a processor's asynchronous result to the node that called the processor.
-const completeTimeout = 5 * time.Second
+// forwardResultTimeout bounds the RPC that forwards the result of a processor, an external HTTP worker, to the node that
+// called the processor.
+const forwardResultTimeout = 5 * time.Second
 
-// action is the body of POST /action. An action passes a JSON document through a list of processors, which are external
-// HTTP workers. It runs as one weir job, in a pipeline that has one role for each processor.
+// action is the body of POST /action. An action passes a JSON document through a list of processors. It runs as one weir
+// job, in a pipeline that has one role for each processor.
 //
-// This API has its own terms: a step is one processor's turn, and the fields Jobs and Job hold the names of processors,
-// not weir jobs. The names of the types action, Outcome and step are part of the OpenAPI document.
+// This API has its own terms: a step is the work of one processor on an action, and the fields Jobs and Job hold the
+// names of processors, not weir jobs. The names of the types action, Outcome and step are part of the OpenAPI document.
 type action struct {
 	ID       string          `json:"action_id,omitempty" doc:"what comes twice with one id is one action; default: a random id"`
 	Jobs     []string        `json:"jobs" doc:"the names of processors, in their order"`
@@ -63,15 +64,15 @@ type step struct {
 // submitAction handles POST /action. It creates the pipeline for the list of processors if necessary, and submits the
 // action as a job. With ?wait=1, it responds only when the action has ended.
 func (ps *Processors) submitAction(ctx context.Context, r *actionRequest) (*actionResponse, error) {
-	in, s := r.Body, ps.cfg.Log.State() // Log gives access to the Raft log's state.
-	if err := in.validate(s.Processors); err != nil {
+	act, s := r.Body, ps.cfg.Log.State() // ps.cfg.Log is the Raft log, not a logger.
+	if err := act.validate(s.Processors); err != nil {
 		return nil, err
 	}
-	isRandomID := in.ID == ""
-	in.ID = cmp.Or(in.ID, api.NewJobID())
-	p := buildPipeline(in.Jobs, in.Partial)
+	isRandomID := act.ID == ""
+	act.ID = cmp.Or(act.ID, api.NewJobID())
+	p := buildPipeline(act.Jobs, act.Partial)
 	submit := api.Submit{
-		Pipeline: p.Name, ID: in.ID, Doc: in.Data, Timeout: time.Duration(in.Timeout * float64(time.Second)), Callback: in.Response,
+		Pipeline: p.Name, ID: act.ID, Doc: act.Data, Timeout: time.Duration(act.Timeout * float64(time.Second)), Callback: act.Response,
 		RandomID: isRandomID,
 	}
 	if err := submit.Check(); err != nil { // validate before creating the pipeline
@@ -84,9 +85,10 @@ func (ps *Processors) submitAction(ctx context.Context, r *actionRequest) (*acti
 			return nil, err
 		}
 	}
-	// The state keeps only a bounded history of finished jobs. Await does not block: it asks for this job's outcome to be
-	// captured, until the returned function is called. Do that before submitting, since the job may leave the history at once.
-	defer ps.cfg.Log.Await(p.Name, in.ID)()
+	// The state keeps only a bounded history of finished jobs, so this job's outcome could be dropped before it is read below.
+	// Await, which does not block, makes this node retain the outcome until the returned function is called. It must be
+	// called before the job is submitted, since the job may finish and leave the history immediately.
+	defer ps.cfg.Log.Await(p.Name, act.ID)()
 	job, err := ps.cfg.Jobs.Submit(ctx, submit)
 	if err != nil {
 		return nil, err
@@ -102,7 +104,7 @@ func (ps *Processors) submitAction(ctx context.Context, r *actionRequest) (*acti
 		return nil, err
 	}
 	current, _ := ps.cfg.Log.State().Pipeline(p.Name)
-	// Awaited returns the outcome that Await has captured, if the job has already left the history.
+	// Awaited returns the outcome that Await has retained, in case the job has already left the history.
 	ended := cmp.Or(current.Jobs.Find(job.ID), ps.cfg.Log.Awaited(p.Name, job.ID))
 	if ended == nil {
 		// The 1 is the exit code for a command-line client.
@@ -112,16 +114,16 @@ func (ps *Processors) submitAction(ctx context.Context, r *actionRequest) (*acti
 }
 
 // validate returns an error if the action names an unregistered processor, or exceeds a limit.
-func (in action) validate(registered []consensus.Processor) error {
-	if len(in.Jobs) == 0 || len(in.Jobs) > maxProcessorsPerAction {
+func (a action) validate(registered []consensus.Processor) error {
+	if len(a.Jobs) == 0 || len(a.Jobs) > maxProcessorsPerAction {
 		return api.Invalid.Errorf("jobs: name 1 to %d processors", maxProcessorsPerAction)
 	}
-	for _, name := range in.Jobs {
+	for _, name := range a.Jobs {
 		if !slices.ContainsFunc(registered, func(p consensus.Processor) bool { return p.Name == name }) {
 			return api.NotFound.Errorf("jobs: no processor %.64q has registered", name)
 		}
 	}
-	if in.Timeout < 0 || in.Timeout > maxTimeout.Seconds() {
+	if a.Timeout < 0 || a.Timeout > maxTimeout.Seconds() {
 		return api.Invalid.Errorf("timeout: it is a number of seconds, at most %.0f", maxTimeout.Seconds())
 	}
 	return nil
@@ -133,7 +135,7 @@ func OutcomeOf(p topology.Pipeline, j *consensus.Job) Outcome {
 	if f := j.Failure; f != nil {
 		out.Error = f.Role + ": " + f.Reason
 	}
-	for _, e := range p.Graph.Edges { // the edges are in the order of the steps
+	for _, e := range p.Graph.Edges { // the edges are in the order of the steps, so a later step's result replaces an earlier one
 		for _, r := range j.Results {
 			if r.Role == e.From {
 				out.Result = jsonl.FixUnicode(r.Body)
@@ -151,14 +153,14 @@ func OutcomeOf(p topology.Pipeline, j *consensus.Job) Outcome {
 // forwardCompletion handles POST /complete. A processor may respond to a call with status 202, and deliver the result
 // later through this request. Its body, of type item, holds the result and the token that identifies the call. Any node
 // can receive the request, and forwards it to the node that made the call. It has no effect if that call is no longer
-// waiting.
+// waiting. api.Answer wraps the body of the HTTP response, which is an empty object here.
 func (ps *Processors) forwardCompletion(ctx context.Context, r *struct{ Body item }) (*api.Answer[struct{}], error) {
-	token := r.Body.Token // callProcessor builds it as NODE.RANDOM
+	token := r.Body.Token // has the form NODE.RANDOM, where NODE is the node that made the call
 	node := topology.NodeID(token[:max(strings.LastIndex(token, "."), 0)])
 	if _, inRoster := ps.cfg.Log.State().Node(node); !inRoster {
 		return api.Reply(struct{}{}, nil)
 	}
-	ctx, cancel := context.WithTimeout(ctx, completeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, forwardResultTimeout)
 	defer cancel()
 	// AskOne is an RPC to that node, which deliverCompletion serves.
 	out, err := peers.AskOne[struct{}](ctx, ps.cfg.Peers, node, "processor/complete", r.Body)
@@ -169,12 +171,12 @@ func (ps *Processors) forwardCompletion(ctx context.Context, r *struct{ Body ite
 }
 
 // deliverCompletion passes a forwarded result to the call with the same token, if that call is still waiting.
-func (ps *Processors) deliverCompletion(_ context.Context, it item) (struct{}, error) {
+func (ps *Processors) deliverCompletion(_ context.Context, completion item) (struct{}, error) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	if c := ps.calls[it.Token]; c != nil {
+	if c := ps.calls[completion.Token]; c != nil {
 		select {
-		case c.completion <- it.Data:
+		case c.completion <- completion.Data:
 		default: // duplicate completion
 		}
 	}

@@ -30,9 +30,10 @@ const (
 	callCheckInterval = 250 * time.Millisecond
 	// dialRetryDelay is the pause before a retry when a connection to a processor could not be opened.
 	dialRetryDelay = 100 * time.Millisecond
-	// failurePenalty is how long other processors are preferred over one whose call has failed.
-	failurePenalty = 5 * time.Second
-	// maxResponseBytes is the maximum size of a processor's response body.
+	// avoidAfterFailure is how long other processors are preferred over one whose call has failed.
+	avoidAfterFailure = 5 * time.Second
+	// maxResponseBytes is the maximum size of a processor's response body: the largest result that a job may have, and 1 KiB
+	// for the JSON around it.
 	maxResponseBytes = consensus.JobBytesMax + 1<<10
 )
 
@@ -45,22 +46,24 @@ type item struct {
 	Action string          `json:"action_id" required:"false"`
 	Job    string          `json:"job" required:"false"` // the processor's name
 	Data   json.RawMessage `json:"data"`
-	Token  string          `json:"token"` // identifies the call
+	Token  string          `json:"token"` // identifies the call, so that POST /complete can refer to it
 }
 
 // activeCall is one record that a processor is working on. It is cancelled if the record's job ends, or if the processor
 // becomes unreachable.
 type activeCall struct {
-	pipeline   string
-	jobNumber  uint64
-	processor  consensus.Processor // zero until one is picked; guarded by Processors.mu
-	cancel     context.CancelCauseFunc
-	completion chan json.RawMessage // result from POST /complete; buffered, since it may precede the receiver
+	pipeline  string
+	jobNumber uint64
+	processor consensus.Processor // zero until one is picked; guarded by Processors.mu
+	cancel    context.CancelCauseFunc
+	// completion receives the result from POST /complete. It is buffered, because that request may arrive before the
+	// response to POST /process does.
+	completion chan json.RawMessage
 }
 
 var (
 	errInvalidURL  = errors.New("its URL cannot be used")
-	errActionEnded = errors.New("the action has ended")
+	errJobHasEnded = errors.New("the action has ended")
 	errUnreachable = errors.New("it does not answer GET /meta any more")
 )
 
@@ -71,15 +74,17 @@ var (
 //  2. sends the record to it with POST /process;
 //  3. emits the data in the response or, after status 202, the data that later arrives with POST /complete.
 func (ps *Processors) Handler(p topology.Pipeline, r topology.Role) stream.Handler {
-	var classifier endpoint.BlameTracker // distinguishes bad records from a processor that fails for all records
+	// blame decides whether a failure is the fault of the record, or of a processor that fails for all records.
+	var blame endpoint.BlameTracker
 	return stream.Each(func(ctx context.Context, rec stream.Record, em stream.Emitter) error {
-		request := classifier.Start(rec.ID, "") // "": the request covers the entire record
+		tracked := blame.Start(rec.ID, "") // "": the request is for the entire record, and not for one of its lines
 		data, err := ps.callProcessor(ctx, p.Name, r.Processor, &rec)
-		if errors.Is(err, errActionEnded) {
+		if errors.Is(err, errJobHasEnded) {
 			return nil
 		}
-		// Finish decides whether an error uses up one of the record's attempts. Its second argument marks the last attempt.
-		if err = classifier.Finish(request, rec.Attempt >= stream.AttemptsDefault, err); err != nil {
+		// Finish wraps an error so that a record does not use up its attempts while the processor is at fault. Its second
+		// argument says whether this is the record's last attempt.
+		if err = blame.Finish(tracked, rec.Attempt >= stream.AttemptsDefault, err); err != nil {
 			return err
 		}
 		return em.Emit(ctx, stream.Out{Body: data, Header: rec.Header})
@@ -92,6 +97,7 @@ func (ps *Processors) callProcessor(ctx context.Context, pipeline, name string, 
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	c := &activeCall{pipeline: pipeline, jobNumber: jobs.NumberOf(r), cancel: cancel, completion: make(chan json.RawMessage, 1)}
+	// The token starts with this node's ID, because POST /complete may arrive at any node.
 	token := string(ps.cfg.Self) + "." + rand.Text()
 	ps.mu.Lock()
 	ps.calls[token] = c
@@ -115,14 +121,14 @@ func (ps *Processors) callProcessor(ctx context.Context, pipeline, name string, 
 	defer ps.mu.Unlock()
 	stats := ps.statsLocked(keyOf(p))
 	stats.activeCalls--
-	if errors.Is(err, errActionEnded) {
+	if errors.Is(err, errJobHasEnded) {
 		return nil, err
 	}
 	if err != nil {
 		stats.failedAt = time.Now()
 		return nil, fmt.Errorf("processor %s at %s: %w", p.ID, urltemplate.Redact(p.URL), err)
 	}
-	stats.items++
+	stats.completedCalls++
 	stats.totalTime += time.Since(start)
 	return data, nil
 }
@@ -143,10 +149,11 @@ func (ps *Processors) pickProcessor(ctx context.Context, c *activeCall, name str
 	defer ps.mu.Unlock()
 	c.processor = slices.MinFunc(available, func(a, b consensus.Processor) int {
 		sa, sb := ps.statsLocked(keyOf(a)), ps.statsLocked(keyOf(b))
-		if time.Since(sa.failedAt) < failurePenalty || time.Since(sb.failedAt) < failurePenalty {
+		if time.Since(sa.failedAt) < avoidAfterFailure || time.Since(sb.failedAt) < avoidAfterFailure {
 			return sa.failedAt.Compare(sb.failedAt)
 		}
-		return cmp.Or(cmp.Compare(sa.activeCalls, sb.activeCalls), cmp.Compare(sa.items, sb.items))
+		// On a tie, prefer the processor that has completed fewer calls.
+		return cmp.Or(cmp.Compare(sa.activeCalls, sb.activeCalls), cmp.Compare(sa.completedCalls, sb.completedCalls))
 	})
 	ps.statsLocked(keyOf(c.processor)).activeCalls++
 	return c.processor, nil
@@ -217,7 +224,7 @@ func (ps *Processors) cancelStaleCalls(s *consensus.State) bool {
 	for _, c := range ps.calls {
 		// OpenAt looks up an unfinished job by its number, and returns nil if the job has ended.
 		if p, _ := s.Pipeline(c.pipeline); p.Jobs.OpenAt(c.jobNumber) == nil {
-			c.cancel(errActionEnded)
+			c.cancel(errJobHasEnded)
 		}
 		if c.processor.Name == "" { // no processor has been picked yet
 			continue

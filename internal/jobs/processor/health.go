@@ -14,9 +14,10 @@ import (
 	"weir/internal/urltemplate"
 )
 
+// This file checks the health of processors. A processor is an external HTTP service that has registered itself with
+// the cluster in order to execute jobs.
 const (
-	// healthCheckInterval is how often the health of a processor, an external HTTP service that executes jobs, is checked.
-	// healthCheckTimeout bounds each check.
+	// healthCheckInterval is how often a processor is checked. healthCheckTimeout bounds each check.
 	healthCheckInterval, healthCheckTimeout = 2 * time.Second, 2 * time.Second
 	// maxMissedChecks is the number of consecutive failed checks after which a processor is marked as unreachable.
 	maxMissedChecks = 3
@@ -65,17 +66,16 @@ func (ps *Processors) tryStartHealthCheck(p consensus.Processor) bool {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	stats := ps.statsLocked(keyOf(p))
-	idle := !stats.checking
+	started := !stats.checking
 	stats.checking = true
-	return idle
+	return started
 }
 
-// checkHealth runs one health check of a processor, an external HTTP worker. Each processor is checked by one node.
-// The check passes if GET /meta returns the registered name and ID.
+// checkHealth runs one health check of p. The check passes if GET /meta returns the registered name and ID. Each
+// processor is checked by only one node. The caller must have called tryStartHealthCheck.
 //
-// Only transitions are committed to the cluster's log: a processor becomes unreachable after maxMissedChecks failures,
-// and reachable after one success. All nodes then stop or resume calling it. The caller must have called
-// tryStartHealthCheck.
+// A processor becomes unreachable after maxMissedChecks failures, and reachable after one success. Only these
+// transitions are committed to the Raft log, from which all nodes learn to stop or resume calling the processor.
 func (ps *Processors) checkHealth(ctx context.Context, p consensus.Processor) {
 	m, err := ps.fetchMeta(ctx, p.URL)
 	if err == nil && (m.Name != p.Name || m.ID != p.ID) {
@@ -85,17 +85,18 @@ func (ps *Processors) checkHealth(ctx context.Context, p consensus.Processor) {
 	stats := ps.statsLocked(keyOf(p))
 	stats.missedChecks++
 	if err == nil {
-		stats.missedChecks, stats.usage = 0, jsonl.FixUnicode(m.Usage)
+		stats.missedChecks, stats.usage = 0, jsonl.FixUnicode(m.Usage) // FixUnicode replaces invalid UTF-8, which some JSON parsers reject.
 	}
 	down := stats.missedChecks >= maxMissedChecks
 	ps.mu.Unlock()
-	// AwayMS is when the processor became unreachable, and 0 while it is reachable. SinceMS is when it became reachable.
+	// Detect a transition. p.AwayMS is the Unix time in milliseconds at which the processor became unreachable, and is 0
+	// while it is reachable. p.SinceMS is the time at which it last became reachable.
 	if now := time.Now().UnixMilli(); ctx.Err() == nil && (down && p.AwayMS == 0 || err == nil && p.AwayMS > 0) {
 		if p.AwayMS = now; !down {
 			p.AwayMS, p.SinceMS = 0, now
 		}
-		// cfg.Slog is the logger, and cfg.Log is the Raft log. Registering p again stores its new times there.
 		ps.cfg.Slog.Info("processor has gone or is back", "processor", p.Name, "id", p.ID, "away", down, "err", err)
+		// Store the new times by registering p again. cfg.Log is the Raft log, not a logger.
 		if err := ps.cfg.Log.Propose(ctx, consensus.Register(p)); err != nil {
 			ps.cfg.Slog.Info("the log does not know that yet", "processor", p.Name, "err", err) // the next check proposes it again
 		}

@@ -11,14 +11,15 @@ import (
 	"weir/topology"
 )
 
-// An action passes a document through a list of processors (external HTTP workers). This file builds the pipeline that
-// runs the actions for one such list. It is pure, so all nodes build the same pipeline for the same list.
+// An action is a job that passes a document through a list of processors (external HTTP workers). This file builds the
+// pipeline that runs the actions for one such list. It is pure, so all nodes build the same pipeline for the same list.
 
 const (
 	// maxProcessorsPerAction limits the length of an action's list of processors.
 	maxProcessorsPerAction = 32
-	// defaultJobLimit limits a pipeline's unfinished jobs. The Raft state machine recognizes this value as the default, as
-	// opposed to a limit that a user chose. historySize is the number of finished actions that are kept for each pipeline.
+	// defaultJobLimit is stored as a pipeline's limit on unfinished jobs. It equals state.JobsMaxUnset, which tells the
+	// Raft state machine that no user has chosen a limit, so that its own default applies. historySize is the number of
+	// finished actions that are kept for each pipeline.
 	defaultJobLimit, historySize = 10_000, 1000
 	// defaultTimeout applies to an action that sets no timeout, and maxTimeout is the longest that one may set.
 	defaultTimeout, maxTimeout = 5 * time.Minute, 24 * time.Hour
@@ -46,7 +47,8 @@ func buildPipeline(names []string, allowPartial bool) topology.Pipeline {
 		return r.Name
 	}
 	limits := topology.Jobs{Max: defaultJobLimit, History: historySize, Timeout: defaultTimeout, Partial: allowPartial}
-	prev := add("jobs", topology.Role{Kind: topology.KindTap, Shared: true, Jobs: &limits}) // Shared: any node can read the jobs
+	// The tap is Shared, which means that all nodes see the same input: the pipeline's jobs.
+	prev := add("jobs", topology.Role{Kind: topology.KindTap, Shared: true, Jobs: &limits})
 	result := add("result", topology.Role{Kind: topology.KindSink})
 	for i, name := range names {
 		role := add(name, topology.Role{Kind: topology.KindHTTP, Processor: name})

@@ -1,14 +1,17 @@
 // Package processor lets external HTTP workers, called processors, do the work of pipeline roles. A processor registers
 // itself under a name. A client then submits an action, which passes a document through a list of such names.
 //
-//	POST /register ──> registry in the log ──> one node polls GET /meta every 2 s ──> reachability in the log
-//	POST /action   ──> a job in the pipeline jobs -> double -> inc -> result ──> POST /process for each role
+//  1. A processor sends POST /register, and is added to a registry in the cluster's Raft log.
+//  2. One node checks its health by sending it GET /meta every 2 s, and records in the log whether it is reachable.
+//  3. A client sends POST /action with a list of names, such as a and b. The action becomes a job in a pipeline that has
+//     a role for each name: jobs -> a -> b -> result.
+//  4. Each of those roles calls a processor of its name with POST /process.
 //
-// The registry and the pipelines are in the cluster's Raft log, so any node can serve these requests. All roles of such
-// a pipeline run on a single node, its Home.
+// The registry and the pipelines are in the Raft log, so any node can serve these requests. All roles of such a
+// pipeline run on a single node, which the pipeline's field Home names.
 //
-// Run supervises the active calls, and starts a goroutine for each health check. A call to a processor runs in the
-// goroutine of its role, and an API handler runs in the goroutine of its request.
+// Run watches the calls to processors that are in progress, and starts a goroutine for each health check. A call runs in
+// the goroutine of its role, and an API handler runs in the goroutine of its request.
 package processor
 
 import (
@@ -48,10 +51,10 @@ type Jobs interface {
 // Config holds the services of the node that Processors depends on.
 type Config struct {
 	Self  topology.NodeID
-	Log   Log
+	Log   Log // the Raft log
 	Jobs  Jobs
 	Peers *peers.Peers
-	Slog  *slog.Logger
+	Slog  *slog.Logger // for log messages
 }
 
 // Processors calls and monitors the cluster's processors on behalf of one node. It is safe for concurrent use.
@@ -63,7 +66,9 @@ type Processors struct {
 
 	mu    sync.Mutex                       // guards the fields below
 	stats map[processorKey]*processorStats // for the processors that this node has called or checked
-	calls map[string]*activeCall           // by the token that identifies the call
+	// calls holds the calls in progress, each under a random token. A processor that replies with 202 Accepted sends its
+	// result later, with POST /complete, and names the call by that token.
+	calls map[string]*activeCall
 }
 
 // processorKey identifies a processor.
@@ -73,13 +78,13 @@ func keyOf(p consensus.Processor) processorKey { return processorKey{p.Name, p.I
 
 // processorStats holds what this node has measured about one processor. It is guarded by Processors.mu.
 type processorStats struct {
-	activeCalls  int
-	failedAt     time.Time       // time of the last failed call
-	items        uint64          // number of items processed
-	totalTime    time.Duration   // processing time of all items
-	checking     bool            // a health check is in progress
-	missedChecks int             // consecutive failed health checks
-	usage        json.RawMessage // resource usage that the processor last reported
+	activeCalls    int
+	failedAt       time.Time       // time of the last failed call
+	completedCalls uint64          // number of successful calls
+	totalTime      time.Duration   // total duration of the successful calls
+	checking       bool            // a health check is in progress
+	missedChecks   int             // consecutive failed health checks
+	usage          json.RawMessage // resource usage that the processor last reported
 }
 
 const (
@@ -99,7 +104,8 @@ func New(cfg Config) *Processors {
 	return &Processors{
 		callStarted: make(chan struct{}, 1),
 		cfg:         cfg, stats: make(map[processorKey]*processorStats), calls: make(map[string]*activeCall),
-		// The proposer waits up to Wait for a command to take effect locally. Explain converts its errors for API clients.
+		// After a command has committed, the proposer waits up to visibilityTimeout for it to show in this node's State.
+		// Explain converts an error of the Raft log to one for API clients.
 		proposer: proposal.Proposer{
 			Log: cfg.Log, Changed: func() <-chan struct{} { return cfg.Log.Changed() }, Wait: visibilityTimeout,
 			Explain: func(err error) error { return api.Unavailable.Errorf("%v", err) },
@@ -117,8 +123,8 @@ func New(cfg Config) *Processors {
 	}
 }
 
-// Run checks the health of the processors that are assigned to this node, and cancels calls that have become obsolete.
-// It returns when ctx is done.
+// Run checks the health of the processors that the registry assigns to this node. It also cancels stale calls: those
+// whose job has ended, or whose processor is unreachable, unregistered or has a new URL. It returns when ctx is done.
 func (ps *Processors) Run(ctx context.Context) error {
 	defer ps.client.CloseIdleConnections()
 	var group sync.WaitGroup
@@ -129,7 +135,7 @@ func (ps *Processors) Run(ctx context.Context) error {
 		s := ps.cfg.Log.State()
 		// Poll while there are active calls. Otherwise, sleep until one starts.
 		checkCalls, callStarted := callTick, ps.callStarted
-		if ps.cancelStaleCalls(s) {
+		if ps.cancelStaleCalls(s) { // true if any call is still in progress
 			callStarted = nil
 		} else {
 			checkCalls = nil
@@ -180,8 +186,8 @@ func (ps *Processors) Routes(t *api.Table) {
 	api.Add(t, api.RightAdmin, "DELETE /v1/processors/{name}/{id}", "Unregister a processor", ps.unregister)
 }
 
-// Answers returns the RPC handlers for requests from other nodes, by request name. Despite the name, it has nothing to
-// do with the response cache. peers.Once adapts a function to a handler that sends a single response.
+// Answers returns the RPC handlers for requests from other nodes, by request name. peers.Once adapts a function to a
+// handler that sends a single response.
 func (ps *Processors) Answers() map[string]peers.Answer {
 	return map[string]peers.Answer{"processor/complete": peers.Once(ps.deliverCompletion), "processor/figures": peers.Once(ps.localStats)}
 }

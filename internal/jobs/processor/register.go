@@ -18,19 +18,21 @@ import (
 	"weir/topology"
 )
 
+// A processor is an external HTTP worker that registers itself with the cluster. Both weir and each processor serve a
+// route GET /meta. A processor's reports its name, its ID and its resource usage, and weir's lists all processors.
 const (
 	// maxURLBytes is the maximum length of a processor's URL, which is stored in the log.
 	maxURLBytes = 1 << 10
 	// maxIDBytes is the maximum length of a processor's ID.
 	maxIDBytes = 64
-	// statsTimeout is how long GET /meta waits for the other nodes to report their statistics.
+	// statsTimeout is how long weir's GET /meta waits for the other nodes to report their statistics.
 	statsTimeout = time.Second
 )
 
-// registration is the body of POST /register, with which a processor (an external HTTP worker) joins the cluster's
-// registry. The registry is in the Raft log, so every node can call every processor.
+// registration is the body of POST /register, with which a processor joins the cluster's registry. The registry is in
+// the Raft log, so every node can call every processor.
 //
-// The names of the types registration, shown, usage and manager are part of the OpenAPI document.
+// The types registration, shown, usage and manager cannot be renamed, because the OpenAPI document has their names.
 type registration struct {
 	Name string   `json:"name"`
 	ID   string   `json:"id"`
@@ -75,7 +77,8 @@ func (ps *Processors) register(ctx context.Context, r *struct{ Body registration
 			in.URL, m.Name, m.ID, in.Name, in.ID)
 	}
 	p := consensus.Processor{Name: in.Name, ID: in.ID, URL: in.URL, Node: ps.cfg.Self, SinceMS: time.Now().UnixMilli()}
-	// Propose waits until this node's State lists the processor as reachable, which an AwayMS of 0 means.
+	// Propose waits until this node's State lists the processor as reachable. AwayMS is the time at which a processor
+	// became unreachable, and is 0 while it is reachable.
 	err = ps.proposer.Propose(ctx, consensus.Register(p), func(s *consensus.State) bool {
 		return slices.ContainsFunc(s.Processors, func(other consensus.Processor) bool {
 			return other.Compare(p) == 0 && other.URL == p.URL && other.AwayMS == 0
@@ -83,7 +86,7 @@ func (ps *Processors) register(ctx context.Context, r *struct{ Body registration
 	})
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	ps.statsLocked(keyOf(p)).usage = jsonl.FixUnicode(m.Usage)
+	ps.statsLocked(keyOf(p)).usage = jsonl.FixUnicode(m.Usage) // remember the resource usage that the processor has just reported
 	return api.Reply(in, err)
 }
 
@@ -97,22 +100,22 @@ func (ps *Processors) unregister(ctx context.Context, in *unregisterRequest) (*s
 	isUnregistered := func(s *consensus.State) bool {
 		return !slices.ContainsFunc(s.Processors, func(p consensus.Processor) bool { return keyOf(p) == processorKey{in.Name, in.ID} })
 	}
-	if isUnregistered(ps.cfg.Log.State()) {
+	if isUnregistered(ps.cfg.Log.State()) { // cfg.Log is the Raft log
 		return nil, api.NotFound.Errorf("there is no processor %.64q with the id %.64q: GET /meta lists them", in.Name, in.ID)
 	}
 	return nil, ps.proposer.Propose(ctx, consensus.Unregister(in.Name, in.ID), isUnregistered)
 }
 
-// shown is the status of one processor, as listed in the response to GET /meta.
+// shown is the status of one processor, as weir's GET /meta shows it.
 type shown struct {
 	Name      string          `json:"name"`
 	ID        string          `json:"id"`
 	URL       string          `json:"url"` // with any path redacted as /***
 	Available bool            `json:"available"`
 	Connected time.Time       `json:"connected_on"`
-	Usage     json.RawMessage `json:"usage"` // as reported by the processor
-	Items     uint64          `json:"items_processed"`
-	AverageMS float64         `json:"average_ms"` // mean processing time per item
+	Usage     json.RawMessage `json:"usage"`           // as reported by the processor
+	Items     uint64          `json:"items_processed"` // the number of successful calls
+	AverageMS float64         `json:"average_ms"`      // their mean duration
 }
 
 // usage is the resource usage of this weir process.
@@ -121,8 +124,8 @@ type usage struct {
 	RSSMax     int64   `json:"rss_max_bytes"`
 }
 
-// manager is weir's own response to GET /meta, which processors serve too. It describes this node in its capacity as
-// the manager of the processors, and lists all of them.
+// manager is the response to weir's GET /meta. It describes this node, which manages the processors, with the same
+// fields that a processor uses to describe itself, and adds the list of all processors.
 type manager struct {
 	Name       string          `json:"name"`
 	ID         topology.NodeID `json:"id"`
@@ -130,14 +133,12 @@ type manager struct {
 	Processors []shown         `json:"processors"`
 }
 
-// listProcessors handles GET /meta. It sums each processor's statistics over all nodes that respond in time.
+// listProcessors handles weir's GET /meta. It sums each processor's statistics over all nodes that respond in time.
 func (ps *Processors) listProcessors(ctx context.Context, _ *struct{}) (*api.Answer[manager], error) {
-	// Collect the statistics from all nodes by the RPC "processor/figures", which localStats serves. Nodes that do not
-	// respond are left out.
+	// AskAll sends an RPC to every node, where localStats handles it. Nodes that do not respond are left out.
 	reportsByNode, _ := peers.AskAll[[]statsReport](ctx, ps.cfg.Peers, ps.cfg.Peers.Roster(), "processor/figures", struct{}{}, statsTimeout)
 	list := []shown{}
 	for _, p := range ps.cfg.Log.State().Processors {
-		// In this package, cfg.Log is the Raft log. A processor is available if it has no time of becoming unreachable (AwayMS).
 		entry := shown{Name: p.Name, ID: p.ID, URL: urltemplate.Redact(p.URL), Available: p.AwayMS == 0, Connected: time.UnixMilli(p.SinceMS).UTC()}
 		var totalTime time.Duration
 		for node, reports := range reportsByNode {
@@ -147,7 +148,8 @@ func (ps *Processors) listProcessors(ctx context.Context, _ *struct{}) (*api.Ans
 				}
 				entry.Items += report.Items
 				totalTime += report.Took
-				if report.Usage != nil && (node == p.Node || entry.Usage == nil) { // p.Node runs the health checks, so its value is the newest
+				// p.Node is the node that regularly polls the processor to check its health, so it has the newest usage report.
+				if report.Usage != nil && (node == p.Node || entry.Usage == nil) {
 					entry.Usage = report.Usage
 				}
 			}
@@ -173,7 +175,7 @@ func (ps *Processors) localStats(context.Context, struct{}) (reports []statsRepo
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	for k, s := range ps.stats {
-		reports = append(reports, statsReport{k.name, k.id, s.usage, s.items, s.totalTime})
+		reports = append(reports, statsReport{k.name, k.id, s.usage, s.completedCalls, s.totalTime})
 	}
 	return reports, nil
 }

@@ -20,11 +20,13 @@ const (
 	bulkRetryDelay = 250 * time.Millisecond
 )
 
-// bulkOp describes an operation, retry or cancel, on all jobs of a pipeline that are in one state. There may be millions
-// of them, so Manager.runBulk selects the jobs once, and then changes them in batches of one log entry each.
+// bulkOp describes an operation, retry or cancel, on all jobs of a pipeline that have the same job state, such as
+// "failed". There may be millions of them, so Manager.runBulk selects the jobs once, and then changes them in batches.
 //
-// The log is the Raft log, which limits how much job data it stores. A batch that would exceed that space fails with
-// api.ErrBusy. A retried job starts a new attempt, and an operation changes only the attempt that it has selected.
+// Each batch is one entry of the Raft log, a state.Command that is applied to the replicated state.State. The log limits
+// how much job data it stores, and a batch that would exceed that space fails with api.ErrBusy.
+//
+// A retried job starts a new attempt, and an operation changes only the attempt that it has selected.
 type bulkOp struct {
 	name        string
 	states      []string // job states that the operation accepts
@@ -34,8 +36,9 @@ type bulkOp struct {
 	// isPending reports whether the command would still change a job. selectedState is the state that the job had when it
 	// was selected, and current is the job as it is now, in the same attempt.
 	isPending func(selectedState string, current *state.Job) bool
-	// tookEffect reports whether it was this command, and not some other event, that made isPending false. current is nil if
-	// the job is unknown or in a later attempt.
+	// tookEffect is called after the command, for a job that is no longer pending. It reports whether to count the job as
+	// changed by the command, rather than by another event, such as finishing by itself. current is nil if the job is
+	// unknown or in a later attempt.
 	tookEffect func(current *state.Job) bool
 }
 
@@ -46,8 +49,10 @@ var bulkRetry = bulkOp{
 }
 
 // bulkCancel starts with the newest jobs, which would run last. In the opposite order, the workers would keep starting
-// jobs that are about to be cancelled. An ended job occupies space in the log until its HTTP callback has been
-// delivered, so bulkCancel waits up to busyTimeout for those deliveries.
+// jobs that are about to be cancelled.
+//
+// A job may have a callback, an HTTP request that announces its end. A cancelled job occupies space in the log until
+// that request has been made, so bulkCancel waits up to busyTimeout for space to become free.
 var bulkCancel = bulkOp{
 	name: "cancel", states: []string{"scheduled", "accepted", api.JobRunning}, command: state.Cancel,
 	newestFirst: true, busyTimeout: 10 * time.Second,
@@ -80,7 +85,7 @@ func (m *Manager) runBulk(ctx context.Context, op bulkOp, pipeline, jobState str
 	if err != nil {
 		return 0, err
 	}
-	progress := api.JobsChanged{Of: len(remaining)} // Of is the total number of selected jobs
+	progress := api.JobsChanged{Of: len(remaining)} // The field Of holds the total, as in "3 of 10 jobs changed".
 	for size, progressAt := maxBulkBatch, time.Now(); len(remaining) > 0; {
 		size = min(size, len(remaining))
 		changed, err := m.runBulkBatch(ctx, op, pipeline, jobState, remaining[:size])
@@ -124,7 +129,8 @@ func (m *Manager) selectJobs(ctx context.Context, op bulkOp, pipeline, jobState 
 			selected = append(selected, jobRef{job.ID, job.Attempt})
 		}
 	}
-	// Add the jobs outside the backlog: the "open" ones, which have been released to the tap, and the ended ones.
+	// Add the jobs outside the backlog. These are the open jobs, which the pipeline's tap may read or has read, and the jobs
+	// that have ended.
 	running, _ := m.runningJobs(ctx, []state.Pipeline{p})
 	listing, _ := newPageBuilder(api.PickJobs{State: jobState}) // the query only filters by state; it cannot fail without a cursor
 	listing.addOpenAndEnded(p, running)
@@ -142,8 +148,8 @@ func (m *Manager) runBulkBatch(ctx context.Context, op bulkOp, pipeline, jobStat
 	jobs := make([]state.Job, len(refs))
 	for i, ref := range refs {
 		jobs[i] = state.Job{ID: ref.id, Attempt: ref.attempt, State: state.JobState(jobState)}
-		// Await makes this node retain the job's outcome, even if the job is evicted from the history of ended jobs. The
-		// deferred call ends that.
+		// The state keeps only a limited history of ended jobs. Await does not block: it makes this node retain the job's outcome
+		// even if the job drops out of that history. The function that it returns, deferred here, releases the outcome.
 		defer m.log.Await(pipeline, ref.id)()
 	}
 	current := m.findAttempts(m.log.State(), pipeline, jobs)
@@ -152,7 +158,7 @@ func (m *Manager) runBulkBatch(ctx context.Context, op bulkOp, pipeline, jobStat
 	if len(jobs) == 0 {
 		return 0, context.Cause(ctx)
 	}
-	// Propose waits until the condition holds in this node's State.
+	// Propose returns once the callback below, given this node's copy of the replicated state, finds no job pending.
 	err = m.proposer.Propose(ctx, op.command(pipeline, time.Now().UnixMilli(), jobs...), func(s *state.State) bool {
 		current = m.findAttempts(s, pipeline, jobs)
 		return !slices.ContainsFunc(jobs, isPending)
@@ -168,8 +174,8 @@ func (m *Manager) runBulkBatch(ctx context.Context, op bulkOp, pipeline, jobStat
 	return changed, nil
 }
 
-// findAttempts returns, by ID, the current form of those jobs that are still in the same attempt. The caller must have
-// registered the jobs with Await, so that jobs that have just left the history are found too.
+// findAttempts looks up jobs in s, and returns by ID those that are still in the same attempt. The caller must have
+// registered the jobs with Await, so that Awaited can return those that have just dropped out of the history.
 func (m *Manager) findAttempts(s *state.State, pipeline string, jobs []state.Job) map[string]*state.Job {
 	p, _ := s.Pipeline(pipeline)
 	if p.Jobs == nil {

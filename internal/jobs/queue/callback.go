@@ -37,11 +37,13 @@ const (
 	callbackScanInterval = 250 * time.Millisecond
 )
 
-// callbackLog is the part of the cluster's Raft log that Callbacks uses.
+// callbackLog is the part of the cluster's Raft log that Callbacks uses. The embedded interface proposes commands, and
+// returns the State: the result of applying the log, which includes all jobs.
 type callbackLog interface {
 	proposal.Log
 	IsLeader() bool
-	Moved() <-chan struct{} // closed on the next change of the State, including changes to jobs
+	// Moved returns a channel that is closed on the next change of the State, including changes to jobs.
+	Moved() <-chan struct{}
 }
 
 // Callbacks delivers webhooks: it posts each ended job to the callback URL that its submitter gave. A delivery consists
@@ -54,8 +56,8 @@ type callbackLog interface {
 // Delivery is at least once, because a new leader starts over with every callback that has no committed outcome. The
 // limits on jobs in the State bound the number of goroutines.
 type Callbacks struct {
-	log          callbackLog
-	slog         *slog.Logger
+	raftLog      callbackLog
+	logger       *slog.Logger
 	client       *http.Client
 	semaphore    chan struct{} // capacity maxCallbacks
 	outcomeReady chan struct{} // wakes Run when a delivery finishes
@@ -65,8 +67,8 @@ type Callbacks struct {
 	hosts      map[string]*callbackHost // hosts with deliveries in progress
 }
 
-// deliveryKey identifies one execution of a job, and so its delivery. It includes the log index at which the pipeline
-// was created, because a recreated pipeline reuses job numbers.
+// deliveryKey identifies a job, and so its delivery. It includes the log index at which the pipeline was created,
+// because a recreated pipeline reuses job numbers.
 type deliveryKey struct {
 	pipeline             string
 	createdIndex, number uint64
@@ -80,9 +82,9 @@ type callbackHost struct {
 }
 
 // NewCallbacks returns the Callbacks of a node. The caller must call Run.
-func NewCallbacks(log callbackLog, slog *slog.Logger) *Callbacks {
+func NewCallbacks(raftLog callbackLog, logger *slog.Logger) *Callbacks {
 	return &Callbacks{
-		log: log, slog: slog, semaphore: make(chan struct{}, maxCallbacks), outcomeReady: make(chan struct{}, 1),
+		raftLog: raftLog, logger: logger, semaphore: make(chan struct{}, maxCallbacks), outcomeReady: make(chan struct{}, 1),
 		deliveries: make(map[deliveryKey]string), hosts: make(map[string]*callbackHost),
 		client: &http.Client{
 			Transport: endpoint.NewTransport(callbackTimeout), Timeout: callbackTimeout,
@@ -98,7 +100,7 @@ func (cs *Callbacks) Run(ctx context.Context) error {
 	defer cs.client.CloseIdleConnections()
 	defer posts.Wait()
 	for tick := time.Tick(callbackScanInterval); ; {
-		if changed := cs.log.Moved(); !cs.hasWork() {
+		if changed := cs.raftLog.Moved(); !cs.hasWork() {
 			_ = wait.For(ctx, changed)
 		}
 		select {
@@ -108,17 +110,18 @@ func (cs *Callbacks) Run(ctx context.Context) error {
 			return context.Cause(ctx)
 		}
 		cs.mu.Lock()
-		outcomes := maps.Clone(cs.deliveries)
+		// The scan below removes each delivery from this copy when it finds the matching job with a pending callback.
+		unmatched := maps.Clone(cs.deliveries)
 		cs.mu.Unlock()
-		isLeader := cs.log.IsLeader()
-		if !isLeader && len(outcomes) == 0 {
+		isLeader := cs.raftLog.IsLeader()
+		if !isLeader && len(unmatched) == 0 {
 			continue
 		}
-		for _, p := range cs.log.State().Pipelines {
+		for _, p := range cs.raftLog.State().Pipelines {
 			var updates []consensus.News         // job updates; the field Called of each holds the outcome of the job's callback
 			for job := range p.Jobs.Uncalled() { // ended jobs whose callbacks are pending
 				key := deliveryKey{p.Name, p.Created, job.Number}
-				switch outcome, started := outcomes[key]; {
+				switch outcome, started := unmatched[key]; {
 				case outcome != "":
 					updates = append(updates, consensus.News{Number: job.Number, Called: outcome})
 				case !started && isLeader:
@@ -126,20 +129,20 @@ func (cs *Callbacks) Run(ctx context.Context) error {
 					host, p := cs.startDelivery(key, job), p.Pipeline
 					posts.Go(func() { cs.finishDelivery(key, host, cs.deliver(ctx, host, p, job)) }) // bounded by ctx and maxCallbackAttempts
 				}
-				delete(outcomes, key)
+				delete(unmatched, key)
 			}
 			cs.proposeOutcomes(ctx, p.Name, updates)
 		}
 		cs.mu.Lock()
-		// What is left in outcomes is no longer pending in the State, so the finished deliveries among it can be dropped.
-		maps.DeleteFunc(cs.deliveries, func(key deliveryKey, _ string) bool { return outcomes[key] != "" })
+		// A finished delivery that is still unmatched can be dropped: its outcome is committed, or its job is gone.
+		maps.DeleteFunc(cs.deliveries, func(key deliveryKey, _ string) bool { return unmatched[key] != "" })
 		cs.mu.Unlock()
 	}
 }
 
 // hasWork reports whether any job has a pending callback, or this node still tracks a delivery.
 func (cs *Callbacks) hasWork() bool {
-	for _, p := range cs.log.State().Pipelines {
+	for _, p := range cs.raftLog.State().Pipelines {
 		for range p.Jobs.Uncalled() {
 			return true
 		}
@@ -152,8 +155,8 @@ func (cs *Callbacks) hasWork() bool {
 // proposeOutcomes commits the outcomes of callbacks to the log. After an error, the next scan proposes the rest again.
 func (cs *Callbacks) proposeOutcomes(ctx context.Context, pipeline string, updates []consensus.News) {
 	for batch := range slices.Chunk(updates, consensus.NewsMax) {
-		if err := cs.log.Propose(ctx, consensus.Tell(pipeline, batch...)); err != nil { // Tell is the command for job updates
-			cs.slog.Debug("outcomes of callbacks not proposed, trying again", "pipeline", pipeline, "err", err)
+		if err := cs.raftLog.Propose(ctx, consensus.Tell(pipeline, batch...)); err != nil { // Tell is the command for job updates
+			cs.logger.Debug("outcomes of callbacks not proposed, trying again", "pipeline", pipeline, "err", err)
 			return
 		}
 	}
@@ -190,8 +193,8 @@ func (cs *Callbacks) finishDelivery(key deliveryKey, host *callbackHost, outcome
 // returns "" if ctx is done first, in which case the next leader starts over.
 func (cs *Callbacks) deliver(ctx context.Context, host *callbackHost, p topology.Pipeline, job *consensus.Job) string {
 	var payload any = toAPIJob(p.Name, job, true) // true: with the document and the result
-	// Processors are HTTP workers that register themselves. Jobs for them are submitted with POST /action, whose clients
-	// expect another format.
+	// A processor is an HTTP worker that registers itself with weir. The jobs of a pipeline with processors are submitted
+	// through a separate API, POST /action, whose clients expect another payload.
 	if p.HasProcessors() {
 		payload = processor.OutcomeOf(p, job)
 	}
@@ -207,7 +210,7 @@ func (cs *Callbacks) deliver(ctx context.Context, host *callbackHost, p topology
 		case ctx.Err() != nil:
 			return ""
 		case attempt == maxCallbackAttempts:
-			cs.slog.Warn("a callback is given up", "pipeline", p.Name, "job", job.ID, "err", status)
+			cs.logger.Warn("a callback is given up", "pipeline", p.Name, "job", job.ID, "err", status)
 			return fmt.Sprintf("given up after %d tries: %s", attempt, status)
 		}
 		_ = wait.Sleep(ctx, delay) // the next iteration checks ctx

@@ -19,7 +19,8 @@ type Monitor interface {
 // carbontubeAPI serves the four read-only JSON endpoints of carbontube, another job pipeline system, for users who
 // migrate from it. What carbontube calls a phase or a job type is a role in weir, and a worker is a role on one node.
 //
-// The response types below have the prefix "tube". Their names are part of the OpenAPI document.
+// The types whose names begin with "tube", short for carbontube, are the response bodies. Their fields have carbontube's
+// names. Renaming a type would change the OpenAPI document. A handler returns a body wrapped in an api.Answer.
 type carbontubeAPI struct {
 	*Manager
 	monitor Monitor
@@ -93,7 +94,8 @@ func (c carbontubeAPI) listWorkers(ctx context.Context, _ *struct{}) (*api.Answe
 }
 
 // tubeJobs groups jobs by state, and then by job type. A job's type is the role that is processing it or that it failed
-// in, and otherwise the name of its pipeline.
+// in, and otherwise the name of its pipeline. Each job is also in one of two flat lists, for which carbontube's names
+// are "mainstream" (unfinished) and "sink" (finished).
 type tubeJobs struct {
 	Enqueued   map[string][]api.Job `json:"enqueued"`
 	Running    map[string][]api.Job `json:"running"`
@@ -103,11 +105,11 @@ type tubeJobs struct {
 	Sink       []api.Job            `json:"sink" doc:"the jobs that have ended"`
 }
 
-// listJobs handles GET /api/jobs. in holds the filters of an ordinary job listing.
-func (c carbontubeAPI) listJobs(ctx context.Context, in *api.PickJobs) (*api.Answer[tubeJobs], error) {
+// listJobs handles GET /api/jobs. It accepts the same filters as weir's own listing of jobs.
+func (c carbontubeAPI) listJobs(ctx context.Context, filter *api.PickJobs) (*api.Answer[tubeJobs], error) {
 	type byType = map[string][]api.Job
 	out := tubeJobs{byType{}, byType{}, byType{}, byType{}, []api.Job{}, []api.Job{}}
-	list, err := c.List(ctx, *in)
+	list, err := c.List(ctx, *filter)
 	for _, job := range list.Jobs {
 		group, jobType := out.Failed, job.Pipeline
 		switch {

@@ -11,15 +11,17 @@ import (
 	"weir/node/api"
 )
 
-// maxOldJobsScanned limits how many previously seen jobs acceptedSince skips in a backlog while it searches for new
-// ones. New jobs normally come first, but those from a node with a lagging clock sort among the old ones.
+// maxOldJobsScanned limits how many old jobs acceptedSince skips while it searches a backlog for new ones. The search
+// goes from the latest acceptance time backwards, so it normally finds the new jobs first. But a job that was accepted
+// by a node with a lagging clock sorts among the old ones.
 const maxOldJobsScanned = 50_000
 
 // Events derives the job events for the API's event stream by comparing two States. For each pipeline, it returns the
 // jobs that were accepted between old and current, followed by those that ended. It is a pure function.
 //
-// A job gets the next Ticket, a sequence number, when it enters the backlog. It gets the next Number when it is opened,
-// that is, handed to the tap. In state.Jobs, Tickets and Last are the highest Ticket and Number assigned so far.
+// A job has two sequence numbers. It gets its Ticket when it enters the backlog, and its Number when it is handed to the
+// tap. From then until it ends, the job is called open. A state.Jobs is a snapshot of a pipeline's jobs, in which
+// Tickets is the highest Ticket so far, and Last the highest Number.
 func Events(old, current *state.State) (events []api.Event) {
 	for _, p := range current.Pipelines {
 		before, _ := old.Pipeline(p.Name)
@@ -32,12 +34,12 @@ func Events(old, current *state.State) (events []api.Event) {
 		}
 		for _, job := range acceptedSince(prev, p.Jobs) {
 			text := "accepted"
-			if job.AtMS > job.AcceptedMS { // AtMS is the earliest start
+			if job.AtMS > job.AcceptedMS { // AtMS is the time before which the job must not start.
 				text = "scheduled for " + time.UnixMilli(job.AtMS).UTC().Format(time.RFC3339)
 			}
 			add(job, job.AcceptedMS, text)
 		}
-		for _, job := range p.Jobs.All() { // all jobs outside the backlog
+		for _, job := range p.Jobs.All() { // All yields the open and the ended jobs, but not those in the backlog.
 			if job.Ended() && !hadEnded(prev, job) {
 				add(job, job.EndedMS, fmt.Sprintf("%s after %d ms", job.State, job.EndedMS-job.AcceptedMS))
 			}
@@ -54,8 +56,8 @@ func hadEnded(prev *state.Jobs, job *state.Job) bool {
 	return job.Number <= prev.Last && prev.OpenAt(job.Number) == nil // it had been opened, and was no longer open
 }
 
-// acceptedSince returns the jobs that were accepted after the snapshot prev, in the order of acceptance. Each attempt at
-// a job counts separately.
+// acceptedSince returns the jobs that were accepted after the snapshot prev, in the order of acceptance. A job that is
+// retried counts as accepted again.
 //
 // Every entry into the backlog takes one Ticket. The difference between the snapshots' Tickets is therefore the number
 // of jobs to find, and the search of the backlog can stop as soon as it has them all.
@@ -70,7 +72,7 @@ func acceptedSince(prev, current *state.Jobs) (accepted []*state.Job) {
 			accepted = append(accepted, job)
 		}
 	}
-	for _, jobState := range waitingStates {
+	for _, jobState := range waitingStates { // A job in the backlog is either ready to start, or scheduled for later.
 		scanned := 0
 		for job := range current.Backlog.NewestIn(jobState, math.MaxInt64, math.MaxUint64) { // the maxima start the scan at the newest job
 			if toFind == 0 || scanned == maxOldJobsScanned {

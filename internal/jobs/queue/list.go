@@ -26,9 +26,9 @@ const (
 	workQueryTimeout = 500 * time.Millisecond
 )
 
-// List returns one page of the jobs that match query, without their documents and results. The jobs come from this
-// node's copy of the replicated State. The State does not record which jobs are running, so List asks the other nodes.
-// The result's field Silent names the nodes that did not respond.
+// List returns one page of the jobs that match the filter in query, without their documents and results. The jobs come
+// from this node's copy of the replicated State. The State does not record which jobs are running, so List asks the other
+// nodes. The result's field Silent names the nodes that did not respond.
 func (m *Manager) List(ctx context.Context, query api.PickJobs) (api.Jobs, error) {
 	pipelines, err := m.pipelinesWithJobs(m.log.State(), query.Pipeline)
 	if err != nil {
@@ -66,10 +66,11 @@ var waitingStates = []state.JobState{state.JobAccepted, state.JobScheduled}
 
 type jobKey struct{ pipeline, id string }
 
-// withRunning marks a job as running unless steps is empty. Each api.JobStep is one role that is processing the job.
-func withRunning(job api.Job, steps []api.JobStep) api.Job {
-	if len(steps) > 0 {
-		job.State, job.Running = api.JobRunning, steps
+// withRunning marks a job as running if any roles are processing it. An api.JobStep describes the work of one role, of
+// any kind, on a job.
+func withRunning(job api.Job, activeRoles []api.JobStep) api.Job {
+	if len(activeRoles) > 0 {
+		job.State, job.Running = api.JobRunning, activeRoles
 	}
 	return job
 }
@@ -93,10 +94,11 @@ func (m *Manager) queryRunningJobs(ctx context.Context) (running map[jobKey][]ap
 			ids = append(ids, peer.ID)
 		}
 	}
-	work, _ := peers.AskAll[[]jobs.Work](ctx, m.peers, ids, "jobs/work", struct{}{}, workQueryTimeout) // an RPC to all of them
-	work[m.self] = m.localWork()
-	for _, node := range slices.Sorted(maps.Keys(work)) {
-		for _, w := range work[node] {
+	// AskAll calls the RPC on all these nodes. A node that does not respond is missing from the result.
+	workByNode, _ := peers.AskAll[[]jobs.Work](ctx, m.peers, ids, "jobs/work", struct{}{}, workQueryTimeout)
+	workByNode[m.self] = m.localWork()
+	for _, node := range slices.Sorted(maps.Keys(workByNode)) {
+		for _, w := range workByNode[node] {
 			key := jobKey{w.Pipeline, w.Job}
 			running[key] = append(running[key], api.JobStep{
 				Role: w.Role, Node: string(node), StartMS: w.Since.UnixMilli(), TookMS: time.Since(w.Since).Milliseconds(),
@@ -104,7 +106,7 @@ func (m *Manager) queryRunningJobs(ctx context.Context) (running map[jobKey][]ap
 		}
 	}
 	for _, id := range m.peers.Roster() {
-		if _, responded := work[id]; !responded {
+		if _, responded := workByNode[id]; !responded {
 			unresponsive = append(unresponsive, string(id))
 		}
 	}
@@ -116,21 +118,24 @@ func (m *Manager) HandleWorkQuery(context.Context, struct{}) ([]jobs.Work, error
 	return m.localWork(), nil
 }
 
-// toAPIJob converts a job to its API form. Unless detailed is set, it omits everything that may contain user data, such
-// as the document, the result and the failure text, because listing jobs requires no access token.
-func toAPIJob(pipeline string, j *consensus.Job, detailed bool) api.Job {
+// toAPIJob converts a job to its API form. Unless withUserData is set, it omits everything that may contain user data,
+// such as the document, the result and the failure text, because listing jobs requires no access token.
+func toAPIJob(pipeline string, j *consensus.Job, withUserData bool) api.Job {
 	out := api.Job{
 		ID: j.ID, Pipeline: pipeline, State: string(j.State), Attempt: j.Attempt, AcceptedMS: j.AcceptedMS, EndedMS: j.EndedMS,
+		// Partial means done despite a failure, and Skipped lists the roles that the failure kept the job from reaching. AtMS is
+		// the job's scheduled start.
 		Partial: j.State == consensus.JobDone && j.Failure != nil, Skipped: j.Skipped, AtMS: j.AtMS, Priority: int(j.Priority),
 	}
 	if f := j.Failure; f != nil {
 		out.Failure = &api.JobFailure{Role: f.Role, Node: f.Node, Attempts: f.Attempts}
-		if detailed {
+		if withUserData {
 			out.Failure.Reason, out.Failure.Stderr = f.Reason, f.Stderr
 		}
 	}
-	if detailed {
-		// The field Called holds the outcome of posting the finished job to its callback URL.
+	if withUserData {
+		// FixUnicode replaces invalid UTF-8, which some JSON parsers reject. The field Called holds the outcome of posting the
+		// finished job to its callback URL.
 		out.Doc, out.Callback, out.Called = jsonl.FixUnicode(j.Doc), j.Callback, j.Called
 		for _, s := range j.Steps {
 			out.Steps = append(out.Steps, api.JobStep(s))

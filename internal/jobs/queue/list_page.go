@@ -15,15 +15,17 @@ import (
 // sortKey determines the position of a job in a listing. The key stays the same when the job changes its state, so
 // pagination neither repeats nor skips a job that starts or ends between two requests.
 type sortKey struct {
-	acceptedMS int64
-	enqueueSeq uint64 // Job.Ticket: the order of arrival in the backlog
-	number     uint64 // Job.Number, a serial number; set only for a job that bypassed the backlog, as with older releases
-	pipeline   string
+	acceptedMS int64  // when the cluster accepted the submission, in Unix milliseconds
+	enqueueSeq uint64 // the order of arrival in the backlog (Job.Ticket); 0 for a job that was never in the backlog
+	// jobNumber is the job's serial number. It is set only if enqueueSeq is 0, as for the jobs of older releases, which
+	// had no backlog.
+	jobNumber uint64
+	pipeline  string
 }
 
 // compare orders keys, newest first.
 func (a sortKey) compare(b sortKey) int {
-	return cmp.Or(cmp.Compare(b.acceptedMS, a.acceptedMS), cmp.Compare(b.enqueueSeq, a.enqueueSeq), cmp.Compare(b.number, a.number),
+	return cmp.Or(cmp.Compare(b.acceptedMS, a.acceptedMS), cmp.Compare(b.enqueueSeq, a.enqueueSeq), cmp.Compare(b.jobNumber, a.jobNumber),
 		cmp.Compare(a.pipeline, b.pipeline))
 }
 
@@ -36,7 +38,7 @@ type pageCursor struct {
 const cursorFormat = "%d.%d.%d.%d.%s"
 
 func (c pageCursor) String() string {
-	return fmt.Sprintf(cursorFormat, c.listed, c.acceptedMS, c.enqueueSeq, c.number, c.pipeline)
+	return fmt.Sprintf(cursorFormat, c.listed, c.acceptedMS, c.enqueueSeq, c.jobNumber, c.pipeline)
 }
 
 // parseCursor parses the output of pageCursor.String. The empty string yields a cursor that precedes all jobs.
@@ -44,7 +46,7 @@ func parseCursor(text string) (c pageCursor, err error) {
 	if text == "" {
 		return pageCursor{sortKey: sortKey{acceptedMS: math.MaxInt64, enqueueSeq: math.MaxUint64}}, nil
 	}
-	_, err = fmt.Sscanf(text, cursorFormat, &c.listed, &c.acceptedMS, &c.enqueueSeq, &c.number, &c.pipeline)
+	_, err = fmt.Sscanf(text, cursorFormat, &c.listed, &c.acceptedMS, &c.enqueueSeq, &c.jobNumber, &c.pipeline)
 	if err != nil || c.String() != text {
 		return pageCursor{}, api.Invalid.Errorf("%.80q is no cursor: pass the one that the previous page gave", text)
 	}
@@ -53,9 +55,9 @@ func parseCursor(text string) (c pageCursor, err error) {
 
 // pageBuilder assembles one page of a job listing, with keyset pagination. It also counts the jobs of all pages by state.
 //
-// Open jobs, which have been handed to the tap, and ended jobs are few, so it examines all of them. A backlog of waiting
-// jobs can hold millions, but is indexed in listing order, so the builder reads only one page's worth from it, unless
-// the query searches by ID.
+// A job first waits in its pipeline's backlog, is then open while the pipeline processes it, and finally ends. Open and
+// ended jobs are few, so the builder examines all of them. A backlog can hold millions, but is indexed in listing order,
+// so the builder reads only one page's worth from it, unless the query searches by ID.
 type pageBuilder struct {
 	query   api.PickJobs // the filters, the cursor and the page size
 	after   pageCursor
@@ -67,8 +69,8 @@ type pageBuilder struct {
 // jobRow is a candidate for a page.
 type jobRow struct {
 	sortKey
-	job   *state.Job
-	steps []api.JobStep // roles that are processing the job
+	job         *state.Job
+	activeRoles []api.JobStep // roles that are processing the job
 }
 
 func newPageBuilder(query api.PickJobs) (*pageBuilder, error) {
@@ -91,7 +93,7 @@ func listPage(ctx context.Context, pipelines []state.Pipeline, running map[jobKe
 		p.addOpenAndEnded(pl, running)
 		backlog := pl.Jobs.Backlog
 		if query.ID == "" {
-			// A waiting job is either accepted, which means ready to run, or scheduled for a later time.
+			// A waiting job that is ready to run has the state JobAccepted. The others are scheduled for a later time.
 			p.addWaiting(pl, state.JobAccepted, backlog.Ready())
 			p.addWaiting(pl, state.JobScheduled, backlog.Len()-backlog.Ready())
 			continue
@@ -115,8 +117,8 @@ func (p *pageBuilder) addOpenAndEnded(pl state.Pipeline, running map[jobKey][]ap
 		}
 		r := jobRow{sortKey: p.keyOf(pl.Name, job), job: job}
 		jobState := string(job.State)
-		if steps := running[jobKey{pl.Name, job.ID}]; steps != nil && !job.Ended() {
-			jobState, r.steps = api.JobRunning, steps
+		if roles := running[jobKey{pl.Name, job.ID}]; roles != nil && !job.Ended() {
+			jobState, r.activeRoles = api.JobRunning, roles
 		}
 		p.counts[jobState]++
 		if p.includesState(jobState) && r.compare(p.after.sortKey) > 0 {
@@ -136,7 +138,7 @@ func (p *pageBuilder) addWaiting(pl state.Pipeline, jobState state.JobState, cou
 		return
 	}
 	maxRows := len(p.rows) + p.query.Limit + 1
-	for job := range pl.Jobs.Backlog.NewestIn(jobState, p.after.acceptedMS, p.after.enqueueSeq) { // newest first, starting at the cursor
+	for job := range pl.Jobs.Backlog.NewestIn(jobState, p.after.acceptedMS, p.after.enqueueSeq) { // the jobs in that state, newest first, from the cursor on
 		p.addIfAfterCursor(pl.Name, job)
 		if len(p.rows) == maxRows {
 			return
@@ -174,7 +176,7 @@ func (p *pageBuilder) includesState(state string) bool {
 func (p *pageBuilder) keyOf(pipeline string, job *state.Job) sortKey {
 	key := sortKey{acceptedMS: job.AcceptedMS, enqueueSeq: job.Ticket, pipeline: pipeline}
 	if job.Ticket == 0 {
-		key.number = job.Number
+		key.jobNumber = job.Number
 	}
 	if job.ID == p.exactID {
 		key.acceptedMS = math.MaxInt64 // so that job-1 is not buried under job-10 to job-1999
@@ -192,7 +194,9 @@ func (p *pageBuilder) build() api.Jobs {
 	n := min(len(p.rows), p.query.Limit)
 	list := api.Jobs{Jobs: make([]api.Job, n), Counts: p.counts}
 	for i, r := range p.sortedRows()[:n] {
-		list.Jobs[i] = withRunning(toAPIJob(r.pipeline, r.job, false), r.steps) // false: without user data
+		// The argument false omits the job's document, its result and other user data, because listing jobs requires no
+		// access token. withRunning marks the job as running if any role is processing it.
+		list.Jobs[i] = withRunning(toAPIJob(r.pipeline, r.job, false), r.activeRoles)
 	}
 	if n == len(p.rows) {
 		return list
@@ -205,7 +209,9 @@ func (p *pageBuilder) build() api.Jobs {
 		}
 	}
 	list.Next = next.String()
-	list.More = max(total-int(next.listed), len(p.rows)-n) // how many jobs follow this page
+	// More is the number of jobs after this page. Jobs may have been removed since the earlier pages were counted, so
+	// total minus listed can be too low. At least the remaining candidates follow.
+	list.More = max(total-int(next.listed), len(p.rows)-n)
 	return list
 }
 

@@ -1,17 +1,18 @@
 // Package queue implements the client-facing side of jobs. A job is a JSON document that a pipeline processes, and that
 // is stored in the cluster's Raft log together with its outcome. Any node can therefore serve any request.
 //
-//	submit.go, submit_chosen_id.go  accept jobs
-//	queue.go, bulk.go               wait for, retry and cancel jobs
-//	list.go, list_page.go           list jobs
-//	callback.go                     post ended jobs to their callback URLs
-//	routes.go, carbontube.go        the HTTP endpoints
+//	submit.go, submit_chosen_id.go   accept jobs
+//	queue.go, bulk.go                wait for, retry and cancel jobs
+//	list.go, list_page.go            list jobs
+//	callback.go                      post ended jobs to their callback URLs
+//	routes.go                        the HTTP endpoints
+//	carbontube.go                    endpoints compatible with carbontube, another job system
 //
-// A job waits in the backlog, then is open while the pipeline processes it, and finally ends. It gets a number each
-// time that it is opened.
+// A job first waits in the backlog. It is then opened, which means that it is handed to the pipeline's tap, and it stays
+// open until it ends. Besides its ID, an open job has a number that identifies the attempt. A retry gets a new number.
 //
-// Package jobs runs the jobs as records. In this package, only Callbacks starts goroutines: one for each job that it
-// delivers.
+// Turning open jobs into records is the task of package jobs. In this package, only Callbacks starts goroutines: one for
+// each job that it posts to a callback URL.
 package queue
 
 import (
@@ -37,39 +38,43 @@ import (
 )
 
 const (
-	// maxConcurrentProbes limits the concurrent calls of probeJob, which asks the leader whether a job exists. Like a
+	// maxLeaderLookups limits the concurrent calls of lookupOnLeader, which asks the leader whether a job exists. Like a
 	// submission, each call occupies a QUIC stream to the leader.
-	maxConcurrentProbes = 8
-	// probeQueueTimeout is how long probeJob waits for its semaphore.
-	probeQueueTimeout = 5 * time.Second
+	maxLeaderLookups = 8
+	// lookupQueueTimeout is how long lookupOnLeader waits when that limit is reached.
+	lookupQueueTimeout = 5 * time.Second
 )
 
 // Manager serves requests about the cluster's jobs on one node. It reads from the node's own State, and proposes changes
 // to the log. It is safe for concurrent use.
 //
 // The State keeps only a bounded history of ended jobs, and one log entry can both end a job and push it out of that
-// history. A method that needs a job's outcome therefore first calls log.Await. That call does not block: it makes the
-// node capture the outcome, which log.Awaited then returns, until the function that Await returned is called.
+// history. A method that needs a job's outcome therefore first registers its interest with log.Await, which does not
+// block. When the job ends, the node saves its outcome, and log.Awaited returns it. Await returns a function that
+// cancels the registration.
 type Manager struct {
-	self           topology.NodeID
-	log            *consensus.Consensus
-	members        *gossip.Gossip
-	peers          *peers.Peers
-	localWork      func() []jobs.Work // returns the jobs that this node's roles are processing
-	proposer       proposal.Proposer
-	submissions    *groupcommit.Queue[*submission] // groups concurrent submissions into log entries
-	probeSemaphore chan struct{}                   // limits the concurrent calls of probeJob
-	// searchSemaphore allows one search by ID at a time. A search occupies a CPU core, and requires no access token.
+	self        topology.NodeID
+	log         *consensus.Consensus
+	members     *gossip.Gossip
+	peers       *peers.Peers
+	localWork   func() []jobs.Work // returns the jobs that this node's roles are processing
+	proposer    proposal.Proposer
+	submissions *groupcommit.Queue[*submission] // groups concurrent submissions into log entries
+	lookupSlots chan struct{}                   // a semaphore that limits the concurrent calls of lookupOnLeader
+	// searchSemaphore allows only one request at a time to list jobs by ID. Such a search scans entire backlogs, and any
+	// client may start one without an access token, so searches could otherwise occupy all CPU cores.
 	searchSemaphore chan struct{}
 
-	gossipTimedOut atomic.Bool // a wait for the other nodes' feature versions has timed out
+	// gossipTimedOut is set once a submission has waited in vain for gossip to report the feature versions of the other
+	// nodes. Later submissions then do not wait for that again.
+	gossipTimedOut atomic.Bool
 }
 
 // New returns the Manager of a node.
 func New(self topology.NodeID, log *consensus.Consensus, members *gossip.Gossip, ps *peers.Peers, localWork func() []jobs.Work) *Manager {
 	return &Manager{
 		self: self, log: log, members: members, peers: ps, localWork: localWork, proposer: proposal.New(log, members),
-		submissions: groupcommit.NewQueue(newBatchFilter), probeSemaphore: make(chan struct{}, maxConcurrentProbes), searchSemaphore: make(chan struct{}, 1),
+		submissions: groupcommit.NewQueue(newBatchFilter), lookupSlots: make(chan struct{}, maxLeaderLookups), searchSemaphore: make(chan struct{}, 1),
 	}
 }
 
@@ -103,7 +108,8 @@ func (m *Manager) Wait(ctx context.Context, name string) (api.Job, error) {
 		changed := m.log.Moved() // closed on the next change of the State
 		s := m.log.State()
 		p, _ := s.Pipeline(pipeline)
-		// Fast path, since there may be many waiters: the job is usually still open. OpenAt finds an open job by its number.
+		// pending is the job if it is still open or in the backlog, and nil otherwise. There may be many waiters, so the usual
+		// case comes first and is cheap: OpenAt finds an open job by its number.
 		pending := p.Jobs.OpenAt(job.Number)
 		if pending == nil && p.Jobs != nil && p.Jobs.Backlog.Has(job.ID) {
 			pending = job
@@ -128,7 +134,8 @@ func (m *Manager) Wait(ctx context.Context, name string) (api.Job, error) {
 // lookupJob finds a job by "ID" or "PIPELINE/ID". Another node may have accepted the job just now, so it waits briefly
 // for an unknown job to appear, and then checks with the leader.
 func (m *Manager) lookupJob(ctx context.Context, name string) (pipeline string, job *consensus.Job, err error) {
-	ctx, cancel := context.WithTimeout(ctx, m.proposer.Wait) // Wait is how long this node may lag behind the log
+	// proposer.Wait is the time that a committed change may take to reach this node.
+	ctx, cancel := context.WithTimeout(ctx, m.proposer.Wait)
 	defer cancel()
 	wantPipeline, id := splitJobName(name)
 	for {
@@ -142,30 +149,30 @@ func (m *Manager) lookupJob(ctx context.Context, name string) (pipeline string, 
 		case !m.log.Quorum():
 			return "", nil, proposal.NoLeaderError(m.log, m.members) // without a leader, the job's absence cannot be confirmed
 		case ctx.Err() != nil:
-			return m.probeJob(context.WithoutCancel(ctx), name)
+			return m.lookupOnLeader(context.WithoutCancel(ctx), name)
 		}
 		_ = wait.For(ctx, changed)
 	}
 }
 
-// probeJob checks through the log whether a job exists that this node's State lacks. A node can lag by seconds after a
-// restart.
-func (m *Manager) probeJob(ctx context.Context, name string) (pipeline string, job *consensus.Job, err error) {
+// lookupOnLeader looks up a job that this node's State lacks, which can lag by seconds after a restart. It proposes a
+// consensus.Probe, a command that changes nothing and succeeds only if the job exists.
+func (m *Manager) lookupOnLeader(ctx context.Context, name string) (pipeline string, job *consensus.Job, err error) {
 	select {
-	case m.probeSemaphore <- struct{}{}:
-		defer func() { <-m.probeSemaphore }()
-	case <-time.After(probeQueueTimeout):
+	case m.lookupSlots <- struct{}{}:
+		defer func() { <-m.lookupSlots }()
+	case <-time.After(lookupQueueTimeout):
 		return "", nil, api.Unavailable.Errorf("too many ask this node for jobs that it does not know: try again")
 	}
 	wantPipeline, id := splitJobName(name)
-	switch probeErr := m.proposer.Propose(ctx, consensus.Probe(wantPipeline, id), func(s *consensus.State) bool {
+	switch proposeErr := m.proposer.Propose(ctx, consensus.Probe(wantPipeline, id), func(s *consensus.State) bool {
 		pipeline, job, err = findJob(s, name)
 		return job != nil || err != nil
 	}); {
-	case errors.Is(probeErr, api.ErrBusy): // the log rejects a Probe with ErrBusy if the job does not exist
+	case errors.Is(proposeErr, api.ErrBusy): // ErrBusy is how a Probe reports that the job does not exist
 		err = noSuchJobError(name)
-	case probeErr != nil:
-		err = probeErr
+	case proposeErr != nil:
+		err = proposeErr
 	case job == nil && err == nil:
 		err = api.Unavailable.Errorf("this node lags, and does not have job %s yet: try again", name)
 	}
@@ -184,10 +191,11 @@ func (m *Manager) Retry(ctx context.Context, name string) (api.Job, error) {
 	if err != nil {
 		return api.Job{}, err
 	}
-	if job.State == consensus.JobAccepted {
+	if job.State == consensus.JobAccepted { // the job is ready to be opened, or is open
 		return api.Job{}, api.Conflict.Errorf("job %s has not ended: weir jobs cancel %s first", job.ID, name)
 	}
 	nowMS := time.Now().UnixMilli()
+	// While some nodes run a release without backlogs, the job is opened again directly. Otherwise it goes to the backlog.
 	c := consensus.Retry(pipeline, job.ID, job.Number, nowMS)
 	if m.supportsBacklog(m.log.State()) {
 		c = state.Requeue(pipeline, nowMS, *job)
@@ -204,7 +212,8 @@ func (m *Manager) Cancel(ctx context.Context, name string) (api.Job, error) {
 	if job.Ended() {
 		return api.Job{}, alreadyEndedError(job.ID, string(job.State))
 	}
-	// An open job is cancelled by a job update (News), which the Tell command carries.
+	// To cancel an open job, propose a status update that ends it. consensus.News is such an update, and consensus.Tell
+	// builds the command for it.
 	update := consensus.News{Number: job.Number, Ended: consensus.JobCancelled, AtMS: time.Now().UnixMilli()}
 	c := consensus.Tell(pipeline, update)
 	if job.Number == 0 { // the job is still in the backlog
@@ -247,7 +256,7 @@ func findJob(s *consensus.State, name string) (pipeline string, job *consensus.J
 		switch {
 		case found == nil || wantPipeline != "" && p.Name != wantPipeline:
 		case job != nil:
-			// Misplaced is the class of errors for a request that does not apply to this cluster or pipeline.
+			// api.Misplaced is the kind of error for a request that does not fit the pipelines of this cluster.
 			return "", nil, api.Misplaced.Errorf("pipelines %s and %s both have a job %s: choose %[1]s/%[3]s or %[2]s/%[3]s",
 				pipeline, p.Name, id)
 		default:
@@ -260,7 +269,7 @@ func findJob(s *consensus.State, name string) (pipeline string, job *consensus.J
 // jobPipeline returns the named pipeline, or an error if it does not exist or does not accept jobs.
 func (m *Manager) jobPipeline(s *consensus.State, name string) (p consensus.Pipeline, err error) {
 	if err := names.Check(s, name); err != nil { // fails if the cluster has nothing of that name
-		if predatesStart(s, m.self, m.members.Members()) {
+		if predatesCurrentBoot(s, m.self, m.members.Members()) {
 			return p, api.Unavailable.Errorf("this node knows no pipeline %s, but has not caught up with the cluster yet: try again", name)
 		}
 		return p, err
@@ -271,9 +280,10 @@ func (m *Manager) jobPipeline(s *consensus.State, name string) (p consensus.Pipe
 	return p, err
 }
 
-// predatesStart reports whether s is older than the present start of node self. A restarted node begins with the state
-// that it last saved, which may lack pipelines that the cluster has had all along.
-func predatesStart(s *consensus.State, self topology.NodeID, members []gossip.Member) bool {
+// predatesCurrentBoot reports whether s dates from before node self last started. A restarted node begins with the state
+// that it last saved, which may lack pipelines that the cluster has had all along. The roster of such a state lacks the
+// node's current boot number.
+func predatesCurrentBoot(s *consensus.State, self topology.NodeID, members []gossip.Member) bool {
 	i := slices.IndexFunc(members, func(m gossip.Member) bool { return m.ID == self })
 	if s.LogID == 0 || i < 0 {
 		return false

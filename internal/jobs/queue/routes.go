@@ -15,9 +15,12 @@ import (
 const (
 	// maxLongPoll is the longest that one request may wait for a job to end. A client that wants to wait longer polls again.
 	maxLongPoll = 10 * time.Minute
+	// repollGracePeriod is how long this node keeps retaining a job's outcome after a request has returned, to cover the gap
+	// until the client's next poll.
+	//
 	// The cluster keeps only a bounded history of ended jobs, so a job can end and be evicted before its client sees the
-	// outcome. m.log.Await prevents that: it makes this node retain the job's outcome until the returned function is called.
-	// repollGracePeriod is how long that continues after a request has returned, to cover the gap until the client's next poll.
+	// outcome. To prevent that, the handlers below call Await on the Raft log (m.log). Await does not block: it makes this
+	// node retain the job's outcome until the function that it returns is called.
 	repollGracePeriod = 5 * time.Second
 )
 
@@ -77,12 +80,13 @@ func (m *Manager) handleSubmit(ctx context.Context, in *submitRequest) (*submitR
 	})
 	switch {
 	case err != nil || in.Wait.Duration <= 0:
-	case job.Gone: // an earlier job with this ID has left the history
+	case job.Gone: // A job with this ID has already ended, and its result has been evicted from the history.
 		// The 1 is the exit code for a command-line client.
 		err = api.Errorf(http.StatusGone, 1, "job %s already exists (%s at %s), but its result has left the history: --replace runs it again",
 			job.ID, job.State, formatUTC(job.EndedMS))
 	case !job.Ended():
-		existed := job.Existed // describes the job that already had this ID, if any
+		// Existed tells the client that a job with this ID was already there. Only the submission sets it, so carry it over.
+		existed := job.Existed
 		job, err = m.longPoll(ctx, job.Pipeline+"/"+job.ID, in.Wait)
 		job.Existed = existed
 	}
@@ -115,9 +119,10 @@ func (m *Manager) handleBatch(ctx context.Context, in *batchRequest) (*api.Answe
 	all := make([]api.Submit, len(in.Body.Jobs))
 	for i, j := range in.Body.Jobs {
 		isRandomID := in.RandomID || j.ID == ""
-		if in.Keep {
+		if in.Keep { // The client is going to poll for the results.
 			j.ID = cmp.Or(j.ID, api.NewJobID())
-			// Start retaining the job's outcome now, and stop when the grace period after this request has passed.
+			// Await is called now, and starts retaining the job's outcome. The deferred timer ends that once the grace period after
+			// this request has passed.
 			defer time.AfterFunc(repollGracePeriod, m.log.Await(in.Pipeline, j.ID))
 		}
 		all[i] = api.Submit{
@@ -171,7 +176,8 @@ func (m *Manager) longPoll(ctx context.Context, name string, wait api.Duration) 
 	} else {
 		stopRetaining()
 	}
-	// For an accepted job, ask the nodes which roles are processing it. Skip that if the client only waits for the job's end.
+	// The log has the state "accepted" both for a job that is ready to start and for one that is running. Ask the nodes
+	// which roles are processing it, if any. Skip that if the client only waits for the job's end.
 	if err != nil || job.State != string(state.JobAccepted) || wait.Duration > 0 {
 		return job, err
 	}

@@ -21,7 +21,7 @@ func TestStatePredatesStart(t *testing.T) {
 		{"the node is draining", consensus.State{LogID: 1, Departed: []consensus.Departure{{ID: "a", Boot: 2}}}, false},
 		{"no cluster", consensus.State{}, false},
 	} {
-		if got := predatesStart(&tt.state, "a", members); got != tt.want {
+		if got := predatesCurrentBoot(&tt.state, "a", members); got != tt.want {
 			t.Errorf("%s: got %v, want %v", tt.name, got, tt.want)
 		}
 	}

@@ -33,13 +33,16 @@ const (
 	maxBatchBytes = 512 << 10
 )
 
-// submission is a job on its way from a client into the cluster's Raft log. A log entry costs more than a job, so
-// concurrent submissions are committed as a group:
+// submission is a job on its way from a client into the cluster's Raft log. Most of the cost of a commit is for the log
+// entry rather than for the jobs in it, so concurrent submissions are committed as a group:
 //
 //  1. newSubmission validates the request.
-//  2. Manager.submissions collects the jobs of one pipeline into a batch, as far as newBatchFilter allows.
-//  3. submitBatch tries the batch against the local State, and rejects the jobs that do not fit.
+//  2. Manager.submissions collects jobs into a batch, for as long as they belong to one pipeline and fit into one entry.
+//  3. submitBatch tries the batch against this node's copy of the state, and rejects the jobs for which the pipeline has
+//     no capacity. That rejection is called busy.
 //  4. proposeJobs commits the others in one entry, and finishSubmissions wakes their callers.
+//
+// The state keeps ended jobs in a list of bounded size, the job history, from which the oldest drop out.
 type submission struct {
 	pipeline    string
 	job         consensus.Job
@@ -54,10 +57,10 @@ type submission struct {
 	replaced *consensus.Job // the job that it replaced, or nil
 }
 
-// remembersID reports whether the cluster should keep the job's ID for deduplication even after the job has dropped out
-// of the history, the bounded list of recently ended jobs. Only such a job has a Nonce, a random number that identifies
-// its submission.
-func (sub *submission) remembersID() bool { return sub.job.Nonce != 0 }
+// needsIDRetention reports whether the cluster should keep the job's ID for deduplication even after the job has dropped
+// out of the job history. Only such a job has a Nonce, a random number that tells this submission from others with the
+// same ID.
+func (sub *submission) needsIDRetention() bool { return sub.job.Nonce != 0 }
 
 // finishSubmissions completes submissions with err, which may be nil, and wakes their callers.
 func finishSubmissions(err error, subs ...*submission) {
@@ -87,8 +90,8 @@ func (m *Manager) submitWithID(ctx context.Context, id string, j api.Submit) (ap
 	}
 	<-sub.done // even if ctx is done: the job is being proposed, and the log responds within seconds
 	job, err := m.submitResult(sub)
-	// Existed describes an earlier job with the same ID. Open means that it has left the backlog for the tap, and has not
-	// ended. In that case, ask the nodes whether it is running.
+	// If the ID already existed, job.Existed describes the earlier job. That job is open if it has left the backlog for the
+	// tap and has not ended. The state does not show whether an open job is running, so ask the nodes.
 	if job.Existed != nil && !job.Existed.Replaced && existingJob(m.log.State(), sub).Version().Open {
 		running, _ := m.queryRunningJobs(ctx)
 		job.Existed.State = withRunning(job, running[jobKey{job.Pipeline, job.ID}]).State
@@ -154,8 +157,8 @@ func (m *Manager) newSubmission(id string, j api.Submit) (*submission, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Fail fast if this node has lost its leader, since a proposal would search for one for seconds. Age is the time since
-	// the last contact with a leader, and negative if there has been none yet.
+	// Fail fast if this node has lost its leader, since a proposal would search for one for seconds. log.Quorum reports
+	// recent contact with a leader. log.Age is the time since the last contact, and negative if there has been none yet.
 	if log := m.log; log.Age() > 0 && !log.Quorum() {
 		return nil, proposal.NoLeaderError(m.log, m.members)
 	}
@@ -173,20 +176,20 @@ func (m *Manager) newSubmission(id string, j api.Submit) (*submission, error) {
 		ID: id, Doc: doc.Bytes(), AcceptedMS: now.UnixMilli(), TimeoutMS: j.Timeout.Milliseconds(),
 		Callback: j.Callback, AllowPartial: j.AllowPartial, AtMS: dueMS(j, now), Priority: int32(j.Priority),
 	}}
+	// RandomID marks an ID that the client generated only to retry this request safely, and that need not be retained.
 	if sub.hasClientID && !j.RandomID {
 		sub.job.Nonce = 1 + rand.Uint32N(math.MaxUint32)
 	}
 	return sub, nil
 }
 
-// submitResult returns the API result of a finished submission. The caller's log.Await for the job must still be in
-// effect.
-// A job without its document has ended, and has dropped out of the history.
+// submitResult returns the API result of a finished submission. The caller must not have released its log.Await for the
+// job yet, so that the outcome is still available.
 func (m *Manager) submitResult(sub *submission) (api.Job, error) {
 	if sub.err != nil {
 		return api.Job{}, sub.err
 	}
-	job := m.resolveJob(m.log.State(), sub)
+	job := m.existingFullJob(m.log.State(), sub)
 	if job == nil { // committed, but not yet visible in this node's State
 		job = &sub.job
 		job.State, job.Attempt = consensus.JobAccepted, 1
@@ -194,14 +197,15 @@ func (m *Manager) submitResult(sub *submission) (api.Job, error) {
 			job.State = consensus.JobScheduled
 		}
 	}
-	evicted := job.Doc == nil
-	out := toAPIJob(sub.pipeline, job, !evicted)
-	out.Gone = evicted
+	// Only a job that has ended and dropped out of the job history lacks its document.
+	leftHistory := job.Doc == nil
+	out := toAPIJob(sub.pipeline, job, !leftHistory)
+	out.Gone = leftHistory
 	switch {
 	case sub.replaced != nil:
 		out.Existed = toExistingJob(sub.replaced)
 		out.Existed.Replaced = true
-	case sub.remembersID() && !sub.replace && !sub.isCreatorOf(job):
+	case sub.needsIDRetention() && !sub.replace && !sub.isCreatorOf(job):
 		out.Existed = toExistingJob(job)
 	}
 	return out, nil
@@ -244,8 +248,8 @@ func (m *Manager) submitBatch(ctx context.Context, subs []*submission) {
 		finishSubmissions(m.replaceJob(ctx, subs[0]), subs[0])
 		return
 	}
-	if slices.ContainsFunc(subs, (*submission).remembersID) {
-		_, err := m.enableIDRetention(ctx) // with older nodes, an ID is remembered only as long as its job
+	if slices.ContainsFunc(subs, (*submission).needsIDRetention) {
+		_, err := m.enableIDRetention(ctx) // with nodes of older releases, an ID is retained only while its job is in the state
 		if err != nil {
 			finishSubmissions(err, subs...)
 			return
@@ -260,8 +264,8 @@ func (m *Manager) submitBatch(ctx context.Context, subs []*submission) {
 	}
 	s := m.log.State()
 	useBacklog := m.supportsBacklog(s)
-	// Jobs go straight to the tap with the command Submit, or into the backlog with Enqueue. The methods Accepts and Enqueues
-	// predict which jobs each command would reject.
+	// The Raft command Submit passes jobs straight to the tap, and Enqueue puts them into the backlog. s.Accepts is the dry
+	// run of the first, and s.Enqueues that of the second. Both return the rejection of each job, if any.
 	dryRun, command := s.Accepts, consensus.Submit(pipeline)
 	if useBacklog {
 		dryRun, command = s.Enqueues, state.Enqueue(pipeline)
@@ -275,7 +279,9 @@ func (m *Manager) submitBatch(ctx context.Context, subs []*submission) {
 			finishSubmissions(api.NotYet.Errorf("%v", err), sub) // the pipeline accepts no jobs at present
 		case !useBacklog && needsBacklog(sub.job):
 			finishSubmissions(api.NotYet.Errorf("delays and priorities need release 0.4.0 on all nodes: upgrade them first"), sub)
-		case sub.rejectedBusy && !sub.hasClientID: // a job with a client ID may be in the log without this node knowing yet
+		// A job with a generated ID is certainly new, so it needs capacity. A job with a client's ID may repeat one that is in
+		// the log without this node knowing yet, so the next case saves it for a check with the leader.
+		case sub.rejectedBusy && !sub.hasClientID:
 			finishSubmissions(api.ErrBusy, sub)
 		case sub.rejectedBusy:
 			busy = append(busy, sub)
@@ -295,18 +301,21 @@ func (m *Manager) proposeJobs(ctx context.Context, command consensus.Command, su
 	if len(subs) == 0 {
 		return
 	}
-	// Fenced stamps the command with this node's log index. If a later proposal of the same jobs is rejected as busy, the log
-	// then rejects this one too, so that a delayed entry cannot commit a job whose client was told that it failed.
+	// A proposal may be delayed while the client retries, and the retry may be rejected as busy. The delayed entry must not
+	// then commit a job whose client was told that it failed. Fenced prevents that by adding this node's log index to the
+	// command as a fencing token: after such a rejection, the log also rejects the earlier proposals of the same jobs.
 	c := command.Fenced(m.log.State())
-	var awaited []*submission // jobs to wait for in the local State; the last one stands in for all with random IDs
+	// awaited holds the jobs that must appear in the local state before the proposal counts as applied. A job whose ID is
+	// retained may exist from an earlier entry, so each is checked. All other jobs appear together with the last one.
+	var awaited []*submission
 	for i, sub := range subs {
 		c.Jobs = append(c.Jobs, sub.job)
-		if sub.remembersID() || i == len(subs)-1 {
+		if sub.needsIDRetention() || i == len(subs)-1 {
 			awaited = append(awaited, sub)
 		}
 	}
 	err := m.proposer.Propose(ctx, c, func(s *consensus.State) bool {
-		for len(awaited) > 0 && m.resolveJob(s, awaited[0]) != nil {
+		for len(awaited) > 0 && m.existingFullJob(s, awaited[0]) != nil {
 			awaited = awaited[1:]
 		}
 		return len(awaited) == 0
@@ -320,8 +329,9 @@ func (m *Manager) proposeJobs(ctx context.Context, command consensus.Command, su
 }
 
 // rejectUnlessKnown handles jobs with client IDs for which this node sees no capacity. Such a job may be a repeat of one
-// that the log already has, which needs no capacity. So it proposes a Probe, a command that fails with ErrBusy if none of
-// the IDs exists. If one does, the jobs are proposed after all.
+// that the log already has, which needs no capacity. This node's state may be stale, so rejectUnlessKnown asks the log
+// with consensus.Probe, a command that adds nothing and fails with ErrBusy if none of the IDs exists. If one does, the
+// jobs are proposed after all.
 func (m *Manager) rejectUnlessKnown(ctx context.Context, command consensus.Command, subs []*submission) {
 	if len(subs) == 0 {
 		return
@@ -345,9 +355,9 @@ const featureWaitTimeout = 3 * time.Second
 // supportsBacklog reports whether all nodes support job backlogs. Until they do, jobs go straight to the tap, as older
 // releases expect.
 func (m *Manager) supportsBacklog(s *consensus.State) bool {
-	// Rules is the cluster's feature version, and RulesQueue is the version that introduced backlogs. If the cluster has not
-	// reached it yet, it suffices that all nodes support it, which AllKnow checks. With false, AllKnow makes no exception for
-	// nodes that gossip has not seen.
+	// s.Rules is the cluster's feature version, and RulesQueue is the version that introduced backlogs. If the cluster has
+	// not reached that version yet, it suffices that all nodes support it, which AllKnow checks. Its last argument is false,
+	// so a node that gossip has not seen counts as lacking support.
 	return s.Rules >= consensus.RulesQueue || orchestrator.AllKnow(consensus.RulesQueue, s, m.members.Members(), false)
 }
 

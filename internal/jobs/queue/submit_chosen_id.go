@@ -19,10 +19,11 @@ import (
 // same ID may already exist, and the submission then either returns that job or replaces it.
 //
 // Each such submission puts a random Nonce into its job. By comparing nonces, it can tell whether the job in the
-// replicated State is its own or an earlier one.
+// replicated State is its own or an earlier one. A job's Version consists of that nonce and of how far the job has got,
+// and so changes whenever the job is replaced or advances.
 //
-// The State retains only the most recently ended jobs, which are called the history here. Of an older job it remembers
-// little more than the ID.
+// The State retains only the most recently ended jobs, which are called the history here. Of an older job it keeps a
+// stub, which has little more than the ID.
 
 // maxReplaceAttempts bounds the compare-and-swap retries of replaceJob while other nodes keep changing the job.
 const maxReplaceAttempts = 100
@@ -34,14 +35,15 @@ func existingJob(s *consensus.State, sub *submission) *consensus.Job {
 	return p.Jobs.Holder(&sub.job) // Holder finds the job that has the same ID.
 }
 
-// resolveJob is like existingJob, but returns the complete job instead of a stub if this node has a copy. The node
+// existingFullJob is like existingJob, but returns the complete job instead of a stub if this node has a copy. The node
 // copies a job when it ends, if a caller is waiting for it, and m.log.Awaited returns that copy.
-func (m *Manager) resolveJob(s *consensus.State, sub *submission) *consensus.Job {
+func (m *Manager) existingFullJob(s *consensus.State, sub *submission) *consensus.Job {
 	job := existingJob(s, sub)
 	if job != nil && job.Doc != nil {
 		return job
 	}
 	ended := m.log.Awaited(sub.pipeline, sub.job.ID)
+	// Use the copy unless the stub belongs to another version of the job.
 	if job == nil || ended.Version() == job.Version() {
 		return ended
 	}
@@ -95,24 +97,25 @@ func (m *Manager) enableIDRetention(ctx context.Context) (bool, error) {
 	if m.log.State().RemembersIDs() {
 		return true, nil
 	}
-	if !m.awaitNewestFeatures(ctx) {
+	if !m.awaitNewestFeatureSupport(ctx) {
 		return false, nil
 	}
 	err := m.proposer.Propose(ctx, state.RememberIDs(), (*consensus.State).RemembersIDs)
 	return err == nil, err
 }
 
-// awaitNewestFeatures reports whether all nodes support the newest feature version. It waits for gossip, because a node
-// that has just started may not know all the others yet. After one timeout it never waits again, because gossip may
-// never report a dead node.
-func (m *Manager) awaitNewestFeatures(ctx context.Context) (supported bool) {
+// awaitNewestFeatureSupport reports whether all nodes support the newest feature version. Nodes announce their version
+// by gossip, and a node that has just started may not have heard from all the others, so it waits for a while. If one of
+// the others is dead, its announcement never comes. After one timeout, later calls therefore do not wait.
+func (m *Manager) awaitNewestFeatureSupport(ctx context.Context) (supported bool) {
 	ctx, cancel := context.WithTimeout(ctx, featureWaitTimeout)
 	defer cancel()
 	// Rules is the feature version that a node supports, and NewestRules the newest that this release has.
 	isOutdated := func(n gossip.Member) bool { return n.State == gossip.StateAlive && n.Rules < consensus.NewestRules() }
 	err := wait.Until(ctx, m.members.Changed, func() bool {
 		members := m.members.Members()
-		// AllKnow reports whether all nodes support the version. With false, it also considers nodes that gossip has not seen.
+		// AllKnow reports whether all nodes support the version. The argument false means that a node whose version gossip has
+		// not reported yet counts as not supporting it.
 		supported = orchestrator.AllKnow(consensus.NewestRules(), m.log.State(), members, false)
 		return supported || m.gossipTimedOut.Load() || slices.ContainsFunc(members, isOutdated)
 	})
@@ -143,8 +146,9 @@ func (m *Manager) replaceJob(ctx context.Context, sub *submission) error {
 		sub.replaced = old
 		// visible is set once this node's State shows that the old job was replaced.
 		visible := false
-		// A proposal may be sent more than once, and the copies may reach the log out of order. Fenced adds a token, so that if
-		// the log rejects one copy because the pipeline is too busy, it also rejects the older copies that arrive later.
+		// A proposal may be sent more than once, and the copies may reach the log out of order. If the log rejects one copy
+		// because the pipeline is too busy, an older copy must not succeed afterwards. Fenced adds a fencing token to prevent
+		// that. Propose's last argument tests whether a State reflects the command.
 		err = m.proposer.Propose(ctx, state.Replace(sub.pipeline, sub.job, version).Fenced(s), func(s *consensus.State) bool {
 			visible = existingJob(s, sub).Version().Nonce != version.Nonce
 			return visible
@@ -152,6 +156,7 @@ func (m *Manager) replaceJob(ctx context.Context, sub *submission) error {
 		if err == nil && !visible {
 			return notVisibleError(sub.job.ID)
 		}
+		// Retry only if the log has rejected the command because the job had changed.
 		if !isRejection(err) || errors.Is(err, api.ErrBusy) || !m.awaitVersionChange(ctx, sub, version) {
 			break
 		}
@@ -162,7 +167,7 @@ func (m *Manager) replaceJob(ctx context.Context, sub *submission) error {
 // awaitVersionChange waits briefly for the job with the submission's ID to move on from the given version, and reports
 // whether it did. After a failed compare-and-swap, that happens as soon as this node has caught up with the log.
 func (m *Manager) awaitVersionChange(ctx context.Context, sub *submission, version state.JobVersion) bool {
-	ctx, cancel := context.WithTimeout(ctx, m.proposer.Wait)
+	ctx, cancel := context.WithTimeout(ctx, m.proposer.Wait) // Wait is how long this node may lag behind the log.
 	defer cancel()
 	// Moved signals each change of the State.
 	err := wait.Until(ctx, m.log.Moved, func() bool { return existingJob(m.log.State(), sub).Version() != version })

@@ -23,18 +23,18 @@ type Case struct {
 type Input struct {
 	Pos   configkey.Pos
 	Role  string
-	File  string // absolute path; if it is "", the input is Lines
+	File  string // absolute path of a file with the data; empty if Lines has the data
 	Lines []string
 }
 
 // A Mock replaces an endpoint or a program during a test.
 type Mock struct {
 	Pos   configkey.Pos
-	Reply string
+	Reply string // the response to each line or request
 	// Status is the HTTP status or the exit code of a failing call. 0 means status 500 or exit code 1.
 	Status int
-	// Fail is the number of calls that fail for each record before one returns Reply. 0 means all calls if Status is
-	// set, and none otherwise.
+	// Fail is a count: how many calls fail for each record before a call returns Reply. If it is 0, the mock always fails
+	// if Status is set, and never fails otherwise.
 	Fail int
 }
 
@@ -42,11 +42,11 @@ type Mock struct {
 // four checks is set.
 type Expectation struct {
 	Pos   configkey.Pos
-	Place string   // where to observe: ROLE or ROLE.PORT
+	Place string   // the output that is checked: ROLE or ROLE.PORT
 	Lines []string // the exact lines; nil if unchecked
 	File  string   // absolute path of a file with the expected lines
 	Count int      // the number of lines; AnyCount if unchecked
-	All   string   // a jq filter that must hold for every line
+	All   string   // a jq filter that must be true for all lines; empty if unchecked
 }
 
 const (
@@ -59,8 +59,8 @@ const AnyCount = -1
 
 var linesSchema = configkey.Schema{"type": "array", "items": configkey.TextSchema}
 
-// TestsKey declares the "tests" key of a pipeline file, which is parsed into cases. Every key in this file is marked
-// TuningOnly, which means that editing it does not invalidate a pipeline's stored progress.
+// TestsKey declares the "tests" key of a pipeline file, which is parsed into cases. Each declaration of a key states the
+// effect of editing it. Here that is always configkey.TuningOnly: the pipeline's results and stored progress stay valid.
 func TestsKey(cases *[]Case) configkey.Key {
 	schema := configkey.ListOf(new(Case).keySet().Schema("name", "input", "expect"))
 	return configkey.NewType(schema, readCases).Bind(cases, configkey.TuningOnly, "The cases that weir test runs. They are no part of the running pipeline.")
@@ -85,14 +85,14 @@ func readCases(d *configkey.Decoder, n configkey.Node, key string) ([]Case, erro
 }
 
 func (c *Case) keySet() configkey.Set {
-	// byRole declares a key whose value maps role names to entries, each of which read parses.
-	byRole := func(value configkey.Schema, read func(d *configkey.Decoder, role, value configkey.Node) error, doc string) configkey.Key {
+	// byRole declares a key whose value is a mapping from role names to entries. It calls readEntry to parse each entry.
+	byRole := func(value configkey.Schema, readEntry func(d *configkey.Decoder, role, value configkey.Node) error, doc string) configkey.Key {
 		return configkey.Key{Schema: configkey.MapOf(value), Edit: configkey.TuningOnly, Doc: doc,
 			Read: func(d *configkey.Decoder, n configkey.Node, key string) error {
 				if configkey.IsNull(n) {
 					return nil
 				}
-				return d.ForEachPair(n, key, func(_ string, role, value configkey.Node) error { return read(d, role, value) })
+				return d.ForEachPair(n, key, func(_ string, role, value configkey.Node) error { return readEntry(d, role, value) })
 			}}
 	}
 	input := configkey.AnyOf(linesSchema, new(Input).keySet().Schema("file"))
@@ -124,15 +124,15 @@ func (c *Case) readInput(d *configkey.Decoder, role, n configkey.Node) (err erro
 }
 
 func (m *Mock) keySet() configkey.Set {
-	upTo := func(limit int) configkey.Type[int] {
+	intUpTo := func(limit int) configkey.Type[int] {
 		return configkey.NewType(configkey.IntegerSchema(1),
 			func(d *configkey.Decoder, n configkey.Node, key string) (int, error) { return d.Int(n, key, 1, limit) })
 	}
 	return configkey.Set{
 		"reply": configkey.NewType(configkey.TextSchema, readText).Bind(&m.Reply, configkey.TuningOnly,
 			"The answer to each line or request. An empty one emits nothing."),
-		"status": upTo(maxMockStatus).Bind(&m.Status, configkey.TuningOnly, "The HTTP status of an endpoint, or the exit code of a program."),
-		"fail":   upTo(maxMockFailures).Bind(&m.Fail, configkey.TuningOnly, "How many calls fail for each record before it gets the reply."),
+		"status": intUpTo(maxMockStatus).Bind(&m.Status, configkey.TuningOnly, "The HTTP status of an endpoint, or the exit code of a program."),
+		"fail":   intUpTo(maxMockFailures).Bind(&m.Fail, configkey.TuningOnly, "How many calls fail for each record before it gets the reply."),
 	}
 }
 
@@ -190,8 +190,8 @@ func readPath(d *configkey.Decoder, n configkey.Node, key string) (string, error
 	return d.ResolvePath(path), err
 }
 
-// readLines parses a list of strings. For an empty list it returns an empty slice and not nil, which would mean
-// unchecked.
+// readLines parses a list of strings. For an empty list it returns an empty slice and not nil, because an Expectation
+// whose Lines is nil does not check the lines at all.
 func readLines(d *configkey.Decoder, n configkey.Node) ([]string, error) {
 	if len(n.Content) == 0 {
 		return []string{}, nil

@@ -13,11 +13,12 @@ import (
 // errStreamClosed means that a request may or may not have taken effect. All requests are safe to repeat.
 var errStreamClosed = errors.New("the stream to the store of answers has ended")
 
-// storeClient is the client end of a stream to the node that owns a store of cached responses or output journals. All
-// roles on a node share it. It multiplexes concurrent requests, and matches replies to them by ID. Messages for the user
-// call the stored data "answers".
+// storeClient is the client end of a stream to the node that owns a store of cached responses or output journals. Log
+// and error messages call that the "store of answers". All roles on a node share the client. It multiplexes concurrent
+// requests, and matches replies to them by ID.
 //
-// A lookup that misses the cache locks its key for the caller, so that two callers do not compute the same response.
+// A lookup that misses the cache locks its key for the caller. Other lookups of that key wait until the caller has
+// stored the response or released the lock, so that two callers do not compute the same response.
 type storeClient struct {
 	outgoing *sendQueue
 	ctx      context.Context // done when the stream ends
@@ -35,43 +36,43 @@ type pendingCall struct {
 }
 
 // clientFor returns the client for a store, and creates one if necessary. A new client queues requests while it dials.
-func (s *Service) clientFor(to storeLocation) *storeClient {
+func (s *Service) clientFor(location storeLocation) *storeClient {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	c := s.clients[to]
+	c := s.clients[location]
 	if c != nil && c.ctx.Err() == nil {
 		return c
 	}
 	c = &storeClient{outgoing: newSendQueue(), calls: make(map[uint64]*pendingCall)}
 	c.ctx, c.cancel = context.WithCancel(s.ctx)
-	s.clients[to] = c
+	s.clients[location] = c
 	s.spawnLocked(func() {
-		err := s.runClient(c, to)
-		s.cfg.Log.Debug("link to a store of answers ended", "peer", to.node, "err", err)
+		err := s.runClient(c, location)
+		s.cfg.Log.Debug("link to a store of answers ended", "peer", location.node, "err", err)
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.clients[to] == c {
-			delete(s.clients, to)
+		if s.clients[location] == c {
+			delete(s.clients, location)
 		}
 	})
 	return c
 }
 
 // runClient dials the store, and then delivers replies until the stream fails or the peer stops sending heartbeats.
-func (s *Service) runClient(c *storeClient, to storeLocation) error {
+func (s *Service) runClient(c *storeClient, location storeLocation) error {
 	var group sync.WaitGroup
 	defer group.Wait()
 	defer c.cancel()
 	group.Go(func() { // stopped by c.cancel
 		defer c.cancel()
-		_ = s.cfg.Beat(c.ctx, to.node) // Beat exchanges heartbeats, and returns when they stop for any reason
+		_ = s.cfg.Beat(c.ctx, location.node) // Beat exchanges heartbeats with the store's node, and returns when they stop
 	})
-	conn, err := s.cfg.Dial(c.ctx, to.node)
+	conn, err := s.cfg.Dial(c.ctx, location.node)
 	if err != nil {
 		return err
 	}
 	context.AfterFunc(c.ctx, func() { conn.Close() })
-	_, err = conn.Write([]byte{wireVersion, byte(to.kind)})
+	_, err = conn.Write([]byte{wireVersion, byte(location.kind)})
 	if err != nil {
 		return err
 	}
@@ -108,8 +109,8 @@ func (c *storeClient) deliverReply(m message) {
 // rerouteCheckInterval is how often a waiting request checks whether its store has moved to another node.
 const rerouteCheckInterval = 100 * time.Millisecond
 
-// roundTrip sends a request and waits for its reply. It abandons the request when ctx is done or stillOwner returns
-// false.
+// roundTrip sends a request and waits for its reply. It abandons the request when ctx is done, or when stillOwner
+// reports that the node at the other end no longer owns the store.
 func (c *storeClient) roundTrip(ctx context.Context, m message, stillOwner func() bool) (message, error) {
 	reply := make(chan message, 1)
 	call := &pendingCall{reply: reply}
@@ -152,17 +153,17 @@ func (c *storeClient) abandon(call *pendingCall) bool {
 	return replied
 }
 
-// sendWithRetry sends a request to the store that route returns, and retries until it has a reply or ctx is done. It
-// also waits while route returns no store.
-func (s *Service) sendWithRetry(ctx context.Context, route func() storeLocation, m message) (message, error) {
+// sendWithRetry sends a request to the store that locateStore returns, and retries until it has a reply or ctx is done.
+// It also waits while locateStore returns no store. A long wait for the response cache is logged as a warning.
+func (s *Service) sendWithRetry(ctx context.Context, locateStore func() storeLocation, m message) (message, error) {
 	backoff := wait.Backoff{Min: minRetryDelay, Max: maxRetryDelay}
 	for startedAt := time.Now(); ; {
 		if m.op.needsCache() && time.Since(startedAt) > waitWarningDelay {
 			s.warnWaiting()
 		}
-		to := route()
-		if to.node != "" {
-			reply, err := s.clientFor(to).roundTrip(ctx, m, func() bool { return route() == to })
+		location := locateStore()
+		if location.node != "" {
+			reply, err := s.clientFor(location).roundTrip(ctx, m, func() bool { return locateStore() == location })
 			if err == nil {
 				return reply, nil
 			}
@@ -183,9 +184,9 @@ const (
 
 func (s *Service) warnWaiting() {
 	s.mu.Lock()
-	due := time.Since(s.warnedAt) > waitWarningInterval
+	due := time.Since(s.waitWarnedAt) > waitWarningInterval
 	if due {
-		s.warnedAt = time.Now()
+		s.waitWarnedAt = time.Now()
 	}
 	s.mu.Unlock()
 	if !due {

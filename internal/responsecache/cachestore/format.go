@@ -17,10 +17,10 @@ import (
 const (
 	formatVersion = "1"
 
-	// digestBytes is the length of a role fingerprint, the digest of everything besides the line that determines a
-	// response.
+	// digestBytes is the length of a role's digest, which is also called its fingerprint. That is a hash of everything
+	// besides the input line that determines the role's response.
 	digestBytes = 16
-	// cacheKeyBytes is the length of a cache key: a role fingerprint followed by the hash of a line.
+	// cacheKeyBytes is the length of a cache key: a role's digest followed by the hash of a line.
 	cacheKeyBytes = digestBytes + len(responsecache.Key{})
 )
 
@@ -30,7 +30,7 @@ type keyPrefix byte
 const (
 	prefixResponses keyPrefix = 'a' // cached responses
 	prefixJournal   keyPrefix = 'j' // chunks of output journals
-	prefixRoles     keyPrefix = 'r' // the fingerprints that each role has used
+	prefixRoles     keyPrefix = 'r' // the digests that each role has had
 	prefixVersion   keyPrefix = 'v' // formatVersion
 )
 
@@ -45,9 +45,10 @@ func checkFormat(s store.Store) error {
 	return err
 }
 
-// roleKeyPrefix returns the common prefix of the keys that list a role's fingerprints.
+// roleKeyPrefix returns the common prefix of the keys that list a role's digests. Each such key ends with one digest.
 func roleKeyPrefix(role string) []byte { return prefixRoles.key(varint.AppendBytes(nil, role)) }
 
+// digestOfRoleKey returns the digest at the end of a key that starts with a roleKeyPrefix.
 func digestOfRoleKey(roleKey []byte) []byte { return roleKey[len(roleKey)-digestBytes:] }
 
 // encodeResponse returns the stored value for a response: the time now, followed by text.
@@ -62,8 +63,9 @@ func decodeResponse(value []byte, now time.Time, maxAge time.Duration) (text []b
 	return r.Rest, !r.Short && (maxAge == 0 || now.Sub(storedAt) < maxAge) // Short means that the value was truncated
 }
 
-// journalKey returns a prefix of journal keys. scope is the pipeline's name, or "" in the store of a single run. numbers
-// are the leading fields of a record's ID, starting with the ID of its tap's partition and that partition's generation.
+// journalKey returns a prefix of journal keys. scope is the pipeline's name, or "" if the store belongs to one run of a
+// CLI command, and so has only one pipeline. numbers are the leading fields of a record's ID, starting with the ID of its
+// tap's partition and that partition's generation.
 func journalKey(scope string, numbers ...uint64) []byte {
 	key := varint.AppendBytes(nil, scope)
 	for _, n := range numbers {
@@ -87,7 +89,7 @@ func parseChunks(b []byte) []responsecache.Piece {
 		first := r.Uvarint()
 		lines := r.Uvarint()
 		outputs := r.Bytes()
-		if r.Short || max(first, lines) > responsecache.MaxResponseBytes {
+		if r.Short || max(first, lines) > responsecache.MaxResponseBytes { // the chunk is truncated, or its line numbers are implausibly large
 			break
 		}
 		chunks = append(chunks, responsecache.Piece{First: int(first), Lines: int(lines), Outputs: outputs})

@@ -30,9 +30,9 @@ const (
 // record that is delivered again after a crash does not repeat its calls. The unit is a chunk (responsecache.Piece): the
 // outputs for some adjacent lines of a record.
 //
-// The chunks are in a key-value store, which may be on another node, its owner. A single run, which is a pipeline that one
-// CLI command starts and waits for, has a store of its own. Long-running pipelines use the store on the node that reads
-// the record's source partition, and prefix their keys with their name.
+// The chunks are in a key-value store. The node that has the store open is its owner, and other nodes send it requests.
+// A single run, which is a pipeline that one CLI command starts and waits for, has a store of its own. Long-running
+// pipelines use the store on the node that reads the record's source partition, and prefix their keys with their name.
 //
 // The journal is best effort. Add writes asynchronously and drops chunks under pressure, and Find treats an unreachable
 // store as empty.
@@ -40,7 +40,7 @@ type outputJournal struct {
 	service    *Service
 	pipeline   string
 	scope      string // key prefix: the pipeline's name, or "" in the store of a single run
-	roleSuffix []byte // the role's digest and name, as they appear in keys
+	roleSuffix []byte // the end of each key: a hash that identifies the version of the role, and the role's name
 
 	mu        sync.Mutex // protects pending and skipUntil
 	pending   map[responsecache.Record][]*pendingChunk
@@ -57,10 +57,10 @@ type pendingChunk struct {
 // role. The pipeline must exist in the cluster state.
 func (s *Service) Journal(pipeline, role string, digest [16]byte) responsecache.Journal {
 	scope := s.scope(pipeline)
-	// OfRun means that this node's data directory belongs to a single run, and so holds that run's store. Otherwise the node
-	// that started the run may have one. The false argument, here and below, means that a missing store is not created.
+	// A single run has a store if this node's data directory belongs to that run (cfg.OfRun), or else if the node that
+	// started the run has one. The argument false, here and below, means that a missing store is not created.
 	hasStore := s.cfg.OfRun || s.locateRunStore(pipeline, false).node != ""
-	if scope != "" {
+	if scope != "" { // a long-running pipeline, for which any node with a disk will do
 		hasStore = slices.ContainsFunc(s.cfg.Ledger.State().Roster, hasDisk) // cfg.Ledger is the Raft log
 	}
 	if !hasStore {
@@ -72,35 +72,35 @@ func (s *Service) Journal(pipeline, role string, digest [16]byte) responsecache.
 	}
 }
 
-// Passed is called when a source's checkpoint has advanced, and deletes the chunks that are no longer needed, in the
-// background. next is the sequence number of the first unacked record of generation gen. The chunks before that record are
-// deleted, and so are those of the other generations.
+// Passed is called when a source's checkpoint has passed more records. It deletes the chunks that are no longer needed,
+// in the background. next is the sequence number of the first unacked record of generation gen. The chunks before that
+// record are deleted, and so are those of the other generations.
 func (s *Service) Passed(pipeline string, source, gen, next uint64) {
 	scope := s.scope(pipeline)
-	all := journalKey(scope, source)
+	prefix := journalKey(scope, source)
 	s.sendDeletes(func() storeLocation { return s.locateJournal(pipeline, source, false) },
-		message{op: opDeleteChunks, key: all, value: journalKey(scope, source, gen, next)}, // deletes the range [key, value)
-		message{op: opDeleteChunks, key: store.PrefixEnd(journalKey(scope, source, gen)), value: store.PrefixEnd(all)})
+		message{op: opDeleteChunks, key: prefix, value: journalKey(scope, source, gen, next)}, // deletes the range [key, value)
+		message{op: opDeleteChunks, key: store.PrefixEnd(journalKey(scope, source, gen)), value: store.PrefixEnd(prefix)})
 }
 
 // Removed is called when a long-running pipeline has been removed. It deletes this node's chunks for that pipeline, in the
 // background.
 func (s *Service) Removed(pipeline string) {
-	all := journalKey(pipeline)
-	s.sendDeletes(func() storeLocation { return storeLocation{node: s.dirStore.owner(false)} },
-		message{op: opDeleteChunks, key: all, value: store.PrefixEnd(all)})
+	prefix := journalKey(pipeline)
+	s.sendDeletes(func() storeLocation { return storeLocation{node: s.dirStore.findOrBecomeOwner(false)} },
+		message{op: opDeleteChunks, key: prefix, value: store.PrefixEnd(prefix)})
 }
 
-// sendDeletes sends requests to the store in a new goroutine, and ignores failures.
-func (s *Service) sendDeletes(route func() storeLocation, requests ...message) {
-	if route().node == "" {
+// sendDeletes sends requests to the store that locate returns, in a new goroutine, and ignores failures.
+func (s *Service) sendDeletes(locate func() storeLocation, requests ...message) {
+	if locate().node == "" {
 		return
 	}
 	s.spawn(func() {
 		ctx, cancel := context.WithTimeout(s.ctx, journalTimeout)
 		defer cancel()
 		for _, m := range requests {
-			_, _ = s.sendWithRetry(ctx, route, m) // the next checkpoint deletes whatever remains
+			_, _ = s.sendWithRetry(ctx, locate, m) // the next checkpoint deletes whatever remains
 		}
 	})
 }
@@ -127,15 +127,15 @@ func (j *outputJournal) Find(ctx context.Context, r responsecache.Record) []resp
 
 func (j *outputJournal) findStored(ctx context.Context, r responsecache.Record) []responsecache.Piece {
 	s := j.service
-	route := func() storeLocation { return s.locateJournal(j.pipeline, r.Source, false) }
-	// Without an owner there is nothing to find, unless the run's directory has a store: another node is then taking it
-	// over, and the request waits for that.
-	if route().node == "" && !(s.cfg.OfRun && s.dirStore.exists()) {
+	locate := func() storeLocation { return s.locateJournal(j.pipeline, r.Source, false) }
+	// If no node owns a store, there is nothing to find. The exception is a store that exists in this run's directory. It
+	// has no owner only while a node is taking it over, and the request waits for that.
+	if locate().node == "" && !(s.cfg.OfRun && s.dirStore.exists()) {
 		return nil
 	}
 	timeoutCtx, cancel := context.WithTimeout(ctx, journalTimeout)
 	defer cancel()
-	reply, err := s.sendWithRetry(timeoutCtx, route, message{op: opFindChunks, key: j.key(r)})
+	reply, err := s.sendWithRetry(timeoutCtx, locate, message{op: opFindChunks, key: j.key(r)})
 	if err != nil && ctx.Err() == nil {
 		j.mu.Lock()
 		j.skipUntil[r.Source] = time.Now().Add(unreachableSkipPeriod)
@@ -147,8 +147,8 @@ func (j *outputJournal) findStored(ctx context.Context, r responsecache.Record) 
 // Add stores a chunk in the background, and creates the store if necessary.
 func (j *outputJournal) Add(r responsecache.Record, chunk responsecache.Piece) {
 	s := j.service
-	route := func() storeLocation { return s.locateJournal(j.pipeline, r.Source, true) }
-	if len(chunk.Outputs) > responsecache.MaxResponseBytes || !s.cfg.OfRun && route().node == "" {
+	locate := func() storeLocation { return s.locateJournal(j.pipeline, r.Source, true) } // true: create a missing store
+	if len(chunk.Outputs) > responsecache.MaxResponseBytes || !s.cfg.OfRun && locate().node == "" {
 		return
 	}
 	size := int64(len(chunk.Outputs) + chunkOverheadBytes)
@@ -165,7 +165,7 @@ func (j *outputJournal) Add(r responsecache.Record, chunk responsecache.Piece) {
 		key = binary.BigEndian.AppendUint32(key, uint32(chunk.Lines))
 		ctx, cancel := context.WithTimeout(s.ctx, journalTimeout)
 		defer cancel()
-		_, err := s.sendWithRetry(ctx, route, message{op: opAddChunk, key: key, value: appendChunk(nil, chunk)})
+		_, err := s.sendWithRetry(ctx, locate, message{op: opAddChunk, key: key, value: appendChunk(nil, chunk)})
 		finish(err == nil)
 	}
 	if s.pendingChunkBytes.Add(size) > maxPendingChunkBytes || !s.spawn(send) {
@@ -187,6 +187,7 @@ func (j *outputJournal) completeAdd(r responsecache.Record, p *pendingChunk, sto
 	close(p.done)
 }
 
+// Flush blocks until the writes of all chunks that were added so far have finished.
 func (j *outputJournal) Flush(ctx context.Context) error {
 	var all []*pendingChunk
 	j.mu.Lock()

@@ -11,7 +11,8 @@ import (
 // This file determines which node owns the store for a pipeline's cached responses or output journal. That depends on
 // how the pipeline is run:
 //
-//   - A single run lasts as long as one command, such as `weir run`. It keeps both in one directory.
+//   - A pipeline that lasts only as long as one command, such as `weir run`, is called a single run here. It keeps its
+//     responses and its journal in one directory.
 //   - A long-running pipeline keeps its responses in a replicated shard. Its journal is divided by source, that is, by
 //     partition of a tap, and each part is on the node that reads the source.
 
@@ -26,15 +27,16 @@ type storeKind byte
 
 const (
 	storeDirectory storeKind = iota // the store in Config.Dir
-	storeShard                      // the replicated shard
+	storeShard                      // the shard with the responses of long-running pipelines
 )
 
-// scope returns the name that separates a pipeline's entries from those of other pipelines. It is empty for a single
-// run, whose store has only one pipeline, and whose pipeline name may change.
+// scope returns the name that separates a pipeline's entries from those of other pipelines in the same store. That is the
+// pipeline's name, or "" for a single run. The store of a single run has only one pipeline, and a later command must find
+// the entries even if it runs the pipeline under another name.
 func (s *Service) scope(pipeline string) string {
 	p, _ := s.cfg.Ledger.State().Pipeline(pipeline) // cfg.Ledger is the Raft log
-	// The pipeline is a single run if this node's directory belongs to one (OfRun). On a cluster, it is a single run if it
-	// has an Owner, which is the node of the CLI command that started it.
+	// OfRun is set if this node was started for a single run, and uses that run's data directory. A node of a cluster recognizes
+	// a single run by its Owner, which is the node of the CLI command that started it.
 	if s.cfg.OfRun || p.Owner != "" {
 		return ""
 	}
@@ -43,11 +45,13 @@ func (s *Service) scope(pipeline string) string {
 
 func scopedRoleName(scope, role string) string { return scope + "/" + role }
 
-// locateRunStore returns the store of the run to which a pipeline belongs. If create is set, this node's own store is
-// created if necessary.
+// locateRunStore returns the store of a pipeline that is a single run. If the store belongs in this node's directory and
+// does not exist yet, it is created only if create is set.
 func (s *Service) locateRunStore(pipeline string, create bool) storeLocation {
 	if s.cfg.OfRun {
-		return storeLocation{node: s.dirStore.owner(create)} // dirStore manages the store in Config.Dir, which one node owns at a time
+		// Several nodes may share Config.Dir. The one that has locked it owns the store, and serves the others. If none has, owner
+		// makes this node take the lock.
+		return storeLocation{node: s.dirStore.findOrBecomeOwner(create)}
 	}
 	state := s.cfg.Ledger.State()
 	p, _ := state.Pipeline(pipeline)
@@ -70,21 +74,25 @@ func (s *Service) locateJournal(pipeline string, source uint64, create bool) sto
 		return s.locateRunStore(pipeline, create)
 	}
 	state := s.cfg.Ledger.State()
-	cached := s.sourceReaders.Load()
-	if cached == nil || cached.logIndex != state.Index {
-		cached = s.buildSourceIndex(state)
-		s.sourceReaders.Store(cached)
+	// Rebuild the cached index whenever the Raft log has advanced.
+	index := s.sourceReaders.Load()
+	if index == nil || index.logIndex != state.Index {
+		index = s.buildSourceIndex(state)
+		s.sourceReaders.Store(index)
 	}
-	to := s.locateDirectory(state, cached.readers[source])
-	if to.node == s.cfg.Self {
-		to.node = s.dirStore.owner(create)
+	location := s.locateDirectory(state, index.readers[source])
+	// The store is in this node's directory, so make sure that it is open.
+	if location.node == s.cfg.Self {
+		location.node = s.dirStore.findOrBecomeOwner(create)
 	}
-	return to
+	return location
 }
 
 // sourceIndex maps each source ID to the node that reads it. It omits nodes whose release cannot store a journal.
 type sourceIndex struct {
-	logIndex uint64 // the Raft index of the state that readers reflects; a pointer to the state would keep its job backlog in memory
+	// logIndex is the Raft index of the state from which readers was built. Keeping a pointer to that state instead would keep
+	// its job backlog in memory.
+	logIndex uint64
 	readers  map[uint64]topology.NodeID
 }
 

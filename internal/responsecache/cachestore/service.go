@@ -1,15 +1,15 @@
 // Package cachestore stores the results of expensive calls, so that they are not paid for twice. It implements the two
-// interfaces of package responsecache: Memory, the response cache of a role with remember, and Journal, the output
+// interfaces of package responsecache: Memory, the response cache of a role with `remember`, and Journal, the output
 // journal of a slow role. DESIGN.md describes where the data is stored, and in which format.
 //
 // A store is a key-value database, in a local directory or in a replicated shard. One node has each store open, and all
-// nodes send it their requests:
+// nodes send it their requests. On that node, Service.Serve accepts each client's stream, and keeps a session for it:
 //
 //	role ──> Memory, Journal ──> storeClient ══ one stream ══> session ──> storeServer ──> store
 //
-// A role reaches a store on its own node in the same way. Service.Run waits for all goroutines: one for each
-// storeServer, three for each storeClient, and one for each chunk of outputs that is on its way to a journal. Serve has
-// two of its own.
+// A role reaches a store on its own node in the same way. Service.Run waits for the service's goroutines: one for each
+// storeServer, three for each storeClient, and one for each chunk of outputs that is on its way to a journal.
+// Service.Serve has two more of its own.
 package cachestore
 
 import (
@@ -52,19 +52,21 @@ type Config struct {
 // Service gives a node access to the response caches and output journals of its cluster. It is both the client for the
 // node's roles and the server for any store that the node owns. Its methods are safe for concurrent use.
 type Service struct {
-	cfg               Config
-	dirStore          *directoryStore
-	shardStore        *shardStore
+	cfg        Config
+	dirStore   *directoryStore
+	shardStore *shardStore
+	// sourceReaders caches which node reads each tap partition. For a long-running pipeline, that node also stores the
+	// output journal for the partition's records.
 	sourceReaders     atomic.Pointer[sourceIndex]
 	pendingChunkBytes atomic.Int64 // size of the journal chunks in flight
 
 	ctx    context.Context // done when Run returns; its cause may be a failure of the store
 	cancel context.CancelCauseFunc
 
-	mu       sync.Mutex // protects the fields below
-	clients  map[storeLocation]*storeClient
-	warnedAt time.Time      // when we last logged that calls are waiting
-	group    sync.WaitGroup // added to only under mu, and only until ctx is done
+	mu           sync.Mutex // protects the fields below
+	clients      map[storeLocation]*storeClient
+	waitWarnedAt time.Time      // when we last logged that roles are waiting for an unreachable response cache
+	group        sync.WaitGroup // added to only under mu, and only until ctx is done
 }
 
 // New returns a Service. It does not touch any file until a store is needed.
@@ -81,7 +83,7 @@ func New(cfg Config) *Service {
 func (s *Service) Run(ctx context.Context) error {
 	for ctx.Err() == nil && s.ctx.Err() == nil {
 		select {
-		case <-s.shardStore.creationNeeded:
+		case <-s.shardStore.creationNeeded: // a role needs the shard of the response cache, which does not exist yet
 			s.shardStore.proposeCreation(ctx)
 		case <-ctx.Done():
 		case <-s.ctx.Done():
@@ -97,7 +99,7 @@ func (s *Service) Run(ctx context.Context) error {
 }
 
 // Trouble returns the disk problem on this node that is blocking a run's response cache, or "". It is always "" for a
-// store that holds only journals, because nothing waits for those.
+// store that holds only output journals, because roles continue without a journal that cannot be written.
 func (s *Service) Trouble() store.DiskStatus {
 	problem := s.dirStore.diskProblem.Load()
 	if problem == nil || !s.cfg.OfRun {

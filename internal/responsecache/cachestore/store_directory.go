@@ -49,12 +49,12 @@ type directoryStore struct {
 	openErr error        // why the store could not be locked or opened
 }
 
-// owner returns the node that owns the store, and makes this node the owner if there is none. It returns "" if there is
-// no store and create is false, if the disk is full, or if another node is in the middle of taking over.
-func (d *directoryStore) owner(create bool) topology.NodeID {
+// findOrBecomeOwner returns the node that owns the store, and makes this node the owner if there is none. It returns "" if
+// there is no store and create is false, if the disk is full, or if another node is in the middle of taking over.
+func (d *directoryStore) findOrBecomeOwner(create bool) topology.NodeID {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.ownerLocked(create)
+	return d.findOrBecomeOwnerLocked(create)
 }
 
 // exists reports whether the store has been created.
@@ -65,8 +65,9 @@ func storeExists(dir string) bool {
 	return dir != "" && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR)
 }
 
-func (d *directoryStore) ownerLocked(create bool) topology.NodeID {
+func (d *directoryStore) findOrBecomeOwnerLocked(create bool) topology.NodeID {
 	cfg := &d.service.cfg
+	// A node that has failed to lock or open the store also names itself, so that requests come to it and get that error.
 	if d.lock != nil || d.openErr != nil {
 		return cfg.Self
 	}
@@ -120,8 +121,8 @@ func lockDir(dir string, self topology.NodeID) (*os.File, error) {
 // serverFor returns the server for a request of the kind op, opening the store if necessary. It returns nil if no store
 // exists and the request does not create one.
 //
-// If the store has failed and holds a run's response cache, the first request for that cache stops the service, because
-// the roles that need it would otherwise wait forever. A request for the output journal merely fails.
+// If the store has failed, a request for the output journal merely gets the error. A request for the response cache also
+// stops this node's Service with it, because the roles that need the cache would otherwise wait forever.
 func (d *directoryStore) serverFor(op opcode) (*storeServer, error) {
 	s := d.service
 	d.mu.Lock()
@@ -129,7 +130,7 @@ func (d *directoryStore) serverFor(op opcode) (*storeServer, error) {
 	if !op.createsStore() && !d.exists() {
 		return nil, nil
 	}
-	if s.ctx.Err() != nil || d.ownerLocked(true) != s.cfg.Self || d.lock == nil && d.openErr == nil { // true: create the store if it is missing
+	if s.ctx.Err() != nil || d.findOrBecomeOwnerLocked(true) != s.cfg.Self || d.lock == nil && d.openErr == nil { // true: create the store if it is missing
 		return nil, errNotOwner
 	}
 	if d.server == nil && d.openErr == nil {
@@ -139,7 +140,8 @@ func (d *directoryStore) serverFor(op opcode) (*storeServer, error) {
 	if err == nil {
 		err = context.Cause(d.server.ctx)
 	}
-	if err != nil && op.needsCache() && s.cfg.OfRun { // OfRun: the directory holds a single run's response cache
+	// OfRun is set if the directory belongs to a single run. Only then does it hold a response cache.
+	if err != nil && op.needsCache() && s.cfg.OfRun {
 		s.cancel(err)
 	}
 	return d.server, err
@@ -148,13 +150,13 @@ func (d *directoryStore) serverFor(op opcode) (*storeServer, error) {
 func (d *directoryStore) openLocked() error {
 	s := d.service
 	// The database calls Troubled when a disk problem starts or ends.
-	db, local, err := openStore(store.Config{Dir: s.cfg.Dir, NoSync: s.cfg.NoSync, Log: s.cfg.Log, Troubled: d.setDiskProblem})
+	db, kv, err := openStore(store.Config{Dir: s.cfg.Dir, NoSync: s.cfg.NoSync, Log: s.cfg.Log, Troubled: d.setDiskProblem})
 	if err != nil {
 		s.cfg.Log.Warn("answers cannot be kept", "err", err)
 		return err
 	}
 	d.db = db
-	d.server = newStoreServer(s.ctx, local)
+	d.server = newStoreServer(s.ctx, kv)
 	s.spawn(d.server.commitLoop)
 	return nil
 }
@@ -165,11 +167,11 @@ func openStore(cfg store.Config) (*store.DB, *store.Local, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	local, err := db.Store(DirName)
+	kv, err := db.Store(DirName)
 	if err != nil {
 		return nil, nil, errors.Join(err, db.Close())
 	}
-	return db, local, nil
+	return db, kv, nil
 }
 
 // close releases the store, so that another node can take it over. The service's goroutines must have exited.
@@ -184,9 +186,10 @@ func (d *directoryStore) close() {
 	}
 }
 
-// DeleteResponses deletes a role's cached responses from the store of a run, which no node may have open. Responses are
-// stored under a fingerprint, a hash of the role's command and files. DeleteResponses also deletes those under the
-// given fingerprints, which the role may have used under another name.
+// DeleteResponses deletes a role's cached responses from the store of a run, which no node may have open.
+//
+// Responses are stored under a fingerprint, a hash of the role's command and files, and not under its name. A renamed role
+// may therefore use responses that were stored for its old name. To delete those too, pass the role's fingerprints.
 func DeleteResponses(dir, role string, fingerprints ...[digestBytes]byte) error {
 	return updateOffline(dir, func(s store.Store, b *store.Batch) error {
 		return deleteRoleResponses(s, b, scopedRoleName("", role), concatFingerprints(fingerprints)) // "": a run's store has only one pipeline
@@ -221,19 +224,19 @@ func updateOffline(dir string, change func(store.Store, *store.Batch) error) err
 		return exitcode.Errorf(exitcode.Disk, "open the stored answers: %w", err)
 	}
 	defer lock.Close()
-	db, local, err := openStore(store.Config{Dir: dir})
+	db, kv, err := openStore(store.Config{Dir: dir})
 	if err != nil {
 		return err
 	}
 	var b store.Batch
-	err = checkFormat(local)
+	err = checkFormat(kv)
 	if err == nil {
-		err = change(local, &b)
+		err = change(kv, &b)
 	}
 	if err == nil {
 		cancelled, cancel := context.WithCancel(context.Background())
 		cancel() // the commit is still attempted, but does not wait for disk space
-		err = local.Commit(cancelled, &b)
+		err = kv.Commit(cancelled, &b)
 	}
 	return errors.Join(err, db.Close())
 }

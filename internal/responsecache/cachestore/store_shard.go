@@ -9,8 +9,9 @@ import (
 	"weir/internal/base/wait"
 )
 
-// This file has the response cache of long-running pipelines. It is stored in one shard, which the leader assigns to a
-// node and package shardhost replicates. Package consensus calls the cached responses "answers".
+// This file has the response cache of pipelines that stay on a cluster, unlike a single run, whose cache is in a
+// directory. It is stored in one shard, which the leader assigns to a node and package shardhost replicates. Package
+// consensus calls the cached responses "answers".
 
 // ownershipTimeout is how long a request from a client of the cache waits for this node to learn that it owns the
 // shard, and for the shard's backup to accept this node as the owner.
@@ -40,7 +41,8 @@ func (sh *shardStore) locate() storeLocation {
 	if state.Answers == nil {
 		wait.Notify(sh.creationNeeded)
 	}
-	return storeLocation{cacheShard(state).Owner.Node, storeShard} // storeShard tells this store from the other kinds of store
+	// The constant storeShard says that the cache is in the shard, and not in a directory.
+	return storeLocation{cacheShard(state).Owner.Node, storeShard}
 }
 
 // proposeCreation proposes the shard to the cluster's log. It does not retry, because a waiting role signals
@@ -67,22 +69,24 @@ func (sh *shardStore) currentServer(ctx context.Context) (*storeServer, error) {
 	if err != nil {
 		return nil, errNotOwner
 	}
-	// Wait until this node may use the shard's replicated store.
-	owner, err := s.cfg.Stores.Own(ctx, consensus.AnswersName, assigned)
+	// Wait until this node, as the shard's owner, may use the shard's replicated store.
+	ownedStore, err := s.cfg.Stores.Own(ctx, consensus.AnswersName, assigned)
 	if err != nil {
 		return nil, err
 	}
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	if sh.server != nil && sh.server.store == owner {
+	if sh.server != nil && sh.server.store == ownedStore {
 		return sh.server, context.Cause(sh.server.ctx)
 	}
-	srv := newStoreServer(s.ctx, owner)
+	srv := newStoreServer(s.ctx, ownedStore)
 	s.spawn(srv.commitLoop)
+	// Stop the server when the ownership ends. If the server stops first, although this node is not shutting down, it
+	// has failed, and the error is logged.
 	s.spawn(func() {
-		err := wait.For(srv.ctx, owner.Done())
+		err := wait.For(srv.ctx, ownedStore.Done())
 		srv.cancel(errNotOwner)
-		if err != nil && s.ctx.Err() == nil && !wait.Poll(owner.Done()) {
+		if err != nil && s.ctx.Err() == nil && !wait.Poll(ownedStore.Done()) {
 			s.cfg.Log.Error("remembered answers cannot be used", "err", err)
 		}
 	})
@@ -91,20 +95,20 @@ func (sh *shardStore) currentServer(ctx context.Context) (*storeServer, error) {
 }
 
 const (
-	// maxLingerTime is how long a departing node waits for the responses to calls that other nodes have in flight.
-	maxLingerTime      = 10 * time.Second
-	lingerPollInterval = 20 * time.Millisecond
+	// maxShutdownDelay is how long a departing node waits for the responses to calls that other nodes have in flight.
+	maxShutdownDelay     = 10 * time.Second
+	shutdownPollInterval = 20 * time.Millisecond
 )
 
 // Linger delays this node's shutdown until no call is in flight whose response only this node could store. That matters
 // when all nodes stop together, because none of them then takes over the shard.
 func (s *Service) Linger(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, maxLingerTime)
+	ctx, cancel := context.WithTimeout(ctx, maxShutdownDelay)
 	defer cancel()
 	s.shardStore.mu.Lock()
 	srv := s.shardStore.server
 	s.shardStore.mu.Unlock()
 	for srv != nil && srv.ctx.Err() == nil && srv.hasKeyLocks() && ctx.Err() == nil { // a key is locked while its call is in flight
-		_ = wait.Sleep(ctx, lingerPollInterval) // the loop condition checks ctx
+		_ = wait.Sleep(ctx, shutdownPollInterval) // the loop condition checks ctx
 	}
 }

@@ -14,28 +14,30 @@ import (
 	"weir/topology"
 )
 
+// A run on a cluster gives its pipeline a name of the form NAME-HASH~NUMBER, which CreateCallerDir explains.
 const (
-	// maxNamePrefixBytes is how much of a pipeline's name goes into its name on a cluster. The hash and the run number
-	// need the rest.
+	// maxNamePrefixBytes limits the NAME part, so that the complete name is not too long.
 	maxNamePrefixBytes = 32
-	// minRunNumber and maxRunNumber bound the random number that distinguishes the runs from one data directory on a
-	// cluster. topology.PassName appends that number to a name.
+	// minRunNumber and maxRunNumber bound the NUMBER part. The cluster accepts only numbers that fit into a byte, and a name
+	// without a number counts as run 1.
 	minRunNumber, maxRunNumber = 2, 255
 )
 
-// hasCallerDir reports whether a run on a cluster has used the data directory at path. Such a run creates a subdirectory
-// for its "caller", the node inside the command that started the run.
+// hasCallerDir reports whether a run on a cluster has used the data directory at path. The command that starts such a
+// run takes part in the cluster through a temporary node of its own, the "caller", which stores its files in a
+// subdirectory.
 func hasCallerDir(path string) bool {
 	_, err := os.Lstat(filepath.Join(path, callerdir.NodeName, callerdir.PositionsDirName))
 	return err == nil
 }
 
 // CreateCallerDir prepares the data directory for a run on a cluster (--join or --on), by creating the caller's
-// subdirectory. It also chooses the name under which the cluster knows the pipeline in this run, NAME-HASH~NUMBER. The
-// result's field Pass holds that name; here a "pass" is one run of the pipeline.
+// subdirectory. It also chooses the name under which the cluster knows the pipeline in this run, NAME-HASH~NUMBER, and
+// returns it in the field Pass. In that field and in topology.PassName, "pass" means one run of the pipeline.
 //
-// HASH derives from the directory's secret. It is the same in every run, so record IDs are stable, and it
-// distinguishes this pipeline from those of other directories. NUMBER is chosen at random for this run.
+// NAME comes from the pipeline file, and NUMBER is chosen at random for this run. HASH derives from secret, which is
+// stored in the data directory. It therefore differs between directories, but is the same in all runs from one
+// directory. Record IDs depend on NAME-HASH but not on NUMBER, so they too are the same in all those runs.
 func (d *Dir) CreateCallerDir(secret []byte) (callerdir.Dir, error) {
 	if d.Path == "" {
 		return callerdir.Dir{}, nil

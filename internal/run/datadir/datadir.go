@@ -29,13 +29,15 @@ type Dir struct {
 	Again bool
 
 	plan *plan.Plan
-	// pipelineFile is the open pipeline.json, whose flock is the directory's lock. It contains the pipeline that is in
-	// the nodes' replicated log, or is empty if that is unknown.
+	// pipelineFile is the open pipeline.json, whose flock is the directory's lock. The file is a copy of the pipeline
+	// definition that was last committed to the nodes' Raft log. It is empty if that definition is unknown.
 	pipelineFile *os.File
-	// previous is the state that the last run left. current is the state that this run leaves if it is killed.
+	// previous is the resume state that the last run saved. current is the one that this run saves when it begins, and that
+	// the next run finds if this one is killed before EndRun.
 	previous, current resumeState
-	// duplicateRisk explains why this run may store lines twice. The risk applies only if the input turns out to be
-	// bounded. duplicateRisk is "" if there is no such risk.
+	// duplicateRisk explains why this run may store lines twice, or is "". A pipe or a program may repeat the input of an
+	// earlier run, but may also be a live stream that delivers only new lines. EndRun therefore reports the risk only if
+	// the input has ended, which shows that it was no live stream.
 	duplicateRisk string
 }
 
@@ -46,7 +48,7 @@ func New(path string, p *plan.Plan) (*Dir, error) {
 	entries, _ := os.ReadDir(path) // Lock reports any problem with the directory.
 	for _, e := range entries {
 		creator := subcommandOf(path, e.Name())
-		// Place is the run's execution target: where its nodes run, such as in this process or on a cluster.
+		// Place is the run's ExecutionTarget, which says where its nodes run: in this process or on a cluster, for example.
 		if creator != "" && creator != subcommandByTarget[p.RunMode().Place] {
 			return nil, exitcode.Errorf(exitcode.Config, "data dir %s belongs to weir %s: go on with that command, or choose another directory", path, creator)
 		}
@@ -67,7 +69,8 @@ func subcommandOf(dir, name string) string {
 	switch {
 	case name == "node.json", name == "log.restore": // `weir cluster restore` leaves log.restore.
 		return subcommandByTarget[plan.LongRunning]
-	// A run on a remote cluster keeps only the directory of its caller, the temporary local node of the command.
+	// To run a pipeline on a remote cluster, the command joins it with a temporary local node, which is called the caller.
+	// Only that node has a directory here.
 	case name == callerdir.NodeName && hasCallerDir(dir):
 		return subcommandByTarget[plan.RemoteCluster]
 	case err != nil:

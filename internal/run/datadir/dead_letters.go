@@ -59,8 +59,9 @@ func (dl *DeadLetters) Close() {
 
 // IDs returns the IDs of the dead letters that match f, each mapped to the index of the first store that has it.
 //
-// The nodes may have stopped before they reconciled their stores. So several stores may have the same dead letter, or
-// one may have a dead letter that another has retired (replayed or dropped). Retired ones are omitted.
+// Running nodes exchange updates that keep their stores consistent, but they may have stopped before they finished. Several
+// stores may therefore have the same dead letter, or one may still have a dead letter that another has retired, which means
+// replayed or dropped. Retired ones are omitted.
 func (dl *DeadLetters) IDs(f dead.Filter) (map[string]int, error) {
 	storeOf := make(map[string]int)
 	for i, store := range slices.Backward(dl.stores) {
@@ -80,12 +81,13 @@ func (dl *DeadLetters) IDs(f dead.Filter) (map[string]int, error) {
 	return storeOf, nil
 }
 
-// All returns the dead letters that match f, without their Reason and Stderr.
+// All returns the dead letters that match f, each only once. It clears their text fields Reason and Stderr, which can be
+// long.
 func (dl *DeadLetters) All(f dead.Filter) (all []dead.Letter, _ error) {
 	storeOf, err := dl.IDs(f)
 	for i, store := range dl.stores {
 		err = errors.Join(err, store.Each(f, func(l dead.Letter) {
-			if first, selected := storeOf[l.ID]; selected && first == i {
+			if firstStore, selected := storeOf[l.ID]; selected && firstStore == i {
 				l.Reason, l.Stderr = "", ""
 				all = append(all, l)
 			}
@@ -95,7 +97,7 @@ func (dl *DeadLetters) All(f dead.Filter) (all []dead.Letter, _ error) {
 }
 
 // List returns the dead letters of the pipeline or role that filter names, newest first. If filter.Limit is positive,
-// it returns at most that many, and the result's More counts the rest.
+// it returns at most that many, and sets the field More of the result to the number that it has left out.
 func (dl *DeadLetters) List(filter api.Pick) (api.Letters, error) {
 	out := api.Letters{Letters: []dead.Letter{}}
 	storeOf, err := dl.IDs(dead.Filter{Name: filter.Name})
@@ -105,7 +107,7 @@ func (dl *DeadLetters) List(filter api.Pick) (api.Letters, error) {
 	for i, store := range dl.stores {
 		count := 0
 		if err := store.Each(dead.Filter{Name: filter.Name}, func(l dead.Letter) {
-			if first, selected := storeOf[l.ID]; !selected || first != i {
+			if firstStore, selected := storeOf[l.ID]; !selected || firstStore != i {
 				return
 			}
 			if count++; count > filter.Limit && filter.Limit > 0 {
@@ -143,7 +145,7 @@ func (dl *DeadLetters) resolvePrefix(prefix string) (id string, storeIndex int, 
 	return ids[0], storeOf[ids[0]], nil
 }
 
-// Show returns the dead letter whose ID starts with filter.IDs[0], with its body.
+// Show returns one dead letter with its body. filter.IDs[0] holds its ID, or a prefix that matches only that ID.
 func (dl *DeadLetters) Show(filter api.Pick) (out api.Letter, err error) {
 	id, i, err := dl.resolvePrefix(filter.IDs[0])
 	if err != nil {
@@ -154,8 +156,10 @@ func (dl *DeadLetters) Show(filter api.Pick) (out api.Letter, err error) {
 	return api.Letter{Letter: l, Body: content.Body}, err
 }
 
-// Drop removes the dead letters that filter selects. If one of them failed in a branch of a fork, Drop also removes the
-// parts (the results of the other branches) that the merge has stored for its replay.
+// Drop removes the dead letters that filter selects.
+//
+// If a record fails in one branch of a fork, the merge saves the outputs of the other branches, the parts, in the dead
+// letter store. Replaying the dead letter can then complete the merge. Drop removes those parts along with the dead letter.
 func (dl *DeadLetters) Drop(filter api.Pick) (out api.Dropped, err error) {
 	selected := make(map[string]int)
 	if len(filter.IDs) == 0 {
@@ -187,25 +191,26 @@ func (dl *DeadLetters) Drop(filter api.Pick) (out api.Dropped, err error) {
 	return api.Dropped{Letters: len(selected)}, nil
 }
 
-// mergePartIDs returns the IDs of the parts that are stored for the given dead letters. When one branch of a fork
-// fails, the merge stores the results of the other branches as parts, so that a replay can complete the merge.
+// mergePartIDs returns the IDs of the parts that merges have saved for the given dead letters (see Drop).
 func (dl *DeadLetters) mergePartIDs(deadLetters map[string]int) (ids []string, _ error) {
-	all, err := dl.All(dead.Filter{Parts: true}) // Parts includes the stored parts in the result.
-	selectedForks := make(map[string]bool)       // by the ID of the forked record
+	// A part is stored like a dead letter, with the flag Part, and is listed only if the filter sets Parts. Its field Fork
+	// identifies the forked record, and is equal to that of the dead letter that it belongs to.
+	all, err := dl.All(dead.Filter{Parts: true})
+	forkHasSelected := make(map[string]bool) // by Fork: one of deadLetters belongs to that forked record
 	for _, l := range all {
 		_, selected := deadLetters[l.ID]
-		selectedForks[l.Fork] = selectedForks[l.Fork] || selected
+		forkHasSelected[l.Fork] = forkHasSelected[l.Fork] || selected
 	}
 	for _, l := range all {
-		if l.Part && selectedForks[l.Fork] {
+		if l.Part && forkHasSelected[l.Fork] {
 			ids = append(ids, l.ID)
 		}
 	}
 	return ids, err
 }
 
-// MoveFromRemovedNodes moves a pipeline's dead letters from the nodes that its file no longer uses to the first node
-// that is still in use. It does nothing if there is no such node.
+// MoveFromRemovedNodes moves a pipeline's dead letters off the nodes that the pipeline no longer uses after an edit of the
+// pipeline file. They go to the first node that is still in use. It does nothing if there is no such node.
 func (dl *DeadLetters) MoveFromRemovedNodes(pipeline string, inUse func(node string) bool) error {
 	dst := slices.IndexFunc(dl.nodes, inUse)
 	for i, store := range dl.stores {

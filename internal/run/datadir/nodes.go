@@ -25,13 +25,15 @@ import (
 // when it stops being a voter.
 const raftTermKey = "CurrentTerm"
 
-// MayBeVoter reports whether a node of an earlier run may be a Raft voter. The directory must be locked. A node whose
-// log cannot be read counts as a voter, so that it is started and reports the problem itself.
+// MayBeVoter reports whether a node of an earlier run may be a Raft voter. It opens the node's Raft log, so the caller
+// must hold the lock of the data directory d. A node whose log cannot be read counts as a voter, so that it is started
+// and reports the problem itself.
 func (d *Dir) MayBeVoter(node string) bool {
 	path := filepath.Join(d.Path, node, "log")
 	if _, err := os.Stat(path); d.Path == "" || err != nil {
 		return false
 	}
+	// Each node has a lock of its own, which it holds while it runs. The log of a running node cannot be opened.
 	if isLocked(filepath.Join(d.Path, node, "lock")) {
 		return true
 	}
@@ -44,12 +46,14 @@ func (d *Dir) MayBeVoter(node string) bool {
 	return term > 0
 }
 
-// CheckNodes returns an error if the run would hang because the directory of one of its nodes was deleted. It reads
-// the Raft logs of the remaining nodes, so the directory must be locked. A missing node is fatal in three cases:
+// CheckNodes returns an error if the run would hang because the subdirectory of one of its nodes was deleted. It reads
+// the Raft logs of the remaining nodes, so the caller must hold the lock of the data directory d. A missing node is
+// fatal in three cases:
 //
-//   - It is the first node, which would bootstrap a separate cluster without its log.
+//   - It is nodes[0], which all others join. With its log gone, it would bootstrap a separate cluster.
 //   - So many voters are missing that the others have no quorum.
-//   - The log records that the node has left, and so would not admit its first incarnation again.
+//   - The Raft log records that the node has left. Without its subdirectory the node would start again at boot number 1,
+//     and the cluster admits it only with a higher boot number than the one with which it left.
 //
 // Any other missing node simply joins as a new one.
 func (d *Dir) CheckNodes(nodes []plan.LocalNode) error {
@@ -69,13 +73,15 @@ func (d *Dir) CheckNodes(nodes []plan.LocalNode) error {
 	firstInRoster := slices.ContainsFunc(newestState.Roster, func(n topology.Node) bool { return string(n.ID) == first })
 	missingVoters := slices.DeleteFunc(slices.Clone(newestState.Voters), func(id topology.NodeID) bool { return !isMissing(string(id)) })
 	switch {
+	// nodes[0] also lacks a subdirectory if an edit of the pipeline file has just added it. That is harmless as long as an
+	// earlier voter remains, because the other nodes then join that voter instead.
 	case isMissing(first) && (firstInRoster || !slices.ContainsFunc(present, d.MayBeVoter)):
 		return d.missingNodeError(first)
 	case len(missingVoters) > 0 && 2*len(missingVoters) >= len(newestState.Voters):
 		return d.missingNodeError(string(missingVoters[0]))
 	}
 	for _, n := range nodes {
-		if isMissing(n.ID) && newestState.HasLeft(topology.NodeID(n.ID), 1) { // A node without a directory starts with boot number 1.
+		if isMissing(n.ID) && newestState.HasLeft(topology.NodeID(n.ID), 1) {
 			return d.missingNodeError(n.ID)
 		}
 	}
@@ -110,18 +116,20 @@ func (d *Dir) loadClusterState(node string) *consensus.State {
 // nodeIDPattern matches the IDs that `weir run` and `weir up` give to their nodes.
 var nodeIDPattern = regexp.MustCompile(`^` + RunNodeID + `$|-[0-9]+$`)
 
-// NodeIDs returns the IDs of the nodes that `weir run` or `weir up` has started in the directory. It ignores any
-// subdirectory of a `weir start` node, which has a different cluster or a different form of ID.
+// NodeIDs returns the IDs of the nodes that `weir run` or `weir up` has started in the data directory. Nodes that a user
+// has started with `weir start` may have subdirectories there too. NodeIDs skips those, and recognizes them because they
+// belong to another cluster, or because their IDs do not match nodeIDPattern.
 func (d *Dir) NodeIDs() (names []string) {
 	if d.Path == "" {
 		return nil
 	}
-	// If the directory was used for a run on a remote cluster, its only node is the caller: the local node through which
-	// the command joined that cluster.
+	// A run on a remote cluster has only one local node, which lives inside the weir command that submitted the run. That
+	// node is called the caller.
 	if hasCallerDir(d.Path) {
 		return []string{callerdir.NodeName}
 	}
-	text, _ := os.ReadFile(d.SecretFile()) // Without the secret, no node's cluster matches.
+	// A cluster's ID is derived from its secret. If the secret cannot be read, the ID matches that of no node.
+	text, _ := os.ReadFile(d.SecretFile())
 	secret, _ := hex.DecodeString(strings.TrimSpace(string(text)))
 	for _, path := range glob.FindIn(d.Path, "*/node.json") {
 		dir := filepath.Dir(path)

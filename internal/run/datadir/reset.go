@@ -26,18 +26,20 @@ const resetMarkerText = "weir is starting over. The next run completes that.\n"
 // deadLettersFile is the dead letter database in each node's directory.
 const deadLettersFile = "dead.db"
 
-// The first two lists hold the glob patterns of what a reset deletes: in the data directory itself, and in the
-// subdirectory that each node has there. Everything else is kept, because the directory may contain the user's own files.
+// A reset deletes only files that it knows, because the data directory may also contain the user's own files.
 var (
-	runFilesToReset = []string{"unfinished.json", "unfinished.json.new", storesFile, storesFile + ".new",
+	// topFilesToDelete holds the glob patterns of what a reset deletes at the top level of the data directory.
+	topFilesToDelete = []string{"unfinished.json", "unfinished.json.new", storesFile, storesFile + ".new",
 		upsertcheck.DirName, limitBlocksFile, limitBlocksFile + ".new"}
-	// node.json comes last, because it is what identifies a directory as that of a node.
-	nodeFilesToReset = []string{
+	// nodeFilesToDelete holds the glob patterns of what a reset deletes in each node's subdirectory. node.json comes
+	// last, because it is what identifies a directory as that of a node.
+	nodeFilesToDelete = []string{
 		"log", "log.backlog-*", "state", "whole", "ledgers", "receipts", "high-water", "postgres", "uploads", "ship",
 		"secrets.json", "secrets.json.new", callerdir.PositionsDirName, "node.json.new", "node.json",
 	}
-	// runFilesToKeep lists weir's own files that are not reported as unknown when they remain after a reset.
-	runFilesToKeep = []string{"secret", "pipeline.json", resetMarkerFile, cachestore.DirName}
+	// topFilesToKeep lists the files of weir at the top level that survive a reset. Any other file that remains there is
+	// reported to the user as unknown.
+	topFilesToKeep = []string{"secret", "pipeline.json", resetMarkerFile, cachestore.DirName}
 )
 
 // ResetPending reports whether an earlier run stopped in the middle of --from-start.
@@ -95,24 +97,27 @@ func (d *Dir) FinishReset(keepDeadLetters bool) (res ResetResult, err error) {
 	nodes := d.NodeIDs()
 	res.Letters = d.countDeadLetters(nodes)
 	res.Nodes = len(nodes)
-	if d.Again || len(nodes) > 0 { // Again means that an earlier run has used the directory.
-		// pipelineFile is emptied and not deleted, because the directory's lock is an flock on it.
-		err = errors.Join(removeMatching(d.Path, runFilesToReset), d.pipelineFile.Truncate(0), d.pipelineFile.Sync())
+	// d.Again is true if an earlier run has used the directory.
+	if d.Again || len(nodes) > 0 {
+		// d.pipelineFile is pipeline.json, in which weir records the pipeline that the nodes run. It is emptied instead of
+		// deleted, because the directory's lock is an flock on it.
+		err = errors.Join(removeMatching(d.Path, topFilesToDelete), d.pipelineFile.Truncate(0), d.pipelineFile.Sync())
 	}
-	err = errors.Join(err, cachestore.DeleteJournal(cachestore.DirPath(d.Path))) // the output journal; the response cache stays
+	// The output journal shares a directory with the response cache. Delete the journal, but keep the cache.
+	err = errors.Join(err, cachestore.DeleteJournal(cachestore.DirPath(d.Path)))
 	for _, name := range nodes {
 		dir := filepath.Join(d.Path, name)
 		if !keepDeadLetters {
 			err = errors.Join(err, removeMatching(dir, []string{deadLettersFile}))
 		}
-		err = errors.Join(err, removeMatching(dir, nodeFilesToReset), removeMatching(dir, []string{"lock"}))
+		err = errors.Join(err, removeMatching(dir, nodeFilesToDelete), removeMatching(dir, []string{"lock"}))
 		if os.Remove(dir) != nil { // The directory is not empty, so report what remains in it.
 			res.Others = append(res.Others, slices.DeleteFunc(glob.FindIn(dir, "*"),
 				func(path string) bool { return filepath.Base(path) == deadLettersFile })...)
 		}
 	}
 	for _, path := range glob.FindIn(d.Path, "*") {
-		if name := filepath.Base(path); !slices.Contains(runFilesToKeep, name) && !slices.Contains(nodes, name) {
+		if name := filepath.Base(path); !slices.Contains(topFilesToKeep, name) && !slices.Contains(nodes, name) {
 			res.Others = append(res.Others, path)
 		}
 	}

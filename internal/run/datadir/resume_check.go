@@ -7,7 +7,8 @@ package datadir
 //   - Used lists the roles that may have processed a line.
 //   - Emitted lists the roles that have emitted a result over all their input.
 //   - Open is set if the run did not finish.
-//   - Ways has an entry for each role that may have stored unacked records: a hash of the graph upstream of that role.
+//   - Ways describes the ways by which records in flight have reached the sinks and whole-input roles. For each such
+//     role that may have stored records which the taps will read again, it holds a hash of the graph upstream of it.
 
 import (
 	"cmp"
@@ -35,16 +36,17 @@ func PreviewResume(path string, f *pipefile.File, machine plan.Machine) (plan.Co
 	if len(nodes) == 0 {
 		return plan.CompareResult{}, exitcode.Errorf(exitcode.Usage, "--data-dir %s: neither weir run nor weir up has run there", path)
 	}
-	// Infer the execution target (Place) from the node directories that earlier runs have left.
+	// Work out where the earlier runs ran, from the node directories that they have left.
 	mode := plan.RunMode{Place: plan.LocalProcesses, Machine: machine, DataDir: true}
 	if slices.Contains(nodes, RunNodeID) {
 		mode.Place = plan.SingleNode
 	}
-	// Only "weir run --join" leaves a "caller" directory, the data directory of its temporary node.
+	// "weir run --join" starts a temporary node of its own, called the caller, and only that command leaves its directory.
 	if hasCallerDir(path) {
 		mode.Place = plan.RemoteCluster
 	}
 	d.plan = plan.New(f, mode)
+	// Reject the run with the first problem, if there is any.
 	for _, problem := range d.plan.ResumeProblems() {
 		return plan.CompareResult{Refusal: problem.Text}, nil
 	}
@@ -58,7 +60,7 @@ func PreviewResume(path string, f *pipefile.File, machine plan.Machine) (plan.Co
 
 // IsResuming reports whether an earlier run of the same pipeline has used the directory. Call it after BeginRun.
 func (d *Dir) IsResuming() bool {
-	// Again means that some earlier run has used the directory.
+	// d.Again is set if the directory is being used again, by this or any other pipeline.
 	return d.Again && (d.previous.Basis == nil || d.previous.Basis.Pipeline == d.current.Basis.Pipeline)
 }
 
@@ -92,10 +94,12 @@ func (s resumeState) checkResume(p *plan.Plan, cur resumeState) plan.CompareResu
 		result = plan.Compare(prevPlan, s.roleProgress(), *cur.Basis)
 		reason = ""
 	}
-	// Record IDs depend on framing, so some roles must continue to emit blocks as in the previous run. Check whether that
-	// breaks the order of lines downstream. Records is the framing of a role.
+	// Record IDs depend on framing, so a role that emitted blocks in an unfinished run must go on doing so. But if its
+	// output passes through a fork, it may need to emit single lines, because each block would arrive branch by branch,
+	// and not in the order of its lines. CheckFraming detects that conflict. The callback returns the framing of a role,
+	// which is the value of its key "records".
 	result = result.CheckFraming(prevPlan, func(role string) string { return cur.Basis.Roles[role].Records })
-	// BeginFiles lists the sinks that would replace an existing file.
+	// result.BeginFiles names the sinks that would begin their file afresh, instead of appending to it.
 	reason = cmp.Or(reason, s.inputDuplicateRisk(p, cur), overwriteRisk(p, result.BeginFiles))
 	if result.Refusal == "" && reason != "" {
 		return plan.CompareResult{Refusal: reason + ", or start over with --from-start"}
@@ -118,6 +122,7 @@ func overwriteRisk(p *plan.Plan, sinks []string) string {
 // roleProgress summarizes how far each role got. After an unfinished run, any used role may hold input whose result is
 // still pending.
 func (s resumeState) roleProgress() plan.Progress {
+	// The keys of Ways are the roles that may have stored records which the taps will read again.
 	progress := plan.Progress{Used: s.Used, Emitted: s.Emitted, InFlight: slices.Collect(maps.Keys(s.Ways))}
 	if s.Open {
 		progress.Pending = s.Used
@@ -125,11 +130,13 @@ func (s resumeState) roleProgress() plan.Progress {
 	return progress
 }
 
-// compareLegacyHashes replaces plan.Compare for a directory that was last used by a release which stored no plan
+// compareLegacyHashes is used instead of plan.Compare if the directory was last used by a release that stored no plan
 // fingerprint. It returns the reason why the run cannot resume, or "" if it can.
+//
+// Such releases stored three kinds of hashes. Flow covers everything that record IDs depend on. Ways covers the graph
+// upstream of each role with records in flight. Sums covers the settings of the aggregates that hold partial results.
+// A hash is empty if there was nothing to protect, and then imposes no restriction.
 func (s resumeState) compareLegacyHashes(cur resumeState) string {
-	// Flow is a hash of everything that record IDs depend on. Sums is a hash of the aggregates that hold partial results.
-	// An empty hash, also in Ways, imposes no restriction.
 	differs := s.Flow != "" && s.Flow != cur.Flow
 	for role, hash := range s.Ways {
 		differs = differs || cur.Ways[role] != "" && cur.Ways[role] != hash
@@ -163,7 +170,7 @@ func usedRoles(p *plan.Plan, earlier []string, st api.Status) []string {
 			roles = append(roles, e.From, e.To)
 		}
 	}
-	// A role in which every line has failed has stored nothing.
+	// A role with state does not count as used if all its lines have failed, because it has stored nothing.
 	gainedNoState := func(name string) bool { return p.Kind(name).HasState() && slices.Contains(pipeline.FailingRoles, name) }
 	roles = append(slices.DeleteFunc(roles, gainedNoState), earlier...)
 	slices.Sort(roles)

@@ -16,28 +16,30 @@ func (d *Dir) Plan() *plan.Plan { return d.plan }
 // Framing is how a role splits data into records (`records: line`, `block` and so on). Record IDs depend on it, so a
 // change could defeat the deduplication of records that are read again.
 func (d *Dir) planWithPreviousFraming(prev resumeState) *plan.Plan {
-	if !prev.Open { // Open stays set until a run finishes, so the previous run is complete.
+	if !prev.Open { // Open is set while a run is unfinished. After a finished run, the framing may change.
 		return d.plan
 	}
 	framing := make(map[string]string)
-	if prev.Basis != nil { // Basis is a stored summary of the previous run's plan, with each role's framing in Records.
+	// Basis is a stored summary of the previous run's plan. For each role, its field Records names the framing.
+	if prev.Basis != nil {
 		for name, r := range prev.Basis.Roles {
 			framing[name] = r.Records
 		}
 	} else {
 		// Older releases stored no such summary, so read the framing from their copy of the pipeline definition.
-		var applied struct {
+		var storedPipeline struct {
 			Roles []struct{ Name, Records string }
 		}
 		text, _ := os.ReadFile(filepath.Join(d.Path, "pipeline.json"))
-		// An error is harmless here. Without the previous framing, a run with records in flight is rejected wherever the
-		// framing matters.
-		_ = json.Unmarshal(text, &applied)
-		for _, r := range applied.Roles {
+		// An error is harmless here. The roles then get their new framing, and a later check rejects the run if records are in
+		// flight whose IDs would change because of that.
+		_ = json.Unmarshal(text, &storedPipeline)
+		for _, r := range storedPipeline.Roles {
 			framing[r.Name] = r.Records
 		}
 	}
-	// Taps and whole-input roles always keep their framing, and steps only if the previous run left records in flight.
-	// The hashes in prev.Flow and prev.Ways are stored only in that case, so their presence serves as the test.
+	// Taps and whole-input roles always get their previous framing. Steps get it only if the second argument is true, which
+	// says that the previous run left unacked records. prev.Flow and prev.Ways hold hashes of the pipeline that are stored only
+	// in that case, so their presence serves as the test.
 	return d.plan.WithOriginalFraming(framing, prev.Flow != "" || len(prev.Ways) > 0)
 }

@@ -9,29 +9,32 @@ import (
 )
 
 // afterInterrupt returns the resume state to save after a run was interrupted and has drained. s is the state that the
-// run saved at its start, prev is the state that the run before it left, and st is the final status. It performs no
-// I/O.
+// run saved at its start, prev is the state that the run before it left, and status is the run's final status. It performs
+// no I/O.
 //
 // The resume state tells the next run what the user must not have edited. Its field names match the stored JSON:
 //
 //   - Open means that the run is unfinished, and Stored that sinks may hold its records.
-//   - Sums is a hash of the aggregates that hold partial results.
+//   - Sums is a hash of the settings of the aggregates that hold partial results.
 //   - Flow is a hash of everything that record IDs depend on. While it is set, the next run must produce the same IDs.
 //   - Ways maps each role that may have stored unacked records to a hash of the graph upstream of that role.
+//   - Files has the size and modification time of each input file.
 //
-// A drain normally acks every record, so the last two can be cleared. The exception is a slow role that has halted,
+// A drain normally acks every record, so the last three can be cleared. The exception is a slow role that has halted,
 // which means that it left its queued records unprocessed. The next run reads those records again, which matters only
 // to the sinks and stateful roles that have stored results beyond the taps' checkpoint.
-func (s resumeState) afterInterrupt(prev resumeState, pipeline string, st api.Status) resumeState {
+func (s resumeState) afterInterrupt(prev resumeState, pipeline string, status api.Status) resumeState {
 	// Aggregates keep their partial results, so their hash carries over.
 	next := resumeState{Sums: s.Sums, Open: true, Stored: true}
-	p := runmonitor.PipelineOf(st, pipeline)
-	halted := slices.ContainsFunc(st.Roles, func(r api.Role) bool { return r.Halted })
+	p := runmonitor.PipelineOf(status, pipeline)
+	halted := slices.ContainsFunc(status.Roles, func(r api.Role) bool { return r.Halted })
 	unacked := slices.ContainsFunc(p.Taps, func(t api.Tap) bool { return t.Read > t.Acked })
+	// RecordsIn counts the records that the taps have read. If there were any and no halt left some unacked, the drain was
+	// complete. A run that read nothing has not acked what the previous run left in flight either.
 	if p.RecordsIn > 0 && !(halted && unacked) {
 		return next
 	}
-	// The previous run's constraint on record IDs still holds.
+	// Records that the previous run left unacked may still be unacked, so they must keep their IDs.
 	next.Flow = prev.Flow
 	// The output journal of a slow role only helps if the unacked records are read again with the same IDs. The next run
 	// must therefore not split the input differently, as another --limit would.
@@ -39,24 +42,24 @@ func (s resumeState) afterInterrupt(prev resumeState, pipeline string, st api.St
 		next.Flow = s.Flow
 	}
 	next.Ways = make(map[string]string)
-	maps.Copy(next.Ways, prev.Ways) // This run may not have got as far as the previous one.
+	maps.Copy(next.Ways, prev.Ways) // This run may have stopped before it read the previous run's unacked records again.
 	for role, hash := range s.Ways {
-		if p.RecordsIn > 0 && mayBeAheadOfCheckpoint(st, role) {
+		if p.RecordsIn > 0 && mayBeAheadOfCheckpoint(status, role) {
 			next.Ways[role] = hash
 		}
 	}
 	if len(next.Ways) > 0 {
-		next.Files = s.Files // The input files must not change either.
+		next.Files = s.Files // The unacked records will be read again from the input files, so those must not change.
 	}
 	return next
 }
 
 // mayBeAheadOfCheckpoint reports whether a sink or a stateful role may have stored results of records that the next
 // run will read again.
-func mayBeAheadOfCheckpoint(st api.Status, role string) bool {
-	reported := slices.ContainsFunc(st.Roles, func(r api.Role) bool { return r.Role == role })
+func mayBeAheadOfCheckpoint(status api.Status, role string) bool {
+	reported := slices.ContainsFunc(status.Roles, func(r api.Role) bool { return r.Role == role })
 	// A redelivery suggests that the role has lost a node, which cannot report what it has stored.
-	lostNode := slices.ContainsFunc(st.Edges, func(e api.Edge) bool { return e.To == role && e.RedeliveredTotal > 0 })
-	// A node reports Ahead if it may have stored such results.
-	return !reported || lostNode || slices.ContainsFunc(st.Roles, func(r api.Role) bool { return r.Role == role && r.Ahead })
+	lostNode := slices.ContainsFunc(status.Edges, func(e api.Edge) bool { return e.To == role && e.RedeliveredTotal > 0 })
+	// A node sets Ahead in its report if the role may have stored results beyond the taps' checkpoint.
+	return !reported || lostNode || slices.ContainsFunc(status.Roles, func(r api.Role) bool { return r.Role == role && r.Ahead })
 }

@@ -34,30 +34,31 @@ import (
 //
 // The state of step 2 is on disk before any node starts, so it also covers a run that is killed.
 type resumeState struct {
-	// Basis is the fingerprint of the run's plan, with which the next run compares its own. Releases before 0.5.0 drop the
-	// field when they rewrite the file. If it is present, it therefore describes the most recent run.
+	// Basis is the fingerprint of the run's plan, with which the next run compares its own. It is never left over from an
+	// older run, because a release before 0.5.0, which does not know the field, drops it when it rewrites the file.
 	Basis *plan.Fingerprint `json:"basis,omitempty"`
-	// Used lists the roles that may have processed a line, and Emitted those that have emitted a result over all their
-	// input. See plan.Progress.
+	// Used lists the roles that may have processed a line. Emitted lists those that have emitted their result for the entire
+	// input. The next run needs both to decide which edits are safe.
 	Used    []string `json:"used,omitempty"`
 	Emitted []string `json:"emitted,omitempty"`
-	// Folder is the directory of the pipeline file.
+	// Folder is the directory that holds the pipeline file, as opposed to the data directory.
 	Folder string `json:"folder,omitempty"`
 
-	// Flow is a hash of everything that record IDs depend on, or "" if no record is in flight. Releases before 0.5.0 detect
-	// an unsafe edit by comparing the three hashes Flow, Sums and Ways.
+	// Flow, Sums and Ways are three hashes of the plan. Releases before 0.5.0 compare them, instead of Basis, to detect an
+	// unsafe edit.
+	//
+	// Flow is a hash of everything that record IDs depend on, or "" if no record is in flight.
 	Flow string `json:"flow,omitempty"`
 	// Sums is a hash of the settings of the aggregates that emit at the end of their input, or "" if none holds partial
 	// results.
 	Sums string `json:"sums,omitempty"`
-	// Ways maps each sink or whole-input role that may have stored unacked records to a hash of the paths that lead to it,
-	// that is, of everything upstream of it.
+	// Ways maps each sink or whole-input role that may have stored unacked records to a hash of the graph upstream of it.
 	Ways map[string]string `json:"ways,omitempty"`
-	// Files maps the path of each input file to its fingerprint from before those records were read.
+	// Files maps the path of each input file to its fingerprint from before the records in flight were read.
 	Files map[string]fileFingerprint `json:"files,omitempty"`
-	// Open is set if the run did not finish.
+	// Open is set if the run is unfinished: it has started, but has not reached the end of its input.
 	Open bool `json:"open,omitempty"`
-	// Rejected is set if bad input ended the run after sinks had stored records.
+	// Rejected is set if the run stopped because it rejected bad input, after sinks had stored some records.
 	Rejected bool `json:"rejected,omitempty"`
 	// Stored is set if sinks may hold records of this run, or of the unfinished runs before it.
 	Stored bool `json:"stored,omitempty"`
@@ -104,11 +105,12 @@ func (s resumeState) inputDuplicateRisk(p *plan.Plan, cur resumeState) string {
 			return "the folder of the shared role " + name + " has moved" + inFlight + "move it back until the run has ended"
 		}
 	}
-	// RepeatingTaps are the taps that store no position, and so start over in every run.
+	// A repeating tap stores no position, and so starts over in every run.
 	for _, tap := range p.RepeatingTaps() {
 		for role := range p.Downstream(tap) {
-			// sink.Repeats says when the sink may store a record twice, and higher values are safer. DuplicatesOnOtherNode and
-			// above mean that the sink drops duplicates.
+			// After bad input, the user will probably fix it and run again, and the tap then repeats the earlier lines. That is a risk
+			// for a sink that is meant to store each line once, unless it overwrites rows by key (Upserts). sink.Repeats ranks how well
+			// a sink drops duplicates, and from DuplicatesOnOtherNode upwards it counts as storing each line once.
 			if sink := kinds.SinkTraits(p.File().Roles[role].Sink); s.Rejected && sink.Repeats >= connector.DuplicatesOnOtherNode && !sink.Upserts {
 				return "its sinks have the lines before the bad one, and role " + tap + " starts over, so lines may arrive twice: " +
 					"give only the remaining input to a run with a new --data-dir"
@@ -144,7 +146,8 @@ func (s resumeState) changedFile(p *plan.Plan, cur resumeState) (_ string, isNew
 			return path, false
 		}
 	}
-	// After a move, a tap cannot recognize new files by their modification times.
+	// A tap normally recognizes the files that were added later by their timestamps. Moving the folder may have changed those,
+	// so any added file is then unsafe.
 	if added := slices.Sorted(maps.Values(paths)); s.folderMoved(cur) && len(added) > 0 {
 		return added[0], true
 	}
@@ -154,19 +157,20 @@ func (s resumeState) changedFile(p *plan.Plan, cur resumeState) (_ string, isNew
 // rereadDuplicateRisk describes a tap that starts over while a sink may still hold its lines from an unfinished run.
 // It returns "" if there is none.
 //
-// bounded is set if the tap reads a regular file on stdin, in which case the risk is certain. A pipe or a program may
-// instead be a live stream that delivers only new lines, and must be allowed to restart. Only the end of its input
-// reveals that it was not one.
-func (s resumeState) rereadDuplicateRisk(p *plan.Plan) (reason string, bounded bool) {
+// isCertain is set if the tap reads a regular file on stdin, which will deliver the same lines again. A pipe or a program
+// may instead be a live stream that delivers only new lines, and must be allowed to restart. If its input then ends, it
+// was not a live stream after all, and EndRun reports the risk.
+func (s resumeState) rereadDuplicateRisk(p *plan.Plan) (reason string, isCertain bool) {
 	roles := p.File().Roles
 	for _, tap := range p.RepeatingTaps() {
-		// The search stops at roles that compute one result from their entire input, which checkRepeatingTaps covers.
-		// CountsIncrementally is true for a role that adds each line to its state on arrival.
+		// The search stops at totaling roles, which compute one result from their entire input; checkRepeatingTaps covers those.
+		// Other stateful roles are at risk if they count incrementally, which means that they add each line to their state on
+		// arrival.
 		for _, role := range p.DownstreamUntilTotals(tap) {
 			if s.Stored && (mayHaveStoredLines(kinds.SinkTraits(roles[role].Sink)) || p.CountsIncrementally(role) && p.WouldCountTwice(tap, role)) {
 				stdin, err := os.Stdin.Stat()
-				bounded = kinds.TapTraits(roles[tap].Tap).Stdin && err == nil && stdin.Mode().IsRegular()
-				return "role " + tap + " starts over, and role " + role + " keeps what an unfinished run has written", bounded
+				isCertain = kinds.TapTraits(roles[tap].Tap).Stdin && err == nil && stdin.Mode().IsRegular()
+				return "role " + tap + " starts over, and role " + role + " keeps what an unfinished run has written", isCertain
 			}
 		}
 	}
@@ -176,12 +180,13 @@ func (s resumeState) rereadDuplicateRisk(p *plan.Plan) (reason string, bounded b
 // mayHaveStoredLines reports whether a sink that is meant to store each line once may already hold lines, to which a
 // new run would append.
 func mayHaveStoredLines(s connector.SinkTraits) bool {
-	discards := s.Stores == connector.StoresText && s.File == "" && s.Objects == "" // The sink writes text, but to no file or object.
-	if s.Repeats < connector.DuplicatesOnOtherNode || s.Upserts || discards {
+	keepsNothing := s.Stores == connector.StoresText && s.File == "" && s.Objects == "" // The sink takes text, but writes it to no file or object.
+	if s.Repeats < connector.DuplicatesOnOtherNode || s.Upserts || keepsNothing {
 		return false
 	}
 	path := cmp.Or(s.File, s.Database)
-	// A sink that delays its acks (HoldsAcks) may have a hidden file.
+	// Assume that the sink holds lines if it has no single file whose size could be checked. A Parquet sink, which delays its
+	// acks (HoldsAcks), may have rows in a hidden temporary file.
 	if path == "" || s.Rotates || s.HoldsAcks || strings.Contains(path, "{") {
 		return true
 	}
@@ -189,10 +194,12 @@ func mayHaveStoredLines(s connector.SinkTraits) bool {
 	return err == nil && info.Size() > 0
 }
 
-// isAppendSafe reports whether the records of the input file at path keep their IDs when lines are appended to it.
-// That is not so for a final block or multi-line event, nor for the records of the later files of a glob.
+// isAppendSafe reports whether the records of the input file at path keep their IDs when lines are appended to it. That
+// requires a tap of this one file, with one line per record. If records are blocks or multi-line events, the last one
+// could grow. If the tap reads a glob, the records of the later files would get other numbers.
 func isAppendSafe(f *pipefile.File, path string) bool {
 	for _, role := range f.Roles {
+		// Records is the role's framing, and Events its setting for multi-line events.
 		if kinds.TapTraits(role.Tap).File == path && role.Records == "line" && role.Tap.Events == nil {
 			return true
 		}
@@ -212,7 +219,9 @@ func (s resumeState) afterFailure(prev resumeState, runPlan *plan.Plan, st api.S
 	addedToState := p.RecordsIn > 0 && slices.ContainsFunc(runPlan.Roles(), runPlan.CountsIncrementally)
 	next.Stored = prev.Stored || p.RecordsOut > 0 || addedToState
 	inFlight := slices.ContainsFunc(p.Taps, func(t api.Tap) bool { return t.Read > t.Acked })
-	if inFlight || !badInput { // Otherwise this run got at least as far as any before it.
+	// Carry over the roles at which earlier runs have left records in flight. That is unnecessary if this run stopped at bad
+	// input with nothing in flight: it got at least as far as any run before it, so those records are acked by now.
+	if inFlight || !badInput {
 		maps.Copy(next.Ways, prev.Ways)
 	}
 	for _, e := range st.Edges {
@@ -232,7 +241,8 @@ func (s resumeState) afterFailure(prev resumeState, runPlan *plan.Plan, st api.S
 func (d *Dir) checkRepeatingTaps(replaying bool, notify func(string)) error {
 	for _, tap := range d.plan.RepeatingTaps() {
 		for _, role := range slices.Sorted(maps.Keys(d.plan.Downstream(tap))) {
-			// IsTotaling means that the role computes one result from its entire input.
+			// A totaling role computes one result from its entire input. Its spool keeps that input in the files "input.*", and the
+			// result in "result.*".
 			if d.plan.IsTotaling(role) && (replaying || d.hasSpooledLines(role, "input.*") || d.previous.Open && d.hasSpooledLines(role, "result.*")) {
 				return exitcode.Errorf(exitcode.Config, "the run in %s cannot go on: role %s starts over, so role %s would count lines twice; "+
 					"give all input to a run with --from-start", d.Path, tap, role)
@@ -265,14 +275,15 @@ func (d *Dir) BeginRun(replaying bool, notify func(msg string)) error {
 	if err != nil {
 		return err
 	}
+	// If the previous run is unfinished, keep splitting the input into the same records, so that their IDs stay the same.
 	d.plan = d.planWithPreviousFraming(prev)
 	cur := initialResumeState(d.plan)
 	result := prev.checkResume(d.plan, cur)
-	risk, bounded := prev.rereadDuplicateRisk(d.plan)
+	risk, riskIsCertain := prev.rereadDuplicateRisk(d.plan)
 	switch {
-	case result.Refusal != "":
+	case result.Refusal != "": // Refusal is the reason why the run cannot resume.
 		return exitcode.Errorf(exitcode.Config, "the run in %s cannot go on: %s", d.Path, result.Refusal)
-	case bounded:
+	case riskIsCertain:
 		return exitcode.Errorf(exitcode.Config, "the run in %s cannot go on: %s, so lines may arrive twice: start over with --from-start", d.Path, risk)
 	}
 	cur.Basis = &result.Basis
@@ -311,20 +322,21 @@ func (d *Dir) EndRun(outcome RunOutcome, err error) error {
 	// take it, because in the others that status may be out of date.
 	usedByStatus := usedRoles(d.plan, d.previous.retainedRoles(*next.Basis, d.previous.Used), outcome.Status)
 	readInput := runmonitor.PipelineOf(outcome.Status, d.plan.Pipeline().Name).RecordsIn > 0
-	_, failed := errors.AsType[*node.FailedError](err)
+	_, pipelineFailed := errors.AsType[*node.FailedError](err)
 	exitErr, hasCode := errors.AsType[*exitcode.Error](err)
-	rejected := hasCode && exitErr.Code == exitcode.Config || exitcode.FromProcessError(err) == exitcode.Config
+	configError := hasCode && exitErr.Code == exitcode.Config || exitcode.FromProcessError(err) == exitcode.Config
 	switch {
 	case outcome.Complete:
 		next = resumeState{AllFailed: outcome.AllFailed}
 		used = usedByStatus
-	// The nodes may not have applied the file, so restore the state of the earlier run. d.Again is set if there was one.
-	case outcome.Unstarted && d.Again, rejected && !failed && !readInput && d.Again:
+	// If the pipeline never started, or its configuration was rejected before it read anything, the nodes may not have applied
+	// this pipeline file. Restore the state that the previous run left. d.Again is set if the directory has had such a run.
+	case outcome.Unstarted && d.Again, configError && !pipelineFailed && !readInput && d.Again:
 		return cmp.Or(err, d.saveResumeState(d.previous))
-	case outcome.Unstarted, (failed || rejected) && !readInput:
+	case outcome.Unstarted, (pipelineFailed || configError) && !readInput:
 		next = d.previous
 		used = usedByStatus
-	case failed:
+	case pipelineFailed:
 		next = next.afterFailure(d.previous, d.plan, outcome.Status)
 		used = usedByStatus
 	case errors.Is(err, exitcode.ErrInterrupted) && !outcome.Cut:

@@ -1,7 +1,8 @@
 package datadir
 
-// This file detects that the state of a stateful role was deleted while the tap positions still exist. The role's node
-// would otherwise wait for a replica of its shards. Each run records which nodes had a shard store, and the next run
+// This file detects that someone has deleted the state of a stateful role, but not the positions of the taps. That state
+// is in a shard store, the directory in which a node keeps its shards. Without this check, the role's node would assume
+// that another node has a replica, and wait for it. Each run records which nodes had a shard store, and the next run
 // checks that the stores are still there.
 
 import (
@@ -25,7 +26,8 @@ func (d *Dir) RecordShardStores() {
 		return
 	}
 	if nodes := slices.DeleteFunc(d.NodeIDs(), d.isStoreMissing); len(nodes) > 0 {
-		// An error is ignored, because without the list the next run merely detects a loss later. false skips the fsync.
+		// The argument false skips the fsync, and an error is ignored. The list is not essential: without it, the next run merely
+		// takes longer to detect a deleted store.
 		_ = atomicfile.Replace(filepath.Join(d.Path, storesFile), []byte(strings.Join(nodes, "\n")), false)
 	}
 }
@@ -37,7 +39,8 @@ func (d *Dir) isStoreMissing(node string) bool {
 // CheckShardStores returns an error if a role has lost its shard store on all of its nodes.
 func (d *Dir) CheckShardStores(nodes []plan.LocalNode) error {
 	text, err := os.ReadFile(filepath.Join(d.Path, storesFile))
-	if d.Path == "" || err != nil || len(d.NodeIDs()) == 0 { // Without node directories, the positions are gone too.
+	// If all node directories were deleted, the positions are gone too, and the run can safely start from the beginning.
+	if d.Path == "" || err != nil || len(d.NodeIDs()) == 0 {
 		return nil
 	}
 	hadStore := strings.Fields(string(text))
@@ -50,7 +53,8 @@ func (d *Dir) CheckShardStores(nodes []plan.LocalNode) error {
 			}
 		}
 		hasStore := slices.ContainsFunc(roleNodes, func(node string) bool { return !d.isStoreMissing(node) })
-		// StateOwner is the role itself, or for an aggregate the generated second role that holds its state.
+		// StateOwner returns the role that holds this role's state. That is the role itself, except for an aggregate, for which
+		// the plan adds a second role.
 		if d.plan.Storage(d.plan.StateOwner(role)) == plan.StorageShards && len(roleNodes) > 0 && !hasStore {
 			return exitcode.Errorf(exitcode.Config, "the run in %s cannot go on: the state of role %s in %s is gone, while the taps would continue: "+
 				"put it back, or start over with --from-start", d.Path, role, filepath.Join(d.Path, roleNodes[0], "state"))

@@ -32,7 +32,8 @@ import (
 )
 
 const (
-	// MaxLimit is the largest allowed Config.Limit. Together with maxLineBytes, it bounds the report of one edge to 40 MiB.
+	// MaxLimit is the largest allowed Config.Limit. The report shows at most 4 KiB of each line, so this bounds the report
+	// of one edge to 40 MiB.
 	MaxLimit = 10_000
 	// retryTimeout is how long a role may keep retrying while no record makes progress. A real run would wait forever.
 	retryTimeout = 15 * time.Second
@@ -49,7 +50,8 @@ type Config struct {
 // Run performs a dry run of f. If the pipeline fails or ctx is canceled, the report covers the records up to that
 // point. The report is nil if the pipeline never started.
 func Run(ctx context.Context, f *pipefile.File, cfg Config) (*Report, error) {
-	// Here Trial means a dry run: it tells the planner that the taps deliver only samples, which no later run continues.
+	// Plan for a single node, whose data directory will be temporary. Here Trial means a dry run: it tells the planner that
+	// the taps deliver only samples, which no later run continues.
 	p := plan.New(f, plan.RunMode{Place: plan.SingleNode, Machine: assemble.ThisMachine(), DataDir: true, Memory: cfg.Memory, Trial: true})
 	for _, name := range f.Pipeline.Graph.Roles() {
 		if input := inputLostByReading(kinds.TapTraits(f.Roles[name].Tap)); input != "" {
@@ -70,7 +72,7 @@ func Run(ctx context.Context, f *pipefile.File, cfg Config) (*Report, error) {
 	if err != nil {
 		return nil, err
 	}
-	if report.samples, err = sampleTaps(ctx, f, nodeCfg.Roles, cfg); err != nil {
+	if report.tapSamples, err = sampleTaps(ctx, f, nodeCfg.Roles, cfg); err != nil {
 		return nil, err
 	}
 	n, err := run.NewNode(run.Config{Pipeline: p.Pipeline(), Node: nodeCfg})
@@ -86,11 +88,11 @@ func Run(ctx context.Context, f *pipefile.File, cfg Config) (*Report, error) {
 func inputLostByReading(t connector.TapTraits) string {
 	info, err := os.Stat(t.File)
 	switch {
-	case t.Listens:
+	case t.Listens: // The tap is a server that listens on a port.
 		return "the requests of its clients"
 	case t.Jobs != nil:
 		return "jobs"
-	case t.Unserved: // No node runs this tap, because its records come from weir put.
+	case t.Unserved: // No node runs this tap. Users send its records with the command `weir put`.
 		return "the lines of weir put"
 	case err == nil && info.Mode()&fs.ModeNamedPipe != 0:
 		return "the lines of the pipe " + t.File
@@ -98,9 +100,9 @@ func inputLostByReading(t connector.TapTraits) string {
 	return ""
 }
 
-// buildDryRoles builds all roles, replacing each sink with one that validates every line and discards it. The other
-// roles are built from the plan with the real sinks, because sinks determine how records are framed, and which files
-// are excluded from the input.
+// buildDryRoles builds all roles, replacing each sink with one that validates every line and discards it. Only the sink
+// itself is built from a modified plan. All other roles use the original plan, because the real sinks determine how
+// records are framed, and which files are excluded from the input.
 func buildDryRoles(p *plan.Plan, env assemble.Env) (roles []node.Role, _ error) {
 	for _, name := range p.Roles() {
 		rolePlan := p
@@ -111,11 +113,13 @@ func buildDryRoles(p *plan.Plan, env assemble.Env) (roles []node.Role, _ error) 
 		if err != nil {
 			return nil, err
 		}
+		// Get the checks that the real sink would apply to each line. They may rely on the records' headers, which are the same
+		// as in a real run. validator is nil for a role that is no sink, or that accepts every line.
 		validator, err := kinds.RejectFuncOf(p.File().Roles[name].Sink, kinds.RealHeaders)
 		if err != nil {
 			return nil, fmt.Errorf("role %s: %w", name, err)
 		}
-		role.Sink = validator.WrapStub(role.Sink) // Check each line as the real sink would.
+		role.Sink = validator.WrapStub(role.Sink) // Lines that fail the checks become dead letters.
 		roles = append(roles, role)
 	}
 	return roles, nil
@@ -132,9 +136,10 @@ func sampleTaps(ctx context.Context, f *pipefile.File, roles []node.Role, cfg Co
 		s := &tapSample{role: role.Name, tap: role.Tap, traits: kinds.TapTraits(r.Tap), emitsBlocks: r.Records == "block"}
 		samples = append(samples, s)
 		roles[i].Tap = s
-		roles[i].Cut = nil  // Cut would rebuild the real tap for another framing, in place of the sample.
+		// Cut is a function that builds the role anew for another framing. That would bring back the real tap, so remove it.
+		roles[i].Cut = nil
 		g.Go(func() error { // stopped by ctx
-			err := s.fill(ctx, cfg)
+			err := s.readSample(ctx, cfg)
 			if err != nil && ctx.Err() == nil {
 				err = fmt.Errorf("role %s: %w", role.Name, err)
 			}
@@ -151,6 +156,7 @@ func runToEnd(ctx context.Context, n *node.Node, p topology.Pipeline, report *Re
 	defer abort(nil)
 	progressAt := time.Now()
 	onStatus := func(st api.Status) error {
+		// The status shows that a role is retrying only in the wording of its Reason.
 		retrying := len(st.Pipelines) > 0 && strings.Contains(st.Pipelines[0].Reason, " tries again: ")
 		if report.progressed.Swap(false) || !retrying {
 			progressAt = time.Now()

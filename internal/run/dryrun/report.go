@@ -26,10 +26,12 @@ var newline = []byte{'\n'}
 // letters of each role. The node fills it through hooks while the pipeline runs.
 type Report struct {
 	plan        *plan.Plan
-	samples     []*tapSample // for each tap, how much it has read and why it stopped
+	tapSamples  []*tapSample // for each tap, how much it has read and why it stopped
 	edges       map[topology.Edge]*linePreview
 	deadLetters map[string]*linePreview // by role
-	progressed  atomic.Bool             // set by every emitted record and dead letter; cleared by the status poll
+	// progressed is set by every emitted record and dead letter. The dry run periodically checks and clears it, to notice
+	// when the pipeline only retries without getting anywhere.
+	progressed atomic.Bool
 }
 
 func newReport(p *plan.Plan, limit int) *Report {
@@ -43,8 +45,8 @@ func newReport(p *plan.Plan, limit int) *Report {
 	return r
 }
 
-// hooks returns the node hooks that fill the report. Only Emitted, which gets a copy of each record on an edge, and
-// Letter, which gets each dead letter, are of interest. The other callbacks do nothing.
+// hooks returns the callbacks through which the node fills the report. Emitted gets a copy of each record that is sent
+// along an edge, and Letter gets each dead letter. The other callbacks do nothing.
 func (r *Report) hooks() *node.Hooks {
 	return &node.Hooks{
 		Hooks: stream.Hooks{
@@ -75,15 +77,15 @@ func (r *Report) FailedRoles() []string {
 // String formats the report: first the taps, then the edges as the file declares them, then the dead letters.
 func (r *Report) String() string {
 	var b strings.Builder
-	for _, s := range r.samples {
+	for _, s := range r.tapSamples {
 		fmt.Fprintf(&b, "%s has read %s: %s\n", s.role, formatRecordCount(s.lines), s.stopReason)
 	}
 	graph, _ := r.plan.DeclaredGraph()
 	for _, declared := range graph.Edges {
 		e := declared
 		if e.Port == "" {
-			// The plan splits an aggregate into two roles, and its output comes from the second, which StateOwner returns. For any
-			// other role, StateOwner returns the name unchanged.
+			// The plan splits an aggregate into two roles: one computes partial results, and a second merges them and emits the
+			// output. StateOwner returns that second role. For any other role, it returns the name unchanged.
 			e.From = r.plan.StateOwner(e.From)
 		}
 		fmt.Fprintf(&b, "%s: %s", declared, r.edges[e])
@@ -94,8 +96,8 @@ func (r *Report) String() string {
 	return terminal.Sanitize(b.String())
 }
 
-// formatRecordCount formats a number of lines or files. Both are called records, because the user of a dry run need
-// not know that lines travel in blocks.
+// formatRecordCount formats a number of lines or files as "N records". The report calls each line a record even if it
+// travels in a block, because the user of a dry run need not know about blocks.
 func formatRecordCount(n int) string {
 	if n == 1 {
 		return "1 record"
@@ -117,16 +119,16 @@ type previewLine struct {
 	text string
 }
 
-// add counts the lines in out, the body and headers of a record, and retains those that are among the first, each
-// followed by suffix. A record that is a whole file counts as one line.
-func (p *linePreview) add(seq uint64, out stream.Out, suffix string) {
+// add counts the lines of a record. It retains those that are among the first limit lines, each followed by suffix. A
+// record that is a whole file counts as one line.
+func (p *linePreview) add(seq uint64, record stream.Out, suffix string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if out.IsFile() {
-		out.Body = fmt.Appendf(nil, "(%s, %d bytes) %.60q", cmp.Or(out.Header["path"], "a file"), len(out.Body), out.Body)
+	if record.IsFile() {
+		record.Body = fmt.Appendf(nil, "(%s, %d bytes) %.60q", cmp.Or(record.Header["path"], "a file"), len(record.Body), record.Body)
 	}
 	pos := sort.Search(len(p.firstLines), func(i int) bool { return p.firstLines[i].seq > seq })
-	for line := range bytes.SplitSeq(out.Body, newline) {
+	for line := range bytes.SplitSeq(record.Body, newline) {
 		p.count++
 		if pos == p.limit {
 			continue

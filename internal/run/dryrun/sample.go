@@ -29,9 +29,10 @@ const (
 	watchPollInterval = 250 * time.Millisecond
 )
 
-// tapSample holds the first records of a tap for a dry run. fill reads them from the real tap without acking them.
-// The tapSample then replaces that tap in the node: it implements both stream.Tap and stream.Reader, and returns the
-// stored records. The real tap therefore never commits a position.
+// tapSample holds the first records of a tap for `weir run --dry`, which tries a pipeline on a little real input without
+// storing anything. readSample reads the records from the real tap without acking them. The tapSample then replaces that
+// tap in the node: it implements both stream.Tap and stream.Reader, and returns the stored records. The real tap therefore
+// never commits a position.
 type tapSample struct {
 	role        string
 	tap         stream.Tap
@@ -44,11 +45,12 @@ type tapSample struct {
 	stopReason string // why sampling stopped; "" until it has
 }
 
-// fill reads records until it reaches a limit or the end of the input, or until a possibly unbounded input goes idle.
-// It acks nothing.
-func (s *tapSample) fill(ctx context.Context, cfg Config) error {
+// readSample reads records until it has cfg.Limit lines or cfg.Memory bytes, until the input ends, or until a possibly
+// unbounded input goes idle. It acks nothing.
+func (s *tapSample) readSample(ctx context.Context, cfg Config) error {
 	var g errgroup.Group
 	defer g.Wait()
+	// Through this context, the tap logs any malformed input that it skips.
 	ctx, cancel := context.WithCancel(new(badinput.Counter).NewContext(ctx, cfg.Log.With("role", s.role)))
 	defer cancel()
 	records := make(chan stream.Out)
@@ -67,12 +69,12 @@ func (s *tapSample) fill(ctx context.Context, cfg Config) error {
 			s.add(out, cfg)
 			timeout = nextRecordTimeout
 		case <-time.After(timeout):
-			// Waits says why the tap is blocked, such as by an unreachable server.
+			// The tap's optional method Waits returns why it is blocked, such as by an unreachable server.
 			if reason := callOptional(capabilities.Waits); reason != "" {
 				return exitcode.Wrap(exitcode.Unreachable, errors.New(reason))
 			}
-			// The input may never end if it is unbounded, or if it has no positions, like a pipe. Idle says why the tap has
-			// no input, such as a missing file.
+			// The input may never end if it is unbounded (Endless), or if the tap cannot resume it, as with a pipe. The optional
+			// method Idle returns why the tap has no input, such as a missing file.
 			if s.traits.Endless || !s.traits.Resumes {
 				s.stopReason = cmp.Or(callOptional(capabilities.Idle), fmt.Sprintf("no new input came for %v", timeout))
 			}
@@ -112,8 +114,9 @@ func (s *tapSample) add(out stream.Out, cfg Config) {
 // readAll sends the records of all partitions to dst. Bounded partitions are read one after another, so that every dry
 // run shows the same sample.
 func (s *tapSample) readAll(ctx context.Context, dst chan<- stream.Out) error {
-	// Conform makes a tap choose the same partitions as the other nodes of its role, and must be called first. In a dry run,
-	// the Raft log has no partitions (nil), and no node runs an old release (false).
+	// Some taps must divide their input into the same partitions as the other nodes of their role. They learn about those
+	// through Conform, before they list their partitions. The arguments say that the Raft log has no partitions yet, and that
+	// no node runs an old release.
 	if conform := connector.TapCapabilitiesOf(s.tap).Conform; conform != nil {
 		conform(nil, false)
 	}
@@ -141,7 +144,7 @@ func (s *tapSample) readPartition(ctx context.Context, partition string, dst cha
 		_, err := readGeneration(ctx, s.tap, partition, dst)
 		return err
 	}
-	for rereader.Input(partition).Watched {
+	for rereader.Input(partition).Watched { // Watched means that the partition waits for new files.
 		unread, err := rereader.Unread(ctx, partition, nil) // Is there any input, given an empty read history?
 		if unread && err == nil {
 			break
@@ -152,8 +155,8 @@ func (s *tapSample) readPartition(ctx context.Context, partition string, dst cha
 	}
 	var history []byte
 	for {
-		// Beyond returns a tap that skips what history covers. A routine reset ends a generation during normal operation,
-		// as at a log rotation.
+		// Beyond returns a tap that skips what history covers. Its reader ends with a routine reset if it needs to be reopened
+		// with an updated history, as after a log rotation. That is not a failure.
 		pos, err := readGeneration(ctx, rereader.Beyond(history), partition, dst)
 		if !connector.IsRoutineReset(err) {
 			return err
@@ -176,7 +179,7 @@ func readGeneration(ctx context.Context, tap stream.Tap, partition string, dst c
 		return nil, err
 	}
 	defer r.Close()
-	// Tell the reader that no record will be acked, so that it does not wait for acks.
+	// The optional method Browse tells the reader that no record will be acked, so that it does not wait for acks.
 	if browse := connector.ReaderCapabilitiesOf(r).Browse; browse != nil {
 		browse()
 	}
@@ -185,7 +188,7 @@ func readGeneration(ctx context.Context, tap stream.Tap, partition string, dst c
 		switch {
 		case errors.Is(err, io.EOF):
 			return pos, nil
-		case errors.Is(err, stream.ErrGone): // The record is no longer needed, so skip it.
+		case errors.Is(err, stream.ErrGone): // The tap says that nobody needs this record any more, so skip it.
 		case err != nil:
 			return pos, err
 		default:

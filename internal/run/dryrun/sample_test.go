@@ -91,7 +91,7 @@ func TestSampleStopConditions(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := &tapSample{tap: scriptedTap{t: t, words: strings.Split(c.words, " "), waitReason: c.waits}, traits: c.traits, emitsBlocks: c.blocks}
-				err := s.fill(t.Context(), Config{Limit: 3, Memory: 10, Log: slog.New(slog.DiscardHandler)})
+				err := s.readSample(t.Context(), Config{Limit: 3, Memory: 10, Log: slog.New(slog.DiscardHandler)})
 				var bodies [][]byte
 				for _, r := range s.records {
 					bodies = append(bodies, r.Body)

@@ -12,18 +12,20 @@ import (
 	"weir/stream"
 )
 
-// NewChunkTap returns a tap that reads f once, in chunks of at most maxRecordBytes.
+// NewChunkTap returns a tap that reads f once, as raw bytes, in records of at most maxRecordBytes.
 func NewChunkTap(f *os.File, maxRecordBytes int) *ChunkTap {
-	return &ChunkTap{splitter: tap.NewCutter(f, tap.Config{}), buf: make([]byte, min(maxRecordBytes, cmdchain.ChunkBytes))}
+	return &ChunkTap{input: tap.NewCutter(f, tap.Config{}), buf: make([]byte, min(maxRecordBytes, cmdchain.ChunkBytes))}
 }
 
-// ChunkTap is a tap (source) that passes a file through as raw bytes. Each record is a chunk of bytes that may start and
-// end within a line, and is marked so that a sink adds no newline. A `mode: whole` role that receives the records in
-// order therefore sees exactly the bytes of the file.
+// ChunkTap is a tap (source) that passes a file through as raw bytes. Each record holds the bytes of one read, so it may
+// start and end within a line. It is marked so that a sink adds no newline. A `mode: whole` role that receives the
+// records in order therefore sees exactly the bytes of the file.
 type ChunkTap struct {
 	nonReplayableTap
-	splitter *tap.Cutter // a block splitter, used here only for its cancelable Read
-	buf      []byte
+	// input reads the file. A tap.Cutter can also split text into blocks, but is used here only because its Read takes a
+	// context.
+	input *tap.Cutter
+	buf   []byte
 }
 
 func (t *ChunkTap) Open(context.Context, string, stream.Position) (stream.Reader, error) {
@@ -31,9 +33,9 @@ func (t *ChunkTap) Open(context.Context, string, stream.Position) (stream.Reader
 }
 
 func (t *ChunkTap) Next(ctx context.Context) (stream.Out, stream.Position, error) {
-	n, err := t.splitter.Read(ctx, t.buf)
+	n, err := t.input.Read(ctx, t.buf)
 	t.started = true
-	// The header tells the sink to append no newline to this record.
+	// sink.Unended returns the header that tells a sink to append no newline to this record.
 	return stream.Out{Body: t.buf[:n], Header: sink.Unended()}, nil, err
 }
 

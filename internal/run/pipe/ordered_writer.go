@@ -13,18 +13,19 @@ import (
 	"weir/stream"
 )
 
-// orderedWriter is the sink of a parallel step of `weir pipe`. Blocks of input are processed concurrently, and the
-// output of each arrives as a sequence of chunks. The writer puts these outputs back into the order of the blocks.
+// orderedWriter is the sink for shell commands that `weir pipe` runs in parallel. The commands process several blocks of
+// input concurrently, and their output for a block arrives as a sequence of byte ranges, called chunks in this file. The
+// writer puts these outputs back into the order of the blocks.
 //
 // The output of the head block, which is next in order, is written as it arrives. That of later blocks is buffered,
 // first in memory and then in temporary files. With Config.Unordered, any block may become the head, but the outputs of
-// two blocks are still never interleaved. The chunks of one block arrive in order, because all chunks of an attempt
-// travel over the same link.
+// two blocks are still never interleaved. The chunks of one block arrive in order, because one run of the commands sends
+// all its chunks over the same link.
 //
 // weir's general ordered role would not work here. It receives nothing of a block until the commands have finished, so
 // their entire output would have to fit into memory.
 type orderedWriter struct {
-	*parallelRun // the state that is shared with the step's tap, including the blocks in flight
+	*parallelRun // the state that is shared with the tap that reads the blocks, including the blocks in flight
 	out          *os.File
 
 	headSeq      uint64                     // sequence number of the head block
@@ -54,7 +55,8 @@ func (w *orderedWriter) Write(_ context.Context, rs []stream.Record, _ stream.Se
 		if w.err = w.acceptChunk(&rs[i]); w.err != nil {
 			w.stop(w.err)
 		}
-		// w.spill limits the output in temporary files. While there is too much, it pauses all blocks other than the head.
+		// Report the progress to w.spill, which limits the output in temporary files. While there is too much, it pauses all
+		// blocks other than the head.
 		w.spill.update(func() {
 			w.spill.spilledBytes = w.spilledBytes
 			w.spill.headSeq = w.headSeq
@@ -69,14 +71,16 @@ func (w *orderedWriter) acceptChunk(r *stream.Record) error {
 	info, inflight := w.lookUpInflight(r.ID.Seq)
 	o := w.outputs[r.ID.Seq]
 	if !inflight || o != nil && o.complete {
-		return nil // A node died before the block was acked, and another node ran the block again.
+		return nil // The block's output is already complete. A node died before the ack, and another node ran the block again.
 	}
 	if o == nil {
 		o = new(bufferedOutput)
 		w.outputs[r.ID.Seq] = o
 	}
 	var index int
-	// The node drops chunks that a retry repeats exactly, so an unexpected index means that the retry's output differs.
+	// If a node dies in the middle of a block, another node runs the block again from its start. Chunks that repeat earlier
+	// ones exactly are dropped as duplicates before they get here. An unexpected index therefore means that the second run
+	// printed something else.
 	if index, o.complete, o.cmdErr = cmdchain.ParseChunkHeaders(r); index != o.nextIndex {
 		divergedErr := &cmdchain.CommandError{Code: 1,
 			Reason: "a node was lost in the middle of their output, and the commands printed something else on the next node"}
@@ -92,7 +96,9 @@ func (w *orderedWriter) acceptChunk(r *stream.Record) error {
 	if _, err := w.out.Write(r.Body); err != nil {
 		return err
 	}
+	// If the commands fail on this block and are run again, headBytesWritten tells how much of their output to skip.
 	w.headBytesWritten += int64(len(r.Body))
+	// While the head block is complete, remove it from the blocks in flight, and write what the next one has buffered.
 	for w.headStarted = true; o.complete; w.headStarted = true {
 		if err := w.completeBlock(w.headSeq, o.cmdErr); err != nil {
 			return err
@@ -131,7 +137,7 @@ func (w *orderedWriter) bufferChunk(o *bufferedOutput, chunk []byte) error {
 		return nil
 	}
 	w.spilledBytes += int64(len(chunk))
-	if hardLimit := spillHardLimitFactor * w.spill.limit; w.spilledBytes > hardLimit {
+	if hardLimit := spillHardLimitFactor * w.spill.softLimit; w.spilledBytes > hardLimit {
 		return fmt.Errorf("more than %v of output waits for a slow block: raise --memory", bytesize.Bytes(hardLimit))
 	}
 	if _, err := o.spillFile.Write(chunk); err != nil {

@@ -19,7 +19,9 @@ import (
 	"weir/stream"
 )
 
-// Config configures a parallel step. All exported fields except the booleans are required.
+// Config configures a parallel step of `weir pipe`. That subcommand runs a chain of steps which are connected by Unix
+// pipes, as in a shell. A parallel step splits its input into blocks of lines, and runs its commands on several blocks
+// concurrently. All exported fields except the booleans are required.
 type Config struct {
 	// Commands is the chain that runs on each block. All but the last command must print complete lines.
 	Commands []cmdchain.Step
@@ -41,9 +43,9 @@ type Config struct {
 	Memory int64
 	Log    *slog.Logger
 
-	// Spans means that a value may span lines, as JSON values can, and that the commands fail on a block that ends within
-	// a value. After a failure, the commands run once over the failed block and all later input. The commands must be
-	// deterministic, and Unordered must not be set.
+	// Spans is set if one value of the input may span several lines, as a JSON value can. A block may then end in the middle
+	// of a value, and the commands must fail on such a block. After a failure, they run once more, over the failed block and
+	// all later input together. The commands must be deterministic, and Unordered must not be set.
 	Spans bool
 
 	// deployment, if not nil, runs the blocks on a cluster. Commands then run locally only on input that cannot be split
@@ -58,17 +60,17 @@ const (
 	maxInflightBlocks = 4096
 )
 
-// NewParallelStep returns a step of `weir pipe` that splits its input into blocks of lines, and runs the commands on
-// several blocks concurrently. Input cannot be split if it is empty, is binary, or has a line longer than
-// cfg.RecordMax. In that case, the commands run once over all the remaining input.
+// NewParallelStep returns the parallel step that cfg describes. Input cannot be split into blocks if it is empty, is
+// binary, or has a line longer than cfg.RecordMax. In that case, the commands run once over all the remaining input.
 func NewParallelStep(cfg Config) cmdchain.Step {
 	return cmdchain.Step{Pure: cfg.Pure, Run: func(ctx context.Context, in, out *os.File) error {
-		// The tap gets a quarter of the memory, which must hold one block per process and one more, with 1/32 to spare.
+		// Choose the block size so that one block per process and one more fit into a quarter of the memory, with 1/32 to spare.
 		maxBlockBytes := min(max(cfg.Memory/4/int64(cfg.Procs+1)*31/32, 1), tap.BlockBytesMax)
 		splitCfg := tap.Config{RecordMax: cfg.RecordMax, Workers: cfg.Procs, BlockMax: int(maxBlockBytes)}
 		if cfg.deployment != nil {
-			// On a cluster, Procs is not the number of workers. A tap.Spread instead limits the block size so that every worker
-			// gets some blocks, based on the number of input bytes that remain (tap.Unread).
+			// On a cluster, Procs is not the number of workers, so the block size cannot be derived from it. A block size limiter
+			// (tap.Spread) instead makes blocks small enough that every worker gets some. tap.Unread tells it how many bytes of input
+			// remain.
 			splitCfg.Workers, splitCfg.Spread = 0, tap.NewSpread(tap.Unread(in))
 		}
 		splitter := tap.NewCutter(in, splitCfg)
@@ -83,7 +85,7 @@ func NewParallelStep(cfg Config) cmdchain.Step {
 		} else if errors.Is(err, io.EOF) {
 			err = tap.ErrNoLines // Run once anyway, since commands such as gzip print something for empty input.
 		}
-		// ErrNoLines means that the remaining input cannot be processed in blocks.
+		// Despite its name, tap.ErrNoLines has the general meaning that the remaining input cannot be processed in blocks.
 		if !errors.Is(err, tap.ErrNoLines) {
 			return err
 		}
@@ -106,7 +108,7 @@ func NewParallelStep(cfg Config) cmdchain.Step {
 //
 // Next blocks while too much is in flight. The "head block" is the one whose output the sink is currently writing.
 type parallelRun struct {
-	nonReplayableTap
+	nonReplayableTap // tracks whether reading has started, because the input cannot be read a second time
 	cfg              Config
 	splitter         *tap.Cutter
 	blockSizeCap     *tap.Spread   // keeps blocks small enough that all workers of a cluster get some; nil without a cluster
@@ -152,6 +154,8 @@ func (r *parallelRun) runBlocks(ctx context.Context, in, out *os.File) error {
 	if r.cfg.deployment == nil {
 		r.runLocally(runCtx, in, w)
 	} else {
+		// Next stops the run with io.EOF once all blocks are done. Only the first call of stop counts, so this one takes effect
+		// only if the cluster's run has ended early.
 		r.stop(cmp.Or(r.runOnCluster(runCtx, w), io.ErrUnexpectedEOF))
 	}
 	if errors.Is(stopErr, io.EOF) {
@@ -162,8 +166,13 @@ func (r *parallelRun) runBlocks(ctx context.Context, in, out *os.File) error {
 
 // runLocally runs the blocks on this machine, until ctx is done.
 func (r *parallelRun) runLocally(ctx context.Context, in *os.File, w *orderedWriter) {
-	// The handler calls End on a fatal error, Begin before each attempt at a block, and Pace before it emits a part of a
-	// block's output. The last two let r.spill hold back blocks whose out-of-order output would take too much disk space.
+	// The handler runs the commands on one block, and has three callbacks:
+	//
+	//   - End is called on a fatal error.
+	//   - Begin is called before each attempt at a block.
+	//   - Pace is called before a part of a block's output is emitted, and may wait.
+	//
+	// Through the last two, r.spill holds back blocks whose out-of-order output would take too much disk space.
 	handler := &cmdchain.Handler{Commands: r.cfg.Commands, Spans: r.cfg.Spans, RecordMax: r.cfg.RecordMax,
 		End: r.stop, Begin: r.spill.markRunning, Pace: r.spill.waitToEmit}
 	r.freeBuffers = make(chan []byte, r.cfg.Procs+1) // This many blocks may finish at the same time.
@@ -199,7 +208,7 @@ func (r *parallelRun) runRemainderOnce(ctx context.Context, out *os.File) error 
 // BlockMax returns the maximum size of a block in bytes, including its final newline.
 func (r *parallelRun) BlockMax() int { return cmdchain.MaxBlockBytes(r.cfg.RecordMax) }
 
-// Open implements stream.Tap. It returns r itself as the only reader.
+// Open implements stream.Tap. It returns r itself as the only reader, and fails if input has already been consumed.
 func (r *parallelRun) Open(context.Context, string, stream.Position) (stream.Reader, error) {
 	return r, r.checkNotStarted()
 }
@@ -228,6 +237,8 @@ func (r *parallelRun) Next(ctx context.Context) (stream.Out, stream.Position, er
 		}
 	}
 	info := inflightBlock{bytes: int64(len(block)), firstLine: r.linesRead + 1, lastLine: r.linesRead + lines}
+	// Retain the block, in case the commands must run over it again. A local run keeps the block's own buffer, whose entire
+	// capacity then counts against the memory limit. A run on a cluster keeps a copy.
 	if r.cfg.Spans && r.cfg.deployment == nil {
 		info.body, info.bytes = block, int64(cap(block))
 	} else if r.cfg.Spans {
@@ -262,7 +273,7 @@ func (r *parallelRun) takeSubBlock(block []byte) []byte {
 // output that is spilled to files is exceeded. Up to one block per process is allowed regardless of those two limits.
 func (r *parallelRun) awaitCapacity(ctx context.Context, maxInflight int) error {
 	for ctx.Err() == nil {
-		spillFull := r.spill.currentBytes() >= r.spill.limit
+		spillFull := r.spill.currentBytes() >= r.spill.softLimit
 		r.mu.Lock()
 		hasCapacity := len(r.inflight) <= maxInflight && (r.inflightBytes <= r.cfg.Memory/2 && !spillFull || len(r.inflight) <= r.cfg.Procs)
 		r.mu.Unlock()
@@ -277,8 +288,8 @@ func (r *parallelRun) awaitCapacity(ctx context.Context, maxInflight int) error 
 	return context.Cause(ctx)
 }
 
-// recycleBuffer saves a block's buffer for reuse. It ignores small blocks, which are copies that have no full-size
-// buffer.
+// recycleBuffer saves a block's buffer for reuse. It ignores small buffers, such as the copies that takeSubBlock makes,
+// because they could not hold a block of full size.
 func (r *parallelRun) recycleBuffer(block []byte) {
 	if cap(block) > text.DefaultMaxBlockBytes {
 		select {

@@ -19,17 +19,17 @@ import (
 // commandRoleName is the name of the role that runs the commands on a cluster.
 const commandRoleName = "run"
 
-// clusterDeployment holds what is needed to run a parallel step of `weir pipe` on a cluster. The step becomes a
-// pipeline of three roles: a tap (source) and a sink in this process, and between them the commands, which run on the
-// cluster's nodes.
+// clusterDeployment holds what is needed to run a parallel step of `weir pipe` on a cluster. Such a step is a part of the
+// user's shell pipeline whose commands can run on many blocks of lines concurrently. It becomes a weir pipeline of three
+// roles: a tap and a sink in this process, and between them the commands, which run on the cluster's nodes.
 type clusterDeployment struct {
 	cluster  run.Cluster
 	pipeline topology.Pipeline // provides the run's name, its graph and the bundle of shipped files
 	roleSpec string            // the encoded commands, from which a node builds the role
 }
 
-// prepareDeployment bundles the files that the commands refer to, and those that match patterns, so that they can be
-// shipped to the nodes.
+// prepareDeployment bundles the files that must be shipped to the nodes: those that the commands in pipeSpec refer to,
+// and any others that match the given glob patterns.
 func prepareDeployment(cluster run.Cluster, pipeSpec cmdchain.PipeSpec, patterns []string) (*clusterDeployment, error) {
 	var texts []string
 	for _, command := range pipeSpec.Commands {
@@ -50,18 +50,20 @@ func prepareDeployment(cluster run.Cluster, pipeSpec cmdchain.PipeSpec, patterns
 	if err := f.Resolve(); err != nil {
 		return nil, err
 	}
-	// Read and hash the files that the nodes need.
+	// Read and hash the files that the nodes need. The resulting bundle is called a Shipment.
 	cluster.Shipment, err = node.Pack(f)
 	return &clusterDeployment{cluster: cluster, pipeline: f.Pipeline, roleSpec: pipeSpec.Encode()}, err
 }
 
-// runOnCluster runs the step's pipeline on the cluster, until it fails or ctx is done. r is the tap, and w the sink.
+// runOnCluster runs the step's pipeline on the cluster, until it fails or ctx is done. r serves as the tap, which splits
+// the step's input into blocks. w is the sink, which writes their outputs.
 func (r *parallelRun) runOnCluster(ctx context.Context, w *orderedWriter) error {
-	cluster, packed := r.cfg.deployment.cluster, r.cfg.deployment.pipeline // packed is the pipeline that prepareDeployment has bundled.
-	// Spreads lists the limits on block size that the run adapts to the number of workers in the cluster.
+	cluster, prepared := r.cfg.deployment.cluster, r.cfg.deployment.pipeline
+	// A Spread is a limit on the block size. The run keeps adjusting it, so that all workers of the cluster get blocks.
 	cluster.Spreads = []*tap.Spread{r.blockSizeCap}
-	p := topology.Pipeline{Name: packed.Name, Bundle: packed.Bundle, Graph: packed.Graph, RecordMax: max(r.cfg.RecordMax, stream.RecordBytesMax)}
+	p := topology.Pipeline{Name: prepared.Name, Bundle: prepared.Bundle, Graph: prepared.Graph, RecordMax: max(r.cfg.RecordMax, stream.RecordBytesMax)}
 	p.Roles = []topology.Role{
+		// The middle role is declared as a handler written in Go, because that handler is what starts the commands.
 		{Name: "input", Kind: topology.KindTap}, {Name: commandRoleName, Kind: topology.KindGo, Spec: r.cfg.deployment.roleSpec},
 		{Name: "write", Kind: topology.KindSink},
 	}

@@ -17,13 +17,14 @@ import (
 )
 
 const (
-	// For a known tool, one that weir recognizes as working line by line, a block should take blockTimeToStartupRatio
-	// times the tool's startup time, but no longer than maxBlockTime. For example, jq 1.6 starts in 25 ms, and grep in 2 ms.
+	// A known tool is one that weir recognizes as working line by line. Its blocks are sized to take a target time, which is
+	// blockTimeToStartupRatio times the tool's startup time, but at most maxBlockTime. Startup times differ widely: jq 1.6
+	// starts in 25 ms, and grep in 2 ms.
 	blockTimeToStartupRatio = 32
 	maxBlockTime            = time.Second
-	// maxTailShrinkFactor limits how much blocks shrink near the end of a file. Smaller blocks would cost more in process
-	// starts than they save.
-	maxTailShrinkFactor = 4
+	// maxShrinkNearEOF is the largest factor by which blocks shrink near the end of a file. Smaller blocks would cost more in
+	// process starts than they save.
+	maxShrinkNearEOF = 4
 	// maxAdaptiveBlockBytes limits how large blocks grow to reach their target time.
 	maxAdaptiveBlockBytes = 8 << 20
 	// minTempfailDelay and maxTempfailDelay bound the backoff after a command exits with 75 (EX_TEMPFAIL). They match the
@@ -32,15 +33,16 @@ const (
 	maxTempfailDelay = 30 * time.Second
 )
 
-// localExecutor runs a parallel step of `weir pipe` on this machine. It reads blocks of lines from the parallelRun,
-// runs the commands on up to Config.Procs blocks concurrently, and passes their output to the orderedWriter. It uses no
-// node, because a node's links would copy each byte several times.
+// `weir pipe` runs shell commands that treat each line separately on several blocks of their input in parallel.
+// localExecutor does that on this machine. It reads blocks of lines from the embedded parallelRun, runs the commands on up
+// to Config.Procs blocks concurrently, and passes their output to the orderedWriter. It uses no node, because a node's
+// links would copy each byte several times.
 //
 // Every block starts new processes, so the executor adapts the block size to measured times. For known tools, blocks
 // grow until the startup cost is negligible. For an unknown program, whose lines may be slow, a block is divided into
 // sub-blocks so that all processes get work.
 type localExecutor struct {
-	*parallelRun                        // the settings, and the splitting of the input into blocks
+	*parallelRun                        // has the Config in cfg, and the method Next, which returns the next block
 	handler           *cmdchain.Handler // runs the commands on one block
 	in                *os.File
 	procPermits       chan struct{}             // semaphore with one permit per running block
@@ -63,6 +65,7 @@ func (l *localExecutor) dispatchBlocks(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer l.writer.Close()
 	defer wg.Wait()
+	// Next gets its blocks from readBlock. The adaptive splitter reads each at the size that nextBlockBytes asks for.
 	splitter := text.NewAdaptiveSplitter(l.splitter)
 	l.readBlock = func(ctx context.Context) ([]byte, error) { return splitter.Next(ctx, l.nextBlockBytes(), l.takeBuffer) }
 	// Divides is set for an unknown program, whose blocks are divided into sub-blocks.
@@ -86,7 +89,7 @@ func (l *localExecutor) dispatchBlocks(ctx context.Context) {
 			firstStartedAt = time.Now()
 		}
 		wg.Go(func() { l.processBlock(ctx, r) })
-		// Lines remain from a divided block, so the next call of Next will size another sub-block.
+		// pendingInput holds the remaining lines of a divided block, from which the next call of Next takes another sub-block.
 		if l.pendingInput != nil {
 			l.awaitFreshTiming(ctx, firstStartedAt)
 		}
@@ -100,9 +103,10 @@ func (l *localExecutor) nextSubBlockLines(remaining int) int {
 	return l.sizer.NextSize(remaining, l.cfg.Procs)
 }
 
-// awaitFreshTiming waits until a permit is free, so that the next sub-block is sized from the latest timings. For a
-// short grace period after the first block started, it even waits until no block is running. A fast program finishes
-// its first lines within that period, so starting more processes for them would be wasted.
+// awaitFreshTiming waits until a permit is free, so that the next sub-block is sized from the latest timings.
+//
+// For a short grace period after the first block has started, it waits until no block is running at all, so that only one
+// process runs. A fast program finishes its first lines within that period, and more processes for them would be wasted.
 func (l *localExecutor) awaitFreshTiming(ctx context.Context, firstStartedAt time.Time) {
 	graceCtx, cancel := context.WithDeadline(ctx, firstStartedAt.Add(chunksize.ParallelizeDelay))
 	defer cancel()
@@ -118,14 +122,16 @@ func (l *localExecutor) awaitFreshTiming(ctx context.Context, firstStartedAt tim
 // program do not grow, because its next lines may take much longer than the previous ones. Near the end of a file,
 // blocks shrink, so that all processes finish together.
 func (l *localExecutor) nextBlockBytes() int {
-	// Pure is set only if all commands are known tools. Blocks also do not grow under a lowered record size limit.
+	// cfg.Pure means that the commands have no side effects, and is set only if all of them are known tools. Blocks also do not
+	// grow if the maximum size of a record (RecordMax) was lowered from its default.
 	if !l.cfg.Pure || l.cfg.RecordMax < stream.RecordBytesMax {
 		return 0
 	}
-	size := min(l.targetBlockBytes.Load(), l.blockBytesLimit()-text.DefaultMaxBlockBytes) // The splitter may read this far past a block.
+	// Leave room in the buffer, because the splitter may read up to DefaultMaxBlockBytes past the end of a block.
+	size := min(l.targetBlockBytes.Load(), l.blockBytesLimit()-text.DefaultMaxBlockBytes)
 	// The number of unread bytes is known only for a regular file.
 	if remaining := tap.Unread(l.in); remaining > 0 {
-		size = min(size, max(remaining/int64(l.cfg.Procs), size/maxTailShrinkFactor))
+		size = min(size, max(remaining/int64(l.cfg.Procs), size/maxShrinkNearEOF))
 	}
 	return int(size)
 }
@@ -157,8 +163,8 @@ func (l *localExecutor) acquirePermit(ctx context.Context) bool {
 }
 
 // processBlock runs the commands on a block, and retries after failures. The caller has acquired the permit for the
-// first attempt. The loop ends because the handler returns nil for the last attempt, and reports the failure in the
-// output.
+// first attempt. The loop needs no limit on attempts: on the last one, the handler returns nil and reports any failure
+// through its output instead.
 func (l *localExecutor) processBlock(ctx context.Context, r stream.Record) {
 	tempfailBackoff := wait.Backoff{Min: minTempfailDelay, Max: maxTempfailDelay}
 	for {
@@ -172,8 +178,8 @@ func (l *localExecutor) processBlock(ctx context.Context, r stream.Record) {
 		<-l.procPermits
 		wait.Notify(l.attemptFinished)
 		if err == nil || ctx.Err() != nil {
-			// Spans means that a JSON value may span lines, and so blocks. The block may then have to be run again, so it is
-			// retained until its output has been written.
+			// Spans means that the input has values of several lines, as JSON may, so that a block can end within a value. The commands
+			// then fail, and are run again from that block on. For that, the buffer is retained until the block's output is written.
 			if !l.cfg.Spans {
 				l.recycleBuffer(r.Body)
 			}
@@ -209,20 +215,20 @@ func (l *localExecutor) recordBlockTime(bytes int, elapsed time.Duration) {
 	}
 }
 
-// directEmitter is the stream.Emitter for one block. It passes each chunk of output straight to the writer, which must
-// copy the chunk to retain it.
+// directEmitter is the stream.Emitter for one block. It passes the commands' output straight to the writer as it arrives.
+// The writer must copy any of it that it retains.
 type directEmitter struct {
 	executor *localExecutor
 	block    stream.ID
 }
 
-func (e directEmitter) Emit(ctx context.Context, chunk stream.Out) error {
+func (e directEmitter) Emit(ctx context.Context, output stream.Out) error {
 	e.executor.writerMu.Lock()
 	defer e.executor.writerMu.Unlock()
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	return e.executor.writer.Write(ctx, []stream.Record{{ID: e.block, Out: chunk}}, stream.Seen{})
+	return e.executor.writer.Write(ctx, []stream.Record{{ID: e.block, Out: output}}, stream.Seen{})
 }
 
 // EmitBatch is not used by the handler.

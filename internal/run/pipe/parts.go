@@ -21,9 +21,8 @@ type CommandLine struct {
 
 // Stage is one stage of the shell pipeline, together with the number, from 1, of the command that it came from.
 type Stage struct {
-	// shellcmd.Stage classifies the command. Its Scope is PerLine for a known line-by-line tool, WholeInput for a command
-	// that needs all input, or Unknown. Concat marks a compressor such as gzip, whose outputs are concatenated as bytes.
-	// OK lists the exit codes besides 0 that count as success.
+	// shellcmd.Stage holds the command's text and what weir knows about it. Above all, its Scope says how the command can
+	// run: PerLine for a known line-by-line tool, WholeInput for a command that needs all input, and otherwise Unknown.
 	shellcmd.Stage
 	Number int
 }
@@ -49,11 +48,18 @@ func SplitIntoParts(line CommandLine) (parts []Part, err error) {
 	if err != nil {
 		return nil, err
 	}
-	canExtendPart := false // The previous stage prints complete lines, which can be the next stage's block.
+	// canExtendPart is true if the previous stage is known to print complete lines, so that its output for one block can be
+	// the next stage's block. That excludes a compressor such as gzip, which is marked by Concat because its outputs are
+	// concatenated as bytes.
+	canExtendPart := false
 	for _, st := range stages {
-		// Only a known line-by-line tool joins the previous part. An unknown program may have side effects, so it must not be
-		// started on a block that an upstream command has emptied. Also, if a block ends within a JSON value, all commands of
-		// the part are run again, which suits neither an unknown program nor a compressor.
+		// Only a known line-by-line tool joins the previous part, for two reasons:
+		//
+		//   - Within a part, a stage is started for every block, even if the stage before it has printed nothing. An unknown
+		//     program may have side effects, so it must not be started without input.
+		//   - If a block ends within a JSON value, the part fails on it, and all its commands are run a second time from that
+		//     block on. That is unsafe for an unknown program. It does not suit a compressor either, which therefore does not
+		//     join a part that reads JSON.
 		if !canExtendPart || st.Scope != shellcmd.PerLine || st.Concat && parts[len(parts)-1].readsJSON() {
 			parts = append(parts, Part{})
 		}
@@ -62,6 +68,7 @@ func SplitIntoParts(line CommandLine) (parts []Part, err error) {
 	}
 	// Order may be relaxed only in the trailing parallel parts, since a command that runs once may depend on it.
 	for i := len(parts) - 1; line.Unordered && i >= 0 && !parts[i].RunsOnce(); i-- {
+		// A part that reads JSON stays ordered, because after a failure it continues from the failed block.
 		parts[i].Unordered = !parts[i].readsJSON()
 	}
 	return parts, nil
@@ -86,7 +93,8 @@ func parseStages(line CommandLine) (stages []Stage, err error) {
 		if len(commandStages) == 0 {
 			return nil, fmt.Errorf("command %d is empty", i+1)
 		}
-		// With --whole or --each, the entire command is one stage. The field Why records the flag as the reason for its scope.
+		// With --whole or --each, the entire command is one stage. Its field Why will name the flag as the reason for its scope.
+		// OK lists the exit codes besides 0 that count as success, such as 1 for a grep that matches nothing.
 		forced := shellcmd.Stage{Text: command, Name: commandStages[0].Name, OK: commandStages[len(commandStages)-1].OK}
 		switch {
 		case slices.Contains(line.Whole, i+1):
@@ -98,7 +106,8 @@ func parseStages(line CommandLine) (stages []Stage, err error) {
 		}
 		parsed, stages = append(parsed, commandStages...), append(stages, slices.Repeat([]Stage{{Number: i + 1}}, len(commandStages))...)
 	}
-	// Some stages are line-by-line on their own, but not next to certain others. Those must run once over all input.
+	// Some stages that are line-by-line on their own must run once over all input because of their neighbors. An example is
+	// a compressor whose output another command reads.
 	shellcmd.ApplyPipelineRules(parsed)
 	if last := &parsed[len(parsed)-1]; grepQuietFlag.MatchString(last.Text) && last.Scope == shellcmd.WholeInput {
 		last.OK = nil // Count only exit code 0 as success, so that a quiet grep without a match fails the pipeline.
@@ -118,10 +127,10 @@ var grepQuietFlag = regexp.MustCompile(`\s(-[[:alpha:]]*q[[:alnum:]]*|--quiet|--
 // If cluster is not nil, a parallel part runs there, with nodeProcs processes on each node, or one per CPU if nodeProcs
 // is 0. The files that match patterns are shipped to the nodes.
 func (p Part) NewStep(cfg Config, cluster *run.Cluster, nodeProcs int, patterns []string) (cmdchain.Step, error) {
-	// Binary means that blocks need not be text, which suits a compressor. Spans means that a JSON value may span lines.
-	// Pure means free of side effects, and stays true only if all stages are known line-by-line tools.
+	// A compressor (Concat) accepts blocks of binary data. Pure says that the commands have no side effects, and stays true
+	// only if all stages are known line-by-line tools. Spans says that one input value may span lines, as JSON can.
 	cfg.Unordered, cfg.Binary, cfg.Pure, cfg.Spans = p.Unordered, p.Stages[0].Concat, true, p.readsJSON()
-	// Divides allows splitting blocks into smaller ones, because an unknown program may be slow on each line.
+	// An unknown program may be slow on each line, so let weir divide its blocks into smaller ones.
 	cfg.Divides = p.Stages[0].Scope == shellcmd.Unknown
 	pipeSpec := cmdchain.PipeSpec{Spans: cfg.Spans, Procs: nodeProcs}
 	for _, st := range p.Stages {

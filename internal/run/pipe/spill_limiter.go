@@ -5,16 +5,17 @@ import (
 	"sync"
 )
 
-// spillHardLimitFactor is the multiple of spillLimiter.limit at which the run fails. The limit can be exceeded where
-// blocks cannot be paused: on other nodes, and while the block whose output is due next is waiting to be retried.
+// spillHardLimitFactor times spillLimiter.softLimit is the size of the temporary files at which the run fails. The files
+// can outgrow the soft limit because some blocks cannot be paused: those on other nodes, and all of them while the block
+// that is next in input order is waiting to be retried.
 const spillHardLimitFactor = 16
 
 // spillLimiter bounds the disk space that `weir pipe` uses for out-of-order output. `weir pipe` runs its commands on
 // several blocks of the input in parallel, but writes their output in input order. Only the output of the head block,
 // which is next in that order, can be written immediately. The output of later blocks is buffered, and spills to
-// temporary files. Once those files reach the limit, the limiter pauses the blocks that would add to them.
+// temporary files. Once those files reach softLimit, the limiter pauses the blocks that would add to them.
 type spillLimiter struct {
-	limit int64 // in bytes
+	softLimit int64 // in bytes
 
 	// mu protects the fields below.
 	mu           sync.Mutex
@@ -24,8 +25,8 @@ type spillLimiter struct {
 	running      map[uint64]bool // the blocks whose commands are running on this machine
 }
 
-func newSpillLimiter(limit int64) *spillLimiter {
-	s := &spillLimiter{limit: limit, running: make(map[uint64]bool)}
+func newSpillLimiter(softLimit int64) *spillLimiter {
+	s := &spillLimiter{softLimit: softLimit, running: make(map[uint64]bool)}
 	s.changed = sync.NewCond(&s.mu)
 	return s
 }
@@ -50,13 +51,13 @@ func (s *spillLimiter) markRunning(block uint64) (unmark func()) {
 	return func() { s.update(func() { delete(s.running, block) }) }
 }
 
-// waitToEmit blocks until the given block may emit more output. It never waits unless the head block is running. The
-// reason is that a fixed number of blocks run at a time, so paused blocks could keep the head block from ever starting.
+// waitToEmit waits until the given block may emit more output. It waits only while the head block is running on this
+// machine. Only a fixed number of blocks run at a time, so paused blocks could otherwise keep the head block from starting.
 func (s *spillLimiter) waitToEmit(ctx context.Context, block uint64) {
-	defer context.AfterFunc(ctx, func() { s.update(func() {}) })()
+	defer context.AfterFunc(ctx, func() { s.update(func() {}) })() // Wake the loop below when ctx is done.
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for s.spilledBytes >= s.limit && block != s.headSeq && s.running[s.headSeq] && ctx.Err() == nil {
+	for s.spilledBytes >= s.softLimit && block != s.headSeq && s.running[s.headSeq] && ctx.Err() == nil {
 		s.changed.Wait()
 	}
 }

@@ -12,12 +12,14 @@ import (
 	"weir/internal/exitcode"
 )
 
-// resetIfNeeded implements --from-start, which discards the results of earlier runs. It also runs without the flag if
-// an earlier run was killed in the middle of a reset. The data directory must be locked.
+// resetIfNeeded implements --from-start, which discards the results of earlier runs. requested says whether that flag was
+// given. Without the flag, it still completes a reset in the middle of which an earlier run was killed. The data directory
+// must be locked.
 //
 // The steps that are most likely to fail come first, so that a failure usually destroys nothing:
 //
-//  1. Open what taps and sinks keep outside the data directory: committed offsets, and output files, which it locks.
+//  1. Open the external state, which taps and sinks store outside the data directory. It consists of committed offsets and
+//     output files. The files are locked.
 //  2. Mark the data directory as being reset.
 //  3. Reset the offsets that are stored on servers, such as Kafka brokers.
 //  4. Reset the output files.
@@ -38,23 +40,25 @@ func (s *Session) resetIfNeeded(requested bool) error {
 		return err
 	}
 	defer external.Close()
-	// If the pipeline was renamed, the output that it wrote under its old name must be reset too.
+	// If the pipeline was renamed, make the sinks treat what it wrote under its old name as their own, so that it is reset too.
 	external.ClaimPreviousOutput(s.Dir.PreviousPipelineName())
-	undo, err := s.Dir.BeginReset()
+	removeMark, err := s.Dir.BeginReset()
 	if err != nil {
 		return err
 	}
-	modified := false
-	if err := external.ResetOffsets(ctx, func(msg string) { modified = true; notify(msg) }); err != nil {
-		if !modified {
-			undo()
+	// ResetOffsets reports each change through its callback. If it fails before the first one, nothing is lost, and the earlier
+	// run can still be resumed.
+	someOffsetReset := false
+	if err := external.ResetOffsets(ctx, func(msg string) { someOffsetReset = true; notify(msg) }); err != nil {
+		if !someOffsetReset {
+			removeMark()
 		}
 		return err
 	}
 	if err := external.ResetFiles(ctx, notify); err != nil {
 		return err
 	}
-	result, err := s.Dir.FinishReset(s.Plan.RetainsDeadLetters())
+	result, err := s.Dir.FinishReset(s.Plan.RetainsDeadLetters()) // Dead letters are retained if a tap could not read their lines again.
 	if err != nil {
 		return err
 	}
@@ -70,6 +74,7 @@ func (s *Session) resetIfNeeded(requested bool) error {
 	if len(result.Others) > 0 { // Others lists the files that weir does not know.
 		notify("these files in " + s.DataDir + " stay, since no run has made them: " + connector.FormatNames(result.Others))
 	}
+	// Tell the user about output that a reset cannot undo, such as rows in a table or messages in a topic.
 	for _, msg := range s.Plan.IrreversibleOutputs() {
 		notify(msg)
 	}
@@ -91,6 +96,7 @@ func (s *Session) nodeIDsForRole(role string) (ids []string) {
 			ids = append(ids, n.ID)
 		}
 	}
+	// An earlier run may have had more nodes. Their IDs have the form ROLE-NUMBER, and the data directory lists them.
 	for _, id := range s.Dir.NodeIDs() {
 		var number int
 		if _, err := fmt.Sscanf(id, role+"-%d", &number); err == nil && !slices.Contains(ids, id) {

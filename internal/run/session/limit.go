@@ -16,19 +16,22 @@ import (
 )
 
 // This file implements --limit, which stops each tap after a number of lines, its quota. Once those lines are acked, the
-// run ends as it would after a Ctrl-C that drained all records: stateful roles keep their state, and a role that totals
-// its input emits no result, because the input has not ended.
+// run ends as it would after a Ctrl-C that drained all records. Stateful roles keep their state. A role that computes one
+// result from its entire input emits nothing, because the input has not ended.
 //
-// A tap truncates its last block of lines to fit the quota. It logs that in a file (LimitBlocksFile), so that a later run
-// forms the same blocks. However, a block that an earlier run left in flight must be read again unchanged, so it cannot
-// be truncated. In that case, if all records pass through a single program or endpoint, the limit counts the calls of
-// that role instead. The run then ends as it would after a Ctrl-C that left that role's queue unprocessed.
+// A tap truncates its last block of lines to fit the quota. A block that is read again must have the same lines, or sinks
+// would drop different lines as duplicates, because the record ID is the same. A tap with a limit therefore logs the sizes
+// of its blocks in a file (LimitBlocksFile), and later runs form the same blocks.
+//
+// For the same reason, a block that an earlier run left in flight cannot be truncated. In that case, if all records pass
+// through a single program or endpoint, the limit counts the calls of that role instead. The run then ends as it would
+// after a Ctrl-C that left that role's queue unprocessed.
 
 // limitState holds a session's state for --limit, including the blocks that earlier runs with a limit have truncated.
 type limitState struct {
-	quotas   *linelimit.Run                 // creates the taps' line quotas; nil if there is no limit and no truncated block
-	taps     map[string]*linelimit.TapQuota // the line quota of each tap, by role
-	inFlight bool                           // an earlier run left records in flight
+	quotaFactory *linelimit.Run                 // creates the taps' line quotas, and holds the log of blocks; nil if there is no limit and no such log
+	tapQuotas    map[string]*linelimit.TapQuota // the line quota of each tap, by role
+	inFlight     bool                           // an earlier run left records in flight
 
 	callLimitedRole string // the role whose calls are counted; "" if the lines of the taps are counted
 	callQuota       linelimit.CallQuota
@@ -49,19 +52,19 @@ func (s *Session) checkLimit() error {
 		return exitcode.Errorf(exitcode.Usage, "--limit does not go with --replay-dead: replay in a run of its own")
 	}
 	for _, name := range s.Plan.Roles() {
-		if reason := s.limitProblem(name); reason != "" {
+		if reason := s.whyRoleCannotPause(name); reason != "" {
 			return exitcode.Errorf(exitcode.Config, "--limit: role %s %s", s.Plan.File().DeclaredName(name), reason)
 		}
 	}
 	return nil
 }
 
-// limitProblem explains why a role cannot pause at a limit, or returns "" if it can.
-func (s *Session) limitProblem(name string) string {
+// whyRoleCannotPause explains why a role could not stop at a limit and continue in the next run. It returns "" if it could.
+func (s *Session) whyRoleCannotPause(name string) string {
 	kind, roles := s.Plan.Kind(name), s.Plan.File().Roles
-	tap := kinds.TapTraits(roles[name].Tap)
+	tapTraits := kinds.TapTraits(roles[name].Tap)
 	switch {
-	case kind == plan.KindTap && (!tap.Resumes || tap.Jobs != nil):
+	case kind == plan.KindTap && (!tapTraits.Resumes || tapTraits.Jobs != nil):
 		return "cannot continue where a run has stopped: write its input to a file, and read that"
 	case kind.HasState() && s.DataDir == "":
 		return "keeps its state for the next run, which needs --data-dir"
@@ -81,8 +84,9 @@ func (s *Session) limitProblem(name string) string {
 func (s *Session) openLimit() (err error) {
 	l := &s.limit
 	l.inFlight = s.Dir.HasRecordsInFlight()
+	// Use the data directory's plan, which differs from s.Plan if roles must keep the framing of an unfinished run.
 	roles, tapLimit := s.Dir.Plan().File().Roles, s.Limit
-	emitsBlocks := func(name string) bool { return roles[name].Tap != nil && roles[name].Records == plan.Blocks }
+	emitsBlocks := func(name string) bool { return roles[name].Tap != nil && roles[name].Records == plan.Blocks } // Records is the role's framing.
 	if s.Limit > 0 && l.inFlight && slices.ContainsFunc(s.Dir.Plan().Roles(), emitsBlocks) {
 		l.callLimitedRole = s.Dir.Plan().SoleCallingRole()
 	}
@@ -90,14 +94,14 @@ func (s *Session) openLimit() (err error) {
 		l.callQuota.Limit = s.Limit
 		tapLimit = 0
 	}
-	l.quotas, err = linelimit.Open(s.Dir.LimitBlocksFile(), tapLimit, l.inFlight)
-	if l.quotas == nil {
+	l.quotaFactory, err = linelimit.Open(s.Dir.LimitBlocksFile(), tapLimit, l.inFlight)
+	if l.quotaFactory == nil {
 		return err
 	}
-	l.taps = make(map[string]*linelimit.TapQuota)
+	l.tapQuotas = make(map[string]*linelimit.TapQuota)
 	for name, r := range roles {
 		if r.Tap != nil {
-			l.taps[name] = l.quotas.NewTapQuota(r.Records == plan.Blocks, kinds.TapTraits(r.Tap).Endless)
+			l.tapQuotas[name] = l.quotaFactory.NewTapQuota(r.Records == plan.Blocks, kinds.TapTraits(r.Tap).Endless)
 		}
 	}
 	return cmp.Or(err, s.checkQueuedOutput())
@@ -106,8 +110,9 @@ func (s *Session) openLimit() (err error) {
 // checkQueuedOutput rejects --limit if a stateful role may hold any amount of output from an earlier run for a program
 // or an endpoint. Those lines no longer pass through a tap, so the limit would not apply to them.
 func (s *Session) checkQueuedOutput() error {
-	// That is possible only if an earlier run without a limit, which logs no blocks, has left records in flight.
-	if s.Limit == 0 || !s.limit.quotas.HasUnloggedBlocksInFlight() {
+	// A stateful role can hold that much output only if an earlier run without a limit has left records in flight. Such a run is
+	// recognized by its blocks, which are not in the log.
+	if s.Limit == 0 || !s.limit.quotaFactory.HasUnloggedBlocksInFlight() {
 		return nil
 	}
 	for _, name := range s.Plan.Roles() {
@@ -127,14 +132,14 @@ func (s *Session) checkQueuedOutput() error {
 
 // attachQuota gives a role its quota. It is called for each role before the role starts.
 func (l *limitState) attachQuota(name string, role *node.Role) {
-	role.Quota = l.taps[name]
+	role.Quota = l.tapQuotas[name]
 	if name == l.callLimitedRole {
 		role.CallQuota = &l.callQuota
 	}
 }
 
-// checkReached evaluates a status, and reports whether the limit ends the run. The pipeline must be idle at two
-// consecutive polls, because a status may predate the stop of a tap, and because a stateful role sends its output after
+// checkReached is called with each polled status, and reports whether the limit ends the run. The pipeline must be idle at
+// two consecutive polls, because a status may predate the stop of a tap, and because a stateful role sends its output after
 // it has acked its input.
 func (l *limitState) checkReached(st api.Status, p api.Pipeline) bool {
 	if l.callLimitedRole != "" {
@@ -142,10 +147,10 @@ func (l *limitState) checkReached(st api.Status, p api.Pipeline) bool {
 		return l.reached
 	}
 	idle, exhausted := true, false
-	for name, tap := range l.taps {
+	for name, quota := range l.tapQuotas {
 		partitions := slices.DeleteFunc(slices.Clone(p.Taps), func(t api.Tap) bool { return t.Role != name })
-		exhausted = exhausted || tap.Spent()
-		busy := slices.ContainsFunc(partitions, func(t api.Tap) bool { return t.Read > t.Acked || !t.Done && !tap.Spent() })
+		exhausted = exhausted || quota.Spent()
+		busy := slices.ContainsFunc(partitions, func(t api.Tap) bool { return t.Read > t.Acked || !t.Done && !quota.Spent() })
 		idle = idle && len(partitions) > 0 && !busy
 	}
 	var deliveries uint64
@@ -170,13 +175,13 @@ func (s *Session) reportLimit() (err error) {
 		s.Verb.Notify("role " + s.limit.callLimitedRole + " has stopped at the --limit, and the next run continues there")
 	}
 	for _, name := range s.Plan.Roles() {
-		tap := s.limit.taps[name]
-		if tap == nil || !tap.Spent() {
+		quota := s.limit.tapQuotas[name]
+		if quota == nil || !quota.Spent() {
 			continue
 		}
-		// Short reports how far the tap got. If it stopped short of its quota because the next record did not fit,
+		// Short returns how many lines the tap has read. If it stopped short of its quota because the next record did not fit,
 		// oversizeLines is the number of lines in that record.
-		linesRead, oversizeLines := tap.Short()
+		linesRead, oversizeLines := quota.Short()
 		reason := fmt.Sprintf("the next record of role %s has %d lines and cannot be cut", name, oversizeLines)
 		if s.limit.inFlight {
 			reason += ", since an earlier run has left it in flight"
@@ -193,7 +198,7 @@ func (s *Session) reportLimit() (err error) {
 		}
 	}
 	for _, name := range s.Plan.Roles() {
-		if s.Plan.IsTotaling(name) && s.limit.hasLimitedUpstream(s.Plan, name) && err == nil {
+		if s.Plan.IsTotaling(name) && s.limit.hasLimitedUpstream(s.Plan, name) && err == nil { // IsTotaling: the role computes one result from its entire input.
 			s.Verb.Notify("role " + s.Plan.File().DeclaredName(name) + " gives its result when all its input has been read")
 		}
 	}
@@ -203,18 +208,19 @@ func (s *Session) reportLimit() (err error) {
 // hasLimitedUpstream reports whether a tap upstream of role has stopped at its limit.
 func (l *limitState) hasLimitedUpstream(p *plan.Plan, role string) bool {
 	for name := range p.Upstream(role) {
-		if tap := l.taps[name]; tap != nil && tap.Spent() {
+		if quota := l.tapQuotas[name]; quota != nil && quota.Spent() {
 			return true
 		}
 	}
 	return false
 }
 
-// saveResumeState records the outcome of the run in the data directory. A run that stopped at its limit is a special
-// case, because it may not have reread everything that an earlier run left in flight.
+// saveResumeState closes the log of blocks, and records the outcome of the run in the data directory. A run that stopped at
+// its limit may not have reread everything that an earlier run left in flight. EndRunAtLimit therefore keeps those records
+// marked as in flight.
 func (s *Session) saveResumeState(err error) error {
-	s.limit.quotas.Close()
-	if s.outcome.Complete && s.limit.quotas != nil && s.DataDir != "" {
+	s.limit.quotaFactory.Close()
+	if s.outcome.Complete && s.limit.quotaFactory != nil && s.DataDir != "" {
 		_ = os.Remove(s.Dir.LimitBlocksFile()) // If the file stays, its entries are harmless: those blocks are not read again.
 	}
 	if !s.limit.reached {

@@ -23,9 +23,9 @@ import (
 // left in the data directory through their roles again. Apart from that, the run is an ordinary one. All methods are
 // called from the run's main goroutine.
 type deadLetterReplay struct {
-	dir, pipeline string
-	clusterName   string         // the pipeline's name in the cluster
-	toReplay      map[string]int // its keys are the IDs of the dead letters to replay
+	dir, pipeline     string
+	pipelineInCluster string         // the pipeline's name in the cluster, which may differ from that in its file
+	toReplay          map[string]int // the IDs of the dead letters to replay; the values are not used
 	// createdBeforeMS is a Unix time in milliseconds. The dead letters to replay were all created before it, and those that
 	// this run creates are not.
 	createdBeforeMS int64
@@ -67,12 +67,12 @@ func newDeadLetterReplay(dir, pipeline string, nodes []plan.LocalNode) (r *deadL
 	inUse := func(id string) bool {
 		return slices.ContainsFunc(nodes, func(n plan.LocalNode) bool { return n.ID == id })
 	}
-	r = &deadLetterReplay{dir: dir, pipeline: pipeline, clusterName: pipeline}
+	r = &deadLetterReplay{dir: dir, pipeline: pipeline, pipelineInCluster: pipeline}
 	err = r.withDeadLetters(func(store *datadir.DeadLetters) error {
 		if r.toReplay, err = store.IDs(dead.Filter{Name: pipeline}); err != nil {
 			return err
 		}
-		// List returns the newest first, so this selects the pipeline's newest dead letter.
+		// api.Pick is a filter. List returns the newest first, so this selects the pipeline's newest dead letter.
 		newest, err := store.List(api.Pick{Name: pipeline, Limit: 1})
 		for _, l := range newest.Letters {
 			r.createdBeforeMS = max(time.Now().UnixMilli(), l.TimeMS+1) // The clock may have been set back.
@@ -94,26 +94,27 @@ func (r *deadLetterReplay) withDeadLetters(f func(*datadir.DeadLetters) error) e
 	return f(store)
 }
 
-// setClusterName sets the name that the pipeline has in the cluster. r may be nil.
-func (r *deadLetterReplay) setClusterName(name string) {
+// setPipelineInCluster sets the name that the pipeline has in the cluster. r may be nil.
+func (r *deadLetterReplay) setPipelineInCluster(name string) {
 	if r != nil {
-		r.clusterName = name
+		r.pipelineInCluster = name
 	}
 }
 
 // hasWork reports whether there are dead letters to replay. r may be nil.
 func (r *deadLetterReplay) hasWork() bool { return r != nil && len(r.toReplay) > 0 }
 
-// startOrPoll starts the replay in the background the first time that ready is true. It reports whether the replay is
-// still pending or in progress, in which case the run must not end. r may be nil.
-func (r *deadLetterReplay) startOrPoll(socket string, ready bool) bool {
+// startOrPoll is called each time the run polls its nodes. The first time that nodesReady is true, it starts the replay in
+// the background, through the API of the run's first node at the given Unix socket. It reports whether the replay has yet
+// to start or finish, in which case the run must not end. r may be nil.
+func (r *deadLetterReplay) startOrPoll(socket string, nodesReady bool) bool {
 	if !r.hasWork() {
 		return false
 	}
-	if r.done == nil && ready {
+	if r.done == nil && nodesReady {
 		r.done = make(chan struct{})
-		route := api.Path("POST /v1/dead/replay?pipeline=%s&before_ms=%s", r.clusterName, strconv.FormatInt(r.createdBeforeMS, 10))
-		go func() { // exits after the last dead letter, or when the first node stops
+		route := api.Path("POST /v1/dead/replay?pipeline=%s&before_ms=%s", r.pipelineInCluster, strconv.FormatInt(r.createdBeforeMS, 10))
+		go func() { // exits after the last dead letter, or when the node that serves the request stops
 			defer close(r.done)
 			r.progress, r.err = replayAll(len(r.toReplay), func() (last api.Replayed, err error) {
 				err = api.Stream(context.Background(), "unix:"+socket, route, nil, func(value json.RawMessage) error {
@@ -127,9 +128,11 @@ func (r *deadLetterReplay) startOrPoll(socket string, ready bool) bool {
 	return !wait.Poll(r.done) // The replay is pending until done is closed.
 }
 
-// replayAll repeats a replay request until want dead letters are replayed, or until a response has Notes, which are
-// messages that explain why some cannot be. A single request skips any node that responds late, or that is running but
-// not yet a cluster member. replayAll waits up to ResumeTimeout for such a node.
+// replayAll repeats a replay request until want dead letters are replayed. It stops earlier if a response has Notes, which
+// are messages that explain why some cannot be replayed.
+//
+// One request may not suffice, because it skips any node that responds late, or that is running but not yet a cluster
+// member. replayAll gives up on such a node after ResumeTimeout without progress, the time that a run allows for resuming.
 func replayAll(want int, request func() (api.Replayed, error)) (sum api.Replayed, err error) {
 	for deadline := time.Now().Add(ResumeTimeout); ; time.Sleep(run.MaxPollInterval) {
 		resp, err := request()
@@ -161,13 +164,13 @@ func (r *deadLetterReplay) finish(stats *RunStats, notify func(string)) error {
 	}
 	remaining := 0
 	err := r.withDeadLetters(func(store *datadir.DeadLetters) error {
-		kept, err := store.IDs(dead.Filter{Name: r.pipeline})
-		for id := range kept {
+		storedIDs, err := store.IDs(dead.Filter{Name: r.pipeline})
+		for id := range storedIDs {
 			if _, old := r.toReplay[id]; old {
 				remaining++
 			}
 		}
-		stats.DeadLetters = len(kept)
+		stats.DeadLetters = len(storedIDs)
 		return err
 	})
 	if err != nil {

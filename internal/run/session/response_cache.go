@@ -8,7 +8,7 @@ import (
 // checkResponseCache rejects a run that needs the response cache but has no data directory to hold it. The cache stores
 // the responses of roles with `remember`, and --forget deletes from it.
 func (s *Session) checkResponseCache() error {
-	if err := s.Plan.CheckResponseCache(s.Plan.Roles()...); err != nil {
+	if err := s.Plan.CheckResponseCache(s.Plan.Roles()...); err != nil { // fails if a role has `remember` but nowhere to store responses
 		return exitcode.Wrap(exitcode.Config, err)
 	}
 	if len(s.Forget) > 0 && s.DataDir == "" {
@@ -21,15 +21,18 @@ func (s *Session) checkResponseCache() error {
 // must be locked.
 func (s *Session) deleteCachedResponses() error {
 	for _, role := range s.Forget {
-		// The cache identifies a role's responses by the fingerprint of its configuration.
+		// The cache stores responses under the role's fingerprint (Digest), which is a hash of its definition and its files.
 		if err := cachestore.DeleteResponses(cachestore.DirPath(s.DataDir), role, s.Plan.File().RoleFingerprint(role).Digest); err != nil {
 			return err
 		}
 		msg := "the answers of role " + role + " are forgotten"
-		if s.Dir.Again { // Again: an earlier run has used this data directory, and the input that it read will be skipped.
+		// If an earlier run has used this data directory (Again), this run skips the input that was read then. Deleting the
+		// responses alone therefore repeats no call for those lines.
+		if s.Dir.Again {
 			msg += "; to ask again for the lines that were read, add --from-start"
 		}
-		s.Verb.Notify(msg) // Verb is the running subcommand, which prints the message for the user.
+		// s.Verb is the running subcommand, and its Notify prints a message for the user.
+		s.Verb.Notify(msg)
 	}
 	return nil
 }

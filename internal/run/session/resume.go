@@ -32,8 +32,8 @@ type previousFailure struct {
 }
 
 // handleFailure handles a status in which the pipeline has failed, and returns the error that ends the run. If the
-// failure is that of an earlier run, it instead applies the file, so that the pipeline resumes where it stopped. It
-// does so for only one pipeline version, because any later failure belongs to this run.
+// failure is that of an earlier run, it instead applies the file, so that the pipeline resumes where it stopped.
+// Applying the file gives the pipeline a new version, so a failure of any other version belongs to this run.
 func (s *Session) handleFailure(p api.Pipeline, quorum bool) error {
 	// Dir.Again means that an earlier run has used the directory. The failure is from that run if this one has read
 	// nothing yet.
@@ -46,7 +46,9 @@ func (s *Session) handleFailure(p api.Pipeline, quorum bool) error {
 	case time.Since(s.Began) > ResumeTimeout: // Began is the start time of this run.
 		p.Reason += fmt.Sprintf("; the run in %s cannot go on: start over with --from-start", s.DataDir)
 		return &node.FailedError{Pipeline: p}
-	case !p.GoesOn || !quorum: // GoesOn means that an apply would resume the pipeline instead of restarting it.
+	// The file cannot be applied yet, so wait for the next status. GoesOn becomes true once applying it would resume the
+	// pipeline instead of restarting it.
+	case !p.GoesOn || !quorum:
 		return nil
 	}
 	applied, err := s.applyFile(p)
@@ -65,6 +67,7 @@ func (s *Session) applyFile(p api.Pipeline) (bool, error) {
 	rev, addr := NewRevision(s.Plan.File()), "unix:"+s.Socket
 	rev.Version = p.Version
 	var change api.Plan
+	// The first request only previews the change. Its response says why the cluster would reject it, if it would.
 	if api.Do(ctx, addr, api.Path("POST /v1/pipelines/%s/plan", p.Name), rev, &change) == nil && change.Refused != "" {
 		return false, s.Dir.CannotResumeError(change.Refused)
 	}
@@ -74,7 +77,7 @@ func (s *Session) applyFile(p api.Pipeline) (bool, error) {
 // reportResume tells the user that the run resumes, if the replaced pipeline p had failed.
 func (s *Session) reportResume(p api.Pipeline) {
 	if p.State == "failed" {
-		s.Verb.Notify("the run goes on where it had failed: " + p.Reason) // Verb is the subcommand that started the run; Notify prints a message.
+		s.Verb.Notify("the run goes on where it had failed: " + p.Reason) // Verb is the subcommand that started the run, which prints the message
 	}
 }
 
@@ -86,8 +89,8 @@ func (s *Session) failureError(p api.Pipeline) error {
 	return &node.FailedError{Pipeline: p}
 }
 
-// applyEditInProcess commits an edited pipeline to the log of the node of `weir run`. It starts the node without roles,
-// because with roles the node would immediately continue to read input through the old graph.
+// applyEditInProcess commits an edited pipeline to the Raft log of the single node of `weir run`. It starts the node
+// without roles, because with roles the node would immediately continue to read input through the old graph.
 func (s *Session) applyEditInProcess(ctx context.Context, nodeCfg node.Config) error {
 	nodeCfg = run.StandaloneConfig(s.Plan.Pipeline(), nodeCfg)
 	nodeCfg.Pipelines, nodeCfg.HTTP, nodeCfg.Socket = nil, api.TCP{}, ""
@@ -96,8 +99,10 @@ func (s *Session) applyEditInProcess(ctx context.Context, nodeCfg node.Config) e
 		return err
 	}
 	onStatus := func(st api.Status) error {
+		// The status may still describe the node as it was in the previous run. Wait until it lists only this node, at its
+		// current address and without roles.
 		if !s.isReadyToApply(st) || len(st.Nodes) != 1 || st.Nodes[0].Addr != n.Addr() || len(st.Nodes[0].Roles) > 0 {
-			return runmonitor.ErrKeepWatching // The member list does not reflect this start of the node yet.
+			return runmonitor.ErrKeepWatching
 		}
 		p, rev := runmonitor.PipelineOf(st, s.Name), NewRevision(s.Plan.File())
 		rev.Version = p.Version
@@ -110,16 +115,16 @@ func (s *Session) applyEditInProcess(ctx context.Context, nodeCfg node.Config) e
 		s.reportResume(p)
 		return runmonitor.ErrDone
 	}
-	// Look is the status handler, which ends the run once the edit is applied.
+	// run.Run calls Look with each status that it polls. onStatus ends the run once the edit is applied.
 	return firstError(run.Run(ctx, run.Config{Plan: s.Plan, Look: onStatus}, run.InProcess{Node: n}))
 }
 
-// applyEditInChildren commits an edited pipeline to the log of the child processes of `weir up`. It runs all nodes
-// without their roles, until the edited pipeline is in their log.
+// applyEditInChildren commits an edited pipeline to the Raft log of the nodes of `weir up`, which are child processes.
+// It runs all nodes without their roles, until the edited pipeline is in that log.
 func (s *Session) applyEditInChildren(ctx context.Context, target run.LocalProcesses) error {
 	start := time.Now()
 	// Start the nodes without roles. Also clear what only the real run needs: the extra flags for the first node
-	// (FirstArgs), the job of --submit (Task), and the timer of --kill-orchestrator (KillAfter).
+	// (FirstArgs), the function that submits the job of --submit (Task), and the timer of --kill-orchestrator (KillAfter).
 	target.NoRoles, target.FirstArgs, target.Task, target.KillAfter = true, nil, nil, 0
 	onStatus := func(st api.Status) error {
 		hasRoles := func(n api.Node) bool { return len(n.Roles) > 0 && n.State != "left" }
@@ -154,8 +159,9 @@ func NewRevision(f *pipefile.File) api.Revision {
 	return r
 }
 
-// CanStoreEdges reports whether the cluster's log can represent the edges of f. Compressed edges need a feature version
-// (st.Rules) above 0, which a data directory from an older release reaches shortly after its nodes start.
+// CanStoreEdges reports whether the cluster's Raft log can represent the edges of f. Compressed edges need the cluster's
+// feature version, which is st.Rules, to be above 0. If the data directory is from an older release, the version is 0 at
+// first, and is raised shortly after the nodes start.
 func CanStoreEdges(st api.Status, f *pipefile.File) bool {
 	return st.Rules > 0 || len(f.Pipeline.Compress) == 0
 }

@@ -12,9 +12,9 @@ import (
 	"weir/node/api"
 )
 
-// checkSchemaMismatches returns an error as long as the data directory has dead letters for rows that did not match
-// the columns which a sink inferred from its first rows. Such rows are valid data, so the output is incomplete and the
-// run must not report success.
+// checkSchemaMismatches fails a run whose output lacks rows because a sink guessed its columns wrong. A sink that is not
+// given its columns infers them from its first rows, and a later row that does not fit becomes a dead letter. Such rows are
+// valid data, so no run may report success while the data directory still has those dead letters.
 func (s *Session) checkSchemaMismatches(p api.Pipeline) error {
 	for _, d := range p.Dead { // Dead has the dead letter count of each role.
 		sink := s.Plan.File().Roles[d.Role].Sink
@@ -28,10 +28,10 @@ func (s *Session) checkSchemaMismatches(p api.Pipeline) error {
 		}
 		if count > 0 {
 			// Shorten the reason: keep it up to the first colon after the phrase that marks a schema mismatch.
-			head, _, _ := strings.Cut(reason, connector.InferredSchemaPhrase)
-			rest, _, _ := strings.Cut(reason[len(head):], ": ")
+			beforePhrase, _, _ := strings.Cut(reason, connector.InferredSchemaPhrase)
+			fromPhrase, _, _ := strings.Cut(reason[len(beforePhrase):], ": ")
 			return exitcode.Errorf(exitcode.Data, "role %s has %s that did not fit the columns which weir guessed (%s%s): %s",
-				d.Role, api.Plural(count, "dead letter"), head, rest, schemaMismatchRemedy(sink))
+				d.Role, api.Plural(count, "dead letter"), beforePhrase, fromPhrase, schemaMismatchRemedy(sink))
 		}
 	}
 	return nil
@@ -57,19 +57,23 @@ func (s *Session) countSchemaMismatches(role string) (count int, reason string, 
 	return count, reason, err
 }
 
-// schemaMismatchRemedy tells the user how to get such rows into the output. Of the file outputs, only a single Parquet
-// file can change its columns afterwards.
+// schemaMismatchRemedy tells the user how to get such rows into the output. Usually the user must declare the columns, and
+// then replay the dead letters. That is not enough for files that are already written, because they keep their columns. The
+// exception is a sink that writes a single Parquet file.
 func schemaMismatchRemedy(sink *kinds.Sink) string {
-	t := kinds.SinkTraits(sink)
-	key := kinds.ColumnDeclarationKey(sink)
-	prefix := "list all columns under " + key + " on the sink, and "
+	traits := kinds.SinkTraits(sink)
+	// columnsKey is the key of the pipeline file that declares the columns: "header" for CSV, "columns" for Parquet, or "" if
+	// the sink does not infer any.
+	columnsKey := kinds.ColumnDeclarationKey(sink)
+	prefix := "list all columns under " + columnsKey + " on the sink, and "
 	switch {
-	case key == "":
+	case columnsKey == "":
 		return "run again with --replay-dead"
-	// Shown is the destination as displayed to the user. It equals File if the sink writes exactly that one file.
-	case t.Stdout, key == "columns" && t.File != "" && t.Shown == t.File && !t.Rotates:
+	// The sink writes a single file if it does not rotate, and if the destination that it displays to the user (Shown) is
+	// exactly its File.
+	case traits.Stdout, columnsKey == "columns" && traits.File != "" && traits.Shown == traits.File && !traits.Rotates:
 		return prefix + "run again with --replay-dead"
-	case t.Objects != "": // The sink writes to an object store.
+	case traits.Objects != "": // The sink writes to an object store.
 		return prefix + "run again with --replay-dead and a new prefix, since written objects keep their columns"
 	}
 	return prefix + "run --from-start, which deletes the output; or keep that, give the sink a new name, and replay the letters"

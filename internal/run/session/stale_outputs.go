@@ -18,9 +18,9 @@ const maxTrackedFiles = 100_000
 
 // outputSnapshots records the files or objects that each sink had before the run, by role.
 //
-// Some sinks write one file per key or per period. A run over all input overwrites the files that it produces, but
-// leaves any others from an earlier run, where readers would mistake them for current output. So the session takes a
-// snapshot before the run, and afterwards warns about every entry that is unchanged.
+// Some sinks write several files, such as one for each value of a field or for each day. A run over all input overwrites
+// the files that it produces, but leaves any others from an earlier run, where readers would mistake them for current
+// output. So the session takes a snapshot before the run, and afterwards warns about every entry that is unchanged.
 type outputSnapshots map[string]outputSnapshot
 
 type outputSnapshot struct {
@@ -36,7 +36,8 @@ func (s *Session) snapshotOutputs() outputSnapshots {
 	if s.Dir.IsResuming() || s.Plan.Endless() {
 		return all
 	}
-	// These are the sinks whose files are meant to hold the result of exactly one pass over the entire input.
+	// The plan calls a sink's output a snapshot too, if it is meant to hold the result of exactly one pass over the entire
+	// input. Only such output can have stale files.
 	for _, name := range s.Plan.MultiFileSnapshotSinks() {
 		sink := kinds.SinkTraits(s.Plan.File().Roles[name].Sink)
 		var before outputSnapshot
@@ -63,10 +64,12 @@ func (s *Session) snapshotFiles(sink connector.SinkTraits) map[string]os.FileInf
 
 // sinkOutputPaths returns the existing paths that a reader would regard as the output of a sink.
 func sinkOutputPaths(sink connector.SinkTraits) []string {
+	// The sink writes one file per record below Directory. In a sink's path, {node} stands for the name of the writing node.
 	if sink.Directory != "" {
 		return glob.FindIn("", globPattern(sink.Directory, "{node}")+"/**")
 	}
-	// Shown is the destination as displayed to the user, in which * stands for the parts of a file name that vary.
+	// sink.File is the template of the file names, and sink.Shown is the form of it that users see, with * for the parts that
+	// vary. Find candidates with the latter, and keep those that the template could have produced.
 	shown := strings.ReplaceAll(sink.Shown, "{node}", "*")
 	matches := fileseries.Matcher(sink.File)
 	return slices.DeleteFunc(glob.FindIn("", globPattern(shown, "*")), func(path string) bool { return !matches(path) })
@@ -90,13 +93,14 @@ func (s *Session) warnStaleOutputs(before outputSnapshots) {
 		objects, err := before[name].staleObjects(sink)
 		switch files := before[name].staleFiles(); {
 		case err != nil:
-			s.Verb.Notify(subject + " is not checked for stale objects: " + err.Error()) // Verb prints the subcommand's output.
+			s.Verb.Notify(subject + " is not checked for stale objects: " + err.Error()) // s.Verb is the running subcommand, and Notify prints a message to its user.
 		case len(objects) > 0:
 			s.Verb.Notify(subject + " also has objects that this run has not written: " + connector.FormatNames(objects) + "; " + remedy)
 		case len(files) > 0:
 			if !s.FromStart && sink.Directory == "" {
 				remedy = "--from-start removes those that the pipeline has written"
 			}
+			// notifyRelative prints the message with its paths relative to the current directory.
 			s.notifyRelative(subject + " also has files that this run has not written: " + connector.FormatNames(files) + "; " + remedy)
 		}
 	}

@@ -10,9 +10,11 @@ import (
 	"weir/topology"
 )
 
-// RunStats holds the statistics that `weir run` and `weir up` report at the end of a run. The JSON names are stable,
-// and null means that there was nothing to measure. "The kill" below is that of --kill-orchestrator, which kills the
-// Raft leader to demonstrate failover.
+// RunStats holds the statistics that `weir run` and `weir up` report at the end of a run. The JSON names are stable, and null
+// means that there was nothing to measure.
+//
+// The flag --kill-orchestrator kills the Raft leader during a run, to demonstrate failover. LeaderGapMS and FirstRedeliveryMS
+// measure the recovery from that kill.
 type RunStats struct {
 	Pipeline    string    `json:"pipeline"`
 	State       string    `json:"state"` // finished, failed, interrupted
@@ -22,7 +24,7 @@ type RunStats struct {
 	LinesIn     uint64    `json:"lines_in"`
 	LinesOut    uint64    `json:"lines_out"`
 	Files       api.Files `json:"files,omitzero"` // summed over all taps, including the files that this run skipped
-	Deliveries  uint64    `json:"deliveries"`
+	Deliveries  uint64    `json:"deliveries"`     // records sent over all edges
 	Redelivered uint64    `json:"redelivered"`
 	Duplicates  uint64    `json:"duplicates"`        // duplicate records that were dropped
 	Deduped     uint64    `json:"deduped,omitempty"` // lines that dedupe roles have dropped
@@ -35,14 +37,14 @@ type RunStats struct {
 	LeaderChanges     int              `json:"leader_changes"`
 	LeaderGapMS       *int64           `json:"leader_gap_ms"`       // from the kill to the next leader's first committed entry
 	FirstRedeliveryMS *int64           `json:"first_redelivery_ms"` // from the kill to the first redelivered record's ack
-	P99US             map[string]int64 `json:"p99_us"`              // per edge, from sending a record until it is handled
+	P99US             map[string]int64 `json:"p99_us"`              // per edge: 99th percentile of microseconds from send until handled
 	HeldBytesMax      int64            `json:"held_bytes_max"`      // highest observed memory use for records on any one node
 	Seconds           float64          `json:"seconds"`
 	Nodes             int              `json:"nodes"`
 	AtLeast           bool             `json:"at_least,omitempty"` // the last request for the status failed, so the counts are lower bounds
 
 	Replayed *ReplayStats    `json:"replayed,omitempty"`   // only with --replay-dead
-	Missing  []api.Missing   `json:"missing,omitempty"`    // keys, columns and fields that had no value in most lines
+	Missing  []api.Missing   `json:"missing,omitempty"`    // keys, columns and fields that had no value in most lines, and may be misspelled
 	Sick     []api.SickNode  `json:"sick_nodes,omitempty"` // unhealthy nodes
 	Calls    []api.RoleCalls `json:"calls,omitempty"`      // call counts of the programs and endpoints that are slow or cached
 }
@@ -107,21 +109,23 @@ func StatsFromStatus(st api.Status, pipeline string, kill supervisor.LeaderKill)
 	if ms, ok := failoverDuration(st.Elections, kill); ok {
 		stats.LeaderGapMS = &ms
 	}
-	if after := firstRedeliveryMS - kill.At.UnixMilli(); !kill.At.IsZero() && firstRedeliveryMS > 0 && after >= 0 {
-		stats.FirstRedeliveryMS = &after
+	if sinceKillMS := firstRedeliveryMS - kill.At.UnixMilli(); !kill.At.IsZero() && firstRedeliveryMS > 0 && sinceKillMS >= 0 {
+		stats.FirstRedeliveryMS = &sinceKillMS
 	}
 	return stats
 }
 
-// allLinesFailed reports whether every line of a run became a dead letter. The line counts alone cannot show that,
-// because a role may turn one line into many. Nor can the output, because an aggregate emits a row even for empty
-// input. So it also checks whether a role with dead letters emitted nothing. It performs no I/O.
+// allLinesFailed reports whether every line of a run became a dead letter. It performs no I/O.
+//
+// At least as many lines must have failed as were read. That alone proves nothing, because a role may turn one line into
+// many, of which only some fail. The run must therefore also have written nothing. However, an aggregate writes a row even
+// for empty input, so it is also enough that some role with dead letters has emitted nothing.
 func allLinesFailed(st api.Status, pipeline string) bool {
 	p := runmonitor.PipelineOf(st, pipeline)
 	emittedNothing := func(d api.DeadLetters) bool {
 		var edges, records uint64
 		for _, e := range st.Edges {
-			// Count the role's outgoing edges, except those that carry its stderr (PortErr).
+			// Count the role's outgoing edges, except those that carry its stderr (PortErr). An edge's From is ROLE or ROLE.PORT.
 			if role, port, _ := strings.Cut(e.From, "."); e.Pipeline == pipeline && role == d.Role && port != topology.PortErr {
 				edges++
 				records += e.RecordsTotal

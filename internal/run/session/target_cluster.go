@@ -16,21 +16,25 @@ import (
 )
 
 // RunOnCluster runs the pipeline for --join and --on. Roles that can be shipped run on the other machines, and the rest
-// run in this process. cfg is as for RunInProcess.
+// run on a temporary node in this process. cfg supplies that node's memory budget and logger, and the Go code of its
+// roles.
 func (s *Session) RunOnCluster(ctx context.Context, cfg run.Config, target run.Cluster) error {
-	var out supervisor.Outcome
+	var result supervisor.Outcome
 	// target.Sick is the callback for unhealthy nodes. Omit it, because the summary already lists them.
 	target.Sick = nil
 	cfg.Plan, cfg.Node.Socket = s.Plan, s.Socket
-	cfg.Node.Caller = s.callerDir // where the local node stores its tap positions and dead letters
+	// Caller is the data directory of the temporary node, in which it stores its tap positions and dead letters.
+	cfg.Node.Caller = s.callerDir
 	// AnswersDir is where the node stores the response cache.
 	cfg.Node.AnswersDir = cachestore.DirPath(s.DataDir)
 	cfg.Env.RunDir = s.DataDir
-	s.replay.setClusterName(s.clusterPipelineName())
-	// out.Cut means that the run was cut short with records in flight. Assume so until the target reports a drain.
-	out.Cut = true
-	target.Applying = func() { s.outcome.Unstarted = false } // called just before the pipeline is applied
-	target.Drained = func() { out.Cut = false }
+	s.replay.setPipelineInCluster(s.clusterPipelineName())
+	// result.Cut means that the run was cut short with records in flight. Assume so until the target reports a drain.
+	result.Cut = true
+	// The target calls Applying just before it submits the pipeline to the cluster. From then on, the session must record
+	// the run as started.
+	target.Applying = func() { s.outcome.Unstarted = false }
+	target.Drained = func() { result.Cut = false }
 	// cfg.Look is called with each status that is polled from the cluster.
 	cfg.Look = func(st api.Status) error {
 		// The cluster may be shared. Reduce the status to this run's pipeline, its nodes, and the elections during the run.
@@ -43,21 +47,21 @@ func (s *Session) RunOnCluster(ctx context.Context, cfg run.Config, target run.C
 			st.Elections = st.Elections[1:]
 		}
 		p := runmonitor.PipelineOf(st, s.Name)
-		// Only the status of a finished pipeline has exact counts.
-		out.Last, out.Exact = &st, p.State == "finished"
+		// Keep the status for the run's summary. Its counts are exact only if the pipeline has finished.
+		result.Last, result.Exact = &st, p.State == "finished"
 		s.nodeCount = max(s.nodeCount, len(st.Nodes))
-		if out.Exact || time.Since(s.polledAt) >= run.MaxPollInterval {
+		if result.Exact || time.Since(s.polledAt) >= run.MaxPollInterval {
 			s.recordStatus(st, p)
 		}
 		return s.awaitReplay(p, st.Quorum)
 	}
-	out.Err = run.Run(ctx, cfg, target)
-	failed, ok := errors.AsType[*node.FailedError](out.Err)
+	result.Err = run.Run(ctx, cfg, target)
+	failed, ok := errors.AsType[*node.FailedError](result.Err)
 	if ok && s.DataDir != "" {
 		failed.Pipeline.Name = s.Name
-		out.Err = s.failureError(failed.Pipeline)
+		result.Err = s.failureError(failed.Pipeline)
 	}
-	return s.finishRun(out)
+	return s.finishRun(result)
 }
 
 // awaitReplay drives the dead letter replay of --replay-dead. It keeps the run from ending until a status was polled
@@ -66,7 +70,8 @@ func (s *Session) awaitReplay(p api.Pipeline, quorum bool) error {
 	if !s.replay.hasWork() || p.State == "failed" {
 		return nil
 	}
-	// Here s.finished means that the replay had already ended at the previous poll.
+	// In this function, s.sawFinished means that the replay had already ended at the previous poll. startOrPoll starts the
+	// replay once there is a quorum, and returns true until the replay has ended.
 	replayCounted := s.sawFinished
 	s.sawFinished = !s.replay.startOrPoll(s.Socket, quorum)
 	if p.State == "finished" && !replayCounted {
@@ -77,26 +82,26 @@ func (s *Session) awaitReplay(p api.Pipeline, quorum bool) error {
 
 // clusterPipelineName returns the name under which the pipeline is stored in the cluster's replicated log.
 func (s *Session) clusterPipelineName() string {
-	// With a data directory, the name is callerDir.Pass, which gives each rerun a suffix, as in "etl~2". Without one, that
-	// field is empty.
+	// With a data directory, each rerun is stored under a name of its own, such as "etl~2", which callerDir.Pass holds.
+	// Without one, that field is empty.
 	return cmp.Or(s.callerDir.Pass, s.Plan.File().Pipeline.Name)
 }
 
 // filterStatus removes all other pipelines from a status, and renames this run's pipeline to its name in the file,
 // which is the only name that the user knows.
 func (s *Session) filterStatus(st api.Status) api.Status {
-	from := s.clusterPipelineName()
-	st.Pipelines = selectAndRename(st.Pipelines, from, s.Name, func(p *api.Pipeline) *string { return &p.Name })
-	st.Edges = selectAndRename(st.Edges, from, s.Name, func(e *api.Edge) *string { return &e.Pipeline })
-	st.Roles = selectAndRename(st.Roles, from, s.Name, func(r *api.Role) *string { return &r.Pipeline })
+	clusterName := s.clusterPipelineName()
+	st.Pipelines = selectAndRename(st.Pipelines, clusterName, s.Name, func(p *api.Pipeline) *string { return &p.Name })
+	st.Edges = selectAndRename(st.Edges, clusterName, s.Name, func(e *api.Edge) *string { return &e.Pipeline })
+	st.Roles = selectAndRename(st.Roles, clusterName, s.Name, func(r *api.Role) *string { return &r.Pipeline })
 	return st
 }
 
-// selectAndRename returns copies of the entries that are named from, renamed to to.
-func selectAndRename[T any](list []T, from, to string, name func(*T) *string) (kept []T) {
+// selectAndRename returns copies of the entries whose name is oldName, with that name changed to newName.
+func selectAndRename[T any](list []T, oldName, newName string, name func(*T) *string) (kept []T) {
 	for _, x := range list {
-		if n := name(&x); *n == from {
-			*n = to
+		if n := name(&x); *n == oldName {
+			*n = newName
 			kept = append(kept, x)
 		}
 	}

@@ -9,8 +9,11 @@ import (
 	"weir/topology"
 )
 
-// CountUnmergeable returns the number of dead letters that failed on one branch of a fork and that a replay could not
-// merge with the results of the other branches. Call it after all nodes have stopped.
+// CountUnmergeable returns the number of dead letters that cannot be replayed because of a merge. Such a record failed
+// on one branch of a fork, and the merge lacks the stored results of the other branches that it would need to complete.
+// The count only serves as advice to the user, so errors are ignored here. A replay would report them.
+//
+// Call CountUnmergeable after all nodes have stopped.
 func (s *Session) CountUnmergeable() int {
 	// Only a pipeline with a merge, the role that assembles the parts of a fork, can have such dead letters.
 	if !slices.ContainsFunc(s.Plan.Pipeline().Roles, func(r topology.Role) bool { return r.Gather == topology.GatherParts }) {
@@ -18,11 +21,11 @@ func (s *Session) CountUnmergeable() int {
 	}
 	store, err := datadir.OpenDeadLetters(s.DataDir)
 	if err != nil {
-		return 0 // A replay would report the error.
+		return 0
 	}
 	defer store.Close()
-	// Load the dead letters together with the parts that merges have stored. A replay would report this error too.
+	// Load the dead letters together with the parts that merges have stored.
 	all, _ := store.All(dead.Filter{Name: s.Name, Parts: true})
-	// Stranded counts the dead letters whose merge could not complete with those parts.
+	// Stranded counts the unmergeable dead letters among them.
 	return letters.Stranded(s.Plan.Pipeline(), all)
 }

@@ -17,8 +17,8 @@ import (
 	"weir/stream"
 )
 
-// prepareUpsertCheck prepares the detection of stale rows in tables that receive totals by `upsert`. Totals are the
-// results of an aggregate or another whole-input role.
+// prepareUpsertCheck prepares the detection of stale rows in tables that receive totals through a sink with `upsert`.
+// Totals are the rows that an aggregate or another whole-input role computes from all its input.
 //
 // An upsert never deletes. If a later run has no total for some key, the old row stays in the table and looks current.
 // So each run records the keys of its rows in the data directory, and checkStaleRows compares them at the end. Releases
@@ -29,14 +29,16 @@ func (s *Session) prepareUpsertCheck() error {
 	}
 	_, statErr := os.Lstat(upsertcheck.Dir(s.DataDir))
 	for _, name := range s.Plan.Roles() {
-		u := s.Plan.UpsertInputs(name)
-		if u.Totals == nil { // Totals lists the roles whose totals this role upserts. It is nil for any other role.
+		inputs := s.Plan.UpsertInputs(name)
+		// Totals lists the roles whose totals this sink upserts. It is nil if the role is not such a sink.
+		if inputs.Totals == nil {
 			continue
 		}
-		// Warn if an earlier run has used the directory (Again) without recording keys, and if a later result may lack a
-		// row that an earlier one had (MayLose).
-		if statErr != nil && s.Dir.Again && u.MayLose {
-			s.Verb.Notify("warning: role " + name + " has upsert, and the earlier runs have not noted its rows, " + // Verb is the running subcommand, and Notify prints a message to its user.
+		// Dir.Again means that an earlier run has used the data directory, and statErr that it recorded no keys. That matters
+		// only if MayLose is set, which means that this run's totals may lack a row that earlier totals had.
+		if statErr != nil && s.Dir.Again && inputs.MayLose {
+			// Verb is the running subcommand, which prints the warning.
+			s.Verb.Notify("warning: role " + name + " has upsert, and the earlier runs have not noted its rows, " +
 				"so a row that this run lacks or counts in part goes unnoticed: to be sure, empty the table and use --from-start")
 		}
 		if err := os.MkdirAll(upsertcheck.Dir(s.DataDir), 0o700); err != nil {
@@ -63,16 +65,17 @@ func (s *Session) rowKeysBeforeReset() map[string][]string {
 // longer in the totals.
 func (s *Session) checkStaleRows(st api.Status) (firstErr error) {
 	for _, name := range s.Plan.Roles() {
-		u := s.Plan.UpsertInputs(name)
-		if s.DataDir == "" || u.Totals == nil {
+		inputs := s.Plan.UpsertInputs(name)
+		if s.DataDir == "" || inputs.Totals == nil {
 			continue
 		}
 		rows, _ := assemble.UpsertedRows(s.Plan, name, s.DataDir)
-		stale, err := rows.FinishRun(s.completeSources(u, st))
+		stale, err := rows.FinishRun(s.fullInputSources(inputs, st))
 		table := kinds.DescribeDestination(s.Plan.File().Roles[name].Sink)
 		switch {
 		case errors.Is(err, upsertcheck.ErrTooManyRows):
-			s.notifyRelative("warning: " + table + " is not checked for stale rows, since " + upsertcheck.ErrTooManyRows.Error()) // notifyRelative prints a message with its paths made relative.
+			// notifyRelative prints a message, with relative paths in place of absolute ones.
+			s.notifyRelative("warning: " + table + " is not checked for stale rows, since " + upsertcheck.ErrTooManyRows.Error())
 		case err != nil:
 			return err
 		case len(stale) > 0:
@@ -80,6 +83,7 @@ func (s *Session) checkStaleRows(st api.Status) (firstErr error) {
 			firstErr = cmp.Or(firstErr, exitcode.Errorf(exitcode.Config, "role %s: %s has rows that the new totals lack, since upsert deletes none: %s; "+
 				"delete these rows, and start over with --from-start", name, table, connector.FormatNames(stale)))
 		}
+		// prevRowKeys holds what rowKeysBeforeReset returned at the start of the run.
 		if leftover := rows.UnwrittenKeys(s.prevRowKeys[name]); len(leftover) > 0 && err == nil {
 			s.notifyRelative("warning: " + table + " keeps rows from before --from-start that the new totals lack, since upsert deletes none: " +
 				connector.FormatNames(leftover))
@@ -88,22 +92,27 @@ func (s *Session) checkStaleRows(st api.Status) (firstErr error) {
 	return firstErr
 }
 
-// completeSources tells the stale-row check which results it may compare with the table. Each partition of an aggregate
-// or whole-input role is the source of one result. The map has the source IDs of those whose results cover all input.
-// A value is true if this run certainly produced such a result, even an empty one.
-func (s *Session) completeSources(u plan.UpsertInputs, st api.Status) map[uint64]bool {
-	complete := make(map[uint64]bool)
-	// Repeaters are the taps that must deliver their entire input again. If one has not, no result covers all input.
-	if _, partial := upsertcheck.FindPartialInput(upsertcheck.Dir(s.DataDir), u.Repeaters); partial {
-		return complete
+// fullInputSources returns the source IDs of the totals that cover all input. Only those can show that a row is stale.
+// Each partition of a whole-input role has its own totals, and its own source ID.
+//
+// The value for an ID is true if this run has certainly computed those totals anew, even if they have no rows. If it is
+// false, the totals count as new only if the run has written at least one of their rows.
+func (s *Session) fullInputSources(inputs plan.UpsertInputs, st api.Status) map[uint64]bool {
+	sources := make(map[uint64]bool)
+	// Repeaters lists the taps that must deliver their entire input again in each run. If one of them has delivered only a
+	// part, no totals cover all input.
+	if _, partial := upsertcheck.FindPartialInput(upsertcheck.Dir(s.DataDir), inputs.Repeaters); partial {
+		return sources
 	}
-	for _, role := range u.Totals {
+	for _, role := range inputs.Totals {
 		// The status lists the partitions of whole-input roles under Taps, since records originate there too.
 		partitions := slices.DeleteFunc(slices.Clone(runmonitor.PipelineOf(st, s.Name).Taps), func(t api.Tap) bool { return t.Role != role })
 		gotInput := slices.ContainsFunc(st.Edges, func(e api.Edge) bool { return e.To == role && e.RecordsTotal > 0 })
 		for _, t := range partitions {
-			complete[stream.SourceID(s.Name, role, t.Partition)] = t.Read > 0 || gotInput && len(partitions) == 1
+			// The totals are new if the partition has emitted records, or if the role got input and has no other partition to which
+			// it could have gone.
+			sources[stream.SourceID(s.Name, role, t.Partition)] = t.Read > 0 || gotInput && len(partitions) == 1
 		}
 	}
-	return complete
+	return sources
 }

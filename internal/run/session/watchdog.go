@@ -47,26 +47,27 @@ func (w *Watchdog) Guard(ctx context.Context, fn func(context.Context) error, ab
 	start := time.Now()
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	fnCtx, fnReturned := context.WithCancel(ctx)
-	defer fnReturned()
+	watchCtx, stopWatching := context.WithCancel(ctx)
+	defer stopWatching()
 	ctx, interrupt := context.WithCancelCause(ctx)
 	defer interrupt(nil)
-	wg.Go(func() { // stopped by fnReturned
-		if wait.Sleep(fnCtx, w.Timeout) != nil {
+	wg.Go(func() { // stopped by stopWatching when fn returns
+		if wait.Sleep(watchCtx, w.Timeout) != nil {
 			return
 		}
-		err := exitcode.Errorf(exitcode.TimedOut, "the run has not finished within %s: %s", w.Timeout, w.diagnose(fnCtx))
+		err := exitcode.Errorf(exitcode.TimedOut, "the run has not finished within %s: %s", w.Timeout, w.diagnose(watchCtx))
 		w.timeoutErr.Store(&err)
-		callWait := w.longestCallWait(fnCtx)
-		interrupt(run.TimeoutError{CallWait: callWait})
-		if wait.Sleep(fnCtx, drainGracePeriod+callWait) == nil {
-			abort(fnCtx, err, time.Since(start))
+		callWait := w.longestCallWait(watchCtx)
+		interrupt(run.TimeoutError{CallWait: callWait}) // the cause tells the run how long to wait for calls in progress
+		if wait.Sleep(watchCtx, drainGracePeriod+callWait) == nil {
+			abort(watchCtx, err, time.Since(start))
 		}
 	})
 	return w.translateError(fn(ctx))
 }
 
-// Session returns the session that w guards, or nil. Open may still be initializing that session.
+// Session returns the session that w guards, or nil if there is none yet. A session is registered while it is being
+// opened, so it may not be completely initialized.
 func (w *Watchdog) Session() *Session { return w.session.Load() }
 
 // translateError returns the timeout error if err is an interrupt that the timeout caused, and otherwise err.
@@ -90,7 +91,7 @@ func (w *Watchdog) diagnose(ctx context.Context) string {
 	if err != nil || len(why.Limits) == 0 {
 		return "its nodes are not ready, or do not answer"
 	}
-	// Limits has the bottleneck of each pipeline, and the request named only one.
+	// why.Limits lists the bottlenecks, one for each pipeline, and the request named only one pipeline.
 	return strings.TrimSpace(why.Limits[0].Text + " " + why.Limits[0].Advice)
 }
 
@@ -113,7 +114,8 @@ func (w *Watchdog) longestCallWait(ctx context.Context) (longest time.Duration) 
 // respond. It may be called from any goroutine.
 func (s *Session) StatsOfHungRun(ctx context.Context, err error, elapsed time.Duration) RunStats {
 	st, _ := api.Get(ctx, "unix:"+s.Socket)
-	stats := StatsFromStatus(s.filterStatus(st), s.Name, supervisor.LeaderKill{}) // The empty LeaderKill means that --kill-orchestrator has killed no leader.
+	// The last argument would describe the leader that --kill-orchestrator has killed. It is left empty here.
+	stats := StatsFromStatus(s.filterStatus(st), s.Name, supervisor.LeaderKill{})
 	stats.State = "failed"
 	stats.Reason = err.Error()
 	stats.Seconds = elapsed.Round(time.Millisecond).Seconds()

@@ -12,15 +12,16 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// Subcommand is the hidden weir subcommand that is started over SSH on each host that the user names with the flag --on.
-// It must call Serve, which runs the host's node, or print ExecutableHash if it is given the argument "hash".
+// Subcommand is the name of the hidden weir subcommand that is started over SSH on each host that the user names with the
+// flag --on. Normally its implementation must call Serve, which runs the host's node. With the argument "hash", it must
+// print the result of ExecutableHash instead, so that install.sh can verify a copy of the binary.
 const Subcommand = "on-node"
 
 //go:embed install.sh
 var installScript string
 
-// executable is the binary of the running process. It is uploaded to each host of --on that has no copy in its cache,
-// so hosts need no weir installation.
+// executable is the binary of the running process. Each host of --on keeps copies of weir in a cache directory, and the
+// binary is uploaded if it is not among them. Hosts therefore need no weir installation.
 type executable struct {
 	file *os.File
 	size int64
@@ -59,8 +60,9 @@ func ExecutableHash() (string, error) {
 // architecture, the host simply tries to run the binary.
 var unamePatterns = map[string]string{"amd64": "*x86_64 | *amd64", "arm64": "*aarch64 | *arm64", "arm": "*arm* | *aarch64"}
 
-// renderInstallScript returns install.sh with its placeholders filled in for this binary. @VERB@ is the subcommand to
-// run, and @MARKER@ the prefix that identifies weir's messages in the host's output. No user input goes into the script.
+// renderInstallScript returns install.sh with its placeholders filled in for this binary. The script runs on the host,
+// stores the uploaded binary if necessary, and starts it with the subcommand @VERB@. It prefixes its messages with
+// @MARKER@, which sets them apart from other output of the host. None of the values is user input, so none is escaped.
 func (e *executable) renderInstallScript() string {
 	machine, known := unamePatterns[runtime.GOARCH]
 	if !known {

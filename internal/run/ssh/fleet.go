@@ -1,19 +1,20 @@
-// Package ssh implements --on. It turns machines that have nothing but an ssh server into a cluster, for the duration
-// of one command.
+// Package ssh implements the flag --on, which runs a command's pipeline on other hosts. It turns machines that have
+// nothing but an ssh server into a cluster, for the duration of that command.
 //
-// The cluster's only Raft voter, called the hub, is a node without roles in the local process, so any host may fail.
-// Each host gets one ssh connection, which carries the following exchange:
+// The cluster's only Raft voter, called the hub, is a node without roles in the local process. Since no host is a voter,
+// the failure of a host cannot cost the cluster its quorum. Each host gets one ssh connection, which carries the
+// following exchange:
 //
 //	local process                host
 //	install.sh           ──>     sh checks the platform, and looks for the weir binary in its cache
 //	                     <──     "need", only if the binary is not cached
-//	the binary           ──>     sh stores it, and execs it to run Serve
+//	the binary           ──>     sh stores it, and execs it to run this package's function Serve
 //	                     <──     "port": its UDP port, and the address at which it accepted ssh
-//	probes, over UDP     ──>
-//	                     <──     "heard": which probe arrived, and from which address
+//	test UDP packets     ──>     (sent outside ssh, to find an address that works)
+//	                     <──     "heard": which packet arrived, and from which address
 //	setup, with secret   ──>     the node joins the hub
 //	a newline every 2 s  ──>     the node and its programs exit if these heartbeats stop
-//	                     <──     "log", "fail"
+//	                     <──     "log": a line of the node's log; "fail": why the session ends
 //
 // Records never pass through ssh. A Fleet has one goroutine for the hub and one for each host, in addition to those of
 // os/exec. Close waits for all of them.
@@ -42,9 +43,9 @@ import (
 const (
 	// maxHosts limits the size of a fleet. Each host costs one process and three file descriptors on this machine.
 	maxHosts = 256
-	// slowHostTimeout is how long a fleet waits for slow hosts after the first host has joined, even if the work is already
-	// done. A short run thus leaves the binary in every cache, and does not warn about a host merely because another one
-	// was faster.
+	// slowHostTimeout is how long a fleet waits for the other hosts after the first one has joined. Close waits that long
+	// even if the pipeline has already finished. Slower hosts can thus finish caching the binary during a short run, and the
+	// user gets no warning about a host merely because another one was faster.
 	slowHostTimeout = 3 * time.Second
 	// hubID is the node ID of the hub. It cannot collide with the ID of a host's node, which never ends in an underscore.
 	hubID = "hub_"
@@ -81,9 +82,10 @@ type Fleet struct {
 	nonePending chan struct{} // closed when no host is pending
 	stopHub     func() error
 
-	mu                 sync.Mutex
-	logins             map[string]*semaphore.Weighted // limits concurrent logins, by the server that ssh contacts first, such as a jump host
-	pendingDeadline    time.Time                      // when to stop waiting for pending hosts
+	mu sync.Mutex
+	// logins limits the concurrent ssh logins. Its key is the server that ssh contacts first, which may be a jump host.
+	logins             map[string]*semaphore.Weighted
+	pendingDeadline    time.Time // when to stop waiting for pending hosts
 	numPending         int
 	workingNodes       []topology.NodeID // the nodes that are in the cluster
 	everWorked         bool              // some node has joined the cluster
@@ -120,7 +122,7 @@ func Start(ctx context.Context, cfg Config) (*Fleet, error) {
 	f.cancelHosts = cancel
 	for i, id := range nodeIDs(cfg.Hosts) {
 		h := &remoteHost{fleet: f, name: cfg.Hosts[i], id: id}
-		f.hostsWG.Go(func() { f.markFailed(hostsCtx, h, h.run(hostsCtx)) }) // stopped by Close
+		f.hostsWG.Go(func() { f.markEnded(hostsCtx, h, h.run(hostsCtx)) }) // stopped by Close
 	}
 	select {
 	case <-f.hubStarted:
@@ -182,7 +184,7 @@ func (f *Fleet) Close(ctx context.Context) error {
 	}
 	f.cancelHosts(errFleetClosed)
 	f.hostsWG.Wait()
-	f.warn(f.unreportedFailures) // If any failures are left, the work was done without those hosts.
+	f.warn(f.unreportedFailures) // These failures were never reported, and the command has finished without those hosts.
 	return errors.Join(f.stopHub(), f.binary.file.Close())
 }
 
@@ -218,8 +220,8 @@ func (f *Fleet) ensureHub(ctx context.Context, host netip.AddrPort) error {
 	return f.hubErr
 }
 
-// markJoined records that the node of h has joined the cluster, which sets h.admitted. It reports earlier failures as
-// warnings.
+// markJoined records that the node of h has joined the cluster, and sets h.admitted to say so. Now that a host works,
+// it reports the earlier failures of other hosts as warnings.
 func (f *Fleet) markJoined(h *remoteHost) {
 	f.mu.Lock()
 	f.decPendingLocked()
@@ -241,8 +243,9 @@ func (f *Fleet) decPendingLocked() {
 	}
 }
 
-// markFailed records that the goroutine of h has ended for the given reason, before or after its node joined.
-func (f *Fleet) markFailed(ctx context.Context, h *remoteHost, reason error) {
+// markEnded records that the goroutine of h has ended for the given reason, before or after its node joined. That counts
+// as a failure of the host, unless ctx shows that the fleet itself is stopping.
+func (f *Fleet) markEnded(ctx context.Context, h *remoteHost, reason error) {
 	if cause := context.Cause(ctx); cause != nil {
 		if cause == errFleetClosed && !h.admitted {
 			f.warn([]string{fmt.Sprintf("host %s took no part: %v", h.name, reason)})

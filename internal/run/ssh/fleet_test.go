@@ -219,11 +219,11 @@ func TestNodeExitsWithoutHeartbeats(t *testing.T) {
 }
 
 func TestRoutedConnTranslatesHubAddress(t *testing.T) {
-	c := routedConn{hub: netip.MustParseAddrPort("192.0.2.1:10"), reachableAddr: netip.MustParseAddrPort("198.51.100.1:20")}
+	c := redirectingConn{hub: netip.MustParseAddrPort("192.0.2.1:10"), reachableAddr: netip.MustParseAddrPort("198.51.100.1:20")}
 	for to, want := range map[string]string{
 		"192.0.2.1:10": "198.51.100.1:20", "[::ffff:192.0.2.1]:10": "198.51.100.1:20", "192.0.2.1:11": "198.51.100.1:11", "192.0.2.2:10": "192.0.2.2:10",
 	} {
-		if got := c.translate(net.UDPAddrFromAddrPort(netip.MustParseAddrPort(to))).String(); got != want {
+		if got := c.destinationFor(net.UDPAddrFromAddrPort(netip.MustParseAddrPort(to))).String(); got != want {
 			t.Errorf("%s goes to %s, want %s", to, got, want)
 		}
 	}

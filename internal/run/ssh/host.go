@@ -35,21 +35,21 @@ const (
 	// absenceTimeout is how long a host's node may be missing from the cluster, at startup or later. It is several times
 	// what a busy machine needs to join.
 	absenceTimeout = 15 * time.Second
-	// admissionPollInterval is how often the roster is checked for a new node. Once the node is admitted, that is, listed
-	// in the roster, it is checked with each heartbeat.
-	admissionPollInterval = 20 * time.Millisecond
+	// joinPollInterval is how often the roster is checked while a host's node has not joined yet. Afterwards, the check
+	// runs only every heartbeatInterval.
+	joinPollInterval = 20 * time.Millisecond
 )
 
-// remoteHost is the local side of one machine named by --on. It starts a node on that machine over ssh, and keeps it
-// alive. The node joins the hub, which is the cluster's only Raft voter and runs in this process. A remoteHost is used
-// by a single goroutine.
+// remoteHost is the local side of one machine named by --on, as in "weir run --on a,b". It starts a node there over ssh, and
+// keeps it alive. These nodes form a temporary cluster with one node in this process, which is called the hub and is
+// the only Raft voter. A remoteHost is used by a single goroutine.
 type remoteHost struct {
 	fleet    *Fleet // all hosts of this command, and their hub
 	name     string // the destination argument of ssh
 	id       topology.NodeID
 	config   hostConfig
 	session  *sshSession
-	admitted bool // the node has been a cluster member at some point
+	admitted bool // the node has been in the roster at some point
 }
 
 // run starts a node on the host, and keeps it alive until ctx is canceled or the node is lost:
@@ -81,6 +81,7 @@ func (h *remoteHost) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	// The first host that is reachable starts the hub, which advertises the local address that leads to this host.
 	if err := h.fleet.ensureHub(ctx, probeAck.To); err != nil {
 		return err
 	}
@@ -91,7 +92,9 @@ func (h *remoteHost) run(ctx context.Context) error {
 		ID: h.id, Secret: cfg.Secret, Addr: probeAck.To, Hub: h.fleet.hubAddr, Via: probeAck.From,
 		Memory: cfg.Memory, LogLevel: cfg.LogLevel,
 	}
-	if probeAck.To.Addr().IsLoopback() { // The host is this machine, which other hosts reach at the hub's IP address.
+	// If the host is this machine, other hosts could not reach its node at a loopback address. The node then advertises the
+	// hub's IP address, with its own port.
+	if probeAck.To.Addr().IsLoopback() {
 		s.Addr, s.Via = netip.AddrPortFrom(s.Hub.Addr(), announced.Port), s.Hub
 	}
 	_ = json.NewEncoder(h.session.stdin).Encode(s) // If this fails, the next read reports why.
@@ -147,9 +150,9 @@ func (h *remoteHost) probeUDP(ctx context.Context, announced portMessage) (probe
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	resolved := make(chan []netip.Addr, 1)                                                 // buffered, because probeUDP may have returned
-	delay := probeFallbackDelay * time.Duration(len(addrs))                                // zero if there is no address to try first
-	lookupTimer := time.AfterFunc(delay, func() { resolved <- h.config.lookupAddrs(ctx) }) // stopped by cancel
+	resolved := make(chan []netip.Addr, 1)                  // buffered, because probeUDP may have returned
+	delay := probeFallbackDelay * time.Duration(len(addrs)) // zero if there is no address to try first
+	lookupTimer := time.AfterFunc(delay, func() { resolved <- h.config.lookupAddrs(ctx) })
 	defer lookupTimer.Stop()
 	for ctx.Err() == nil {
 		select {
@@ -159,6 +162,7 @@ func (h *remoteHost) probeUDP(ctx context.Context, announced portMessage) (probe
 		}
 		for _, addr := range addrs {
 			to := netip.AddrPortFrom(addr, announced.Port)
+			// A probe consists of a token that the host has chosen, and of the destination address.
 			_, _ = h.fleet.conn.WriteToUDPAddrPort([]byte(announced.Token+to.String()), to) // A failure counts as a lost probe.
 		}
 		if m, err := h.session.nextMessage(ctx, probeInterval); err == nil {
@@ -174,10 +178,10 @@ func (h *remoteHost) probeUDP(ctx context.Context, announced portMessage) (probe
 		netip.AddrPortFrom(addrs[0], announced.Port))
 }
 
-// sendHeartbeats writes a newline to the host periodically, for as long as its node is a cluster member or may still
-// become one.
+// sendHeartbeats writes a newline to the host periodically, because the node there exits when these stop. It continues
+// for as long as the node is in the roster, or may still join.
 func (h *remoteHost) sendHeartbeats(ctx context.Context) error {
-	for seenAt, interval := time.Now(), admissionPollInterval; ; {
+	for seenAt, interval := time.Now(), joinPollInterval; ; {
 		if slices.Contains(h.fleet.hub.View().Roster, h.id) {
 			if seenAt, interval = time.Now(), heartbeatInterval; !h.admitted {
 				h.fleet.markJoined(h)

@@ -15,16 +15,16 @@ import (
 	"weir/internal/base/terminal"
 )
 
-// hostConfig is the user's effective ssh configuration for one host of --on, keyed by the lowercase option names that
-// `ssh -G` prints.
+// hostConfig is the user's effective ssh configuration for one of the hosts on which `weir run --on` starts nodes. Its
+// keys are the lowercase option names that `ssh -G` prints.
 type hostConfig map[string]string
 
-// loadHostConfig runs `ssh -G`, which makes no connection. It returns nil on failure, and leaves it to the login to
-// report the problem.
+// loadHostConfig runs `ssh -G`, which makes no connection. It returns nil on failure. The problem is reported later,
+// when ssh fails to log in to the host.
 func loadHostConfig(ctx context.Context, host string) hostConfig {
 	c := make(hostConfig)
 	cmd := exec.CommandContext(ctx, "ssh", "-G", "--", host)
-	cmd.WaitDelay = logoutTimeout // bounds the wait for ssh's output to close
+	cmd.WaitDelay = sshExitTimeout // reuses the time that ssh gets to exit, here to close its output
 	// Each output line is an option name and its value.
 	cmd.Stdout = &terminal.LineWriter{BytesMax: maxLineBytes, Each: func(line string) {
 		name, value, _ := strings.Cut(line, " ")
@@ -41,7 +41,8 @@ func loadHostConfig(ctx context.Context, host string) hostConfig {
 // then cut off the user's other logins. Timeouts are set only if the user has configured none.
 func (c hostConfig) sshFlags() []string {
 	options := []string{"RemoteCommand=none", "ClearAllForwardings=yes", "ForwardAgent=no", "ForwardX11=no", "PermitLocalCommand=no", "ControlMaster=no"}
-	if c["sessiontype"] != "" { // Versions of ssh before 8.7 reject these options.
+	// Versions of ssh before 8.7 would reject the following options. They are recognized by not printing "sessiontype".
+	if c["sessiontype"] != "" {
 		options = append(options, "SessionType=default", "StdinNull=no", "ForkAfterAuthentication=no")
 	}
 	if cmp.Or(c["connecttimeout"], "none") == "none" {
@@ -67,8 +68,8 @@ func (c hostConfig) connectTimeout() time.Duration {
 	return time.Duration(c.intValue("connecttimeout")*max(c.intValue("connectionattempts"), 1)) * time.Second
 }
 
-// firstHop returns the server that ssh connects to first, or "" if that is unknown. All proxy commands count as the
-// same server.
+// firstHop returns the server that ssh connects to first, or "" if that is unknown. The caller limits the number of
+// concurrent logins for each such server. All proxy commands count as the same server.
 func (c hostConfig) firstHop() string {
 	if c["proxycommand"] != "" {
 		return "proxy command"
@@ -79,7 +80,8 @@ func (c hostConfig) firstHop() string {
 
 // lookupAddrs resolves the host's name to IP addresses.
 func (c hostConfig) lookupAddrs(ctx context.Context) []netip.Addr {
-	addrs, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", c["hostname"]) // The name may be resolvable only on a jump host.
+	// An error is ignored, because the name may be resolvable only on a jump host.
+	addrs, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", c["hostname"])
 	for i := range addrs {
 		addrs[i] = addrs[i].Unmap()
 	}

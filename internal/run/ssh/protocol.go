@@ -13,6 +13,13 @@ import (
 // With the flag --on, weir starts temporary nodes on other hosts through ssh. This file defines the line protocol between
 // the local process and such a host, which runs over the stdin and stdout of ssh. Both ends are the same binary, so the
 // protocol has no version.
+//
+// Nodes communicate over UDP, so a session first tests whether UDP packets reach the host:
+//
+//  1. The host announces a port, in a portMessage.
+//  2. The local process sends test packets, called probes, to that port.
+//  3. The host reports the first probe that arrives, in a probeAckMessage.
+//  4. The local process sends a nodeSetup, and the host starts its node.
 
 // messagePrefix starts each message from a host, and distinguishes it from the output of the login shell. The rest of
 // the line is the message kind, a space, and the text.
@@ -24,7 +31,7 @@ const (
 	kindPort       = "port"  // the text is a portMessage
 	kindProbeAck   = "heard" // the text is a probeAckMessage
 	kindLog        = "log"   // the text is a line of the node's log
-	kindFail       = "fail"  // the text says why the session ends
+	kindFail       = "fail"  // the text says why the host is ending the session
 )
 
 const (
@@ -56,13 +63,14 @@ type portMessage struct {
 // probeAckMessage reports the source and destination address of the first probe that arrived.
 type probeAckMessage struct{ From, To netip.AddrPort }
 
-// nodeSetup configures the node on a host. It is the first line that Serve reads from stdin.
+// nodeSetup configures the node on a host. The local process sends it as one line. The new node joins the cluster through
+// the hub, which is the node in the local process and a Raft voter.
 type nodeSetup struct {
 	ID       topology.NodeID
 	Secret   []byte
-	Addr     netip.AddrPort // the address that this node advertises
-	Hub      netip.AddrPort // the advertised address of the hub, the Raft voter in the local process, which the node joins
-	Via      netip.AddrPort // the address at which this host actually reaches the hub
+	Addr     netip.AddrPort // the address that the new node advertises
+	Hub      netip.AddrPort // the address that the hub advertises
+	Via      netip.AddrPort // the address at which the host actually reaches the hub: the source address of the probe
 	Memory   int64          // memory budget of the node, in bytes
 	LogLevel slog.Level
 }

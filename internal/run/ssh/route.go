@@ -6,41 +6,42 @@ import (
 	"net/netip"
 )
 
-// With the flag --on, a weir process starts nodes on other hosts over SSH. The node in that first process is the hub.
-// This file translates the hub's address on those hosts.
+// With the flag --on, a weir process starts nodes on other hosts over SSH. The node in that first process is called the
+// hub, and the other nodes join its cluster. This file lets them reach the hub.
 //
 // A node advertises a single address to its cluster. But the hub's machine may be on several networks or behind a NAT,
 // so each host may reach it at a different address. The hub advertises one of them, and a host that needs another one
 // rewrites the destination of its outgoing packets.
 
-// newRoutedConn returns a connection that redirects packets for hub, the advertised address, to reachableAddr.
-func newRoutedConn(conn *net.UDPConn, hub, reachableAddr netip.AddrPort) net.PacketConn {
+// newRedirectingConn returns a connection that sends the packets that are addressed to hub to reachableAddr instead.
+// hub is the address that the hub advertises, and reachableAddr is the one at which this host can reach it.
+func newRedirectingConn(conn *net.UDPConn, hub, reachableAddr netip.AddrPort) net.PacketConn {
 	if hub == reachableAddr {
 		return conn
 	}
-	return &routedConn{conn, hub, reachableAddr}
+	return &redirectingConn{conn, hub, reachableAddr}
 }
 
-// routedConn rewrites destination addresses in both methods that quic-go sends packets with.
-type routedConn struct {
+// redirectingConn rewrites the destination of outgoing packets. It overrides both methods that quic-go uses for sending.
+type redirectingConn struct {
 	*net.UDPConn
 	hub, reachableAddr netip.AddrPort
 }
 
-func (c *routedConn) WriteTo(b []byte, to net.Addr) (int, error) {
+func (c *redirectingConn) WriteTo(b []byte, to net.Addr) (int, error) {
 	if udp, ok := to.(*net.UDPAddr); ok {
-		to = c.translate(udp)
+		to = c.destinationFor(udp)
 	}
 	return c.UDPConn.WriteTo(b, to)
 }
 
-func (c *routedConn) WriteMsgUDP(b, oob []byte, to *net.UDPAddr) (n, oobn int, err error) {
-	return c.UDPConn.WriteMsgUDP(b, oob, c.translate(to))
+func (c *redirectingConn) WriteMsgUDP(b, oob []byte, to *net.UDPAddr) (n, oobn int, err error) {
+	return c.UDPConn.WriteMsgUDP(b, oob, c.destinationFor(to))
 }
 
-// translate returns the actual destination for an address. Other nodes on the hub's machine get the IP address of
-// reachableAddr, but keep their ports.
-func (c *routedConn) translate(to *net.UDPAddr) *net.UDPAddr {
+// destinationFor returns where to send a packet that is addressed to the given address. The hub's machine may run other
+// nodes too, so for any other port of the hub's IP address, only the IP address is replaced.
+func (c *redirectingConn) destinationFor(to *net.UDPAddr) *net.UDPAddr {
 	switch addr := unmapAddrPort(to.AddrPort()); {
 	case addr == c.hub:
 		return net.UDPAddrFromAddrPort(c.reachableAddr)

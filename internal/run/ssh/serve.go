@@ -20,12 +20,16 @@ import (
 )
 
 // Serve is the remote side of the flag --on, which runs a pipeline's programs on other hosts through ssh. Serve runs on
-// such a host, with its stdin and stdout connected to ssh. It waits for a UDP probe, a packet by which the user's
-// machine tests that it can reach this host, and for its configuration. Then it runs a node that joins the cluster of
-// the user's machine and executes the programs. It returns when stdin is closed, the heartbeats on stdin stop, or ctx
-// is canceled.
+// such a host, with its stdin and stdout connected to ssh, and proceeds in three steps:
 //
-// The user's machine prints the errors after the host's name, so "it" in their text means this host.
+//  1. It waits for a probe, which here is a UDP packet by which the user's machine tests that it can reach this host.
+//  2. It reads its configuration from the first line of stdin.
+//  3. It runs a node that joins the cluster of the user's machine and executes the programs.
+//
+// Serve returns when stdin is closed, the heartbeats on stdin stop, or ctx is canceled.
+//
+// The error messages in this file are printed on the user's machine, after the name of this host. They therefore
+// refer to this host as "it", and to the user's machine as "this machine".
 //
 // After Serve returns, the process must kill any remaining programs and exit, because a goroutine may still be reading
 // stdin, and the node may still be running.
@@ -64,10 +68,11 @@ func serve(ctx context.Context, stdin io.Reader, stdout io.Writer, idleTimeout t
 	defer log.Flush(context.WithoutCancel(ctx), nodeStopTimeout)
 	n, err := node.New(node.Config{
 		ID: s.ID, Secret: s.Secret, AllowExec: true, Voters: 1, Memory: s.Memory,
-		// The hub is the node on the user's machine. It advertises s.Hub, but this host reaches it at s.Via.
-		Conn: newRoutedConn(conn, s.Hub, s.Via), Advertise: s.Addr.String(), Join: []string{s.Hub.String()},
-		// Wait longer than the user's machine waits for this node (absenceTimeout). That side then reports a failure to join
-		// before this node logs that it is still waiting.
+		// s.Hub is the address that the node on the user's machine advertises. Behind a NAT, this host may have to use another
+		// one, s.Via. The connection therefore redirects packets for s.Hub to s.Via.
+		Conn: newRedirectingConn(conn, s.Hub, s.Via), Advertise: s.Addr.String(), Join: []string{s.Hub.String()},
+		// The user's machine gives up on a node that has not joined within absenceTimeout. Keep trying for longer than that,
+		// so that the user sees that machine's report of the failure first.
 		JoinWait: 2 * absenceTimeout,
 		Log:      slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: s.LogLevel})),
 	})
@@ -91,21 +96,21 @@ func serve(ctx context.Context, stdin io.Reader, stdout io.Writer, idleTimeout t
 	return context.Cause(ctx)
 }
 
-// readStdin sends the first line of stdin to first, and treats all further lines as heartbeats. It calls cancel when
+// readStdin sends the first line of stdin to setupLine, and treats all further lines as heartbeats. It calls cancel when
 // stdin is closed, or when no line has arrived for idleTimeout.
-func readStdin(stdin io.Reader, idleTimeout time.Duration, first chan<- []byte, cancel func(error)) {
+func readStdin(stdin io.Reader, idleTimeout time.Duration, setupLine chan<- []byte, cancel func(error)) {
 	watchdog := time.AfterFunc(idleTimeout, func() { cancel(fmt.Errorf("its node has not heard from this machine for %v", idleTimeout)) })
 	defer watchdog.Stop()
-	for in := bufio.NewScanner(stdin); in.Scan(); first = nil {
-		if watchdog.Reset(idleTimeout); first != nil {
-			first <- []byte(in.Text())
+	for in := bufio.NewScanner(stdin); in.Scan(); setupLine = nil {
+		if watchdog.Reset(idleTimeout); setupLine != nil {
+			setupLine <- []byte(in.Text())
 		}
 	}
 	cancel(errors.New("its ssh session has ended"))
 }
 
-// awaitProbe announces this host's UDP port on stdout, waits for a probe packet with the right token, and reports the
-// addresses of that probe on stdout.
+// awaitProbe announces this host's UDP port and a random token on stdout, and waits for a probe. A probe consists of
+// that token and the address to which it was sent. awaitProbe reports the probe's source and destination on stdout.
 func awaitProbe(ctx context.Context, conn *net.UDPConn, stdout io.Writer) error {
 	announced := portMessage{Port: localPort(conn), Token: rand.Text()}
 	if fields := strings.Fields(os.Getenv("SSH_CONNECTION")); len(fields) == 4 { // client address and port, then server address and port
@@ -129,7 +134,8 @@ func awaitProbe(ctx context.Context, conn *net.UDPConn, stdout io.Writer) error 
 	}
 }
 
-// sendMessage writes one protocol line. It ignores errors, because stdin is closed too if the other side is gone.
+// sendMessage writes one line to the user's machine. It ignores errors: a write fails when the ssh session has ended,
+// and readStdin detects that too, because it closes stdin.
 func sendMessage(stdout io.Writer, kind, text string) {
 	_, _ = fmt.Fprintf(stdout, "%s%s %s\n", messagePrefix, kind, text)
 }

@@ -19,9 +19,9 @@ import (
 )
 
 const (
-	// logoutTimeout is how long ssh may take to exit after its stdin is closed: the time for the remote node to stop, plus
+	// sshExitTimeout is how long ssh may take to exit after its stdin is closed: the time for the remote node to stop, plus
 	// an allowance for a slow network.
-	logoutTimeout = nodeStopTimeout + 2*time.Second
+	sshExitTimeout = nodeStopTimeout + 2*time.Second
 	// maxLineBytes is the length at which a line from a host is cut off.
 	maxLineBytes = 16 << 10
 	// maxQueuedMessages is the capacity of sshSession.messages. Apart from log and failure messages, which are not queued,
@@ -39,15 +39,17 @@ var errNoMessage = errors.New("no message")
 type sshSession struct {
 	stdin      io.WriteCloser
 	messages   chan hostMessage
-	log        func(line string)
+	log        func(line string) // receives the text of the host's log messages
 	cancel     func()
 	gotMessage atomic.Bool   // the host has sent at least one message
 	exited     chan struct{} // closed when ssh has exited; the fields below are final from then on
 
 	failure      string // the reason that the host sent in a kindFail message
 	stderrReason string // the line of stderr that best explains a failure
-	loginDropped bool   // the server closed the connection before its greeting, as sshd does above MaxStartups
-	waitErr      error  // result of waiting for the process
+	// loginDropped is set if the server closed the connection before it sent its SSH banner. sshd does so when more logins
+	// are in progress than its setting MaxStartups allows.
+	loginDropped bool
+	waitErr      error // result of waiting for the process
 }
 
 // startSession starts ssh. The process is stopped when ctx is canceled, when close is called, or when this process
@@ -55,13 +57,15 @@ type sshSession struct {
 func startSession(ctx context.Context, host string, options []string, log func(string)) (*sshSession, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	s := &sshSession{messages: make(chan hostMessage, maxQueuedMessages), log: log, cancel: cancel, exited: make(chan struct{})}
-	// ssh stays in the terminal's process group, so that it can prompt for a password. It ignores SIGINT, because a run
-	// still needs its nodes to drain after Ctrl-C. The remote command is just "sh", which every login shell understands.
+	// ssh stays in the terminal's process group, so that it can prompt for a password. Ctrl-C therefore reaches it too, and
+	// it must ignore the SIGINT: if ssh exited, the remote node would stop before it has drained. The remote command is just
+	// "sh", which every login shell understands.
 	args := slices.Concat([]string{"-c", `trap '' INT; exec ssh "$@"`, "ssh"}, options, []string{"--", host, "sh"})
 	cmd := exec.CommandContext(ctx, "/bin/sh", args...)
+	// A LineWriter calls its function Each once per line.
 	cmd.Stdout = &terminal.LineWriter{BytesMax: maxLineBytes, Each: s.handleStdout}
 	cmd.Stderr = &terminal.LineWriter{BytesMax: maxLineBytes, Each: s.handleStderr}
-	cmd.WaitDelay = logoutTimeout
+	cmd.WaitDelay = sshExitTimeout
 	cmd.Cancel = func() error {
 		if !s.gotMessage.Load() { // ssh may still be connecting, and would not notice that stdin is closed.
 			_ = cmd.Process.Signal(syscall.SIGTERM) // An error means that it has already exited.
@@ -76,7 +80,7 @@ func startSession(ctx context.Context, host string, options []string, log func(s
 		cancel()
 		return nil, fmt.Errorf("start ssh: %w", err)
 	}
-	go func() { // stopped by cancel
+	go func() { // exits when ssh does, which cancel brings about
 		defer close(s.exited)
 		s.waitErr = platform.Wait(cmd)
 	}()
@@ -139,7 +143,9 @@ func (s *sshSession) handleStdout(line string) {
 // login completes, the last line is the best explanation, because a banner comes first. After that, the first line is.
 func (s *sshSession) handleStderr(line string) {
 	line = strings.TrimSpace(line)
-	if _, _, isMessage := strings.Cut(line, messagePrefix); isMessage { // weir's script on the host has started, so earlier lines were not errors.
+	// When weir's script starts on the host, it writes one message to stderr as a marker. The lines before that marker came
+	// from a login that has succeeded, and so explain no failure.
+	if _, _, isMessage := strings.Cut(line, messagePrefix); isMessage {
 		s.stderrReason = ""
 		return
 	}

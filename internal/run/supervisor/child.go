@@ -18,6 +18,8 @@ import (
 	"weir/internal/plan"
 )
 
+// The supervisor of `weir up` runs each node of a local cluster as a child process. These constants govern the pipes
+// between the supervisor and such a child.
 const (
 	// maxLogLineBytes is the length at which a line of a child's log is cut off.
 	maxLogLineBytes = 4 << 10
@@ -27,7 +29,7 @@ const (
 	// HelloFD is the descriptor to which a child writes its helloMessage. It is the first of exec.Cmd.ExtraFiles.
 	HelloFD = 3
 	// secretFD is the descriptor from which a child reads the cluster's secret. The secret is not passed in the
-	// environment, which the child's programs could read in /proc.
+	// environment, because the user's programs that the child runs could read that in /proc.
 	secretFD = 4
 	// maxSecretBytes is the most that SecretPipe writes.
 	maxSecretBytes = 4 << 10
@@ -91,15 +93,16 @@ func (list processList) forEach(fn func(*nodeProcess)) {
 // processEvent notifies the event loop that a process has sent its helloMessage, or has exited.
 type processEvent struct {
 	proc  *nodeProcess
-	hello *helloMessage // nil if the process has exited, with err as the result
-	err   error
+	hello *helloMessage // nil if the event is an exit
+	err   error         // for an exit, the result of waiting for the process
 }
 
 // start starts the process, and passes each line of its log to logLine. The caller must run the returned function in a
-// goroutine. It sends the process's hello and exit to events, and returns when the process has exited.
+// goroutine. That function sends the process's helloMessage and its exit to events, and returns when the process has
+// exited.
 //
-// start must be called on the main thread, because the process gets its parent-death signal when the calling thread
-// exits.
+// start must be called on the main thread, which lives as long as the supervisor. Linux sends ParentDeathSignal as soon
+// as the thread that started the child exits, even if the rest of the parent is still running.
 func (c *nodeProcess) start(secret string, barrier DrainBarrier, logLine func(string), events chan<- processEvent) (wait func(), err error) {
 	r, w, err := os.Pipe()
 	if err != nil {
@@ -114,15 +117,18 @@ func (c *nodeProcess) start(secret string, barrier DrainBarrier, logLine func(st
 	defer secretFile.Close() // The child has its own copy.
 	log := newLogWriter(logLine)
 	c.cmd.Stderr = log
-	// The barrier is a pipe that nobody writes to. Each node closes its write end once it has drained, and waits for EOF.
+	// The barrier keeps every node running until all of them have drained, because they may still need each other. It is a
+	// pipe that nobody writes to. Each node closes its write end once it has drained, and then waits for EOF.
 	c.cmd.ExtraFiles = []*os.File{w, secretFile, barrier.read, barrier.write}
 	c.cmd.WaitDelay = outputCloseTimeout
 	c.cmd.SysProcAttr = &syscall.SysProcAttr{
-		// A separate process group keeps Ctrl-C from the node, so that the supervisor can stop the taps first. But only the
-		// terminal's foreground group may read from it, so a node that reads stdin stays in that group.
+		// A separate process group keeps Ctrl-C from reaching the node. The supervisor then controls the shutdown, in which the
+		// taps stop first and the other roles finish their records. But only the terminal's foreground group may read from the
+		// terminal, so a node that reads stdin stays in that group.
 		Setpgid: c.cmd.Stdin == nil,
 	}
-	// The parent-death signal is not SIGKILL, so that the node can first kill its programs and their descendants.
+	// platform.Start arranges for the node to get the given signal if the supervisor dies. The signal is not SIGKILL, so
+	// that the node can first kill its programs and their descendants.
 	if err := platform.Start(c.cmd, ParentDeathSignal); err != nil {
 		r.Close()
 		return nil, fmt.Errorf("start node %s: %w", c.ID, err)

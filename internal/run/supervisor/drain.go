@@ -14,15 +14,18 @@ import (
 // are terminated in an order that lets all records in flight reach the sinks:
 //
 //  1. The taps, so that no new records enter.
-//  2. The roles with a time window (`every`), so that each can flush its open window downstream.
+//  2. The windowed roles, which collect input for the period that their key "every" sets. Each of them flushes its open
+//     window downstream as it exits.
 //  3. All other nodes.
 //
-// The supervisor gets the status of the run from the first node that it started, which is a tap if there is any. That
-// node exits early, so it is asked to send a final status when it does.
+// The supervisor polls one node for the status of the run: the first node, s.children[0]. If any node runs a tap, this
+// one does, and it therefore exits in step 1. The supervisor asks it beforehand to send a final status when it exits.
+//
+// Apart from fetchFinalStatus, the methods in this file run in the supervisor's event loop.
 type drainState struct {
 	started        bool
 	awaitingStatus bool        // the final status of the first node has not arrived yet
-	flushing       processList // nodes of windowed roles that were told to terminate
+	flushing       processList // nodes of windowed roles that were told to terminate, and so to flush their windows
 }
 
 // onSignal starts the drain at the first Ctrl-C, and kills all nodes at the second.
@@ -34,7 +37,7 @@ func (s *Supervisor) onSignal(ctx context.Context) {
 		s.children.forEach((*nodeProcess).kill)
 	case len(s.children) < len(s.Nodes): // Not all nodes have started, so no records are flowing yet.
 		s.stop(exitcode.ErrInterrupted)
-	case !slices.ContainsFunc(s.children, s.isTap): // There is no tap process: records come only from `weir put`.
+	case !slices.ContainsFunc(s.children, s.isTap): // No node runs a tap: records come only from users, with the command `weir put`.
 		s.drain.started = true
 		s.advanceDrain()
 	default:
@@ -44,11 +47,11 @@ func (s *Supervisor) onSignal(ctx context.Context) {
 	}
 }
 
-// fetchFinalStatus requests the status that the first node, which is a tap, will have when it exits. The taps are
-// terminated only after that request is registered. It runs in its own goroutine.
+// fetchFinalStatus requests the final status from the first node, and terminates the taps once that node has accepted the
+// request. It runs in its own goroutine, and uses runInLoop to pass work to the event loop.
 func (s *Supervisor) fetchFinalStatus(ctx context.Context) {
 	var st api.Status
-	// AtEnd returns once the node has accepted the request. await then blocks until the node sends the status.
+	// api.AtEnd asks a node to send its status just before it exits. await blocks until that status arrives.
 	await, err := api.AtEnd(ctx, "unix:"+s.Socket)
 	s.runInLoop(ctx, func() {
 		// If the run is already stopping, the taps have been signaled, and a second signal would keep them from draining.
@@ -62,8 +65,8 @@ func (s *Supervisor) fetchFinalStatus(ctx context.Context) {
 	s.runInLoop(ctx, func() { s.onFinalStatus(st, err) })
 }
 
-// onFinalStatus handles the status that the first node sent on exit. Its counts are exact if there is no other tap,
-// which might have kept running.
+// onFinalStatus handles the status that the first node sent on exit. Its record counts are final only if no other node
+// runs a tap, because such a node may have read more records afterwards.
 func (s *Supervisor) onFinalStatus(st api.Status, err error) {
 	s.drain.awaitingStatus = false
 	if p := runmonitor.PipelineOf(st, s.Plan.File().Pipeline.Name); p.State != "" && err == nil && !s.isStopping() {
@@ -78,13 +81,14 @@ func (s *Supervisor) onFinalStatus(st api.Status, err error) {
 
 // advanceDrain takes the next step of the drain once the taps have exited. It terminates the nodes of windowed roles
 // from upstream to downstream, so that each flushes its open window while the nodes downstream are still running. The
-// nodes of one role exit one at a time, so that the last one holds all of the role's shards. When none of these nodes
-// is left, the run stops.
+// nodes of one role exit one at a time. Each hands its shards to those that remain, so the last one holds all of the
+// role's state when it flushes. When none of these nodes is left, the run stops.
 func (s *Supervisor) advanceDrain() {
 	if s.drain.awaitingStatus || len(s.children.running(s.isTap)) > 0 {
 		return
 	}
-	// Every is the length of a role's window. For an aggregate, it is set on the generated role that holds the state.
+	// Every is the length of a role's window. weir splits an aggregate into two roles, and sets Every only on the one that
+	// holds the state. StateOwner returns that one for an aggregate, and otherwise the given role.
 	windowed := s.children.running(func(c *nodeProcess) bool { return s.Plan.File().Roles[s.Plan.StateOwner(c.Role)].Every != 0 })
 	for i, c := range windowed {
 		firstOfRole := !slices.ContainsFunc(windowed[:i], func(o *nodeProcess) bool { return o.Role == c.Role })

@@ -17,16 +17,18 @@ type LeaderKill struct {
 type leaderKiller struct {
 	delay      time.Duration
 	timer      <-chan time.Time // nil until a record has reached a sink
-	timerFired bool             // the timer has fired; set by the event loop
+	timerFired bool             // set by the supervisor, which receives from timer
 }
 
-// selectProcess returns the process to kill now, or nil. It starts the timer the first time that reachedSink is true.
-// It spares a leader that is the only node of its role, because the run could not continue without it.
+// selectProcess returns the process to kill now, or nil. The supervisor calls it repeatedly with the leader's node ID.
+// reachedSink says whether any record has reached a sink yet, and the first call in which it is true starts the timer.
 func (k *leaderKiller) selectProcess(procs processList, leader string, reachedSink bool) *nodeProcess {
 	if k.delay > 0 && k.timer == nil && reachedSink {
 		k.timer = time.After(k.delay)
 	}
 	for _, proc := range procs.running(nil) { // nil applies no filter
+		// Spare a leader that is the only node of its role, because the run could not continue without it. A process with an
+		// empty Role is only a voter, and can always be killed.
 		if k.timerFired && proc.ID == leader && (proc.Role == "" || len(procs.runningWithRole(proc.Role)) > 1) {
 			return proc
 		}

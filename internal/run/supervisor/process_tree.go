@@ -14,8 +14,9 @@ const maxTreeDepth = 64
 // suspendTimeout is how long to wait for SIGSTOP to take effect. A process that is blocked on a dead disk never stops.
 const suspendTimeout = 2 * time.Second
 
-// KillTree sends SIGKILL to the process pid and all its descendants. Killing only a node would not be enough: the
-// parent-death signal reaches the node's own programs, but not the processes that a shell among them has started.
+// KillTree sends SIGKILL to the process pid, usually a weir node, and to all its descendants. Killing only the node would
+// not be enough. The kernel would then signal the programs that the node has started itself (PR_SET_PDEATHSIG), but not
+// the processes that those programs have started, as a shell does.
 func KillTree(pid int) {
 	suspendProcesses([]int{pid}, time.Now().Add(suspendTimeout))
 	KillDescendants(pid)
@@ -24,17 +25,19 @@ func KillTree(pid int) {
 
 // KillDescendantsAndExit kills all processes that this process has started, directly or indirectly, and exits with code.
 func KillDescendantsAndExit(code int) {
-	platform.BlockFurtherStarts()
+	platform.BlockFurtherStarts() // No other goroutine may start a program from here on.
 	KillDescendants(os.Getpid())
-	platform.KillAllTrees() // Also kill what remains of the process tree of each program.
+	// A process whose parent has exited is reparented, and no longer counts as a descendant. Package platform tracks the
+	// processes of each program separately, and so can kill those too.
+	platform.KillAllTrees()
 	os.Exit(code)
 }
 
 // KillDescendants sends SIGKILL to all descendants of pid, which must not start new processes in the meantime.
 //
 // It suspends all descendants before it kills any, because the children of a dead process are reparented and could no
-// longer be found. It suspends parents before their children, because a parent in vfork(2) cannot stop until its child
-// has run.
+// longer be found. It suspends parents before their children because of vfork(2), which blocks the parent until the child
+// has called exec or exited. If the child were suspended first, the parent would stay blocked and could never stop.
 func KillDescendants(pid int) {
 	deadline := time.Now().Add(suspendTimeout)
 	stopped := make(map[int]bool)

@@ -21,7 +21,8 @@ const maxRestarts = 10
 
 // isMultiNodeAggregate reports whether a role is an aggregate with more than one node.
 func (s *Supervisor) isMultiNodeAggregate(role string) bool {
-	// StateOwner differs from the role only for an aggregate, whose state is held by a generated second role.
+	// An aggregate runs as two roles: the declared one computes partial results, and a generated one adds them up.
+	// StateOwner returns the generated role for an aggregate, and the given role in any other case.
 	return s.Plan.StateOwner(role) != role && s.Plan.File().Roles[role].Nodes > 1
 }
 
@@ -29,10 +30,10 @@ func (s *Supervisor) isMultiNodeAggregate(role string) bool {
 // of a multi-node aggregate get a temporary one for their partial results.
 func (s *Supervisor) dataDirArgs(n plan.LocalNode) []string {
 	if s.DataDir != "" {
-		// --answers-dir is the directory of the response cache.
+		// All nodes share one directory for the response cache, which the flag --answers-dir names.
 		return []string{"--data-dir", filepath.Join(s.DataDir, n.ID), "--answers-dir", cachestore.DirPath(s.DataDir)}
 	}
-	args := []string{"--dead-letters=false"} // There is nowhere to store them.
+	args := []string{"--dead-letters=false"} // Without a data directory, dead letters cannot be stored.
 	if !s.isMultiNodeAggregate(n.Role) || s.isStopping() {
 		return args
 	}
@@ -45,21 +46,22 @@ func (s *Supervisor) dataDirArgs(n plan.LocalNode) []string {
 	return append(args, "--data-dir", filepath.Join(s.tempDir, n.ID))
 }
 
-// restartNode restarts the node whose process c has exited. The run fails instead if the process was not killed by a
-// signal, has been restarted too often, or exited during a drain. exitSummary and exitDetail describe the exit in
-// messages.
-func (s *Supervisor) restartNode(c *nodeProcess, exitSummary, exitDetail string) {
+// restartNode restarts the node whose process has exited. The run fails instead if the process was not killed by a
+// signal, has been restarted too often, or exited during a drain. exitStatus says for the user how the process ended,
+// and exitStatusAndError adds the fatal error that the node logged, if any.
+func (s *Supervisor) restartNode(process *nodeProcess, exitStatus, exitStatusAndError string) {
 	starts := 0
-	for _, o := range s.children {
-		if o.ID == c.ID {
+	// s.children has every process that was ever started, including those that have exited.
+	for _, child := range s.children {
+		if child.ID == process.ID {
 			starts++
 		}
 	}
-	status, _ := c.cmd.ProcessState.Sys().(syscall.WaitStatus)
+	status, _ := process.cmd.ProcessState.Sys().(syscall.WaitStatus)
 	if !status.Signaled() || starts > maxRestarts || s.drain.started {
-		s.stop(fmt.Errorf("node %s has partial sums of role %s, and %s", c.ID, c.Role, exitDetail))
+		s.stop(fmt.Errorf("node %s has partial sums of role %s, and %s", process.ID, process.Role, exitStatusAndError))
 		return
 	}
-	s.Console.PrintLine(fmt.Sprintf("weir: node %s %s; it starts again with its partial sums", c.ID, exitSummary))
-	s.startNode(c.LocalNode)
+	s.Console.PrintLine(fmt.Sprintf("weir: node %s %s; it starts again with its partial sums", process.ID, exitStatus))
+	s.startNode(process.LocalNode)
 }

@@ -35,7 +35,7 @@ const defaultGracePeriod = 5 * time.Second
 type Config struct {
 	Plan      *plan.Plan
 	Nodes     []plan.LocalNode // from plan.Plan.LocalNodes; all other nodes join the first
-	NoRoles   bool             // run the nodes without their roles; the exit of any node then ends the run
+	NoRoles   bool             // start the nodes without roles, only to commit an edit of the pipeline; the exit of any node then ends the run
 	Exe       string           // path of the weir binary
 	Env       []string         // environment of the nodes
 	Args      []string         // flags of `weir start` for every node
@@ -46,15 +46,16 @@ type Config struct {
 	Stdout    io.Writer
 	Console   *terminal.Console
 	Grace     time.Duration // time from SIGTERM to SIGKILL; 0 means defaultGracePeriod
-	KillAfter time.Duration // time from the first record at a sink until the leader is killed; 0 means never
+	KillAfter time.Duration // to test failover, kill the leader this long after the first record reaches a sink; 0 means never
 
-	// Watch and Task each run in a goroutine once all nodes have been started. The run ends when either returns. Task may
-	// be nil.
+	// Watch polls the pipeline's status, and returns when the run has finished or failed. Task is further work to do
+	// meanwhile, such as submitting a job, and may be nil. Each runs in a goroutine once all nodes have been started. The
+	// run ends when either returns.
 	Watch func(context.Context, *Supervisor) error
 	Task  func(context.Context) error
 }
 
-// ProcessInfo is what the supervisor knows about the processes in addition to a polled status.
+// ProcessInfo is the result of Observe. It holds facts about the node processes that the cluster's status does not show.
 type ProcessInfo struct {
 	Kill LeaderKill // the leader that was killed because of Config.KillAfter; zero if none
 	// Missing is set if a running process is not yet listed as alive in the status. The status may still list that node's
@@ -70,7 +71,7 @@ type Outcome struct {
 	Kill    LeaderKill // the leader that was killed because of Config.KillAfter; zero if none
 	// Last is the final status, which the first node sent on exit after Ctrl-C, or nil.
 	Last *api.Status
-	// Exact means that the counts are complete: the last status includes everything that was read and written.
+	// Exact means that the counters in the last status include everything that was read and written.
 	Exact bool
 	// Cut means that the run was cut short: a second Ctrl-C killed the nodes before they had drained.
 	Cut bool
@@ -85,7 +86,7 @@ type Supervisor struct {
 	tempDir      string       // holds the partial results of multi-node aggregates if DataDir is ""
 	leaderKiller leaderKiller // implements KillAfter
 	drain        drainState   // progress of the graceful shutdown after the first Ctrl-C
-	barrier      DrainBarrier // tells the nodes when all of them have drained, so that they can exit
+	barrier      DrainBarrier // a pipe that all nodes share; its EOF tells them that all have drained, so that they can exit
 	outcome      Outcome
 	graceTimer   <-chan time.Time // fires when the grace period after SIGTERM is over
 
@@ -150,7 +151,8 @@ func (s *Supervisor) startNode(n plan.LocalNode) {
 	if s.NoRoles {
 		n.Role = ""
 	}
-	// The node reports its address on HelloFD. --together is the number of nodes that share the drain barrier.
+	// The node writes its startup message to the file descriptor HelloFD. --together tells it how many nodes share the drain
+	// barrier.
 	args := slices.Concat([]string{"weir", "start", "--id", n.ID, "--listen", "127.0.0.1:0",
 		"--hello-fd", strconv.Itoa(HelloFD), "--secret-fd", strconv.Itoa(secretFD), "--together", strconv.Itoa(len(s.Nodes))}, s.Args, s.dataDirArgs(n))
 	if s.isStopping() {
@@ -160,7 +162,8 @@ func (s *Supervisor) startNode(n plan.LocalNode) {
 		args = append(args, "--role", n.Role)
 	}
 	role := s.Plan.File().Roles[n.Role]
-	// Needs lists the tags that a node must have to serve the role. In a local run, this machine counts as having them all.
+	// role.Needs lists the tags, such as "gpu", that a node must have to serve the role. In a local run, this machine counts
+	// as having them all.
 	for _, tag := range role.Needs {
 		args = append(args, "--tag", tag)
 	}
@@ -169,33 +172,33 @@ func (s *Supervisor) startNode(n plan.LocalNode) {
 	} else {
 		args = append(append(args, "--socket", s.Socket), s.FirstArgs...)
 	}
-	c := &nodeProcess{LocalNode: n, cmd: &exec.Cmd{Path: s.Exe, Args: args, Env: s.Env}}
+	proc := &nodeProcess{LocalNode: n, cmd: &exec.Cmd{Path: s.Exe, Args: args, Env: s.Env}}
 	if kinds.TapTraits(role.Tap).Stdin {
-		c.cmd.Stdin = os.Stdin
+		proc.cmd.Stdin = os.Stdin
 	}
 	if kinds.SinkTraits(role.Sink).Stdout {
-		c.cmd.Stdout = terminal.Unwrap(s.Stdout)
+		proc.cmd.Stdout = terminal.Unwrap(s.Stdout)
 	}
-	log := func(text string) { s.loopFuncs <- func() { s.onLogLine(c, text) } } // The loop outlives the child's output, so this cannot hang.
-	wait, err := c.start(s.Secret, s.barrier, log, s.events)
+	log := func(text string) { s.loopFuncs <- func() { s.onLogLine(proc, text) } } // The loop outlives the child's output, so this cannot hang.
+	wait, err := proc.start(s.Secret, s.barrier, log, s.events)
 	if err != nil {
 		s.stop(err)
 		return
 	}
-	s.children = append(s.children, c)
+	s.children = append(s.children, proc)
 	s.wg.Go(wait)
 }
 
 // onHello handles the startup message of a node. Once the first node has an address to join, onHello starts the other
 // nodes, Watch and Task.
-func (s *Supervisor) onHello(ctx context.Context, c *nodeProcess, h *helloMessage) {
-	if h.Error != "" {
-		s.stop(exitcode.Wrap(h.Exit, errors.New(h.Error)))
+func (s *Supervisor) onHello(ctx context.Context, proc *nodeProcess, hello *helloMessage) {
+	if hello.Error != "" {
+		s.stop(exitcode.Wrap(hello.Exit, errors.New(hello.Error)))
 	}
-	if c != s.children[0] || s.isStopping() {
+	if proc != s.children[0] || s.isStopping() {
 		return
 	}
-	s.joinAddr = h.Addr
+	s.joinAddr = hello.Addr
 	for _, n := range s.Nodes[1:] {
 		s.startNode(n)
 	}
@@ -248,63 +251,64 @@ func (s *Supervisor) onStatus(st api.Status) ProcessInfo {
 }
 
 // onExit handles the exit of a process. The run continues as long as each role has at least one node.
-func (s *Supervisor) onExit(c *nodeProcess, err error) {
-	c.exited = true
+func (s *Supervisor) onExit(proc *nodeProcess, err error) {
+	proc.exited = true
 	// A node exits successfully only if it was drained, by `weir drain` or by a signal.
 	summary, code := "was drained", exitcode.FromProcessError(err)
 	if err != nil {
 		summary = "ended: " + err.Error()
 	}
 	detail := summary
-	if c.fatalError != "" {
-		detail += ": " + c.fatalError
+	if proc.fatalError != "" {
+		detail += ": " + proc.fatalError
 	}
-	switch lastOfRole := c.Role != "" && len(s.children.runningWithRole(c.Role)) == 0; {
+	switch lastOfRole := proc.Role != "" && len(s.children.runningWithRole(proc.Role)) == 0; {
 	case s.isStopping():
-		if c.fatalError != "" {
-			s.printLogLine(c, c.fatalError)
+		if proc.fatalError != "" {
+			s.printLogLine(proc, proc.fatalError)
 		}
 	// The exit is an expected step of the drain: first the taps exit, then the nodes that flush their open windows.
-	case s.drain.started && (s.isTap(c) || slices.Contains(s.drain.flushing, c)):
+	case s.drain.started && (s.isTap(proc) || slices.Contains(s.drain.flushing, proc)):
 		s.advanceDrain()
 	case code == exitcode.BrokenPipe:
 		s.stop(exitcode.Wrap(code, nil))
-	case s.isMultiNodeAggregate(c.Role):
-		s.restartNode(c, summary, detail)
-	case s.NoRoles, lastOfRole && c.fatalError != "":
-		s.stop(exitcode.Errorf(code, "node %s: %s", c.ID, cmp.Or(c.fatalError, summary)))
+	// Each node of such an aggregate holds partial results that no other node has, so the run cannot go on without it.
+	case s.isMultiNodeAggregate(proc.Role):
+		s.restartNode(proc, summary, detail)
+	case s.NoRoles, lastOfRole && proc.fatalError != "":
+		s.stop(exitcode.Errorf(code, "node %s: %s", proc.ID, cmp.Or(proc.fatalError, summary)))
 	case lastOfRole:
-		if err != nil && c.lastLogLine != "" {
-			summary += ": " + c.lastLogLine
+		if err != nil && proc.lastLogLine != "" {
+			summary += ": " + proc.lastLogLine
 		}
-		s.stop(exitcode.Errorf(code, "role %s has no node left: %s %s", c.Role, c.ID, summary))
-	case !c.killed:
-		s.Console.PrintLine(fmt.Sprintf("weir: node %s %s; the run goes on without it", c.ID, detail))
+		s.stop(exitcode.Errorf(code, "role %s has no node left: %s %s", proc.Role, proc.ID, summary))
+	case !proc.killed: // onStatus has already reported a node that it killed on purpose.
+		s.Console.PrintLine(fmt.Sprintf("weir: node %s %s; the run goes on without it", proc.ID, detail))
 	}
 }
 
 // onLogLine prints a line of a node's stderr. A fatal error message is instead saved for onExit.
-func (s *Supervisor) onLogLine(c *nodeProcess, text string) {
+func (s *Supervisor) onLogLine(proc *nodeProcess, text string) {
 	if reason, ok := strings.CutPrefix(text, FatalErrorPrefix); ok {
-		c.fatalError = reason
+		proc.fatalError = reason
 		return
 	}
-	c.lastLogLine = text
-	s.printLogLine(c, text)
+	proc.lastLogLine = text
+	s.printLogLine(proc, text)
 }
 
 // printLogLine prints a log line, prefixed with the ID of its node. A JSON line already has the ID as a field, and is
 // printed unchanged.
-func (s *Supervisor) printLogLine(c *nodeProcess, text string) {
+func (s *Supervisor) printLogLine(proc *nodeProcess, text string) {
 	if strings.HasPrefix(text, JSONLogPrefix) {
 		s.Console.PrintLine(text)
 		return
 	}
 	widest := slices.MaxFunc(s.Nodes, func(a, b plan.LocalNode) int { return len(a.ID) - len(b.ID) })
-	s.Console.PrintLine(fmt.Sprintf("%-*s | %s", len(widest.ID), c.ID, text))
+	s.Console.PrintLine(fmt.Sprintf("%-*s | %s", len(widest.ID), proc.ID, text))
 }
 
-func (s *Supervisor) isTap(c *nodeProcess) bool { return s.Plan.Kind(c.Role) == plan.KindTap }
+func (s *Supervisor) isTap(proc *nodeProcess) bool { return s.Plan.Kind(proc.Role) == plan.KindTap }
 
 func (s *Supervisor) isStopping() bool { return s.graceTimer != nil }
 

@@ -63,6 +63,7 @@ func nextCanonicalValue(d *json.Decoder, text []byte) string {
 			}
 			members = append(members, [2]string{name, nextCanonicalValue(d, text)})
 		}
+		// Sort the members of an object by name. The elements of an array all have the name "", so they keep their order.
 		slices.SortStableFunc(members, func(a, b [2]string) int { return cmp.Compare(a[0], b[0]) })
 		parts := make([]string, len(members))
 		for i, m := range members {
@@ -102,10 +103,10 @@ func diffLines(want, got []string) (missing, extra []string) {
 // diffBy returns the multiset differences of want and got. Two lines match if they have the same key.
 func diffBy(want, got []string, keyOf func(string) string) (missing, extra []string) {
 	unmatched := make(map[string]int)
-	wanted := make([]string, len(want))
+	wantKeys := make([]string, len(want))
 	for i, line := range want {
-		wanted[i] = keyOf(line)
-		unmatched[wanted[i]]++
+		wantKeys[i] = keyOf(line)
+		unmatched[wantKeys[i]]++
 	}
 	for _, line := range got {
 		if key := keyOf(line); unmatched[key] > 0 {
@@ -114,7 +115,7 @@ func diffBy(want, got []string, keyOf func(string) string) (missing, extra []str
 			extra = append(extra, line)
 		}
 	}
-	for i, key := range wanted {
+	for i, key := range wantKeys {
 		if unmatched[key] > 0 {
 			unmatched[key]--
 			missing = append(missing, want[i])
@@ -130,17 +131,19 @@ func describeMismatch(wantName string, want []string, out actualOutput) string {
 		return fmt.Sprintf("differs from %s (- expected, + got)%s%s%s", wantName,
 			formatLines("-", missing), formatLines("+", extra), mismatchHint(missing, extra))
 	}
-	// The contents match. Each ordered group must also be a subsequence of want.
+	// The contents match, so check the order. A pipeline guarantees at most the order of the output that stems from one
+	// partition of a tap. orderedGroups has one list for each such guarantee, and each must be a subsequence of want.
 	for _, group := range out.orderedGroups {
-		rest := group
+		unmatched := group
 		for _, line := range want {
-			if len(rest) > 0 && equalByValue(line, rest[0]) {
-				rest = rest[1:]
+			if len(unmatched) > 0 && equalByValue(line, unmatched[0]) {
+				unmatched = unmatched[1:]
 			}
 		}
-		if len(rest) == 0 {
+		if len(unmatched) == 0 {
 			continue
 		}
+		// The group is out of order. Show both lists from the first line at which they differ.
 		i := 0
 		for equalByValue(want[i], group[i]) {
 			i++

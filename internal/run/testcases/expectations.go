@@ -1,6 +1,8 @@
 package testcases
 
-// This file checks the outputs of a test case against its expectations, and rewrites expected files for --update.
+// `weir test` runs a pipeline on the input of a test case. The case has an expectation for each role or port whose output
+// it checks. An expectation may give a count of records, a jq filter that all must satisfy, a list of lines, or an expected
+// file, which holds the correct output. This file checks the expectations, and rewrites the expected files for --update.
 
 import (
 	"cmp"
@@ -23,7 +25,7 @@ import (
 // actualOutput holds the records that were collected at one role or port while a test case ran.
 type actualOutput struct {
 	records       []string   // lines, or the contents of whole files
-	orderedGroups [][]string // subsets of records, each in an order that the pipeline guarantees
+	orderedGroups [][]string // subsets of records within which the pipeline guarantees the order, so that it is checked
 	hasFiles      bool       // the records are whole files
 	firstReason   string     // failure reason of the first dead letter, if any
 }
@@ -41,7 +43,8 @@ func (out actualOutput) text() string {
 func (r *Runner) evaluate(ctx context.Context, expectations []expectation, outputs []actualOutput, res *Result) {
 	fail := func(e expectation, problem string) {
 		if problem != "" {
-			res.Failures = append(res.Failures, fmt.Sprintf("%s: %s %s", e.Pos, e.Place, problem)) // Place is the checked ROLE or ROLE.PORT.
+			// Pos is where the case has the expectation, and Place is the checked ROLE or ROLE.PORT.
+			res.Failures = append(res.Failures, fmt.Sprintf("%s: %s %s", e.Pos, e.Place, problem))
 		}
 	}
 	for i, e := range expectations {
@@ -57,7 +60,7 @@ func (r *Runner) evaluate(ctx context.Context, expectations []expectation, outpu
 			fail(e, problem)
 		case !update:
 			fail(e, "is not updated, since the case fails for another reason")
-		case r.protected[canonicalPath(e.File)]:
+		case r.protected[canonicalPath(e.File)]: // The file serves another purpose too.
 			fail(e, problem+"\n--update leaves the file alone, since the pipeline, an input or another expectation has it too")
 		default:
 			if err := writeExpected(e.File, outputs[i].text()); err != nil {
@@ -66,7 +69,7 @@ func (r *Runner) evaluate(ctx context.Context, expectations []expectation, outpu
 				res.Updated = append(res.Updated, shortPath(e.File))
 			}
 		}
-		r.protectFiles(e.File)
+		r.protectFiles(e.File) // A later expectation must not overwrite what this one has checked or written.
 	}
 }
 
@@ -76,15 +79,15 @@ func (r *Runner) evaluate(ctx context.Context, expectations []expectation, outpu
 func (e expectation) checkInline(ctx context.Context, out actualOutput) string {
 	problem := ""
 	switch n := len(out.records); {
-	case e.implicit && n > 0: // The case does not mention this dead-letter port, so the port must stay empty.
+	case e.implicit && n > 0: // weir has added this expectation for a dead-letter port that the case does not mention.
 		problem = "has dead letters, and the case expects none there" + formatLines("+", out.records)
 	case e.Count != casefile.AnyCount && e.Count != n:
 		problem = fmt.Sprintf("has a count of %d, not %d%s", n, e.Count, formatLines(" ", out.records))
 	case e.All != "":
 		problem = checkAllFilter(ctx, e.All, out.records)
-	case e.Lines != nil && out.hasFiles:
+	case e.Lines != nil && out.hasFiles: // Each item of the list is the content of one file.
 		problem = describeMismatch("the list", e.Lines, out)
-	case e.Lines != nil:
+	case e.Lines != nil: // An item of the list may hold several lines.
 		problem = describeMismatch("the list", splitLines(joinLines(e.Lines)), out)
 	}
 	if problem != "" && out.firstReason != "" {
@@ -159,7 +162,7 @@ func checkAllFilter(ctx context.Context, filter string, records []string) string
 }
 
 func readExpected(e Expect) (string, error) {
-	data, err := readBoundedFile(e.File, func(f *os.File) io.Reader { return f })
+	data, err := readBoundedFile(e.File, func(f *os.File) io.Reader { return f }) // The file is read as it is, without decoding.
 	if errors.Is(err, errNoFile) {
 		err = fmt.Errorf("%w, and weir test --update writes it", err)
 	}

@@ -1,6 +1,7 @@
 package testcases
 
-// This file finds the pipeline files that the arguments of `weir test` refer to.
+// This file finds the pipeline files that the arguments of `weir test` refer to. The tests of the pipeline in NAME.yaml
+// are under its key `tests`, or in a separate test file, NAME.test.yaml.
 
 import (
 	"bytes"
@@ -21,7 +22,7 @@ func Find(paths []string) (found []string, err error) {
 	for _, path := range paths {
 		files := []string{filepath.Clean(path)}
 		if info, err := os.Stat(path); err != nil {
-			// Opening the missing file produces the usual error message.
+			// The path cannot be accessed. Try to read it anyway, to get the same error message as for any unreadable YAML file.
 			_, err = readYAMLFile(path)
 			return nil, err
 		} else if info.IsDir() {
@@ -60,7 +61,7 @@ func filesWithTests(dir string) (files []string, err error) {
 }
 
 // hasTests reports whether path is a test file, or a pipeline file with a `tests` key. It also returns true for a
-// broken file that might have tests, so that a syntax error cannot make them pass by being skipped.
+// broken file that might have tests. Otherwise `weir test` would skip a file with a syntax error, and report success.
 func hasTests(path string) bool {
 	source, err := readYAMLFile(path)
 	if err != nil || strings.HasSuffix(trimExt(path), ".test") {
@@ -71,7 +72,8 @@ func hasTests(path string) bool {
 		return new(topKeys["tests"] != nil && (topKeys["pipeline"] != nil || topKeys["graph"] != nil)), nil
 	})
 	if err != nil {
-		source = bytes.ReplaceAll(source, []byte{0}, nil) // The file may be UTF-16.
+		// The file cannot be parsed, so search its text. If it is UTF-16, removing the NUL bytes turns these words into ASCII.
+		source = bytes.ReplaceAll(source, []byte{0}, nil)
 		return bytes.Contains(source, []byte("tests")) && bytes.Contains(source, []byte("graph"))
 	}
 	return *has
@@ -95,6 +97,6 @@ func trimExt(path string) string { return strings.TrimSuffix(path, filepath.Ext(
 // ReferencesVariable reports whether the text of the pipeline file at path contains ${variable}.
 func ReferencesVariable(path, variable string) bool {
 	source, _ := readYAMLFile(path) // The error is reported when the file is loaded.
-	// Remove NUL bytes, because the file may be UTF-16.
+	// If the file is UTF-16, removing its NUL bytes leaves ASCII text that can be searched.
 	return bytes.Contains(bytes.ReplaceAll(source, []byte{0}, nil), []byte("${"+variable+"}"))
 }

@@ -1,5 +1,9 @@
 package testcases
 
+// "weir test" runs the test cases that a user has written for a pipeline. A case gives input to some roles, and lists the
+// output that it expects at roles or ports. It may replace a program or an HTTP endpoint with a mock, which gives fixed
+// replies.
+//
 // This file builds the graph that a test case runs, and rejects cases that do not match the pipeline. It performs no
 // I/O.
 
@@ -20,10 +24,10 @@ import (
 // testGraph is the pipeline that one test case runs. It consists of the subgraph that is reachable from the inputs of
 // the case, plus a tap for each input and a sink for each role or port whose output is checked.
 type testGraph struct {
-	plan.Subgraph
-	fullPlan *plan.Plan // plan of the entire, unmodified file
-	file     *pipefile.File
-	testCase Case
+	plan.Subgraph            // provides Pipeline, the graph to run, and Reached, the set of roles that receive records
+	fullPlan      *plan.Plan // plan of the entire, unmodified file
+	file          *pipefile.File
+	testCase      Case
 
 	inputsByTap  map[string]Input // keyed by the name of the tap that reads the input
 	expectations []expectation
@@ -31,9 +35,9 @@ type testGraph struct {
 
 // expectation binds an Expect of the case to the sink that collects the records to check.
 type expectation struct {
-	Expect          // from the test file; its Place is the ROLE or ROLE.PORT to check
+	Expect          // as written in the test file; its field Place names the ROLE or ROLE.PORT to check
 	sink     string // "" if no input reaches the role or port
-	ordered  bool   // the pipeline guarantees the order of lines within each source
+	ordered  bool   // the pipeline guarantees that the lines from each source arrive here in order
 	implicit bool   // added for a dead-letter port that the case does not mention, which must stay empty
 }
 
@@ -73,8 +77,9 @@ func newTestGraph(f *pipefile.File, c Case) (*testGraph, error) {
 	return g, nil
 }
 
-// lookupRole returns the role that a case refers to at pos. A case cannot refer to the role that the plan adds after an
-// aggregate to combine its partial results (KindTotal).
+// lookupRole returns the role that a case refers to at pos, a position in the test file. The plan splits each aggregate
+// into two roles, of which the second (KindTotal) combines the partial results of the first. The user has not declared
+// that role, so a case cannot refer to it.
 func (g *testGraph) lookupRole(pos configkey.Pos, name string) (pipefile.Role, error) {
 	r, ok := g.file.Roles[name]
 	if !ok || g.fullPlan.Kind(name) == plan.KindTotal {
@@ -87,7 +92,7 @@ func (g *testGraph) lookupRole(pos configkey.Pos, name string) (pipefile.Role, e
 // addRole adds r under a generated name that the file does not use, and returns that name.
 func (g *testGraph) addRole(r topology.Role) string {
 	r.Name = fmt.Sprintf("test-%d", len(g.Pipeline.Roles))
-	for g.file.Roles[r.Name].Kind() != "" {
+	for g.file.Roles[r.Name].Kind() != "" { // Kind is "" unless the file has a role of that name.
 		r.Name += "x"
 	}
 	g.Pipeline.Roles = append(g.Pipeline.Roles, r)
@@ -122,7 +127,8 @@ func (g *testGraph) addExpectation(e Expect) error {
 	if ports := g.fullPlan.Ports(name); hasPort && !slices.Contains(ports, port) {
 		return errorAt(e.Pos, "role %s has no port %q: it has %s", name, port, cmp.Or(strings.Join(ports, ", "), "none"))
 	}
-	// Starved holds the merges that the inputs reach through only some of their branches.
+	// A merge can never complete if the case's inputs reach only some of its branches. Starved is the set of such merges.
+	// Nothing can be expected at them or downstream of them.
 	for _, merge := range slices.Sorted(maps.Keys(g.Starved)) {
 		if name == merge || g.fullPlan.Downstream(merge)[name] {
 			return errorAt(e.Pos, "%s needs the merge %s, and an input reaches only some of its branches: give that to the fork", e.Place, merge)
@@ -138,7 +144,8 @@ func (g *testGraph) addExpectation(e Expect) error {
 	case !g.Reached[name]:
 	case r.Sink != nil:
 		exp.sink = name
-	case g.fullPlan.SplitsAtPort(name, port): // An edge added here would take records away from the existing edges.
+	// With "send: split", each record goes to only one edge. An added edge would take records away from the existing ones.
+	case g.fullPlan.SplitsAtPort(name, port):
 		return errorAt(e.Pos, "role %s has send: split, so no edge has all its records: expect them at the roles downstream", name)
 	default:
 		exp.sink = g.addSink(name, port)
@@ -162,10 +169,10 @@ func (g *testGraph) expectNoDeadLetters() error {
 			continue
 		}
 		deadPort := role + "." + topology.PortDead
-		// covering holds the roles and ports at which an expectation would see this role's dead letters.
-		covering := g.fullPlan.DownstreamOfPort(role, topology.PortDead)
-		covering[deadPort] = true
-		if slices.ContainsFunc(g.testCase.Expects, func(e Expect) bool { return covering[e.Place] }) {
+		// seenAt is the set of roles and ports at which an expectation would see this role's dead letters.
+		seenAt := g.fullPlan.DownstreamOfPort(role, topology.PortDead)
+		seenAt[deadPort] = true
+		if slices.ContainsFunc(g.testCase.Expects, func(e Expect) bool { return seenAt[e.Place] }) {
 			continue
 		}
 		if g.fullPlan.SplitsAtPort(role, topology.PortDead) {
@@ -185,6 +192,7 @@ func (g *testGraph) checkMocks() error {
 		if err != nil {
 			return err
 		}
+		// A mock can replace an HTTP endpoint, a program, or a step that runs a user's Go function (Func).
 		if r.HTTP == nil && r.Sh == "" && len(r.Exec) == 0 && g.fullPlan.StepTraits(name).Func == "" {
 			return errorAt(pos, "role %s is no endpoint and no program, so it cannot have a mock: steps are real, and taps and sinks are replaced anyway", name)
 		}

@@ -34,7 +34,8 @@ type junitFailure struct {
 	Text    string `xml:",chardata"`
 }
 
-// FormatJUnit encodes results as JUnit XML for CI servers, with one test suite for each file.
+// FormatJUnit encodes the results of `weir test` as JUnit XML for CI servers. Test cases that are defined in one file form
+// one test suite, and must be adjacent in results.
 func FormatJUnit(results []Result) []byte {
 	report := junitReport{Tests: len(results)}
 	var suite *junitSuite
@@ -43,7 +44,7 @@ func FormatJUnit(results []Result) []byte {
 			suite = &junitSuite{Name: res.File}
 			report.Suites = append(report.Suites, suite)
 		}
-		// Took is the duration of the case.
+		// JUnit expects a Java class name, for which the file's name stands in. Took is the duration of the case.
 		c := junitCase{Name: res.Name, Class: res.File, Seconds: fmt.Sprintf("%.3f", res.Took.Seconds())}
 		if len(res.Failures) > 0 {
 			message, _, _ := strings.Cut(res.Failures[0], "\n")

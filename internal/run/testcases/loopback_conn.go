@@ -53,6 +53,6 @@ func (c *loopbackConn) SetDeadline(t time.Time) error    { return c.SetReadDeadl
 func (c *loopbackConn) SetWriteDeadline(time.Time) error { return nil }
 func (c *loopbackConn) LocalAddr() net.Addr              { return &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1} }
 
-// SetReadBuffer and SetWriteBuffer keep quic-go from warning that it cannot call them.
+// SetReadBuffer and SetWriteBuffer do nothing. quic-go logs a warning if a connection lacks these methods.
 func (c *loopbackConn) SetReadBuffer(int) error  { return nil }
 func (c *loopbackConn) SetWriteBuffer(int) error { return nil }

@@ -20,25 +20,27 @@ import (
 	"weir/topology"
 )
 
-// BuildMockRole builds a role for a pipeline's test case. It replaces the role's endpoint, program or Go code with a mock
-// that replies or fails as spec prescribes. Everything that weir does around the call stays real: the handling of JSON
-// documents, ordering, and the substitution of record fields into a URL. The variables that the role refers to need not
-// be set.
+// BuildMockRole builds a role for a pipeline's test case. It replaces what the role calls, which is an HTTP endpoint, a
+// program or a Go function, with a mock that replies or fails as spec prescribes. Everything that weir does around the
+// call stays real, such as merging the reply into a JSON record, ordering, and substituting record fields into a URL.
+// The ${NAME} variables in the role's settings need not be set.
 func BuildMockRole(p *plan.Plan, name string, spec Mock, env assemble.Env) (node.Role, error) {
 	f := p.File()
 	r, reply := f.Roles[name], spec.Reply
-	// An endpoint, or a program with `mode: frame`, gets a whole record as one request. Other programs reply to each line.
+	// An endpoint, or a program with `mode: frame`, gets an entire record as one request. Other programs reply to each line.
+	// A program with `mode: line` must print one line for each line that it reads, so even its empty reply is a line.
 	m := mockHandler{reply: []byte(reply), repliesPerLine: r.HTTP == nil && r.Mode != topology.KindFrame, emitsEmptyReply: r.Mode == topology.KindLine}
 	m.maxRecordBytes = cmp.Or(f.Pipeline.RecordMax, stream.RecordBytesMax)
+	// spec.Fail is the number of calls that fail for each record before the mock returns its reply.
 	m.failures = &failureInjector{err: mockError(r, spec), numFailures: spec.Fail, calls: make(map[stream.ID]int)}
 	if r.HTTP != nil {
 		m.url = mockURLTemplate(string(r.HTTP.URL))
-		m.repliesPerLine = m.url != nil
+		m.repliesPerLine = m.url != nil // A URL that uses fields is built, and called, for each line.
 	}
 	// A role that batches its requests or caches its responses (`remember`) gets one reply for each line.
 	if r.Batch != nil || r.Remember != nil {
 		m.repliesPerLine = true
-		r.Batch = nil
+		r.Batch = nil // The mock gets the lines directly, without batching.
 	}
 	r.HTTP = nil
 	r.Exec = nil
@@ -47,7 +49,7 @@ func BuildMockRole(p *plan.Plan, name string, spec Mock, env assemble.Env) (node
 		r.Sh = `cat >/dev/null; printf %s "$MOCK_REPLY"`
 		r.Env = map[string]configkey.Secret{"MOCK_REPLY": configkey.Secret(reply)}
 	} else {
-		// Turn the role into a Go step that calls the mock.
+		// Turn the role into one that calls a Go function, and register the mock as that function under the role's name.
 		r.Sh = ""
 		r.Mode = ""
 		r.Step = &step.Settings{Go: name}
@@ -62,6 +64,7 @@ var unsetVariable = regexp.MustCompile(`\$\{\w+\}`)
 // mockURLTemplate returns a template that needs the same record fields as the given endpoint URL, or nil if that URL
 // needs none.
 func mockURLTemplate(url string) *urltemplate.Template {
+	// The URL starts with an unset variable, which would have supplied the scheme and the host.
 	if strings.HasPrefix(url, "${") {
 		url = "http://mock/" + url
 	}
@@ -124,6 +127,6 @@ func (m mockHandler) handle(ctx context.Context, r stream.Record, em stream.Emit
 	case len(requests):
 		return stream.Poison(lastErr)
 	}
-	// Only the failed lines become a dead letter. "" omits their line numbers.
+	// Only the failed lines become a dead letter. The last argument would list their line numbers, which the mock omits.
 	return stream.PoisonLines(lastErr, bytes.Join(failed, newline), "")
 }

@@ -1,7 +1,7 @@
 package testcases
 
-// This file implements the `status` and `fail` keys of a mock, with which a test case simulates failing calls to an
-// endpoint or a program.
+// "weir test" runs the test cases that a user has written for a pipeline. A test case can replace the HTTP endpoint or
+// the program of a role with a mock. This file implements the mock's keys "status" and "fail", which make calls fail.
 
 import (
 	"cmp"
@@ -18,16 +18,17 @@ import (
 	"weir/topology"
 )
 
-// The first two exit codes, from sysexits.h, tell weir what to do with the record that a program was processing.
 const (
-	exitCodeDataErr  = 65 // dead-letter the record
-	exitCodeTempFail = 75 // retry the record later
+	// A program exits with exitCodeDataErr (EX_DATAERR) to make its record a dead letter, and with exitCodeTempFail
+	// (EX_TEMPFAIL) to have it retried later.
+	exitCodeDataErr  = 65
+	exitCodeTempFail = 75
 	maxExitCode      = 255
 )
 
 // mockError returns the error that the real role r would produce for a call that fails as m prescribes, or nil if no
-// call fails. m.Status is the HTTP status or exit code of a failing call, and m.Fail is the number of calls that fail
-// for each record. Retry delays are shortened to a millisecond.
+// call fails. m.Status is the HTTP status or exit code of a failing call. m.Fail is the number of calls that fail for
+// each record, and if only m.Status is set, all of them do. Retry delays are shortened to a millisecond.
 func mockError(r pipefile.Role, m Mock) error {
 	if m.Status == 0 && m.Fail == 0 {
 		return nil
@@ -37,10 +38,10 @@ func mockError(r pipefile.Role, m Mock) error {
 	}
 	status := cmp.Or(m.Status, http.StatusInternalServerError)
 	resp := &http.Response{StatusCode: status, Status: fmt.Sprint(status, " ", http.StatusText(status))}
-	// Dead and Retry list the statuses for which the role stores a dead letter, or retries the call.
+	// The role's settings list the statuses that make a record a dead letter (Dead), and those that cause a retry (Retry).
 	err := endpoint.StatusPolicy{Dead: r.HTTP.Dead, Retry: r.HTTP.Retry}.Classify(resp, nil)
-	// The response could be the fault of the record or of the server. Treat it as a real run does while other records
-	// succeed.
+	// A status such as 404 could be the fault of the record or of the server. A real run blames the record if other records
+	// succeed. The mock assumes that they do, and returns the underlying error as an ordinary failure of the record.
 	if ambiguous, ok := errors.AsType[*endpoint.AmbiguousError](err); ok {
 		return ambiguous.Err
 	}

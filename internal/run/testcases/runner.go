@@ -27,24 +27,26 @@ import (
 const (
 	// nodeMemoryBytes is the node's memory budget for records, the same as in `weir run`.
 	nodeMemoryBytes = 64 << 20
-	// neverEndingPeriod replaces the period of a role that emits its results at intervals (the key `every`), so that the
-	// wall clock cannot split the lines of a case across periods.
+	// neverEndingPeriod replaces the interval of a role with the key "every", which emits a result once per interval. All
+	// lines of a case then go into one result, regardless of the wall clock.
 	neverEndingPeriod = 100 * 365 * 24 * time.Hour
 	// stopTimeout is how long an aborted case may take to stop. Programs are killed within 2 s, but Go code cannot be
 	// killed.
 	stopTimeout = 4 * time.Second
 )
 
-// Runner runs the test cases of `weir test`, each on a new node in this process. Cases must run one at a time, because
-// their programs share a working directory.
+// Runner runs the test cases of `weir test`, each on a new node in this process. A case has inputs, optional mocks of
+// roles, and expectations. An expectation is the output that one role or port must produce, given inline or in a file.
+//
+// Cases must run one at a time, because their programs share a working directory.
 type Runner struct {
-	Funcs   node.Funcs
+	Funcs   node.Funcs    // the Go functions that roles can run, by name
 	Timeout time.Duration // per case
 	Update  bool          // rewrite expected files that differ or are missing
 	Log     *slog.Logger  // nil discards the log
 
-	// protected holds the files that Update must not overwrite, because the pipeline, an input or an earlier expectation
-	// uses them. An expectation is the output that a case expects from one role or port, given inline or in a file.
+	// protected holds the files that Update must not overwrite, because the pipeline, an input or an expectation that has
+	// already been evaluated uses them.
 	protected map[string]bool
 }
 
@@ -67,7 +69,8 @@ func (r *Runner) Check(path string, f *pipefile.File, c Case) error {
 	for _, name := range f.Pipeline.Graph.Roles() {
 		role := f.Roles[name]
 		r.protectFiles(kinds.TapTraits(role.Tap).File, kinds.SinkTraits(role.Sink).File)
-		// A role needs its variables and its Go function only if it really runs in this case.
+		// A role needs its variables and its Go function only if it really runs in this case. Mocked roles, taps and sinks
+		// are replaced. g.Emits is false for a sink, and for a role that the case's input does not reach.
 		if _, mocked := c.Mocks[name]; mocked || !g.Emits(name) || role.Tap != nil {
 			continue
 		}
@@ -130,7 +133,8 @@ func (r *Runner) execute(ctx context.Context, g *testGraph) ([]actualOutput, err
 	cfg := node.Config{ID: "test", Memory: nodeMemoryBytes, Conn: newLoopbackConn(), Log: r.Log}
 	env := assemble.Env{Node: cfg.ID, Funcs: r.Funcs, Log: r.Log}
 	for _, def := range g.Pipeline.Roles {
-		// KindTotal is the generated second role of an aggregate. It is built together with the first.
+		// The plan splits an aggregate into two roles, of which the second (KindTotal) adds up the partial sums of the
+		// first. It is built together with the first.
 		if testPlan.Kind(def.Name) == plan.KindTotal {
 			continue
 		}
@@ -141,14 +145,14 @@ func (r *Runner) execute(ctx context.Context, g *testGraph) ([]actualOutput, err
 		if sink := sinks[def.Name]; sink != nil {
 			role.Sink = sink
 		}
-		// Apply the checks of the real sink, so that a line which it would reject fails the case. headerFidelity says whether
-		// the records' headers in a test match those of a real run.
-		rejectedLines, err := kinds.RejectFuncOf(g.file.Roles[def.Name].Sink, g.headerFidelity())
+		// Apply the checks of the real sink, so that a line which it would reject fails the case. The checks also need to
+		// know whether the records have the same headers as in a real run, which headerFidelity reports.
+		findRejected, err := kinds.RejectFuncOf(g.file.Roles[def.Name].Sink, g.hasRealHeaders())
 		if err != nil {
 			return nil, err
 		}
-		if rejectedLines != nil {
-			role.Sink = validatingSink{role.Sink, rejectedLines}
+		if findRejected != nil {
+			role.Sink = validatingSink{role.Sink, findRejected}
 		}
 		cfg.Roles = append(cfg.Roles, role)
 	}
@@ -158,7 +162,7 @@ func (r *Runner) execute(ctx context.Context, g *testGraph) ([]actualOutput, err
 	outputs := make([]actualOutput, len(g.expectations))
 	for i, e := range g.expectations {
 		outputs[i] = sinks[e.sink].result(e.ordered)
-		outputs[i].firstReason = stripTempDir.Replace(outputs[i].firstReason)
+		outputs[i].firstReason = stripTempDir.Replace(outputs[i].firstReason) // the reason of the first dead letter
 	}
 	return outputs, nil
 }
@@ -189,7 +193,7 @@ func (g *testGraph) buildRole(testPlan *plan.Plan, r topology.Role, dir string, 
 		return g.buildStubTap(testPlan, r.Name, dir, env)
 	case r.Kind == topology.KindSink:
 		role := node.Role{Name: r.Name, Sink: write.Discard()}
-		if r.Gather == topology.GatherOrder { // The real sink restores the input order, so the stub must too.
+		if r.Gather == topology.GatherOrder { // The real sink sorts its records back into input order, so the stub must too.
 			role.Gather = &stream.Gather{Order: true}
 		}
 		return role, nil
@@ -209,7 +213,7 @@ func runToEnd(ctx context.Context, cfg run.Config) error {
 	runCtx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	runErr := make(chan error, 1)
-	go func() { runErr <- run.Run(runCtx, cfg, run.InProcess{Node: n}) }() // stopped by stop
+	go func() { runErr <- run.Run(runCtx, cfg, run.InProcess{Node: n}) }() // exits after the call of stop
 	select {
 	case err := <-runErr:
 		return err

@@ -1,7 +1,8 @@
 package testcases
 
-// This file has the stubs that replace a pipeline's taps and sinks in a test case. A stub tap reads the input of the
-// case from a file, and a stub sink collects records in memory.
+// "weir test" runs the test cases of a pipeline file, each of which gives input to some roles and states the expected
+// output. This file has the stubs that replace the pipeline's taps and sinks in a case. A stub tap reads the input of
+// the case from a file, and a stub sink collects records in memory.
 
 import (
 	"bytes"
@@ -44,45 +45,46 @@ func ColumnsFor(t *kinds.Tap, path string) []string {
 // in the case are first saved to files in dir. A case may also give input directly to a role in the middle of the
 // pipeline. The stub is then an additional tap, with an edge to that role.
 func (g *testGraph) buildStubTap(testPlan *plan.Plan, name, dir string, env assemble.Env) (node.Role, error) {
-	in := g.inputsByTap[name]
+	input := g.inputsByTap[name]
 	realRole := g.file.Roles[name]
 	traits := kinds.TapTraits(realRole.Tap)
-	// InjectedInput returns the framing that the role receives in a real run.
-	framing, _, _ := testPlan.InjectedInput(in.Role)
-	// Records is the framing. Origin adds headers that say where each record came from.
-	r := pipefile.Role{Tap: &kinds.Tap{File: in.File}, Nodes: 1, Records: framing, Origin: realRole.Origin}
+	// The case must inject its input with the framing that the role receives in a real run.
+	framing, _, _ := testPlan.InjectedInput(input.Role)
+	// The field Records sets the stub's framing. If Origin is set, the stub adds headers that say where each record came
+	// from.
+	stub := pipefile.Role{Tap: &kinds.Tap{File: input.File}, Nodes: 1, Records: framing, Origin: realRole.Origin}
 	if realRole.Tap != nil { // Copy the options that control how the input is parsed.
-		r.Tap.CSV = realRole.Tap.CSV
-		r.Tap.Dialect = realRole.Tap.Dialect
-		r.Tap.Events = realRole.Tap.Events // joins the lines of a multi-line event, such as a stack trace
-		r.Tap.JSON = realRole.Tap.JSON
-		if in.File != "" { // Inline lines are always UTF-8.
-			r.Tap.Encoding = realRole.Tap.Encoding
+		stub.Tap.CSV = realRole.Tap.CSV
+		stub.Tap.Dialect = realRole.Tap.Dialect
+		stub.Tap.Events = realRole.Tap.Events // joins the lines of a multi-line event, such as a stack trace
+		stub.Tap.JSON = realRole.Tap.JSON
+		if input.File != "" { // Inline lines are always UTF-8.
+			stub.Tap.Encoding = realRole.Tap.Encoding
 		}
-		r.Tap.Hive = realRole.Tap.Hive // adds fields from key=value directories in the path
-		r.Tap.Columns = ColumnsFor(realRole.Tap, in.File)
+		stub.Tap.Hive = realRole.Tap.Hive // Hive-style partitioning: key=value directories in the path become columns
+		stub.Tap.Columns = ColumnsFor(realRole.Tap, input.File)
 	}
 	var err error
-	switch path := filepath.Join(dir, in.Role); {
-	case in.File != "":
-	case r.Records == "file" && len(in.Lines) > 0:
-		r.Tap.Glob = []string{glob.Quote(path) + ".*"}
-		for i, content := range in.Lines {
+	switch path := filepath.Join(dir, input.Role); {
+	case input.File != "":
+	case stub.Records == "file" && len(input.Lines) > 0:
+		stub.Tap.Glob = []string{glob.Quote(path) + ".*"}
+		for i, content := range input.Lines {
 			err = cmp.Or(err, os.WriteFile(fmt.Sprintf("%s.%06d", path, i+1), []byte(content), 0o600))
 		}
 	default:
-		lines := slices.Clone(in.Lines)
+		lines := slices.Clone(input.Lines)
 		for i, line := range lines {
-			// A tap that reads broker messages (Messages) or HTTP requests (Headers) makes one record of each, so JSON that spans
-			// lines must stay together.
+			// Some real taps make one record of each broker message or HTTP request. Their traits say that they read Messages, or
+			// that their records have Headers. The stub makes a record of each line, so JSON that spans lines must be put on one.
 			if (traits.Messages || traits.Headers) && json.Valid([]byte(line)) {
 				lines[i] = string(jsonl.ToSingleLine([]byte(strings.TrimSuffix(line, "\n"))))
 			}
 		}
-		if r.Records == "file" { // There is no input, but an empty file would count as one record.
-			r.Records = "line"
+		if stub.Records == "file" { // There is no input, but an empty file would count as one record.
+			stub.Records = "line"
 		}
-		r.Tap.File = path
+		stub.Tap.File = path
 		err = os.WriteFile(path, []byte(joinLines(lines)), 0o600)
 	}
 	if err != nil {
@@ -90,11 +92,13 @@ func (g *testGraph) buildStubTap(testPlan *plan.Plan, name, dir string, env asse
 	}
 	var edges []topology.Edge
 	if realRole.Tap == nil {
-		edges = append(edges, topology.Edge{From: name, To: in.Role})
+		edges = append(edges, topology.Edge{From: name, To: input.Role})
 	}
-	role, err := assemble.BuildRole(testPlan.WithRole(name, r, edges...), name, env)
-	role.Cut = nil // Cut would rebuild the tap for another framing. The stub keeps the one chosen above.
-	if testPlan.ReceivesJobs(in.Role) {
+	role, err := assemble.BuildRole(testPlan.WithRole(name, stub, edges...), name, env)
+	// Cut is a function with which the node could rebuild the tap for another framing. The stub must keep the framing that
+	// was chosen above.
+	role.Cut = nil
+	if testPlan.ReceivesJobs(input.Role) {
 		role.Tap = jobIDTap{role.Tap}
 	}
 	return role, err
@@ -125,9 +129,9 @@ func (r *jobIDReader) Next(ctx context.Context) (stream.Out, stream.Position, er
 	return out, pos, err
 }
 
-// headerFidelity reports whether the records of the case carry the same headers as in a real run. They do if the case has
-// no mocks and replaces only taps that read local files.
-func (g *testGraph) headerFidelity() kinds.HeaderFidelity {
+// hasRealHeaders tells whether the records of the case carry the same headers as in a real run. They do if the case
+// mocks no role, and replaces only taps that read local files.
+func (g *testGraph) hasRealHeaders() kinds.HeaderFidelity {
 	for _, in := range g.testCase.Inputs {
 		if t := kinds.TapTraits(g.file.Roles[in.Role].Tap); t.File == "" && len(t.Globs) == 0 || len(g.testCase.Mocks) > 0 {
 			return kinds.UnknownHeaders
@@ -155,13 +159,13 @@ func (s validatingSink) Write(ctx context.Context, records []stream.Record, seen
 // collectingSink is a sink that stores its records in memory. Call result only after its node has stopped.
 type collectingSink struct {
 	store.NoDedup        // provides the methods of a sink that stores no dedup set
-	name          string // the role or port, as the expectation names it
+	name          string // the role or port whose output this sink collects, as the test case names it
 
 	mu           sync.Mutex
 	textBySource map[uint64][]byte // by the ID of the source partition; the text is what a file sink would write
 	files        []fileRecord
 	totalBytes   int
-	firstReason  string // failure reason of the first dead letter
+	firstReason  string // if the sink collects dead letters: why the first one failed
 }
 
 // fileRecord is a record that holds an entire file.

@@ -1,11 +1,14 @@
 // Package testcases implements `weir test`, which runs the test cases of a pipeline file. A case gives input to some
 // roles, and states the output that it expects at other roles or at their ports.
 //
+// Load reads the cases. For each one, the package derives a test graph from the pipeline's graph, runs it, and compares
+// the outputs with the expectations:
+//
 //	Load ──> Case ── newTestGraph ──> graph of the case ── execute ──> outputs ── evaluate ──> Result
 //
-// Each case runs on its own node in this process, and that node has no socket. Steps, merges and programs are built
-// from the unchanged file, so records are framed as in a real run. The file's taps, sinks and endpoints are never
-// opened.
+// Each case runs on its own node in this process, and that node has no socket. Steps, merges and programs are configured
+// as they would be in the complete pipeline, so records are framed as in a real run. The file's taps, sinks and HTTP
+// endpoints are never opened.
 package testcases
 
 import (
@@ -34,7 +37,7 @@ const maxTextBytes = 64 << 20
 type (
 	Case   = casefile.Case
 	Input  = casefile.Input
-	Mock   = casefile.Mock
+	Mock   = casefile.Mock // replaces an HTTP endpoint or a program during a test
 	Expect = casefile.Expectation
 )
 
@@ -42,7 +45,8 @@ type (
 // it. It rejects a case that does not match the pipeline or whose input is missing. If path is a pipe, Load returns no
 // cases, because a pipe cannot be read a second time.
 func Load(path string, f *pipefile.File) ([]Case, error) {
-	// A path such as /dev/stdin is treated like a pipe, even if it leads to a regular file.
+	// A path such as /dev/stdin refers to an open stream of this process, so it is treated like a pipe even if it leads to a
+	// regular file.
 	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() || file.IsPerProcessStream(path) {
 		return nil, err
 	}
@@ -69,6 +73,8 @@ func Load(path string, f *pipefile.File) ([]Case, error) {
 			return nil, err
 		}
 		for _, in := range c.Inputs {
+			// Check that the input can be read. An error is ignored for the files that are not read as text: a file that becomes a
+			// single record, and a Parquet file.
 			if _, err := ReadInput(in); err != nil && !g.isWholeFileInput(in) && !read.IsParquet(in.File) {
 				return nil, err
 			}
@@ -80,7 +86,8 @@ func Load(path string, f *pipefile.File) ([]Case, error) {
 // isWholeFileInput reports whether an input is a regular file that is read as a single record. Such a file need not be
 // text.
 func (g *testGraph) isWholeFileInput(in Input) bool {
-	// Look up the framing in which the role normally receives its input, and in which a test must therefore provide it.
+	// Ask the plan of the complete pipeline in which framing the role normally receives its input. A test must provide the
+	// input in the same framing.
 	framing, _, _ := g.fullPlan.InjectedInput(in.Role)
 	info, err := os.Stat(in.File)
 	return err == nil && info.Mode().IsRegular() && framing == plan.Files
@@ -148,7 +155,7 @@ func openRegular(path string) (*os.File, error) {
 		return nil, errors.New("it is no regular file")
 	}
 	f, err := os.Open(path)
-	return f, errors.Unwrap(err)
+	return f, errors.Unwrap(err) // Unwrap removes the path from the error.
 }
 
 // readBoundedFile reads a regular file through newReader, and fails if the result exceeds maxTextBytes.

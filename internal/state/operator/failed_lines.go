@@ -12,9 +12,12 @@ import (
 	"weir/stream/wire"
 )
 
-// failedLineStore persists the lines on which an operator has failed, until their record is acked. The lines become
-// dead letters only after the commit, and a node may crash in between. The operator does not see the redelivered
-// record, because it is a duplicate, so the failed lines must be part of the commit.
+// failedLineStore persists the lines on which an operator has failed, until their record is acked.
+//
+// An operator commits the IDs of a batch of records atomically with its state. The failed lines become dead letters
+// only after that commit, and the node may crash in between. The record is then redelivered, but is skipped as a
+// duplicate, so its lines do not fail a second time. They are therefore stored in the commit, and looked up when the
+// duplicate arrives.
 type failedLineStore struct {
 	store store.Store
 
@@ -22,7 +25,8 @@ type failedLineStore struct {
 	failedRanges map[sourceGeneration]seqRange // lets records without failures skip the store lookup
 }
 
-// sourceGeneration identifies one generation of a source, within which records have consecutive sequence numbers.
+// sourceGeneration identifies one generation of a source, which is the reader of one partition. Within a generation,
+// records have consecutive sequence numbers.
 type sourceGeneration struct{ source, gen uint64 }
 
 // seqRange is the inclusive range of sequence numbers that may have failed lines.
@@ -55,14 +59,15 @@ func (f *failedLineStore) extendRange(id stream.ID) {
 	f.failedRanges[g] = seqRange{min(s.first, id.Seq), max(s.last, id.Seq)}
 }
 
-// add adds a failed line of a record to the batch. order is the last part of the key, so lookup returns a record's lines
-// sorted by it.
-func (f *failedLineStore) add(b *store.Batch, id stream.ID, order uint64, line stream.FailedLine) {
+// add adds a failed line of a record to the batch. failureNumber counts the failed lines in the order in which they
+// occurred. It is the last part of the key, so lookup returns a record's lines in that order.
+func (f *failedLineStore) add(b *store.Batch, id stream.ID, failureNumber uint64, line stream.FailedLine) {
 	f.extendRange(id)
 	value := appendString(binary.AppendUvarint(nil, uint64(line.Index)), line.Err.Error())
+	// The line's body and headers are stored in the same encoding as an output record.
 	value = appendRecord(value, stream.Out{Body: line.Body, Header: line.Header})
 	// Path distinguishes the outputs of one source record, and Sum is a checksum of the body.
-	b.Set(makeKey(keyFailedLine, id.Source, id.Gen, id.Seq, id.Path, id.Sum, order), value)
+	b.Set(makeKey(keyFailedLine, id.Source, id.Gen, id.Seq, id.Path, id.Sum, failureNumber), value)
 }
 
 // lookup returns the failed lines of a record. It ignores id.Sum, because a redelivered record may have a different

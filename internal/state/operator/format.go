@@ -4,8 +4,10 @@ package operator
 // of the keys. The code does no I/O.
 //
 // The output is stored in the outbox, a queue of numbered entries. An entry is either a record or an annotation. An
-// annotation is metadata for downstream roles, such as a watermark, that the step adds with Tx.Annotate. The outbox is
-// read like a tap's partition, and each position in it includes the latest annotation.
+// annotation is metadata for downstream roles, such as a watermark, that the step adds with Tx.Annotate.
+//
+// weir reads the outbox as if it were a tap's partition, and so has a position for each place in it. A position consists
+// of the number of entries before that place, in 8 bytes, followed by the bytes of the last annotation among them.
 
 import (
 	"encoding/binary"
@@ -16,18 +18,18 @@ import (
 
 // The first byte of each key that this package stores.
 const (
-	keyFormat         = 1 // a fingerprint of the step's settings, which determine the format of its state
-	keyRunnerMetadata = 2 // opaque data that the runner stores with the state
-	keyNextEntry      = 3 // the number of the next outbox entry
-	keyDedupSet       = 4 // a segment of the dedup set, the IDs of the records already processed
-	keyFailedLine     = 5 // a line that is to become a dead letter
-	keyOutbox         = 6 // a page (consecutive entries) of the outbox, the stored queue of output
+	keySettingsFingerprint = 1 // a fingerprint of the step's settings, which determine the format of its state
+	keyRunnerMetadata      = 2 // where the role is to resume; the node's runner writes this value, and the operator does not interpret it
+	keyNextEntry           = 3 // the number of the next outbox entry
+	keyDedupSet            = 4 // a piece of the dedup set (the IDs of the records already processed): a snapshot or a later update
+	keyFailedLine          = 5 // an input line that the step could not process, with the reason; it is to become a dead letter
+	keyOutbox              = 6 // a page of the outbox, which is one value with several consecutive entries
 )
 
 // The kinds of entries in an outbox page.
 const (
 	entryRecord     = 0
-	entryAnnotation = 1 // an annotation, which all later positions include
+	entryAnnotation = 1 // replaces the previous annotation in all later positions
 )
 
 // ErrDamaged means that a store has data that no operator has written, or lacks data that it should have.
@@ -42,9 +44,8 @@ func makeKey(kind byte, numbers ...uint64) []byte {
 	return k
 }
 
-// entryNumber returns how many outbox entries precede a position. A position is that number in 8 bytes, followed by the
-// latest annotation.
-func entryNumber(pos stream.Position) uint64 {
+// entriesBefore returns how many outbox entries precede a position.
+func entriesBefore(pos stream.Position) uint64 {
 	if len(pos) < 8 {
 		return 0
 	}

@@ -1,13 +1,16 @@
-// Package operator runs a stateful step, such as dedupe or a window, with exactly-once effect. It wraps the step in the
-// two halves of a role: a sink that applies records, and a tap that reads the output from a stored queue, the outbox.
+// Package operator runs a stateful step, such as dedupe or a window, with exactly-once effect. To the rest of weir, the
+// step's role looks like a sink followed by a tap. The sink applies the incoming records to the step, and the tap reads the
+// step's output from a stored queue, the outbox.
 //
 //	records ──> sink ──> Operator ──> one commit: the records' IDs, the state, the output, the failed lines
 //	                                                                              └──> tap ──> records
 //
-// Because of the single commit, a record takes effect once, and an output has the same sequence number no matter which
-// node emits it. DESIGN.md describes the stored format.
+// The failed lines are those that the step could not process, and that are to become dead letters. Because of the single
+// commit, a record takes effect once, and an output has the same sequence number no matter which node emits it. DESIGN.md
+// describes the stored format.
 //
-// Goroutines: the sink's Run advances the operator, and starts one more goroutine, which sends the delayed acks.
+// The sink's Run method calls Operator.Advance in the background. It starts one more goroutine, which sends the acks that
+// Config.HoldAcks has delayed.
 package operator
 
 import (
@@ -25,8 +28,8 @@ import (
 	"weir/stream/wire"
 )
 
-// tickInterval is how often an operator advances without input. It lets the operator notice a silent or finished
-// partition within half a second.
+// tickInterval is how often Operator.Advance is called while no input arrives. It lets the operator notice a silent or
+// finished partition within half a second.
 const tickInterval = 100 * time.Millisecond
 
 // An Operator is the logic of a stateful step. Its methods are called one at a time, each with its own transaction.
@@ -35,8 +38,8 @@ type Operator interface {
 	// Apply processes new records of one source, in order.
 	Apply(ctx context.Context, tx *Tx, records []stream.Record) error
 	// Advance does a bounded amount of the work that no single record triggers, such as closing windows or expiring keys.
-	// It is called again as long as it returns more. It is the first method called. It is also called after each Apply,
-	// low-water mark and tick, and at the end of the input.
+	// If work remains, it returns true, and is called again. It is the first method called. It is also called after each
+	// Apply, after each new low-water mark, every tickInterval, and at the end of the input.
 	Advance(ctx context.Context, tx *Tx) (more bool, err error)
 }
 
@@ -50,13 +53,15 @@ type Windowed interface {
 
 // Config describes the role in which an operator runs. All fields except HoldAcks and UntilAck are required.
 type Config struct {
-	Role     string
-	Format   string                 // a fingerprint of the settings that shape the state; a store that was written with another is rejected
+	Role string
+	// Format is a fingerprint of the settings that determine the format and meaning of the stored state. New rejects a store
+	// that was written with a different one.
+	Format   string
 	HasEdge  func(port string) bool // reports whether an edge starts at the named output port
-	Kept     func() bool            // reports whether the store is durable, so that it survives this node
+	Kept     func() bool            // reports whether the state is kept durably, so that it survives this node
 	HoldAcks bool                   // ack a record only when its output is acked, because the output may be lost with the store
-	// UntilAck is a prefix of header names. Those headers, such as a job's ID, are valid only until their input record is
-	// acked. So they are removed from the output, unless HoldAcks delays that ack.
+	// Some headers of a record, such as a job's ID, are valid only until the record is acked. UntilAck is the prefix of their
+	// names. Such headers are removed from the output, unless HoldAcks keeps them valid by delaying the ack.
 	UntilAck string
 }
 
@@ -73,29 +78,33 @@ type instance struct {
 	ctx              context.Context
 	cancel           context.CancelCauseFunc
 	advanceRequested chan struct{} // signaled when needsAdvance is set
-	lateRecords      chan struct{} // signaled when records arrive after the end of the input
+	lateRecords      chan struct{} // signaled when records arrive after the end of the input; unrelated to event time
 
 	// operatorLock protects operator and tx. It is a channel, so that waiting for it can be canceled.
 	operatorLock chan struct{}
 	operator     Operator
 	tx           Tx
 
-	mu              sync.Mutex
-	writeCount      uint64                   // counts Write calls, so that a signal of the end of the input is ignored if a Write followed it
-	inputEnded      bool                     // all input has arrived
-	inputReopened   bool                     // records have arrived after the end of the input, and the tap has not been reopened since
+	mu         sync.Mutex
+	writeCount uint64 // counts Write calls, so that a signal of the end of the input is ignored if a Write followed it
+	inputEnded bool   // all input has arrived
+	// inputReopened means that records have arrived although the input had ended. It stays set until the tap is told to
+	// start reading the outbox again.
+	inputReopened   bool
 	needsAdvance    bool                     // something has happened since the last Advance started
 	pendingLowWater map[uint64]wire.LowWater // low-water marks received since the last Advance started, by source
-	runnerMetadata  []byte                   // opaque data that the node's runner stores with the state; a cache of the stored value
+	// runnerMetadata is a cached copy of an opaque value in the store, in which the node's runner records where to resume.
+	runnerMetadata []byte
 }
 
 // errFormatMismatch rejects a store that holds the state of a step with different settings.
 var errFormatMismatch = errors.New("it holds the state of a step with other settings: run with the earlier file and variables, or start over with --from-start")
 
-// New opens an operator over a store, and returns the tap and the sink of its role. The sink is a state.StepSink. The
-// caller must run its Run method in the background, and pass it the low-water marks.
+// New opens an operator over a store, and returns the tap and the sink of its role. The tap has the same interface as that
+// of a whole-input role, stream.SpoolTap. The sink also implements state.StepSink: the caller must call its Run method in
+// the background, and pass it the low-water marks.
 func New(st store.Store, op Operator, cfg Config) (stream.SpoolTap, stream.Sink, error) {
-	format, hasFormat, err := st.Get([]byte{keyFormat})
+	format, hasFormat, err := st.Get([]byte{keySettingsFingerprint})
 	if err != nil {
 		return nil, nil, err
 	}
@@ -117,7 +126,7 @@ func New(st store.Store, op Operator, cfg Config) (stream.SpoolTap, stream.Sink,
 	}
 	inst.ctx, inst.cancel = context.WithCancelCause(context.Background())
 	inst.tx = Tx{inst: inst, nextEntry: inst.outbox.committedUpTo}
-	return &outboxTap{inst}, &operatorSink{instance: inst, formatStored: hasFormat, dedupSegments: make(map[uint64]uint64)}, nil
+	return &outboxTap{inst}, &operatorSink{instance: inst, fingerprintStored: hasFormat, segmentCounts: make(map[uint64]uint64)}, nil
 }
 
 // withOperatorLock calls work with exclusive access to the operator. An error from work stops the instance.
@@ -152,6 +161,7 @@ func (inst *instance) advanceIfNeeded(ctx context.Context) error {
 		err := inst.runTx(ctx, func(tx *Tx) (err error) {
 			tx.inputEnded = ended
 			tx.lowWater = marks
+			// Records below a low-water mark are acked, so their failed lines no longer need to be stored.
 			inst.failedLines.deleteAcked(&tx.batch, marks)
 			more, err = inst.operator.Advance(ctx, tx)
 			return err
@@ -198,8 +208,8 @@ func (inst *instance) requestAdvanceLocked() {
 	wait.Notify(inst.advanceRequested)
 }
 
-// failAndWait stops the instance with err, and blocks until the caller's ctx is done. Only the sink's Run reports
-// err, so that no record is blamed for it.
+// failAndWait stops the instance with err, and blocks until the caller's ctx is done. Only the sink's Run reports err. If
+// a method such as Write returned it, weir would count it as a failure of the records being written.
 func (inst *instance) failAndWait(ctx context.Context, err error) error {
 	inst.cancel(err)
 	<-ctx.Done()

@@ -10,13 +10,15 @@ import (
 	"weir/stream"
 )
 
-// maxUnreadBytes is how much committed output may wait to be read from the outbox before the operator blocks. It equals
-// two of a sink's largest batches. Output that has been read but not acked does not count: the limit on unacked records
-// already bounds it, and a buffering sink may need more records before it acks.
+// maxUnreadBytes is how much committed output may wait to be read from the outbox before the operator blocks. It is
+// twice the size of the largest batch that a sink writes.
+//
+// Output that has been read but not acked does not count. The limit on unacked records already bounds it. Besides, a sink
+// that buffers may need more records before it acks, and would never get them if the operator blocked.
 const maxUnreadBytes = 8 << 20
 
-// outbox tracks the queue of an operator's output. The operator commits entries to the store together with its state.
-// The role has an internal tap, also called the reader here, which reads them from the store and sends them downstream.
+// outbox tracks the queue of an operator's output. The operator commits entries to the store together with its state. A
+// reader, which acts as a tap within the operator's role, reads them from the store and sends them downstream.
 //
 // The outbox holds no entries itself. It records how far they have been committed, read, acked and deleted, applies
 // backpressure to the operator, and wakes the reader. Entries are numbered from 0.
@@ -27,10 +29,10 @@ type outbox struct {
 
 	mu            sync.Mutex
 	committedUpTo uint64       // all entries below this number are committed
-	readUpTo      uint64       // all entries below this number have been read by the tap
+	readUpTo      uint64       // all entries below this number have been read
 	ackedUpTo     uint64       // all entries below this number are acked
 	deletedUpTo   uint64       // all entries below this number may have been deleted
-	flushUpTo     uint64       // an upstream role waits for the acks of the entries below this number; 0 if none does
+	flushUpTo     uint64       // the reader requests a downstream flush when it gets here (see requestFlush); 0 means no request
 	complete      bool         // the input has ended, and all its output is committed
 	unreadPages   []pageInfo   // the pages that were committed since the outbox was opened, and are not completely read
 	unreadBytes   int          // the total size of unreadPages
@@ -43,15 +45,16 @@ type pageInfo struct {
 	bytes int
 }
 
-// delayedAck is an ack of input records that is sent once all entries below end are acked.
+// delayedAck is an ack of input records that is sent once all entries below end are acked. An operator delays its acks in
+// this way if its store may be lost, and with it the output.
 type delayedAck struct {
 	end uint64
 	ack func()
 }
 
 func openOutbox(st store.Store) (*outbox, error) {
-	next, _, err := st.Get([]byte{keyNextEntry})
-	return &outbox{committedUpTo: entryNumber(next), readable: make(chan struct{}, 1), spaceFreed: make(chan struct{}, 1), acksChanged: make(chan struct{}, 1)}, err
+	next, _, err := st.Get([]byte{keyNextEntry}) // the number of the next entry, as of the last commit
+	return &outbox{committedUpTo: entriesBefore(next), readable: make(chan struct{}, 1), spaceFreed: make(chan struct{}, 1), acksChanged: make(chan struct{}, 1)}, err
 }
 
 // awaitCapacity blocks until less than maxUnreadBytes of output is unread, or ctx is done.
@@ -131,12 +134,13 @@ func (o *outbox) awaitEntry(ctx context.Context, n uint64) error {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
 		}
-		doneWaiting := stream.Starved(ctx) // Counts the wait as idle time in the role's statistics.
+		// Starved marks the reader as waiting for input, so that the role's statistics count the wait as idle time.
+		endIdleTime := stream.Starved(ctx)
 		select {
 		case <-o.readable:
 		case <-ctx.Done():
 		}
-		doneWaiting()
+		endIdleTime()
 	}
 }
 
@@ -157,9 +161,9 @@ func (o *outbox) seek(n uint64) bool {
 	return n <= o.committedUpTo
 }
 
-// takeDeletableRange returns the entries [from, to) that the caller may delete, given that no future reader starts
-// below entry n. It spares entries that the current reader has not read yet, because that reader may have started
-// below n.
+// takeDeletableRange returns the entries [from, to) that the caller may delete, and marks them as deleted. n is the lowest
+// entry at which a future reader can start. The current reader may have started below n, so the range also excludes the
+// entries that it has not read yet.
 func (o *outbox) takeDeletableRange(n uint64) (from, to uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

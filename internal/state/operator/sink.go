@@ -21,9 +21,11 @@ import (
 // The sink also calls Operator.Advance, which does the work that no single record triggers, such as closing windows or
 // expiring keys.
 type operatorSink struct {
-	*instance                       // the running operator with its store and outbox, shared with the output half
-	formatStored  bool              // the store contains Config.Format, the fingerprint of the step's settings
-	dedupSegments map[uint64]uint64 // by source: how many segments are stored; each Write stores its update to the dedup set as one
+	*instance              // the running operator with its store and outbox, shared with the output half
+	fingerprintStored bool // the store already contains the fingerprint of the step's settings
+	// Each Write stores its update to a source's dedup set under a key of its own, as one segment of that set.
+	// segmentCounts holds the number of stored segments, by source ID.
+	segmentCounts map[uint64]uint64
 
 	// Prepare sets the two fields below for the next Write.
 	inputLocations []string
@@ -54,20 +56,21 @@ func (s *operatorSink) Run(ctx context.Context) error {
 // Load returns the stored dedup set of a source, which is the concatenation of its segments.
 func (s *operatorSink) Load(ctx context.Context, source uint64) (seen []byte, err error) {
 	prefix := makeKey(keyDedupSet, source)
-	s.dedupSegments[source] = 0
+	s.segmentCounts[source] = 0
 	err = s.store.Scan(prefix, store.PrefixEnd(prefix), func(_, segment []byte) bool {
 		seen = append(seen, segment...)
-		s.dedupSegments[source]++
+		s.segmentCounts[source]++
 		return true
 	})
 	if err != nil {
-		return nil, stream.Retry(0, s.failAndWait(ctx, err)) // 0 leaves the retry delay to the caller.
+		// failAndWait stops the instance, and blocks until ctx is done. A delay of 0 lets the caller choose when to retry.
+		return nil, stream.Retry(0, s.failAndWait(ctx, err))
 	}
 	return seen, nil
 }
 
-// Prepare precedes each Write. It provides the location in the input at which each record starts, and whether there is
-// somewhere to store dead letters.
+// Prepare precedes each Write. For each record, locations says where the record starts in the input of the tap that
+// read it. canDeadLetter says whether there is somewhere to store dead letters.
 func (s *operatorSink) Prepare(locations []string, canDeadLetter bool) {
 	s.inputLocations = locations
 	s.canDeadLetter = canDeadLetter
@@ -87,7 +90,9 @@ func (s *operatorSink) Write(ctx context.Context, records []stream.Record, seen 
 		return nil
 	})
 	if err != nil {
-		<-ctx.Done() // Run reports the error, so that no record is blamed for it.
+		// The instance has stopped, and Run reports the error. If Write returned it, the caller would count it as a failure of
+		// these records.
+		<-ctx.Done()
 		return ctx.Err()
 	}
 	return nil
@@ -105,23 +110,23 @@ func (s *operatorSink) applyRecords(ctx context.Context, tx *Tx, records []strea
 	}
 	// Once the store has state, bind it to the step's settings. Until then, as when every line has failed, the user can
 	// still correct them.
-	if tx.wroteState && !s.formatStored {
-		tx.batch.Set([]byte{keyFormat}, []byte(s.cfg.Format))
-		s.formatStored = true
+	if tx.wroteState && !s.fingerprintStored {
+		tx.batch.Set([]byte{keySettingsFingerprint}, []byte(s.cfg.Format)) // cfg.Format is the fingerprint of the settings
+		s.fingerprintStored = true
 	}
-	segment := s.dedupSegments[seen.Source]
+	segment := s.segmentCounts[seen.Source]
 	// A complete dedup set replaces all stored segments. A partial one is appended to them.
 	for seen.Whole && segment > 0 {
 		segment--
 		tx.batch.Delete(makeKey(keyDedupSet, seen.Source, segment))
 	}
 	tx.batch.Set(makeKey(keyDedupSet, seen.Source, segment), seen.Bytes)
-	s.dedupSegments[seen.Source] = segment + 1
+	s.segmentCounts[seen.Source] = segment + 1
 	return nil
 }
 
 // afterWrite records a successful Write and schedules an Advance. If the input was thought to have ended, afterWrite
-// marks it as open again, and signals that on lateRecords.
+// marks it as open again, and uses the channel lateRecords to signal that records have arrived after that end.
 func (s *operatorSink) afterWrite() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -154,7 +159,8 @@ func (s *operatorSink) AfterOutput(ack func()) { s.outbox.delayAck(ack) }
 // AskFlush asks the downstream sinks to flush their buffers, because an upstream role is waiting for acks.
 func (s *operatorSink) AskFlush() { s.outbox.requestFlush() }
 
-// LowWater stores a low-water mark, below which all records of a source are acked, for the next Advance.
+// LowWater receives a low-water mark, below which all records of a source are acked. The next Advance passes the mark
+// to the operator, and deletes the stored failed lines of those records.
 func (s *operatorSink) LowWater(mark wire.LowWater) {
 	mark.Position = bytes.Clone(mark.Position)
 	s.mu.Lock()

@@ -15,22 +15,24 @@ import (
 // halves share.
 //
 // outboxTap reads the outbox. Since it reads only committed entries, a new owner of the store emits the same records
-// under the same sequence numbers. Consecutive entries are stored together under one key, as a page.
+// under the same sequence numbers. Consecutive entries are stored together under one key, as a page. An entry is either a
+// record or an annotation, which is metadata that the operator wants downstream roles to see.
 //
 // outboxTap implements stream.SpoolTap, the interface through which the runner reads any role with state. That
-// interface was designed for whole-input roles, which run a program over their input, optionally once per period. Some
-// of its methods therefore have little to do here.
+// interface was designed for whole-input roles, which run a program over their input, either at its end or once per
+// period of time. An operator has neither a program nor periods, so some of the methods have little to do here.
 type outboxTap struct{ *instance }
 
 func (t *outboxTap) Partitions(context.Context) ([]string, error) { return []string{"output"}, nil }
 
 func (t *outboxTap) Open(_ context.Context, _ string, pos stream.Position) (stream.Reader, error) {
-	n := entryNumber(pos)
+	n := entriesBefore(pos)
 	if !t.outbox.seek(n) {
 		return nil, ErrDamaged
 	}
 	t.outbox.setAcked(n)
-	// Cut clears inputReopened, because the new reader covers any records that arrived after the end of the input.
+	// The new reader will also read the output of any records that arrived after the end of the input, so those no longer
+	// count as unfinished work. Cut clears the flag that says that they do, inputReopened.
 	t.Cut()
 	// A position is an entry number in 8 bytes, followed by the latest annotation.
 	return &outboxReader{instance: t.instance, next: n, pos: append(make([]byte, 8), AnnotationOf(pos)...)}, nil
@@ -39,8 +41,9 @@ func (t *outboxTap) Open(_ context.Context, _ string, pos stream.Position) (stre
 // End signals that all input has arrived.
 func (t *outboxTap) End() { t.Ending()() }
 
-// Ending prepares to end the input. It returns a function that signals the end, unless the sink has received records
-// since Ending was called. That prevents a stale decision from ending input that has just resumed.
+// Ending is End in two phases. The caller calls Ending, checks that no more input is expected, and then calls the returned
+// function. That function signals the end, unless the sink has received records in the meantime, which would make the
+// check out of date.
 func (t *outboxTap) Ending() func() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -62,8 +65,8 @@ func (t *outboxTap) Late() <-chan struct{} { return t.lateRecords }
 // Kept reports whether the store is durable.
 func (t *outboxTap) Kept() bool { return t.cfg.Kept() }
 
-// Periodic reports whether there is output before the input ends. It returns true, so that a node which is leaving the
-// cluster first reads the outbox to its end.
+// Periodic reports whether the role produces output before its input ends, which is always true of an operator. Before a
+// node leaves the cluster, the runner reads all remaining output of such roles, in this case the rest of the outbox.
 func (t *outboxTap) Periodic() bool { return true }
 
 // Cut ends the current period of a periodic role. An operator has no periods, so Cut only clears inputReopened, which
@@ -75,8 +78,8 @@ func (t *outboxTap) Cut() {
 }
 
 // Holds reports the unfinished work: whether input awaits a result, and whether output is unread. Records that arrived
-// after the end of the input await a result even if they have no output yet, because a windowing step emits their rows
-// only when the input ends again.
+// after the end of the input await a result even if they have no output yet, because a step that aggregates them into
+// time windows emits its totals only when the input ends again.
 func (t *outboxTap) Holds() (openInput, unreadOutput bool) {
 	_, unreadOutput = t.outbox.unreadOutput()
 	t.mu.Lock()
@@ -90,11 +93,11 @@ func (t *outboxTap) Waits() (bytes int64, schedule, failure string) { return 0, 
 
 // Forget deletes the outbox pages before a position, from which no reader will start again.
 func (t *outboxTap) Forget(pos stream.Position) {
-	t.outbox.setAcked(entryNumber(pos))
-	if from, to := t.outbox.takeDeletableRange(entryNumber(pos)); from < to {
+	t.outbox.setAcked(entriesBefore(pos))
+	if from, to := t.outbox.takeDeletableRange(entriesBefore(pos)); from < to {
 		var b store.Batch
 		b.DeleteRange(makeKey(keyOutbox, from+1), makeKey(keyOutbox, to+1)) // A page's key is the number that follows its last entry.
-		_ = t.commitOrStop(&b)                                              // The sink's Run reports the error.
+		_ = t.commitOrStop(&b)                                              // On an error the instance stops, and the sink reports why.
 	}
 }
 
@@ -111,7 +114,7 @@ func (t *outboxTap) Note(metadata []byte) error {
 	return nil
 }
 
-// Noted returns the runner's stored metadata, or nil.
+// Noted returns the value that Note has stored, or nil.
 func (t *outboxTap) Noted() []byte {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -127,8 +130,8 @@ func (t *outboxTap) commitOrStop(b *store.Batch) error {
 	return err
 }
 
-// outboxReader reads the outbox page by page. An entry is either a record or an annotation: metadata that the operator
-// has passed to Tx.Annotate, and that downstream roles read from the positions of all later records.
+// outboxReader reads the outbox page by page. It emits no record for an annotation, which the operator has added with
+// Tx.Annotate. Instead it includes the annotation in the positions of all later records, where downstream roles read it.
 type outboxReader struct {
 	*instance
 	next   uint64          // the number of the next entry
@@ -143,7 +146,7 @@ func (r *outboxReader) Next(ctx context.Context) (stream.Out, stream.Position, e
 			return stream.Out{}, nil, err
 		}
 		if err := r.loadPage(); err != nil {
-			return stream.Out{}, nil, r.failAndWait(ctx, err)
+			return stream.Out{}, nil, r.failAndWait(ctx, err) // stops the instance, and waits until ctx is done
 		}
 	}
 	kind := r.page.readUvarint()
@@ -155,9 +158,9 @@ func (r *outboxReader) Next(ctx context.Context) (stream.Out, stream.Position, e
 	binary.BigEndian.PutUint64(r.pos, r.next)
 	if kind == entryAnnotation {
 		r.pos = append(r.pos[:8], out.Body...)
-		return stream.Out{}, r.pos, stream.ErrGap // The entry uses up a sequence number, but has no record.
+		return stream.Out{}, r.pos, stream.ErrGap // ErrGap says that the entry uses up a sequence number, but has no record.
 	}
-	if out.Port != "" && !r.cfg.HasEdge(out.Port) { // The graph has changed since the commit.
+	if out.Port != "" && !r.cfg.HasEdge(out.Port) { // The port has lost its edge since the entry was committed.
 		return stream.Out{}, r.pos, stream.ErrGap
 	}
 	return out, r.pos, nil
@@ -171,11 +174,11 @@ func (r *outboxReader) loadPage() error {
 		return false
 	})
 	r.page = valueDecoder{rest: r.buffer}
-	n := r.page.readUvarint()
-	if n > r.next {
+	entryNum := r.page.readUvarint() // A page starts with the number of its first entry.
+	if entryNum > r.next {
 		return ErrDamaged
 	}
-	for ; n < r.next && r.page.err == nil; n++ {
+	for ; entryNum < r.next && r.page.err == nil; entryNum++ {
 		r.page.readUvarint()
 		r.page.readRecord()
 	}
@@ -183,7 +186,7 @@ func (r *outboxReader) loadPage() error {
 }
 
 // Acked implements stream.AckedReader.
-func (r *outboxReader) Acked(pos stream.Position) { r.outbox.setAcked(entryNumber(pos)) }
+func (r *outboxReader) Acked(pos stream.Position) { r.outbox.setAcked(entriesBefore(pos)) }
 
 // Done ignores the outcome of a single record, because Acked receives the cumulative position.
 func (r *outboxReader) Done(stream.Position, error) {}

@@ -11,8 +11,9 @@ import (
 )
 
 const (
-	// targetPageBytes is the size at which a page is sealed, which means added to the batch. A page is a value of the
-	// outbox that holds consecutive output entries, so that small outputs do not cost one key each.
+	// targetPageBytes is the size at which a page of output is complete. The outbox, the stored queue of an operator's
+	// output, packs consecutive entries into pages. Each page is one value in the key-value store, so that small outputs do
+	// not cost one key each.
 	targetPageBytes = 64 << 10
 	// maxReasonBytes limits the reason header of a line that is emitted on the port `dead`. All headers of a record
 	// together are limited to 4 KiB.
@@ -27,21 +28,21 @@ const (
 // byte of 'A' or greater, because lower ones are reserved for this package. All arguments are copied. Get, Scan,
 // At and HasEdge are safe for concurrent use.
 type Tx struct {
-	inst       *instance // the running operator, with its store and configuration
-	batch      store.Batch
-	wroteState bool // the operator has called Set
+	inst       *instance   // the running operator, with its store and configuration
+	batch      store.Batch // the writes to commit
+	wroteState bool        // the operator has called Set
 
-	nextEntry   uint64     // the number of the next output entry, which is a record or an annotation
-	openPage    []byte     // the encoded output that has not been added to batch yet
-	sealedPages []pageInfo // the pages of output in batch
+	nextEntry   uint64     // the number of the next entry in the outbox; Emit and Annotate each add one
+	openPage    []byte     // the page that is being filled, and is not in batch yet
+	sealedPages []pageInfo // the complete pages, which are in batch
 
 	records         []stream.Record // the records passed to Apply
 	inputLocations  []string        // for each record, where it starts in the tap's input
 	firstLineErr    error           // the reason of the first failed line that was stored
 	failedLineCount uint64          // how many failed lines were stored
-	droppedLines    uint64
-	inputEnded      bool
-	lowWater        []wire.LowWater
+	droppedLines    uint64          // the sum of the calls to CountDropped
+	inputEnded      bool            // returned by InputEnded
+	lowWater        []wire.LowWater // returned by LowWaterMarks
 }
 
 // Get returns the value of a key.
@@ -68,7 +69,7 @@ func (tx *Tx) DeleteRange(from, to []byte) { tx.batch.DeleteRange(from, to) }
 // Size returns how many bytes the transaction would commit.
 func (tx *Tx) Size() int { return tx.batch.Size() + len(tx.openPage) }
 
-// At returns the input location at which the i-th record of Apply starts, or "" if that is unknown.
+// At returns the location in the tap's input at which the i-th record passed to Apply starts, or "" if that is unknown.
 func (tx *Tx) At(i int) string {
 	if i < len(tx.inputLocations) {
 		return tx.inputLocations[i]
@@ -76,7 +77,8 @@ func (tx *Tx) At(i int) string {
 	return ""
 }
 
-// InputEnded reports, during Advance, whether all input has arrived. A second run or a replay can reopen the input.
+// InputEnded reports, during Advance, whether all input has arrived. More input may still follow later, from a second
+// run or from replayed dead letters.
 func (tx *Tx) InputEnded() bool { return tx.inputEnded }
 
 // LowWaterMarks returns, during Advance, the latest low-water mark of each source that has sent one since the previous
@@ -88,8 +90,9 @@ func (tx *Tx) HasEdge(port string) bool { return tx.inst.cfg.HasEdge(port) }
 
 // Emit adds a record to the output. The record must be within weir's size limits.
 func (tx *Tx) Emit(out stream.Out) {
-	// cfg.UntilAck is a prefix of header names. Such headers, for example a job's ID, are valid only until the input
-	// record is acked. Remove them, unless cfg.HoldAcks delays that ack until the output is acked.
+	// The headers whose names start with the prefix cfg.UntilAck, such as a job's ID, are valid only until the input record
+	// is acked. That normally happens at the commit, before the output is sent, so remove them. They can stay if
+	// cfg.HoldAcks delays the ack until the output is acked.
 	if cfg := &tx.inst.cfg; cfg.UntilAck != "" && !cfg.HoldAcks {
 		out.Header = maps.Clone(out.Header)
 		maps.DeleteFunc(out.Header, func(name, _ string) bool { return strings.HasPrefix(name, cfg.UntilAck) })
@@ -100,15 +103,17 @@ func (tx *Tx) Emit(out stream.Out) {
 // CountDropped counts lines that the operator has dropped as duplicates.
 func (tx *Tx) CountDropped(lines uint64) { tx.droppedLines += lines }
 
-// Annotate attaches at most 1 KiB of the operator's own metadata to the output, as an entry without a record. The outbox
-// is read like a tap's partition, so each entry has a stream.Position. The positions of this entry and the later ones
-// include the annotation, and downstream roles extract it with AnnotationOf.
+// Annotate passes at most 1 KiB of the operator's own metadata to the code that reads its output. The annotation becomes
+// an entry of the outbox, but is not a record. The outbox is read like a tap's partition, so each entry has a
+// stream.Position. The position of this entry, and of those up to the next annotation, contains the metadata, and
+// AnnotationOf extracts it.
 func (tx *Tx) Annotate(annotation []byte) {
 	tx.appendEntry(entryAnnotation, stream.Out{Body: annotation})
 }
 
-// FailLine makes a dead letter of a line of the i-th record of Apply. If the port `dead` has an edge, the line is
-// emitted there. Otherwise it is stored until its record is acked.
+// FailLine makes a dead letter of a line of the i-th record passed to Apply. If the port `dead` has an edge, the line is
+// emitted there. Otherwise it goes to the dead-letter store after the commit. To survive a crash in between, the line is
+// also committed with the state, and kept there until its record is acked.
 func (tx *Tx) FailLine(i int, line stream.FailedLine) {
 	r := &tx.records[i]
 	if tx.HasEdge(stream.PortDead) {

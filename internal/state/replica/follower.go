@@ -12,9 +12,14 @@ var errStaleEpoch = errors.New("the shard has a later epoch")
 // followerSession is the receiving end of a replication stream from a shard's owner. A follower (the backup, or a
 // candidate to become the backup) applies frames from only one session at a time, so a new owner fences off the old
 // one.
+//
+// A stream begins with a handshake: the owner sends a hello frame, and the follower responds with a welcome. Both state
+// the version of their store, which each commit advances. If one store lacks more than the last commit, the owner sends
+// a full copy of its own. After that it sends each new commit.
 type followerSession struct {
-	cancel  context.CancelFunc
-	copying bool // a full copy is in progress, so writes go to the store's staging area
+	cancel context.CancelFunc
+	// copying is set during a full copy. Writes then go to a staging area, which replaces the store's contents at the end.
+	copying bool
 }
 
 // Serve runs the follower's side of the protocol: it completes the handshake, and applies what the owner sends. It
@@ -68,26 +73,29 @@ func Reject(conn io.ReadWriter) error {
 }
 
 // acceptOwner handles an owner's hello, and returns the welcome frame. Unless the hello has an outdated epoch, this
-// node becomes a follower and stores the epoch. It trusts an owner whose view of the Raft log is ahead of its own.
+// node becomes a follower and stores the epoch. An epoch that this node has not yet seen in the Raft log is accepted,
+// because the owner may have applied more of the log.
 func (r *Replica) acceptOwner(ctx context.Context, s *followerSession, hello frame) (_ frame, err error) {
 	r.writeMu.Lock()
 	defer r.writeMu.Unlock()
 	r.updateAndNotify(func() {
-		if hello.Number < max(r.group.Epoch, r.meta.Epoch) { // In a hello, Number is the owner's epoch.
+		// In a hello, Number is the owner's epoch. r.group has the epoch from the Raft log, and r.meta the one in the store.
+		if hello.Number < max(r.group.Epoch, r.meta.Epoch) {
 			err = errStaleEpoch
 			return
 		}
-		err = r.err
+		err = r.err      // non-nil if the replica has stopped
 		r.deposeLocked() // If this node was the shard's owner, it no longer is.
 	})
 	if err != nil {
 		return frame{}, err
 	}
 	r.replaceSession(s)
-	// A version identifies the contents of a store, and each commit advances it. The welcome carries the ID of this node's
-	// store (Number), the owner's version as the hello gave it (From), and this node's version (To).
+	// The welcome carries the ID of this node's store in Number, the owner's version from the hello in From, and this node's
+	// version in To.
 	welcome := frame{frameHeader: frameHeader{Type: frameWelcome, Number: r.self.Store, From: hello.To, To: r.meta.Version}}
-	// If the owner lacks exactly the last commit, send that commit back.
+	// An owner and its backup write each commit concurrently, so this node may have one that the owner failed to store. If
+	// that is the only difference, send the commit back.
 	if r.lastCommit.isCommitBetween(welcome.From, welcome.To) {
 		welcome.batch = r.lastCommit.batch
 	}
@@ -112,7 +120,7 @@ func (r *Replica) applyFrame(ctx context.Context, s *followerSession, f frame) e
 	case f.Type == frameFlush: // Serve echoes the frame, which acknowledges all earlier ones.
 		return nil
 	case f.Type == frameCommit && s.copying, f.Type == frameCopyChunk && s.copying:
-		return r.stopOnError(r.cfg.Local.WriteStaging(ctx, f.batch))
+		return r.stopOnError(r.cfg.Local.WriteStaging(ctx, f.batch)) // A failed write stops the replica.
 	case f.Type == frameCommit && f.From == r.meta.Version: // A commit changes version From into version To.
 		return r.applyCommit(ctx, f)
 	case f.Type == frameCopyBegin:
@@ -122,7 +130,7 @@ func (r *Replica) applyFrame(ctx context.Context, s *followerSession, f frame) e
 		s.copying = false
 		meta := r.meta
 		meta.Version = f.To
-		return r.afterWrite(r.cfg.Local.PromoteStaging(ctx, meta))
+		return r.afterWrite(r.cfg.Local.PromoteStaging(ctx, meta)) // afterWrite reloads r.meta, and stops the replica if the write failed.
 	}
 	return errProtocol
 }

@@ -12,12 +12,14 @@ import (
 // frame is a message of the replication protocol between a shard's owner and a follower, which here means its backup or
 // a candidate. On the wire it is the header in big-endian order, followed by the batch of key-value changes.
 //
+// Each replica has a key-value store. The store's version identifies its content, and every commit advances it.
+//
 //  1. The owner opens a stream with a hello, and the follower responds with a welcome. Both state their store's version.
-//  2. If one side lacks only a commit that the other still has in memory, that commit is passed on. If the stores differ
-//     in any other way, the owner sends a full copy.
+//  2. If either side is exactly one commit behind, and the other still has that commit in memory, the other sends it. If
+//     the stores differ in any other way, the owner sends a full copy.
 //  3. From then on, the owner sends each new commit.
 //
-// The owner ends every group of frames with a flush. The follower acknowledges the group by sending the flush back.
+// The owner ends every group of frames with a flush frame. The follower acknowledges the group by sending it back.
 type frame struct {
 	frameHeader
 	batch *store.Batch // nil means empty
@@ -30,12 +32,13 @@ type frameHeader struct {
 	Size     uint32        // of the batch, in bytes
 }
 
-// frameType is the kind of a frame. A future version of the protocol must begin with a different type.
+// frameType is the kind of a frame. If a future release changes the protocol, it must open its streams with a type other
+// than frameHello.
 type frameType uint8
 
 const (
 	frameHello     frameType = iota + 1 // The owner has version To.
-	frameWelcome                        // The follower has version To. A batch, if present, is the commit that the owner lacks.
+	frameWelcome                        // The follower has version To. If it is one commit ahead of the owner, the batch may hold that commit.
 	frameCommit                         // The batch changes version From into version To.
 	frameCopyBegin                      // A full copy of the store begins.
 	frameCopyChunk                      // The batch is a part of the copy.

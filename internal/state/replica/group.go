@@ -1,14 +1,15 @@
 package replica
 
-// Member identifies a replica in the Raft log, by its node and its store. A node that returns with an empty disk has a
-// new store, and so is a different member. The zero value means no member.
+// Member identifies one replica of a shard, by its node and by the key-value store that holds it. A node that returns
+// with an empty disk has a new store, and so is a different Member. The zero value means no replica.
 type Member struct {
 	Node  string
 	Store uint64 // the store's random ID; 0 only for the owner of a new shard
 }
 
-// Group is the replica group of a shard, as recorded in the cluster's Raft log. The owner (the primary) serves
-// reads and commits. The backup has every commit that has returned, so the log may promote it at any time.
+// Group lists the replicas of a shard, as recorded in the cluster's Raft log. The owner (the primary) serves reads and
+// commits. It sends its commits to the backup and the candidate, which this package calls its followers. A commit
+// succeeds only once the backup has it, so the backup can be promoted to owner at any time.
 type Group struct {
 	Epoch     uint64 // increases with every change
 	Owner     Member
@@ -28,8 +29,8 @@ type Change struct {
 type ChangeKind uint8
 
 const (
-	// BindStore records in the log the store ID of a new shard's owner, which the log knows only by its node. The owner
-	// commits nothing before that.
+	// BindStore records the store ID of a new shard's owner. Until then the log has only the owner's node, and the owner
+	// commits nothing.
 	BindStore ChangeKind = iota + 1
 	// CopyComplete makes the candidate the backup, and replaces any previous backup.
 	CopyComplete
@@ -39,7 +40,7 @@ const (
 	StateLost
 )
 
-// isFollower reports whether a node is the backup or the candidate, so that the owner sends it commits.
+// isFollower reports whether a node is the backup or the candidate.
 func (g Group) isFollower(node string) bool {
 	return node != "" && (node == g.Backup.Node || node == g.Candidate)
 }

@@ -14,18 +14,18 @@ import (
 // store, and call AwaitOwnership again.
 var ErrOwnershipLost = errors.New("this node no longer owns the state")
 
-// Owner is the store.Store of a shard on its primary node. It is valid for as long as no other node can have
-// changed the shard, and remains valid across changes of the followers (the backup, and a candidate to become the
-// backup).
+// Owner is the store.Store of a shard on its primary node. It is valid for as long as no other node can have changed the
+// shard; after that, the owner is deposed. It remains valid across changes of the followers, which are the backup and a
+// candidate to become the backup.
 //
 // One commit is in flight at a time:
 //
-//  1. The owner pins the view, the snapshot that reads use, which hides the commit from them.
+//  1. The owner freezes the snapshot that reads use (PinView), so that they do not see the commit yet.
 //  2. It queues the batch for each follower, and writes the batch to its own store.
-//  3. It waits until every follower that the Raft log could promote has acknowledged the batch.
-//  4. It unpins the view.
+//  3. It waits for an acknowledgment from every follower that could become the owner in a failover.
+//  4. It lets reads see the commit (UnpinView).
 //
-// So reads see only commits that would survive a failover. If a commit fails or is abandoned, the owner steps down.
+// Reads therefore see only commits that would survive a failover. If a commit fails or is abandoned, the owner steps down.
 type Owner struct {
 	r         *Replica // this node's replica of the shard; r.group names the shard's owner, backup and candidate
 	done      chan struct{}
@@ -33,7 +33,7 @@ type Owner struct {
 
 	// The fields below are protected by r.mu.
 	ready bool             // the backup is known to have the same content, so the store may be used
-	peers map[string]*peer // the senders that replicate to the followers, by node
+	peers map[string]*peer // by node; each peer sends the commits to one follower
 }
 
 func newOwner(r *Replica) *Owner {
@@ -112,10 +112,10 @@ func (o *Owner) replicateAndWait(ctx context.Context, b *store.Batch) error {
 	}
 	err := o.withWriteLock(func() error {
 		from := o.r.meta.Version
-		// The random Tag distinguishes two owners' commits with the same number.
+		// A previous owner may have started a different commit with the same number. The random Tag tells the two apart.
 		return o.appendCommit(ctx, b, store.Version{Commits: from.Commits + 1, Tag: rand.Uint64()})
 	})
-	if err != nil || o.r.cfg.Bugs.AckBeforeCopy { // A planted bug skips the wait for the backup.
+	if err != nil || o.r.cfg.Bugs.AckBeforeCopy { // Tests plant this bug to skip the wait for the backup.
 		return err
 	}
 	return o.waitUntil(ctx, o.followersInSyncLocked)
@@ -133,7 +133,8 @@ func (o *Owner) appendCommit(ctx context.Context, b *store.Batch, to store.Versi
 }
 
 // canCommitLocked reports whether a commit may start, which it may not while a follower lags too far behind. The first
-// commit of a shard also waits for the candidate to become the backup, so that even a short run has two copies.
+// commit of a shard also waits for the candidate to become the backup. Otherwise a pipeline that finishes quickly could
+// do all its work with only one copy of its state.
 func (o *Owner) canCommitLocked() bool {
 	for _, p := range o.peers {
 		if p.stream.queuedBytes > maxQueuedBytes {
@@ -144,16 +145,17 @@ func (o *Owner) canCommitLocked() bool {
 	return o.r.meta.Version.Commits > 0 || g.Backup.Node != "" || g.Candidate == ""
 }
 
-// requiredStoreIDLocked returns the ID of the store on a node that must have every commit, because the log may
-// promote it. That is the backup's store, or that of a candidate which may already have been proposed as the
-// backup. It returns 0 if the node has no such store.
+// requiredStoreIDLocked returns the ID of the store on the given node that must have every commit, because it could take
+// over in a failover. That is the backup's store, or that of a candidate which the owner may already have proposed to
+// the Raft log as the backup. It returns 0 if the node has no such store.
 func (o *Owner) requiredStoreIDLocked(node string) uint64 {
 	g, meta := o.r.group, o.r.meta
 	switch {
 	case node == g.Backup.Node:
 		return g.Backup.Store
 	case node == g.Candidate && meta.Epoch == g.Epoch:
-		// Promised is the candidate's store ID, which the owner persists before it proposes the promotion. Until then it is 0.
+		// Before the owner proposes a candidate as the backup, it persists the candidate's store ID in meta.Promised. Until then
+		// that field is 0.
 		return meta.Promised
 	}
 	return 0
@@ -167,7 +169,8 @@ func (o *Owner) followersInSyncLocked() bool {
 			stream = p.stream
 		}
 		required := o.requiredStoreIDLocked(node)
-		if required == 0 || o.r.cfg.Bugs.OldOwnerEmits && stream.storeID == 0 { // A planted bug ignores a disconnected follower.
+		// OldOwnerEmits is a planted bug, with which an owner continues alone when a follower is disconnected.
+		if required == 0 || o.r.cfg.Bugs.OldOwnerEmits && stream.storeID == 0 {
 			continue
 		}
 		if stream.storeID != required || stream.ackedVersion != o.r.meta.Version {
@@ -194,8 +197,8 @@ func (o *Owner) run(ctx context.Context) {
 			o.reconcilePeersLocked(ctx, &peers)
 		})
 		if inSync {
-			// Until the owner is ready, the handshake with a follower may copy a commit that only the follower has to the local
-			// store. Holding writeMu keeps that from happening during this check.
+			// When a peer connects to its follower, it may find that the follower is one commit ahead. Until the owner is ready,
+			// the peer copies that commit to the local store. Holding writeMu keeps it from doing so during this check.
 			o.r.writeMu.Lock()
 			o.r.updateAndNotify(func() { o.ready = o.followersInSyncLocked() })
 			o.r.writeMu.Unlock()

@@ -13,14 +13,15 @@ import (
 )
 
 const (
-	// followerTimeout is how long a follower may make no progress before the owner proposes to drop it. The orchestrator
-	// drops a dead node sooner, and a node with a stalled disk rejects the stream. So the timeout mainly covers a network
-	// failure between just these two nodes.
+	// followerTimeout is how long a follower, a replica other than the shard's owner, may make no progress before the owner
+	// proposes to drop it. Other failures are noticed sooner: the orchestrator drops a dead node, and a follower with a
+	// stalled disk rejects the owner's handshake. The timeout therefore mainly covers a network failure between just these
+	// two nodes.
 	followerTimeout = 15 * time.Second
 	// watchdogChunkBytes is how much of a large frame must be sent to count as progress.
 	watchdogChunkBytes = 256 << 10
-	// minRedialDelay and maxRedialDelay bound the backoff between two streams. A follower may see its assignment in the
-	// Raft log slightly later than the owner.
+	// minRedialDelay and maxRedialDelay bound the backoff between two attempts to open a stream to the follower. The minimum
+	// is short, because an attempt may fail merely because the follower sees its assignment in the Raft log slightly later.
 	minRedialDelay = 10 * time.Millisecond
 	maxRedialDelay = 500 * time.Millisecond
 	// copyChunkBytes is how much of the store is read at a time for a full copy. Commits are blocked during each read.
@@ -35,17 +36,19 @@ var (
 	errFollowerDiskStalled = errors.New("its disk is full or hangs")
 )
 
-// peer replicates an owner's commits to one follower: the shard's backup, or the candidate to become the backup. These
-// replicas form the shard's group, which the Raft log records. For each stream that it opens, the peer does the
-// following:
+// peer is the sender that runs on a shard's owner, and replicates the owner's commits to one follower: the shard's
+// backup, or the candidate to become the backup. Owner and followers form the shard's group, which the Raft log records.
+// For each stream that it opens, the peer does the following:
 //
 //  1. In the handshake, the owner sends a hello frame, and the follower replies with a welcome frame that has the
 //     version of its store. From then on, the owner queues its commits for the follower.
-//  2. If a single commit cannot bring the two into sync, the peer sends a full copy, interleaved with the
-//     queued commits.
+//  2. If one side is a single commit ahead and still has that commit in memory, it passes the commit on. If the versions
+//     differ in any other way, the peer sends a full copy, interleaved with the queued commits.
 //  3. The peer forwards the queued commits. Once a candidate has caught up, it is proposed as the backup.
 //
 // A failed stream is redialed. After followerTimeout without progress, the peer proposes to drop the follower.
+//
+// "The write lock" is replica.writeMu, which is held during each write to the local store. withWriteLock acquires it.
 type peer struct {
 	owner   *Owner
 	replica *Replica // the owner's own replica, on this node
@@ -158,8 +161,8 @@ func (p *peer) handshake(ctx context.Context) (needsCopy bool, err error) {
 	case err != nil:
 		return false, err
 	case welcome.Type == frameReject:
-		// The follower's disk is full or hung, so propose to drop it. Take the write lock first: if the owner's own disk hangs
-		// too, it then blocks here, and keeps its follower.
+		// The follower's disk is full or hung, so propose to drop it. If the owner's own disk hangs too, the follower should
+		// stay. Taking the write lock first ensures that: the hung write holds the lock, so this call blocks.
 		return false, p.owner.withWriteLock(func() error {
 			r.updateAndNotify(p.proposeDropLocked)
 			return errFollowerDiskStalled
@@ -189,16 +192,17 @@ func (p *peer) handshake(ctx context.Context) (needsCopy bool, err error) {
 	return needsCopy, err
 }
 
-// validateFollowerLocked checks the welcome of a follower that the Raft log may promote to owner. It reports whether the
-// owner must adopt a commit that only the follower has, as happens after owner and backup were swapped. That commit was
-// never reported as successful, so it could be undone, but that would require a full copy.
+// validateFollowerLocked checks the welcome of a follower that could take over if this owner failed. It reports whether
+// the owner must adopt a commit that only the follower has, as happens after owner and backup were swapped. That commit
+// was never reported as successful, so it could be undone, but that would require a full copy.
 //
 // In a welcome, Number is the ID of the follower's store, and To is its version. If Size is not 0, the welcome also
 // carries the commit that led from version From to version To.
 func (p *peer) validateFollowerLocked(welcome frame) (adopt bool, err error) {
 	local := p.replica.meta.Version
+	// required is the ID of the store on the follower's node that must have every commit, or 0 if there is no such store.
 	switch required := p.owner.requiredStoreIDLocked(p.node); {
-	case required == 0: // The log cannot promote this follower, so its content does not matter.
+	case required == 0: // This follower cannot take over yet, so its content does not matter.
 		return false, nil
 	case required != welcome.Number:
 		p.proposeDropLocked()
@@ -208,7 +212,8 @@ func (p *peer) validateFollowerLocked(welcome frame) (adopt bool, err error) {
 		return false, errOwnerOutdated
 	}
 	p.proposal = Change{}
-	// An owner that is ready has begun to use its store, and can no longer adopt a commit.
+	// The owner becomes ready once it knows that the backup has the same content. The role may then use the store, so it is
+	// too late to adopt a commit.
 	return !p.owner.ready && welcome.Size > 0 && welcome.From == local, nil
 }
 
@@ -221,8 +226,8 @@ func (p *peer) sendFullCopy() error {
 		var version store.Version
 		err := p.owner.withWriteLock(func() error {
 			commits, bytes := p.drainQueue()
-			// The chunk grows with the queued commits. Otherwise the copy might never finish while commits keep adding keys at the
-			// end of the store.
+			// Commits may keep adding keys at the end of the store. So that the copy still reaches that end, the chunk is enlarged
+			// by twice the size of the commits that were queued since the previous chunk.
 			chunk, next, err := p.replica.cfg.Local.ReadChunk(from, copyChunkBytes+2*min(bytes, maxQueuedBytes))
 			frames = append(append(frames, commits...), frame{frameHeader{Type: frameCopyChunk}, chunk})
 			from = next
@@ -263,7 +268,9 @@ func (p *peer) forwardCommits(ctx context.Context) error {
 	if wrongStore {
 		return errWrongStore
 	}
-	if shouldPromote { // Commits after persistPromotion wait for the candidate, and earlier ones are in the queue.
+	// The candidate must have every commit before it is proposed as the backup. Commits after persistPromotion wait for its
+	// ack, and the earlier ones are in the queue that is sent below.
+	if shouldPromote {
 		if err := p.owner.withWriteLock(func() error { return p.persistPromotion(ctx, promotion) }); err != nil {
 			return err
 		}
@@ -295,6 +302,7 @@ func (p *peer) persistPromotion(ctx context.Context, promotion Change) error {
 	}
 	meta.Epoch = promotion.Epoch
 	meta.Promised = promotion.Member.Store // the store that may become the backup
+	// Write an empty batch, to store only meta. afterWrite reloads replica.meta, and stops the replica on an error.
 	return p.replica.afterWrite(p.replica.cfg.Local.Write(ctx, new(store.Batch), meta))
 }
 

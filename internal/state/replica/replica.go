@@ -1,6 +1,9 @@
 // Package replica keeps the store of a shard on two nodes by primary-backup replication. The primary is called the
-// owner. Its followers are the backup and, at times, a candidate that is receiving a copy in order to become the
-// backup. ../DESIGN.md lists the invariants.
+// owner. It replicates to the backup and, at times, to a candidate that is receiving a copy in order to become the
+// backup. This package calls those two the followers. ../DESIGN.md lists the invariants.
+//
+// On the owner's node, an Owner accepts the commits. It has a peer for each follower, which sends them over a stream to
+// Replica.Serve on the follower's node:
 //
 //	Commit ──> Owner ──> this node's store
 //	             └──> peer ── a stream ──> Serve ──> the store of the backup or the candidate
@@ -41,14 +44,14 @@ type Config struct {
 	Dial func(ctx context.Context, node string) (io.ReadWriteCloser, error)
 	// Propose proposes a change to the log. The replica repeats the proposal until Update delivers another epoch.
 	Propose func(context.Context, Change) error
-	Log     *slog.Logger // nil discards the log
+	Log     *slog.Logger // nil disables logging
 	Bugs    InjectedBugs
 }
 
 // InjectedBugs are planted bugs: deliberate defects with which tests show that their checkers work.
 type InjectedBugs struct {
 	AckBeforeCopy bool // A commit does not wait for the backup.
-	OldOwnerEmits bool // An owner that is partitioned off or replaced continues alone.
+	OldOwnerEmits bool // An owner that is partitioned off or replaced keeps committing, without its backup.
 }
 
 // Replica is this node's copy of one shard. It acts as the owner or as a follower, according to the replica group that
@@ -59,8 +62,10 @@ type Replica struct {
 
 	// writeMu serializes writes to the store, and protects lastCommit and session. It is never held while waiting for the
 	// network. It must be acquired before mu.
-	writeMu    store.ChanMutex
-	lastCommit frame            // the message with the latest commit, retained for a replica that lacks only that commit
+	writeMu store.ChanMutex
+	// lastCommit is the replication message of the latest commit. When the owner and a follower reconnect and one of them
+	// lacks only that commit, the other resends it, which avoids copying the entire store.
+	lastCommit frame
 	session    *followerSession // the only incoming replication stream that may write to the store, or nil
 
 	mu      sync.Mutex        // protects the fields below, and parts of the Owner and its peers
@@ -127,14 +132,15 @@ func (r *Replica) AwaitOwnership(ctx context.Context) (*Owner, error) {
 	return o, nil
 }
 
-// isOwnerLocked reports whether this node is the owner, according to a view of the log that is not known to be stale.
+// isOwnerLocked reports whether the group names this replica as the owner. A group with an older epoch than the store's
+// is out of date, and does not count.
 func (r *Replica) isOwnerLocked() bool {
 	return r.group.Owner == r.self && r.group.Epoch >= r.meta.Epoch
 }
 
-// becomeOwner fences off earlier owners, stores the epoch, and discards any partial copy of the shard that this node
-// was receiving, which is in the store's staging area. It returns nil if this node turns out not to be the owner, or if
-// the store fails.
+// becomeOwner fences off earlier owners and stores the epoch. If this node was receiving a copy of the shard, it also
+// discards the incomplete copy, which the store keeps in a separate staging area. It returns nil if this node turns out
+// not to be the owner, or if the store fails.
 func (r *Replica) becomeOwner(ctx context.Context) (o *Owner) {
 	r.writeMu.Lock()
 	defer r.writeMu.Unlock()
@@ -209,18 +215,20 @@ func (r *Replica) runProposer(ctx context.Context) {
 // neededChangeLocked returns the change to the group that this node needs, or the zero Change.
 func (r *Replica) neededChangeLocked() Change {
 	g := r.group
-	if g.Owner == (Member{Node: r.self.Node}) { // The log names this node as the owner of a new shard, but does not have its store ID yet.
+	// The log names this node as the owner of a new shard, but does not have its store ID yet. BindStore records that ID.
+	if g.Owner == (Member{Node: r.self.Node}) {
 		return Change{BindStore, g.Epoch, r.self}
 	}
-	// If the log names this node with another store, the node has lost that store.
+	// If the log names this node with another store ID, the node has lost that store. StateLost reports that a replica no
+	// longer has the shard's state.
 	for _, m := range []Member{g.Owner, g.Backup} {
 		if m.Node == r.self.Node && m != r.self {
 			return Change{StateLost, g.Epoch, m}
 		}
 	}
-	// The store has a later epoch than the group. If this node's view of the log is merely stale, the log rejects the
-	// change. Otherwise an owner under a different log has written to the store, as can happen after a cluster
-	// recovery.
+	// The store has a later epoch than the group, which has two possible causes. If this node has merely not seen the latest
+	// entries yet, the proposal carries an old epoch, and the log rejects it. Otherwise the store was written under a different
+	// Raft log, as can happen after a cluster recovery. It then does not hold the state that the current log refers to.
 	if g.Owner == r.self && g.Epoch < r.meta.Epoch {
 		return Change{StateLost, g.Epoch, r.self}
 	}

@@ -15,13 +15,17 @@ import (
 	"weir/topology"
 )
 
-// leaveGroupRetryInterval is the pause between two attempts to hand over a replica whose disk has failed.
+// leaveGroupRetryInterval is the pause between two proposals to remove this node from a shard's replicas after its disk
+// has failed.
 const leaveGroupRetryInterval = 250 * time.Millisecond
 
 // ErrMoved means that this node has stopped owning a shard, possibly only for a moment. The shard's role must restart.
 var ErrMoved = errors.New("the owner of a shard has changed")
 
 // changeKinds maps each change that a replica can request to the corresponding change in the Raft log.
+//
+// Each replica keeps its data in a store, a key-value store on its node's disk. The Raft log records the ID of that
+// store, so a node that has lost its disk is no longer taken for the same replica.
 var changeKinds = map[replica.ChangeKind]consensus.ShardChangeKind{
 	replica.BindStore:    consensus.ShardBind,   // record the store ID of a new shard's owner
 	replica.CopyComplete: consensus.ShardCopied, // make the candidate the backup
@@ -33,13 +37,15 @@ var changeKinds = map[replica.ChangeKind]consensus.ShardChangeKind{
 // form the shard's replica group. hostedReplica connects a replica.Replica, which knows nothing of the cluster, to the
 // node's disk, its network and the Raft log.
 type hostedReplica struct {
-	host     *Host
-	pipeline string
-	shard    atomic.Pointer[consensus.Shard] // the shard as last seen in the Raft log
-	replica  *replica.Replica                // nil if the store could not be opened
-	local    *store.Local                    // nil if the store could not be opened
+	host       *Host
+	pipeline   string
+	shard      atomic.Pointer[consensus.Shard] // the shard as last seen in the Raft log
+	replica    *replica.Replica                // nil if the store could not be opened
+	localStore *store.Local                    // nil if the store could not be opened
 
-	ctx     context.Context // ends with the replica; its cause is ErrMoved, or the disk error if this node has the only copy
+	// ctx is canceled when the replica stops. The cause is ErrMoved, unless the disk has failed and this node has the only
+	// copy of the shard. The cause is then the disk error.
+	ctx     context.Context
 	cancel  context.CancelCauseFunc
 	running sync.WaitGroup // counts the replica's goroutine and the streams being served
 
@@ -86,7 +92,7 @@ func (hr *hostedReplica) openStore(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	hr.local = local
+	hr.localStore = local
 	hr.replica = replica.New(replica.Config{
 		Node:  string(h.cfg.Self.ID),
 		Local: local,
@@ -117,7 +123,7 @@ func (hr *hostedReplica) updateGroup(sh consensus.Shard) {
 // proposeChange proposes a change of the shard's replica group to the Raft log.
 func (hr *hostedReplica) proposeChange(ctx context.Context, c replica.Change) error {
 	sh := hr.shard.Load()
-	// Ledger is the Raft log, and Regroup builds the command that changes a replica group.
+	// cfg.Ledger is the Raft log. consensus.Regroup builds the command that changes a replica group.
 	return hr.host.cfg.Ledger.Propose(ctx, consensus.Regroup(hr.pipeline, sh.Role, consensus.ShardChange{
 		Kind:    changeKinds[c.Kind],
 		Number:  sh.Number,
@@ -126,26 +132,28 @@ func (hr *hostedReplica) proposeChange(ctx context.Context, c replica.Change) er
 	}))
 }
 
-// leaveGroup asks the log to remove this node from the shard's replica group after a disk error. The only copy of a
-// shard is never abandoned, because the disk may be repaired. In that case the shard's role fails with cause instead.
-func (hr *hostedReplica) leaveGroup(cause error) {
+// leaveGroup proposes to remove this node from the shard's replica group, after the disk has failed with diskErr. The
+// only copy of a shard is never abandoned, because the disk may be repaired. In that case leaveGroup cancels hr.ctx with
+// diskErr instead, which makes the shard's role fail.
+func (hr *hostedReplica) leaveGroup(diskErr error) {
 	self := hr.host.cfg.Self.ID
 	for hr.ctx.Err() == nil {
 		switch sh := hr.shard.Load(); {
 		case sh.Owner.Node != self || sh.Backup.Node != "": // This node does not have the only copy.
 			lost := replica.Change{Kind: replica.StateLost, Epoch: sh.Epoch, Member: replica.Member{Node: string(self)}}
 			_ = hr.proposeChange(hr.ctx, lost) // The loop retries.
-		// This node is the owner and has no backup. If its store is not in the log yet (ID 0) and there is a candidate, nothing
-		// is stored, and the orchestrator picks another owner. Otherwise the role must fail.
+		// This node is the owner and has no backup, so the role must fail, with one exception. If the log has no store ID for
+		// the owner yet, the shard is new and holds no data. If there is a candidate too, just wait for the orchestrator to
+		// pick another owner.
 		case sh.Owner.Store != 0 || sh.Candidate == "":
-			hr.cancel(cause)
+			hr.cancel(diskErr)
 		}
 		_ = wait.Sleep(hr.ctx, leaveGroupRetryInterval) // The loop condition checks ctx.
 	}
 }
 
-// Own waits until this node owns a shard and may use its store, and returns that store. It is for shards
-// that belong to no role, such as the response cache.
+// Own waits until the Raft log has made this node the owner of a shard and the replica is ready for use. It returns the
+// handle for accessing the shard's store. Own is for shards that belong to no role, such as the response cache.
 func (h *Host) Own(ctx context.Context, pipeline string, sh consensus.Shard) (*replica.Owner, error) {
 	_, owner, err := h.awaitOwnedReplica(ctx, storeName(pipeline, sh))
 	return owner, err
@@ -169,6 +177,8 @@ func (h *Host) awaitOwnedReplica(ctx context.Context, name string) (*hostedRepli
 			return hr, owner, nil
 		}
 	}
-	<-ctx.Done() // After a disk error, leaveGroup decides whether the role moves or fails.
+	// The replica has stopped or its disk has failed. After a disk error, wait for leaveGroup: either the shard goes to
+	// another node and the cause is ErrMoved, or the cause is the disk error.
+	<-ctx.Done()
 	return nil, nil, context.Cause(ctx)
 }

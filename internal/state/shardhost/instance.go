@@ -18,7 +18,7 @@ import (
 // Instance is the part of a stateful role that runs over one shard, on the node that owns the shard. Its sink applies
 // records to the shard's store, and its tap reads the committed output from that store.
 type Instance struct {
-	Tap     stream.SpoolTap
+	Tap     stream.SpoolTap // the same interface as for the output of a whole-input role, although a shard has no spool
 	Sink    stream.Sink
 	Handler *stream.SinkHandler // feeds Sink and drops duplicates; each shard has its own, because the dedup set moves with the shard
 
@@ -36,13 +36,14 @@ func (r *Role) openInstance(ctx context.Context, sh consensus.Shard) (*Instance,
 	if err != nil {
 		return nil, err
 	}
-	// Wait while the disk is full or hung, which host.Waits reports, because r.cfg.Open may create files of its own.
+	// host.Waits reports that the disk is full or hung. Wait until that is over, because r.cfg.Open may create files outside
+	// the store, and would fail or hang on such a disk.
 	err = wait.Until(ctx, r.host.Changed, func() bool { return !r.host.Waits() })
 	if err != nil {
 		return nil, err
 	}
 	log := cfg.Log.With("role", sh.Role, "shard", sh.Number)
-	inst := &Instance{shardNumber: sh.Number, store: &ownedStore{owner: owner, local: hosted.local, roleCtx: ctx, onMoved: r.cfg.Moved}}
+	inst := &Instance{shardNumber: sh.Number, store: &ownedStore{owner: owner, local: hosted.localStore, roleCtx: ctx, onMoved: r.cfg.Moved}}
 	inst.Tap, inst.Sink, err = r.cfg.Open(inst.store, Shard{
 		Pipeline: pipeline,
 		Role:     sh.Role,
@@ -51,7 +52,7 @@ func (r *Role) openInstance(ctx context.Context, sh consensus.Shard) (*Instance,
 		Kept:     func() bool { return r.host.isDurable(*hosted.shard.Load()) }, // whether the state is durable
 		Dead:     r.cfg.Dead,                                                    // stores a dead letter
 		State:    cfg.Ledger.State,                                              // Ledger is the Raft log here, and State returns its current state
-		Flow:     r.progressPoller.snapshot,                                     // the progress of upstream nodes
+		Flow:     r.progressPoller.snapshot,                                     // returns a snapshot of how far the pipeline's sources have been read and acked
 		Hooks:    cfg.Hooks,
 		Log:      log,
 	})
@@ -63,14 +64,14 @@ func (r *Role) openInstance(ctx context.Context, sh consensus.Shard) (*Instance,
 	return inst, nil
 }
 
-// isDurable reports whether the state of a shard would survive the end of this process: it is in a data directory, has
-// a backup, or is owned by another node.
+// isDurable reports whether the state of a shard would survive the end of this process. It would if this node has a data
+// directory, if the shard has a backup, or if it has meanwhile moved to another node.
 func (h *Host) isDurable(sh consensus.Shard) bool {
 	return h.cfg.Dir != "" || sh.Backup.Node != "" || sh.Owner.Node != h.cfg.Self.ID
 }
 
-// watchInstance notifies the role when an instance receives records after the end of its input, or when this node loses
-// ownership of the instance's shard.
+// watchInstance runs until ctx is done, and reacts to two events. If the instance receives records after the end of its
+// input, it notifies the role. If this node loses ownership of the instance's shard, it stops the role.
 func (r *Role) watchInstance(ctx context.Context, inst *Instance) error {
 	for {
 		select {
@@ -99,58 +100,59 @@ type ownedStore struct {
 	owner   *replica.Owner
 	local   *store.Local
 	roleCtx context.Context // bounds all commits
-	onMoved func()          // stops the role; see RoleConfig.Moved
+	onMoved func()          // stops the role, because its shard has moved to another node
 
 	activeCommits  atomic.Int32 // how many commits are in progress
 	lastProgressAt atomic.Int64 // when the active commits last made progress, in Unix nanoseconds
 }
 
-func (g *ownedStore) Get(key []byte) ([]byte, bool, error) {
-	value, found, err := g.owner.Get(key)
-	return value, found, g.stopRoleIfDeposed(err)
+func (s *ownedStore) Get(key []byte) ([]byte, bool, error) {
+	value, found, err := s.owner.Get(key)
+	return value, found, s.stopRoleIfNotOwner(err)
 }
 
-func (g *ownedStore) Scan(from, to []byte, yield func(key, value []byte) bool) error {
-	return g.stopRoleIfDeposed(g.owner.Scan(from, to, yield))
+func (s *ownedStore) Scan(from, to []byte, yield func(key, value []byte) bool) error {
+	return s.stopRoleIfNotOwner(s.owner.Scan(from, to, yield))
 }
 
 // Commit uses the role's context instead of the caller's, because a canceled commit makes this node give up its
 // ownership of the shard. The tap's reader also commits, and its context ends before the role's does. That alone must
 // not cost the node its shard.
-func (g *ownedStore) Commit(_ context.Context, b *store.Batch) error {
-	if g.activeCommits.Load() == 0 {
-		g.lastProgressAt.Store(time.Now().UnixNano())
+func (s *ownedStore) Commit(_ context.Context, b *store.Batch) error {
+	if s.activeCommits.Load() == 0 {
+		s.lastProgressAt.Store(time.Now().UnixNano())
 	}
-	g.activeCommits.Add(1)
-	err := g.owner.Commit(g.roleCtx, b)
-	g.lastProgressAt.Store(time.Now().UnixNano())
-	g.activeCommits.Add(-1)
-	return g.stopRoleIfDeposed(err)
+	s.activeCommits.Add(1)
+	err := s.owner.Commit(s.roleCtx, b)
+	s.lastProgressAt.Store(time.Now().UnixNano())
+	s.activeCommits.Add(-1)
+	return s.stopRoleIfNotOwner(err)
 }
 
-// CheckRoom starts a background check for free disk space, so that the node reports a full disk.
-func (g *ownedStore) CheckRoom() { g.local.CheckRoom() }
+// CheckRoom starts a background check for free disk space. It is for a role whose write to a file outside the store has
+// run out of space. The store would not notice that, but the check makes the node report a full disk.
+func (s *ownedStore) CheckRoom() { s.local.CheckRoom() }
 
-// stopRoleIfDeposed returns err. If there is an error and this node has lost ownership, it first stops the role.
-func (g *ownedStore) stopRoleIfDeposed(err error) error {
+// stopRoleIfNotOwner returns err. If there is an error and this node has lost ownership, it first stops the role.
+func (s *ownedStore) stopRoleIfNotOwner(err error) error {
 	if err == nil {
 		return nil
 	}
 	select {
-	case <-g.owner.Done():
-		g.onMoved()
+	case <-s.owner.Done():
+		s.onMoved()
 	default:
 		if errors.Is(err, replica.ErrOwnershipLost) {
-			g.onMoved()
+			s.onMoved()
 		}
 	}
 	return err
 }
 
 // stallDuration returns how long the active commits have made no progress, or 0 if there are none.
-func (g *ownedStore) stallDuration() time.Duration {
-	if g.activeCommits.Load() == 0 {
+func (s *ownedStore) stallDuration() time.Duration {
+	if s.activeCommits.Load() == 0 {
 		return 0
 	}
-	return time.Since(time.Unix(0, g.lastProgressAt.Load()))
+	return time.Since(time.Unix(0, s.lastProgressAt.Load()))
 }

@@ -10,18 +10,21 @@ import (
 	"weir/stream"
 )
 
-// Open is a factory for the two halves of a stateful role over one shard's store: a sink that applies records to
-// the store, and a tap that reads the committed output. The store is empty in a new run. Closing the sink closes
-// both halves.
+// Open is the type of the function that starts a stateful role on one shard. It returns a sink that applies the role's
+// input records to the shard's store, and a tap that reads the committed output from that store. The store is empty in a
+// new run. Closing the sink also closes the tap.
 //
-// The tap has one partition. As a stream.SpoolTap it also persists a few bytes of metadata for the runner. It must put
-// them in the store, and needs no spool files.
+// The tap has one partition. Its interface, stream.SpoolTap, is shared with whole-input roles, but it needs no spool
+// files. That interface lets the runner save a few bytes with the role's state, such as the position to resume from. The
+// tap must put them in the shard's store.
 //
-// The sink of a stateful step may implement the additional methods of [weir/internal/state.StepSink]. A
-// [stream.BufferedSink], which delays its acks until it is flushed, is allowed only if both of these hold:
+// The sink of a stateful step may implement the additional methods of [weir/internal/state.StepSink]. It may also be a
+// [stream.BufferedSink], which delays its acks until it is flushed. Requests to flush reach the sink only if the role has
+// ordered input and one of the following holds, so it must not delay its acks otherwise:
 //
-//   - The role has ordered input.
-//   - The node has no data directory, or the pipeline ends with the CLI command that started it.
+//   - The node has no data directory.
+//   - The pipeline ends with the CLI command that started it.
+//   - Another stateful step is downstream.
 type Open func(store.Store, Shard) (stream.SpoolTap, stream.Sink, error)
 
 // Shard describes the shard and the environment for which an Open function is called. Its functions are safe for
@@ -32,8 +35,9 @@ type Shard struct {
 	Records        string                  // the framing of the output according to the Raft log: "line", "block" or ""
 	Kept           func() bool             // reports whether the state is durable, in a data directory or on a backup
 	State          func() *consensus.State // returns the current cluster state
-	// Flow returns how far the pipeline's records had traveled at the last poll of the nodes, and triggers another poll. It
-	// may be nil.
+	// Flow returns a snapshot of the pipeline's progress: how far each source has been read and acked, and how far each
+	// stateful role has received it. The snapshot comes from the last poll of the nodes, and the call triggers another poll.
+	// Flow may be nil.
 	Flow  func() *state.Flow
 	Hooks *stream.Hooks // switches on planted bugs in the simulator
 	Log   *slog.Logger
@@ -44,6 +48,6 @@ type Shard struct {
 
 // Planted bugs, which the simulator switches on to show that its checkers detect them.
 const (
-	BugAckBeforeCopy stream.Bug = "ack before the copy" // A commit returns before the backup has it.
+	BugAckBeforeCopy stream.Bug = "ack before the copy" // The owner acks a commit before it is replicated to the backup.
 	BugOldOwnerEmits stream.Bug = "old owner emits"     // An owner that was replaced continues to commit and emit.
 )

@@ -25,19 +25,21 @@ type RoleConfig struct {
 	Pipeline consensus.Pipeline
 	Role     topology.Role
 	Open     Open // a function that creates the role's sink and tap over one shard
-	// Moved is called when this node loses a shard. It must cancel the contexts of Begin and Run before it returns, so
-	// that no record is blamed for the failed commit.
+	// Moved is called when a shard has moved to another node. It must cancel the contexts of Begin and Run before it
+	// returns. Otherwise the commit that has failed for this reason would count as a failed attempt of its records.
 	Moved func()
 	// Misrouted is called when a record arrives for a shard of another node. It must close the links to the role.
 	// Otherwise the receiver would retry the keyed record locally, and it would never reach the shard's owner.
 	Misrouted func()
-	// Dead stores a dead letter that belongs to no input record. Each shard gets this function.
+	// Dead stores a dead letter that belongs to no input record, such as an output row of an aggregate that is too large.
+	// Each shard gets this function.
 	Dead func(context.Context, stream.Letter) error
 }
 
 // Role runs a stateful role over the shards that this node owns. It has an Instance for each shard, which consists of a
 // sink that applies records to the shard's store, and a tap that reads the committed output from it. Role implements
-// state.Role: it dispatches incoming records to those sinks, and is itself the tap for the output of all instances.
+// state.Role. It dispatches incoming records to those sinks, and combines those taps into one tap, which has a partition
+// for each shard.
 //
 // The set of shards is fixed. When the node gains or loses a shard, a new Role replaces this one, and senders redeliver
 // their unacked records. Handle, Run and the tap's Open may be called only after Begin, and the other methods at any time.
@@ -48,10 +50,11 @@ type Role struct {
 	shardIndex     []int             // maps a shard number to its index in shards, or to -1 if another node owns it
 	createdAt      time.Time
 	lateRecords    chan struct{}               // signaled when an instance receives records although its input had ended
-	progressPoller *flowPoller                 // polls the progress of upstream nodes
+	progressPoller *progressPoller             // polls how far upstream nodes have got, which steps with time windows need
 	instances      atomic.Pointer[[]*Instance] // parallel to shards; nil until Begin has returned
 
-	// mu orders Begin with the calls whose effect must reach the instances, and protects the fields below.
+	// mu protects the fields below. Begin holds it while it publishes the instances, so that they miss no concurrent call of
+	// LowWater or TakeLate.
 	mu              sync.Mutex
 	pendingLowWater map[[2]uint64]wire.LowWater // low-water marks received before Begin returned, by source and generation
 	acceptLate      bool                        // the last value passed to TakeLate
@@ -62,7 +65,7 @@ type Role struct {
 func (h *Host) Role(cfg RoleConfig) *Role {
 	cfg.Pipeline.Jobs = nil // The role would otherwise keep an old backlog of jobs in memory.
 	r := &Role{cfg: cfg, host: h, createdAt: time.Now(), lateRecords: make(chan struct{}, 1), pendingLowWater: make(map[[2]uint64]wire.LowWater)}
-	r.progressPoller = newFlowPoller()
+	r.progressPoller = newProgressPoller()
 	r.shards = r.ownedShards(cfg.Pipeline)
 	for _, sh := range cfg.Pipeline.ShardsOf(cfg.Role.Name) {
 		r.shardIndex = append(r.shardIndex, slices.Index(r.shards, sh))
@@ -76,7 +79,7 @@ func (r *Role) ownedShards(p consensus.Pipeline) []consensus.Shard {
 	return slices.DeleteFunc(slices.Clone(p.ShardsOf(r.cfg.Role.Name)), ownedElsewhere)
 }
 
-// Current reports whether the role is still valid: this node still owns exactly the role's shards in p, and no
+// Current reports whether the role is still up to date: this node still owns exactly the role's shards in p, and no
 // other node has owned one of them in between.
 func (r *Role) Current(p consensus.Pipeline) bool {
 	return slices.EqualFunc(r.shards, r.ownedShards(p), func(a, b consensus.Shard) bool {
@@ -124,7 +127,7 @@ func (r *Role) Instances() []*Instance {
 func (r *Role) Run(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { // exits when ctx is done
-		r.runFlowPoller(ctx)
+		r.runProgressPoller(ctx)
 		return nil
 	})
 	for _, inst := range r.Instances() { // These goroutines exit when ctx is done.
@@ -196,12 +199,17 @@ func (r *Role) Attach(inlet *stream.InletConfig) {
 	inlet.OnFlush = r.OnFlush()
 }
 
-// OnFlush returns the callback with which the role's inlet makes the sinks flush their buffers, or nil if they cannot
-// buffer records. They can buffer only if the role has ordered input (GatherOrder), and in addition either its state is
-// not durable or a stateful step is downstream of it.
+// OnFlush returns the callback for a flush request, which an upstream role sends when it is waiting for acks. A stateful
+// step that delays its acks until its output is acked passes the request on, so that sinks further downstream flush their
+// buffers.
+//
+// OnFlush returns nil if the role needs no such callback. Only a stateful step can need one, and only if its state is
+// not durable, or if another stateful step is downstream of it.
 func (r *Role) OnFlush() func() {
-	durable := r.host.cfg.Dir != "" && r.cfg.Pipeline.Owner == "" // A pipeline with an Owner ends with the CLI command that started it.
-	// Pipeline.Whole returns the complete graph, including the roles that are draining.
+	// The state is not durable if the node has no data directory, or if the pipeline ends with the CLI command that started
+	// it, whose node is then its Owner.
+	durable := r.host.cfg.Dir != "" && r.cfg.Pipeline.Owner == ""
+	// GatherOrder, which means ordered input, marks a stateful step. Whole includes the roles that are draining.
 	if durable && !HasStatefulStepDownstream(r.cfg.Pipeline.Whole(), r.cfg.Role.Name) || r.cfg.Role.Gather != topology.GatherOrder {
 		return nil
 	}
@@ -226,7 +234,7 @@ func (r *Role) Handlers() (handlers []*stream.SinkHandler) {
 func HasStatefulStepDownstream(p topology.Pipeline, role string) bool {
 	downstream := p.Index().Downstream(nil, role) // nil: the search stops at no role
 	return slices.ContainsFunc(p.Roles, func(r topology.Role) bool {
-		// The graph represents a stateful step as a whole-input role with ordered input.
+		// The graph has no separate kind for a stateful step. Such a step is a whole-input role with ordered input.
 		return downstream[r.Name] && r.Kind == topology.KindWhole && r.Gather == topology.GatherOrder
 	})
 }

@@ -15,9 +15,11 @@ import (
 )
 
 // This file implements the output side of a Role, which runs a stateful role over the shards that this node owns.
-// A Role is a tap with one partition per shard. Role.Begin opens the shards, and creates an Instance of the role for
-// each. An Instance has its own tap, a stream.SpoolTap, which reads the shard's committed output. Role combines the
-// results of those taps over all shards, and reports the role's status.
+//
+// A stateful role stores its input and later emits results. To the node it therefore looks like a sink and a tap, and
+// that tap has one partition per shard. Role.Begin opens the shards, and creates an Instance for each: the role running
+// on that one shard. Each Instance has its own tap, of type stream.SpoolTap, which reads the shard's committed output.
+// The methods here forward to those taps and combine their results, and report the role's status.
 
 // stallReportDelay is how long a role may wait for a commit, or for its start, before status output reports that.
 const stallReportDelay = 2 * time.Second
@@ -43,14 +45,15 @@ func (r *Role) Tap(partition string) stream.SpoolTap {
 // Open returns a reader for the output of a shard.
 func (r *Role) Open(ctx context.Context, partition string, after stream.Position) (stream.Reader, error) {
 	tap := r.Tap(partition)
-	tapPartitions, err := tap.Partitions(ctx)
+	tapPartitions, err := tap.Partitions(ctx) // The tap of a shard has only one partition.
 	if err != nil {
 		return nil, err
 	}
 	return tap.Open(ctx, tapPartitions[0], after)
 }
 
-// Late returns a channel that is signaled when a shard receives records after the end of its input.
+// Late returns a channel that is signaled when a shard receives records although its input had been declared complete.
+// There is then more output to read.
 func (r *Role) Late() <-chan struct{} { return r.lateRecords }
 
 // Kept reports whether the state of all owned shards is durable, so that it would survive the end of this process.
@@ -58,7 +61,8 @@ func (r *Role) Kept() bool {
 	return !slices.ContainsFunc(r.currentShards(), func(sh consensus.Shard) bool { return !r.host.isDurable(sh) })
 }
 
-// Periodic reports whether the role produces output before its input ends. Until Begin has returned, it assumes so.
+// Periodic reports whether the role divides its input into periods of time and produces a result for each, instead of
+// one result at the end. Until Begin has returned, it assumes so.
 func (r *Role) Periodic() bool {
 	instances := r.Instances()
 	return len(instances) == 0 || instances[0].Tap.Periodic()
@@ -76,21 +80,22 @@ func (r *Role) Holds() (openInput, unreadOutput bool) {
 	return openInput, unreadOutput || len(instances) == 0
 }
 
-// Cut ends the current period of all shards, so that they produce results for the input so far.
+// Cut ends the current period of a periodic role early, so that all shards produce results for the input so far.
 func (r *Role) Cut() {
 	for _, inst := range r.Instances() {
 		inst.Tap.Cut()
 	}
 }
 
-// Waits returns the pending work of all shards for status output: how many bytes of input wait to be processed, a
-// description of when the role's program runs, and why something is being retried or has stalled.
+// Waits describes the pending work of all shards, for status output. It returns how many bytes of input wait to be
+// processed, a text that says when the role's program runs, and why something is being retried or has stalled.
 func (r *Role) Waits() (bytes int64, schedule, failure string) {
 	for _, inst := range r.Instances() {
 		n, shardSchedule, shardFailure := inst.Tap.Waits()
 		bytes += n
 		failure = cmp.Or(failure, shardFailure)
-		if schedule == "" || shardSchedule == stream.WholeRuns { // WholeRuns means that the program is running, which takes precedence.
+		// WholeRuns is the text "runs now". If the program is running for any shard, that is what the status shows.
+		if schedule == "" || shardSchedule == stream.WholeRuns {
 			schedule = shardSchedule
 		}
 	}
@@ -132,6 +137,7 @@ func (r *Role) Stalled() string {
 	instances := r.Instances()
 	diskStatus := r.host.Trouble() // "" if the disk is healthy
 	for _, sh := range r.currentShards() {
+		// Until the shards are open, the role is waiting for its start. Afterwards, it can only be waiting for a commit.
 		waited := time.Since(r.createdAt)
 		if instances != nil {
 			waited = instances[r.shardIndex[sh.Number]].store.stallDuration()
@@ -154,7 +160,8 @@ func (r *Role) Stalled() string {
 // currentShards returns the role's shards as the Raft log has them at present, or nil if their ownership has changed.
 func (r *Role) currentShards() []consensus.Shard {
 	p, _ := r.host.cfg.Ledger.State().Pipeline(r.cfg.Pipeline.Name) // Here, Ledger is the cluster's Raft log.
-	if !r.Current(p) {                                              // The shards that this node owns have changed.
+	// Current reports whether this node still owns the shards that the Role was created with.
+	if !r.Current(p) {
 		return nil
 	}
 	return r.ownedShards(p)

@@ -23,7 +23,7 @@ const (
 	storeNameTimeout = 10 * time.Second
 	// replicaLookupTimeout is how long a stream waits for this node to see in the Raft log that it has the replica.
 	replicaLookupTimeout = 2 * time.Second
-	// maxLingerDuration is how long a node that has left continues to serve as a backup. It is shorter than the 5 s
+	// maxLingerDuration is how long a node that is shutting down continues to serve as a backup. It is shorter than the 5 s
 	// after which `weir up` kills a node.
 	maxLingerDuration = 3 * time.Second
 )
@@ -53,23 +53,26 @@ func (h *Host) Serve(ctx context.Context, conn net.Conn) {
 		return
 	}
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	if h.Waits() { // Waits reports whether this node is waiting for its disk, which is full or hung.
+	if h.Waits() { // Waits reports whether writes to this node's disk are stalled, because it is full or hung.
 		h.cfg.Log.Debug("stream of a replica refused", "store", name, "err", replica.Reject(conn))
 		return
 	}
 	_ = conn.SetReadDeadline(time.Time{})
-	var watcher sync.WaitGroup
-	defer watcher.Wait()
+	var diskWatcher sync.WaitGroup
+	defer diskWatcher.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	watcher.Go(func() { // exits on cancel
-		_ = wait.Until(ctx, h.Changed, h.Waits) // Returns when the disk becomes full or hung.
-		conn.Close()                            // If the disk has stalled, the owner dials again and is rejected.
+	// Close the stream if the disk becomes full or hung later. The owner then dials again, and the check above rejects it.
+	// h.Changed wakes the goroutine to test the disk again, and cancel ends it.
+	diskWatcher.Go(func() {
+		_ = wait.Until(ctx, h.Changed, h.Waits)
+		conn.Close()
 	})
 	hosted := h.registerStream(ctx, name)
 	if hosted == nil {
 		return // The owner dials again.
 	}
+	// Undo what registerStream has counted.
 	defer hosted.running.Done()
 	defer h.updateAndNotify(func() { hosted.activeStreams-- })
 	err = hosted.replica.Serve(hosted.ctx, conn)
@@ -86,8 +89,9 @@ func readStoreName(r io.Reader) (string, error) {
 	return string(name), err
 }
 
-// registerStream finds the replica of the named store, and counts a new stream on it. It returns nil if there is no
-// such replica within replicaLookupTimeout.
+// registerStream finds the replica of the named store, and counts a new stream on it: in activeStreams, and in the
+// WaitGroup running, which tracks the goroutines that use the replica. It returns nil if there is no such replica within
+// replicaLookupTimeout.
 func (h *Host) registerStream(ctx context.Context, name string) (found *hostedReplica) {
 	ctx, cancel := context.WithTimeout(ctx, replicaLookupTimeout)
 	defer cancel()
@@ -104,15 +108,16 @@ func (h *Host) registerStream(ctx context.Context, name string) (found *hostedRe
 	return found
 }
 
-// Linger keeps serving as a backup until no owner uses this node any more, for at most maxLingerDuration. It is
-// the last step of a departing node, after its roles have stopped. When all nodes stop together, there is no
-// orchestrator to drop a backup from its group, so owners could not commit their last output if their backups left
-// first.
+// Linger keeps serving as a backup until no owner uses this node any more, for at most maxLingerDuration. It is the last
+// step of a node that is shutting down, after its roles have stopped.
+//
+// An owner cannot commit without its backup, unless the orchestrator removes that backup from the shard. When all nodes
+// stop together there is no orchestrator, so owners could not commit their last output if their backups left first.
 func (h *Host) Linger(ctx context.Context) {
 	for _, hosted := range h.snapshotReplicas() {
 		if hosted.shard.Load().Backup.Node != h.cfg.Self.ID {
-			// Stop every replica that is not a backup. That closes the streams to the backups of this node's own shards, which may
-			// be waiting in this same method.
+			// Stop every replica that is not a backup; ErrMoved says that this node no longer owns the shard. This closes the
+			// streams that this node has opened as an owner. The nodes at their other ends may be in Linger too, waiting for that.
 			hosted.cancel(ErrMoved)
 		}
 	}

@@ -7,14 +7,15 @@ import (
 	"fmt"
 )
 
-// MaxBatchBytes is the largest Size of a batch that can be committed. Pebble's own limit is 2 GiB on 32-bit machines.
+// MaxBatchBytes is the largest Size of a batch that can be committed. A Store keeps its data in the key-value engine
+// Pebble, whose own limit is 2 GiB on 32-bit machines.
 const MaxBatchBytes = 1 << 30
 
 // Batch is a list of changes to a Store, which are committed atomically and applied in order. Its encoding is
 // independent of Pebble, and is also the form in which commits travel to replicas. Its methods copy their
 // arguments. The zero value is an empty batch.
 type Batch struct {
-	data []byte // for each change, an opKind and two strings, each preceded by its length as a uvarint
+	data []byte // for each change: an opKind, a key and a value, the last two each preceded by a uvarint length
 }
 
 type opKind byte

@@ -23,20 +23,21 @@ type Config struct {
 	FS     vfs.FS       // for tests; nil means the real file system
 	Log    *slog.Logger // nil discards the log
 
-	// Until is a shutdown channel. If it is set, every write waits for a full or hung disk until the channel is closed,
-	// regardless of the write's context. The one exception is opening a temporary DB, which still fails on such a disk.
+	// Until is closed to signal a shutdown, and may be nil. If it is set, a write to a full or hung disk ignores its context,
+	// and waits until the disk recovers or the channel is closed. The one exception is opening a temporary DB, which still
+	// fails on such a disk.
 	Until <-chan struct{}
 	// Troubled is the callback for changes of the disk's status: it is called when the disk becomes full or hung, and when
 	// it recovers. It must not block, and may be nil.
 	Troubled func(DiskStatus)
-	// Fault injects errors in tests, and requires Until. It is called before each write, and again for as long as it
-	// returns ENOSPC or EAGAIN.
+	// Fault lets a test simulate a disk problem, and may be set only together with Until. It is called before each write.
+	// For as long as it returns ENOSPC or EAGAIN, the write waits and calls it again.
 	Fault func() error
 }
 
 // DB holds all stores of a node in one Pebble database, so that they share its cache and memtables. A store, of type
-// Local, is a named key-value map, such as the replica of one shard. Each store has its own key prefixes (see keyspace).
-// DB is safe for concurrent use.
+// Local, is a named key-value map, such as the replica of one shard. Each store has its own key prefixes (see keyspace),
+// and serves reads from its view, a cached snapshot of the database. DB is safe for concurrent use.
 type DB struct {
 	engine        storageEngine
 	disk          *guardedFS // the file system for Pebble, which intercepts disk errors
@@ -106,6 +107,8 @@ func OpenDB(cfg Config) (*DB, error) {
 		}
 		d.dir = dir
 	} else {
+		// Set these before opening, so that a permanent DB waits for a full or hung disk. A temporary DB gets them only below,
+		// so that opening it fails instead.
 		d.shutdown, d.injectFault = cfg.Until, cfg.Fault
 	}
 	if err := d.runWriteWithoutContext(db.open); err != nil {
@@ -231,8 +234,9 @@ func (db *DB) write(ctx context.Context, durable bool, batches ...keyspaceBatch)
 	return err
 }
 
-// dropViewsLocked discards each store's view, the cached snapshot that its reads use, unless a commit in progress has
-// pinned it. The view of an idle store would otherwise keep the obsolete files and memtables of the other stores alive.
+// dropViewsLocked discards the view of each store, so that its next read takes a new snapshot. The view of an idle store
+// would otherwise keep the obsolete files and memtables of the other stores alive. A store that is in the middle of a
+// commit may keep its view.
 func (db *DB) dropViewsLocked() {
 	for _, l := range db.stores {
 		l.mu.Lock()
@@ -241,7 +245,8 @@ func (db *DB) dropViewsLocked() {
 	}
 }
 
-// scanLatest yields the latest written keys of a keyspace, starting at from. It bypasses the store's read view.
+// scanLatest yields the keys and values of a keyspace, starting at from. It reads from Pebble directly instead of from
+// a store's view, so it sees all writes so far.
 func (db *DB) scanLatest(s keyspace, from []byte, yield func(key, value []byte) bool) error {
 	it, err := db.engine.newIterator(s.bounds(from, nil))
 	if err != nil {

@@ -35,11 +35,14 @@ const (
 // Callers enter Pebble through runWrite, which returns the failure to them.
 type guardedFS struct {
 	vfs.FS
-	dir         string
-	noSync      bool
-	log         *slog.Logger
-	shutdown    <-chan struct{} // Config.Until: if set, writes wait for a full or hung disk until it is closed
-	injectFault func() error    // Config.Fault: returns an error to inject in tests
+	dir    string
+	noSync bool
+	log    *slog.Logger
+	// shutdown, if not nil, replaces the context of each write: a write waits for a full or hung disk until this
+	// channel is closed.
+	shutdown <-chan struct{}
+	// injectFault, if not nil, lets a test simulate a full disk. It is called before each write.
+	injectFault func() error
 
 	monitor diskMonitor
 
@@ -58,7 +61,8 @@ func (d *guardedFS) runWrite(ctx context.Context, call func() error) error {
 		return err
 	}
 	if d.injectFault != nil {
-		_ = d.retryTransient(d.injectedError) // An injected fault only delays the call.
+		// Delay the call for as long as the test injects a transient error. Any other injected error is ignored.
+		_ = d.retryTransient(d.injectedError)
 	}
 	done := make(chan error, 1)
 	go func() { done <- call() }() // exits when the call returns
@@ -82,16 +86,16 @@ func (d *guardedFS) runWrite(ctx context.Context, call func() error) error {
 	}
 }
 
-// injectedError returns the error that a test wants to inject, unless d.waitUntil is closed.
+// injectedError returns the error that a test wants to inject, or nil once d.shutdown is closed.
 func (d *guardedFS) injectedError() error {
-	if wait.Poll(d.shutdown) {
+	if wait.Poll(d.shutdown) { // Poll does not block.
 		return nil
 	}
 	return d.injectFault()
 }
 
-// runWriteWithoutContext is runWrite for callers that have no context. It waits for a full or hung disk only if
-// d.shutdown is set.
+// runWriteWithoutContext is runWrite for callers that have no context. It passes one that is already canceled, so the
+// write waits for a full or hung disk only if d.shutdown is set.
 func (d *guardedFS) runWriteWithoutContext(call func() error) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
@@ -110,7 +114,8 @@ func (d *guardedFS) wrapError(err error) error {
 	if path, ok := errors.AsType[*fs.PathError](err); ok {
 		err = path.Err
 	}
-	// MarkLocal says that the error is specific to this machine, so the run continues if another node can do the work.
+	// MarkLocal tags the error as specific to this machine. After such an error, the pipeline keeps running if another
+	// node can do the work.
 	return health.MarkLocal(diskError{fmt.Errorf("keep state in %s: %w: check that disk, and start weir again", d.dir, err)})
 }
 
@@ -186,6 +191,7 @@ func isTransient(err error) bool {
 	return IsDiskFull(err) || errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.EAGAIN)
 }
 
+// Infof, Errorf and Fatalf implement Pebble's logger. Informational messages are dropped.
 func (d *guardedFS) Infof(string, ...any) {}
 
 func (d *guardedFS) Errorf(format string, args ...any) {
@@ -263,7 +269,8 @@ func (f *guardedFile) Write(p []byte) (written int, _ error) {
 // Preallocate does nothing, so that a small state takes little disk space.
 func (f *guardedFile) Preallocate(int64, int64) error { return nil }
 
-// SyncTo does nothing. That is allowed, because without reporting a full sync the call is only a hint to start writing.
+// SyncTo does nothing. Pebble allows that: as long as SyncTo returns false, Pebble does not assume that any data is
+// durable.
 func (f *guardedFile) SyncTo(int64) (bool, error) { return false, nil }
 
 func (f *guardedFile) Sync() error     { return f.sync(f.File.Sync) }

@@ -11,13 +11,14 @@ type DiskStatus string
 
 // The unhealthy states of a disk. DiskFull and DiskHung clear when the disk recovers.
 const (
-	DiskFull   DiskStatus = "full"
-	DiskHung   DiskStatus = "hung"
-	DiskFailed DiskStatus = "failed" // permanent; a DB reports it only through the errors of its methods
+	DiskFull DiskStatus = "full"
+	DiskHung DiskStatus = "hung"
+	// DiskFailed is permanent. diskMonitor never reports it: the node derives it from the errors that the store returns.
+	DiskFailed DiskStatus = "failed"
 )
 
-// diskHangTimeout is how long a file system call may take before the disk counts as hung. A sink's write has the
-// same limit.
+// diskHangTimeout is how long a file system call may take before the disk counts as hung. weir's sinks apply the same
+// limit to their writes.
 const diskHangTimeout = 10 * time.Second
 
 var errDiskHung = errors.New("the disk does not answer")
@@ -33,7 +34,8 @@ type diskMonitor struct {
 	lastFullErr        error // the error of the last write that found the disk full
 }
 
-// trackCall starts timing a file system call. The call counts as hung from diskHangTimeout until done is called.
+// trackCall starts timing a file system call, and returns a function to call when it has finished. If that takes longer
+// than diskHangTimeout, the call counts as hung until it finishes.
 func (m *diskMonitor) trackCall() (done func()) {
 	timer := time.AfterFunc(diskHangTimeout, func() { m.updateAndNotify(func() { m.hungCalls++ }) })
 	return func() {

@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/bloom"
 )
 
+// These constants tune the Pebble database in which a node stores the state of its roles. The type DB wraps that database.
 const (
 	// cacheBytes is the memory budget of a DB. Up to three memtables count against it, and the rest holds the Bloom filters
 	// of 30 million keys.
@@ -58,8 +59,9 @@ type iterator interface {
 
 type pebbleEngine struct{ *pebble.DB }
 
-// openPebble opens the database in fs.dir. guardedFS is a file system that records a disk failure and blocks Pebble,
-// which would otherwise exit the process. A temporary database has no write-ahead log.
+// openPebble opens the database in fs.dir. Pebble exits the process if a write fails, so fs never returns such an error
+// to it. Instead fs records the failure, and blocks the calling goroutine forever. If temporary is set, the database has
+// no write-ahead log.
 func openPebble(fs *guardedFS, temporary bool) (storageEngine, error) {
 	db, err := pebble.Open(fs.dir, pebbleOptions(fs, temporary))
 	if err != nil {
@@ -85,7 +87,8 @@ func pebbleOptions(fs *guardedFS, temporary bool) *pebble.Options {
 			},
 			BackgroundError: func(err error) {
 				if fs.failure() != nil {
-					fs.failAndBlock(err) // Otherwise Pebble would retry in a tight loop.
+					// The disk has failed for good. If this callback returned, Pebble would retry the operation in a tight loop.
+					fs.failAndBlock(err)
 				}
 				fs.log.Debug("the store of state retries", "err", err)
 			},
@@ -105,7 +108,8 @@ func (e pebbleEngine) prepareCommit(sync bool, batches []keyspaceBatch) func() e
 	for _, kb := range batches {
 		size += kb.batch.Size()
 	}
-	batch := e.NewBatchWithSize(size + size/4) // Every key gets a 4-byte keyspace prefix, which makes short keys about a quarter longer.
+	// Each key gains a 4-byte keyspace prefix. An extra quarter of the size is an estimate that covers even short keys.
+	batch := e.NewBatchWithSize(size + size/4)
 	var prefixedKey []byte
 	for _, kb := range batches {
 		err := kb.batch.forEachOp(func(kind opKind, key, value []byte) error {

@@ -34,11 +34,12 @@ type Local struct {
 // fields must be added at the end.
 type storeHeader struct {
 	ID    uint64
-	Space keyspace    // the key prefix of the store's current content
+	Space keyspace    // the prefix that sets this store's keys apart from the others in the DB
 	Meta  ReplicaMeta // what package replica stores about this replica
 }
 
-// Open opens a DB in dir with a single store, and returns that store. dir is used as Dir of [Config].
+// Open opens a DB in dir with a single store, and returns that store. An empty dir means a temporary directory, which is
+// never synced and which Close removes.
 func Open(dir string) (*Local, error) { return openSingleStore(Config{Dir: dir}) }
 
 // OpenInMemory returns a store without files, for tests. The caller must close it.
@@ -67,8 +68,8 @@ func openSingleStore(cfg Config) (*Local, error) {
 // name. It is never 0.
 func (l *Local) ID() uint64 { return l.currentHeader().ID }
 
-// Get implements [Store]. It seeks in the view, because Pebble's own Get ignores the Bloom filters of the largest
-// level.
+// Get implements [Store]. It seeks in the view instead of calling Pebble's Get, which ignores the Bloom filters of the
+// largest level of the LSM tree, and so would read a block of that level even for a key that does not exist.
 func (l *Local) Get(key []byte) ([]byte, bool, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -136,10 +137,12 @@ func (l *Local) CheckRoom() {
 	if l.errLocked() != nil || db.checkingSpace.Swap(true) {
 		return
 	}
-	db.activeCalls.Go(func() { // exits when there is space, or when the disk fails
+	// Closing the DB waits for activeCalls. This goroutine exits when there is space, or when the disk fails.
+	db.activeCalls.Go(func() {
 		defer db.checkingSpace.Store(false)
 		path := db.disk.PathJoin(db.disk.dir, "room")
-		_ = db.disk.retryTransient(func() error { // Only the effect on the disk status matters.
+		// retryTransient repeats the write while the disk is full, and reports that condition. Its result does not matter.
+		_ = db.disk.retryTransient(func() error {
 			f, err := db.disk.FS.Create(path, vfs.WriteCategoryUnspecified)
 			if err != nil {
 				return err
@@ -220,8 +223,8 @@ func (l *Local) dropViewLocked() {
 	}
 	view := l.view
 	l.view = nil
-	// Close the view in the background, because that may need a lock that Pebble holds while it waits for the disk. Its
-	// error can be ignored, because Get has already returned it.
+	// Close the view in the background, because that may need a lock that Pebble holds while it waits for the disk. Close
+	// only repeats the error of an earlier read, which Get has already returned, so its result is ignored.
 	l.db.activeCalls.Go(func() { _ = view.Close() })
 }
 

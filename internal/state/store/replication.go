@@ -9,17 +9,18 @@ import (
 // shard on this node's disk. The methods write replication metadata together with the data, hide writes from reads, and
 // send or receive a full copy of the store.
 //
-// A store has two keyspaces, each with its own key prefix. The store's header names the live one in its field Space.
-// The other is the staging area, which receives a copy and then replaces the live content atomically.
+// A store has two keyspaces, each with its own key prefix. One holds the live content. The other is the staging area,
+// which receives a copy and then replaces the live content atomically. The store's header, a small record that also
+// holds the replication metadata, says in its field Space which keyspace is live.
 //
 // At most one of the methods that take a context may run at a time.
 
 // ReplicaMeta is the replication state that is stored together with the content of a store.
 type ReplicaMeta struct {
 	Epoch uint64 // the latest shard epoch in which the replica has been the owner, or has replicated from the owner
-	// Promised is set on the owner once it may have proposed to the Raft log that a candidate become the backup in Epoch.
-	// It is the store ID of that candidate, or 0 if there is none. The proposal may have succeeded, so every commit must
-	// then wait for that candidate.
+	// Promised is the store ID of the candidate that the owner has promised to treat as its backup in Epoch, or 0 if there
+	// is none. The owner sets it before it proposes that promotion to the Raft log. The proposal may succeed without the
+	// owner learning of it, and a backup must have every commit. From then on, each commit therefore waits for the candidate.
 	Promised uint64
 	Version  Version
 }
@@ -33,8 +34,8 @@ type Version struct {
 // Meta returns the replication state that was last written.
 func (l *Local) Meta() ReplicaMeta { return l.currentHeader().Meta }
 
-// PinView freezes the view, the snapshot that Get and Scan read. That hides all further writes from them, until
-// UnpinView is called.
+// PinView freezes the view, which is the snapshot of the store that Get and Scan read. They do not see any further
+// writes until UnpinView is called.
 func (l *Local) PinView() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -58,22 +59,22 @@ func (l *Local) Write(ctx context.Context, b *Batch, m ReplicaMeta) error {
 	})
 }
 
-// ReadChunk returns a batch of about size bytes that sets the store's keys, starting at from. It reads the latest
-// written values, even while the view is pinned. The following chunk starts at next, which is nil after the last
-// chunk.
-func (l *Local) ReadChunk(from []byte, size int) (b *Batch, next []byte, err error) {
+// ReadChunk reads one part of a full copy of the store. It returns about size bytes of keys and values, beginning at
+// startKey, as a batch that writes them to another store. It reads the latest written values, even while the view is
+// pinned. The following part begins at nextKey, which is nil after the last part.
+func (l *Local) ReadChunk(startKey []byte, size int) (b *Batch, nextKey []byte, err error) {
 	b = new(Batch)
 	err = l.withOpenDB(func(h storeHeader) error {
-		return l.db.disk.wrapError(l.db.scanLatest(h.Space, from, func(key, value []byte) bool {
+		return l.db.disk.wrapError(l.db.scanLatest(h.Space, startKey, func(key, value []byte) bool {
 			if b.Size() > 0 && b.Size()+len(value) > size {
-				next = bytes.Clone(key)
+				nextKey = bytes.Clone(key)
 				return false
 			}
 			b.Set(key, value)
 			return true
 		}))
 	})
-	return b, next, err
+	return b, nextKey, err
 }
 
 // ClearStaging discards everything that WriteStaging has written.
@@ -105,7 +106,8 @@ func (l *Local) PromoteStaging(ctx context.Context, m ReplicaMeta) error {
 
 // writeHeader durably commits changes together with a new header, and then updates the header in memory.
 func (l *Local) writeHeader(ctx context.Context, h storeHeader, changes keyspaceBatch) error {
-	// catalogUpdate is the change that stores h in the database's catalog of stores. true means that the write is synced.
+	// Several stores share one database, whose catalog holds all their headers. catalogUpdate returns the change that puts
+	// h there. true means that the write is synced.
 	if err := l.db.write(ctx, true, changes, l.catalogUpdate(h)); err != nil {
 		return err
 	}

@@ -1,9 +1,9 @@
 // Package store provides the sorted key-value stores that hold the state of shards. It keeps the data on disk in
-// Pebble, and uses a fixed amount of memory. A node has one [DB], and each shard has a [Local] store in it. The
-// package knows nothing of other nodes: package replica does the replication.
+// Pebble, and uses a fixed amount of memory. A node has one Pebble database, the [DB]. Within it, each shard on that node
+// has its own store, of type [Local]. The package knows nothing of other nodes: package replica does the replication.
 //
-// Goroutines: a DB has those of Pebble, and one for each write in flight. Close waits for them, unless the disk has
-// failed.
+// Goroutines: a DB has those of Pebble, and one for each write in flight. DB.Close waits for them, except after a disk
+// failure, when a write may never return.
 package store
 
 import (
@@ -20,9 +20,9 @@ type Store interface {
 	// Scan yields the keys in [from, to) in order, from a consistent snapshot. An empty to means no upper bound. The slices
 	// are valid only until yield returns. yield may call methods of the store.
 	Scan(from, to []byte, yield func(key, value []byte) bool) error
-	// Commit applies a batch atomically and durably on all copies, and blocks during outages. It neither retains nor
-	// resets the batch. After an error the batch may or may not have been applied, so the caller must discard its
-	// in-memory state.
+	// Commit applies a batch atomically and durably on all replicas of the shard. While a replica that it needs is
+	// unavailable, it blocks. It neither retains nor resets the batch. After an error the batch may or may not have been
+	// applied, so the caller must discard its in-memory state.
 	Commit(ctx context.Context, b *Batch) error
 }
 

@@ -23,22 +23,23 @@ import (
 const (
 	// maxRows is the size of the largest table that is checked. The hashes of that many keys take about 100 MB.
 	maxRows = 4 << 20
-	// maxKeyBytes is how much of a key is used to distinguish it from others. A Postgres index allows less.
+	// maxKeyBytes is how much of a row's key is used to distinguish it from others. That covers any key that Postgres can
+	// index.
 	maxKeyBytes = 4 << 10
-	// staleRowMarker replaces the source ID of a logged row that has been found to be stale. See RowLog.
+	// staleRowMarker marks a stale row in a RowLog, where it replaces the ID of the source that produced the row.
 	staleRowMarker = 0
 )
 
 // ErrTooManyRows means that a table is too large to be checked.
 var ErrTooManyRows = fmt.Errorf("it has more than %d rows", maxRows)
 
-// RowLog records which rows a sink with `upsert` has written to a table of totals (the results of an aggregate).
-// Upsert never deletes, so a row that a later result lacks stays in the table with an outdated value. The log finds
-// such stale rows.
+// RowLog records which rows a sink with the option "upsert" has written to a table of totals (the results of an
+// aggregate). Such a sink inserts or updates rows but never deletes any, so a row that a later result lacks stays in
+// the table with an outdated value. The log finds such stale rows.
 //
 // The log has two files. The sink appends to the "new" file, and FinishRun merges that into the "rows" file, which
-// covers all finished runs. Each line holds a row's key and its source, which is the partition of the aggregate
-// that produced it.
+// covers all finished runs. Each line holds a row's key and the ID of its source. An aggregate emits its output in one
+// or more partitions, as a tap does. Each of them is a source, and produces a result of its own.
 type RowLog struct {
 	Dir   string
 	Role  string
@@ -101,11 +102,9 @@ func (s keySet) add(_ uint64, key []byte) error {
 // stale rows. Later calls return those keys again, until a result includes them.
 //
 // An earlier row is stale if its source has produced a new result that covers all input, and that result lacks the row.
-// The keys of fullInputSources are the sources whose results cover all input. The value tells how to know that such a
-// source has produced a new result:
-//
-//   - true: it certainly has, even if the result has no rows.
-//   - false: it has only if it wrote at least one row in this run.
+// fullInputSources has an entry for each source whose results cover all input. The entry is true if the source is known
+// to have produced a result in this run, even an empty one. If the entry is false, FinishRun assumes a new result only
+// if the source has written at least one row in this run.
 func (r RowLog) FinishRun(fullInputSources map[uint64]bool) (staleKeys []string, _ error) {
 	if err := os.MkdirAll(r.Dir, 0o700); err != nil {
 		return nil, wrapDiskError(err)
@@ -172,18 +171,20 @@ func (r RowLog) UnwrittenKeys(keys []string) []string {
 // A KeyFunc appends to dst the key of the table row that a line of a record becomes.
 type KeyFunc = func(dst, line []byte, header map[string]string) []byte
 
-// WrapSink returns a sink that logs the key of each row and then writes to sink. taps names the upstream taps that start
-// over in every run, such as stdin. If one of them lacks lines that it delivered in an earlier run, the new totals are
-// incomplete, and the sink fails instead of overwriting a row of an earlier run.
-func (r RowLog) WrapSink(sink stream.Sink, keyOf KeyFunc, taps []string) stream.Sink {
-	return &rowLoggingSink{Sink: sink, rows: r, keyOf: keyOf, taps: taps}
+// WrapSink returns a sink that logs the key of each row and then writes to sink.
+//
+// repeatingTaps names the upstream taps that cannot resume, such as stdin, and so must be given their entire input in
+// every run. If one of them lacks lines that it delivered in an earlier run, the new totals are incomplete, and the
+// sink fails instead of overwriting a row of an earlier run.
+func (r RowLog) WrapSink(sink stream.Sink, keyOf KeyFunc, repeatingTaps []string) stream.Sink {
+	return &rowLoggingSink{Sink: sink, rows: r, keyOf: keyOf, repeatingTaps: repeatingTaps}
 }
 
 type rowLoggingSink struct {
 	stream.Sink
-	rows  RowLog
-	keyOf KeyFunc
-	taps  []string
+	rows          RowLog
+	keyOf         KeyFunc
+	repeatingTaps []string
 
 	file          *os.File // nil before the first Write
 	partialTap    string   // the tap that has delivered only partial input, or ""
@@ -192,12 +193,12 @@ type rowLoggingSink struct {
 	keyBuf        []byte
 }
 
-// open is called by the first Write. The aggregate has a result by then, so its taps have ended. In every run, each tap
-// stores a sample of the lines that it has read. FindPartialInput compares these samples, to tell whether this run
-// lacks lines that an earlier one had.
+// open opens the "new" file, and checks whether this run lacks lines that an earlier one had. For that check, each tap
+// in repeatingTaps stores a sample of its lines in every run, and FindPartialInput compares the samples. They are
+// complete by now: open is called by the first Write, and an aggregate emits its result only after its input has ended.
 func (s *rowLoggingSink) open() (err error) {
 	var isPartial bool
-	if s.partialTap, isPartial = FindPartialInput(s.rows.Dir, s.taps); isPartial {
+	if s.partialTap, isPartial = FindPartialInput(s.rows.Dir, s.repeatingTaps); isPartial {
 		s.protectedKeys = make(keySet)
 		if err := s.rows.readFile("rows", s.protectedKeys.add); err != nil && !errors.Is(err, ErrTooManyRows) {
 			return err

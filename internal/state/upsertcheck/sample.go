@@ -18,21 +18,24 @@ import (
 	"weir/stream"
 )
 
-// maxSampleHashes is the largest number of distinct lines in a sample. The sample of a large input has at least half as
-// many. If one line in 400 is missing from such an input, the sample detects that with a probability of 99%.
+// maxSampleHashes is the largest number of distinct lines in a sample. A sample that exceeds it is cut to about half, so
+// that of a large input has some 2,000 to 4,000 lines. If a run lacks one in 400 lines of such an input, the sample
+// detects that with a probability of 99%.
 const maxSampleHashes = 4096
 
-// inputSample summarizes the lines of an input, independently of their order. It protects an aggregate that reads from
-// a tap that cannot resume, such as stdin, and whose totals replace (upsert) the rows of a table. If a later run gives
-// such a tap only the new lines, partial totals would overwrite the complete ones. Comparing the input with the sample
-// of earlier runs detects that.
+// inputSample summarizes the lines of an input, independently of their order. It protects a table whose rows are
+// replaced (upserted) with the totals of an aggregate.
+//
+// If the aggregate reads from a tap that cannot resume, such as stdin, the user must supply the entire input in every
+// run. Should the user supply only the new lines, partial totals would overwrite the complete ones. Comparing the input
+// with the sample of earlier runs detects that, and the sink then does not overwrite the rows of those runs.
 //
 // A line is in the sample if its hash is at most Limit, so every run samples the same lines.
 type inputSample struct {
 	Lines  int64            `json:"lines"`  // how many lines the input had
 	Limit  uint64           `json:"limit"`  // the highest hash that is sampled
 	Counts map[uint64]int64 `json:"counts"` // how often each sampled line occurred, by hash
-	Part   bool             `json:"part"`   // partial input: the last run lacked lines of an earlier run
+	Part   bool             `json:"part"`   // true if the last run's input was partial: it lacked lines of an earlier run
 }
 
 // sampleComparison compares the input of this run with the sample of earlier runs, and builds their combined
@@ -45,7 +48,7 @@ type sampleComparison struct {
 
 func newSampleComparison(earlier inputSample) *sampleComparison {
 	if earlier.Lines == 0 {
-		earlier.Limit = math.MaxUint64
+		earlier.Limit = math.MaxUint64 // There is no earlier sample, so start by sampling every line.
 	}
 	return &sampleComparison{current: inputSample{Limit: earlier.Limit, Counts: make(map[uint64]int64)}, earlier: earlier, missing: maps.Clone(earlier.Counts)}
 }
@@ -59,6 +62,7 @@ func (c *sampleComparison) addLine(line []byte) {
 	if c.missing[hash] > 0 {
 		c.missing[hash]--
 	}
+	// The current limit starts at the earlier one, but drops when the current sample grows too large.
 	if hash <= c.current.Limit {
 		c.current.Counts[hash]++
 		c.current.downsample()
@@ -82,7 +86,7 @@ func (c *sampleComparison) finish() inputSample {
 	for hash, n := range c.missing {
 		merged.Part = merged.Part || n > 0
 		if hash <= merged.Limit {
-			merged.Counts[hash] += n
+			merged.Counts[hash] += n // Keep the missing lines in the sample, so that later runs are checked for them too.
 		}
 	}
 	merged.downsample()
@@ -111,7 +115,7 @@ func FindPartialInput(dir string, taps []string) (tap string, found bool) {
 }
 
 // WrapTap returns a tap that stores a sample of its lines in dir, for the given role and node. The wrapped tap must
-// start over in every run, and must implement no optional interfaces, because the wrapper hides them.
+// start over in every run. It must not rely on any methods beyond those of stream.Tap, because the wrapper hides them.
 func WrapTap(tap stream.Tap, dir, role, node string) stream.Tap {
 	return samplingTap{tap, filepath.Join(dir, role+"@"+node+".sample")}
 }

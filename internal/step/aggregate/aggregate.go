@@ -3,15 +3,16 @@
 //
 //	lines -> Combiner -> partials -> (shuffle by key) -> Reduce -> rows
 //
+// Each function accumulates a state for each group, such as a running sum. A partial (partial result) is one line: the
+// group key, a tab, the state of each field of Spec.Into, and a checksum (partial.go). Windows over unbounded input store
+// their state as key-value entries instead (entry.go).
+//
 // The rows are byte-identical no matter how the lines were divided among Combiners, or in what order the partials
 // arrive. To guarantee that, arithmetic is exact until a mean is printed, every number has one canonical form, and
 // merging two states never fails.
 //
-// A partial (partial result) is one line: the group key, a tab, the state of each field of Spec.Into, and a checksum
-// (partial.go). Windows over unbounded input store their state as key-value entries instead (entry.go).
-//
-// The package's only goroutine merges spilled runs while Reduce writes their rows (reduce_prefetch.go). DESIGN.md
-// explains the design.
+// Groups that do not fit in memory are spilled to sorted files. The package's only goroutine merges those files while
+// Reduce writes the rows (reduce_prefetch.go). DESIGN.md explains the design.
 package aggregate
 
 import (
@@ -58,8 +59,9 @@ type column struct {
 	Field
 	jsonPrefix string // the text before the column's value in a row: {"name": or ,"name":
 	function   aggregateFunc
-	// filterIndex is the index of the column's filter in the jq program, or noFilter or eventTimeFilter. For top, min_by
-	// and max_by it is the filter of the key, and the filter of the value is the next one.
+	// filterIndex is the index of the column's filter in the jq program, or noFilter or eventTimeFilter. The functions top,
+	// min_by and max_by work on key-value pairs, and have two filters: this one gives the key of a pair, and the next one its
+	// value.
 	filterIndex         int
 	filterText          string  // the source text of that filter
 	maxPairs            int     // how many key-value pairs top, min_by or max_by retains
@@ -70,7 +72,7 @@ type column struct {
 // Special values of column.filterIndex.
 const (
 	noFilter        = -1 // a count without an argument
-	eventTimeFilter = -2 // the two hidden first columns of a session window, which track its earliest and latest time
+	eventTimeFilter = -2 // one of the two hidden columns that track the earliest and latest event time of a session window
 )
 
 // maxFields limits the fields of a row, because the stored state encodes a column index in two bytes.
@@ -82,7 +84,7 @@ type Aggregate struct {
 	by, into           []column
 	paneGrid           *Grid  // divides time into the slices (panes) that windows consist of; nil without a window
 	timeColumn         column // extracts the event time for the window
-	hasMultiValueState bool   // some function stores more than one value per group
+	hasMultiValueState bool   // the state of some function is a collection of values, as for top, rather than a single value
 	checksumSeed       uint32 // derived from the Spec, so that a partial made for other keys or functions is rejected
 	maxRowBytes        int    // 0 means no limit
 
@@ -97,10 +99,11 @@ func Compile(s Spec) (*Aggregate, error) {
 		return nil, err
 	}
 	var (
-		a           Aggregate
-		columns     []column
-		filters     filterList
-		fingerprint = fmt.Append(nil, len(s.By))
+		a       Aggregate
+		columns []column
+		filters filterList
+		// specSummary collects the properties of the Spec that the format of a partial depends on.
+		specSummary = fmt.Append(nil, len(s.By))
 		err         error
 	)
 	for i, f := range fields {
@@ -111,9 +114,9 @@ func Compile(s Spec) (*Aggregate, error) {
 			if arguments, err = c.parseCall(); err != nil {
 				return nil, err
 			}
-			fingerprint = append(fingerprint, byte(c.function))
+			specSummary = append(specSummary, byte(c.function))
 			if c.function == funcTop {
-				fingerprint = fmt.Append(fingerprint, c.maxPairs)
+				specSummary = fmt.Append(specSummary, c.maxPairs)
 			}
 			a.hasMultiValueState = a.hasMultiValueState || c.function.hasCollectionState()
 		}
@@ -133,9 +136,9 @@ func Compile(s Spec) (*Aggregate, error) {
 		}
 		a.timeColumn.Field = Field{TimeField, w.Time}
 		filters.add(&a.timeColumn, argument{text: w.Time})
-		fingerprint = fmt.Append(fingerprint, "window", a.paneGrid.paneLength, a.paneGrid.gap, w.Zone)
+		specSummary = fmt.Append(specSummary, "window", a.paneGrid.paneLength, a.paneGrid.gap, w.Zone)
 		if w.Weeks || w.Months > 0 {
-			fingerprint = fmt.Append(fingerprint, "calendar", a.paneGrid.monthsPerPane)
+			specSummary = fmt.Append(specSummary, "calendar", a.paneGrid.monthsPerPane)
 		}
 		if w.Gap > 0 {
 			// A session window ends after a gap without events. It gets two hidden columns, for its earliest and latest event time.
@@ -145,7 +148,7 @@ func Compile(s Spec) (*Aggregate, error) {
 	if a.program, err = filters.compile(); err != nil {
 		return nil, err
 	}
-	a.checksumSeed = crc32.ChecksumIEEE(fingerprint)
+	a.checksumSeed = crc32.ChecksumIEEE(specSummary)
 	a.nullCounts = make([]fieldpath.Count, len(filters.texts))
 	return &a, nil
 }
@@ -205,14 +208,15 @@ func (l *filterList) compile() (*jq.Program, error) {
 // the aggregate has no window.
 func (a *Aggregate) Grid() *Grid { return a.paneGrid }
 
-// SourceUsage reports whether the filters use $meta or input_filename.
+// SourceUsage reports whether the filters ask where a line came from, through the jq variable $meta or the function
+// input_filename.
 func (a *Aggregate) SourceUsage() jq.SourceUsage { return a.program.SourceUsage() }
 
 // Interpreted returns the parts of the filters that run in the jq interpreter because they could not be compiled.
 func (a *Aggregate) Interpreted() []string { return a.program.Interpreted() }
 
-// Reads returns the set of fields that the filters read from a line. If a filter outputs the line itself (Passes), it
-// returns the zero value, which means that all of the line is needed.
+// Reads returns the set of fields that the filters read from a line. If a filter may output the entire line, which
+// Passes indicates, Reads returns the zero value. That means that all fields are needed.
 func (a *Aggregate) Reads() jq.FieldUsage {
 	if reads := a.program.Reads(); !reads.Passes {
 		return reads
@@ -226,15 +230,15 @@ func (a *Aggregate) SetWarningLogger(log *slog.Logger) { a.program.SetWarningLog
 // SetMaxRowBytes makes rows longer than limit fail with a *LimitError. Call it before any row is built.
 func (a *Aggregate) SetMaxRowBytes(limit int) { a.maxRowBytes = limit }
 
-// Missing returns, for each field, in how many lines it was null. It omits the fields that are computed by count, whose
-// purpose is to skip nulls.
+// Missing returns, for each field of the aggregate, the number of lines in which its filter gave null. A warning reports
+// these counts. Fields that are computed by count are omitted, because skipping nulls is the purpose of that function.
 func (a *Aggregate) Missing() (counts []fieldpath.Count) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for i, c := range slices.Concat(a.by, a.into) {
 		if i < len(a.by) || c.function != funcCount && c.filterIndex != eventTimeFilter {
 			n := a.nullCounts[c.filterIndex]
-			n.What = fmt.Sprintf("the field %s (%s)", c.Name, c.displayExpr()) // names the field in the warning
+			n.What = fmt.Sprintf("the field %s (%s)", c.Name, c.displayExpr())
 			counts = append(counts, n)
 		}
 	}

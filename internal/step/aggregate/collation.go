@@ -8,15 +8,16 @@ import (
 )
 
 // A collation key is an encoding of a JSON value whose bytes compare the way jq compares values. The aggregate functions
-// top, min_by, max_by, distinct and collect use collation keys to compare values without parsing them again.
+// `top`, `min_by`, `max_by`, `distinct` and `collect` use collation keys to compare values without parsing them again.
 //
-// Equal values have the same key, and no key is a prefix of another. A key contains no control characters, so it can be
-// embedded in the text of an aggregate's intermediate result. It starts with a capital letter for the type, followed by:
+// Equal values have the same key, and no key is a prefix of another. A key contains no control characters, because those
+// separate the fields of an aggregate's intermediate result, in which keys are embedded. A key starts with a capital
+// letter for the type, followed by:
 //
 //	number  the position of the decimal point in two bytes, the digits, and a terminator; all inverted if negative
 //	string  its bytes, with the lowest byte values escaped, and a terminator
-//	array   the keys of its elements, and a terminator
-//	object  the keys of its sorted member names, a terminator, and the keys of their values
+//	array   the collation keys of its elements, and a terminator
+//	object  the collation keys of its sorted member names, a terminator, and the collation keys of their values
 const (
 	collationTerminator = ' ' // ends a number, a string, an array or a list of member names
 	collationEscape     = '!' // precedes an escaped byte of a string
@@ -31,7 +32,7 @@ type collator struct {
 }
 
 // memberOffsets locates the encoded name and the encoded value of an object member in the output buffer.
-type memberOffsets struct{ name, value, end int }
+type memberOffsets struct{ nameStart, valueStart, end int }
 
 // appendCollationKey appends the collation key of compact JSON, which has no white space between tokens.
 func (c *collator) appendCollationKey(dst, text []byte) []byte {
@@ -55,7 +56,7 @@ func (c *collator) encodeValue(dst, text []byte) (out, rest []byte) {
 		for len(text) > 0 && text[0] != ']' {
 			dst, text = c.encodeValue(dst, text[1:])
 		}
-		return append(dst, collationTerminator), skipByte(text)
+		return append(dst, collationTerminator), skipDelimiter(text)
 	}
 	end := 0
 	for end < len(text) && text[end] != ',' && text[end] != ']' && text[end] != '}' {
@@ -67,7 +68,7 @@ func (c *collator) encodeValue(dst, text []byte) (out, rest []byte) {
 	return dst, text[end:]
 }
 
-func skipByte(text []byte) []byte { return text[min(1, len(text)):] }
+func skipDelimiter(text []byte) []byte { return text[min(1, len(text)):] }
 
 func encodeString(dst, text []byte) (out, rest []byte) {
 	end, needsNoEscaping := 1, true
@@ -85,7 +86,7 @@ func encodeString(dst, text []byte) (out, rest []byte) {
 	}
 	for _, c := range unquote(text[:end+1]) {
 		if c <= collationEscape {
-			dst, c = append(dst, collationEscape), c+'A'
+			dst, c = append(dst, collationEscape), c+'A' // adding 'A' makes the byte printable, and preserves the order
 		}
 		dst = append(dst, c)
 	}
@@ -98,42 +99,45 @@ func (c *collator) encodeObject(dst, text []byte) (out, rest []byte) {
 		text = text[1:]
 	}
 	for len(text) > 0 && text[0] != '}' {
-		m := memberOffsets{name: len(dst)}
+		m := memberOffsets{nameStart: len(dst)}
 		dst, text = c.encodeValue(dst, text[1:])
-		m.value = len(dst)
-		dst, text = c.encodeValue(dst, skipByte(text))
+		m.valueStart = len(dst)
+		dst, text = c.encodeValue(dst, skipDelimiter(text))
 		m.end = len(dst)
 		c.members = append(c.members, m)
 	}
-	byName := func(a, b memberOffsets) int { return bytes.Compare(dst[a.name:a.value], dst[b.name:b.value]) }
+	byName := func(a, b memberOffsets) int {
+		return bytes.Compare(dst[a.nameStart:a.valueStart], dst[b.nameStart:b.valueStart])
+	}
 	members := c.members[stackBase:]
 	slices.Reverse(members) // If a name occurs more than once, the last member wins.
 	slices.SortStableFunc(members, byName)
 	members = slices.CompactFunc(members, func(a, b memberOffsets) bool { return byName(a, b) == 0 })
 	c.objectBuf = c.objectBuf[:0]
 	for _, m := range members {
-		c.objectBuf = append(c.objectBuf, dst[m.name:m.value]...)
+		c.objectBuf = append(c.objectBuf, dst[m.nameStart:m.valueStart]...)
 	}
 	c.objectBuf = append(c.objectBuf, collationTerminator)
 	for _, m := range members {
-		c.objectBuf = append(c.objectBuf, dst[m.value:m.end]...)
+		c.objectBuf = append(c.objectBuf, dst[m.valueStart:m.end]...)
 	}
 	c.members = c.members[:stackBase]
-	return append(dst[:start], c.objectBuf...), skipByte(text)
+	return append(dst[:start], c.objectBuf...), skipDelimiter(text)
 }
 
 // appendNumberCollationKey appends the part of a number's key that follows the type letter. That part starts with '<',
 // '=' or '>' for a negative number, zero or a positive number. Numbers beyond 1e±4000 are ordered deterministically, but
 // not by value.
 func appendNumberCollationKey(dst, text []byte) []byte {
-	const maxKeyExponent, base = 4000, collationMaxByte - collationTerminator
+	const maxKeyExponent, exponentBase = 4000, collationMaxByte - collationTerminator
 	digits, exponent, negative, _ := splitNumber(make([]byte, 0, 32), text)
 	if len(digits) == 0 {
 		return append(dst, '=')
 	}
 	exponent = min(max(exponent, -maxKeyExponent), maxKeyExponent) + maxKeyExponent
 	start := len(dst)
-	dst = append(dst, '>', collationTerminator+byte(exponent/base), collationTerminator+byte(exponent%base))
+	// Write the exponent, which was shifted to be non-negative, as two printable digits in base exponentBase.
+	dst = append(dst, '>', collationTerminator+byte(exponent/exponentBase), collationTerminator+byte(exponent%exponentBase))
 	dst = append(append(dst, digits...), collationTerminator)
 	if negative {
 		for i := start; i < len(dst); i++ {
@@ -144,13 +148,15 @@ func appendNumberCollationKey(dst, text []byte) []byte {
 	return dst
 }
 
-// splitPair splits a pair stored by top, min_by or max_by into the collation key that orders it and its JSON value.
+// splitPair splits a pair into its two parts. `top`, `min_by` and `max_by` store a pair for each JSON value that they
+// retain: the collation key of what the value is ranked by, then pairSeparator, and then the value itself.
 func splitPair(pair []byte) (collationKey, value []byte) {
 	i := bytes.IndexByte(pair, pairSeparator)
 	return pair[:i], pair[i+1:]
 }
 
-// comparePairs orders pairs by key, then by value, and then by the value's text. It returns 0 only for identical bytes.
+// comparePairs orders pairs by their stored collation keys. It breaks a tie by comparing the values as jq does, and then
+// by their text, which tells 1 from 1.0. It therefore returns 0 only for identical bytes.
 func (c *collator) comparePairs(a, b []byte) int {
 	keyA, a := splitPair(a)
 	keyB, b := splitPair(b)

@@ -11,10 +11,10 @@ import (
 )
 
 const (
-	// maxLineBytes limits both the output of one filter for a line and the total size of a line's group keys.
+	// maxLineBytes limits both the output of one jq filter for a line and the total size of a line's group keys.
 	maxLineBytes = 16 << 20
-	// maxValuesPerLine limits the number of values in a line times the number of groups that the line is in. Filters
-	// with several outputs multiply these numbers.
+	// maxValuesPerLine limits how many values one line may add to all groups together. A jq filter can have several outputs,
+	// so a line can have many values and be in many groups, and each value is added to each group.
 	maxValuesPerLine = 1 << 18
 	// maxCombinerBytes limits the memory used by groups between two calls of Flush. A block approaches the limit only
 	// if its filters put each line into hundreds of groups.
@@ -29,9 +29,10 @@ const (
 // Combiner is the first phase of an aggregate. It accumulates lines in a hash table of groups, and Flush emits one
 // partial result, or partial, per group, which is usually far less data than the lines. It is not safe for concurrent use.
 //
-// As in SQL, an aggregate has group keys and result columns. The jq filters in By give the keys. Each column in Into
-// applies a function, such as sum, to the outputs of its own filter. The function collect keeps all values in an array,
-// and top, min_by and max_by keep pairs of a sort key and a value.
+// As in SQL, an aggregate has group keys and result columns. The jq filters in its setting "by" give the group keys. Each
+// column in its setting "into" applies a function, such as sum, to the outputs of its own filter. What a function has
+// accumulated so far is its state. The functions distinct and collect keep all values. The functions top, min_by and max_by
+// keep pairs: a key by which they rank, and the value that they return.
 //
 // A line is added in two stages. First its group keys and column updates are computed (staged), which may fail. Only
 // then are they applied to the table, so a line that fails changes nothing.
@@ -44,10 +45,13 @@ type Combiner struct {
 	// collectedBytes is the size of the values that those lines passed to collect. It is tracked separately because the
 	// table stores a repeated value once, whereas a partial repeats it.
 	collectedBytes int
-	nullCounts     []fieldpath.Count // by filter index: how often the filter gave null in those lines, for a warning about misspelled fields
+	// nullCounts has, for each filter, how often it gave null in those lines. Many nulls cause a warning that a field name
+	// may be misspelled.
+	nullCounts []fieldpath.Count
 
-	// The next fields are used only with a window. Time is divided into slices, called panes, and each window consists of
-	// whole panes. The fields hold the time of the current line, and cache the pane of the last line that was added.
+	// The next fields are used only with a window. Windows may overlap, so lines are grouped by pane instead: a slice of time
+	// of which each window contains a whole number. The fields hold the time of the current line, and cache the pane of the
+	// last line that was added.
 	eventTime          int64
 	paneStart, paneEnd int64
 	paneKey            []byte // the encoded pane number, followed by space for a group key
@@ -55,7 +59,7 @@ type Combiner struct {
 	// The staged keys and updates of the current line, and scratch space for computing them.
 	keys, scratchKeys keyList
 	updates           []columnUpdate
-	updateTexts       []byte     // backing storage for the texts of updates
+	updateTexts       []byte     // backing storage for the updates whose values are not numbers
 	pairKeys          []jq.Value // the non-null keys of one top, min_by or max_by column
 	jsonBuf           []byte
 }
@@ -66,7 +70,7 @@ type keyList struct {
 	ends  []int
 }
 
-// columnUpdate is one value to be merged into a column of Spec.Into.
+// columnUpdate is one value to be merged into a result column. The value has the form of a state that covers only itself.
 type columnUpdate struct {
 	column int
 	funcState
@@ -77,8 +81,8 @@ func (a *Aggregate) NewCombiner() *Combiner {
 	return &Combiner{aggregate: a, machine: a.program.NewMachine(maxLineBytes), table: newTable(a.into), nullCounts: make([]fieldpath.Count, len(a.nullCounts))}
 }
 
-// Add adds a JSON line. The line belongs to one group for each combination of the outputs of the By filters, and so to
-// no group if one of them has no output. Every non-null output of an Into filter is aggregated. A line that fails
+// Add adds a JSON line. The line belongs to one group for each combination of the outputs of the "by" filters, and so to
+// no group if one of them has no output. Every non-null output of an "into" filter is aggregated. A line that fails
 // changes nothing.
 func (c *Combiner) Add(ctx context.Context, line []byte) error {
 	if _, err := c.Load(ctx, line); err != nil {
@@ -96,7 +100,7 @@ func (c *Combiner) Load(ctx context.Context, line []byte) (int64, error) {
 	c.line = line
 	c.lines++
 	a := c.aggregate
-	if a.paneGrid == nil {
+	if a.paneGrid == nil { // paneGrid divides time into panes, and is nil without a window.
 		return 0, nil
 	}
 	values, err := c.machine.Run(ctx, a.timeColumn.filterIndex)
@@ -161,17 +165,18 @@ func (c *Combiner) Flush(dst []byte) []byte {
 	return c.aggregate.appendPartials(dst, c.table)
 }
 
-// FlushEntries is like Flush, but yields key-value entries instead of partials. Each group yields one head entry, which
-// has the state of all functions whose state is a single value. An item entry follows for each value of distinct or
-// collect. yield must not retain the slices of an Entry.
+// FlushEntries is like Flush, but yields entries for a key-value store instead of partials. Each group has a "head" entry
+// with the states of its columns. The values of distinct and collect can be too many for one entry, so each follows as an
+// "item" entry of its own. yield must not retain the slices of an Entry.
 func (c *Combiner) FlushEntries(yield func(Entry) error) error {
 	defer c.reset()
 	var sortKey []byte
 	for group := range c.table.numGroups() {
 		pane, key := c.aggregate.splitPaneKey(c.table.key(group))
-		sortKey, _ = appendSortKey(sortKey[:0], key, len(c.aggregate.by)) // The Combiner's own keys are well-formed.
-		// The argument true sorts the item entries. An item of distinct has a one-byte state that never changes. It is marked
-		// as Fixed, which lets it be overwritten instead of merged.
+		// Encode the group key so that its bytes sort in the order of its values. The Combiner's own keys are well-formed.
+		sortKey, _ = appendSortKey(sortKey[:0], key, len(c.aggregate.by))
+		// The argument true makes yieldGroup sort the item entries. The state of an item of distinct is a single byte that never
+		// changes. Fixed tells the store that it can overwrite such an entry instead of merging it.
 		err := c.table.yieldGroup(sortKey, c.table.row(group), true, func(key, state []byte) error {
 			return yield(Entry{Pane: pane, Group: sortKey, Item: key[len(sortKey):], State: state, Fixed: isItem(state) && len(state) == 1})
 		})
@@ -216,7 +221,7 @@ func (c *Combiner) estimateAddedBytes() int64 {
 	return int64(len(c.keys.bytes)) + int64(len(c.keys.ends))*int64(len(c.updateTexts)+len(c.aggregate.into)*cellBytes)
 }
 
-// stageKeys runs the By filters, and stores the keys of all groups of the current line in c.keys.
+// stageKeys runs the "by" filters, and stores the keys of all groups of the current line in c.keys.
 func (c *Combiner) stageKeys(ctx context.Context) error {
 	c.keys.bytes, c.keys.ends = c.keys.bytes[:0], append(c.keys.ends[:0], 0)
 	if len(c.aggregate.by) == 0 {
@@ -273,16 +278,17 @@ func (c *Combiner) extendKeys(values []jq.Value, needsSeparator bool) error {
 	return nil
 }
 
-// stageUpdates runs the Into filters, and stores their values in c.updates.
+// stageUpdates runs the "into" filters, and stores their values in c.updates.
 func (c *Combiner) stageUpdates(ctx context.Context) error {
 	c.updates, c.updateTexts = c.updates[:0], c.updateTexts[:0]
 	lastWasOneNumber := false // the last filter produced exactly one number
 	for i := range c.aggregate.into {
 		column := &c.aggregate.into[i]
-		// These columns have no filter to run. A column of a session window takes the event time, and a plain count ignores it.
+		// Two kinds of column have no filter. One is a count without an argument, which uses only s.count. The others are the
+		// hidden min and max of the event time in a session window, which is a window that ends after a gap without lines.
 		if column.filterIndex < 0 {
 			s := c.newUpdate(i)
-			s.count, s.number.small = 1, c.eventTime // small is the int64 form of a decimal
+			s.count, s.number.small = 1, c.eventTime // a decimal keeps its digits in small if they fit an int64
 			continue
 		}
 		// Reuse the number of the previous column if this one reads the same, like max(.ms) after mean(.ms).
@@ -328,8 +334,8 @@ func (c *Combiner) newUpdate(column int) *funcState {
 	return &u.funcState
 }
 
-// stagePairs stages the updates of column i, which is top, min_by or max_by. It pairs each non-null key with each
-// output of the column's value filter.
+// stagePairs stages the updates of column i, which is top, min_by or max_by. Such a column has two consecutive filters.
+// keys are the outputs of the first, by which it ranks. Each non-null key is paired with each output of the second.
 func (c *Combiner) stagePairs(ctx context.Context, i int, keys []jq.Value) error {
 	c.pairKeys = c.pairKeys[:0]
 	for _, key := range keys {
@@ -348,7 +354,7 @@ func (c *Combiner) stagePairs(ctx context.Context, i int, keys []jq.Value) error
 	maxPairBytes := min(maxValueBytes, maxArrayBytes/column.maxPairs-1)
 	for _, key := range c.pairKeys {
 		if key.Kind() == jq.String {
-			c.machine.WarnIfNumeric(key)
+			c.machine.WarnIfNumeric(key) // A string such as "10" is ranked as text, which the user may not intend.
 		}
 		c.jsonBuf = key.AppendCompact(c.jsonBuf[:0])
 		keyBytes := len(c.jsonBuf)
@@ -358,6 +364,7 @@ func (c *Combiner) stagePairs(ctx context.Context, i int, keys []jq.Value) error
 				return fmt.Errorf("%s got a key and a value of %d bytes, and can keep at most %d", column.displayExpr(), len(c.jsonBuf), maxPairBytes)
 			}
 			start := len(c.updateTexts)
+			// Store the key as a collation key: an encoding whose bytes compare as jq compares the values.
 			c.updateTexts = append(c.table.appendCollationKey(c.updateTexts, c.jsonBuf[:keyBytes]), pairSeparator)
 			c.updateTexts = append(c.updateTexts, c.jsonBuf[keyBytes:]...)
 			s := c.newUpdate(i)
@@ -382,7 +389,8 @@ func (c *Combiner) initDistinctOrCollect(s *funcState, f aggregateFunc, v jq.Val
 	if len(c.updateTexts)-start > maxValueBytes {
 		return fmt.Sprintf("which is longer than %d KiB", maxValueBytes>>10)
 	}
-	// A collation key is an encoding whose bytes compare as jq compares the values. It is much cheaper than canonical JSON.
+	// Arrays and objects can be equal although their JSON differs. Their collation keys are then the same, and are much cheaper
+	// to compute than canonical JSON.
 	if f == funcDistinct && v.Kind() >= jq.Array {
 		c.jsonBuf = append(c.jsonBuf[:0], c.updateTexts[start:]...)
 		c.updateTexts = c.table.appendCollationKey(c.updateTexts[:start], c.jsonBuf)
@@ -407,7 +415,7 @@ func (c *Combiner) initState(s *funcState, f aggregateFunc, v jq.Value) (problem
 			return fmt.Sprintf("which has more than %d digits before or after its point", maxDigits)
 		}
 		if f == funcQuantile {
-			bucket, ok := bucketOf(s.number)
+			bucket, ok := bucketOf(s.number) // A quantile is estimated from a histogram, so only the number's bucket is kept.
 			if !ok {
 				return fmt.Sprintf("but needs 0, or a magnitude from %g to %g", 1/maxMagnitude, maxMagnitude)
 			}

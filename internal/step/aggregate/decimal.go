@@ -11,12 +11,15 @@ import (
 )
 
 const (
-	// maxDigits limits the digits of a number before its decimal point, and separately after it, when written without
-	// an exponent. Every float64 fits, and 1e999999999 + 1 cannot allocate a gigabyte.
+	// maxDigits limits the size of an input number. Written without an exponent, it may have this many digits before its
+	// decimal point, and this many after it. That is enough for every float64, but rejects a number such as 1e999999999,
+	// whose exact sum with 1 would take a gigabyte.
 	maxDigits = 400
-	// maxSumDigits limits the digits of a sum before its decimal point. The number of summands has at most 19 digits.
+	// maxSumDigits limits the digits of a sum before its decimal point. The count of summands is an int64, and so below
+	// 10^19. A sum therefore has at most 19 digits more than its largest summand.
 	maxSumDigits = maxDigits + 19
-	// maxExponent is the value at which a parsed exponent saturates. It exceeds the length of any line.
+	// maxExponent is the value at which a parsed exponent saturates, so that arithmetic on it cannot overflow. No line is
+	// long enough for the digits of a number to make up for an exponent of this size.
 	maxExponent = 1 << 40
 )
 
@@ -91,8 +94,8 @@ func parseLargeDecimal(text []byte, maxIntegerDigits int) (decimal, bool) {
 	return decimal{large: n, scale: int(scale)}, true
 }
 
-// splitNumber parses a JSON number into the form 0.digits × 10^point. The digits are built in buffer, and have no
-// leading or trailing zeros.
+// splitNumber parses a JSON number into the form 0.digits × 10^point. For example, 12.50 has the digits "125", and point
+// is 2. The digits are built in buffer, and have no leading or trailing zeros.
 func splitNumber(buffer, text []byte) (digits []byte, point int64, negative, ok bool) {
 	if negative = len(text) > 0 && text[0] == '-'; negative {
 		text = text[1:]
@@ -170,7 +173,7 @@ func (d decimal) smallAtScale(scale int) (int64, bool) {
 
 // calculator does decimal arithmetic. It holds reusable big.Ints for values that overflow an int64.
 type calculator struct {
-	x, y, widened big.Int // x and y hold operands and results; widened holds an int64 coefficient
+	x, y, fromSmall big.Int // x and y hold operands and results; fromSmall holds a decimal.small as a big.Int
 }
 
 // largeAtScale returns the coefficient of d at the given scale, which must be at least d.scale. It may store the result
@@ -178,7 +181,7 @@ type calculator struct {
 func (c *calculator) largeAtScale(z *big.Int, d decimal, scale int) *big.Int {
 	n := d.large
 	if n == nil {
-		n = c.widened.SetInt64(d.small)
+		n = c.fromSmall.SetInt64(d.small)
 	} else if scale == d.scale {
 		return n
 	}
@@ -190,7 +193,7 @@ func (c *calculator) add(a, b decimal) decimal {
 	scale := max(a.scale, b.scale)
 	x, xFits := a.smallAtScale(scale)
 	y, yFits := b.smallAtScale(scale)
-	if z := x + y; xFits && yFits && (z > x) == (y > 0) {
+	if z := x + y; xFits && yFits && (z > x) == (y > 0) { // The last condition is false if the addition overflowed.
 		return decimal{small: z, scale: scale}
 	}
 	return decimal{large: c.x.Add(c.largeAtScale(&c.x, a, scale), c.largeAtScale(&c.y, b, scale)), scale: scale}

@@ -6,23 +6,29 @@ import (
 	"strconv"
 )
 
-// Entry is the key-value form of aggregate state, used in spill files and in the store of a window over unbounded input.
-// An entry holds part of the state of one group in one pane (time slice). Its size does not grow with the input.
+// Entry is the key-value form of an aggregate's state. It is used in the temporary files to which an aggregate spills
+// when memory is full, and in the key-value store of a window over unbounded input. An entry's size does not grow with
+// the input.
 //
-// As in SQL's GROUP BY, a group is the lines that agree in the grouping fields (Aggregate.by). Each output column
-// (Aggregate.into) applies a function such as sum to them. The functions distinct and collect must store every value
-// that they see, so there are two kinds of entries:
+// As in SQL's GROUP BY, a group is the lines that agree in the grouping fields, which Aggregate.by lists. Each output
+// column, listed in Aggregate.into, applies a function such as "sum" to the group. For windows, time is divided into
+// slices called panes, and a group has a separate state in each pane.
 //
-//   - Each group has one head entry. Its State holds the states of all columns, but omits the values of distinct and
-//     collect. Otherwise the encoding is that of the partial results that nodes send to each other.
-//   - Each value of distinct or collect has an item entry. Its Item is the column index in two bytes, followed by the
-//     value. Its State is itemMarker, followed for collect by the number of occurrences.
+// The functions "distinct" and "collect" must store every value that they see, so there are two kinds of entries:
+//
+//   - Each group has one head entry. Its State holds the states of all columns, but omits the values of "distinct" and
+//     "collect". Otherwise the encoding is that of the partial results that nodes send to each other.
+//   - Each value of "distinct" or "collect" has an item entry. Its Item is the column index in two bytes, followed by the
+//     value. Its State is itemMarker, followed for "collect" by the number of occurrences.
 type Entry struct {
-	Pane  int64
-	Group []byte // the group's sort key; no sort key is a prefix of another
+	Pane int64
+	// Group is the group's sort key: its grouping fields, encoded so that the bytes compare as the values do. No sort key is
+	// a prefix of another.
+	Group []byte
 	Item  []byte // empty in a head entry
 	State []byte
-	Fixed bool // the State is constant for this item, so it can be overwritten instead of merged
+	// Fixed is set if the State never changes, as for a value of "distinct". It can then be overwritten instead of merged.
+	Fixed bool
 }
 
 const (
@@ -32,7 +38,8 @@ const (
 
 func isItem(state []byte) bool { return len(state) > 0 && state[0] == itemMarker }
 
-// itemCount returns the number of occurrences stored in the State of an item entry.
+// itemCount returns the number of occurrences stored in the State of an item entry. A value of "distinct" stores no
+// number, and counts as 1.
 func itemCount(state []byte) (n int64, ok bool) {
 	if len(state) <= 1 {
 		return 1, isItem(state)
@@ -54,12 +61,14 @@ func (a *Aggregate) decodeItem(item, itemState []byte) (column int, s funcState,
 	return column, funcState{count: n, text: item[columnIndexBytes:]}, nil
 }
 
-// yieldGroup yields the entries of one group, whose row has a state for each column. The head entry comes first, under
-// key. Each item entry follows, under key plus its Item. If sorted is set, the items of a column come in byte order.
-// The row must not be used afterwards.
+// yieldGroup yields the entries of one group. A groupTable holds groups in memory, each as a row with one cell of state
+// for each column.
+//
+// The head entry comes first, under key. Each item entry follows, under key plus its Item. If sorted is set, the items
+// of a column come in byte order. The row must not be used afterwards.
 func (t *groupTable) yieldGroup(key []byte, row []stateCell, sorted bool, yield yieldFunc) error {
-	t.states = t.appendStates(t.states[:0], row, false) // false omits the values of distinct and collect
-	if err := yield(key, t.states); err != nil {
+	t.encodedStates = t.appendStates(t.encodedStates[:0], row, false) // false omits the values of distinct and collect
+	if err := yield(key, t.encodedStates); err != nil {
 		return err
 	}
 	for i := range row {
@@ -74,11 +83,11 @@ func (t *groupTable) yieldGroup(key []byte, row []stateCell, sorted bool, yield 
 		t.itemKey = binary.BigEndian.AppendUint16(append(t.itemKey[:0], key...), uint16(i))
 		for _, item := range items {
 			t.itemKey = append(t.itemKey[:len(key)+columnIndexBytes], t.itemText(item)...)
-			t.states = append(t.states[:0], itemMarker)
+			t.encodedStates = append(t.encodedStates[:0], itemMarker)
 			if f == funcCollect {
-				t.states = strconv.AppendInt(t.states, item.size, 10) // for an item, size is its number of occurrences
+				t.encodedStates = strconv.AppendInt(t.encodedStates, item.size, 10) // for an item, size is its number of occurrences
 			}
-			if err := yield(t.itemKey, t.states); err != nil {
+			if err := yield(t.itemKey, t.encodedStates); err != nil {
 				return err
 			}
 		}
@@ -86,8 +95,8 @@ func (t *groupTable) yieldGroup(key []byte, row []stateCell, sorted bool, yield 
 	return nil
 }
 
-// GroupKeyLen returns the length of the Entry.Group at the start of key. A sort key has two zero-terminated parts for
-// each grouping field.
+// GroupKeyLen returns the length of the Entry.Group at the start of key. The encoding of each grouping field contains
+// exactly two zero bytes, and ends with the second.
 func (a *Aggregate) GroupKeyLen(key []byte) (n int) {
 	for range 2 * len(a.by) {
 		n += bytes.IndexByte(key[n:], 0) + 1
@@ -96,7 +105,7 @@ func (a *Aggregate) GroupKeyLen(key []byte) (n int) {
 }
 
 // SessionBounds returns the earliest and the latest event time in the State of a head entry. It is valid only for
-// session windows, whose first two columns hold those times.
+// session windows, which end when a group has had no line for some time. Their first two columns hold those times.
 func (a *Aggregate) SessionBounds(head []byte) (first, last int64) {
 	text, head, _ := bytes.Cut(head, []byte{fieldSeparator})
 	first, _ = parseInteger(text)
@@ -107,8 +116,8 @@ func (a *Aggregate) SessionBounds(head []byte) (first, last int64) {
 
 // Merger merges the States of entries. It is not safe for concurrent use.
 type Merger struct {
-	table *groupTable
-	row   []stateCell
+	table *groupTable // holds no groups; it only decodes states, and stores their variable-sized values
+	row   []stateCell // the merged state of each column
 }
 
 // NewMerger returns a new Merger.
@@ -138,13 +147,14 @@ func (m *Merger) Merge(dst, x, y []byte) ([]byte, error) {
 	return m.table.appendStates(dst, m.row, false), nil
 }
 
+// addHead merges the State of a head entry into m.row.
 func (m *Merger) addHead(head []byte) error { return m.table.mergeStates(m.row, head) }
 
 // mergedHead returns the merged State of the heads added since the last reset. It is valid until the next call.
 func (m *Merger) mergedHead() []byte {
 	t := m.table
-	t.states = t.appendStates(t.states[:0], m.row, false)
-	return t.states
+	t.encodedStates = t.appendStates(t.encodedStates[:0], m.row, false)
+	return t.encodedStates
 }
 
 func (m *Merger) reset() {

@@ -17,18 +17,18 @@ const (
 	microsPerHour   = 3600 * microsPerSecond
 	microsPerDay    = 24 * microsPerHour
 
-	minTime   = -719162 * microsPerDay // the start of the year 1
-	endOfTime = 2932897 * microsPerDay // the end of the year 9999
+	minTime          = -719162 * microsPerDay // the start of the year 1
+	maxTimeExclusive = 2932897 * microsPerDay // the end of the year 9999
 )
 
 // ParseEventTime converts the time of a line to microseconds since the Unix epoch, rounded down. v is an RFC 3339
 // string or a number of seconds since the epoch. zone applies to a string without a time zone; nil means UTC. The error
 // text is a phrase that starts with "got", to which the caller adds a subject.
 func ParseEventTime(v jq.Value, zone *time.Location) (int64, error) {
-	const needs = "but needs a time such as 2026-10-01T12:00:00Z, or a number of seconds since 1970"
+	const expectation = "but needs a time such as 2026-10-01T12:00:00Z, or a number of seconds since 1970"
 	switch v.Kind() {
 	case jq.Null:
-		return 0, fmt.Errorf("got null, %s", needs)
+		return 0, fmt.Errorf("got null, %s", expectation)
 	case jq.Number:
 		if t, ok := parseUnixSeconds(v.RawJSON()); ok {
 			return t, nil
@@ -45,12 +45,14 @@ func ParseEventTime(v jq.Value, zone *time.Location) (int64, error) {
 			return t.UnixMicro(), nil
 		}
 	}
-	return 0, fmt.Errorf("got the %s %s, %s", v.Kind(), excerpt(v), needs)
+	return 0, fmt.Errorf("got the %s %s, %s", v.Kind(), excerpt(v), expectation)
 }
 
+// parseUnixSeconds converts a JSON number of seconds since the Unix epoch to microseconds, rounded down. It reports
+// false unless the time is in the years 1 to 9999.
 func parseUnixSeconds(text []byte) (t int64, ok bool) {
-	// d is an exact decimal, a coefficient divided by 10^d.scale. The coefficient is in d.large or, if that is nil, in
-	// d.small. Rescale it to microseconds.
+	// Parse the number exactly, as an integer coefficient divided by 10^d.scale. The coefficient is the big.Int d.large or,
+	// if that is nil, the int64 d.small. The cases below multiply or divide it by a power of ten to get microseconds.
 	d, ok := parseDecimal(text, maxDigits)
 	switch {
 	case !ok:
@@ -59,11 +61,12 @@ func parseUnixSeconds(text []byte) (t int64, ok bool) {
 	case d.large == nil && d.scale < len(powersOfTen):
 		t = floorDiv(d.small, powersOfTen[d.scale-fractionDigits])
 	default:
-		var c calculator // holds reusable big.Int values; c.x receives the coefficient
+		var c calculator // only provides scratch space for big.Int arithmetic
+		// At d's own scale, largeAtScale simply returns the coefficient as a big.Int.
 		n := new(big.Int).Div(c.largeAtScale(&c.x, d, d.scale), bigPowersOfTen()[d.scale-fractionDigits])
 		t, ok = n.Int64(), n.IsInt64()
 	}
-	return t, ok && minTime <= t && t < endOfTime
+	return t, ok && minTime <= t && t < maxTimeExclusive
 }
 
 // daysBeforeMonth has the number of days before each month in a non-leap year, followed by the days of the entire year.
@@ -85,7 +88,8 @@ func parseRFC3339Fast(s []byte) (t int64, ok bool) {
 	if year >= 9999 || month >= 12 || day >= daysBeforeMonth[month+1]-daysBeforeMonth[month] || hours >= 24 || minutes >= 60 || seconds >= 60 {
 		return 0, false
 	}
-	februaries := year // the number of Februaries that have ended
+	// Count the Februaries that have ended. The leap days so far follow from that count by the rule of 4, 100 and 400 years.
+	februaries := year
 	if month >= 2 {
 		februaries++
 	}

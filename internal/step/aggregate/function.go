@@ -10,8 +10,10 @@ import (
 )
 
 // aggregateFunc identifies the function that computes one output field of an aggregate step, such as sum in
-// "sum(.bytes)". The user lists those fields under the key into. The numeric values are part of the checksum of partial
-// results, so they must not change.
+// "sum(.bytes)". The user lists those fields under the key `into`.
+//
+// The numeric values must not change. Nodes exchange and store partly aggregated results, whose checksum covers these
+// values, so that a result that was made with other functions is rejected.
 type aggregateFunc uint8
 
 const (
@@ -32,16 +34,19 @@ const (
 // opposed to a single value.
 func (f aggregateFunc) hasCollectionState() bool { return f > funcMean }
 
-// hasNumericState reports whether f accumulates a plain number: after one input number, its state is that number.
+// hasNumericState reports whether f is sum, min, max or mean. These all have the same state after a single input
+// number, namely that number.
 func (f aggregateFunc) hasNumericState() bool { return funcSum <= f && f <= funcMean }
 
 // storesAllValues reports whether f stores every different value, so that its state is unbounded.
 func (f aggregateFunc) storesAllValues() bool { return f == funcDistinct || f == funcCollect }
 
-// storesPairs reports whether f stores the key-value pairs with the highest or lowest keys, ordered by key.
+// storesPairs reports whether f takes two filters, a key to rank the lines by and a value to report. Such a function
+// stores the pairs with the highest or lowest keys, ordered by key.
 func (f aggregateFunc) storesPairs() bool { return f == funcTop || f == funcMinBy || f == funcMaxBy }
 
-// signature describes how a function is called, for error messages. The example also defines the number of arguments.
+// signature describes how a function is called, for error messages. parseCall also counts the semicolons in example to
+// learn how many arguments the function takes.
 type signature struct{ name, argsDescription, example string }
 
 var signatures = []signature{
@@ -67,8 +72,8 @@ type argument struct {
 	offset int
 }
 
-// parseCall parses the expression of a column, which is one output field of the step. It sets the column's function and
-// constant argument, and returns the arguments that are jq filters.
+// parseCall parses c.Expr, a call such as "top(3; .ms; .url)". A column is one output field of the step. parseCall sets
+// the column's function, and its constant first argument if it has one. It returns the arguments that are jq filters.
 func (c *column) parseCall() ([]argument, error) {
 	expr := strings.TrimRightFunc(c.Expr, unicode.IsSpace)
 	name, _, hasParen := strings.Cut(expr, "(")
@@ -105,7 +110,7 @@ func (c *column) parseCall() ([]argument, error) {
 	}
 	arguments = append(arguments, rest)
 	if c.function != funcQuantile && c.function != funcTop {
-		c.maxPairs = 1
+		c.maxPairs = 1 // min_by and max_by keep one pair, and the other functions ignore this
 		return arguments, nil
 	}
 	if !c.parseConstant(arguments[0].text) {
@@ -114,17 +119,17 @@ func (c *column) parseCall() ([]argument, error) {
 	return arguments[1:], nil
 }
 
-// parseConstant parses the first argument of top or quantile. It allows parentheses, because a ${VAR} reference expands
-// to a number in parentheses.
+// parseConstant parses the first argument of top or quantile. It allows parentheses, because the pipeline file may take
+// the number from a variable, as ${VAR}, and weir substitutes such a number in parentheses.
 func (c *column) parseConstant(text string) bool {
-	// The number is d.small / 10^d.scale. d.large is set instead of d.small if that would overflow an int64.
-	d, ok := parseDecimal([]byte(strings.Trim(text, "() \t\r\n")), maxDigits)
+	// A decimal is an integer divided by 10^scale. The integer is in the field small if it fits an int64, and else in large.
+	number, ok := parseDecimal([]byte(strings.Trim(text, "() \t\r\n")), maxDigits)
 	if c.function == funcTop {
-		c.maxPairs = int(d.small)
-		return ok && d.scale == 0 && 1 <= d.small && d.small <= maxTopValues
+		c.maxPairs = int(number.small)
+		return ok && number.scale == 0 && 1 <= number.small && number.small <= maxTopValues
 	}
-	c.quantileFraction = d
-	return ok && d.large == nil && d.scale < len(powersOfTen) && 0 <= d.small && d.small <= powersOfTen[d.scale]
+	c.quantileFraction = number
+	return ok && number.large == nil && number.scale < len(powersOfTen) && 0 <= number.small && number.small <= powersOfTen[number.scale]
 }
 
 // findArgumentEnd returns the offset of the semicolon that ends the first filter in text, or -1 if there is none.

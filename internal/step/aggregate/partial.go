@@ -13,8 +13,9 @@ import (
 
 // An aggregate is like SQL's GROUP BY: Spec.By lists the fields to group by, and Spec.Into the output columns, each with
 // its aggregate function. As in MapReduce, a Combiner on each node aggregates some lines, and Reduce merges the results.
+// For each group, each column has a state, which is what its function has accumulated so far, such as a running sum.
 //
-// A partial (partial result) carries the state of one group from a Combiner to Reduce. It is a single line:
+// A partial (partial result) carries the states of one group from a Combiner to Reduce. It is a single line:
 //
 //	KEY \t STATES CHECKSUM
 //
@@ -24,15 +25,16 @@ import (
 //
 // A state is empty if it has seen no value. For count, sum, min and max it is a number or a JSON string, and for mean
 // it is SUM/COUNT. The other functions have a sequence of elements, joined by elementSeparator. A collation key is an
-// encoding of a value whose byte order is the sort order of the values.
+// encoding of a value whose byte order is the sort order of the values. One element is:
 //
 //	quantile             BUCKET/COUNT, for one bucket of a histogram
 //	collect              JSON
 //	distinct             canonical JSON, or the collation key of an array or object
 //	top, min_by, max_by  a collation key, pairSeparator, and JSON
 //
-// With a window, STATES is preceded by the number of the pane (time slice) and a fieldSeparator. The pane is not part
-// of KEY, so all panes of a group are shuffled to the same node.
+// An aggregate with a window divides event time into slices, called panes, of which each window covers one or more.
+// STATES is then preceded by the number of the pane and a fieldSeparator. The pane is not part of KEY, so all panes of
+// a group are routed to the same node.
 const (
 	fieldSeparator   = 0x1f // never occurs in JSON
 	elementSeparator = 0x1e
@@ -41,8 +43,8 @@ const (
 	checksumBytes    = 8
 )
 
-// maxValueBytes limits the JSON size of a group key, and of each value that a function stores. It bounds the memory of
-// an external merge sort, which holds one group from each spill file.
+// maxValueBytes limits the JSON size of a group key, and of each value that a function stores. Groups that do not fit in
+// memory are spilled to sorted files. Merging those holds one group from each file, so the limit bounds that memory.
 const maxValueBytes = 64 << 10
 
 // partialChunkBytes is the size of STATES above which a group is split into several partials, so that each fits in a
@@ -56,6 +58,8 @@ var errCorruptState = errors.New("it is damaged, or was made for another aggrega
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
+// appendChecksum appends the CHECKSUM of data. Its seed is derived from the Spec, so a partial that was made for other
+// keys or functions fails the check.
 func (a *Aggregate) appendChecksum(dst, data []byte) []byte {
 	var sum [4]byte
 	binary.BigEndian.PutUint32(sum[:], crc32.Update(a.checksumSeed, castagnoli, data))
@@ -68,14 +72,15 @@ func (a *Aggregate) appendPartials(dst []byte, t *groupTable) []byte {
 		start := len(dst)
 		pane, key := a.splitPaneKey(t.key(group))
 		dst = append(append(dst, key...), '\t')
-		if a.paneGrid != nil {
+		if a.paneGrid != nil { // the aggregate has a window
 			dst = append(strconv.AppendInt(dst, pane, 10), fieldSeparator)
 		}
-		prefix := len(dst) - start
+		prefixLen := len(dst) - start
 		dst = t.appendStates(dst, t.row(group), true)
-		if a.hasMultiValueState && len(dst)-start-prefix > partialChunkBytes {
-			t.states = append(t.states[:0], dst[start:]...)
-			dst = a.appendChunkedPartials(dst[:start], t.states[:prefix], t.states[prefix:])
+		if a.hasMultiValueState && len(dst)-start-prefixLen > partialChunkBytes {
+			// The states are too large for one partial. Move the line to the scratch buffer t.states, and write it again in chunks.
+			t.encodedStates = append(t.encodedStates[:0], dst[start:]...)
+			dst = a.appendChunkedPartials(dst[:start], t.encodedStates[:prefixLen], t.encodedStates[prefixLen:])
 		} else {
 			dst = append(a.appendChecksum(dst, dst[start:]), '\n')
 		}
@@ -97,7 +102,7 @@ func (a *Aggregate) appendChunkedPartials(dst, prefix, states []byte) []byte {
 			dst = append(append(dst, prefix...), separators[:i]...)
 			dst = append(append(dst, rest[:end]...), separators[i:]...)
 			dst = append(a.appendChecksum(dst, dst[start:]), '\n')
-			rest = skipByte(rest[end:])
+			rest = skipDelimiter(rest[end:])
 		}
 	}
 	return dst
@@ -112,8 +117,8 @@ func (a *Aggregate) splitPartial(line []byte) (key, states []byte, err error) {
 	return line[:tab], line[tab+1 : end], nil
 }
 
-// appendStates appends the STATES of a row, which holds one group's state with a cell for each column. Unless
-// withAllValues is set, the states of distinct and collect are left empty.
+// appendStates appends the STATES of one group. In memory, a groupTable has a row for each group, and the row has a cell
+// with the state of each column. Unless withAllValues is set, the states of distinct and collect are left empty.
 func (t *groupTable) appendStates(dst []byte, row []stateCell, withAllValues bool) []byte {
 	for i := range row {
 		switch c, f := &row[i], t.columns[i].function; {
@@ -134,11 +139,12 @@ func (t *groupTable) appendStates(dst []byte, row []stateCell, withAllValues boo
 	return dst
 }
 
-// appendElements appends the elements of a non-empty cell.
+// appendElements appends the elements of a non-empty cell whose function f has a sequence of them.
 func (t *groupTable) appendElements(dst []byte, c *stateCell, f aggregateFunc) []byte {
 	switch {
 	case f.storesAllValues():
-		// The order is fixed for compatibility: all releases must produce the same partials for a record.
+		// Do not change the reverse order. A record may be processed again by a node of another release, which must produce the
+		// same partials for it.
 		for _, item := range slices.Backward(t.itemsOf(c)) {
 			text, n := t.itemText(item), item.size // size is the value's number of occurrences
 			if f == funcDistinct {
@@ -150,7 +156,7 @@ func (t *groupTable) appendElements(dst []byte, c *stateCell, f aggregateFunc) [
 		}
 	case f == funcQuantile:
 		for _, e := range t.list(c) {
-			dst = append(strconv.AppendInt(dst, e.ref, 10), '/') // ref is the bucket, and size is its count
+			dst = append(strconv.AppendInt(dst, e.ref, 10), '/') // for a quantile, ref holds BUCKET and size holds COUNT
 			dst = append(strconv.AppendInt(dst, e.size, 10), elementSeparator)
 		}
 	default:
@@ -193,6 +199,8 @@ func indexSeparator(states []byte) int {
 	const ones = 0x0101010101010101
 	i := 0
 	for ; i+wordBytes <= len(states); i += wordBytes {
+		// Setting the lowest bit of each byte makes both separators equal fieldSeparator, and the XOR turns them into zero. The
+		// next line finds the first zero byte.
 		word := (binary.LittleEndian.Uint64(states[i:]) | ones) ^ (fieldSeparator * ones)
 		if zeros := (word - ones) &^ word & (0x80 * ones); zeros != 0 {
 			return i + bits.TrailingZeros64(zeros)/8
@@ -214,7 +222,8 @@ func (s *funcState) parse(f aggregateFunc, text []byte) (ok bool) {
 	if f == funcCount || f == funcMean || f == funcQuantile {
 		slash := bytes.LastIndexByte(text, '/')
 		n, ok := parseDecimal(text[slash+1:], maxSumDigits)
-		// A count must be a positive integer: n.small is its value, and n.scale is its number of decimal places.
+		// A count must be a positive integer. The decimal n holds its digits in n.small, and its number of decimal places in
+		// n.scale. Only the state of count has no slash.
 		if s.count = n.small; !ok || n.scale > 0 || n.small <= 0 || (slash < 0) != (f == funcCount) {
 			return false
 		}

@@ -12,7 +12,8 @@ const (
 	maxInsertionSortLen = 20
 )
 
-// sortEntry holds the index of a key and eight of its bytes, so that most of the sort does not have to access the keys.
+// sortEntry stands for one key during the sort. It has the key's index, and a copy of eight bytes of the key, so that
+// most of the sort does not have to access the keys themselves.
 type sortEntry struct {
 	word  uint64 // the eight bytes of the key that are currently being compared, as a big-endian number
 	index int
@@ -22,10 +23,11 @@ type sortEntry struct {
 // key before it spills them to disk. It holds reusable buffers.
 type radixSorter struct{ entries, scratch []sortEntry }
 
-// sort returns the indexes in [0, n) in the order of their keys. The result is valid until the next call.
+// sort sorts n keys, which the function key returns by index. The result has one entry for each key, in sorted order, and
+// is valid until the next call.
 //
-// Keys are compared as if padded with zero bytes, so no key may equal another key followed by zeros. The slice that key
-// returns needs to stay valid only until key is called again.
+// Keys are compared as if padded with zero bytes. Two keys that differ only in trailing zeros would count as equal, so
+// the caller must not pass such keys. The slice that key returns needs to stay valid only until key is called again.
 func (s *radixSorter) sort(n int, key func(index int) []byte) []sortEntry {
 	s.entries = slices.Grow(s.entries[:0], n)[:n]
 	s.scratch = slices.Grow(s.scratch[:0], n)[:n]
@@ -45,6 +47,7 @@ func (s *radixSorter) sortFrom(entries []sortEntry, depth int, key func(int) []b
 		entries[i].word = firstWord(k[min(depth, len(k)):])
 	}
 	s.sortWords(entries)
+	// If any key has more bytes, sort each run of entries with equal words by the next eight bytes.
 	for longest > depth+wordBytes && len(entries) > 1 {
 		n := 1
 		for n < len(entries) && entries[n].word == entries[0].word {
@@ -69,6 +72,7 @@ func (s *radixSorter) sortWords(entries []sortEntry) {
 		}
 		return
 	}
+	// The OR and the AND of all words differ in exactly those bits in which some words differ.
 	orBits, andBits := uint64(0), ^uint64(0)
 	for _, e := range entries {
 		orBits |= e.word
@@ -78,10 +82,13 @@ func (s *radixSorter) sortWords(entries []sortEntry) {
 		return
 	}
 	shift := (bits.Len64(orBits^andBits) - 1) & 56 // the bit offset of the most significant byte in which the words differ
+	// This is a counting sort. Each element of bucketOffsets first holds the size of its bucket, then the offset at which the
+	// bucket starts, and finally the offset at which it ends.
 	var bucketOffsets [256]int32
 	for _, e := range entries {
 		bucketOffsets[byte(e.word>>shift)]++
 	}
+	// No byte is less than the AND of all bytes, or greater than their OR, so the buckets outside that range are empty.
 	usedBuckets := bucketOffsets[byte(andBits>>shift) : int(byte(orBits>>shift))+1]
 	start := int32(0)
 	for i, size := range usedBuckets {

@@ -17,8 +17,8 @@ const (
 	// written to disk only once.
 	maxFanIn = 128
 	// defaultRepeatCheckGroups is the number of groups at which Reduce first checks whether keys repeat often enough for a
-	// hash table to pay off. It is several times the number of lines in a block, because one block of input yields at most
-	// one partial result for each key.
+	// hash table to pay off. One block of input yields at most one partial result for each key, so repeats show only across
+	// blocks. The value is therefore several times the number of lines in a block.
 	defaultRepeatCheckGroups = 1 << 15
 	// ioBufferBytes is the buffer size for each file and stream.
 	ioBufferBytes = 64 << 10
@@ -26,10 +26,12 @@ const (
 	cancelCheckInterval = 1024
 )
 
-// yieldFunc receives groups in sort key order, each as a sequence of entries. The first entry, the head, holds the
-// encoded running states of aggregate functions such as count and sum. The functions distinct and collect keep all
-// their values, and each such value follows as an item entry, whose key extends that of the head. yieldFunc must not
-// retain either slice.
+// yieldFunc receives groups in the order of their sort keys. A sort key encodes a group's key and window so that they can
+// be compared as bytes. yieldFunc must not retain either slice.
+//
+// It is called once or more for each group. The first call passes the head entry, whose states are the encoded running
+// values of aggregate functions such as count and sum. The functions distinct and collect keep all their values instead.
+// Each such value follows in a call of its own, as an item entry, whose sort key is the head's with the item appended.
 type yieldFunc func(sortKey, states []byte) error
 
 // Reduce is the second phase of an aggregate. The first phase turns each block of input into partials, which are lines
@@ -37,7 +39,7 @@ type yieldFunc func(sortKey, states []byte) error
 // window and then by key.
 //
 // If the aggregate has no grouping keys and no window, Reduce writes one row even if there are no partials, as SQL
-// does. Such an aggregate must therefore have only one Reduce.
+// does. The partials of such an aggregate must therefore all go to one call of Reduce, or each call would write a row.
 //
 // Groups that do not fit in memory are spilled to unlinked files in spillDir, or in the default temporary directory if
 // that is empty. After an error, the output is incomplete. Reduce stops when ctx is cancelled, but cannot interrupt a
@@ -46,8 +48,9 @@ func (a *Aggregate) Reduce(ctx context.Context, partials io.Reader, result io.Wr
 	return a.newReducer(maxTableBytes, spillDir, maxFanIn).reduce(ctx, partials, result)
 }
 
-// WindowObserver is called with the window of each row. For a fixed window, start is the window's number and end is
-// start+1. For a session, it receives the group's key and the session's start and end times.
+// WindowObserver is called with the window of each row. Windows of a fixed length are numbered: start is the window's
+// number, end is start+1, and group is nil. A session is a window of one group that ends after a gap without lines. For
+// a session, group is that group's key, and start and end are times.
 type WindowObserver func(group []byte, start, end int64)
 
 // ReduceWindows is Reduce for a windowed aggregate. It calls observe for each row.
@@ -95,8 +98,8 @@ func (r *reducer) reduce(ctx context.Context, partials io.Reader, result io.Writ
 	if err := r.readPartials(ctx, partials); err != nil {
 		return err
 	}
-	// Each partial covers one pane. An overlapping window consists of several panes, and so does a session, a window that
-	// ends after a gap without lines. A second reducer merges those panes.
+	// Each partial covers one pane. An overlapping window consists of several panes, and so does a session. g.gap, the gap
+	// that ends a session, is 0 for other windows. A second reducer merges the panes of each window.
 	if g := a.paneGrid; g != nil && (g.Panes > 1 || g.gap > 0) {
 		windows := a.newReducer(r.spillThreshold, r.spill.dir, r.spill.fanIn)
 		windows.observeWindow = r.observeWindow
@@ -224,7 +227,8 @@ func (r *reducer) flushSortedRun(ctx context.Context, yield yieldFunc) (err erro
 	return err
 }
 
-// flushTable yields the groups of the table in key order, and empties it.
+// flushTable yields the groups of the table in key order, and empties it. With sortItems, the item entries of each group
+// are sorted too, as a sorted run requires.
 func (r *reducer) flushTable(ctx context.Context, sortItems bool, yield yieldFunc) error {
 	t := r.table
 	for i, e := range r.sorter.sort(t.numGroups(), t.key) {
@@ -277,11 +281,13 @@ func (r *reducer) writeRows(ctx context.Context, result io.Writer) error {
 		if !rowStarted {
 			return nil
 		}
-		window, group := r.aggregate.splitPaneKey(current) // splits the sort key into the window's number and the group's key
+		// The sort key starts with a pane number, which at this stage is the number of the window.
+		window, group := r.aggregate.splitPaneKey(current)
 		switch g := r.aggregate.paneGrid; {
 		case r.observeWindow == nil:
 		case g.gap > 0:
-			// The first two columns of a session hold its earliest and its latest event time. headMerger.row has their values.
+			// row.headMerger.row holds the merged states of the row's columns. For a session, the first two are its earliest and its
+			// latest event time.
 			r.observeWindow(group, row.headMerger.row[0].value, row.headMerger.row[1].value+g.gap)
 		default:
 			r.observeWindow(nil, window, window+1)

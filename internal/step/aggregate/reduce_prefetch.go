@@ -2,13 +2,16 @@ package aggregate
 
 import "context"
 
-// maxPrefetchedBuffers is how far the producer may run ahead of the consumer, so that a short pause in one does not
-// stall the other.
+// maxPrefetchedBuffers is how far the goroutine that produces groups may run ahead of the one that consumes them, so that
+// a short pause in one does not stall the other.
 const maxPrefetchedBuffers = 8
 
-// prefetchGroups runs produceGroups in a separate goroutine, and passes each group to yield on the calling goroutine. A
-// group is one sort key together with the encoded states of the aggregate functions, such as sums, for that key. When
-// an aggregate computes its result, this lets it merge its sorted files on one core while it formats rows on another.
+// prefetchGroups runs produceGroups in a separate goroutine, and passes each group to yield on the calling goroutine.
+//
+// An aggregate groups its lines by key, and writes partial results to files that are sorted by that key. To compute its
+// final result, it merges those files and formats a row for each group. prefetchGroups lets it do these two things on
+// different cores. A group is passed as its sort key and its states, the encoded running values of the aggregate
+// functions, such as sums.
 //
 // Groups are handed over in buffers of about ioBufferBytes, which circulate between the two goroutines. prefetchGroups
 // does not return before the producer has.
@@ -16,30 +19,30 @@ func prefetchGroups(ctx context.Context, produceGroups groupSource, yield yieldF
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	// Both channels have capacity for all buffers, so no send blocks.
-	full := make(chan []byte, maxPrefetchedBuffers)
-	free := make(chan []byte, maxPrefetchedBuffers)
-	for range maxPrefetchedBuffers - 1 {
-		free <- nil
+	filledBuffers := make(chan []byte, maxPrefetchedBuffers)
+	emptyBuffers := make(chan []byte, maxPrefetchedBuffers)
+	for range maxPrefetchedBuffers - 1 { // The producer starts with the remaining buffer. Each is allocated on first use.
+		emptyBuffers <- nil
 	}
 	// The producer stops after the last group, or when ctx is cancelled. The loop below waits for it.
 	go func() {
-		defer close(full)
+		defer close(filledBuffers)
 		var buf []byte
 		err := produceGroups(ctx, func(sortKey, states []byte) error {
 			buf = appendGroup(buf, sortKey, states)
 			if len(buf) < ioBufferBytes {
 				return nil
 			}
-			full <- buf
-			buf = <-free // The consumer returns every buffer, even after an error.
+			filledBuffers <- buf
+			buf = <-emptyBuffers // The consumer returns every buffer, even after an error.
 			return context.Cause(ctx)
 		})
 		if err != nil {
 			cancel(err)
 		}
-		full <- buf
+		filledBuffers <- buf
 	}()
-	for buf := range full {
+	for buf := range filledBuffers {
 		err := ctx.Err()
 		for rest := buf; err == nil && len(rest) > 0; {
 			var sortKey, states []byte
@@ -50,7 +53,7 @@ func prefetchGroups(ctx context.Context, produceGroups groupSource, yield yieldF
 		if err != nil {
 			cancel(err)
 		}
-		free <- buf[:0]
+		emptyBuffers <- buf[:0]
 	}
 	return context.Cause(ctx)
 }

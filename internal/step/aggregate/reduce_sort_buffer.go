@@ -10,7 +10,8 @@ import (
 const maxSortBufferBytes = 6 << 20
 
 // sortBuffer collects the partial results of an aggregate, so that those of the same group can be merged. A partial
-// result consists of its group's sort key and its states: the encoded running values, such as a sum and a count.
+// result consists of a key, which identifies its group, and its states. The states are one byte string that encodes the
+// running value of each aggregate function, such as a sum or a count.
 //
 // The usual way to merge them is a hash table. A sortBuffer instead stores them in arrival order, without hashing or
 // parsing them, and merges equal keys only in flushSorted. That is much cheaper when few keys repeat.
@@ -42,20 +43,22 @@ func (b *sortBuffer) add(key, states []byte) {
 // flushSorted yields the buffered groups in key order, merging the states of equal keys, and empties the buffer. It
 // returns the number of groups.
 func (b *sortBuffer) flushSorted(ctx context.Context, s *radixSorter, m *Merger, yield yieldFunc) (groups int, err error) {
-	for order := s.sort(len(b.entries), b.key); len(order) > 0; groups++ {
+	for sorted := s.sort(len(b.entries), b.key); len(sorted) > 0; groups++ {
 		if groups%cancelCheckInterval == 0 && ctx.Err() != nil {
 			return 0, context.Cause(ctx)
 		}
-		key, states := b.key(order[0].index), b.states(order[0].index)
+		key, states := b.key(sorted[0].index), b.states(sorted[0].index)
 		n := 1
-		// word caches eight bytes of a key, so comparing it first rules out most unequal keys cheaply.
-		for n < len(order) && order[n].word == order[0].word && bytes.Equal(b.key(order[n].index), key) {
+		// Count the entries with this key. The sorter has copied eight bytes of each key into the field word, so comparing that
+		// field first rules out most unequal keys cheaply.
+		for n < len(sorted) && sorted[n].word == sorted[0].word && bytes.Equal(b.key(sorted[n].index), key) {
 			n++
 		}
 		if n > 1 {
-			// Merge the states of the n equal keys. In the names addHead and mergedHead, "head" means the encoded states.
+			// Merge the states of the n entries. The Merger calls the states of one entry its head: addHead adds them to the
+			// running total, and mergedHead returns that total.
 			m.reset()
-			for _, e := range order[:n] {
+			for _, e := range sorted[:n] {
 				if err := m.addHead(b.states(e.index)); err != nil {
 					return 0, err
 				}
@@ -65,7 +68,7 @@ func (b *sortBuffer) flushSorted(ctx context.Context, s *radixSorter, m *Merger,
 		if err := yield(key, states); err != nil {
 			return 0, err
 		}
-		order = order[n:]
+		sorted = sorted[n:]
 	}
 	b.data, b.entries = b.data[:0], b.entries[:0]
 	return groups, nil

@@ -14,9 +14,10 @@ import (
 
 var errSpillCorrupt = errors.New("a temporary file of the aggregate is damaged")
 
-// spillStore holds the groups that do not fit in memory while an aggregate is computed, as sorted runs on disk. A group
-// is what GROUP BY forms in SQL. It consists of a sort key, which is a byte-comparable encoding of the group's key, and
-// of states, which are the partial results of the aggregate functions, one for each output column.
+// spillStore holds the groups that do not fit in memory while an aggregate is computed. As in an external merge sort, it
+// writes them to sorted files, called runs. A group is what GROUP BY forms in SQL. It consists of a sort key, which is a
+// byte-comparable encoding of the group's key, and of states, which are the partial results of the aggregate functions,
+// one for each output column.
 //
 // spillStore uses tiered compaction: as soon as fanIn runs have the same level, they are merged into one run of the next
 // level. The number of open files, and the number of times that a group is written, therefore grow logarithmically with
@@ -40,7 +41,7 @@ type sortedRun struct {
 
 const frameHeaderBytes = 8
 
-// groupSource yields groups in sort key order, each key once.
+// groupSource calls a function with the sort key and the states of each group, in sort key order, each key once.
 type groupSource func(context.Context, yieldFunc) error
 
 // addRun writes groups as a new run, and compacts the levels that are full.
@@ -134,8 +135,8 @@ func appendGroup(frame, sortKey, states []byte) []byte {
 	return append(binary.AppendUvarint(frame, uint64(len(states))), states...)
 }
 
-// cutLengthPrefixed splits off the first sort key or states from the contents of a frame.
-func cutLengthPrefixed(frame []byte) (text, rest []byte) {
+// cutLengthPrefixed splits off the first length-prefixed field, a sort key or a group's states, from the contents of a frame.
+func cutLengthPrefixed(frame []byte) (field, rest []byte) {
 	size, n := uint64(frame[0]), 1
 	if size >= 0x80 {
 		size, n = binary.Uvarint(frame)
@@ -145,9 +146,9 @@ func cutLengthPrefixed(frame []byte) (text, rest []byte) {
 
 // runCursor iterates over the groups of a run.
 type runCursor struct {
-	sortedRun
-	offset          int64
-	frame, unread   []byte
+	sortedRun              // a copy, in which frames counts down as they are read
+	offset          int64  // file offset of the next frame
+	frame, unread   []byte // the contents of the current frame, and the rest of it after the current group
 	sortKey, states []byte // of the current group
 }
 
@@ -225,11 +226,12 @@ func (h cursorHeap) hasDuplicateMin() bool {
 	return len(h) > 1 && bytes.Equal(h[1].sortKey, h[0].sortKey) || len(h) > 2 && bytes.Equal(h[2].sortKey, h[0].sortKey)
 }
 
-// mergeMin advances all cursors that are at sortKey, the smallest key, and returns their merged states. It builds the
-// result in buffer, which must be empty.
+// mergeMin advances all cursors that are at sortKey, the smallest key, and returns their states, combined by m. It builds
+// the result in buffer, which must be empty.
 func (h *cursorHeap) mergeMin(buffer, sortKey []byte, m *Merger, maxFrameBytes int) (_ []byte, err error) {
-	// The functions distinct and collect can hold many values, so each value is stored under a sort key of its own, as an
-	// "item" entry. The states of all other functions of the group are stored together, as its "head" entry.
+	// A group can take several entries of a run. Its "head" entry has the states of functions such as sum and count. The
+	// functions distinct and collect can hold any number of values, so each of those follows as an "item" entry, under a
+	// sort key of its own. All entries with one sort key are of the same kind.
 	isItemEntry := isItem((*h)[0].states)
 	m.reset()
 	for len(*h) > 0 && bytes.Equal((*h)[0].sortKey, sortKey) {
@@ -256,12 +258,14 @@ func (h *cursorHeap) mergeMin(buffer, sortKey []byte, m *Merger, maxFrameBytes i
 
 // mergeRuns yields the groups of runs in key order, merging groups with equal keys.
 func (s *spillStore) mergeRuns(ctx context.Context, runs []sortedRun, yield yieldFunc) error {
-	// A sort key has at most seven bytes for each byte of its group key.
+	// Compute the size of the largest valid frame, so that a damaged length cannot cause a huge allocation. maxValueBytes
+	// limits both the key of a group and the value in each column. A sort key is at most seven times as long as the group's
+	// key, which is rounded up to eight here.
 	maxFrameBytes := (8 + len(s.columns)) * (maxValueBytes + 1)
 	for _, c := range s.columns {
 		if c.function.hasCollectionState() {
-			// The function top keeps a list of values as its state. It stores a byte-comparable key with each value, which takes
-			// at most four times the space of the value's JSON.
+			// Allow for a state that is a list, as that of the function top is. Its values have up to maxArrayBytes of JSON. Each
+			// also has a byte-comparable key, of at most four times its size, which makes five times in all.
 			maxFrameBytes = min(maxFrameBytes+5*maxArrayBytes, 1<<30)
 		}
 	}

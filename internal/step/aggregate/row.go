@@ -9,8 +9,8 @@ import (
 	"weir/internal/exitcode"
 )
 
-// maxArrayBytes limits the JSON size of the array that the aggregate functions collect and top produce, because a row
-// is built in memory.
+// maxArrayBytes limits the JSON size of the array that the aggregate functions `collect` and `top` produce, because a
+// row is built in memory.
 const maxArrayBytes = 16 << 20
 
 // LimitError reports that the row of a group exceeds a size limit. Other groups are not affected.
@@ -27,14 +27,15 @@ func (e *LimitError) Error() string {
 func (e *LimitError) ExitCode() int { return exitcode.Data }
 
 // RowBuilder builds the output row, a JSON line, of one group of an aggregate. A row has the bounds of the time window
-// if there is one, the group key, and the result columns. The aggregate's fields by and into list the key columns and
-// the result columns, and are named after the keys of the pipeline file.
+// if there is one, the group key, and the result columns. The pipeline file lists the key columns under `by` and the
+// result columns under `into`, and Aggregate has fields of the same names.
 //
-// A window consists of panes, which are slices of time. In each pane, a group's state is stored as entries of two kinds:
+// A window consists of panes, which are slices of time. For each pane, a group's state is stored as key-value entries of
+// two kinds:
 //
-//   - One head entry has the state of most aggregate functions, such as sum and max.
-//   - The functions distinct and collect have an item entry for each value. Its key, the item, encodes the column and
-//     identifies the value.
+//   - One main entry, called the head, has the state of most aggregate functions, such as `sum` and `max`.
+//   - The functions `distinct` and `collect` need every value that they have seen, and have an item entry for each. The
+//     key of that entry, called the item, encodes the column and identifies the value.
 //
 // Call Add for each entry of the group and then Append, and repeat for the next group. A RowBuilder is not safe for
 // concurrent use.
@@ -44,13 +45,13 @@ type RowBuilder struct {
 	items            []columnItems // indexed by column
 	lastDistinctItem []byte        // the previous item of a distinct column, to skip duplicates
 
-	// statesAreResults is set if all functions are count, sum, min or max, whose encoded state is also their result. If
-	// such a row has only one head entry, it is printed without parsing.
-	statesAreResults bool
-	firstHead        []byte // the state of that head entry
-	numHeads         int    // head entries added for the current row
+	// stateIsResultText is set if all functions are `count`, `sum`, `min` or `max`, whose state is stored as the JSON text
+	// of their result. If such a row has only one head entry, that text is copied to the row without parsing.
+	stateIsResultText bool
+	firstHead         []byte // the state of that head entry
+	numHeads          int    // head entries added for the current row
 
-	window        int64  // the number of the window whose bounds are cached
+	window        int64  // the window whose bounds are cached, identified by the number of its first pane
 	bounds        []byte // the cached JSON for the bounds of window, with which a row starts
 	collationKeys []byte // scratch space for byte-comparable encodings of the values of collect
 }
@@ -71,11 +72,13 @@ type collectedValue struct {
 
 // NewRowBuilder returns an empty RowBuilder.
 func (a *Aggregate) NewRowBuilder() *RowBuilder {
-	// The function constants up to funcMax are count, sum, min and max. All others compute their result from their state.
-	// A session window, which ends after a gap in activity, also needs parsing. It has two hidden columns, marked by
-	// eventTimeFilter, that hold its earliest and its latest event time.
+	// The constants for `count`, `sum`, `min` and `max` come first and end with funcMax. Every later function computes its
+	// result from its state.
+	//
+	// The state of a session window, which ends after a gap in activity, must be parsed too. It has two hidden columns that
+	// hold the session's earliest and latest event time. Their filterIndex has the special value eventTimeFilter.
 	needsComputing := slices.ContainsFunc(a.into, func(c column) bool { return c.function > funcMax || c.filterIndex == eventTimeFilter })
-	return &RowBuilder{aggregate: a, statesAreResults: !needsComputing, headMerger: a.NewMerger(), items: make([]columnItems, len(a.into))}
+	return &RowBuilder{aggregate: a, stateIsResultText: !needsComputing, headMerger: a.NewMerger(), items: make([]columnItems, len(a.into))}
 }
 
 // Add adds an entry of the current group, from any pane of the window. item is empty for a head entry. Equal items must
@@ -84,6 +87,7 @@ func (r *RowBuilder) Add(item, state []byte) error {
 	if len(item) == 0 {
 		return r.addHead(state)
 	}
+	// For `collect`, decoded has the JSON text of the value and how often it has occurred.
 	column, decoded, err := r.aggregate.decodeItem(item, state)
 	if err != nil {
 		return err
@@ -107,11 +111,11 @@ func (r *RowBuilder) Add(item, state []byte) error {
 
 func (r *RowBuilder) addHead(state []byte) error {
 	r.numHeads++
-	if r.statesAreResults && r.numHeads == 1 {
+	if r.stateIsResultText && r.numHeads == 1 {
 		r.firstHead = append(r.firstHead[:0], state...)
 		return nil
 	}
-	if r.statesAreResults && r.numHeads == 2 {
+	if r.stateIsResultText && r.numHeads == 2 {
 		if err := r.headMerger.addHead(r.firstHead); err != nil {
 			return err
 		}
@@ -119,14 +123,15 @@ func (r *RowBuilder) addHead(state []byte) error {
 	return r.headMerger.addHead(state)
 }
 
-// Append appends the row to dst as a JSON line, and resets r. window is the window's number, which is ignored for
-// sessions. The only possible error is a *LimitError, in which case the line has only the window and the group key.
-func (r *RowBuilder) Append(dst, group []byte, window int64) ([]byte, error) {
+// Append appends the row to dst as a JSON line, and resets r. groupKey holds the encoded values of the key columns.
+// window is the number of the window's first pane, and is ignored for sessions. The only possible error is a
+// *LimitError, in which case the line has only the window and the group key.
+func (r *RowBuilder) Append(dst, groupKey []byte, window int64) ([]byte, error) {
 	defer r.reset()
 	a, start := r.aggregate, len(dst)
 	dst = r.appendBounds(dst, window)
 	for i := range a.by {
-		dst, group = decodeSortKeyValue(append(dst, a.by[i].jsonPrefix...), group)
+		dst, groupKey = decodeSortKeyValue(append(dst, a.by[i].jsonPrefix...), groupKey)
 	}
 	groupEnd, firstHead := len(dst), r.firstHead
 	for i := range a.into {
@@ -136,12 +141,13 @@ func (r *RowBuilder) Append(dst, group []byte, window int64) ([]byte, error) {
 				"more than %d MiB in %s, which is the limit of collect: add a field to by, or use top", maxArrayBytes>>20, c.Name))
 		}
 		var text []byte
-		if r.statesAreResults && r.numHeads == 1 {
+		if r.stateIsResultText && r.numHeads == 1 {
+			// Take this column's text from the head entry, which has one field for each column.
 			text, firstHead, _ = cutByte(firstHead, fieldSeparator)
 		}
 		if len(text) > 0 {
 			dst = append(append(dst, c.jsonPrefix...), text...)
-		} else if c.filterIndex != eventTimeFilter {
+		} else if c.filterIndex != eventTimeFilter { // The hidden columns of a session are not printed.
 			dst = r.appendResult(append(dst, c.jsonPrefix...), i)
 		}
 	}
@@ -163,7 +169,7 @@ func truncateRow(dst []byte, start int, limitText string) ([]byte, error) {
 }
 
 func (r *RowBuilder) reset() {
-	if !r.statesAreResults || r.numHeads > 1 {
+	if !r.stateIsResultText || r.numHeads > 1 {
 		r.headMerger.reset()
 	}
 	r.numHeads = 0
@@ -182,7 +188,7 @@ func (r *RowBuilder) appendBounds(dst []byte, window int64) []byte {
 		return grid.appendBounds(dst, r.headMerger.row[0].value, r.headMerger.row[1].value+grid.gap)
 	case r.bounds == nil || window != r.window:
 		r.window = window
-		// A fixed window starts with the pane that has its number, and is g.Panes panes long.
+		// A fixed window starts with the pane that has its number, and is grid.Panes panes long.
 		r.bounds = grid.appendBounds(r.bounds[:0], grid.PaneStart(window), grid.PaneStart(window+grid.Panes))
 	}
 	return append(dst, r.bounds...)
@@ -190,6 +196,8 @@ func (r *RowBuilder) appendBounds(dst []byte, window int64) []byte {
 
 // appendResult appends the value of column i.
 func (r *RowBuilder) appendResult(dst []byte, i int) []byte {
+	// The merger has one cell with the merged state of each column. Longer values, such as lists and texts, are kept in its
+	// table, and the cell only refers to them.
 	table, cell := r.headMerger.table, &r.headMerger.row[i]
 	switch f := table.columns[i].function; {
 	case f == funcCount:

@@ -5,14 +5,15 @@ import (
 	"encoding/json"
 )
 
-// Rows are emitted in the order of their group keys. To sort and merge groups by plain byte comparison, a group key is
-// converted to a sort key, whose bytes compare as the values do. Each value of the key is encoded as
+// An aggregate emits one row for each group of lines, in the order of the group keys. A group key consists of the JSON
+// values by which the lines are grouped. To sort and merge groups by plain byte comparison, a group key is converted to a
+// sort key, whose bytes compare as the values do. Each value is encoded as three fields and two zero bytes:
 //
-//	TAG ORDER 0 JSON 0
+//	TAG RANK 0 JSON 0
 //
-// TAG is one of the constants below, and orders the types. ORDER orders numbers among numbers and strings among
-// strings, and contains no zero byte. JSON is the original value, which is needed to print the row. It is omitted for a
-// string without escapes, where it would be just ORDER in quotes.
+// TAG is one of the constants below, and orders the types. RANK is a byte string that orders numbers among numbers and
+// strings among strings, and contains no zero byte. JSON is the original value, which is needed to print the row. It is
+// omitted for a string without escapes, where it would be just RANK in quotes.
 const (
 	nullTag byte = iota + 1
 	falseTag
@@ -24,18 +25,18 @@ const (
 	compositeTag // arrays and objects, which are ordered by their JSON text
 )
 
-// appendSortKey appends the sort key for a group key, which consists of the JSON values of the grouping fields, joined by
-// fieldSeparator. It reports false unless key consists of exactly numValues well-formed values.
-func appendSortKey(dst, key []byte, numValues int) (out []byte, ok bool) {
+// appendSortKey appends the sort key for groupKey, whose JSON values are joined by fieldSeparator. It reports false
+// unless groupKey consists of exactly numValues well-formed values.
+func appendSortKey(dst, groupKey []byte, numValues int) (out []byte, ok bool) {
 	if numValues == 0 {
-		return dst, string(key) == noKey // noKey is the placeholder for an aggregate without grouping keys
+		return dst, string(groupKey) == noKey // noKey is the placeholder for an aggregate without grouping keys
 	}
-	hasEscapes := bytes.IndexByte(key, '\\') >= 0
+	hasEscapes := bytes.IndexByte(groupKey, '\\') >= 0
 	for more := true; more; numValues-- {
-		v := key
-		end := bytes.IndexByte(key, fieldSeparator)
+		v := groupKey
+		end := bytes.IndexByte(groupKey, fieldSeparator)
 		if more = end >= 0; more {
-			v, key = key[:end], key[end+1:]
+			v, groupKey = groupKey[:end], groupKey[end+1:]
 		}
 		if len(v) == 0 {
 			return nil, false
@@ -58,9 +59,9 @@ func appendSortKey(dst, key []byte, numValues int) (out []byte, ok bool) {
 				dst = append(append(dst, v[1:len(v)-1]...), 0, 0)
 				continue
 			}
-			dst = appendStringOrder(dst, v)
+			dst = appendStringRank(dst, v)
 		default:
-			if dst, ok = appendNumberOrder(dst, v); !ok {
+			if dst, ok = appendNumberRank(dst, v); !ok {
 				return nil, false
 			}
 		}
@@ -70,17 +71,18 @@ func appendSortKey(dst, key []byte, numValues int) (out []byte, ok bool) {
 }
 
 // decodeSortKeyValue appends the JSON of the first value in a sort key to dst, and returns the rest of the sort key.
-func decodeSortKeyValue(dst, key []byte) (out, rest []byte) {
-	order, key, _ := cutByte(key, 0)
-	text, rest, _ := cutByte(key, 0)
-	if len(text) == 0 && len(order) > 0 {
-		return append(append(append(dst, '"'), order[1:]...), '"'), rest
+func decodeSortKeyValue(dst, sortKey []byte) (out, rest []byte) {
+	tagAndRank, sortKey, _ := cutByte(sortKey, 0)
+	text, rest, _ := cutByte(sortKey, 0)
+	if len(text) == 0 && len(tagAndRank) > 0 { // a string whose JSON was omitted
+		return append(append(append(dst, '"'), tagAndRank[1:]...), '"'), rest
 	}
 	return append(dst, text...), rest
 }
 
-// appendStringOrder appends the ORDER of a JSON string: its decoded bytes, with 0 and 1 escaped as two bytes.
-func appendStringOrder(dst, text []byte) []byte {
+// appendStringRank appends the RANK of a JSON string, which is its decoded bytes. To avoid zero bytes and still keep the
+// order, the byte 0 is written as the two bytes 1 1, and the byte 1 as 1 2.
+func appendStringRank(dst, text []byte) []byte {
 	for _, c := range unquote(text) {
 		if c <= 1 {
 			dst, c = append(dst, 1), c+1
@@ -90,10 +92,10 @@ func appendStringOrder(dst, text []byte) []byte {
 	return dst
 }
 
-// appendNumberOrder appends the TAG and ORDER of a number. ORDER is the position of the decimal point in two bytes,
-// followed by the digits, all inverted for a negative number. Numbers beyond 1e±8000 are ordered deterministically, but
-// not by value.
-func appendNumberOrder(dst, text []byte) ([]byte, bool) {
+// appendNumberRank appends the TAG and RANK of a number. With the number written as 0.digits × 10^point, RANK is the
+// exponent point in two bytes, followed by the digits. For a negative number these bytes are inverted, which reverses
+// their order. Numbers beyond 1e±8000 are ordered deterministically, but not by value.
+func appendNumberRank(dst, text []byte) ([]byte, bool) {
 	const maxPoint = 8000
 	digits, point, negative, ok := splitNumber(make([]byte, 0, 32), text)
 	if len(digits) == 0 {
@@ -101,13 +103,15 @@ func appendNumberOrder(dst, text []byte) ([]byte, bool) {
 	}
 	point = min(max(point, -maxPoint), maxPoint) + maxPoint
 	start := len(dst)
+	// Each of the exponent's two bytes holds 7 bits, plus 1, so that it is never zero, even if it is inverted.
 	dst = append(append(dst, positiveTag, 1+byte(point>>7), 1+byte(point&127)), digits...)
 	if negative {
 		for i := start; i < len(dst); i++ {
 			dst[i] = ^dst[i]
 		}
 		dst[start] = negativeTag
-		dst = append(dst, 0xff) // so that -1 sorts after -1.5
+		// A prefix would sort first, but -1 must sort after -1.5, so end with a byte that is greater than any inverted digit.
+		dst = append(dst, 0xff)
 	}
 	return dst, true
 }
@@ -125,7 +129,8 @@ func unquote(text []byte) []byte {
 	return text[1 : len(text)-1]
 }
 
-// compareStrings compares JSON strings by their code points. It returns 0 only if their encodings are identical.
+// compareStrings compares JSON strings by their code points. Two spellings of the same string, such as "a" and "\u0061",
+// are ordered by their JSON text.
 func compareStrings(a, b []byte) int {
 	if order := bytes.Compare(unquote(a), unquote(b)); order != 0 {
 		return order

@@ -8,19 +8,23 @@ import (
 	"reflect"
 )
 
-// funcState is the partial result of an aggregate function over some values, in the form in which it is merged into a
-// table. A single value is a state with count 1. The functions are those of the pipeline file, such as sum, quantile,
-// distinct, collect and top.
+// funcState is the partial result of one aggregate function, such as sum, quantile or top, over some values. All input
+// is merged into a groupTable in this form, so a single value is a funcState with count 1.
+//
+// Numbers have the type decimal, which is an integer coefficient and a scale, the number of decimal places.
 type funcState struct {
-	count  int64   // 0 if there are no values; exact only for count, mean, quantile and collect
-	number decimal // the sum, the minimum, the maximum, or the histogram bucket of a quantile
-	// text replaces number for a value of distinct or collect, for a key-value pair of top, min_by or max_by, and for a
-	// minimum or maximum that is a string, which is canonical JSON.
+	count  int64   // the number of values; for functions other than count, mean, quantile and collect, it only matters whether it is 0
+	number decimal // the sum, the minimum or the maximum; for quantile, which keeps a histogram, the number of a bucket
+	// text is used instead of number in three cases. For distinct and collect, it is a value. For top, min_by and max_by, it
+	// is a pair of a sort key and a value. For a minimum or maximum that is a string, it is the string as canonical JSON.
 	text []byte
 }
 
 // stateCell stores the state of one column of one group. It contains no pointers, so the garbage collector does not
-// have to scan tables. For a list, value is its offset in groupTable.elements and size is its length (table_lists.go).
+// have to scan tables.
+//
+// Some functions, such as quantile and top, need a list of values in each cell. For them, value is the list's offset in
+// groupTable.elements, and size is its length.
 type stateCell struct {
 	count int64
 	value int64 // depends on kind
@@ -42,8 +46,8 @@ const (
 const (
 	cellBytes           = 24
 	groupBytes          = 4 + 2*16 // a group's entry in groupTable.keyOffsets, and the two entries needed to sort it
-	slotBytes           = 8
-	bigIntOverheadBytes = 80 // a big.Int, a pointer to it and its spare capacity, excluding its digits
+	slotBytes           = 8        // an element of groupTable.slots
+	bigIntOverheadBytes = 80       // a big.Int, a pointer to it and its spare capacity, excluding its digits
 )
 
 // minSlots is the size of an empty hash table. It must be a power of two.
@@ -55,10 +59,12 @@ const minSlots = 64
 // Keys, cells and variable-sized values are stored in a few large slices, so adding a group rarely allocates, and reset
 // can reuse the memory.
 type groupTable struct {
-	columns    []column
-	seed       maphash.Seed
-	setSeed    uint64   // the hash seed of the itemSets
-	slots      []uint64 // open addressing, at most half full; each slot is 32 bits of the hash and the group's number + 1
+	columns []column
+	seed    maphash.Seed
+	setSeed uint64 // the hash seed of the elements of sets
+	// slots is the hash index of the groups. It uses open addressing, and is at most half full. An element holds 32 bits of
+	// the key's hash and the group's number + 1, or 0 if it is free.
+	slots      []uint64
 	keys       []byte
 	keyOffsets []uint32 // the key of group g is keys[keyOffsets[g]:keyOffsets[g+1]]
 	cells      []stateCell
@@ -72,13 +78,13 @@ type groupTable struct {
 	setsBytes    int
 	largestSet   int // the capacity of the largest set, in items
 
-	// Scratch space, to avoid allocations.
-	itemKey, states []byte
-	inlineItemBuf   [wordBytes]byte
-	unsorted        []listElement
-	itemSorter      radixSorter
-	calculator      // does decimal arithmetic
-	collator        // builds byte strings that sort like the values they encode
+	// Scratch space for encoding and sorting the table's contents, to avoid allocations.
+	itemKey, encodedStates []byte
+	inlineItemBuf          [wordBytes]byte
+	unsorted               []listElement
+	itemSorter             radixSorter
+	calculator             // does decimal arithmetic
+	collator               // builds byte strings that sort like the values they encode
 }
 
 func newTable(columns []column) *groupTable {
@@ -93,7 +99,8 @@ func (t *groupTable) row(group int) []stateCell {
 	return t.cells[group*len(t.columns):][:len(t.columns)]
 }
 
-// sizeBytes estimates the memory in use. A group has two to four slots, so it assumes three.
+// sizeBytes estimates the memory in use, including what is needed to sort the groups and the largest set. There are two
+// to four hash slots for each group, so it assumes three.
 func (t *groupTable) sizeBytes() int {
 	groups := len(t.keys) + t.numGroups()*(groupBytes+3*slotBytes) + len(t.cells)*cellBytes
 	return groups + len(t.texts) + t.bigIntsBytes + len(t.elements)*elementBytes + t.setsBytes + t.largestSet*sortedItemBytes
@@ -175,8 +182,8 @@ func growSlice[T any](s []T, n int) []T {
 // merge merges s into a cell of column col. It does not retain s. The operation is commutative and associative.
 func (t *groupTable) merge(c *stateCell, col *column, s *funcState) {
 	f := col.function
-	// Fast path: most values fit in an int64 and have the same scale (number of decimal places) as their cell. A decimal's
-	// coefficient is in small, or in large if it does not fit there.
+	// Fast path: most values fit in an int64 and have the same scale as their cell. A decimal keeps its coefficient in the
+	// int64 field small if it fits there, in which case the big.Int field large is nil.
 	sameScale := c.kind == int64Cell && s.text == nil && s.number.large == nil && s.number.scale == int(c.size)
 	switch x, y := c.value, s.number.small; {
 	case f == funcCount || s.count == 0:

@@ -1,17 +1,22 @@
 package aggregate
 
 // An aggregate accumulates its groups in a groupTable, which has one cell (stateCell) for each column of each group. The
-// aggregate functions distinct and collect have to keep the values that they have seen, called items. This file stores
-// those. A cell keeps its items in first-seen order: in a short list at first, and in a hash set once there are more. Its
-// kind is then setCell, and its value is the index of the set in groupTable.sets.
+// aggregate functions `distinct` and `collect` have to keep the values that they have seen. This file stores those values,
+// which it calls items.
 //
-// Each item is a listElement. Its field size is not a length here, but the number of occurrences. Its field ref encodes
-// the item's text:
+// A cell keeps its items in first-seen order. It starts with a short list. When that is full, the items move to an itemSet,
+// a hash set. The cell's kind then becomes setCell, and its value is the index of the set in groupTable.sets.
 //
-//   - A text of at most eight bytes is stored inline. Its ref is positive, because the text, which is JSON or a sort key,
-//     starts with an ASCII byte and contains no zero byte.
+// An item is stored as a listElement, a pair of integers that other aggregate functions use too. For an item, the field
+// size is the number of occurrences, and the field ref holds or refers to the text:
+//
+//   - A text of at most eight bytes is stored inline, as a big-endian number that is padded with zero bytes. The text is
+//     JSON or a sort key, so it starts with an ASCII byte, which makes ref positive. It contains no zero byte, so the
+//     padding shows where it ends.
 //   - A longer text has a negative ref: 31 bits of its hash, followed by the offset in groupTable.texts at which its
 //     length and its bytes are stored.
+//
+// An item's tag is its ref without that offset. Equal texts have equal tags, so a search compares tags before texts.
 
 import (
 	"bytes"
@@ -30,14 +35,15 @@ const (
 	// maxRetainedSetItems items each, which is enough for a typical block.
 	maxRetainedSets     = 32
 	maxRetainedSetItems = 4096
-	// setItemBytes is the memory for one item in a set, including its two hash slots.
+	// setItemBytes is the memory for one item in a set: the listElement, and two 4-byte slots of the hash table.
 	setItemBytes = elementBytes + 2*4
-	// sortedItemBytes is the additional memory for one item while its set is being sorted.
+	// sortedItemBytes is the additional memory for one item while its set is being sorted: a copy of the listElement, and
+	// a 16-byte entry in each of the sorter's two buffers.
 	sortedItemBytes   = elementBytes + 2*16
 	lengthPrefixBytes = 4
-	// slotIndexMask selects the bits of a slot that hold the item's index. The memory limit of a table (maxCombinerBytes)
-	// keeps every index within them. The other bits are a fingerprint of the item's hash, which avoids most reads of other
-	// items.
+	// slotIndexMask selects the bits of a hash table slot that hold the index of an item. The memory limit of a groupTable
+	// (maxCombinerBytes) keeps every index within them. The other bits, the fingerprint, are taken from the hash of the item's
+	// tag. A search skips most slots of other items by their fingerprint, without reading those items.
 	slotIndexMask = 1<<24 - 1
 )
 
@@ -49,8 +55,8 @@ type itemSet struct {
 
 // addItem adds n occurrences of a value to a cell of distinct or collect.
 func (t *groupTable) addItem(c *stateCell, text []byte, n int64) {
-	// Compute the tag by which items are compared: the text itself, as a number, if it fits in one word of eight bytes, and
-	// otherwise its hash.
+	// Compute the tag. firstWord returns the first eight bytes of the text as a number, which is the tag of an inline text.
+	// Any other text gets a hash with the sign bit set.
 	tag := int64(firstWord(text))
 	if len(text) > wordBytes || tag < 0 {
 		tag = tagOf(int64(maphash.Bytes(t.seed, text)) | math.MinInt64)
@@ -90,8 +96,7 @@ func (t *groupTable) addItem(c *stateCell, text []byte, n int64) {
 
 func slotFingerprint(hash uint64) uint32 { return uint32(hash>>32) &^ slotIndexMask }
 
-// tagOf returns an item's tag, which is its ref without the offset bits: the inline text, or else the hash bits. Equal
-// texts have equal tags.
+// tagOf returns an item's tag: the inline text, or else the hash bits of ref.
 func tagOf(ref int64) int64 {
 	if ref < 0 {
 		return ref &^ math.MaxUint32
@@ -167,8 +172,8 @@ func (t *groupTable) itemsOf(c *stateCell) []listElement {
 	return t.list(c)
 }
 
-// sortItems sorts items by their text. Their set cannot be searched afterwards. The work is split into short loops so
-// that the CPU can overlap their cache misses.
+// sortItems sorts items by their text. Their set cannot be searched afterwards, because its slots hold the old indexes.
+// The items are moved in a separate, simple loop after the order is known, so that the CPU can overlap the cache misses.
 func (t *groupTable) sortItems(items []listElement) {
 	order := t.itemSorter.sort(len(items), func(i int) []byte { return t.itemText(items[i]) })
 	t.unsorted = append(t.unsorted[:0], items...)

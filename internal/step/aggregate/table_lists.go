@@ -1,11 +1,13 @@
 package aggregate
 
-// A groupTable holds the running state of an aggregate, with one cell for each group and output column. This file
-// stores the state of columns that need several values per cell, as lists within the slice groupTable.elements.
+// A groupTable holds the running state of an aggregate, with one cell for each group and output column. Some aggregate
+// functions need a list in each cell. This file stores those lists, all within the one slice groupTable.elements.
 //
-// The aggregate functions quantile, top, min_by and max_by use a sorted list of bounded length. The last three store
-// pairs, each a sort key followed by a JSON value. The functions distinct and collect use lists too, but their values
-// may not fit in memory, so they are spilled to disk one by one (see table_items.go).
+//   - quantile keeps a histogram of its input, as a sorted list of buckets.
+//   - top, min_by and max_by keep a sorted list of their best pairs. A pair is a sort key followed by a JSON value, and its
+//     bytes are in the buffer groupTable.texts.
+//   - distinct and collect keep the values that they have seen. Unlike the other lists, these have no bound on their length,
+//     so when the table is spilled to disk, each value is written separately. table_items.go implements them.
 
 import "sort"
 
@@ -19,7 +21,8 @@ type listElement struct{ ref, size int64 }
 
 const elementBytes = 16
 
-// list returns the list of a cell. c.value is the list's offset in t.elements, and c.size is its length.
+// list returns the list of a cell. A cell with a list uses its field value for the list's offset in t.elements, and its
+// field size for the list's length.
 func (t *groupTable) list(c *stateCell) []listElement { return t.elements[c.value:][:c.size] }
 
 func (t *groupTable) pairText(e listElement) []byte { return t.texts[e.ref:][:e.size] }
@@ -27,7 +30,7 @@ func (t *groupTable) pairText(e listElement) []byte { return t.texts[e.ref:][:e.
 // insertElement inserts e at index i of the cell's list. The capacity of a list is its length rounded up to a power of
 // two. A full list is moved to the end of t.elements, with twice the capacity.
 func (t *groupTable) insertElement(c *stateCell, i int, e listElement) {
-	if c.size&(c.size-1) == 0 {
+	if c.size&(c.size-1) == 0 { // The length is 0 or a power of two, so the list is full.
 		old, size := t.list(c), max(1, 2*int(c.size))
 		c.value = int64(len(t.elements))
 		t.elements = ensureCapacity(t.elements, size)[:len(t.elements)+size]
@@ -43,7 +46,8 @@ func (t *groupTable) insertElement(c *stateCell, i int, e listElement) {
 func (t *groupTable) addToBucket(c *stateCell, bucket, n int64) {
 	list := t.list(c)
 	i := len(list)
-	// A histogram that is decoded from a partial result arrives in ascending order, so its buckets need no search.
+	// When another histogram is merged into an empty one, its buckets arrive in ascending order. Each then belongs at the end,
+	// and needs no search.
 	if i > 0 && list[i-1].ref >= bucket {
 		i = sort.Search(i, func(i int) bool { return list[i].ref >= bucket })
 	}
@@ -58,21 +62,22 @@ func (t *groupTable) addToBucket(c *stateCell, bucket, n int64) {
 // for min_by, and with the largest keys otherwise. The list is sorted best first.
 func (t *groupTable) addPair(c *stateCell, col *column, pair []byte) {
 	list := t.list(c)
-	beats := func(i int) bool {
+	ranksBefore := func(i int) bool {
 		if col.function == funcMinBy {
 			return t.comparePairs(pair, t.pairText(list[i])) < 0
 		}
 		return t.comparePairs(pair, t.pairText(list[i])) > 0
 	}
 	i := len(list)
-	if i > 0 && beats(i-1) {
-		i = sort.Search(i-1, beats)
+	if i > 0 && ranksBefore(i-1) {
+		i = sort.Search(i-1, ranksBefore)
 	}
 	if i == col.maxPairs {
 		return
 	}
 	full := len(list) == col.maxPairs
 	e := listElement{int64(len(t.texts)), int64(len(pair))}
+	// A full list loses its last pair. If the new pair is no longer than that one, reuse its bytes in t.texts.
 	if full && e.size <= list[len(list)-1].size {
 		e.ref = list[len(list)-1].ref
 		copy(t.pairText(e), pair)

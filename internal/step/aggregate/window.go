@@ -8,9 +8,14 @@ import (
 	"time"
 )
 
-// Window makes an aggregate group its lines by event time as well as by key. It describes tumbling windows (Size or
-// Months), overlapping windows (with Step or StepMonths), or sessions (Gap). Time and one of Size, Months and Gap are
-// required.
+// Window configures the time windows of an aggregate. An aggregate groups lines by key, like GROUP BY in SQL, and emits
+// a row, which is a JSON object, for each group. With a Window it groups them by event time too. There are three kinds:
+//
+//   - Tumbling windows have a fixed length, Size or Months, and follow each other without overlap.
+//   - Overlapping windows have a fixed length too, but a new one starts every Step or StepMonths.
+//   - A session has no fixed length. It lasts until its group has had no line for the time Gap.
+//
+// Time and one of Size, Months and Gap are required.
 type Window struct {
 	Size time.Duration `json:",omitempty"`
 	Step time.Duration `json:",omitempty"` // between the starts of consecutive windows; 0 means Size
@@ -25,12 +30,12 @@ type Window struct {
 	StepMonths int `json:",omitempty"`
 
 	// The remaining fields apply only to unbounded input.
-	Late    time.Duration `json:",omitempty"` // allowed lateness, relative to earlier lines of the same partition
+	Late    time.Duration `json:",omitempty"` // how far a line's event time may lag behind the newest one in its partition
 	HasLate bool          `json:",omitempty"` // Late was set explicitly, possibly to 0s
 	Idle    time.Duration `json:",omitempty"` // a partition silent for this long stops holding windows open; 0 means never
 }
 
-// TimeField is the FieldError.Name for an error in Window.Time.
+// TimeField is the name by which a FieldError, which reports an invalid setting, refers to Window.Time.
 const TimeField = "window time"
 
 // The names of the first two fields of the JSON object that is emitted as a window's row.
@@ -46,7 +51,7 @@ const maxMonthLength = 31 * 24 * time.Hour
 // MaxMonths limits the size of a window in months. Ten years is far from causing an overflow.
 const MaxMonths = 120
 
-// Length returns the approximate maximum length of a fixed window, or the gap for sessions.
+// Length returns the approximate maximum length of a tumbling or overlapping window, or the gap for sessions.
 func (w *Window) Length() time.Duration {
 	return w.Size + w.Gap + time.Duration(w.Months)*maxMonthLength
 }
@@ -92,7 +97,7 @@ type Grid struct {
 	epochShift       int64 // how long before 1970-01-01 pane 0 starts
 	gap              int64 // 0 unless the windows are sessions
 	zone             *time.Location
-	utcOffset        int64 // of the zone; used for panes of a fixed length
+	utcOffset        int64 // the zone's offset on one reference date, which aligns the panes unless followsLocalTime is set
 	followsLocalTime bool  // panes follow daylight saving changes, so a day may have 23 hours
 }
 
@@ -113,6 +118,7 @@ func newGrid(w *Window) (*Grid, error) {
 	// Daylight saving shifts clocks by an hour. Panes of up to an hour therefore stay aligned without special handling,
 	// and the repeated hour gets panes of its own.
 	g.followsLocalTime = g.gap == 0 && g.paneLength > microsPerHour && zone != time.UTC
+	// The reference date is arbitrary but constant, so that all nodes and all runs compute the same panes.
 	_, offsetSeconds := time.Date(2025, time.January, 1, 0, 0, 0, 0, zone).Zone()
 	g.utcOffset = int64(offsetSeconds) * microsPerSecond
 	return g, nil
@@ -120,6 +126,7 @@ func newGrid(w *Window) (*Grid, error) {
 
 // PaneOf returns the number of the pane that contains time t.
 func (g *Grid) PaneOf(t int64) int64 {
+	// Compute the pane as if the zone's offset never changed. If panes follow local time, the loops then correct it.
 	pane := floorDiv(t+g.utcOffset+g.epochShift, g.paneLength)
 	if g.monthsPerPane > 0 {
 		year, month, _ := time.UnixMicro(t + g.utcOffset).UTC().Date()
@@ -136,20 +143,21 @@ func (g *Grid) PaneOf(t int64) int64 {
 
 // PaneStart returns the time at which a pane starts.
 func (g *Grid) PaneStart(pane int64) int64 {
-	wallTime := pane*g.paneLength - g.epochShift
+	// localClockTime is what the zone's clocks show at the start of the pane, encoded as if it were a time in UTC.
+	localClockTime := pane*g.paneLength - g.epochShift
 	if g.monthsPerPane > 0 {
-		wallTime = time.Date(1970, time.January+time.Month(pane*g.monthsPerPane), 1, 0, 0, 0, 0, time.UTC).UnixMicro()
+		localClockTime = time.Date(1970, time.January+time.Month(pane*g.monthsPerPane), 1, 0, 0, 0, 0, time.UTC).UnixMicro()
 	}
 	if !g.followsLocalTime {
-		return wallTime - g.utcOffset
+		return localClockTime - g.utcOffset
 	}
-	// Find the first instant at which the local clock shows wallTime or later. time.Date cannot be used, because its
-	// result is unspecified for a time that is skipped or repeated.
-	for from := wallTime - microsPerDay; ; {
+	// Find the first instant at which the zone's clocks show localClockTime or later, by going through the zone's changes of
+	// offset. time.Date cannot be used, because its result is unspecified for a time that is skipped or repeated.
+	for from := localClockTime - microsPerDay; ; {
 		local := time.UnixMicro(from).In(g.zone)
 		_, offsetSeconds := local.Zone()
 		_, nextTransition := local.ZoneBounds()
-		start := max(from, wallTime-int64(offsetSeconds)*microsPerSecond)
+		start := max(from, localClockTime-int64(offsetSeconds)*microsPerSecond)
 		if nextTransition.IsZero() || !nextTransition.After(local) || start < nextTransition.UnixMicro() {
 			return start
 		}
@@ -173,9 +181,11 @@ func (g *Grid) appendTime(dst []byte, t int64) []byte {
 	return local.AppendFormat(dst, time.RFC3339Nano)
 }
 
-// paneBytes is the size of a pane number within a key. The encoding sorts in numeric order.
+// paneBytes is the size of an encoded pane number. With windows, the aggregate keeps a group's state for each pane,
+// under a key that consists of the pane number followed by the group's key.
 const paneBytes = 8
 
+// appendPane appends a pane number with its sign bit flipped, so that the encodings sort in numeric order.
 func appendPane(dst []byte, pane int64) []byte {
 	return binary.BigEndian.AppendUint64(dst, uint64(pane)^1<<63)
 }

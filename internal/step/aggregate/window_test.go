@@ -171,7 +171,7 @@ func TestLineWithoutValidTimeIsRejected(t *testing.T) {
 }
 
 func TestParseRFC3339FastAcrossAllYears(t *testing.T) {
-	for want := minTime + microsPerDay; want < endOfTime-microsPerDay; want += 97*microsPerDay + 3_723_000_457 {
+	for want := minTime + microsPerDay; want < maxTimeExclusive-microsPerDay; want += 97*microsPerDay + 3_723_000_457 {
 		text := time.UnixMicro(want).In(time.FixedZone("", int(want%25)*1800)).Format(`"` + time.RFC3339Nano + `"`)
 		if got, ok := parseRFC3339Fast([]byte(text)); (!ok || got != want) && !strings.Contains(text, "02-29") {
 			t.Fatalf("%s: got %d, want %d", text, got, want)

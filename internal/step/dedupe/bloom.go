@@ -5,8 +5,8 @@ import (
 )
 
 const (
-	// minFilterWords and maxFilterWords bound the size of a filter to between 32 KiB and 16 MiB. With 20 million keys,
-	// the largest filter has a false positive rate of about 6%.
+	// minFilterWords and maxFilterWords bound the size of a filter, in 64-bit words, to between 32 KiB and 16 MiB. With
+	// 20 million keys, the largest filter has a false positive rate of about 6%.
 	minFilterWords = 1 << 12
 	maxFilterWords = 1 << 21
 	// filterGrowthFactor is the ratio between successive filter sizes.
@@ -20,8 +20,8 @@ const (
 
 // bloomFilter is a blocked Bloom filter. All bits of a key are in one word, so a key costs a single cache miss.
 type bloomFilter struct {
-	words []uint64 // the length is a power of two
-	keys  int64    // the number of added keys that set at least one new bit
+	words    []uint64 // the length is a power of two
+	keyCount int64    // the number of added keys that set at least one new bit
 }
 
 // locate returns the word for a hash, and a mask of the up to five bits that the hash sets in it.
@@ -35,26 +35,26 @@ func (f *bloomFilter) locate(hash uint64) (word *uint64, bits uint64) {
 func (f *bloomFilter) add(hash uint64) {
 	if word, bits := f.locate(hash); *word&bits != bits {
 		*word |= bits
-		f.keys++
+		f.keyCount++
 	}
 }
 
 func (f *bloomFilter) capacity() int64 { return maxKeysPerWord * int64(len(f.words)) }
 
-// keyPrefilter lets the dedupe step recognize most new keys without reading the store. It is a Bloom filter over all
-// stored keys.
+// keyPrefilter lets the dedupe step recognize most new keys without reading the store. The step computes a key from
+// each line, and stores the keys that it has seen. keyPrefilter is a Bloom filter over all of them.
 //
-// The filter is not persisted. It is built by scanning the store in small steps between transactions, so that a node
+// The filter is not persisted. It is built by scanning the store a little at a time between transactions, so that a node
 // that takes over the role can start working immediately. A full filter is rebuilt the same way, which also drops
 // expired keys from it.
 type keyPrefilter struct {
 	keysExpire bool // keys may be deleted from the store
 
-	active           *bloomFilter // contains all keys; nil until the first build completes
-	keysAtActivation int64        // active.keys when that filter was completed
-	building         *bloomFilter // contains the keys before resumeKey and those added during the build; nil if no build is running
-	resumeKey        []byte       // the store key at which the scan continues
-	keysSinceScan    int          // keys added since the last call of continueBuild
+	active               *bloomFilter // contains all keys; nil until the first build completes
+	keyCountAtActivation int64        // active.keyCount when that filter was completed
+	building             *bloomFilter // contains the keys before resumeKey and those added during the build; nil if no build is running
+	resumeKey            []byte       // the store key at which the scan continues
+	keysAddedSinceScan   int          // keys added since the last call of continueBuild
 }
 
 func (p *keyPrefilter) mayContain(hash uint64) bool {
@@ -66,7 +66,7 @@ func (p *keyPrefilter) mayContain(hash uint64) bool {
 }
 
 func (p *keyPrefilter) add(hash uint64) {
-	p.keysSinceScan++
+	p.keysAddedSinceScan++
 	if p.active != nil {
 		p.active.add(hash)
 	}
@@ -77,8 +77,8 @@ func (p *keyPrefilter) add(hash uint64) {
 
 // continueBuild continues the current build, or starts a new one if that is due. All added keys must have been committed.
 func (p *keyPrefilter) continueBuild(tx Tx) error {
-	remaining := keysPerBuildCall + 4*p.keysSinceScan
-	p.keysSinceScan = 0
+	keysLeft := keysPerBuildCall + 4*p.keysAddedSinceScan
+	p.keysAddedSinceScan = 0
 	if p.building == nil {
 		words := p.nextFilterWords()
 		if words == 0 {
@@ -86,24 +86,25 @@ func (p *keyPrefilter) continueBuild(tx Tx) error {
 		}
 		p.startBuild(words)
 	}
-	// The store has a key for each distinct line that the step has seen. It consists of the byte prefixSeen, a time bucket
-	// for expiry, and the line's own key. Only the last part is hashed.
+	// Each key that the step has seen is stored behind a prefix of bucketPrefixBytes: the byte prefixSeen, and the number
+	// of a time interval that is used for expiry. The prefix is not hashed. The filter uses the high half of the 128-bit
+	// hash.
 	err := tx.Scan(p.resumeKey, []byte{prefixSeen + 1}, func(key, _ []byte) bool {
 		p.building.add(hashKey(key[min(len(key), bucketPrefixBytes):]).hi)
-		remaining--
-		if remaining == 0 {
+		keysLeft--
+		if keysLeft == 0 {
 			p.resumeKey = bytes.Clone(key)
 		}
-		return remaining > 0
+		return keysLeft > 0
 	})
 	switch words := len(p.building.words); {
 	case err != nil:
 		return err
-	case p.building.keys > p.building.capacity()/2 && words < maxFilterWords:
+	case p.building.keyCount > p.building.capacity()/2 && words < maxFilterWords:
 		p.startBuild(words * filterGrowthFactor)
-	case remaining > 0:
+	case keysLeft > 0:
 		p.active = p.building
-		p.keysAtActivation = p.building.keys
+		p.keyCountAtActivation = p.building.keyCount
 		p.building = nil
 	}
 	return nil
@@ -114,8 +115,9 @@ func (p *keyPrefilter) nextFilterWords() int {
 	switch f := p.active; {
 	case f == nil:
 		return minFilterWords
-	case f.keys < max(f.capacity(), 2*p.keysAtActivation):
+	case f.keyCount < max(f.capacity(), 2*p.keyCountAtActivation):
 		return 0
+	// Many of the filter's keys may have expired, so try the same size first. continueBuild grows it if necessary.
 	case p.keysExpire:
 		return len(f.words)
 	case len(f.words) < maxFilterWords:

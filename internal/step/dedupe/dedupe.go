@@ -1,10 +1,10 @@
-// Package dedupe implements the dedupe step (step.go), which forwards only the first line with each key. That line, and
-// its key, are then said to have passed. The package starts no goroutines.
+// Package dedupe implements the dedupe step (step.go), which forwards only the first line with each key. It remembers
+// the keys of the forwarded lines in a key-value store. The package starts no goroutines.
 //
-// With a time limit (the setting `within`), a line is a duplicate if an earlier line with the same key has passed, and
-// their event times are less than the limit apart. Time is divided into buckets whose length is the limit. A key
-// therefore passes at most once per bucket, a line needs to be checked against only three buckets, and expired keys are
-// deleted an entire bucket at a time (expiry.go). internal/state/operator/DESIGN.md describes the stored format.
+// With a time limit (the setting `within`), a line is a duplicate if an earlier line with the same key was forwarded,
+// and their event times are less than the limit apart. Time is divided into buckets whose length is the limit. A key is
+// therefore forwarded at most once per bucket, a line needs to be checked against only three buckets, and expired keys
+// are deleted an entire bucket at a time (expiry.go). internal/state/operator/DESIGN.md describes the stored format.
 package dedupe
 
 import (
@@ -18,20 +18,20 @@ import (
 	"weir/internal/state/operator"
 )
 
-// The first byte of a store key identifies what its value holds.
+// The store has three kinds of entries, each of which begins with its own prefix byte.
 const (
 	prefixBucket = 'b' // the time at which the last key of a time bucket expires
-	prefixClock  = 'c' // the event-time clock of a partition
-	prefixSeen   = 'k' // a key that has been seen: its first line was forwarded
+	prefixClock  = 'c' // how far event time has advanced in one partition of the input
+	prefixSeen   = 'k' // the key of a line that was forwarded
 )
 
 // bucketPrefixBytes is the size of the prefix byte and the bucket number, which precede a Key in the store.
 const bucketPrefixBytes = 1 + 8
 
 const (
-	// maxCachedKeys is the most keys that a Set caches in memory between transactions. They fill three quarters of a 32 MiB
-	// hash table, which leaves space for the next transaction. With a time limit, entries are larger, and half as many are
-	// cached.
+	// maxCachedKeys is the most keys that a Set caches in memory between transactions. That many fill three quarters of a
+	// 32 MiB hash table, which leaves space for the keys that the next transaction adds. With a time limit, entries are
+	// larger, and half as many are cached.
 	maxCachedKeys = 3 << 19
 	// maxCachedKeysAfterEviction replaces maxCachedKeys once the cache has overflowed. From then on the store is read
 	// too, and its own cache needs the memory.
@@ -72,19 +72,19 @@ type bucketKey struct {
 	key    Key
 }
 
-// seenTimes holds the event time of a line that passed, and the time at which its key expires. Both are microseconds
+// seenTimes holds the event time of a forwarded line, and the time at which its key expires. Both are microseconds
 // since the Unix epoch.
-type seenTimes struct{ time, expiresAt int64 }
+type seenTimes struct{ eventTime, expiresAt int64 }
 
-// seenEntry records a line that passed.
+// seenEntry records a forwarded line.
 type seenEntry struct {
 	bucketKey
 	seenTimes
 }
 
-// Set is the durable set of keys that have passed, that is, whose first line was forwarded. With a time limit, a key
-// suppresses only lines that are less than the limit away in event time. Keys are then stored in time buckets as long as
-// the limit, so a duplicate's original is in the same bucket or an adjacent one.
+// Set is the durable set of the keys whose first line was forwarded. With a time limit, a key suppresses only lines
+// that are less than the limit away in event time. Keys are then stored in time buckets whose length is the limit, so a
+// duplicate's original is in the same bucket or an adjacent one.
 //
 // The store is the source of truth, and three layers avoid most reads from it:
 //
@@ -109,13 +109,13 @@ type Set struct {
 	cacheLimit    int  // the most entries in keyCache between transactions; timedCache gets half
 	initialized   bool // Maintain has been called
 
-	unflushed []seenEntry // lines that passed since the last Flush, and are not visible in the store yet
+	unflushed []seenEntry // lines forwarded since the last Flush, which are not visible in the store yet
 
 	keyBuf, valueBuf []byte // reused across calls
 }
 
-// NewSet returns a Set with the time limit within, or without a limit if that is 0. Unless the input is unbounded, keys
-// expire only when the input ends.
+// NewSet returns a Set with the time limit within, or without a limit if that is 0. If the input is unbounded, keys
+// expire as event time advances. Otherwise they expire only when the input ends.
 func NewSet(within time.Duration, unbounded bool) *Set {
 	s := &Set{timeLimit: (within + time.Microsecond - 1).Microseconds(), cacheLimit: maxCachedKeys}
 	s.expiry = expiryTracker{timeLimit: s.timeLimit, unbounded: unbounded}
@@ -142,9 +142,9 @@ func (s *Set) Add(tx Tx, partition uint64, key Key, t int64) (first bool, err er
 	if s.timeLimit == 0 {
 		duplicate, err = s.hasKey(tx, &e.bucketKey, h)
 	} else {
-		now := s.expiry.observe(partition, t) // the partition's event time before this line
-		e.bucket, e.seenTimes = floorDiv(t, s.timeLimit), seenTimes{t, s.expiry.expiryTime(t, now)}
-		duplicate, err = s.hasKeyWithinLimit(tx, &e, h, now)
+		partitionTime := s.expiry.observe(partition, t) // how far the partition's event time had advanced before this line
+		e.bucket, e.seenTimes = floorDiv(t, s.timeLimit), seenTimes{t, s.expiry.expiryTime(t, partitionTime)}
+		duplicate, err = s.hasKeyWithinLimit(tx, &e, h, partitionTime)
 	}
 	if duplicate || err != nil {
 		return false, err
@@ -159,7 +159,7 @@ func (s *Set) Add(tx Tx, partition uint64, key Key, t int64) (first bool, err er
 	return true, nil
 }
 
-// hasKey reports whether a line with the key has passed. It is used without a time limit.
+// hasKey reports whether a line with the key was forwarded before. It is used without a time limit.
 func (s *Set) hasKey(tx Tx, bk *bucketKey, h keyHash) (found bool, err error) {
 	if _, found = s.keyCache.get(h); found || s.cacheComplete || !s.prefilter.mayContain(h.hi) {
 		return found, nil
@@ -170,16 +170,18 @@ func (s *Set) hasKey(tx Tx, bk *bucketKey, h keyHash) (found bool, err error) {
 	return found, err
 }
 
-// hasKeyWithinLimit reports whether an earlier line with the key of e has passed, is less than the time limit away from
-// e, and has not expired at event time now.
-func (s *Set) hasKeyWithinLimit(tx Tx, e *seenEntry, h keyHash, now int64) (bool, error) {
-	isDuplicateOf := func(p seenTimes) bool { return p.expiresAt > now && max(e.time-p.time, p.time-e.time) < s.timeLimit }
+// hasKeyWithinLimit reports whether an earlier line with the key of e was forwarded less than the time limit away from
+// e, and its key has not expired by partitionTime, the current event time of e's partition.
+func (s *Set) hasKeyWithinLimit(tx Tx, e *seenEntry, h keyHash, partitionTime int64) (bool, error) {
+	isDuplicateOf := func(earlier seenTimes) bool {
+		return earlier.expiresAt > partitionTime && max(e.eventTime-earlier.eventTime, earlier.eventTime-e.eventTime) < s.timeLimit
+	}
 	uncached := make([]int64, 0, 3)
 	for _, bucket := range [...]int64{e.bucket, e.bucket - 1, e.bucket + 1} {
-		switch p, found := s.timedCache.get(h.inBucket(bucket)); {
+		switch earlier, found := s.timedCache.get(h.inBucket(bucket)); {
 		case !found:
 			uncached = append(uncached, bucket)
-		case isDuplicateOf(p):
+		case isDuplicateOf(earlier):
 			return true, nil
 		}
 	}
@@ -187,12 +189,12 @@ func (s *Set) hasKeyWithinLimit(tx Tx, e *seenEntry, h keyHash, now int64) (bool
 		return false, nil
 	}
 	for _, bucket := range uncached {
-		p, found, err := s.loadSeenTimes(tx, &bucketKey{bucket, e.key})
+		earlier, found, err := s.loadSeenTimes(tx, &bucketKey{bucket, e.key})
 		if err != nil {
 			return false, err
 		}
-		if found && isDuplicateOf(p) {
-			s.timedCache.put(h.inBucket(bucket), p)
+		if found && isDuplicateOf(earlier) {
+			s.timedCache.put(h.inBucket(bucket), earlier)
 			return true, nil
 		}
 	}
@@ -200,21 +202,21 @@ func (s *Set) hasKeyWithinLimit(tx Tx, e *seenEntry, h keyHash, now int64) (bool
 }
 
 // loadSeenTimes reads the times that are stored for a key in a bucket.
-func (s *Set) loadSeenTimes(tx Tx, bk *bucketKey) (p seenTimes, found bool, err error) {
+func (s *Set) loadSeenTimes(tx Tx, bk *bucketKey) (times seenTimes, found bool, err error) {
 	value, found, err := tx.Get(s.storeKey(bk))
 	if !found {
-		return p, false, err
+		return times, false, err
 	}
 	numbers, ok := readVarints(make([]int64, 0, 2), value)
 	if !ok || len(numbers) != 2 {
-		return p, false, operator.ErrDamaged
+		return times, false, operator.ErrDamaged
 	}
 	// The value has the event time relative to the start of its bucket, and the expiry relative to the event time.
 	t := bk.bucket*s.timeLimit + numbers[0]
 	return seenTimes{t, t + numbers[1]}, true, nil
 }
 
-// Flush writes the added keys to tx, and evicts the in-memory cache if it is over its limit.
+// Flush writes the added keys to tx, and empties the in-memory cache if it is over its limit.
 func (s *Set) Flush(tx Tx) error {
 	// The store writes sorted keys much faster. If a key occurs twice in a bucket, the later expiry is written last.
 	slices.SortFunc(s.unflushed, func(a, b seenEntry) int {
@@ -233,7 +235,7 @@ func (s *Set) Flush(tx Tx) error {
 			tx.Set(s.storeKey(&e.bucketKey), nil)
 			continue
 		}
-		s.valueBuf = appendVarints(s.valueBuf[:0], e.time-e.bucket*s.timeLimit, e.expiresAt-e.time)
+		s.valueBuf = appendVarints(s.valueBuf[:0], e.eventTime-e.bucket*s.timeLimit, e.expiresAt-e.eventTime)
 		tx.Set(s.storeKey(&e.bucketKey), s.valueBuf)
 		bucketExpiresAt = max(bucketExpiresAt, e.expiresAt)
 		if i+1 == len(s.unflushed) || s.unflushed[i+1].bucket != e.bucket {
@@ -244,8 +246,8 @@ func (s *Set) Flush(tx Tx) error {
 		}
 	}
 	s.unflushed = s.unflushed[:0]
-	evictedKeys := s.keyCache.evictIfOver(s.cacheLimit)
-	evictedTimes := s.timedCache.evictIfOver(s.cacheLimit / 2)
+	evictedKeys := s.keyCache.clearIfLargerThan(s.cacheLimit)
+	evictedTimes := s.timedCache.clearIfLargerThan(s.cacheLimit / 2)
 	s.diskCache.add(evictedKeys)
 	if len(evictedKeys)+len(evictedTimes) > 0 {
 		s.cacheComplete, s.cacheLimit = false, min(s.cacheLimit, maxCachedKeysAfterEviction)
@@ -259,6 +261,7 @@ func (s *Set) Flush(tx Tx) error {
 func (s *Set) Maintain(tx Tx, inputEnded bool) error {
 	if !s.initialized {
 		s.initialized, s.cacheComplete = true, true
+		// The cache starts empty, so it is complete only if the store has no keys either.
 		err := tx.Scan([]byte{prefixSeen}, []byte{prefixSeen + 1}, func(_, _ []byte) bool {
 			s.cacheComplete = false
 			return false
@@ -273,7 +276,9 @@ func (s *Set) Maintain(tx Tx, inputEnded bool) error {
 		}
 	}
 	if s.cacheComplete {
-		s.prefilter.keysSinceScan = 0 // the Bloom filter is not needed yet, so postpone the scan of the store that builds it
+		// The Bloom filter is not needed yet. Once it is, continueBuild fills it by scanning the store, and scans more in
+		// one call the more keys were added since the last. Reset that count, so that the first call stays short.
+		s.prefilter.keysAddedSinceScan = 0
 		return nil
 	}
 	return s.prefilter.continueBuild(tx)

@@ -171,7 +171,7 @@ func TestDormantPartitionDoesNotBlockExpiry(t *testing.T) {
 	lines := generateLines(rand.New(rand.NewPCG(5, 6)), 1, time.Second)
 	r.add(lines...)
 	held := r.countStoredKeys()
-	r.set.expiry.lines += dormantAfterLines
+	r.set.expiry.lineCount += dormantAfterLines
 	r.add(lines[len(lines)-linesPerSample:]...)
 	if n := r.countStoredKeys(); n > held/4 {
 		t.Errorf("%d of %d keys are left", n, held)

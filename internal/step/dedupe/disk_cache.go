@@ -17,10 +17,11 @@ const (
 	// maxAveragePageLoad is the average number of hashes per page at which the file is doubled. At that load, fewer
 	// than 1% of hashes find their page full.
 	maxAveragePageLoad = 24
-	// pagesPerWrite is the number of adjacent pages, a chunk, that are rewritten with one write. It is also the size of a
-	// new file.
-	pagesPerWrite = 512
-	// maxPages limits the file to 256 MiB, or 12.5 million hashes, because every call of add rewrites all of it.
+	// pagesPerChunk is the number of adjacent pages that are read and rewritten together, as one chunk. A new file has one
+	// chunk.
+	pagesPerChunk = 512
+	// maxPages limits the file to 256 MiB, or 12.5 million hashes. A larger file would be too slow to update, because the
+	// hashes of one call of add are spread over all chunks, so that the call rewrites the entire file.
 	maxPages = 1 << 19
 )
 
@@ -34,17 +35,17 @@ type diskHashCache struct {
 	dir     string      // empty means os.TempDir
 	onError func(error) // may be nil
 
-	file   *os.File
-	pages  uint64 // a power of two, or 0 until the file is created
-	used   uint64 // the number of hashes stored
-	failed bool
+	file      *os.File
+	numPages  uint64 // a power of two, or 0 until the file is created
+	numHashes uint64
+	failed    bool
 }
 
-func (c *diskHashCache) pageOf(h keyHash) uint64 { return h.hi & (c.pages - 1) }
+func (c *diskHashCache) pageOf(h keyHash) uint64 { return h.hi & (c.numPages - 1) }
 
 // contains reports whether the file has h. It may be called concurrently, but not while add runs.
 func (c *diskHashCache) contains(h keyHash) bool {
-	if c.pages == 0 {
+	if c.numPages == 0 {
 		return false
 	}
 	var page [pageBytes]byte
@@ -59,14 +60,14 @@ func (c *diskHashCache) contains(h keyHash) bool {
 	return false
 }
 
-// add stores the hashes in slots, which are entries evicted from the in-memory hash table. It reorders slots.
-func (c *diskHashCache) add(slots []hashSlot[struct{}]) {
-	if len(slots) == 0 || c.failed || c.used >= maxPages*maxAveragePageLoad {
+// add stores the hashes of entries, which have been evicted from the in-memory hash table. It reorders entries.
+func (c *diskHashCache) add(entries []hashSlot[struct{}]) {
+	if len(entries) == 0 || c.failed || c.numHashes >= maxPages*maxAveragePageLoad {
 		return
 	}
-	err := c.grow(uint64(len(slots)))
+	err := c.grow(uint64(len(entries)))
 	if err == nil {
-		err = c.write(slots)
+		err = c.write(entries)
 	}
 	if err == nil {
 		return
@@ -78,37 +79,39 @@ func (c *diskHashCache) add(slots []hashSlot[struct{}]) {
 	*c = diskHashCache{failed: true}
 }
 
-// grow creates or doubles the file until it has capacity for additional more hashes. Doubling copies the old contents
-// into the new half. Each hash then belongs in only one of its two pages, and the other copy is stale.
-func (c *diskHashCache) grow(additional uint64) (err error) {
-	if c.pages == 0 {
+// grow creates or doubles the file until it has capacity for numNew more hashes.
+//
+// Doubling copies the old contents into the new half, so every hash is then in two pages. pageOf selects one of the two,
+// and the copy in the other is stale.
+func (c *diskHashCache) grow(numNew uint64) (err error) {
+	if c.numPages == 0 {
 		if c.file, err = os.CreateTemp(c.dir, "weir-dedupe-"); err != nil {
 			return err
 		}
-		c.pages = pagesPerWrite
-		err = errors.Join(os.Remove(c.file.Name()), c.file.Truncate(pagesPerWrite*pageBytes))
+		c.numPages = pagesPerChunk
+		err = errors.Join(os.Remove(c.file.Name()), c.file.Truncate(pagesPerChunk*pageBytes))
 	}
-	for ; err == nil && c.pages < maxPages && c.used+additional > c.pages*maxAveragePageLoad; c.pages *= 2 {
-		size := int64(c.pages * pageBytes)
-		_, err = io.CopyBuffer(io.NewOffsetWriter(c.file, size), io.NewSectionReader(c.file, 0, size), make([]byte, pagesPerWrite*pageBytes))
+	for ; err == nil && c.numPages < maxPages && c.numHashes+numNew > c.numPages*maxAveragePageLoad; c.numPages *= 2 {
+		size := int64(c.numPages * pageBytes)
+		_, err = io.CopyBuffer(io.NewOffsetWriter(c.file, size), io.NewSectionReader(c.file, 0, size), make([]byte, pagesPerChunk*pageBytes))
 	}
 	return err
 }
 
 // write inserts the hashes in a single pass over the file, one chunk at a time.
-func (c *diskHashCache) write(slots []hashSlot[struct{}]) error {
-	chunkOf := func(entry hashSlot[struct{}]) uint64 { return c.pageOf(entry.hash) / pagesPerWrite }
-	slices.SortFunc(slots, func(a, b hashSlot[struct{}]) int { return cmp.Compare(chunkOf(a), chunkOf(b)) })
-	chunk := make([]byte, pagesPerWrite*pageBytes)
-	for len(slots) > 0 {
-		number := chunkOf(slots[0])
-		offset := int64(number) * int64(len(chunk))
+func (c *diskHashCache) write(entries []hashSlot[struct{}]) error {
+	chunkOf := func(entry hashSlot[struct{}]) uint64 { return c.pageOf(entry.hash) / pagesPerChunk }
+	slices.SortFunc(entries, func(a, b hashSlot[struct{}]) int { return cmp.Compare(chunkOf(a), chunkOf(b)) })
+	chunk := make([]byte, pagesPerChunk*pageBytes)
+	for len(entries) > 0 {
+		chunkIndex := chunkOf(entries[0])
+		offset := int64(chunkIndex) * int64(len(chunk))
 		if _, err := c.file.ReadAt(chunk, offset); err != nil {
 			return err
 		}
-		for ; len(slots) > 0 && chunkOf(slots[0]) == number; slots = slots[1:] {
-			h := slots[0].hash
-			c.insertIntoPage(chunk[c.pageOf(h)%pagesPerWrite*pageBytes:][:pageBytes], h)
+		for ; len(entries) > 0 && chunkOf(entries[0]) == chunkIndex; entries = entries[1:] {
+			h := entries[0].hash
+			c.insertIntoPage(chunk[c.pageOf(h)%pagesPerChunk*pageBytes:][:pageBytes], h)
 		}
 		if _, err := c.file.WriteAt(chunk, offset); err != nil {
 			return err
@@ -120,11 +123,12 @@ func (c *diskHashCache) write(slots []hashSlot[struct{}]) error {
 // insertIntoPage adds h to its page, unless the page is full. It may overwrite a stale copy that grow left there.
 func (c *diskHashCache) insertIntoPage(page []byte, h keyHash) {
 	for ; len(page) > 0; page = page[hashBytes:] {
-		// The lo half of a real hash is never zero, so zero marks a free entry.
+		// A keyHash consists of the halves hi and lo. lo always has its lowest bit set, so a zero marks a free entry. An entry
+		// that belongs in another page is a stale copy.
 		if existing := decodeHash(page); existing.lo == 0 || c.pageOf(existing) != c.pageOf(h) {
 			binary.NativeEndian.PutUint64(page, h.hi)
 			binary.NativeEndian.PutUint64(page[8:], h.lo)
-			c.used++
+			c.numHashes++
 			return
 		}
 	}

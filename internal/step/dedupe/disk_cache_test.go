@@ -10,7 +10,7 @@ import (
 )
 
 func TestDiskCacheRetainsHashesWhileGrowing(t *testing.T) {
-	const hashes = 8 * pagesPerWrite * maxAveragePageLoad // fills the file to its maximum load
+	const hashes = 8 * pagesPerChunk * maxAveragePageLoad // fills the file to its maximum load
 	nth := func(i int) keyHash { return hashKey([]byte(strconv.Itoa(i))) }
 	s := diskHashCache{dir: t.TempDir()}
 	for first := 0; first < hashes; first += hashes / 16 {
@@ -29,8 +29,8 @@ func TestDiskCacheRetainsHashesWhileGrowing(t *testing.T) {
 			t.Fatalf("it has sum %d, which was never added", hashes+i)
 		}
 	}
-	if found < hashes*98/100 || s.pages != 8*pagesPerWrite {
-		t.Errorf("it has %d of %d sums, in %d pages", found, hashes, s.pages)
+	if found < hashes*98/100 || s.numPages != 8*pagesPerChunk {
+		t.Errorf("it has %d of %d sums, in %d pages", found, hashes, s.numPages)
 	}
 	if files, err := os.ReadDir(s.dir); err != nil || len(files) > 0 {
 		t.Errorf("its directory has %v, %v", files, err)

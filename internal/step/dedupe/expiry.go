@@ -14,8 +14,8 @@ import (
 const (
 	// negInfinity is earlier than all times.
 	negInfinity = math.MinInt64
-	// prefixSkewFilter is the first byte of the store key of a partition's skew filter, which rejects implausible future
-	// timestamps.
+	// prefixSkewFilter is the first byte of the store key of a partition's skew filter. That filter ignores timestamps that
+	// lie implausibly far in the future, as from a machine whose clock is wrong.
 	prefixSkewFilter = 'v'
 	// linesPerSample is the size of a sample: a group of consecutive lines of one partition, whose median time advances that
 	// partition's clock. Because of the median, a few wrong timestamps expire nothing, even if they are not in the future
@@ -24,9 +24,9 @@ const (
 	// minOutOfOrderTolerance is how far, at least, a duplicate may lag behind the other lines of its partition and
 	// still be detected.
 	minOutOfOrderTolerance = 10 * time.Minute
-	// dormantAfterLines is the number of lines from other partitions after which a partition that has not completed a
-	// sample stops holding back deletion. It is far more than a tap reads ahead, and it bounds the disk space that a
-	// removed partition can pin.
+	// dormantAfterLines is the number of lines from other partitions after which the clock of a partition that has not
+	// completed a sample is dropped. A key is deleted only when it has expired by all clocks, so a removed partition would
+	// otherwise keep all later keys on disk forever. The number is far more than a tap reads ahead.
 	dormantAfterLines = 1 << 24
 	// linesBetweenDeletions limits how often expired keys are deleted, because each range deletion slows down the store's
 	// reads for a while.
@@ -35,12 +35,14 @@ const (
 
 // partitionClock tracks the event time of one partition. It depends only on the lines of that partition.
 type partitionClock struct {
-	maxMedian      int64                 // the greatest median of any complete sample
-	now            int64                 // the time by which keys expire: maxMedian or, for bounded input, its value when the input last ended
-	lastSampleLine int64                 // the value of expiryTracker.lines when the last sample was completed
-	sample         []int64               // the times in the current, incomplete sample
-	skewFilter     eventclock.SkewFilter // keeps implausible future times out of the sample
-	dirty          bool                  // modified since it was last saved
+	maxMedian int64 // the greatest median of any complete sample
+	// now is the time by which keys expire. For unbounded input it equals maxMedian. For bounded input it catches up with
+	// maxMedian only when the input ends.
+	now               int64
+	linesAtLastSample int64                 // the value of expiryTracker.lineCount when the last sample was completed
+	sample            []int64               // the times in the current, incomplete sample
+	skewFilter        eventclock.SkewFilter // keeps implausible future times out of the sample
+	dirty             bool                  // modified since it was last saved
 }
 
 // expiryTracker expires the keys of a dedupe step with a time limit. It uses event time, with one clock per partition.
@@ -49,29 +51,31 @@ type partitionClock struct {
 // is deleted from the store only when it has expired by all clocks. Results therefore depend neither on the relative
 // speed of the partitions, nor on when deletion runs.
 type expiryTracker struct {
-	timeLimit           int64 // a line is a duplicate only within this event time of the first line with its key, in microseconds
-	unbounded           bool
-	clocks              map[uint64]*partitionClock // by source, the ID of a partition; nil until loaded
-	lines               int64                      // lines seen, over all partitions
+	timeLimit           int64                      // a line is a duplicate only within this event time of the first line with its key, in microseconds
+	unbounded           bool                       // the input never ends
+	clocks              map[uint64]*partitionClock // by partition ID; nil until loaded
+	lineCount           int64                      // lines seen, over all partitions
 	futureCutoff        int64                      // later times are in the future; updated by deleteExpiredIfDue
 	linesAtLastDeletion int64
 }
 
 // expiryTime returns when a key expires. t is the event time of its first line, and now is the time of the partition's
-// clock when that line arrives. The key of an old line is retained for as long as any other.
+// clock when that line arrives. The retention counts from the later of the two, so that a line that arrives late is
+// remembered for as long as any other. It consists of the time limit, plus a margin for duplicates that arrive out of
+// order.
 func (e *expiryTracker) expiryTime(t, now int64) int64 {
 	return max(t, now) + e.timeLimit + max(e.timeLimit, minOutOfOrderTolerance.Microseconds())
 }
 
 // observe records the time of a line in its partition's clock, and returns the clock's time before that line.
-func (e *expiryTracker) observe(source uint64, t int64) (now int64) {
-	c := e.clocks[source]
+func (e *expiryTracker) observe(partition uint64, t int64) (now int64) {
+	c := e.clocks[partition]
 	if c == nil {
-		c = &partitionClock{maxMedian: negInfinity, now: negInfinity, lastSampleLine: e.lines}
-		e.clocks[source] = c
+		c = &partitionClock{maxMedian: negInfinity, now: negInfinity, linesAtLastSample: e.lineCount}
+		e.clocks[partition] = c
 	}
 	now = c.now
-	e.lines++
+	e.lineCount++
 	c.dirty = true
 	if c.skewFilter.Accept(t, e.futureCutoff) {
 		c.sample = append(c.sample, t)
@@ -80,7 +84,7 @@ func (e *expiryTracker) observe(source uint64, t int64) (now int64) {
 		slices.Sort(c.sample)
 		c.maxMedian = max(c.maxMedian, c.sample[linesPerSample/2])
 		c.sample = c.sample[:0]
-		c.lastSampleLine = e.lines
+		c.linesAtLastSample = e.lineCount
 	}
 	if e.unbounded {
 		c.now = c.maxMedian
@@ -88,19 +92,19 @@ func (e *expiryTracker) observe(source uint64, t int64) (now int64) {
 	return now
 }
 
-func clockKey(source uint64) []byte {
-	return binary.BigEndian.AppendUint64([]byte{prefixClock}, source)
+func clockKey(partition uint64) []byte {
+	return binary.BigEndian.AppendUint64([]byte{prefixClock}, partition)
 }
 
-func skewFilterKey(source uint64) []byte {
-	return binary.BigEndian.AppendUint64([]byte{prefixSkewFilter}, source)
+func skewFilterKey(partition uint64) []byte {
+	return binary.BigEndian.AppendUint64([]byte{prefixSkewFilter}, partition)
 }
 
 func (e *expiryTracker) save(tx Tx) {
-	for source, c := range e.clocks {
+	for partition, c := range e.clocks {
 		if c.dirty {
-			tx.Set(clockKey(source), appendVarints(appendVarints(nil, c.maxMedian, c.now, c.lastSampleLine), c.sample...))
-			tx.Set(skewFilterKey(source), c.skewFilter.Append(nil))
+			tx.Set(clockKey(partition), appendVarints(appendVarints(nil, c.maxMedian, c.now, c.linesAtLastSample), c.sample...))
+			tx.Set(skewFilterKey(partition), c.skewFilter.Append(nil))
 			c.dirty = false
 		}
 	}
@@ -110,13 +114,13 @@ func (e *expiryTracker) load(tx Tx) error {
 	e.clocks = make(map[uint64]*partitionClock)
 	var decodeErr error
 	err := tx.Scan([]byte{prefixClock}, []byte{prefixClock + 1}, func(key, value []byte) bool {
-		n, ok := readVarints(nil, value)
-		if !ok || len(n) < 3 || len(key) != 1+8 {
+		fields, ok := readVarints(nil, value)
+		if !ok || len(fields) < 3 || len(key) != 1+8 {
 			decodeErr = operator.ErrDamaged
 			return false
 		}
-		e.clocks[binary.BigEndian.Uint64(key[1:])] = &partitionClock{maxMedian: n[0], now: n[1], lastSampleLine: n[2], sample: n[3:]}
-		e.lines = max(e.lines, n[2])
+		e.clocks[binary.BigEndian.Uint64(key[1:])] = &partitionClock{maxMedian: fields[0], now: fields[1], linesAtLastSample: fields[2], sample: fields[3:]}
+		e.lineCount = max(e.lineCount, fields[2])
 		return true
 	})
 	if err != nil || decodeErr != nil {
@@ -127,8 +131,8 @@ func (e *expiryTracker) load(tx Tx) error {
 
 // loadSkewFilters loads the skew filter of each clock. Release 0.4.0 did not store them, so they may be absent.
 func (e *expiryTracker) loadSkewFilters(tx Tx) error {
-	for source, c := range e.clocks {
-		value, _, err := tx.Get(skewFilterKey(source))
+	for partition, c := range e.clocks {
+		value, _, err := tx.Get(skewFilterKey(partition))
 		if err != nil {
 			return err
 		}
@@ -150,33 +154,34 @@ func (e *expiryTracker) deleteExpiredIfDue(tx Tx, inputEnded bool) error {
 			return err
 		}
 	}
-	due := e.unbounded && e.lines-e.linesAtLastDeletion >= linesBetweenDeletions || inputEnded && e.lines > e.linesAtLastDeletion
+	due := e.unbounded && e.lineCount-e.linesAtLastDeletion >= linesBetweenDeletions || inputEnded && e.lineCount > e.linesAtLastDeletion
 	if !due {
 		return nil
 	}
-	e.linesAtLastDeletion = e.lines
-	var times []int64
-	for source, c := range e.clocks {
-		if e.lines-c.lastSampleLine > dormantAfterLines {
-			tx.Delete(clockKey(source))
-			tx.Delete(skewFilterKey(source))
-			delete(e.clocks, source)
+	e.linesAtLastDeletion = e.lineCount
+	var clockTimes []int64
+	for partition, c := range e.clocks {
+		if e.lineCount-c.linesAtLastSample > dormantAfterLines {
+			tx.Delete(clockKey(partition))
+			tx.Delete(skewFilterKey(partition))
+			delete(e.clocks, partition)
 			continue
 		}
 		c.dirty = c.now != c.maxMedian
 		c.now = c.maxMedian
-		times = append(times, c.now)
+		clockTimes = append(clockTimes, c.now)
 	}
 	e.save(tx)
-	if len(times) == 0 {
+	if len(clockTimes) == 0 {
 		return nil
 	}
-	return e.deleteExpiredBuckets(tx, slices.Min(times))
+	return e.deleteExpiredBuckets(tx, slices.Min(clockTimes))
 }
 
-// deleteExpiredBuckets deletes the buckets whose keys have all expired at time now. A bucket is a span of event time as
-// long as the time limit. The keys that were seen in it are stored under prefixSeen, and its expiry time under
-// prefixBucket. Adjacent buckets are deleted as one range.
+// deleteExpiredBuckets deletes the buckets whose keys have all expired at time now. Event time is divided into numbered
+// buckets, each as long as the time limit. The store holds a bucket's keys under prefixSeen and the bucket's number, and
+// the time at which the last of them expires under prefixBucket and that number. Adjacent buckets are deleted as one
+// range.
 func (e *expiryTracker) deleteExpiredBuckets(tx Tx, now int64) error {
 	var from, to int64 // the pending range of buckets to delete
 	deleteRange := func() {
@@ -187,14 +192,15 @@ func (e *expiryTracker) deleteExpiredBuckets(tx Tx, now int64) error {
 		from = to
 	}
 	defer deleteRange()
-	// Buckets from end on cannot have expired: expiryTime(0, 0) is the shortest time for which a key is retained.
-	end := floorDiv(max(now, negInfinity/2)-e.expiryTime(0, 0), e.timeLimit) + 1
-	return tx.Scan([]byte{prefixBucket}, appendBucketPrefix(nil, prefixBucket, end), func(key, value []byte) bool {
+	// expiryTime(0, 0) is the shortest time for which a key is retained. A bucket that starts less than that long before now
+	// cannot have expired, so the scan stops there.
+	firstUnexpired := floorDiv(max(now, negInfinity/2)-e.expiryTime(0, 0), e.timeLimit) + 1
+	return tx.Scan([]byte{prefixBucket}, appendBucketPrefix(nil, prefixBucket, firstUnexpired), func(key, value []byte) bool {
 		if expires, _ := binary.Varint(value); expires > now || len(key) != bucketPrefixBytes {
 			deleteRange()
 			return true
 		}
-		bucket := int64(binary.BigEndian.Uint64(key[1:]) ^ 1<<63)
+		bucket := int64(binary.BigEndian.Uint64(key[1:]) ^ 1<<63) // the sign bit is stored flipped, so that negative numbers sort first
 		if from == to {
 			from = bucket
 		}

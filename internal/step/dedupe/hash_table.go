@@ -10,8 +10,9 @@ import (
 // minSlots is the size of a new table.
 const minSlots = 1 << 10
 
-// keyHash stands in memory for a key by which the dedupe step recognizes duplicate lines. It has 127 hash bits, with a
-// random seed so that input cannot be crafted to collide. The lowest bit of lo is always set, so zero marks an empty slot.
+// keyHash is the hash of a key by which the dedupe step recognizes duplicate lines. The step's in-memory cache holds these
+// hashes instead of the keys. A hash has 127 bits, with a random seed so that input cannot be crafted to collide. The
+// lowest bit of lo is always set, so zero marks an empty slot.
 type keyHash struct{ hi, lo uint64 }
 
 var hashSeed = rand.Uint64()
@@ -21,15 +22,15 @@ func hashKey(key []byte) keyHash {
 	return keyHash{h.Hi, h.Lo | 1}
 }
 
-// inBucket combines h with the number of a time bucket, which is a fixed interval of time. The same key thus has a
-// different hash in each interval.
+// inBucket returns a hash for the pair of h and a time bucket. If duplicates count only within a time limit, the step
+// divides event time into numbered intervals, the buckets, and keeps a separate entry for a key in each of them.
 func (h keyHash) inBucket(bucket int64) keyHash {
 	const golden = 0x9e3779b97f4a7c15 // 2^64 divided by the golden ratio, whose multiples are evenly spread
 	return keyHash{h.hi + uint64(bucket)*golden, h.lo}
 }
 
-// hashTable is the dedupe step's in-memory cache of keys. It uses linear probing, so a lookup costs one cache miss where
-// a Go map costs three. The zero value is an empty table.
+// hashTable is the dedupe step's in-memory cache of the keys that it has seen. It uses linear probing, so a lookup costs
+// one CPU cache miss where a Go map costs three. The zero value is an empty table.
 type hashTable[V any] struct {
 	slots []hashSlot[V] // the length is a power of two
 	used  int
@@ -75,8 +76,8 @@ func (t *hashTable[V]) put(h keyHash, value V) {
 	*slot = hashSlot[V]{value, h}
 }
 
-// evictIfOver empties the table if it has more than limit entries, and returns the evicted entries.
-func (t *hashTable[V]) evictIfOver(limit int) []hashSlot[V] {
+// clearIfLargerThan empties the table if it has more than limit entries, and returns the removed entries.
+func (t *hashTable[V]) clearIfLargerThan(limit int) []hashSlot[V] {
 	if t.used <= limit {
 		return nil
 	}

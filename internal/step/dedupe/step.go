@@ -20,18 +20,20 @@ const portDuplicate = "duplicate"
 // Settings defines which lines are duplicates of each other.
 type Settings struct {
 	Key    string        // the jq filter that extracts the key
-	Within time.Duration `json:",omitempty"` // the time limit; 0 means the entire input
+	Within time.Duration `json:",omitempty"` // the time limit: how far apart in event time duplicates may be; 0 means no limit
 	Time   string        `json:",omitempty"` // the jq filter that extracts the event time; set if and only if Within is
 }
 
 // Kind declares the dedupe step, which passes the first line with each key and sends the others to portDuplicate.
 var Kind = kind.Kind[Settings, lineKey]{
-	Name:    "dedupe",
-	Doc:     "Passes the first line of each key.",
-	Type:    configkey.NewType(settingsKeys(new(Settings)).Schema(), readSettings),
-	Refuses: []kind.RejectedKeys{{Keys: []string{"rate"}, Why: "give the rate to the role downstream that needs it"}}, // role keys that this step rejects
+	Name: "dedupe",
+	Doc:  "Passes the first line of each key.",
+	Type: configkey.NewType(settingsKeys(new(Settings)).Schema(), readSettings),
+	// Refuses lists the settings that a dedupe role must not have in the pipeline file.
+	Refuses: []kind.RejectedKeys{{Keys: []string{"rate"}, Why: "give the rate to the role downstream that needs it"}},
 	Traits: func(s *Settings) kind.Traits {
-		// The step forwards lines unchanged (Passes) but drops duplicates. With a time limit, its keys expire (Forgets).
+		// Passes declares that the step forwards lines unchanged. Forgets declares that it deletes old keys, which it does if
+		// there is a time limit.
 		return kind.Traits{Passes: true, Ports: []string{portDuplicate}, DropsRepeats: true, Forgets: s.Within > 0}
 	},
 	Filters: func(s *Settings) []string {
@@ -40,14 +42,18 @@ var Kind = kind.Kind[Settings, lineKey]{
 		}
 		return []string{s.Key, s.Time}
 	},
-	// Lasting returns the settings on which the stored keys depend. It clears those that may change without invalidating them.
+	// A pipeline can resume with its stored keys only if the settings that produced them are unchanged. Lasting selects
+	// those settings, by clearing the ones that the user may edit between runs.
 	Lasting: func(s Settings) Settings {
 		s.Time = "" // Stored times stay comparable if the filter that extracts them changes.
 		return s
 	},
 	Open: func(s *Settings, env kind.Env) kind.Step[lineKey] {
-		gctune.LimitHeapGrowth()             // Most of the heap will be the Set's Bloom filter and the cache of its key-value store.
-		set := NewSet(s.Within, env.Endless) // Endless: the input is unbounded
+		// By default Go lets the heap double between collections. That would waste much memory here, because most of the heap
+		// will be long-lived: the caches and the Bloom filter that speed up lookups in the set of keys seen.
+		gctune.LimitHeapGrowth()
+		set := NewSet(s.Within, env.Endless) // env.Endless means that the input is unbounded.
+		// Hashes of keys that no longer fit in memory are cached in a temporary file.
 		set.diskCache = diskHashCache{dir: env.SpillDir, onError: func(err error) {
 			env.Log.Warn("dedupe cannot write its temporary file, so repeats of old keys take longer", "err", err)
 		}}
@@ -94,9 +100,11 @@ type dedupeStep struct {
 
 // lineKey is what Read extracts from a line for ApplyLine.
 type lineKey struct {
-	key            Key
-	time           int64 // event time in microseconds; 0 without a time limit
-	knownDuplicate bool  // an earlier batch had the key; never set with a time limit
+	key  Key
+	time int64 // event time in microseconds; 0 without a time limit
+	// cachedDuplicate means that Read, which runs in parallel, has already found the key in the set's caches, so ApplyLine
+	// need not look it up. It is never set if there is a time limit.
+	cachedDuplicate bool
 }
 
 func (s *dedupeStep) Read(ctx context.Context, doc *kind.Document) (lk lineKey, err error) {
@@ -111,7 +119,7 @@ func (s *dedupeStep) Read(ctx context.Context, doc *kind.Document) (lk lineKey, 
 	}
 	lk.key = KeyOf(text)
 	if !s.hasTimeLimit {
-		lk.knownDuplicate = s.set.IsKnownDuplicate(lk.key)
+		lk.cachedDuplicate = s.set.IsKnownDuplicate(lk.key)
 		return lk, nil
 	}
 	t, err := doc.RunFilter(ctx, 1) // filter 1 is the time
@@ -136,11 +144,12 @@ func missingKeyError(text []byte) error {
 // ApplyLine records the line's key. It forwards the line to the default port ("") if the key is new, and to portDuplicate
 // otherwise.
 func (s *dedupeStep) ApplyLine(tx *operator.Tx, line *kind.Line, lk lineKey) error {
-	if lk.knownDuplicate {
+	if lk.cachedDuplicate {
 		line.Pass(portDuplicate)
 		return nil
 	}
-	isNew, err := s.set.Add(tx, line.Origin, lk.key, lk.time) // Origin identifies the line's partition
+	// line.Origin identifies the partition that the line came from. The set expires keys by the event time of each partition.
+	isNew, err := s.set.Add(tx, line.Origin, lk.key, lk.time)
 	if isNew {
 		line.Pass("")
 	} else {
@@ -151,7 +160,8 @@ func (s *dedupeStep) ApplyLine(tx *operator.Tx, line *kind.Line, lk lineKey) err
 
 func (s *dedupeStep) Flush(tx *operator.Tx) error { return s.set.Flush(tx) }
 
-// Advance does maintenance between batches. Its result, false, means that it need not be called again immediately.
+// Advance runs between batches. It lets the set delete expired keys and continue to build its Bloom filter. The result,
+// false, means that Advance need not be called again immediately.
 func (s *dedupeStep) Advance(_ context.Context, tx *operator.Tx) (bool, error) {
 	return false, s.set.Maintain(tx, tx.InputEnded())
 }

@@ -18,9 +18,10 @@ import (
 const (
 	// SampleSize is the number of recent lines that a SkewFilter considers.
 	SampleSize = 63
-	// minFutureRatio is how many future lines it takes to outweigh one line that is not in the future. Rejecting a time
-	// costs nothing while correct lines keep arriving, whereas a watermark can never move back. With a simple majority,
-	// a wrong third of the lines would eventually win by chance.
+	// minFutureRatio is how many future lines it takes to outweigh one line that is not in the future. The ratio is high
+	// because the two mistakes are unequal. Wrongly rejecting a timestamp does no harm as long as other lines advance
+	// event time, whereas a watermark that has advanced too far can never move back. If a simple majority were enough,
+	// and a third of all lines had wrong timestamps, those would sooner or later form the majority of a sample by chance.
 	minFutureRatio = 3
 	// maxClockSkew is how much the clocks of healthy machines may differ, including rounding to seconds.
 	maxClockSkew = 2 * time.Second
@@ -41,17 +42,17 @@ func FutureCutoff(now time.Time) int64 {
 // SkewFilter accepts or rejects the timestamps of one sequence of lines. It tracks the lead of each recent line, that
 // is, how far its timestamp was in the future when it arrived. The zero value is ready to use.
 type SkewFilter struct {
-	lines           int64   // total number of lines seen
+	lineCount       int64   // total number of lines seen
 	leads           []int64 // ring buffer of recent leads, 0 for lines not in the future; nil until the first future line
 	futureLines     int64   // number of non-zero leads
-	maxAcceptedLead int64   // cached result of outlierThreshold; reset whenever the ring buffer wraps
+	cachedThreshold int64   // the last result of outlierThreshold; reset whenever the ring buffer wraps
 }
 
 // Accept records the timestamp of the next line, and reports whether it may advance event time. cutoff is the result of
 // FutureCutoff.
 func (f *SkewFilter) Accept(t, cutoff int64) bool {
 	if t <= cutoff && f.futureLines == 0 {
-		f.lines++
+		f.lineCount++
 		return true
 	}
 	return f.acceptSlow(t, cutoff)
@@ -61,17 +62,18 @@ func (f *SkewFilter) Accept(t, cutoff int64) bool {
 func (f *SkewFilter) acceptSlow(t, cutoff int64) bool {
 	lead := t - min(t, cutoff)
 	f.push(lead)
-	samples := min(f.lines, SampleSize)
+	samples := min(f.lineCount, SampleSize)
 	switch {
 	case lead == 0:
 		return true
-	// Require minFutureRatio future lines for each recent line that is not in the future, and for one more.
+	// Require minFutureRatio future lines for each recent line that is not in the future. The +1 assumes one more such
+	// line, so that the very first lines cannot advance event time on their own.
 	case f.futureLines < minFutureRatio*(samples-f.futureLines+1):
 		return false
-	case lead > f.maxAcceptedLead:
-		f.maxAcceptedLead = outlierThreshold(f.leads, samples)
+	case lead > f.cachedThreshold:
+		f.cachedThreshold = outlierThreshold(f.leads, samples)
 	}
-	return lead <= f.maxAcceptedLead
+	return lead <= f.cachedThreshold
 }
 
 // push adds a lead to the ring buffer, replacing the oldest.
@@ -79,31 +81,32 @@ func (f *SkewFilter) push(lead int64) {
 	if f.leads == nil {
 		f.leads = make([]int64, SampleSize)
 	}
-	index := f.lines % SampleSize
+	index := f.lineCount % SampleSize
 	if index == 0 {
-		f.maxAcceptedLead = 0
+		f.cachedThreshold = 0
 	}
+	// Leads are never negative, so min(x, 1) is 1 for a future line and 0 for any other.
 	f.futureLines += min(lead, 1) - min(f.leads[index], 1)
 	f.leads[index] = lead
-	f.lines++
+	f.lineCount++
 }
 
 // outlierThreshold returns the largest lead that is consistent with the recent ones.
 //
-// Leads may rise evenly, as when buffered lines arrive in a burst. The newest lead then exceeds the median by
-// 2*(median-quartile), where quartile is the lower quartile. The threshold allows twice that excess, plus an eighth of the
-// median for jitter.
+// Leads may rise evenly, as when buffered lines arrive in a burst. The lower quartile is then a quarter of their range
+// below the median, and the newest lead half of the range above it, that is, 2*(median-quartile). The threshold allows
+// twice that distance, plus an eighth of the median for jitter.
 func outlierThreshold(leads []int64, samples int64) int64 {
-	sorted := slices.Sorted(slices.Values(leads))[SampleSize-samples:]
+	sorted := slices.Sorted(slices.Values(leads))[SampleSize-samples:] // drop the unused entries, whose zeros sort first
 	quartile, median := sorted[samples/4], sorted[samples/2]
 	return median + 4*(median-quartile) + median/8
 }
 
-// Append appends the stored form of f, as varints: the number of lines, maxAcceptedLead and, if any lead is non-zero,
-// the ring buffer.
+// Append appends the stored form of f, as varints: lineCount, cachedThreshold and, if any lead is non-zero, the ring
+// buffer.
 func (f *SkewFilter) Append(dst []byte) []byte {
-	dst = binary.AppendVarint(dst, f.lines)
-	dst = binary.AppendVarint(dst, f.maxAcceptedLead)
+	dst = binary.AppendVarint(dst, f.lineCount)
+	dst = binary.AppendVarint(dst, f.cachedThreshold)
 	if f.futureLines > 0 {
 		for _, lead := range f.leads {
 			dst = binary.AppendVarint(dst, lead)
@@ -126,7 +129,7 @@ func DecodeSkewFilter(stored []byte) (f SkewFilter, ok bool) {
 	if len(numbers) != 2 && len(numbers) != 2+SampleSize {
 		return SkewFilter{}, len(numbers) == 0
 	}
-	f = SkewFilter{lines: numbers[0], maxAcceptedLead: numbers[1]}
+	f = SkewFilter{lineCount: numbers[0], cachedThreshold: numbers[1]}
 	for _, lead := range numbers[2:] {
 		f.leads = append(f.leads, lead)
 		f.futureLines += min(lead, 1)

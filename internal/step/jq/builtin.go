@@ -12,9 +12,12 @@ import (
 )
 
 // These tables list the jq builtins that are implemented directly on JSON text, which is much faster than the gojq
-// interpreter. An implementation handles only the common types. For anything else, including every error, it calls
-// Machine.fallBack, and gojq reruns the filter. A Machine holds the state of one goroutine that runs filters, and
-// results are built in its scratch buffer.
+// interpreter. Each implementation takes a Machine, which holds the state of one goroutine that runs filters. Its input
+// and its result are Values: pieces of JSON text, with flags that record what is known about the text. Results are built
+// in the Machine's scratch buffer.
+//
+// An implementation handles only the common types. For anything else, including every error, it calls Machine.fallBack,
+// and gojq reruns the filter.
 var (
 	// noArgBuiltins are called with their input.
 	noArgBuiltins = map[string]unaryFunc{
@@ -40,7 +43,7 @@ var (
 		"sqrt":           mathBuiltin(math.Sqrt),
 		"fabs":           mathBuiltin(math.Abs),
 		"add":            onArrayItems(addItems),
-		"min":            onArrayItems(minOrMax(true)), // The argument is wantMin.
+		"min":            onArrayItems(minOrMax(true)), // true selects the minimum
 		"max":            onArrayItems(minOrMax(false)),
 
 		"trunc":      mathBuiltin(math.Trunc),
@@ -56,8 +59,8 @@ var (
 		"acos":       mathBuiltin(math.Acos),
 		"atan":       mathBuiltin(math.Atan),
 		"exp10":      mathBuiltin(func(f float64) float64 { return math.Pow(10, f) }),
-		"isnan":      falseIfFinite,
-		"isinfinite": falseIfFinite,
+		"isnan":      isNaNOrInfinite,
+		"isinfinite": isNaNOrInfinite,
 
 		"trim":           trimBuiltin(bytes.TrimFunc),
 		"ltrim":          trimBuiltin(bytes.TrimLeftFunc),
@@ -93,8 +96,9 @@ var (
 	twoArgBuiltins = map[string]binaryFunc{
 		"pow": onNumbers(math.Pow), "atan2": onNumbers(math.Atan2), "fmod": onNumbers(math.Mod), "hypot": onNumbers(math.Hypot),
 	}
-	// formatBuiltins must list every format of gojq. gojq reports an unknown format only when a line reaches it, so
-	// checkFilter uses this table to reject one in advance. The key "" is the format of plain string interpolation.
+	// formatBuiltins implements jq's formats, whose names begin with @. It must list all that gojq has, because it also
+	// serves to reject an unknown format when a filter is parsed. gojq itself would report that only when a line reaches it.
+	// The key "" is the format of plain string interpolation.
 	formatBuiltins = map[string]unaryFunc{
 		"": toString, "@text": toString, "@json": toJSON, "@sh": toShell,
 		"@base64": onStringified(toBase64), "@base64d": onString(fromBase64), "@uri": escapeFormat(uriEscapes()), "@urid": onString(fromURI),
@@ -116,7 +120,8 @@ var (
 // others. It returns nil if the builtin is not supported. inputPath says where in the line the builtin's input is, such
 // as .user.id, or is nil if that is not known at compile time.
 //
-// The result has evalOne if it returns at most one output, and evalMany if it pushes its outputs on the Machine's stack.
+// The resulting expr holds one of two functions. An expression with at most one output has evalOne, which returns that
+// output. Any other has evalMany, which pushes its outputs on the Machine's stack.
 func (c *compiler) compileTableBuiltin(f *gojq.Func, inputPath *pathNode) *expr {
 	switch args := f.Args; {
 	case f.Name[0] == '$':
@@ -132,7 +137,7 @@ func (c *compiler) compileTableBuiltin(f *gojq.Func, inputPath *pathNode) *expr 
 		return c.binaryExpr(c.compileQuery(args[0], inputPath), c.compileQuery(args[1], inputPath), twoArgBuiltins[f.Name])
 	}
 	switch nameAndArity(f) {
-	case iterateFuncName + "/0": // .[], which an earlier pass has rewritten as a call
+	case iterateFuncName + "/0": // .[], which is rewritten as this call before the filter is compiled
 		return &expr{evalMany: pushElements}
 	case tryIterateFuncName + "/0": // .[]?
 		return &expr{evalMany: func(m *Machine, in Value) {
@@ -148,7 +153,8 @@ func (c *compiler) compileTableBuiltin(f *gojq.Func, inputPath *pathNode) *expr 
 		entries := pipeExpr(&expr{evalOne: toEntries}, &expr{evalMany: pushElements})
 		return collectOutputs(pipeExpr(entries, c.compileQuery(f.Args[0], nil)), fromEntries)
 	case "del/1":
-		// The edit replaces each selected value with the absent Value, which deletes it, and reports a change.
+		// compileEdit applies a function to each value that the argument selects. This one returns the absent Value, which
+		// deletes the selected value, and true, which means that something has changed.
 		return c.compileEdit(f.Args[0], func(*Machine, Value) (Value, bool) { return Value{}, true })
 	case "test/1", "test/2", "match/1", "match/2", "capture/1", "capture/2", "scan/1", "scan/2",
 		"splits/1", "splits/2", "split/2", "sub/2", "sub/3", "gsub/2", "gsub/3":
@@ -170,8 +176,9 @@ func finiteFloat(v Value) (f float64, ok bool) {
 	return n.f, !n.outOfRange
 }
 
-// falseIfFinite implements isnan and isinfinite.
-func falseIfFinite(m *Machine, v Value) Value {
+// isNaNOrInfinite implements isnan and isinfinite. Both are false for a finite number, and all other input is left to
+// gojq.
+func isNaNOrInfinite(m *Machine, v Value) Value {
 	if _, ok := finiteFloat(v); !ok {
 		return m.fallBack()
 	}
@@ -195,7 +202,7 @@ func lengthBuiltin(m *Machine, v Value) Value {
 	m.chargeScanBudget(v)
 	switch v.Kind() {
 	case Null:
-		return m.newInteger(0, 0) // The second argument, here and in finishValue, is the result's valueFlags.
+		return m.newInteger(0, 0) // The second argument, here and in finishValue, is the result's flags.
 	case Number:
 		return v.subValue(len(v.text)-len(bytes.TrimPrefix(v.text, []byte("-"))), len(v.text)) // The length of a number is its absolute value.
 	case String:
@@ -229,7 +236,8 @@ func fromJSON(m *Machine, text []byte) Value {
 	if err != nil {
 		return m.fallBack()
 	}
-	// flagVerbatim marks the unchanged input line, which may be printed without normalizing it. This value is not that line.
+	// The scanner assumes that it reads an input line, and may set flagVerbatim so that the line is printed exactly as it was
+	// received. That must not apply to this value.
 	return Value{bytes.TrimSpace(text), v.flags &^ flagVerbatim}
 }
 
@@ -287,7 +295,8 @@ func onStrings(f func(m *Machine, s, t []byte) Value) binaryFunc {
 
 // splitString implements split with one argument. An empty separator splits s into characters.
 func splitString(m *Machine, s, separator []byte) Value {
-	// Splitting into characters can turn each byte of s into an escaped string of its own.
+	// Splitting into characters can turn each byte of s into an escaped string of its own. Check in advance that the scratch
+	// buffer's size limit allows for that.
 	if len(separator) == 0 && !m.hasScratchCapacity(s, len(`"\u0000",`)) {
 		return m.fallBack()
 	}
@@ -339,7 +348,8 @@ func joinBuiltin(m *Machine, v, separator Value) Value {
 // null. escapes maps a byte to its replacement, if it has one.
 func rowFormat(separator byte, quote, nullText string, escapes *[256]string) unaryFunc {
 	return onArrayItems(func(m *Machine, items []Value) Value {
-		// Normalize all strings first: that may write to scratch, where the row must be contiguous.
+		// First bring all strings into normal form, in which they have only the escapes that JSON requires. That may write to
+		// scratch, so it cannot be done while the row is being built there.
 		for i, item := range items {
 			if item.Kind() >= Array {
 				return m.fallBack()
@@ -396,6 +406,7 @@ func onArrayItems(f func(m *Machine, items []Value) Value) unaryFunc {
 // addItems implements add. It merges objects in one pass, rather than one pair at a time.
 func addItems(m *Machine, items []Value) Value {
 	if len(items) > 1 && !slices.ContainsFunc(items, func(v Value) bool { return v.Kind() != Object }) {
+		// pushMembers collects the members of all the objects, with later values winning, and popObject builds one object of them.
 		return m.popObject(m.pushMembers(items...))
 	}
 	total := nullValue

@@ -3,10 +3,12 @@ package jq
 // This file implements the jq builtins that sort, search and reshape arrays. They work directly on JSON text, and
 // build their results in the scratch buffer of the Machine, which holds the state of one run of a filter. They handle
 // only the common cases: for anything else they call Machine.fallBack, and the gojq interpreter reruns the filter.
-// Machine.canContinue returns false once the filter must stop or fall back.
+// That includes all errors, which only gojq reports. Machine.canContinue returns false once the filter must stop or fall
+// back.
 //
-// Loops read an array with Value.nextElement, which takes a byte offset, starting with 1 for the byte after the
-// bracket. After the last item it returns the zero Value, which is called absent.
+// Loops read the items of an array with Value.nextElement. It takes a byte offset, starting with 1 for the byte after the
+// bracket, and returns an item and the offset that follows it. After the last item it returns the zero Value. That Value
+// has no text and stands for "no value", so the code calls it absent.
 
 import (
 	"bytes"
@@ -35,8 +37,7 @@ var byKeyBuiltins = map[string]byKeyFunc{
 // byKeyExpr returns an expression that computes the key of each item of its input, and then calls f. If key
 // has no output for an item, the item gets the absent (zero) Value as its key, which sorts first.
 func byKeyExpr(key *expr, f byKeyFunc) *expr {
-	// evalOne evaluates an expression that has at most one output, and is nil for any other. If key may have several
-	// outputs, the sort key is the array of them.
+	// key.evalOne is set only if key has at most one output. Otherwise the sort key is the array of all its outputs.
 	if key.evalOne == nil {
 		key = collectOutputs(key, newArray)
 	}
@@ -67,8 +68,8 @@ func (m *Machine) arrayOfItems(items []sortItem) Value {
 		m.scratch = append(m.scratch, ',')
 	}
 	m.scratch = closeContainer(m.scratch, ']')
-	// finishValue wraps the text written since start in a Value. The flag warns later arithmetic that gojq might hold an
-	// integer in this text as a float64, which rounds above 2^53.
+	// finishValue wraps the text written since start in a Value. An item may look like an integer although gojq would hold it
+	// as a float64, and so round it above 2^53. flagMaybeFloat tells later arithmetic to allow for that.
 	return m.finishValue(start, flagMaybeFloat)
 }
 
@@ -91,7 +92,7 @@ func (m *Machine) compareWithoutWarning(l, r Value) int {
 	case !m.canContinue():
 		return 0
 	case l.isAbsent() || r.isAbsent():
-		return cmp.Compare(len(l.text), len(r.text))
+		return cmp.Compare(len(l.text), len(r.text)) // Only the absent Value has no text, so it is the smaller one.
 	case l.Kind() != r.Kind():
 		return cmp.Compare(l.Kind(), r.Kind())
 	}
@@ -104,11 +105,11 @@ func (m *Machine) compareArrays(l, r Value, compare func(m *Machine, l, r Value)
 	for i, j := 1, 1; ; {
 		a, i = l.nextElement(i)
 		b, j = r.nextElement(j)
-		// Count the text against the limit on the bytes that one run of a filter scans. Beyond it, gojq takes over.
+		// Count the items against the limit on the bytes that one run of a filter may scan. Past that limit, gojq takes over.
 		m.chargeScanBudget(a)
 		m.chargeScanBudget(b)
 		if a.isAbsent() || b.isAbsent() {
-			return cmp.Compare(len(a.text), len(b.text))
+			return cmp.Compare(len(a.text), len(b.text)) // The array that ends first is the smaller one.
 		}
 		if order := compare(m, a, b); order != 0 {
 			return order
@@ -225,12 +226,13 @@ func indexBuiltin(forStrings binaryFunc, fromMatches func(m *Machine, positions 
 		}
 		m.chargeScanBudget(v)
 		base := len(m.stack)
-		var n int64
+		var itemIndex int64
 		for item, i := v.nextElement(1); !item.isAbsent() && m.canContinue(); item, i = v.nextElement(i) {
+			// If wanted is an array, search for its items as a subsequence that starts at this item.
 			if wanted.Kind() == Array && m.hasItemsAt(v, i-len(item.text), wanted) || wanted.Kind() != Array && m.equalWithoutWarning(item, wanted) {
-				m.push(m.newInteger(n, 0))
+				m.push(m.newInteger(itemIndex, 0)) // The Value needs no flags.
 			}
-			n++
+			itemIndex++
 		}
 		found := orNull(fromMatches(m, m.stack[base:]))
 		m.stack = m.stack[:base]
@@ -265,7 +267,8 @@ func subtractArrays(m *Machine, l, r Value) Value {
 	return rest
 }
 
-// containsBuiltin implements contains. Operands of different types are an error, but only at the top level.
+// containsBuiltin implements contains. If its two operands differ in type, it falls back so that gojq reports the error.
+// Nested values that differ in type simply do not match.
 func containsBuiltin(m *Machine, container, part Value) Value {
 	if container.Kind() != part.Kind() {
 		return m.fallBack()

@@ -3,11 +3,15 @@ package jq
 // This file compiles the jq builtins that generate, truncate and reduce sequences of outputs, such as range, limit
 // and reduce, and those that traverse nested values.
 //
-// A compiled expression (expr) either returns at most one output from evalOne, or pushes any number of outputs on
-// the Machine's stack in evalMany. It keeps variables and operands in numbered registers, Machine.registers.
+// A compiled expression (expr) runs on a Machine, which has a stack for outputs, and numbered registers for variables and
+// operands. An expr either returns at most one output from evalOne, or pushes any number of outputs on the stack in
+// evalMany. A Value is unparsed JSON text, so the items of an array are addressed by byte offset, and the first is at
+// offset 1. The zero Value is called absent, and means "no output".
 //
-// The compile functions return nil for a form that they do not support, and the gojq interpreter then runs that
-// subexpression. At run time, an unusual case sets Machine.needsFallback, and gojq reruns the entire filter.
+// What compiled code cannot do is left to gojq, a third-party jq interpreter. The compile functions return nil for a form
+// that they do not support, and gojq then runs that subexpression. At run time, an unusual case sets
+// Machine.needsFallback, directly or by calling fallBack, and gojq reruns the entire filter. Loops call canContinue, which
+// returns false after such a case, on cancellation, and at the memory limit.
 
 import (
 	"bytes"
@@ -17,7 +21,8 @@ import (
 	"github.com/itchyny/gojq"
 )
 
-// indexResultFuncs maps each search builtin to the function that computes its result from the positions of all matches.
+// indexResultFuncs maps each search builtin to the function that computes its result from the positions of all matches:
+// the first position, the last one, or an array of all.
 var indexResultFuncs = map[string]func(*Machine, []Value) Value{"index": firstOutput, "rindex": lastOutput, "indices": newArray}
 
 // compileBuiltin compiles a call of a builtin. Builtins without a case here are looked up in tables of functions, by
@@ -25,7 +30,7 @@ var indexResultFuncs = map[string]func(*Machine, []Value) Value{"index": firstOu
 // is not known at compile time.
 func (c *compiler) compileBuiltin(f *gojq.Func, inputPath *pathNode) *expr {
 	name := nameAndArity(f)
-	withArgument := func(apply binaryFunc) *expr {
+	applyToInputAndArg := func(apply binaryFunc) *expr {
 		return c.binaryExpr(identityExpr(inputPath), c.compileQuery(f.Args[0], inputPath), apply)
 	}
 	// byKeyBuiltins are those that order or group an array by a key, such as sort_by. Without an argument, each item is its
@@ -40,17 +45,19 @@ func (c *compiler) compileBuiltin(f *gojq.Func, inputPath *pathNode) *expr {
 	case "flatten/0":
 		return c.binaryExpr(identityExpr(inputPath), numberLiteral("999999999"), flatten) // in effect, no depth limit
 	case "flatten/1":
-		return withArgument(flatten)
+		return applyToInputAndArg(flatten)
 	case "index/1", "rindex/1", "indices/1":
-		return withArgument(indexBuiltin(oneArgBuiltins[f.Name], indexResultFuncs[f.Name]))
+		// oneArgBuiltins has the implementation for a string input, and indexResultFuncs completes the one for an array.
+		return applyToInputAndArg(indexBuiltin(oneArgBuiltins[f.Name], indexResultFuncs[f.Name]))
 	case "contains/1":
-		return withArgument(containsBuiltin)
+		return applyToInputAndArg(containsBuiltin)
 	case "getpath/1":
-		return withArgument(getPath)
+		return applyToInputAndArg(getPath)
 	case "setpath/2":
 		operands := []*expr{c.compileQuery(f.Args[1], inputPath), c.compileQuery(f.Args[0], inputPath)}
-		// v holds the new value and the path. The path is read from byte offset 1, after its opening bracket.
-		return c.cartesianProduct(operands, func(m *Machine, in Value, v []Value) Value { return m.setPath(in, v[1], 1, v[0]) })
+		// The function is called for each combination of the operands' outputs. args[0] is the new value, and args[1] is the path,
+		// an array whose first item is at byte offset 1.
+		return c.cartesianProduct(operands, func(m *Machine, in Value, args []Value) Value { return m.setPath(in, args[1], 1, args[0]) })
 	case "pick/1":
 		return c.compilePick(f.Args[0], inputPath)
 	case "range/3":
@@ -93,7 +100,7 @@ func firstExpr(e *expr) *expr {
 	return collectOutputs(&expr{evalMany: func(m *Machine, in Value) { e.pushFirstN(m, in, 1) }}, firstOutput)
 }
 
-// firstOutput returns outputs[0], or the absent (zero) Value, which means "no output".
+// firstOutput returns outputs[0], or the absent Value if there are no outputs.
 func firstOutput(_ *Machine, outputs []Value) Value {
 	if len(outputs) == 0 {
 		return Value{}
@@ -130,13 +137,14 @@ func (c *compiler) compileRange(args []*gojq.Query, inputPath *pathNode) *expr {
 			m.needsFallback = true
 			return
 		}
-		v, to, step := bounds[0], parseNumber(bounds[1].text).f, parseNumber(bounds[2].text).f
-		m.needsFallback = m.needsFallback || step == 0 || (to-parseNumber(v.text).f)/step > maxStackValues
-		for m.canContinue() && (to-parseNumber(v.text).f)*math.Copysign(1, step) > 0 {
-			m.push(v)
-			v = m.applyArithmetic(gojq.OpAdd, v, bounds[2])
+		current, to, step := bounds[0], parseNumber(bounds[1].text).f, parseNumber(bounds[2].text).f // f is the number as a float64
+		m.needsFallback = m.needsFallback || step == 0 || (to-parseNumber(current.text).f)/step > maxStackValues
+		for m.canContinue() && (to-parseNumber(current.text).f)*math.Copysign(1, step) > 0 {
+			m.push(current)
+			current = m.applyArithmetic(gojq.OpAdd, current, bounds[2])
 		}
 	}}
+	// Wrap e so that it runs for each combination of the arguments' outputs, with those in its three registers.
 	for i, arg := range slices.Backward(args) {
 		e = bindRegister(c.compileQuery(arg, inputPath), firstReg+i, e)
 	}
@@ -147,8 +155,7 @@ func getPath(m *Machine, v, path Value) Value {
 	if path.Kind() != Array {
 		return m.fallBack()
 	}
-	// Values are JSON text. nextElement returns the array item at a byte offset, and the offset of the next one. Offset 1
-	// is just after the opening bracket.
+	// nextElement returns the array item at a byte offset, and the offset of the next one.
 	for step, i := path.nextElement(1); !step.isAbsent() && m.canContinue(); step, i = path.nextElement(i) {
 		v = indexValue(m, v, step)
 	}
@@ -189,7 +196,7 @@ func pathsExpr(condition *expr) *expr {
 		var n int64
 		m.forEachChild(v, func(name, child Value) {
 			if name.isAbsent() {
-				name = m.newInteger(n, 0)
+				name = m.newInteger(n, 0) // An array item is named by its index. The 0 means no flags.
 				n++
 			}
 			childPath := addValues(m, path, newArray(m, []Value{name}))
@@ -240,8 +247,9 @@ func atMostOneOutput(e *expr) unaryFunc {
 	}).evalOne
 }
 
-// compileFold compiles foreach, or reduce if f.Extract is nil. The loop's accumulator, its state, is kept in a
-// register. The last output of the update becomes the next state.
+// compileFold compiles `foreach Query as Patterns (Start; Update; Extract)`, whose parts are the fields of f. If
+// f.Extract is nil, it compiles reduce, which has the same form without that part. The loop's accumulator, its state, is
+// kept in a register. The last output of Update becomes the next state.
 func (c *compiler) compileFold(f gojq.Foreach, inputPath *pathNode) *expr {
 	stateReg := c.newRegister()
 	current := registerExpr(stateReg, nil)

@@ -16,10 +16,10 @@ const maxExactFloat = 1 << 53
 
 // A parsedNumber is the value of a JSON number.
 //
-// Compiled jq filters hold numbers as text, so arithmetic parses its operands and prints its result to the
-// Machine's scratch buffer. Results must equal those of the gojq interpreter, which has integers of any size as
-// well as floats. Wherever that is not certain, the code in this file calls Machine.fallBack, and gojq reruns the
-// filter. As in gojq, a number without a decimal point or an exponent is an integer.
+// weir compiles jq filters and runs them on a Machine, which works directly on JSON text. Arithmetic therefore parses its
+// operands, and prints its result to the Machine's scratch buffer. Results must equal those of the gojq interpreter,
+// which has integers of any size as well as floats. Wherever that is not certain, the code in this file calls
+// Machine.fallBack, and gojq reruns the filter. As in gojq, a number without a decimal point or an exponent is an integer.
 type parsedNumber struct {
 	f          float64
 	i          int64
@@ -89,7 +89,8 @@ func compareNumbers(left, right []byte) int {
 	return gojq.Compare(json.Number(left), json.Number(right))
 }
 
-// roundTrips reports whether f behaves the same after it is printed and parsed again.
+// roundTrips reports whether f can be printed and parsed again without affecting later results. That is not so for -0 or
+// for a very large float, because their text would be parsed as an integer.
 func roundTrips(f float64) bool { return math.Abs(f) < maxExactFloat && (f != 0 || !math.Signbit(f)) }
 
 // appendFloat prints f as gojq does.
@@ -108,8 +109,8 @@ func appendFloat(dst []byte, f float64) []byte {
 	return dst
 }
 
-// appendNumberKey appends the canonical form of a number, for use in keys. An integral value gets all its digits,
-// however it was written, and any other value gets its shortest form.
+// appendNumberKey appends the canonical form of a number, so that equal numbers give the same key when lines are grouped
+// or matched. An integral value gets all its digits, however it was written, and any other value gets its shortest form.
 func appendNumberKey(dst, text []byte) []byte {
 	if isInteger(text) && string(text) != "-0" {
 		return append(dst, text...)
@@ -122,7 +123,7 @@ func appendNumberKey(dst, text []byte) []byte {
 	case n.f == 0:
 		return append(dst, '0')
 	case n.f == math.Trunc(n.f):
-		return strconv.AppendFloat(dst, n.f, 'f', -1, 64) // 1e23 prints with zeros, not as the nearest float's digits
+		return strconv.AppendFloat(dst, n.f, 'f', -1, 64) // 1e23 prints as a 1 and 23 zeros, although no float64 has exactly that value
 	default:
 		return appendFloat(dst, n.f)
 	}
@@ -133,7 +134,7 @@ func appendNumberKey(dst, text []byte) []byte {
 func (m *Machine) newInteger(i int64, flags valueFlags) Value {
 	start := len(m.scratch)
 	m.scratch = strconv.AppendInt(m.scratch, i, 10)
-	return m.finishValue(start, flags)
+	return m.finishValue(start, flags) // wraps the text that was appended since start
 }
 
 // newFloat returns f as a Value. It falls back to gojq if printing f would lose information.
@@ -150,8 +151,8 @@ func (m *Machine) newFloat(f float64) Value {
 	return m.finishValue(start, flagMaybeFloat)
 }
 
-// canonicalNumber returns what the jq expression "v + null" yields. A number loses its original spelling, so that 1.0
-// becomes 1. Other types are unchanged.
+// canonicalNumber returns the result of adding null to v. In jq that yields v, except that a number loses its original
+// spelling, so that 1.0 becomes 1.
 func (m *Machine) canonicalNumber(v Value) Value {
 	switch {
 	case v.Kind() != Number:
@@ -187,7 +188,9 @@ func (m *Machine) applyArithmetic(op gojq.Operator, left, right Value) Value {
 	case l.isInt && r.isInt && floatFlag == 0:
 		return m.integerArithmetic(op, l, r)
 	case !l.fitsFloatExactly() || !r.fitsFloatExactly():
-		if op == gojq.OpMod || l.isInt && r.isInt { // The result depends on whether gojq would hold a float.
+		// An operand is too large to be exact as a float, so integer and float arithmetic may differ. Fall back if it is not
+		// certain which of them gojq would use.
+		if op == gojq.OpMod || l.isInt && r.isInt {
 			return m.fallBack()
 		}
 	}
@@ -262,7 +265,7 @@ func toNumber(m *Machine, v Value) Value {
 	if v.Kind() != String {
 		return m.fallBack()
 	}
-	intPart, fraction, hasPoint := bytes.Cut(bytes.TrimPrefix(v.innerText(), []byte("-")), []byte("."))
+	intPart, fraction, hasPoint := bytes.Cut(bytes.TrimPrefix(v.innerText(), []byte("-")), []byte(".")) // innerText is the string without its quotes.
 	if !allDigits(intPart) || hasPoint && !allDigits(fraction) {
 		return m.fallBack()
 	}
@@ -291,9 +294,9 @@ func resolveIndex(v Value, n int) (int, bool) {
 	if v.Kind() != Number {
 		return 0, false
 	}
-	i := parseNumber(v.text)
-	if i.i < 0 {
-		i.i += int64(n)
+	index := parseNumber(v.text)
+	if index.i < 0 {
+		index.i += int64(n)
 	}
-	return int(min(max(i.i, -1), int64(n))), i.isInt
+	return int(min(max(index.i, -1), int64(n))), index.isInt
 }

@@ -10,18 +10,23 @@ import (
 	"github.com/itchyny/gojq"
 )
 
-// maxObjectMembers is the size of the largest object that is split into members. Detecting duplicate names is
-// quadratic in the worst case.
+// maxObjectMembers is the most members that an object may have for the code in this file to change it. Detecting
+// duplicate names is quadratic in the worst case, so larger objects are left to the gojq interpreter.
 const maxObjectMembers = 2048
 
 // A member is a name and a value of a JSON object that is being changed.
 //
-// weir compiles jq filters to Go closures, which run on a Machine and hold each Value as JSON text. To change an
-// object, they split it onto the stack Machine.members (pushMembers), edit it there (setMember), and print it to the
-// Machine's scratch buffer (popObject). finishValue then wraps the printed text in a Value. On an error or an unusual
-// case they set Machine.needsFallback, and the gojq interpreter reruns the filter.
+// weir compiles jq filters to Go closures, which run on a Machine and hold each Value as JSON text. A closure changes an
+// object in three steps:
 //
-// The name is in normal form, as jq -c prints it, so equal names have equal bytes.
+//  1. pushMembers splits the object into members, on the stack Machine.members.
+//  2. setMember edits them there.
+//  3. popObject prints them to the Machine's scratch buffer, and finishValue wraps that text in a Value.
+//
+// On an error or an unusual case, the closure sets Machine.needsFallback, and the gojq interpreter reruns the filter.
+// finishValue does so if the buffer has grown beyond Machine.maxScratchLen, so printing can stop at that length.
+//
+// The name is in normal form, which means spelled as jq -c prints it. Equal names therefore have equal bytes.
 type member struct{ name, value Value }
 
 func newArray(m *Machine, items []Value) Value {
@@ -32,17 +37,19 @@ func newArray(m *Machine, items []Value) Value {
 		m.scratch = append(m.scratch, ',')
 	}
 	m.scratch = closeContainer(m.scratch, ']')
-	// flagMaybeFloat tells later arithmetic that gojq might hold an integer in this text as a float64, which rounds above
-	// 2^53.
+	// The items may include integers that gojq would hold as a float64, and so would round above 2^53. flagMaybeFloat warns
+	// later arithmetic of that, so that it can give the same results as gojq.
 	return m.finishValue(start, flagMaybeFloat)
 }
 
-// compileObject compiles the object constructor {...}, or returns nil if its form is not supported. If all names
-// are constant and distinct, they are encoded in advance. If the constructor's input is known to be a fixed field of the
-// input line, as in `.user | {id}`, inputPath is the path of that field. Otherwise it is nil.
+// compileObject compiles the object constructor {...}, or returns nil if its form is not supported. If all names are
+// constant and distinct, they are encoded in advance.
+//
+// inputPath says where in the input line the constructor's input lies, such as .user in `.user | {id}`. The compiler can
+// then treat id as the constant path .user.id. inputPath is nil if the location is not known at compile time.
 func (c *compiler) compileObject(o *gojq.Object, inputPath *pathNode) *expr {
 	var operands, values []*expr
-	var keyPrefixes [][]byte // `"name":` for each distinct constant name
+	var namePrefixes [][]byte // `"name":` for each distinct constant name
 	for _, kv := range o.KeyVals {
 		var name, value *expr
 		key, isConstant := constantKey(kv)
@@ -50,8 +57,8 @@ func (c *compiler) compileObject(o *gojq.Object, inputPath *pathNode) *expr {
 		case isConstant:
 			name = stringLiteral(key)
 			prefix := append(appendQuoted(nil, key), ':')
-			if !slices.ContainsFunc(keyPrefixes, func(l []byte) bool { return bytes.Equal(l, prefix) }) {
-				keyPrefixes = append(keyPrefixes, prefix)
+			if !slices.ContainsFunc(namePrefixes, func(l []byte) bool { return bytes.Equal(l, prefix) }) {
+				namePrefixes = append(namePrefixes, prefix)
 			}
 		case kv.Val == nil:
 			return nil
@@ -73,14 +80,15 @@ func (c *compiler) compileObject(o *gojq.Object, inputPath *pathNode) *expr {
 		}
 		operands, values = append(operands, name, value), append(values, value)
 	}
-	// Some name is computed or repeated. cartesianProduct builds an object for each combination of the operands' outputs.
-	if len(keyPrefixes) < len(values) {
+	// A jq expression may have several outputs, so cartesianProduct builds one object for each combination of them. If some
+	// name is computed or repeated, the names are evaluated at run time too.
+	if len(namePrefixes) < len(values) {
 		return c.cartesianProduct(operands, objectFromOperands)
 	}
 	return c.cartesianProduct(values, func(m *Machine, _ Value, values []Value) Value {
 		start := len(m.scratch)
 		b := append(m.scratch, '{')
-		for i, prefix := range keyPrefixes {
+		for i, prefix := range namePrefixes {
 			if b = append(values[i].appendNormalized(append(b, prefix...)), ','); len(b) > m.maxScratchLen {
 				break
 			}
@@ -119,6 +127,7 @@ func objectFromOperands(m *Machine, _ Value, operands []Value) Value {
 
 // normalizeString returns a JSON string in normal form, without unnecessary escapes.
 func (m *Machine) normalizeString(name Value) Value {
+	// flagExtraEscapes is set if the text may have escapes that JSON does not require, such as \u0041 for A.
 	if name.flags&flagExtraEscapes == 0 || bytes.IndexByte(name.text, '\\') < 0 {
 		return Value{text: name.text}
 	}
@@ -150,7 +159,7 @@ func (m *Machine) setMember(base int, name, value Value) {
 // keeps the position of its first occurrence and the value of its last.
 func (m *Machine) pushMembers(objects ...Value) (base int) {
 	base = len(m.members)
-	var seen [64]uint64 // a Bloom filter that avoids the search for most names
+	var seenNames [64]uint64 // a Bloom filter that avoids the search for most names
 	for _, object := range objects {
 		b := object.text
 		// Start at offset 1, after the opening brace.
@@ -166,7 +175,7 @@ func (m *Machine) pushMembers(objects ...Value) (base int) {
 			for _, c := range name.text {
 				hash = hash*31 + uint(c)
 			}
-			if bucket, bit := &seen[hash/64%64], uint64(1)<<(hash%64); *bucket&bit == 0 {
+			if bucket, bit := &seenNames[hash/64%64], uint64(1)<<(hash%64); *bucket&bit == 0 {
 				*bucket |= bit
 				m.members = append(m.members, member{name, value})
 			} else {
@@ -232,6 +241,7 @@ func arrayToEntries(m *Machine, v Value) Value {
 	start := len(m.scratch)
 	b := append(m.scratch, '[')
 	var index int64
+	// Byte offset 1 is just after the opening bracket. nextElement returns the zero Value, called absent, at the end.
 	for item, i := v.nextElement(1); !item.isAbsent() && len(b) <= m.maxScratchLen; item, i = v.nextElement(i) {
 		b = append(strconv.AppendInt(append(b, `{"key":`...), index, 10), `,"value":`...)
 		b = append(item.appendNormalized(b), "},"...)
@@ -250,7 +260,7 @@ func fromEntries(m *Machine, entries []Value) Value {
 		if entry.Kind() == Object {
 			key, value = m.lookupMember(entry, []byte("key")), m.lookupMember(entry, []byte("value"))
 		}
-		// lookupMember returns the zero Value, called absent, for a missing member.
+		// A missing member is absent.
 		if key.Kind() != String || value.isAbsent() || len(entries) > maxObjectMembers {
 			m.needsFallback = true
 			break
@@ -279,11 +289,12 @@ func (m *Machine) AppendMerged(dst, object []byte) ([]byte, error) {
 func addValues(m *Machine, l, r Value) Value {
 	kind := l.Kind()
 	switch {
+	// Adding null yields the other operand, except that jq reformats a number, so that 1.0 becomes 1.
 	case kind == Null:
 		return m.canonicalNumber(r)
 	case r.Kind() == Null:
 		return m.canonicalNumber(l)
-	case kind != r.Kind() || kind <= Number: // different types, or two booleans or numbers
+	case kind != r.Kind() || kind <= Number: // different types, or two booleans or two numbers, whose kinds sort before String
 		return m.applyArithmetic(gojq.OpAdd, l, r)
 	case kind != String && r.isEmpty():
 		return l

@@ -16,10 +16,10 @@ import (
 // interpreter. At compile time, a function does that by returning nil. At run time it calls Machine.fallBack, after which
 // gojq reruns the entire filter on the line.
 //
-// A dynamic pattern is one that a filter computes at run time. A Machine compiles the first maxDynamicPatterns that
-// it meets, of up to maxDynamicPatternBytes each, and leaves the others to gojq. Each must also be small enough to
-// search a text of referenceTextBytes in about a tenth of a second (Pattern.IsCheap), which bounds its memory at
-// about 200 KiB.
+// These constants limit dynamic patterns, which are those that a filter computes at run time. A Machine compiles only
+// the first maxDynamicPatterns that it meets, and leaves the others to gojq. Each may have up to maxDynamicPatternBytes.
+// It must also be simple enough to search a text of referenceTextBytes in about a tenth of a second, which
+// Pattern.IsCheap checks. That bounds the memory of a compiled pattern at about 200 KiB.
 const maxDynamicPatterns, maxDynamicPatternBytes, referenceTextBytes = 64, 256, 32 << 10
 
 // A compiledRegex is a regular expression for the jq builtins test, match, capture, scan, split, splits, sub and gsub.
@@ -39,7 +39,9 @@ type regexCache struct {
 // an unterminated \Q.
 func newRegex(text string) *compiledRegex {
 	p, err := pattern.Compile(text)
-	if err != nil || strings.LastIndex(text, `\Q`) > strings.LastIndex(text, `\E`) { // After an unterminated \Q, gojq finds fewer empty matches.
+	// \Q starts literal text, and \E ends it. If \E is missing, gojq finds fewer empty matches than this code would, so
+	// such a pattern is left to gojq to keep the results the same.
+	if err != nil || strings.LastIndex(text, `\Q`) > strings.LastIndex(text, `\E`) {
 		return nil
 	}
 	r := &compiledRegex{Pattern: p, posixClasses: findPOSIXClasses(text)}
@@ -88,8 +90,8 @@ type regexMatches struct {
 func (r *compiledRegex) offsetsPerMatch() int { return 2 * len(r.groupNames) }
 
 // findMatches searches the string v for the first match, or for all matches if global is set. It returns false if
-// the search is left to gojq or the context has ended. Costly global searches are left to gojq, because weir limits
-// their cost there.
+// the search is left to gojq or the context has ended. A global search cannot be canceled here. If it may be costly, it
+// is therefore left to gojq, around whose regex builtins weir has added checks that limit the cost.
 func (m *Machine) findMatches(r *compiledRegex, v Value, global bool) (found regexMatches, ok bool) {
 	if r == nil || v.Kind() != String || global && !r.IsCheap(int64(len(v.text))) {
 		return found, false
@@ -128,7 +130,7 @@ func parseRegexFlags(args []*gojq.Query) (prefix string, global, ok bool) {
 	}
 	flags, ok := constantString(args[0])
 	if strings.Contains(flags, "m") {
-		prefix += "(?s)"
+		prefix += "(?s)" // gojq's flag m lets a dot match a newline, which Go's syntax writes as (?s)
 	}
 	if strings.Contains(flags, "i") {
 		prefix += "(?i)"
@@ -150,6 +152,7 @@ func (c *compiler) compileRegexBuiltin(f *gojq.Func, inputPath *pathNode) *expr 
 	prefix, global, ok := parseRegexFlags(flags)
 	text, isConstant := constantString(f.Args[0])
 	r := newRegex(prefix + text)
+	// jq also accepts an array of the form [pattern, flags] as the first argument, which is left to gojq.
 	if !ok || r == nil || bareTerm(f.Args[0], gojq.TermTypeArray) != nil {
 		return nil
 	}
@@ -171,7 +174,7 @@ func (c *compiler) compileRegexBuiltin(f *gojq.Func, inputPath *pathNode) *expr 
 	default:
 		outputs, global = c.compileReplacement(f.Args[1]), global || f.Name == "gsub"
 	}
-	// Only the backtracking engine can find all matches, and it does not support every pattern.
+	// Package pattern finds all matches only with its backtracking matcher, which does not support every pattern.
 	if global && !r.SupportsFindAll() {
 		return nil
 	}
@@ -183,6 +186,7 @@ func (c *compiler) compileRegexBuiltin(f *gojq.Func, inputPath *pathNode) *expr 
 	}
 	switch {
 	case !isConstant:
+		// Run the search once for each pattern v that the first argument produces.
 		return forEachOutput(c.compileQuery(f.Args[0], inputPath), func(m *Machine, in, v Value) { m.push(run(m, m.dynamicRegex(prefix, v), in)) })
 	case hasManyOutputs:
 		return &expr{evalMany: func(m *Machine, in Value) { m.push(run(m, r, in)) }}
@@ -205,7 +209,7 @@ func outputPerMatch(f matchOutputFunc) matchOutputFunc {
 func (m *Machine) writeGroup(found regexMatches, group int) {
 	if start := found.offsets[2*group]; start < 0 {
 		m.writeValue(nullValue)
-	} else if len(m.scratch) <= m.maxScratchLen {
+	} else if len(m.scratch) <= m.maxScratchLen { // Otherwise scratch is over its limit, and finishValue will fall back to gojq.
 		m.scratch = appendQuotedBytes(m.scratch, found.text[start:found.offsets[2*group+1]])
 	}
 	m.scratch = append(m.scratch, ',')

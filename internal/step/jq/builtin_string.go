@@ -15,9 +15,10 @@ import (
 
 // onString adapts f, which takes the unescaped content of a string, to a jq builtin.
 //
-// The string builtins and formats in this file work directly on JSON text. They build their results in the scratch
-// buffer of the Machine, which runs compiled filters on one line at a time. They handle only the common cases. For
-// anything else, including every error, they call Machine.fallBack, and the gojq interpreter reruns the filter.
+// This file has jq's string builtins, and its formats such as @base64. They work directly on JSON text, and build their
+// results in the scratch buffer of the Machine, which runs compiled filters on one line at a time. They handle only the
+// common cases. For anything else, including every error, they call Machine.fallBack. The entire filter is then rerun
+// by gojq, a slower but complete third-party jq interpreter.
 func onString(f func(m *Machine, s []byte) Value) unaryFunc {
 	return func(m *Machine, v Value) Value {
 		if v.Kind() != String {
@@ -41,10 +42,10 @@ func (m *Machine) newStringIfValid(s []byte) Value {
 	return m.newString(s)
 }
 
-// hasScratchCapacity reports whether the scratch buffer stays within its limit if each byte of s produces expansion
+// hasScratchCapacity reports whether the scratch buffer stays within its limit if each byte of s produces outputPerByte
 // bytes of output.
-func (m *Machine) hasScratchCapacity(s []byte, expansion int) bool {
-	return len(s) <= (m.maxScratchLen-len(m.scratch))/expansion
+func (m *Machine) hasScratchCapacity(s []byte, outputPerByte int) bool {
+	return len(s) <= (m.maxScratchLen-len(m.scratch))/outputPerByte
 }
 
 func trimBuiltin(trim func([]byte, func(rune) bool) []byte) unaryFunc {
@@ -72,8 +73,8 @@ func explode(m *Machine, s []byte) Value {
 		m.scratch = append(strconv.AppendInt(m.scratch, int64(r), 10), ',')
 	}
 	m.scratch = closeContainer(m.scratch, ']')
-	// finishValue returns the text written since start as a Value. Its second argument holds flags for special text, such
-	// as text with whitespace. None applies here.
+	// finishValue returns the text written since start as a Value. The argument 0, here and in the rest of this file, means
+	// that the Value needs no flags, such as the one for text that contains whitespace.
 	return m.finishValue(start, 0)
 }
 
@@ -90,9 +91,9 @@ func implode(m *Machine, items []Value) Value {
 
 // stringIndexBuiltin returns index or rindex for strings. Positions count characters, not bytes.
 func stringIndexBuiltin(find func(s, t []byte) int) func(m *Machine, s, t []byte) Value {
-	return func(m *Machine, s, t []byte) Value {
-		i := find(s, t)
-		if i < 0 || len(t) == 0 {
+	return func(m *Machine, s, substr []byte) Value {
+		i := find(s, substr)
+		if i < 0 || len(substr) == 0 {
 			return nullValue
 		}
 		return m.newInteger(int64(utf8.RuneCount(s[:i])), 0)
@@ -100,17 +101,18 @@ func stringIndexBuiltin(find func(s, t []byte) int) func(m *Machine, s, t []byte
 }
 
 // stringIndices implements indices for strings. Matches may overlap.
-func stringIndices(m *Machine, s, t []byte) Value {
+func stringIndices(m *Machine, s, substr []byte) Value {
 	start := len(m.scratch)
 	m.scratch = append(m.scratch, '[')
-	for position := 0; len(t) > 0 && len(m.scratch) <= m.maxScratchLen && m.canContinue(); position++ {
-		i := bytes.Index(s, t)
+	// canContinue is false once the filter is canceled or has exceeded its memory limit.
+	for position := 0; len(substr) > 0 && len(m.scratch) <= m.maxScratchLen && m.canContinue(); position++ {
+		i := bytes.Index(s, substr)
 		if i < 0 {
 			break
 		}
 		position += utf8.RuneCount(s[:i])
 		m.scratch = append(strconv.AppendInt(m.scratch, int64(position), 10), ',')
-		s = s[i+runeOffset(t, 1):]
+		s = s[i+runeOffset(substr, 1):]
 	}
 	m.scratch = closeContainer(m.scratch, ']')
 	return m.finishValue(start, 0)
@@ -139,7 +141,8 @@ func escapeFormat(escapes *[256]string) unaryFunc {
 func uriEscapes() *[256]string {
 	var escapes [256]string
 	for i := range escapes {
-		// Escape c unless it is a letter, a digit or one of -._~.
+		// Escape c unless it is a letter, a digit or one of -._~. Setting bit 0x20 makes a letter lower case. The subtractions
+		// are unsigned, so a byte below 'a' or '0' wraps around to a large value.
 		if c := byte(i); c|0x20-'a' >= 26 && c-'0' > 9 && strings.IndexByte("-._~", c) < 0 {
 			escapes[c] = fmt.Sprintf("%%%02X", c)
 		}

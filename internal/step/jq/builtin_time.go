@@ -1,19 +1,19 @@
 package jq
 
-// This file implements jq's date and time builtins. A Machine evaluates a jq filter with weir's own compiled code, and
-// falls back to the gojq interpreter for errors and unusual cases. The builtins here accept more time formats than
-// those of gojq, and never use the host's time zone. Input that they cannot parse is passed on to gojq's own builtin,
-// which supports some rare directives and produces the error messages.
+// This file implements jq's date and time builtins. They accept more time formats than those of the gojq library, and
+// never use the host's time zone.
 //
-// Most builtins have two versions:
+// A Machine runs jq filters. It first tries compiled code, which consists of Go closures that work directly on JSON text.
+// A Value is a piece of such text, and new Values are built in the Machine's scratch buffer. For errors and unusual
+// cases, the Machine reruns the filter in the gojq interpreter. Most builtins therefore have two versions:
 //
-//   - Functions named gojqX are called from gojq with decoded values. They return the result wrapped in a slice, an
-//     error, or nil to let gojq's own builtin handle the call.
-//   - Functions that return a Value are called from compiled code, and work directly on JSON text. For input that they
-//     cannot handle they call Machine.fallBack, and gojq reruns the filter.
+//   - Functions that return a Value are called from compiled code. For input that they cannot handle they call
+//     Machine.fallBack, which requests the rerun.
+//   - Functions named gojqX are called from gojq, with decoded values. They return an error, or the result as the only
+//     element of a slice. They may also return nil to pass the call on to gojq's own builtin, which supports some rare
+//     directives and produces the error messages.
 //
-// A broken-down time is jq's array [year, month from 0, day, hour, minute, second, weekday, day of the year from
-// 0].
+// A broken-down time is jq's array [year, month from 0, day, hour, minute, second, weekday, day of the year from 0].
 
 import (
 	"bytes"
@@ -36,7 +36,7 @@ const (
 	// maxTimeFormatBytes is the longest format that strftime handles without gojq. It bounds the output, because with a
 	// field width, a directive of six bytes can print 1 KiB.
 	maxTimeFormatBytes = 4 << 10
-	// nanoPrecisionLimit is the number of seconds, about 97 days, from which a float64 cannot resolve nanoseconds.
+	// nanoPrecisionLimit is about 97 days, in seconds. A float64 of this size or more cannot resolve nanoseconds.
 	nanoPrecisionLimit = 1 << 23
 )
 
@@ -124,12 +124,12 @@ func toEpochSeconds(t time.Time) float64 {
 	return seconds + float64(t.Nanosecond()/1e3)/1e6
 }
 
-// fromEpochSeconds is the inverse of toEpochSeconds. The float nearest to a time may lie just below it, so the
-// result is rounded to microseconds, or to milliseconds if that gives the same float. exact is false if f is too
-// large to hold whole seconds exactly.
+// fromEpochSeconds is the inverse of toEpochSeconds. exact is false if f is too large to hold whole seconds exactly.
 func fromEpochSeconds(f float64) (t time.Time, exact bool) {
 	seconds := math.Floor(f)
 	nanos := math.Round((f - seconds) * 1e9)
+	// At this size, the float nearest to a time may lie just below it, so that .123 would come back as .122999907. Round to
+	// microseconds, or to milliseconds if that gives the same float.
 	if math.Abs(f) >= nanoPrecisionLimit {
 		millis := math.Round(nanos / 1e6)
 		nanos = 1e3 * min(math.Round(nanos/1e3), 999_999)
@@ -211,8 +211,8 @@ func (m *Machine) newBrokenDownTime(t time.Time) Value {
 	}
 	m.scratch = closeContainer(b, ']')
 	m.lastBrokenDownTime = brokenDownTimeCache{t, append(m.lastBrokenDownTime.text[:0], m.scratch[start:]...)}
-	// finishValue returns the text written since start as a Value. flagMaybeFloat records that gojq might hold an integer
-	// in this text as a float64, which rounds above 2^53, so that later arithmetic can give the same results as gojq.
+	// finishValue returns the text written since start as a Value. flagMaybeFloat notes that gojq may hold some of these
+	// integers as float64s. Later arithmetic needs to know that, in order to round large results as gojq would.
 	return m.finishValue(start, flagMaybeFloat)
 }
 
@@ -261,12 +261,14 @@ func strftime(m *Machine, v, format Value) Value {
 	layout := unsafeString(m.stringContent(format))
 	start := len(m.scratch)
 	m.scratch = append(timefmt.AppendFormat(append(m.scratch, '"'), t, layout), '"')
+	// The output is between quotes already. If it is not plain ASCII, it may need escapes, so encode it as a string again.
 	if text := m.scratch[start+1 : len(m.scratch)-1]; !isPlainASCII(text) {
 		return m.newStringIfValid(text)
 	}
 	return m.finishValue(start, 0) // the text written since start, with no valueFlags
 }
 
+// toDate implements todate. Package time formats the years 1 to 9999, and all other input is left to strftime.
 func toDate(m *Machine, v Value) Value {
 	const yearTenThousand = 253402300800
 	t, ok := m.valueToTime(v)

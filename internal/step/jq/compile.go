@@ -9,14 +9,15 @@ import (
 	"github.com/itchyny/gojq"
 )
 
-// maxGojqScripts limits how many subexpressions of one filter are compiled into scripts for gojq, the jq interpreter
-// that weir falls back on. Subexpressions may contain each other, so the work is quadratic in their number.
+// maxGojqScripts limits how many subexpressions of one filter are compiled separately for gojq, the jq interpreter that
+// weir falls back on. Each becomes a gojqScript. Subexpressions may contain each other, so the work is quadratic in
+// their number.
 const maxGojqScripts = 100
 
 // A compiler translates the syntax tree of one jq filter into exprs: closures that work directly on JSON text, and
 // are much faster than the gojq interpreter. Subexpressions that it does not support are delegated to gojq. An expr
-// has evalOne if it has at most one output, and otherwise evalMany. Both take a Machine, which is the evaluation state
-// of one goroutine.
+// keeps its closure in the field evalOne if it has at most one output, and otherwise in evalMany. Both take a Machine,
+// which is the evaluation state of one goroutine.
 //
 // Before a filter runs, a scanner goes over the input line once, and records the offsets of the values at constant
 // paths, such as .user.id. Most methods take inputPath, the constant path at which their input lies in the line, or nil
@@ -24,13 +25,14 @@ const maxGojqScripts = 100
 // methods return nil for a construct that they do not support.
 type compiler struct {
 	program          *Program
-	hints            *orderHints   // gojq's objects are unordered maps; these hints restore jq's order of members
+	hints            *orderHints   // gojq's objects are unordered maps; these hints put their members back in the order that jq prints
 	scope            *scope        // the variables and functions that are currently visible
 	inlinedBytes     int           // the total length of the function bodies inlined so far
 	numScripts       int           // the subexpressions compiled for gojq so far; each is a gojqScript
 	interpretedParts []*gojq.Query // the subexpressions that always run in gojq
-	// numUnbounded counts the subexpressions so far whose number of outputs is not bounded by the size of the line.
-	// Closures produce all their outputs at once, so builtins such as limit leave those subexpressions to gojq.
+	// numUnbounded counts the subexpressions so far whose number of outputs is not bounded by the size of the line. A
+	// closure computes all its outputs at once, and might never finish with one of those. A builtin that needs only the
+	// first outputs, such as limit, therefore runs in gojq if compiling its argument has raised this count.
 	numUnbounded int
 	// parentNeedsGojq is set when a subexpression can neither be compiled nor run in gojq on its own, usually
 	// because it uses a function parameter. The enclosing call, or else the entire filter, must then run in gojq.
@@ -39,12 +41,12 @@ type compiler struct {
 
 // compileQuery compiles q, or delegates it to gojq if it is not supported. It never returns nil.
 func (c *compiler) compileQuery(q *gojq.Query, inputPath *pathNode) *expr {
-	numParts := len(c.interpretedParts)
+	numPartsBefore := len(c.interpretedParts)
 	if e := c.compileToClosure(q, inputPath); e != nil {
 		return e
 	}
-	// gojq runs all of q, so q replaces any of its own subexpressions that were listed above.
-	c.interpretedParts = append(c.interpretedParts[:numParts], q)
+	// The failed attempt may have added subexpressions of q to interpretedParts. gojq runs all of q, so q replaces them.
+	c.interpretedParts = append(c.interpretedParts[:numPartsBefore], q)
 	c.numUnbounded++
 	if e := c.compileForGojq(q); e != nil {
 		return e
@@ -69,8 +71,8 @@ func (c *compiler) compileForGojq(q *gojq.Query) *expr {
 	}
 	c.numScripts++
 	return &expr{interpreted: true, evalMany: func(m *Machine, in Value) {
-		// gojq must decode the input. That is charged to a budget of bytes that may be scanned again, and once the budget is
-		// used up, the entire filter falls back to gojq. The argument true tells run that s is only a subexpression.
+		// gojq must decode the input, which reads its text once more. The Machine limits how many bytes may be read again in
+		// such ways. Beyond that limit, gojq reruns the entire filter. The argument true tells run that s is a subexpression.
 		if m.chargeScanBudget(in); m.needsFallback || s.run(m, in, true) != nil {
 			m.needsFallback = true
 		}
@@ -214,7 +216,8 @@ func (c *compiler) compileString(s *gojq.String, inputPath *pathNode) *expr {
 		return stringLiteral(s.Str)
 	}
 	var parts []*expr
-	// The parts are listed in reverse, because in jq the last interpolation varies most slowly.
+	// Interpolations with several outputs yield a string for each combination. In jq the last interpolation varies most
+	// slowly, and in cartesianProduct the first part does, so the parts are listed in reverse.
 	for _, q := range slices.Backward(s.Queries) {
 		part := c.compileQuery(q, inputPath)
 		// Literal text is a string term. Any other part is an interpolation, whose value must be formatted as a string.
@@ -230,7 +233,8 @@ func (c *compiler) compileString(s *gojq.String, inputPath *pathNode) *expr {
 			m.writeWithoutDelimiters(part)
 		}
 		m.scratch = append(m.scratch, '"')
-		return m.finishValue(start, 0) // the JSON value written to scratch since start; 0 means that it has no flags such as flagMaybeFloat
+		// Return the JSON value that was written to scratch since start. The 0 means that the value has no flags.
+		return m.finishValue(start, 0)
 	})
 }
 

@@ -10,34 +10,37 @@ import (
 // compileSuffix compiles a jq term that ends in an index or a question mark, such as .a.b, .a[0] or .a?. It is the
 // entry point for path expressions.
 //
-// The compiled code runs on a Machine, and handles only the common cases. For anything else it sets needsFallback or
-// calls fallBack, and the gojq interpreter then reruns the entire filter. The same happens when a run has used up its
-// scan budget, a limit on the bytes that it may scan.
+// The compiled code consists of Go closures, which keep their run-time state in a Machine. It handles only the common
+// cases. For anything else it sets Machine.needsFallback, directly or by calling fallBack, and the gojq interpreter then
+// reruns the entire filter. The same happens when a run has used up its scan budget, a limit on the bytes that it may
+// scan.
 //
 // Values are JSON text, so finding a member or an item normally means scanning its container. Two shortcuts avoid
 // that. For constant paths such as .a.b, the scanner that validates each input line records where their values are (see
 // compileMember). For loops over an array, cursors remember where recent items were found (see arrayCursor).
 //
-// Throughout this file, inputPath is the constant path within the line of the term's input, or nil if it has none.
+// Throughout this file, inputPath says where in the line the term's input comes from. In the filter .a | .b, the
+// inputPath of .b is .a. It is nil if the input is not at a constant path, as when the filter has computed it.
 func (c *compiler) compileSuffix(t *gojq.Term, inputPath *pathNode) *expr {
 	head, last := splitLastSuffix(t)
 	if last.Index != nil {
 		return c.compileIndex(head, last.Index, inputPath)
 	}
-	// A question mark suppresses errors only in the last step of a path.
-	before := identityExpr(inputPath)
+	// The suffix is a question mark, which suppresses errors only in the last step of a path. Split off the leading steps,
+	// so that only that last step remains in head.
+	leadingSteps := identityExpr(inputPath)
 	if len(head.SuffixList) > 0 {
 		if rest, step := splitLastSuffix(head); step.Index != nil {
-			before, head = c.compileQuery(&gojq.Query{Term: rest}, inputPath), &gojq.Term{Type: gojq.TermTypeIndex, Index: step.Index}
+			leadingSteps, head = c.compileQuery(&gojq.Query{Term: rest}, inputPath), &gojq.Term{Type: gojq.TermTypeIndex, Index: step.Index}
 		}
 	}
 	if head.Type == gojq.TermTypeIndex && len(head.SuffixList) == 0 {
 		if name, ok := constantName(head.Index); ok {
-			return pipeExpr(before, c.compileMember(name, before.outputPath, true))
+			return pipeExpr(leadingSteps, c.compileMember(name, leadingSteps.outputPath, true))
 		}
 	}
 	try := &gojq.Term{Type: gojq.TermTypeTry, Try: &gojq.Try{Body: &gojq.Query{Term: head}}}
-	return pipeExpr(before, c.compileQuery(&gojq.Query{Term: try}, before.outputPath))
+	return pipeExpr(leadingSteps, c.compileQuery(&gojq.Query{Term: try}, leadingSteps.outputPath))
 }
 
 // splitLastSuffix returns a copy of t without its last suffix, and that suffix.
@@ -101,6 +104,7 @@ func (c *compiler) compileIndex(head *gojq.Term, x *gojq.Index, inputPath *pathN
 			operands[i] = c.compileQuery(bound, inputPath)
 		}
 	}
+	// jq evaluates the slice once for each combination of the operands' outputs. v holds the start, the end and the subject.
 	return c.cartesianProduct(operands, func(m *Machine, _ Value, v []Value) Value { return sliceValue(m, v[2], v[0], v[1]) })
 }
 
@@ -108,9 +112,8 @@ func stringQuery(s *gojq.String) *gojq.Query {
 	return &gojq.Query{Term: &gojq.Term{Type: gojq.TermTypeString, Str: s}}
 }
 
-// compileMember compiles .name, or .name? if optional is set. inputPath is the constant path of the input within
-// the line, or nil. If it is known, the member's path is registered with the scanner, and no search is needed at
-// run time.
+// compileMember compiles .name, or .name? if optional is set. If inputPath is not nil, the member has a constant path
+// too. That path is then registered with the scanner, and no search is needed at run time.
 func (c *compiler) compileMember(name string, inputPath *pathNode, optional bool) *expr {
 	onNonObject := func(m *Machine, in Value) Value {
 		if in.Kind() == Null {
@@ -121,12 +124,12 @@ func (c *compiler) compileMember(name string, inputPath *pathNode, optional bool
 		return Value{}
 	}
 	if inputPath == nil {
-		content := []byte(name)
+		nameBytes := []byte(name)
 		return &expr{evalOne: func(m *Machine, in Value) Value {
 			if in.Kind() != Object {
 				return onNonObject(m, in)
 			}
-			return orNull(m.lookupMember(in, content))
+			return orNull(m.lookupMember(in, nameBytes))
 		}}
 	}
 	p := c.program.childPath(inputPath, name)
@@ -137,12 +140,13 @@ func (c *compiler) compileMember(name string, inputPath *pathNode, optional bool
 		}
 		// A span is the byte range at which the scanner found a path's value in the line.
 		s := m.scanner.spans[index]
-		// A span that does not start inside its parent's span is unset, or belongs to an earlier duplicate of the parent.
+		// The member is missing unless its span starts after that of its parent object. An earlier span is either unset, or
+		// obsolete: in {"a":{"b":1},"a":{}}, the second "a" replaces the first, but .a.b still has a span in the first.
 		if s.start <= m.scanner.spans[parentIndex].start {
 			m.pathWasMissing[index] = true // for the warning about misspelled fields
 			return nullValue
 		}
-		// Clear flagVerbatim, because only the entire line may be printed with its original whitespace.
+		// flagVerbatim makes a value print exactly as it was received. Only the entire line may do that, so clear the flag.
 		return Value{m.scanner.line[s.start:s.end], in.flags &^ flagVerbatim}
 	}}
 }
@@ -172,7 +176,7 @@ func orNull(v Value) Value {
 func (m *Machine) lookupMember(object Value, name []byte) (found Value) {
 	m.chargeScanBudget(object)
 	b := object.text
-	// If either side may contain escape sequences, keys must be decoded before they are compared.
+	// If the object's keys or the wanted name may involve JSON escape sequences, decode each key before comparing it.
 	escapes := object.flags&flagExtraEscapes != 0 || !isPlainASCII(name)
 	for i := skipSeparator(b, 1); b[i] == '"'; i = skipSeparator(b, i) {
 		end := skipString(b, i)

@@ -1,11 +1,12 @@
 package jq
 
-// This file compiles jq variables and function definitions. A variable is assigned a register, which is an index into
-// Machine.registers. A call is inlined: the function's body is compiled at each call site. What cannot be compiled this
-// way, such as a recursive function, runs in the gojq interpreter; the compile methods return nil for it.
+// This file compiles jq variables and function definitions. A compiled filter runs on a Machine, one input line at a
+// time. A variable is assigned a register, which is an index into Machine.registers. A call is inlined: the function's
+// body is compiled at each call site. What cannot be compiled this way, such as a recursive function, is left to gojq,
+// a third-party jq interpreter; the compile methods return nil for it.
 //
-// inputPath is always the constant path, such as .user, at which an expression's input lies in the line, or nil if
-// that is not known.
+// The parameter inputPath says where an expression's input lies in the line, if that is known at compile time. In
+// ".user | f", for example, f has the input path .user. Otherwise inputPath is nil.
 
 import (
 	"fmt"
@@ -29,7 +30,7 @@ type scope struct {
 
 	// These fields are set for a variable.
 	register  int
-	valuePath *pathNode // the constant path of its value in the input line, or nil
+	valuePath *pathNode // where its value lies in the input line, if that is known at compile time; otherwise nil
 
 	// These fields are set for a function.
 	def           *gojq.FuncDef
@@ -49,8 +50,8 @@ func (s *scope) withFunction(def *gojq.FuncDef) *scope {
 	return &scope{name: fmt.Sprint(def.Name, "/", len(def.Args)), outer: s, def: def, definingScope: s}
 }
 
-// inlinedBuiltins returns a scope with the builtins that are defined in jq, and are inlined like user functions. In
-// these definitions, _each_ stands for .[].
+// inlinedBuiltins returns a scope with the builtins that are defined in jq, and are inlined like user functions. These
+// definitions use _each_, the internal function that replaces .[] in all filters to preserve the order of an object's members.
 var inlinedBuiltins = sync.OnceValue(func() (s *scope) {
 	q, err := gojq.Parse(`
 		def range(to): range(0; to; 1);
@@ -84,7 +85,7 @@ var inlinedBuiltins = sync.OnceValue(func() (s *scope) {
 // builtinNames returns the name and arity of each builtin that does not start with an underscore.
 var builtinNames = sync.OnceValue(func() map[string]bool {
 	names := map[string]bool{"keys_unsorted/0": true, "input_filename/0": true}
-	list, _ := callQuery("builtins").Run(nil).Next()
+	list, _ := callQuery("builtins").Run(nil).Next() // Run jq's function "builtins" in gojq.
 	for _, name := range list.([]any) {
 		names[name.(string)] = true
 	}
@@ -103,7 +104,7 @@ func (c *compiler) compileInScope(s *scope, compile func() *expr) *expr {
 }
 
 // compileDefinitions compiles a query that starts with function definitions. It returns nil if a function or a
-// parameter shadows a builtin, so the rest of the compiler can rely on the names of builtins.
+// parameter shadows a builtin. The rest of the compiler can thus assume that a builtin's name always means that builtin.
 func (c *compiler) compileDefinitions(q *gojq.Query, inputPath *pathNode) *expr {
 	s := c.scope
 	for _, def := range q.FuncDefs {
@@ -149,8 +150,8 @@ func (c *compiler) inlineCall(f *scope, args []*gojq.Query, inputPath *pathNode)
 			s = &scope{name: name + "/0", outer: s, def: &gojq.FuncDef{Body: args[i]}, definingScope: c.scope, isParameter: true}
 		}
 	}
-	// c.parentNeedsGojq is set by a subexpression that can neither be compiled nor run in gojq on its own. If the body has
-	// one, gojq must run this entire call.
+	// Usually gojq can run just the subexpression that cannot be compiled. If that is impossible, for example because the
+	// subexpression uses a parameter of f, compiling it sets c.parentNeedsGojq. gojq must then run this entire call.
 	savedFlag := c.parentNeedsGojq
 	c.parentNeedsGojq = false
 	body := c.compileInScope(s, func() *expr { return c.compileQuery(f.def.Body, inputPath) })
@@ -165,7 +166,7 @@ func (c *compiler) inlineCall(f *scope, args []*gojq.Query, inputPath *pathNode)
 // addReferences adds the name and arity of every function and variable that q refers to, and returns used.
 func addReferences(used map[string]bool, q *gojq.Query) map[string]bool {
 	walkSyntax(q, func(node any) {
-		if f := referencedName(node); f != nil {
+		if f := referenceAsCall(node); f != nil {
 			used[nameAndArity(f)] = true
 		}
 	})
@@ -186,7 +187,7 @@ func (s *scope) wrapWithDependencies(q *gojq.Query) *gojq.Query {
 			q.FuncDefs = []*gojq.FuncDef{s.def}
 		default:
 			register := &gojq.Query{Term: &gojq.Term{Type: gojq.TermTypeNumber, Number: strconv.Itoa(s.register)}}
-			// Emit "_slot(N) as $name | q", which reads the variable from register N.
+			// Build "_slot(N) as $name | q". _slot is the name under which gojq calls decodeRegister to read register N.
 			q = binaryQuery(internalCall("_slot", register), gojq.OpPipe, parenQuery(q))
 			q.Patterns = []*gojq.Pattern{{Name: strings.TrimSuffix(s.name, "/0")}}
 		}
@@ -195,8 +196,9 @@ func (s *scope) wrapWithDependencies(q *gojq.Query) *gojq.Query {
 	return q
 }
 
-// decodeRegister implements the gojq function _slot, which decodes the variable in register args[0]. Once too much has
-// been decoded in one Machine.Run, it requests that gojq rerun the entire filter.
+// decodeRegister decodes the variable in register args[0] for gojq, which calls it as the function _slot. Decoding the
+// same variable repeatedly can be slow, so each run of a filter has a budget of bytes. Once that is used up,
+// decodeRegister requests that gojq rerun the entire filter.
 func decodeRegister(m *Machine, _ any, args []any) any {
 	v := m.registers[args[0].(int)]
 	m.variableDecodeBudget -= len(v.text)
@@ -258,7 +260,8 @@ func (c *compiler) compileDestructuring(values *expr, patterns []*gojq.Pattern, 
 		for _, kv := range p.Object {
 			name, isConstant := constantKey(&gojq.ObjectKeyVal{Key: kv.Key, KeyString: kv.KeyString})
 			supported = supported && isConstant
-			value := pipeExpr(subject, c.compileMember(name, subject.outputPath, false)) // .name, not the optional .name?
+			// Look up the member as .name does. The argument false rules out .name?, which would ignore errors.
+			value := pipeExpr(subject, c.compileMember(name, subject.outputPath, false))
 			if strings.HasPrefix(kv.Key, "$") {
 				bindPattern(value, &gojq.Pattern{Name: kv.Key})
 			}

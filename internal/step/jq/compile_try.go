@@ -17,19 +17,20 @@ var failurePredicates = map[string]func(Value) bool{
 		return !bytes.ContainsAny(v.text, "0123456789\\")
 	},
 	"fromjson/0": func(v Value) bool {
-		// The string cannot hold JSON if its first character starts no JSON value. kindByFirstByte gives Null for such a
-		// character, but also for the start of null or NaN, a space or an escape, so those are excluded.
+		// fromjson fails unless v is a string that contains JSON. v.text starts with the quote, so v.text[1] is the string's
+		// first character. kindByFirstByte gives Null for a character that starts no JSON value. It also gives Null for n and N
+		// (null, NaN), a space and a backslash, but fromjson may succeed on strings that start with those.
 		return v.Kind() != String || kindByFirstByte[v.text[1]] == Null && !bytes.ContainsAny(v.text[1:2], "nN \\")
 	},
 }
 
 // compileTry compiles the jq expression "try body catch handler". It returns nil if the body cannot be compiled.
-// inputPath is the constant path, such as .user, at which the expression's input lies in the line, if that is known.
+// If the expression's input is known to be a fixed field of the line, such as .user, inputPath is that field's path.
 //
-// Filters are compiled to closures that cannot raise or catch errors: on an error they only set
-// Machine.needsFallback. The compiled body therefore runs first, and if it sets that flag, gojq reruns the try
-// expression alone. If the try expression cannot run in gojq on its own, the flag stays set and gojq reruns the
-// entire filter.
+// Filters are compiled to closures, which run on a Machine that holds the state of the evaluation. The closures cannot
+// raise or catch errors: on an error they only set Machine.needsFallback. The compiled body therefore runs first, and
+// if it sets that flag, gojq reruns the try expression alone. If the try expression cannot run in gojq on its own, the
+// flag stays set and gojq reruns the entire filter.
 func (c *compiler) compileTry(t *gojq.Term, inputPath *pathNode) *expr {
 	body := c.compileToClosure(t.Try.Body, inputPath)
 	if body == nil {
@@ -42,13 +43,13 @@ func (c *compiler) compileTry(t *gojq.Term, inputPath *pathNode) *expr {
 	}
 	// A handler that is not a literal runs only in gojq, and may have any number of outputs.
 	if handler == nil {
-		// Count it as an expression with unbounded output, so that builtins such as limit do not compute all outputs in
-		// advance.
+		// Closures compute all their outputs at once, which might never end for such a handler. Raising this count tells an
+		// enclosing builtin that needs only the first outputs, such as limit, to leave the expression to gojq.
 		c.numUnbounded++
 	} else if willFail := c.compileFailureTest(t.Try.Body, inputPath); willFail != nil {
 		body = ifExpr(willFail, handler, body)
 	}
-	fallback := c.compileForGojq(&gojq.Query{Term: t})
+	fallback := c.compileForGojq(&gojq.Query{Term: t}) // nil if the try expression cannot run in gojq on its own
 	switch {
 	case fallback == nil:
 		return body
@@ -63,7 +64,7 @@ func (c *compiler) compileTry(t *gojq.Term, inputPath *pathNode) *expr {
 func (c *compiler) compileScalarLiteral(q *gojq.Query) *expr {
 	_, isLiteral := constantString(q)
 	for _, kind := range []gojq.TermType{gojq.TermTypeNull, gojq.TermTypeTrue, gojq.TermTypeFalse, gojq.TermTypeNumber} {
-		// bareTerm is not nil if q is just one term of that kind, without suffixes.
+		// bareTerm is not nil if q is just one term of that kind, with nothing such as [0] or ? after it.
 		isLiteral = isLiteral || bareTerm(q, kind) != nil
 	}
 	if !isLiteral {

@@ -7,7 +7,8 @@ import (
 	"github.com/itchyny/gojq"
 )
 
-// constantPath returns the names in a path such as .a.b as JSON strings, or nil if q is not such a path.
+// constantPath returns the names in a constant path, which is one with only literal field names, such as .a.b. Each name
+// is a JSON string. The result is nil if q is not such a path.
 func constantPath(q *gojq.Query) (names []Value) {
 	if len(q.FuncDefs) > 0 || q.Term == nil || q.Term.Type != gojq.TermTypeIndex {
 		return nil
@@ -31,14 +32,19 @@ var compoundOperators = map[gojq.Operator]gojq.Operator{
 	gojq.OpUpdateDiv: gojq.OpDiv, gojq.OpUpdateMod: gojq.OpMod,
 }
 
-// compileAssignment compiles jq's assignment operators: =, |=, +=, //= and so on. inputPath is the constant path, such as
-// .user, at which the expression's input lies within the document, or nil if there is no such path.
+// compileAssignment compiles jq's assignment operators: =, |=, +=, //= and so on.
+//
+// weir parses a filter with the library gojq, and compiles it into Go closures that a Machine runs directly on JSON text.
+// gojq's interpreter is the fallback. The functions in this file return nil for a path expression that they cannot compile,
+// and gojq then runs the assignment. Compiled code can also give up at run time, by calling Machine.fallBack or setting
+// Machine.needsFallback. gojq then reruns the entire filter.
 //
 // jq defines an assignment as listing all paths of the left side and then setting each. Compiled code builds no
 // such list. It turns the path expression into nested editFuncs, each of which rewrites the JSON text of one level
-// and calls the next for the selected element. The functions in this file return nil for a path expression that
-// cannot be handled this way, and the gojq interpreter then runs the assignment. Compiled code can also give up at run
-// time, by setting Machine.needsFallback. gojq then reruns the entire filter.
+// and calls the next for the selected element.
+//
+// inputPath says where in the document the expression's input comes from: in ".user | .n += 1", it is .user. It is nil if
+// that is not a constant path. The compiler uses it to track which fields the filter reads.
 func (c *compiler) compileAssignment(q *gojq.Query, inputPath *pathNode) *expr {
 	// |= replaces each old value with the first output of the right side. An editFunc returns the new value and whether
 	// it changed anything. If the new value is the zero Value, called absent, the element is deleted.
@@ -55,7 +61,8 @@ func (c *compiler) compileAssignment(q *gojq.Query, inputPath *pathNode) *expr {
 			return v
 		}
 	}
-	// A register holds the current output of the right side while the edit runs.
+	// A register is a variable of the Machine. This one holds the current output of the right side while the edit runs.
+	// bindRegister, below, stores each output in it and then runs the edit e.
 	register := c.newRegister()
 	e := c.compileEdit(q.Left, func(m *Machine, old Value) (Value, bool) { return combine(m, old, m.registers[register]), true })
 	if e == nil {
@@ -81,6 +88,7 @@ func (c *compiler) compilePick(q *gojq.Query, inputPath *pathNode) *expr {
 		reads = append(reads, c.compileQuery(path, inputPath))
 		writes = append(writes, c.editAtPaths(path, func(m *Machine, _ Value) (Value, bool) { return m.registers[register], true }))
 	}
+	// Each constant path has exactly one value, so this function is called once, with the values of all paths.
 	return c.cartesianProduct(reads, func(m *Machine, _ Value, values []Value) Value {
 		out := nullValue
 		for i, write := range writes {
@@ -113,6 +121,7 @@ func (c *compiler) editAtPaths(q *gojq.Query, change editFunc) editFunc {
 		return nil
 	case q.Term != nil:
 		return c.editAtTerm(q.Term, change)
+	// The case of ".. | selector". bareTerm checks that the left side is just "..", without suffixes.
 	case q.Op == gojq.OpPipe && bareTerm(q.Left, gojq.TermTypeRecurse) != nil:
 		return c.editAtScalars(q.Right, change)
 	case q.Op == gojq.OpPipe:
@@ -166,8 +175,8 @@ func (c *compiler) editAtPathList(q *gojq.Query, change editFunc) editFunc {
 	}
 }
 
-// constantPathPrefix returns a constant path that contains everything q reads, as concatenated quoted names. The empty
-// string stands for the entire input.
+// constantPathPrefix returns a constant path under which lies everything that q reads: for .a.b[0], that is .a.b. The
+// result is the concatenation of the quoted names. The empty string stands for the entire input.
 func constantPathPrefix(q *gojq.Query) string {
 	if q.Op == gojq.OpPipe {
 		return constantPathPrefix(q.Left)

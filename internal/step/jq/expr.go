@@ -12,12 +12,13 @@ import (
 // one output, and return it from evalOne. The others set evalMany, which pushes the outputs on the Machine's stack.
 // Evaluation is eager: an expression produces all its outputs before the next one runs.
 type expr struct {
-	evalOne    unaryFunc                         // returns the absent (zero) Value if there is no output
+	evalOne    unaryFunc                         // if there is no output, returns the zero Value, which is called "absent"
 	evalMany   func(m *Machine, in Value)        // set if evalOne is nil
 	evalFirstN func(m *Machine, in Value, n int) // like evalMany, but may stop after n outputs; optional
 
-	// outputPath is the constant path, such as .user.id, at which every output lies in the input line. It is nil if
-	// there is no such path or it is not known.
+	// outputPath is set if every output is the value at a constant path of the input line, such as .user.id. The line is
+	// scanned once for all such paths, so a member access on that output needs no search. outputPath is nil if there is no
+	// such path or it is not known.
 	outputPath *pathNode
 	// interpreted is set if the expression could not be compiled, and calls the gojq interpreter.
 	interpreted bool
@@ -65,6 +66,7 @@ func forEachOutput(generator *expr, body func(m *Machine, in, v Value)) *expr {
 		base := len(m.stack)
 		generator.pushOutputs(m, in)
 		top := len(m.stack)
+		// canContinue returns false once the evaluation is canceled, has exceeded its limits, or must be redone by gojq.
 		for i := base; i < top && len(m.stack)-top < n && m.canContinue(); i++ {
 			body(m, in, m.stack[i])
 		}
@@ -79,7 +81,8 @@ func forEachOutput(generator *expr, body func(m *Machine, in, v Value)) *expr {
 func collectOutputs(generator *expr, f func(m *Machine, outputs []Value) Value) *expr {
 	return &expr{evalOne: func(m *Machine, in Value) (v Value) {
 		base := len(m.stack)
-		// needsFallback is set after an error or an unusual case. gojq then reruns the filter, so no result is needed.
+		// needsFallback is set after an error, or after a case that the compiled closures do not handle. The gojq interpreter then
+		// reruns the entire filter, so no result is needed.
 		if generator.pushOutputs(m, in); !m.needsFallback {
 			v = f(m, m.stack[base:])
 		}
@@ -112,8 +115,9 @@ func commaExpr(left, right *expr) *expr {
 	}}
 }
 
-// bindRegister returns an expression that stores each output of generator in Machine.registers[register] and then
-// runs body. Compiled code is never recursive, so one register for each variable is enough.
+// bindRegister returns an expression that stores each output of generator in Machine.registers[register] and then runs
+// body, as in "generator as $x | body". Compiled code is never recursive, so a variable has only one value at a time, and
+// one register is enough.
 func bindRegister(generator *expr, register int, body *expr) *expr {
 	if generator.evalOne == nil || body.evalOne == nil {
 		e := forEachOutput(generator, func(m *Machine, in, v Value) {

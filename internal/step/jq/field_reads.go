@@ -1,8 +1,12 @@
 package jq
 
-// This file determines which top-level fields of a line a jq filter depends on, so that the others need not be
-// read, decoded or sent. The analysis is conservative: any construct that it does not recognize counts as reading
+// This file determines which top-level fields (members) of a JSON line a jq filter depends on, so that the others need
+// not be read, decoded or sent. The analysis is conservative: any construct that it does not recognize counts as reading
 // the entire line.
+//
+// One dependency is easy to miss. The gojq interpreter keeps objects in Go maps, which have no order. When weir prints an
+// object that matches neither an input object nor an object literal of the filter, it therefore guesses the order of the
+// members from where each name occurs in the input line. Such output depends on the entire line.
 
 import (
 	"encoding/json"
@@ -14,39 +18,38 @@ import (
 
 // FieldUsage is the set of fields that filters need from a line that is a JSON object.
 type FieldUsage struct {
-	// Known is set if the analysis succeeded: the outputs and errors depend only on Fields. If it is false, ignore the
-	// other fields of FieldUsage.
+	// Known is set if the analysis succeeded: the outputs and errors depend only on the line's fields that are named in
+	// Fields. If it is false, the rest of this struct is meaningless.
 	Known  bool
 	Fields []string
-	// Passes is set if a filter passes the line through: its output is the line itself, at most once, as with select.
+	// Passes is set if a filter either outputs the line unchanged or drops it, as select does.
 	Passes bool
-	// Merges is set if a filter may merge objects within Fields, with + or *. The order of a merged object's members depends
-	// on the entire line. That is because the gojq interpreter keeps objects in Go maps, which have no order, so weir guesses
-	// the order from where each name occurs in the input line.
+	// Merges is set if a filter may merge the objects in those fields, with + or *. The order of the result's members may
+	// then depend on the entire line.
 	Merges bool
 }
 
-// analyzableBuiltins lists the builtins that read only their input and arguments, and that build no objects. Like
-// merging, building an object other than a literal makes the order of its members depend on the entire line.
-// _each_ and _each_or_none_ are the internal names of .[] and .[]?.
+// analyzableBuiltins lists the builtins that read only their input and arguments. Builtins that create objects are left
+// out, because the order of such an object's members would depend on the entire line. _each_ and _each_or_none_ are the
+// internal names of .[] and .[]?.
 const analyzableBuiltins = `select empty error not length utf8bytelength type tostring tonumber tojson values nulls numbers strings
 	ascii_downcase ascii_upcase startswith endswith ltrimstr rtrimstr trim ltrim rtrim contains inside index rindex split splits join
 	test sub gsub scan explode implode floor ceil round sqrt pow log log2 log10 exp fabs abs has keys IN any all map first last limit
 	range min max min_by max_by sort sort_by unique unique_by group_by reverse flatten
 	fromdate todate fromdateiso8601 todateiso8601 strftime strptime mktime gmtime now _each_ _each_or_none_`
 
-// Reads returns which fields the filters of p need from a line.
+// Reads returns which fields of a line are needed by p, which is a list of compiled filters.
 func (p *Program) Reads() FieldUsage {
 	r := readAnalyzer{FieldUsage{Known: true}}
 	for _, f := range p.filters {
-		q, err := gojq.Parse(f.text) // Parse again, because Compile has rewritten its own tree.
+		q, err := gojq.Parse(f.text) // Parse again, because the syntax tree was rewritten when the filter was compiled.
 		if err != nil {
 			return FieldUsage{}
 		}
 		r.checkConstructs(q)
 		if r.visitQuery(q) {
 			r.Passes = true
-			// The line may be output at most once. evalOne is set on a compiled filter that has at most one output.
+			// Passes promises that the line is never output twice. evalOne is set on a compiled filter that has at most one output.
 			r.markUnknownUnless(f.compiled != nil && f.compiled.evalOne != nil)
 		}
 	}
@@ -54,7 +57,7 @@ func (p *Program) Reads() FieldUsage {
 }
 
 // A readAnalyzer tracks where the input line flows within a filter. Each visit method takes an expression whose
-// input is the line. Those with a result report whether the output is also the line.
+// input is the line. visitQuery and visitTerm also report whether the expression outputs the line itself.
 type readAnalyzer struct{ FieldUsage }
 
 // markUnknownUnless marks the result as unknown unless cond is true.
@@ -83,24 +86,25 @@ func (r *readAnalyzer) checkConstructs(q *gojq.Query) {
 			r.checkOperator(node)
 		}
 	})
-	// Merging two object literals builds an object that matches neither, so its order depends on the entire line.
+	// Merging two object literals creates an object that matches neither literal. The order of its members would have to be
+	// guessed from the entire line.
 	r.markUnknownUnless(!r.Merges || numObjectLiterals <= 1)
 }
 
 func isVariable(name string) bool { return strings.HasPrefix(name, "$") && name != metaFuncName }
 
-// checkOperator records whether an operator may merge objects, and rejects assignments.
+// checkOperator records whether the operator of q may merge objects. If it is an assignment, the result becomes unknown.
 func (r *readAnalyzer) checkOperator(q *gojq.Query) {
-	scalar := func(q *gojq.Query) bool {
+	isScalarLiteral := func(q *gojq.Query) bool {
 		return bareTerm(q, gojq.TermTypeNumber) != nil || bareTerm(q, gojq.TermTypeString) != nil
 	}
 	switch q.Op {
 	case gojq.OpAdd, gojq.OpMul:
-		r.Merges = r.Merges || !scalar(q.Left) && !scalar(q.Right)
+		r.Merges = r.Merges || !isScalarLiteral(q.Left) && !isScalarLiteral(q.Right)
 	case gojq.OpPipe, gojq.OpComma, gojq.OpSub, gojq.OpDiv, gojq.OpMod, gojq.OpAnd, gojq.OpOr, gojq.OpAlt,
 		gojq.OpEq, gojq.OpNe, gojq.OpGt, gojq.OpLt, gojq.OpGe, gojq.OpLe:
 	default:
-		r.markUnknownUnless(q.Term != nil)
+		r.markUnknownUnless(q.Term != nil) // q is either a single term without an operator, or an assignment.
 	}
 }
 
@@ -117,7 +121,7 @@ func (r *readAnalyzer) visitQuery(q *gojq.Query) (isLine bool) {
 	case q.Term != nil:
 		isLine = r.visitTerm(q.Term)
 		for _, s := range q.Term.SuffixList {
-			r.markUnknownUnless(!isLine || !s.Iter)
+			r.markUnknownUnless(!isLine || !s.Iter) // .[] on the line reads all of its fields.
 			if s.Index != nil {
 				r.visitIndex(s.Index, isLine)
 				isLine = false
@@ -127,7 +131,7 @@ func (r *readAnalyzer) visitQuery(q *gojq.Query) (isLine bool) {
 	case q.Op != gojq.OpPipe:
 		r.visitOperands(q.Left, q.Right)
 		return false
-	case len(q.Patterns) > 0:
+	case len(q.Patterns) > 0: // In "LEFT as $x | RIGHT", both sides get the line.
 		r.visitOperands(q.Left)
 		return r.visitQuery(q.Right)
 	}
@@ -154,20 +158,20 @@ func (r *readAnalyzer) visitTerm(t *gojq.Term) (isLine bool) {
 		r.visitOperands(t.Try.Body)
 	case gojq.TermTypeObject:
 		for _, kv := range t.Object.KeyVals {
-			if name, _ := constantKey(kv); kv.Val == nil && !isVariable(kv.Key) {
+			if name, _ := constantKey(kv); kv.Val == nil && !isVariable(kv.Key) { // {a} is short for {a: .a}.
 				r.addField(name)
 			}
 			r.visitOperands(kv.Val)
 		}
 	case gojq.TermTypeIf:
-		r.markUnknownUnless(t.If.Else != nil)
+		r.markUnknownUnless(t.If.Else != nil) // Without an else, the expression may output the line.
 		r.visitOperands(t.If.Cond, t.If.Then, t.If.Else)
 		for _, branch := range t.If.Elif {
 			r.visitOperands(branch.Cond, branch.Then)
 		}
 	case gojq.TermTypeFunc:
 		isLine = t.Func.Name == "select"
-		r.markUnknownUnless(isLine || t.Func.Name == "empty" || isVariable(t.Func.Name))
+		r.markUnknownUnless(isLine || t.Func.Name == "empty" || isVariable(t.Func.Name)) // Any other function may read the entire line.
 		r.visitOperands(t.Func.Args...)
 	default:
 		r.markUnknownUnless(false)
@@ -194,9 +198,9 @@ func (r *readAnalyzer) addField(name string) {
 	}
 }
 
-// A Projection copies selected members out of a line, without decoding them. It relies on a Machine, which evaluates the
-// filters of a Program. When a line is loaded into a Machine, its JSON scanner records the byte range of each member that
-// was registered with the Program.
+// A Projection copies selected members out of a line, without decoding them. It does not scan the line itself. A Machine,
+// which runs a Program's filters, scans each line that is loaded into it, and records the byte range of every member that
+// the Program needs. The Projection uses those ranges.
 type Projection []projectedMember
 
 type projectedMember struct {
@@ -204,11 +208,12 @@ type projectedMember struct {
 	spanIndex int    // the index into scanner.spans, which holds the byte range of the member's value
 }
 
-// Project registers the named top-level members with the scanner, and returns their Projection. Call it before
-// NewMachine.
+// Project adds the named top-level members to those that p needs, and returns their Projection. Call it before any Machine
+// is created for p.
 func (p *Program) Project(names []string) (projection Projection) {
 	for _, name := range names {
 		key, _ := json.Marshal(name) // Marshaling a string cannot fail.
+		// childPath adds the member to p's tree of needed paths, whose nodes are numbered by index.
 		projection = append(projection, projectedMember{append(key, ':'), p.childPath(&p.rootPath, name).index})
 	}
 	return projection

@@ -13,12 +13,12 @@ import (
 	"unicode/utf8"
 )
 
-// A gojqCodec converts between JSON text and the Go values on which the gojq interpreter works. A Machine uses it
-// whenever a filter, or a part of one, runs in gojq.
+// A gojqCodec converts between JSON text and the Go values on which the gojq interpreter works. weir normally runs jq
+// filters directly on JSON text, and needs the codec only when a filter, or a part of one, has to run in gojq.
 //
-// gojq holds objects as Go maps, which lose the order of their members, whereas jq preserves it. The codec
-// therefore records the order of each object that it decodes, and restores or estimates it when it encodes (see
-// memberOrder).
+// gojq holds objects as Go maps, which lose the order of their members, whereas jq preserves it. The codec therefore
+// records the order of each object that it decodes, and restores it when it encodes. For an object that the filter has
+// built, the method memberOrder estimates the order from the input and from the filter's text.
 type gojqCodec struct {
 	inputText []byte      // the text from which root was decoded
 	root      any         // the current input of gojq
@@ -30,7 +30,7 @@ type gojqCodec struct {
 	firstNameIndex  map[string]int            // the first index of each name in inputNames[:numIndexedNames]; built lazily
 	numIndexedNames int
 
-	maxEncodedLen    int  // the length of dst beyond which encode returns errTooLong
+	maxEncodedLen    int  // the length of the output beyond which encode returns errTooLong
 	encodedInexactly bool // encode met a value that does not round-trip, such as NaN
 }
 
@@ -54,17 +54,19 @@ func (c *gojqCodec) reset() {
 	c.inputText, c.root, c.inputNames, c.firstNameIndex, c.numIndexedNames = nil, nil, c.inputNames[:0], nil, 0
 }
 
-// load decodes v into c.root. Several subexpressions often have the same input, which is then decoded only once. If
+// decodeInput decodes v into c.root. Several subexpressions often have the same input, which is then decoded only once. If
 // v is an object and fields is not nil, only those members are decoded.
-func (c *gojqCodec) load(v Value, h *orderHints, fields []string) {
+func (c *gojqCodec) decodeInput(v Value, h *orderHints, fields []string) {
 	if c.hints = h; !c.isPartial && len(c.inputText) == len(v.text) && &c.inputText[0] == &v.text[0] {
 		return
 	}
 	if c.reset(); c.knownOrders == nil {
 		c.knownOrders = map[uintptr]orderedObject{}
 	}
-	d := decoder{b: v.text, s: string(v.text), codec: c}
-	c.inputText = nullValue.text // reset does nothing while inputText is nil, and must clean up if the decoder panics.
+	d := decoder{text: v.text, textCopy: string(v.text), codec: c}
+	// Set a placeholder while decoding. If the decoder panics, the next reset must clean up, which it skips if inputText is
+	// nil. v.text would not do, because the next call would then take v for already decoded.
+	c.inputText = nullValue.text
 	if c.isPartial = fields != nil && v.Kind() == Object; c.isPartial {
 		c.root = d.decodeObject(fields)
 	} else {
@@ -75,68 +77,69 @@ func (c *gojqCodec) load(v Value, h *orderHints, fields []string) {
 
 // decode converts v to gojq's representation without recording the order of members.
 func decode(v Value) any {
-	d := decoder{b: v.text, s: string(v.text)}
+	d := decoder{text: v.text, textCopy: string(v.text)}
 	return d.decodeValue()
 }
 
 // A decoder converts JSON that is known to be valid to gojq's representation.
 type decoder struct {
-	b     []byte
-	s     string     // a copy of b, which all strings and numbers share
-	i     int        // the current offset in b
-	codec *gojqCodec // records the order of members; may be nil
+	text     []byte
+	textCopy string     // decoded strings and numbers are substrings of this, which saves allocations
+	pos      int        // the current offset in text
+	codec    *gojqCodec // records the order of members; may be nil
 }
 
 func (d *decoder) decodeValue() any {
-	switch start := d.i; d.b[start] {
+	switch start := d.pos; d.text[start] {
 	case '"':
 		return d.decodeString()
 	case '{':
 		return d.decodeObject(nil)
 	case '[':
 		items := []any{}
-		for d.i++; d.nextValue(); {
+		for d.pos++; d.nextValue(); {
 			items = append(items, d.decodeValue())
 		}
 		return slices.Clip(items)
 	default:
-		d.i = skipValue(d.b, start)
-		if kind := kindByFirstByte[d.b[start]]; kind == Null {
+		d.pos = skipValue(d.text, start)
+		if kind := kindByFirstByte[d.text[start]]; kind == Null {
 			return nil
 		} else if kind != Number {
 			return kind == True
 		}
-		// gojq parses huge numbers slowly, so abort the filter. d.codec is set only if the value is meant for gojq.
-		abortIf(d.i-start > maxNumberDigits && d.codec != nil, errTooManyDigits)
-		return json.Number(d.s[start:d.i])
+		// gojq parses huge numbers slowly, so abortIf ends the filter's run, by a panic. The limit applies only to values that
+		// gojq will process, for which d.codec is set.
+		abortIf(d.pos-start > maxNumberDigits && d.codec != nil, errTooManyDigits)
+		return json.Number(d.textCopy[start:d.pos])
 	}
 }
 
 // nextValue moves to the next value and returns true, or moves past the closing bracket and returns false.
 func (d *decoder) nextValue() bool {
-	if d.i = skipSeparator(d.b, d.i); d.b[d.i] == ']' || d.b[d.i] == '}' {
-		d.i++
+	if d.pos = skipSeparator(d.text, d.pos); d.text[d.pos] == ']' || d.text[d.pos] == '}' {
+		d.pos++
 		return false
 	}
 	return true
 }
 
 func (d *decoder) decodeString() string {
-	start := d.i + 1
-	d.i = skipString(d.b, d.i)
-	if inner := d.b[start : d.i-1]; bytes.IndexByte(inner, '\\') >= 0 {
+	start := d.pos + 1
+	d.pos = skipString(d.text, d.pos)
+	if inner := d.text[start : d.pos-1]; bytes.IndexByte(inner, '\\') >= 0 {
 		return string(appendUnescaped(nil, inner))
 	}
-	return d.s[start : d.i-1]
+	return d.textCopy[start : d.pos-1]
 }
 
 // decodeObject decodes the members listed in only, or all members if only is nil.
 func (d *decoder) decodeObject(only []string) map[string]any {
 	names, values := make([]string, 0, 16), make([]any, 0, 16) // collected on the stack, so that the map can be presized
-	for d.i++; d.nextValue(); {
+	for d.pos++; d.nextValue(); {
 		name := d.decodeString()
 		if d.nextValue(); only != nil && !slices.Contains(only, name) {
-			d.i = skipValue(d.b, d.i)
+			d.pos = skipValue(d.text, d.pos)
 			continue
 		}
 		if d.codec != nil {
@@ -146,6 +149,7 @@ func (d *decoder) decodeObject(only []string) map[string]any {
 	}
 	object, distinct := make(map[string]any, len(names)), make([]string, 0, len(names))
 	for i, name := range names {
+		// The map grows only for a new name, so distinct gets each name at its first occurrence.
 		if object[name] = values[i]; len(object) > len(distinct) {
 			distinct = append(distinct, name)
 		}
@@ -258,13 +262,13 @@ func (c *gojqCodec) toJSON(v any) any {
 	return string(text)
 }
 
-// isJSON reports whether text is valid JSON in UTF-8, as Machine.Load requires.
+// isJSON reports whether text is valid JSON in UTF-8, which the input of a filter must be.
 func isJSON(text []byte) bool { return json.Valid(text) && utf8.Valid(text) }
 
 // fromJSON implements the builtin fromjson for gojq. v must be a string that holds valid JSON.
 func (c *gojqCodec) fromJSON(v any) any {
 	text := strings.TrimSpace(v.(string))
-	d := decoder{b: []byte(text), s: text, codec: c}
+	d := decoder{text: []byte(text), textCopy: text, codec: c}
 	return d.decodeValue()
 }
 

@@ -1,12 +1,13 @@
 package jq
 
 // This file reimplements the jq builtins that compare or sort values, for filters that run in the gojq interpreter.
-// gojq's own versions cannot be interrupted and can run for a very long time. A Machine holds the state of a running
-// filter. These versions report each step to its guard, which aborts them when the context ends or a limit is exceeded.
+// gojq's own versions cannot be interrupted and can run for a very long time. These versions count their work in
+// Machine.guard, which aborts them when the context ends or a resource limit is exceeded. A Machine holds the state of a
+// running filter.
 //
 // "Decoded" in a name means that the function works on gojq's Go values, such as []any and map[string]any, and not on
-// JSON text. A function that replaces a builtin returns its result wrapped in a slice, or nil to let gojq's own builtin
-// handle the call.
+// JSON text. A function that replaces a builtin returns nil to let gojq's own builtin handle the call. Otherwise it wraps
+// its result in a slice, which distinguishes that nil from a result of null.
 
 import (
 	"cmp"
@@ -38,8 +39,9 @@ func (m *Machine) compareDecoded(l, r any, depth int) int {
 	return gojq.Compare(l, r)
 }
 
-// compareAndWarn is like compareDecoded, but also logs a warning about strings that look like numbers, since jq sorts
-// "95" after "1200" and after every number. needsOrder is set if the caller uses the order, and not just equality.
+// compareAndWarn is like compareDecoded, but may also log a warning about a string that looks like a number. The user
+// probably expects such a string to compare as a number, but jq sorts "95" after "1200" and after every number.
+// needsOrder is set if the caller uses the order, and not just equality.
 func (m *Machine) compareAndWarn(l, r any, needsOrder bool) int {
 	s, leftIsString := l.(string)
 	t, rightIsString := r.(string)
@@ -48,7 +50,7 @@ func (m *Machine) compareAndWarn(l, r any, needsOrder bool) int {
 	}
 	switch {
 	case leftIsString && rightIsString:
-		if needsOrder && textOrderDiffers(s, t) {
+		if needsOrder && textOrderDiffers(s, t) { // Both strings look like numbers, and sort differently as text than as numbers.
 			warnIfNumeric(m, s)
 		}
 	case leftIsString && gojq.TypeOf(r) == "number", rightIsString && gojq.TypeOf(l) == "number":
@@ -135,7 +137,8 @@ func gojqByKeyBuiltin(f func(*Machine, []decodedSortItem) any) gojqFunc {
 	}
 }
 
-// gojqMinOrMax returns min or max. Among equal keys, min picks the first item and max the last.
+// gojqMinOrMax returns the implementation of the builtin min, or of max. Among equal keys, min picks the first item and
+// max the last.
 func gojqMinOrMax(wantMin bool) func(*Machine, []decodedSortItem) any {
 	return func(m *Machine, items []decodedSortItem) any {
 		best := items[0]

@@ -10,14 +10,16 @@ import (
 
 const (
 	// maxHeapGrowthBytes, plus heapGrowthPerLineByte for each byte of the line, limits how much the heap may grow
-	// during one call of Machine.Run, which evaluates one filter on one line.
+	// during a Run: one call of Machine.Run, which evaluates one jq filter on one line.
 	maxHeapGrowthBytes = 256 << 20
-	// heapGrowthPerLineByte allows for gojq's decoded form of a line of small numbers, and for one copy of it.
+	// heapGrowthPerLineByte leaves space for gojq's decoded form of the line, and for one copy of it. The factor is sized
+	// for a line that consists of small numbers, each of which takes far more memory than its text.
 	heapGrowthPerLineByte = 64
-	// stepsPerCheck is small because a loop of ten instructions can double the size of a string.
+	// stepsPerCheck is the number of steps, such as instructions of the gojq interpreter, between two checks of the limits.
+	// It is small because memory can grow exponentially: a loop of ten instructions can double the size of a string.
 	stepsPerCheck = 16
-	// Once values of largeValueBytes may exist, the guard checks every stepsPerCheckWhenLarge steps. A value can double
-	// only once in that many steps.
+	// Once values of largeValueBytes may exist, the limits are checked every stepsPerCheckWhenLarge steps instead. A value
+	// can double only once in that many steps.
 	largeValueBytes, stepsPerCheckWhenLarge = 256 << 10, 4
 	// heapCheckInterval is the minimum time between heap measurements. Ordinary lines finish sooner, and so never pay
 	// for one.
@@ -34,7 +36,7 @@ const (
 type resourceGuard struct {
 	context.Context // the context of the current Run
 
-	maxGrowthBytes uint64
+	maxGrowthBytes uint64 // the fixed part of the limit, normally maxHeapGrowthBytes
 	lineBytes      int
 	steps          uint
 	numChecks      uint  // the calls of check in this Run
@@ -111,8 +113,10 @@ func (g *resourceGuard) memoryLimitError() error {
 // because a try in the filter could catch it. gojqScript.run recovers the panic.
 type abortPanic struct{ error }
 
-// abortIf aborts the Run with err if exceeded is true. Otherwise it returns nil. The checks that run before gojq's
-// builtins (builtinLimits) return that result directly, because for them nil means "let the builtin proceed".
+// abortIf aborts the Run with err if exceeded is true, and otherwise returns nil.
+//
+// The result exists for the convenience of the checks that run before costly jq builtins. Such a check returns nil to
+// let the builtin proceed, so it can end with "return abortIf(...)".
 func abortIf(exceeded bool, err error) any {
 	if exceeded {
 		panic(abortPanic{err})
@@ -129,7 +133,7 @@ func (g *resourceGuard) countStepOrAbort(depth int) {
 	}
 }
 
-// checkAllocation aborts the Run if a builtin may not allocate the given number of bytes. Like abortIf, it
+// checkAllocation aborts the Run if a builtin is about to allocate more bytes than the limit allows. Like abortIf, it
 // otherwise returns nil.
 func (g *resourceGuard) checkAllocation(bytes float64) any {
 	if bytes > float64(g.allowedGrowth()) {

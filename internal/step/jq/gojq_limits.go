@@ -1,10 +1,12 @@
 package jq
 
 // A Machine runs a jq filter as compiled Go closures, and falls back on the gojq interpreter for what those cannot do.
+// "The Run" is the current call of Machine.Run, which applies the filter to one input. The Machine's guard enforces
+// limits on memory, nesting and time, and aborts the Run with a panic if one is exceeded.
+//
 // gojq cannot be interrupted inside a builtin. This file has the checks that run before each builtin that recurses into
 // its input, or whose cost can exceed the size of that input. A check either estimates the memory that the call needs,
-// or performs the work itself. The Machine's guard enforces the limits on memory, nesting and time, and aborts the
-// current Machine.Run if one is exceeded.
+// or performs the work itself.
 //
 // Watching the heap is not enough: gojq's values share their parts, so a small heap can hold a value whose text
 // would take terabytes.
@@ -30,7 +32,8 @@ const (
 	bytesPerItem, bytesPerMatchGroup = 16, 200
 	// maxEscapeExpansion is the most bytes that a jq format such as @html produces for one input byte, as in &quot;.
 	maxEscapeExpansion = 6
-	// maxSubscriptBytes limits the size of the array in .[array], which gojq compares with every position of the input.
+	// maxSubscriptBytes limits the size of an array that is used as an index. In jq, .[array] searches the input for that
+	// array, and gojq compares it with every position of the input.
 	maxSubscriptBytes = 4 << 10
 	// maxBesselOrder limits the order of the Bessel functions jn and yn, whose time is linear in it.
 	maxBesselOrder = 1_000_000
@@ -46,9 +49,12 @@ type gojqFunc func(m *Machine, v any, args []any) any
 
 // builtinLimits lists the check that runs before each costly builtin. A check does one of three things:
 //
-//   - It aborts the Run by panicking.
+//   - It aborts the Run.
 //   - It returns nil, and gojq's own builtin handles the call.
 //   - It computes the result itself, and returns it wrapped in a slice.
+//
+// checkAllocation and abortIf return nil unless they abort, so a check can end by returning their result. Builtins whose
+// names start with an underscore are internal to gojq: _tocsv implements @csv, and _sort_by implements sort_by.
 var builtinLimits = []struct {
 	builtins string // space-separated, each as name/arity
 	check    gojqFunc
@@ -72,7 +78,8 @@ var builtinLimits = []struct {
 	}},
 	{"setpath/2", func(m *Machine, _ any, args []any) any { return m.checkPathCost(args[0]) }},
 	{"delpaths/1", checkDelpathsCost},
-	{"test/1 test/2 match/1 match/2 capture/1 capture/2", regexCostCheck(false)}, // false: finds only the first match, unless the flags have g
+	// These builtins find only the first match, unless their flags include "g". Those of the next entry find all matches.
+	{"test/1 test/2 match/1 match/2 capture/1 capture/2", regexCostCheck(false)},
 	{"scan/1 scan/2 splits/1 splits/2 split/2", regexCostCheck(true)},
 	{"indices/1 index/1 rindex/1", checkIndicesCost},
 	// The remaining entries replace the builtin: to accept more time formats, or to make comparisons interruptible.
@@ -94,10 +101,11 @@ var builtinLimits = []struct {
 var internalFuncs = map[string]gojqFunc{
 	"_compare":  func(m *Machine, _ any, args []any) any { return m.compareAndWarn(args[0], args[1], false) },             // == and !=
 	"_order":    func(m *Machine, _ any, args []any) any { return m.compareAndWarn(args[0], args[1], true) },              // <, <=, > and >=
-	"_filename": func(m *Machine, _ any, _ []any) any { return m.filename() },                                             // input_filename
+	"_filename": func(m *Machine, _ any, _ []any) any { return m.gojqInputFilename() },                                    // input_filename
 	"_meta":     func(m *Machine, _ any, _ []any) any { return m.codec.fromJSON(string(metaBuiltin(m, nullValue).text)) }, // $meta
-	// _slot reads a variable of the compiled closure that called gojq.
-	"_slot":   decodeRegister,
+	// _slot gives gojq access to the variables of the compiled code that called it, which are held in numbered registers.
+	"_slot": decodeRegister,
+	// checkedOperator computes ordinary numbers itself, and passes other operands to its second argument, which is a check.
 	"_minus":  checkedOperator(gojq.OpSub, gojqSubtractArrays),                                       // -
 	"_times":  checkedOperator(gojq.OpMul, checkMultiplyCost),                                        // *
 	"_over":   checkedOperator(gojq.OpDiv, checkSplitCost),                                           // /
@@ -112,8 +120,9 @@ var internalFuncs = map[string]gojqFunc{
 		}
 		return v
 	},
-	// _copied copies a replacement string of sub. gojq would share one string among all matches until it joins them, so
-	// without the copies the guard, which watches the heap, would see the size too late.
+	// _copied copies each replacement string of jq's sub and gsub. gojq would otherwise share one string among all matches,
+	// and allocate the full result only when it joins them. With the copies, the heap grows gradually, and the guard can abort
+	// the Run in time.
 	"_copied": func(_ *Machine, v any, _ []any) any {
 		if s, ok := v.(string); ok && len(s) > bytesPerItem {
 			return strings.Clone(s)
@@ -184,6 +193,8 @@ func checkJoinCost(m *Machine, v any, args []any) any {
 	return m.guard.checkAllocation(2 * total) // The result is copied as it grows, hence the factor.
 }
 
+// checkSplitCost checks split and the division of strings. It estimates the memory for each piece of the result at that
+// of three array items.
 func checkSplitCost(m *Machine, v any, args []any) any {
 	s, _ := v.(string)
 	separator, _ := args[0].(string)
@@ -211,7 +222,7 @@ func checkMultiplyCost(m *Machine, l any, args []any) any {
 		times, _ := gojq.ToFloat64(r)
 		m.guard.checkAllocation(shallowSize(l) * times)
 	case map[string]any:
-		m.deepSize(r, 0)
+		m.deepSize(r, 0) // aborts the Run if r is too large or too deep to merge
 	case *big.Int, json.Number, int:
 		abortIf(gojq.TypeOf(r) == "number" && shallowSize(l)+shallowSize(r) > maxNumberDigits, errTooManyDigits)
 	}
@@ -243,21 +254,22 @@ func checkDelpathsCost(m *Machine, _ any, args []any) any {
 	return m.guard.checkAllocation(m.deepSize(args[0], 0))
 }
 
-// checkIndicesCost checks indices, index and rindex. If the search may be costly, it first performs an interruptible
-// dry run. If that finishes in time, gojq's own search takes about as long again.
+// checkIndicesCost checks indices, index and rindex, which search an array or a string. If the search may be costly,
+// the check first performs it itself, in a way that can be interrupted, and discards the result. If this dry run
+// finishes in time, gojq may proceed, because its own search will take about the same time.
 func checkIndicesCost(m *Machine, v any, args []any) any {
 	const maxCheapCost = 1 << 28 // the product of the two sizes
 	if shallowSize(v)*m.deepSize(args[0], 0) < maxCheapCost {
 		return nil
 	}
 	items, _ := v.([]any)
-	part, _ := args[0].([]any)
-	for i := 0; len(part) > 0 && i+len(part) <= len(items); i++ {
-		m.compareDecoded(items[i:i+len(part)], part, 0)
+	subarray, _ := args[0].([]any)
+	for i := 0; len(subarray) > 0 && i+len(subarray) <= len(items); i++ {
+		m.compareDecoded(items[i:i+len(subarray)], subarray, 0)
 	}
 	s, _ := v.(string)
-	t, _ := args[0].(string)
-	for i := strings.Index(s, t); t != "" && i >= 0; i = strings.Index(s, t) {
+	substring, _ := args[0].(string)
+	for i := strings.Index(s, substring); substring != "" && i >= 0; i = strings.Index(s, substring) {
 		m.guard.countStepOrAbort(0)
 		s = s[i+1:]
 	}
@@ -273,12 +285,13 @@ func regexCostCheck(global bool) gojqFunc {
 			args = patternAndFlags
 		}
 		s, _ := v.(string)
-		text, _ := args[0].(string)
+		expr, _ := args[0].(string)
 		var flags string
 		if len(args) > 1 {
 			flags, _ = args[1].(string)
 		}
-		if classes := findPOSIXClasses(text); classes != nil {
+		// Classes such as [[:alpha:]] match non-ASCII characters in jq, but not in Go. Warn if that matters for this input.
+		if classes := findPOSIXClasses(expr); classes != nil {
 			m.warnAboutPOSIXClasses(classes, []byte(s))
 		}
 		findAll, worstCaseBytes := global || strings.Contains(flags, "g"), int64(len(s))
@@ -288,11 +301,11 @@ func regexCostCheck(global bool) gojqFunc {
 		// A short search for a short pattern is cheap unless the pattern has a repeat count such as {9}, so there is no
 		// need to compile it.
 		const shortPattern, shortSearch = 256, 1 << 14
-		if len(text) < shortPattern && worstCaseBytes < shortSearch && !strings.Contains(text, "{") {
+		if len(expr) < shortPattern && worstCaseBytes < shortSearch && !strings.Contains(expr, "{") {
 			return nil
 		}
-		// A search is cheap if its worst case takes about a tenth of a second.
-		if p := m.cachedPattern(text, flags); p != nil && !p.IsCheap(worstCaseBytes) {
+		// A search whose worst case takes at most about a tenth of a second is cheap, and needs no dry run.
+		if p := m.cachedPattern(expr, flags); p != nil && !p.IsCheap(worstCaseBytes) {
 			m.dryRunSearch(p, []byte(s), findAll)
 		}
 		return nil
@@ -317,19 +330,19 @@ func (m *Machine) dryRunSearch(p *pattern.Pattern, text []byte, findAll bool) {
 
 // cachedPattern compiles a regular expression as gojq does, and caches it. It returns nil for an invalid pattern,
 // and aborts the Run for one that is too large.
-func (m *Machine) cachedPattern(text, flags string) *pattern.Pattern {
-	key := [2]string{text, flags}
+func (m *Machine) cachedPattern(expr, flags string) *pattern.Pattern {
+	key := [2]string{expr, flags}
 	if p, ok := m.patternCache[key]; ok {
 		return p
 	}
-	abortIf(len(text) > maxFilterBytes, pattern.ErrLarge)
+	abortIf(len(expr) > maxFilterBytes, pattern.ErrLarge)
 	if strings.Contains(flags, "i") {
-		text = "(?i)" + text
+		expr = "(?i)" + expr
 	}
-	if strings.Contains(flags, "m") {
-		text = "(?s)" + text
+	if strings.Contains(flags, "m") { // gojq's flag "m" lets a dot match a newline, which is (?s) in Go.
+		expr = "(?s)" + expr
 	}
-	p, err := pattern.Compile(text)
+	p, err := pattern.Compile(expr)
 	abortIf(errors.Is(err, pattern.ErrLarge), err)
 	if m.patternCache == nil || len(m.patternCache) == maxCachedPatterns {
 		m.patternCache = make(map[[2]string]*pattern.Pattern)

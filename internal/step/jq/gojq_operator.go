@@ -1,8 +1,9 @@
 package jq
 
-// This file replaces the operators - * and / for filters that run in the gojq interpreter. gojq cannot be
-// interrupted inside an operator, and these can be very costly, as in "x" * 1e12. The replacements are written in
-// Go because definitions in jq would take twice as long.
+// weir compiles jq filters to Go closures, and falls back on the gojq interpreter for what those cannot do. gojq cannot
+// be interrupted inside an operator, and the operators - * and / can be very costly, as in "x" * 1e12. This file
+// therefore replaces those three with functions that can abort the filter if it would take too much time or memory. The
+// replacements are written in Go because definitions in jq would take twice as long.
 
 import (
 	"encoding/json"
@@ -14,11 +15,14 @@ import (
 	"github.com/itchyny/gojq"
 )
 
-// checkedOperator returns the replacement for op, which is - * or /. The replacement computes results for ordinary
-// numbers itself. For other operands it calls check, which aborts the filter, returns the result, or returns nil to
-// let gojq's own operator compute it.
-func checkedOperator(op gojq.Operator, check gojqFunc) gojqFunc {
-	code := sync.OnceValue(func() *gojq.Code {
+// checkedOperator returns the replacement for op, which is - * or /. gojq calls the replacement with the left and the
+// right operand in args, and m holds the state and the limits of the running filter.
+//
+// The replacement computes results for ordinary numbers itself. It passes other operands to limitCost, the left one as
+// the input and the right one as the only argument. limitCost aborts the filter, computes the result itself, or returns
+// nil to let gojq's own operator compute it.
+func checkedOperator(op gojq.Operator, limitCost gojqFunc) gojqFunc {
+	gojqOperator := sync.OnceValue(func() *gojq.Code {
 		// Compile "$l op $r". This fixed query always compiles.
 		code, _ := gojq.Compile(binaryQuery(callQuery("$l"), op, callQuery("$r")), gojq.WithVariables([]string{"$l", "$r"}))
 		return code
@@ -26,10 +30,10 @@ func checkedOperator(op gojq.Operator, check gojqFunc) gojqFunc {
 	return func(m *Machine, _ any, args []any) any {
 		result := fastArithmetic(op, args[0], args[1])
 		if result == nil {
-			result = check(m, args[0], args[1:])
+			result = limitCost(m, args[0], args[1:])
 		}
 		if result == nil {
-			result, _ = code().Run(nil, args...).Next()
+			result, _ = gojqOperator().Run(nil, args...).Next()
 		}
 		return result
 	}
@@ -58,8 +62,8 @@ func fastArithmetic(op gojq.Operator, l, r any) any {
 	return result
 }
 
-// floatOperand returns the value of a number, and whether gojq treats it as an integer. It returns NaN for other
-// types, for a *big.Int, and for the text -0.
+// floatOperand returns the value of a number, and whether gojq treats it as an integer. It returns NaN for a value that
+// must be left to gojq: one that is not a number, a *big.Int, or the JSON number -0, whose sign an int cannot hold.
 func floatOperand(v any) (f float64, isInt bool) {
 	switch v := v.(type) {
 	case int:

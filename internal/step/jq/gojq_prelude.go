@@ -8,20 +8,24 @@ import (
 	"github.com/itchyny/gojq"
 )
 
-// iterateFuncName and tryIterateFuncName are the prelude's replacements for .[] and .[]?.
+// iterateFuncName and tryIterateFuncName name the jq functions, defined in prelude below, that replace .[] and .[]?.
 const iterateFuncName, tryIterateFuncName = "_each_", "_each_or_none_"
 
-// prelude holds jq definitions that precede every filter that runs in the gojq interpreter. jq preserves the order
-// of an object's members, but gojq uses Go maps and sorts them. The prelude redefines each builtin that exposes the
-// order, so that it gets the order from $_codec, the gojqCodec that recorded it while decoding the input:
+// prelude holds jq definitions that precede every filter that runs in gojq, the third-party interpreter for what weir
+// cannot compile itself. jq preserves the order of an object's members, but gojq uses Go maps and sorts them. The
+// prelude redefines each builtin that exposes the order, so that it gets the order from $_codec, the gojqCodec that
+// recorded it while decoding the input. These helpers are used:
 //
 //   - _names lists the member names of an object in order.
-//   - _arranged records that an object has the order of the entries from which it was built.
+//   - _arranged tells the codec that a new object's members are ordered like the entries from which it was built.
 //   - _items_ converts an object to an array of its values, in order.
+//   - The test ". >= []" is true for arrays and objects, which sort after all other values in jq.
 //
-// A definition such as _add_ is an alias that keeps gojq's original builtin accessible. gojq calls _tobase64 for
-// @base64 and recurse for "..", so redefining those functions covers that syntax too. User filters cannot refer to
-// $_codec or the internal functions, because parseFilter first compiles each filter without them.
+// Before a builtin such as add is redefined, an alias such as _add_ is defined, through which the new version calls the
+// original. gojq calls _tobase64 for @base64 and recurse for "..", so redefining those functions covers that syntax too.
+//
+// User filters cannot refer to $_codec or the helpers. parseFilter validates each filter without them, and so rejects
+// these names as undefined.
 const prelude = `
 	def tojson: _tojson($_codec);
 	def tostring: if type == "string" then . else tojson end;
@@ -64,8 +68,9 @@ var preludeDefinitions = sync.OnceValue(func() []*gojq.FuncDef {
 	return q.FuncDefs
 })
 
-// compileWithPrelude compiles q for gojq, with the prelude and with limits on costly builtins. The code must be run
-// with two variables: the *gojqCodec that decoded the input, and the *Machine, which is the state of the running filter.
+// compileWithPrelude compiles q for gojq, with the prelude, and with checks that limit the time and memory of costly
+// builtins. The code must be run with two variables: the *gojqCodec that decoded the input, and the *Machine, which
+// holds the state of the running filter.
 func compileWithPrelude(q *gojq.Query) (*gojq.Code, error) {
 	withCodec := func(name string, f func(*gojqCodec, any) any) gojq.CompilerOption {
 		return gojq.WithFunction(name, 1, 1, func(v any, args []any) any { return f(args[0].(*gojqCodec), v) })
@@ -98,11 +103,12 @@ func rewriteIterations(q *gojq.Query) {
 	})
 }
 
-// formatSubexpressions prints each subexpression as one short line, and undoes the changes of rewriteIterations.
+// formatSubexpressions prints parts of a filter for the user, each as one short line. It undoes the changes of
+// rewriteIterations, so that the text looks as it was written.
 func formatSubexpressions(parts []*gojq.Query) (texts []string) {
 	restore := strings.NewReplacer(" | "+tryIterateFuncName+")", "[]?)", " | "+iterateFuncName+")", "[])")
 	for _, q := range parts {
-		texts = append(texts, oneLine(restore.Replace(q.String())))
+		texts = append(texts, toShortLine(restore.Replace(q.String())))
 	}
 	return texts
 }

@@ -19,13 +19,12 @@ import (
 	"github.com/itchyny/gojq"
 )
 
-// indirectlyCheckedDefs redefines builtins in terms of others that have checks. gojq's own definitions would bypass
-// the checks, because they do not see the shadowing definitions. Each entry must follow those that it calls.
+// builtinRedefinitions holds the builtins that gojq defines in jq, in terms of other builtins. Its own definitions do
+// not see the shadowing ones, so they would bypass the checks. Each entry must follow those that it calls.
 //
-// _raw_ is an alias that keeps gojq's original builtin accessible, and _items_ converts an object to an array of its
-// values. _sized checks the size of a value, _written a path that is about to be assigned, and _search a regex search.
-// Each of these three outputs its input.
-var indirectlyCheckedDefs = []string{
+// An entry that still needs gojq's original first saves it under the name _raw_, and then shadows it.
+var builtinRedefinitions = []string{
+	// These two only pass on the Machine, which knows the name and the metadata of the current input.
 	`def input_filename: _filename($_machine);`,
 	`def _meta_: _meta($_machine);`,
 	`def add(f): [f] | add;`,
@@ -36,17 +35,22 @@ var indirectlyCheckedDefs = []string{
 	`def sort_by(f): _sort_by(map([f]));`,
 	`def group_by(f): _group_by(map([f]));`,
 	`def unique_by(f): _unique_by(map([f]));`,
+	// _compare is a three-way comparison that enforces the limits.
 	`def IN(s): any(_compare(s; .; $_machine) == 0; .);`,
 	`def IN(s; t): any(_compare(s; t; $_machine) == 0; .);`,
+	// _items_ converts an object to an array of its values. _sized checks the size of its input, and passes it on.
 	`def _raw_(f): INDEX(f); def INDEX(f): _items_ | _raw_(f | _sized($_machine));`,
 	`def _raw_(s; f): INDEX(s; f); def INDEX(s; f): _raw_(s; f | _sized($_machine));`,
+	// _written checks a path that is about to be assigned.
 	`def _raw_(f): pick(f); def pick(f): (path(f) | _written($_machine) | empty), _raw_(f);`,
 	`def _raw_(f): fromstream(f); def fromstream(f): _raw_(f | (.[0]? | _written($_machine) | empty), .);`,
-	// Each replacement string is copied, so that the memory limit notices its size before gojq joins the strings.
+	// _search checks the cost of a regex search. _copied copies the replacement string for each match. gojq would share one
+	// string among all matches until it joins them, so the memory limit, which watches the heap, would trigger too late.
 	`def _raw_(r; s; f): sub(r; s; f); def sub($r; s; $f): _search($r; $f; $_machine) | _raw_($r; s | _copied($_machine); $f);`,
 	`def sub($r; s): sub($r; s; null);`,
 	`def gsub($r; s): sub($r; s; "g");`,
 	`def gsub($r; s; $f): sub($r; s; $f + "g");`,
+	// _check_paths_ is not a builtin. It checks all paths that an assignment to f would write, and outputs nothing.
 	`def _check_paths_(f): path(f)? | _written($_machine) | empty;`,
 }
 
@@ -79,7 +83,7 @@ var checkedDefinitions = sync.OnceValues(func() (defs []*gojq.Query, options []g
 				strings.ReplaceAll(params, "$", ""), name, head, i, args, params))
 		}
 	}
-	for _, text := range append(texts, indirectlyCheckedDefs...) {
+	for _, text := range append(texts, builtinRedefinitions...) {
 		q, err := gojq.Parse(text + ".")
 		if err != nil {
 			panic(err)
@@ -94,8 +98,10 @@ var checkedDefinitions = sync.OnceValues(func() (defs []*gojq.Query, options []g
 func rewriteWithLimits(q *gojq.Query) (*gojq.Query, []gojq.CompilerOption) {
 	q = parenQuery(copyWithLimits(reflect.ValueOf(q)).Interface().(*gojq.Query))
 	used := map[string]bool{}
+	// markUsed records the function or format that a syntax node refers to. It skips regex searches with constant
+	// arguments, which copyWithLimits has already given a check.
 	markUsed := func(node any) {
-		if f := referencedName(node); f != nil && constantRegexCheck(f) == nil {
+		if f := referenceAsCall(node); f != nil && constantRegexCheck(f) == nil {
 			used[strings.Replace(nameAndArity(f), "@", "_to", 1)] = true // gojq calls _tocsv for @csv.
 		}
 	}
@@ -155,7 +161,8 @@ func constantRegexCheck(f *gojq.Func) *gojq.Query {
 	flags := ""
 	for i, arg := range f.Args {
 		text, isConstant := constantString(arg)
-		// The check budgets bytesPerMatchGroup of memory for each group of a match. A longer replacement string could exceed that.
+		// The check assumes that each group of a match takes bytesPerMatchGroup bytes of memory. A replacement string that is
+		// longer than that would make its estimate too low.
 		if !isConstant || i > 0 && len(text) > bytesPerMatchGroup {
 			return nil
 		}
@@ -171,6 +178,7 @@ func constantRegexCheck(f *gojq.Func) *gojq.Query {
 
 // indexNeedsCheck reports whether an index may be an array or a large number.
 func indexNeedsCheck(x *gojq.Index) bool {
+	// bareTerm returns nil unless a query consists of a single term of the given type, here a string literal.
 	if x == nil || x.IsSlice || x.Start == nil || bareTerm(x.Start, gojq.TermTypeString) != nil {
 		return false
 	}
@@ -178,7 +186,8 @@ func indexNeedsCheck(x *gojq.Index) bool {
 	return t == nil || len(t.Number) > 2 // An index of up to two digits is harmless.
 }
 
-// withOperatorCheck returns q with its outermost operator replaced by a checked version, if it needs one.
+// withOperatorCheck returns q with its outermost operator replaced by a checked version, if it needs one. _compare and
+// _order are three-way comparisons, for equality and for ordering. _times, _minus and _over are the operators *, - and /.
 func withOperatorCheck(q gojq.Query) *gojq.Query {
 	zero := &gojq.Query{Term: &gojq.Term{Type: gojq.TermTypeNumber, Number: "0"}}
 	switch q.Op {
@@ -189,7 +198,7 @@ func withOperatorCheck(q gojq.Query) *gojq.Query {
 	case gojq.OpLt, gojq.OpLe, gojq.OpGt, gojq.OpGe:
 		return binaryQuery(internalCall("_order", q.Left, q.Right), q.Op, zero)
 	case gojq.OpMul:
-		return internalCall("_times", q.Left, q.Right) // the checked *; _minus and _over are the checked - and /
+		return internalCall("_times", q.Left, q.Right)
 	case gojq.OpSub:
 		if bareTerm(q.Right, gojq.TermTypeNumber) == nil {
 			return internalCall("_minus", q.Left, q.Right)
@@ -199,6 +208,8 @@ func withOperatorCheck(q gojq.Query) *gojq.Query {
 			return internalCall("_over", q.Left, q.Right)
 		}
 	case gojq.OpUpdateSub, gojq.OpUpdateMul, gojq.OpUpdateDiv:
+		// Rewrite "a -= b" as "b as $_operand | a |= . - $_operand", and likewise *= and /=, so that both the arithmetic and
+		// the assignment get their checks.
 		old := &gojq.Query{Term: &gojq.Term{Type: gojq.TermTypeIdentity}}
 		update := withOperatorCheck(*binaryQuery(old, compoundOperators[q.Op], callQuery("$_operand")))
 		bound := binaryQuery(q.Right, gojq.OpPipe, withAssignmentCheck(binaryQuery(q.Left, gojq.OpModify, update)))
@@ -213,11 +224,13 @@ func withOperatorCheck(q gojq.Query) *gojq.Query {
 // withAssignmentCheck adds a check of the paths that an assignment writes. It omits the check if the syntax shows that
 // the paths are short and have small indexes.
 func withAssignmentCheck(q *gojq.Query) *gojq.Query {
-	// The common .[$key] is checked as the index is evaluated. bareTerm returns nil unless q.Left is just one such term.
+	// In the common assignment to .[$key], the index alone is the path, so it can be checked as it is evaluated.
 	if t := bareTerm(q.Left, gojq.TermTypeIndex); t != nil && indexNeedsCheck(t.Index) {
 		t.Index.Start = binaryQuery(t.Index.Start, gojq.OpPipe, internalCall("_written"))
 		return q
 	}
+	// The paths are simple if the left side calls nothing but select, comparisons, and the two functions that stand for
+	// .[] and .[]? here. Names that begin with $ are variables.
 	isSimple := true
 	walkSyntax(q.Left, func(node any) {
 		if f, ok := node.(*gojq.Func); ok && f.Name[0] != '$' {

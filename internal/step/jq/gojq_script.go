@@ -15,9 +15,10 @@ const (
 	// maxMessageBytes is the length at which error messages are truncated. Otherwise error(.) would quote the entire
 	// line.
 	maxMessageBytes = 300
-	// maxWorkPerCompile bounds the memory of a script that computes regexes at run time, all of which gojq caches. The script
-	// is recompiled, which empties the cache, after this much work: gojq instructions executed plus input bytes. That much
-	// work creates at most a few thousand patterns of a few KiB each, and takes twenty times as long as the recompilation.
+	// maxWorkPerCompile bounds the memory of a script that computes regexes at run time. gojq caches every such regex, and
+	// only recompiling the script empties that cache. A script is therefore recompiled after this much work, counted as
+	// gojq instructions executed plus input bytes. That much work creates at most a few thousand regexes of a few KiB each.
+	// It also takes twenty times as long as a recompilation, so the overhead is small.
 	maxWorkPerCompile = 1 << 18
 )
 
@@ -27,7 +28,7 @@ const (
 // filters on a Machine of its own, and the Machines share the scripts.
 type gojqScript struct {
 	query           *gojq.Query
-	hints           *orderHints // what the filter's text suggests about the order of object members
+	hints           *orderHints // clues from the filter's text with which the order of object members is restored, since gojq loses it
 	inputFields     []string    // the only members that it reads from an input object; nil if unknown
 	hasDynamicRegex bool        // it computes a regular expression at run time
 
@@ -52,16 +53,16 @@ func newGojqScript(q *gojq.Query, h *orderHints) (*gojqScript, error) {
 func fieldsRead(q *gojq.Query) []string {
 	r := readAnalyzer{FieldUsage{Known: true, Fields: []string{}}}
 	r.checkConstructs(q)
-	// Known means that q depends only on r.Fields. Merges means that q may merge objects, and the order of the resulting
-	// members depends on the entire input.
+	// The input cannot be reduced to r.Fields unless those are Known to be all that q reads. Nor can it if q Merges objects,
+	// because the order of the merged members depends on the entire input.
 	if r.visitQuery(q); !r.Known || r.Merges {
 		return nil
 	}
 	return r.Fields
 }
 
-// recordWork adds to the work done by the current code, and recompiles the script at maxWorkPerCompile. gojq's code
-// caches every regex that it has seen, so recompiling is the way to free them.
+// recordWork adds to the work done since the script was last compiled, and recompiles it once that exceeds
+// maxWorkPerCompile, in order to free the cached regexes.
 func (s *gojqScript) recordWork(work int) {
 	if s.workSinceCompile.Add(int64(work)) > maxWorkPerCompile {
 		s.workSinceCompile.Store(0)
@@ -73,9 +74,10 @@ func (s *gojqScript) recordWork(work int) {
 // errInexactOutput stops a subexpression whose output, such as NaN, cannot be passed to compiled code as JSON text.
 var errInexactOutput = errors.New("the whole filter must run in gojq")
 
-// run evaluates the script on one input, and pushes the outputs on m's stack. isSubexpr is set if compiled code
-// will process them further, in which case they count against the limits of compiled code. A panic, whether from a
-// resource limit or a bug in gojq, is returned as an error.
+// run evaluates the script on one input, and pushes the outputs on m's stack. isSubexpr is set if the script is only a
+// part of the filter, whose outputs compiled code will process further. They then count against the limits on that
+// code's intermediate values, instead of the limit on the size of the filter's output. A panic, whether from a resource
+// limit or a bug in gojq, is returned as an error.
 func (s *gojqScript) run(m *Machine, in Value, isSubexpr bool) (err error) {
 	steps := m.guard.steps // The guard enforces cancellation and resource limits, and counts each instruction of gojq as a step.
 	defer func() {
@@ -88,7 +90,7 @@ func (s *gojqScript) run(m *Machine, in Value, isSubexpr bool) (err error) {
 			err = cause.error
 			m.guard.err = err
 		default:
-			err = fmt.Errorf("the filter broke gojq: %s", oneLine(fmt.Sprint(cause)))
+			err = fmt.Errorf("the filter broke gojq: %s", toShortLine(fmt.Sprint(cause)))
 		}
 	}()
 	c := &m.codec                     // converts between JSON text and gojq's values; c.root is the decoded input
@@ -96,7 +98,7 @@ func (s *gojqScript) run(m *Machine, in Value, isSubexpr bool) (err error) {
 	if isSubexpr {
 		remaining = m.maxScratchLen - len(m.scratch) // scratch is the buffer for the text of computed values
 	}
-	c.load(in, s.hints, s.inputFields)
+	c.decodeInput(in, s.hints, s.inputFields)
 	for outputs := s.code.Load().RunWithContext(&m.guard, c.root, c, m); ; {
 		v, more := outputs.Next()
 		if !more {
@@ -105,6 +107,7 @@ func (s *gojqScript) run(m *Machine, in Value, isSubexpr bool) (err error) {
 		if err, failed := v.(error); failed {
 			return m.convertGojqError(err)
 		}
+		// If gojq has returned its input unchanged, reuse the input's text. Any other output must be encoded.
 		out := in
 		if !isSameValue(v, c.root) {
 			start := len(m.scratch)
@@ -136,7 +139,7 @@ func (m *Machine) convertGojqError(err error) error {
 	}
 	raised, ok := err.(gojq.ValueError)
 	if !ok {
-		return errors.New(oneLine(err.Error()))
+		return errors.New(toShortLine(err.Error()))
 	}
 	text, ok := raised.Value().(string)
 	if !ok { // Encode only a prefix: gojq would print the entire value, however large.
@@ -144,11 +147,11 @@ func (m *Machine) convertGojqError(err error) error {
 		prefix, _ := m.codec.encode(nil, raised.Value(), m.codec.root, 0)
 		text = string(prefix)
 	}
-	return errors.New(oneLine("error: " + text))
+	return errors.New(toShortLine("error: " + text))
 }
 
-// oneLine truncates s to maxMessageBytes, and replaces control characters with spaces.
-func oneLine(s string) string {
+// toShortLine truncates s to maxMessageBytes, and replaces control characters with spaces.
+func toShortLine(s string) string {
 	if len(s) > maxMessageBytes {
 		s = strings.ToValidUTF8(s[:maxMessageBytes], "") + " ..."
 	}

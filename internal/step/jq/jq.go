@@ -1,14 +1,17 @@
 // Package jq runs filters in the jq language over lines of JSON. It evaluates the jq expressions of weir's built-in
 // steps and table sinks.
 //
-// The gojq library defines the language, but it decodes every line into maps, which is slow. This package therefore
-// compiles the common parts of the language to closures ("compiled code") that work directly on the bytes of the
-// line:
+// The gojq library defines the language, but it is an interpreter that decodes every line into maps, which is slow. This
+// package therefore compiles the common parts of the language to closures ("compiled code") that work directly on the
+// bytes of the line:
 //
 //	line ---> scanner ---> closures ---> outputs
 //	          validates,    |    |
 //	          finds paths   |    an uncompiled subexpression: gojq runs it on that subexpression's input
 //	                        an error or an unusual case: gojq reruns the entire filter (a "fallback")
+//
+// Compile turns filters into a Program. A Machine holds the buffers with which one goroutine executes a Program, and
+// Machine.Run evaluates one filter on one line. The comments call such an evaluation a Run.
 //
 // A filter cannot read files or the environment. The package starts no goroutines. DESIGN.md explains the design.
 package jq
@@ -16,24 +19,23 @@ package jq
 import "slices"
 
 const (
-	// defaultMaxOutputBytes limits the total size of a Run's outputs when the caller sets no limit. A Run is one call of
-	// Machine.Run, which evaluates one filter on one line.
+	// defaultMaxOutputBytes limits the total size of a Run's outputs when the caller sets no limit.
 	defaultMaxOutputBytes = 64 << 20
 	// maxOutputs limits the number of outputs of a filter for one line. Each costs 32 bytes in addition to its text.
 	maxOutputs = 1_000_000
 	// maxStackValues limits the number of values, 32 bytes each, that compiled code holds at one time. Beyond it, the
 	// Run falls back to gojq, which streams its values.
 	maxStackValues = 1 << 18
-	// maxScratchBytes, plus four times the length of the line, limits the text that compiled code may write in one Run.
-	// Beyond that, the Run falls back to gojq.
+	// maxScratchBytes, plus four times the length of the line, limits the JSON text of the new values that compiled code
+	// builds in one Run. Beyond that, the Run falls back to gojq.
 	maxScratchBytes = 16 << 20
-	// maxScanBytes, plus scanBytesPerLineByte for each byte of the line, limits the text that compiled code may scan
-	// for members and items in one Run. Without the limit, a loop over $array[$i] would be quadratic in the length of
-	// the line. Beyond it, the Run falls back to gojq, whose decoded values can be indexed directly.
+	// maxScanBytes, plus scanBytesPerLineByte for each byte of the line, limits the text that compiled code may scan in one
+	// Run to find object members and array elements. Without the limit, a loop over $array[$i] would be quadratic in the
+	// length of the line. Beyond it, the Run falls back to gojq, whose decoded values can be indexed directly.
 	maxScanBytes, scanBytesPerLineByte = 4 << 20, 64
-	// maxVariableDecodeBytes, plus twice the length of the line, limits the text of variables that is decoded for
-	// uncompiled subexpressions in one Run. Beyond that, the Run falls back to gojq, which decodes each value only
-	// once.
+	// Compiled code holds jq variables as JSON text, which must be decoded each time an uncompiled subexpression needs them.
+	// maxVariableDecodeBytes, plus twice the length of the line, limits how much is decoded in one Run. Beyond that, the Run
+	// falls back to gojq, which decodes each value only once.
 	maxVariableDecodeBytes = 1 << 10
 	// maxRetainedBufferBytes is the largest buffer that a Machine retains once its lines are short again.
 	maxRetainedBufferBytes = 4 << 20
@@ -47,7 +49,7 @@ type Program struct {
 	numPaths     int      // the number of trie nodes below rootPath
 	numRegisters int      // the number of registers that a Machine needs for variables and operands
 
-	watchedFields []*watchedField // the fields that are checked for misspellings; see WatchFields
+	watchedFields []*watchedField // fields whose absence from the lines is counted, to warn about misspelled names
 	warnings      warningLog
 }
 
@@ -56,7 +58,7 @@ type compiledFilter struct {
 	compiled         *expr       // nil if gojq always runs the entire filter
 	fallback         *gojqScript // the entire filter, compiled for gojq
 	text             string
-	interpretedParts []string // the subexpressions that gojq runs, as Interpreted returns them
+	interpretedParts []string // the uncompiled subexpressions, formatted for display
 }
 
 // Compile compiles filters that will run over the same lines. Any error is a *SyntaxError.
@@ -69,7 +71,8 @@ func Compile(filters ...string) (*Program, error) {
 			return nil, syntaxErr
 		}
 		rewriteIterations(q) // replaces .[] with a call that preserves the order of object members
-		// gojq's objects are unordered maps. The hints record the order of names in the filter, to restore jq's member order.
+		// jq preserves the order of an object's members, but gojq's objects are unordered maps. The hints record the order in
+		// which names appear in the filter's text, so that the objects from gojq can be written in the order that jq would use.
 		c := compiler{program: p, hints: newOrderHints(text, q)}
 		fallback, err := newGojqScript(q, c.hints)
 		if err != nil {
@@ -80,7 +83,7 @@ func Compile(filters ...string) (*Program, error) {
 		if c.parentNeedsGojq {
 			compiled = nil
 		}
-		parts := []string{oneLine(text)}
+		parts := []string{toShortLine(text)}
 		if compiled != nil {
 			parts = formatSubexpressions(c.interpretedParts)
 		}
@@ -89,8 +92,8 @@ func Compile(filters ...string) (*Program, error) {
 	return p, nil
 }
 
-// Interpreted lists the interpreted subexpressions: those that could not be compiled and so run in the slower gojq.
-// Each is formatted as one short line.
+// Interpreted lists the uncompiled subexpressions, which run in the slower gojq interpreter. Each is formatted as one
+// short line.
 func (p *Program) Interpreted() (parts []string) {
 	for _, f := range p.filters {
 		for _, part := range f.interpretedParts {

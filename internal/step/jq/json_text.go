@@ -28,7 +28,8 @@ func skipString(b []byte, i int) int {
 		for ; i+8 <= len(b); i += 8 {
 			w := binary.LittleEndian.Uint64(b[i : i+8])
 			// nonPlainByteMask sets the high bit of the first quote, backslash, control or non-ASCII byte in the 8-byte word w.
-			// Clearing the bits of w excludes the non-ASCII bytes, and the trailing zeros then give the byte's index.
+			// Only non-ASCII bytes have that bit set in w itself, so "&^ w" excludes them. A valid string has no control bytes,
+			// which leaves the quote and the backslash. The number of trailing zero bits, divided by 8, is the byte's index.
 			if found := nonPlainByteMask(w) &^ w; found != 0 {
 				i += bits.TrailingZeros64(found) >> 3
 				break
@@ -98,9 +99,10 @@ func closeContainer(b []byte, bracket byte) []byte {
 
 // appendNormalized appends the JSON text b in normal form.
 func appendNormalized(dst, b []byte) []byte {
-	start, inString := 0, false // b[start:i] has yet to be copied
+	start, inString := 0, false // b[start:i] is the text that the loop has scanned, but not yet copied
 	for i := 0; i < len(b); {
 		if inString && i+8 <= len(b) {
+			// As in skipString, advance to the next quote or backslash, or by all eight bytes if they have neither.
 			w := loadWord(b[i : i+8])
 			n := bits.TrailingZeros64(nonPlainByteMask(w)&^w) >> 3
 			if i += n; n == 8 {
@@ -182,6 +184,7 @@ func parseHex(digits []byte) (r rune) {
 // isPlainASCII reports whether s is ASCII that needs no escaping.
 func isPlainASCII(s []byte) bool {
 	for ; len(s) >= 8; s = s[8:] {
+		// Test eight bytes at a time. highBits has the high bit of each byte set, which detects non-ASCII bytes.
 		if w := loadWord(s); nonPlainByteMask(w)|w&highBits != 0 {
 			return false
 		}
@@ -194,7 +197,7 @@ func isPlainASCII(s []byte) bool {
 	return true
 }
 
-// appendQuotedPlain is appendQuoted for text that needs no escaping.
+// appendQuotedPlain appends s as a JSON string. s must not need any escaping.
 func appendQuotedPlain(dst, s []byte) []byte { return append(append(append(dst, '"'), s...), '"') }
 
 // appendQuoted appends s, which must be valid UTF-8, as a JSON string in normal form.
@@ -215,7 +218,7 @@ func appendEscapedBytes(dst, s []byte) []byte {
 	return appendEscaped(dst, s)
 }
 
-// appendEscaped is appendQuoted without the quotes.
+// appendEscaped appends s with JSON escapes for quotes, backslashes and control characters. It adds no quotes around s.
 func appendEscaped[S string | []byte](dst []byte, s S) []byte {
 	start := 0
 	for i := range len(s) {
@@ -233,7 +236,8 @@ func appendEscapeSequence(dst []byte, c byte) []byte {
 	case '"', '\\':
 		return append(dst, '\\', c)
 	case '\b', '\t', '\n', '\f', '\r':
-		// The string is indexed from \b. Its space stands for \v, which has no short escape.
+		// The bytes \b, \t, \n, \v, \f and \r are consecutive, and the string lists their escape letters in that order. The
+		// space fills the position of \v, which JSON cannot escape with a letter.
 		return append(dst, '\\', "btn fr"[c-'\b'])
 	}
 	return append(dst, '\\', 'u', '0', '0', digits[c>>4], digits[c&15])

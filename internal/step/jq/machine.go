@@ -16,20 +16,20 @@ import (
 //
 //  1. It first runs compiled code: closures that work directly on JSON text, and that keep their state in the
 //     Machine so as not to allocate.
-//  2. Compiled code never reports an error. On an error, an unusual case or an exhausted budget it sets
-//     needsFallback. Run then discards its outputs and reruns the entire filter in the gojq interpreter.
+//  2. Compiled code never reports an error. On an error, in an unusual case, or when it exceeds a limit on its work or
+//     memory, it sets needsFallback. Run then discards its outputs and reruns the entire filter in the gojq interpreter.
 //
 // The fallback is safe because filters have no side effects.
 type Machine struct {
 	program        *Program
 	maxOutputBytes int
 
-	lineSource         LineSource // supplies input_filename and $meta; may be nil
+	lineSource         LineSource // tells filters where the line came from, through input_filename and the variable $meta; may be nil
 	scanner            scanner
 	document           Value                          // the loaded line
 	codec              gojqCodec                      // converts between JSON text and gojq's values
 	guard              resourceGuard                  // stops a Run when its context ends or it uses too much memory
-	patternCache       map[[2]string]*pattern.Pattern // patterns of gojq's searches, by text and flags
+	patternCache       map[[2]string]*pattern.Pattern // compiled regular expressions for filters that run in gojq, by their text and flags
 	regexCache         regexCache
 	lastBrokenDownTime brokenDownTimeCache // caches the latest array of year, month, day and so on from gmtime or strptime
 	fromJSONScanner    *scanner            // created by the first call of fromjson
@@ -38,23 +38,27 @@ type Machine struct {
 	currentFilter     int             // the index of the filter of the latest Run
 	numericTextCount  uint            // how often a string that looks like a number was compared
 	orderedMixedTypes bool            // the latest Run compared a number with a value of another type, as in 1 < "a"
-	unseenFields      []*watchedField // the possibly misspelled fields: filters read them, but no line has had them so far
-	// pathWasMissing records the constant paths, such as .a.b, that compiled code has looked up and not found. It is
-	// indexed by pathNode.index.
+	unseenFields      []*watchedField // fields that a filter reads but that no line has had so far, so they may be misspelled
+	// pathWasMissing records the constant paths, such as .a.b, that compiled code has looked up and not found. The Program
+	// numbers these paths, and the slice is indexed by that number.
 	pathWasMissing []bool
 
 	// The remaining fields are the state of compiled code.
 	scratch       []byte     // the text of values built since Load; append-only, so they stay valid
 	maxScratchLen int        // the length of scratch beyond which this Run falls back
-	scanBudget    int64      // the bytes that this Run may still scan
+	scanBudget    int64      // how many more bytes of JSON text this Run may read before it falls back
 	stack         []Value    // the outputs of the expressions that are being evaluated
-	members       []member   // the members of the objects that are being changed
+	members       []member   // the name-value pairs of the objects that are being changed
 	sortItems     []sortItem // the items of the arrays that are being sorted
 	registers     []Value    // the values of variables and operands
 	needsFallback bool       // compiled code cannot finish this Run, so gojq must redo it
 
-	variableDecodeBudget int            // the bytes of variables that this Run may still decode for gojq
-	arrayCursors         [4]arrayCursor // recent positions in arrays; valid until the next Load
+	// Compiled code hands a subexpression that it does not support to gojq, and must decode the variables for it.
+	// variableDecodeBudget is how many more bytes of them this Run may decode before it falls back entirely.
+	variableDecodeBudget int
+	// arrayCursors remember where items of arrays were last found, so that a loop over an array does not rescan it for each
+	// item. They are valid until the next Load.
+	arrayCursors [4]arrayCursor
 }
 
 // NewMachine returns a Machine that runs p. A Run fails when its outputs exceed maxOutputBytes; 0 means 64 MiB.
@@ -99,10 +103,9 @@ func (m *Machine) Run(ctx context.Context, filter int) ([]Value, error) {
 		m.variableDecodeBudget = maxVariableDecodeBytes + 2*len(m.document.text)
 		f.compiled.pushOutputs(m, m.document)
 	}
-	// Count this line for each field that it lacks, and stop checking the fields that it has.
+	// Look for misspelled fields. countMissingField counts this line against a field that it lacks. It returns true for a
+	// field that the line has, which is evidently spelled correctly and leaves the list.
 	if len(m.unseenFields) > 0 && m.document.Kind() == Object {
-		// countMissingField counts this line as a miss for a field that it lacks. A field that the line has is evidently not
-		// misspelled, and is removed from the list.
 		m.unseenFields = slices.DeleteFunc(m.unseenFields, m.countMissingField)
 	}
 	if m.guard.err != nil {
@@ -128,15 +131,16 @@ func (m *Machine) outputLimitError() error {
 	return fmt.Errorf("the output exceeds %d bytes", m.maxOutputBytes)
 }
 
-// fallBack requests that gojq rerun the filter. It returns the zero Value, called absent, which means "no output" and
-// so ends the enclosing expressions.
+// fallBack requests that gojq rerun the filter. It returns the zero Value, which is "absent": it stands for no output, so
+// the enclosing expressions have nothing more to evaluate.
 func (m *Machine) fallBack() Value {
 	m.needsFallback = true
 	return Value{}
 }
 
-// chargeScanBudget deducts the length of v from the scan budget, and requests a fallback once the budget is exhausted.
-// Compiled code calls it where it reads text that gojq, with its decoded values, would not have to read.
+// chargeScanBudget deducts the length of v from scanBudget, and requests a fallback once that is exhausted. Compiled code
+// rereads JSON text for operations such as indexing, which gojq performs directly on decoded values. It calls
+// chargeScanBudget at each such read, so that a filter which does many of them moves to gojq.
 func (m *Machine) chargeScanBudget(v Value) {
 	if m.scanBudget -= int64(len(v.text)); m.scanBudget < 0 {
 		m.needsFallback = true

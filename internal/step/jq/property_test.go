@@ -172,7 +172,7 @@ func runPlainGojq(t testing.TB, code *gojq.Code, line string, variables ...any) 
 			return outputs
 		}
 		if err, failed := v.(error); failed {
-			return []string{"fails: " + oneLine(err.Error())}
+			return []string{"fails: " + toShortLine(err.Error())}
 		}
 		outputs = append(outputs, marshal(mustDecodeJSON(t, []byte(marshal(v)))))
 	}

@@ -9,15 +9,16 @@ import (
 	"unicode/utf8"
 )
 
-// maxNestingDepth limits how deeply arrays and objects may nest, both in a line and in values that the gojq
-// interpreter builds. It bounds the Go stack, and equals the limit of encoding/json.
+// maxNestingDepth limits how deeply arrays and objects may nest. It applies to input lines, and to the values built by
+// gojq, the interpreter for the jq filters that this package cannot run itself. It bounds the Go stack, and equals the
+// limit of encoding/json.
 const maxNestingDepth = 10_000
 
 var errTooDeep = fmt.Errorf("JSON nested more than %d deep", maxNestingDepth)
 
-// A pathNode is a node in the trie of constant paths, such as .user.country, that the filters of a Program read.
+// A pathNode is a node in the trie of the constant paths, such as .user.country, that a role's jq filters read.
 type pathNode struct {
-	name             string // the last name of the path
+	name             string // the path's last component, such as "country"
 	index            int    // the index into scanner.spans
 	childNameLengths uint64 // bit n%64 is set if a child's name has n bytes; rules out most names quickly
 	children         []*pathNode
@@ -32,9 +33,10 @@ func (p *pathNode) findChild(name []byte) *pathNode {
 	return nil
 }
 
-// A span is the byte range of the value that the line has at a path. If member names repeat, the last value counts. A
-// span that starts before the span of its parent path is invalid: the path was not found, or only within an earlier
-// duplicate of the parent.
+// A span is the byte range of the value that the line has at a path. If member names repeat, the last value counts.
+//
+// A span is valid only if it does not start before the span of its parent path. A path that was not found keeps the zero
+// span. In {"a":{"b":1},"a":{}}, the span of .a.b is left over from the first "a", and so starts before that of .a.
 type span struct{ start, end int }
 
 // A scanner validates a line of JSON according to RFC 8259 in one pass. On the way it records the span of each path
@@ -50,17 +52,17 @@ type scanner struct {
 	flags   valueFlags // whether the line has whitespace or unnecessary escapes
 	tooDeep bool       // the error is that maxNestingDepth was exceeded
 
-	predictions [numPredictions]keyPrediction // indexed by a hash of a member's position in the line
+	predictions [numPredictions]namePrediction // indexed by a hash of the member's ordinal number and those of the members that enclose it
 }
 
-// A keyPrediction caches the text before a member's value, such as `"status":`, from the same position in an
-// earlier line. Most lines have the same names as the previous one. Two word comparisons then replace validating
-// the name and looking it up in the trie.
-type keyPrediction struct {
-	words, masks [2]uint64 // the text, and masks that select its bytes
-	size         int       // the length of the text; 0 if there is no prediction
-	flags        valueFlags
-	parent, node *pathNode // the paths of the object and of the member; nil if not in the trie
+// A namePrediction caches the text before a member's value, such as `"status":`, from the same position in an earlier
+// line. Most lines have the same names as the previous one. The scanner then only compares two 8-byte words with the
+// prediction, instead of validating the name and looking it up in the trie.
+type namePrediction struct {
+	words, masks [2]uint64  // the text, and masks that select its bytes
+	size         int        // the length of the text; 0 if there is no prediction
+	flags        valueFlags // what the text adds to scanner.flags
+	parent, node *pathNode  // the paths of the object and of the member; nil if not in the trie
 }
 
 const (
@@ -75,6 +77,7 @@ const (
 // scan copies and validates line, and records the spans of the paths below root, which may be nil. The result
 // points into the copy.
 func (s *scanner) scan(line []byte, root *pathNode) (Value, error) {
+	// Release a buffer that an unusually long line has left behind.
 	if cap(s.line) > maxRetainedBufferBytes && len(line) < maxRetainedBufferBytes/4 {
 		s.line = nil
 	}
@@ -160,7 +163,7 @@ func (s *scanner) scanObject(b []byte, i int, path *pathNode, depth int, predict
 		if (loadWord(next)^pred.words[0])&pred.masks[0]|(loadWord(next[8:])^pred.words[1])&pred.masks[1] == 0 && pred.parent == path && pred.size > 0 {
 			i += pred.size
 			s.flags |= pred.flags
-		} else if i = s.scanKey(b, i, path, pred); i < 0 {
+		} else if i = s.scanMemberName(b, i, path, pred); i < 0 {
 			return i
 		}
 		start, child := i, pred.node
@@ -171,9 +174,9 @@ func (s *scanner) scanObject(b []byte, i int, path *pathNode, depth int, predict
 			} else {
 				i = s.scanString(b, i)
 			}
-		case c-'1' < 9:
+		case c-'1' < 9: // a digit from 1 to 9; smaller bytes wrap around
 			if i = digitsEnd(b, i+1); b[i] != ',' {
-				i = scanFraction(b, i)
+				i = scanFractionAndExponent(b, i)
 			}
 		default:
 			start = s.scanWhitespace(b, i)
@@ -198,9 +201,9 @@ func (s *scanner) scanObject(b []byte, i int, path *pathNode, depth int, predict
 	}
 }
 
-// scanKey reads a member up to its value, and stores the member's path in pred. If the text has at most 16 bytes,
-// it becomes the new prediction.
-func (s *scanner) scanKey(b []byte, start int, path *pathNode, pred *keyPrediction) int {
+// scanMemberName reads a member's name and colon, up to the start of its value, and stores the member's path in pred. If
+// that text has at most 16 bytes, it becomes the new prediction.
+func (s *scanner) scanMemberName(b []byte, start int, path *pathNode, pred *namePrediction) int {
 	savedFlags := s.flags
 	s.flags = 0
 	openQuote := s.scanWhitespace(b, start)
@@ -258,8 +261,11 @@ func (s *scanner) scanArray(b []byte, i, depth int, predictionIndex uint) int {
 func loadWord(b []byte) uint64 { return binary.LittleEndian.Uint64(b) }
 
 // nonPlainByteMask sets the high bit of the first byte in w that is not plain text: a quote, a backslash, a control
-// character or a non-ASCII byte. Flipping bit 1 maps the quote to 0x20, next to the control characters, so one
-// subtraction finds both.
+// character or a non-ASCII byte. The bits of later bytes are meaningless.
+//
+// The expression relies on subtractions that wrap around, and so set a byte's high bit. XOR with 2 maps the quote to 0x20,
+// next to the control characters, so subtracting 0x21 finds both. XOR with a backslash maps the backslash to 0, which
+// subtracting 1 finds. A non-ASCII byte keeps its high bit in at least one of the two results.
 func nonPlainByteMask(w uint64) uint64 {
 	return (((w ^ 2*lowBits) - 0x21*lowBits) | ((w ^ '\\'*lowBits) - lowBits)) & highBits
 }
@@ -276,17 +282,18 @@ func plainTextEnd(b []byte, i int) int {
 
 // scanString reads the remainder of a string, including its closing quote.
 func (s *scanner) scanString(b []byte, i int) int {
-	var seen uint64 // the OR of all words, which shows whether UTF-8 must be validated
+	var orOfWords uint64 // has a high bit set if there are non-ASCII bytes, so that UTF-8 must be validated
 	for start, plainWords := i, 0; ; {
 		w := loadWord(b[i : i+8])
-		seen |= w
-		found := nonPlainByteMask(w) &^ w // Clearing the bits of w excludes non-ASCII bytes.
+		orOfWords |= w
+		// Do not stop at non-ASCII bytes, which are validated at the end. Their high bit is set in w, so &^ w removes them.
+		found := nonPlainByteMask(w) &^ w
 		if found == 0 {
 			i += 8
 			for plainWords++; plainWords > 3; i += 32 { // In a long run of plain text, read four words at a time.
 				next := b[i : i+32]
 				w0, w1, w2, w3 := loadWord(next), loadWord(next[8:]), loadWord(next[16:]), loadWord(next[24:])
-				if seen |= w0 | w1 | w2 | w3; nonPlainByteMask(w0)&^w0|nonPlainByteMask(w1)&^w1|nonPlainByteMask(w2)&^w2|nonPlainByteMask(w3)&^w3 != 0 {
+				if orOfWords |= w0 | w1 | w2 | w3; nonPlainByteMask(w0)&^w0|nonPlainByteMask(w1)&^w1|nonPlainByteMask(w2)&^w2|nonPlainByteMask(w3)&^w3 != 0 {
 					plainWords = 0
 					break
 				}
@@ -295,7 +302,7 @@ func (s *scanner) scanString(b []byte, i int) int {
 		}
 		switch i += bits.TrailingZeros64(found) >> 3; b[i] {
 		case '"':
-			if seen&highBits != 0 && !utf8.Valid(b[start:i]) {
+			if orOfWords&highBits != 0 && !utf8.Valid(b[start:i]) {
 				return ^firstInvalidUTF8(b, start)
 			}
 			return i + 1
@@ -354,15 +361,15 @@ func scanNumber(b []byte, i int) int {
 	}
 	switch {
 	case b[i] == '0':
-		return scanFraction(b, i+1)
+		return scanFractionAndExponent(b, i+1)
 	case b[i]-'1' < 9:
-		return scanFraction(b, digitsEnd(b, i+1))
+		return scanFractionAndExponent(b, digitsEnd(b, i+1))
 	}
 	return ^i
 }
 
-// scanFraction reads the optional fraction and exponent of a number.
-func scanFraction(b []byte, i int) int {
+// scanFractionAndExponent reads what follows the integer part of a number. Both parts are optional.
+func scanFractionAndExponent(b []byte, i int) int {
 	if b[i] == '.' {
 		if i++; b[i]-'0' > 9 {
 			return ^i

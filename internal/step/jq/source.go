@@ -1,8 +1,10 @@
 package jq
 
-// This file gives jq filters access to the origin of a line: the builtin input_filename and the variable $meta. A
-// filter runs on a Machine, one input line at a time. Normally it runs in weir's own compiled form, in which a Value is
-// JSON text, and otherwise in the gojq interpreter. Both can use input_filename and $meta.
+// This file gives jq filters access to the origin of a line: the builtin input_filename and the variable $meta.
+//
+// A Machine runs filters on one input line at a time. It first tries the filter's compiled form: Go closures that work
+// directly on JSON text. A Value is a piece of such text, and new Values are built in the Machine's scratch buffer. For
+// errors and unusual cases, the Machine falls back to the gojq interpreter. Both can use input_filename and $meta.
 
 import (
 	"strings"
@@ -10,7 +12,7 @@ import (
 	"github.com/itchyny/gojq"
 )
 
-// metaFuncName is the internal function whose output is bound to $meta.
+// metaFuncName is the name of a jq function that weir defines for its own use. Its output is the value of $meta.
 const metaFuncName = "_meta_"
 
 // A LineSource describes where a Machine's current input line came from.
@@ -29,7 +31,7 @@ func (p *Program) SourceUsage() (u SourceUsage) {
 	for _, f := range p.filters {
 		redefined := false
 		called := false
-		// f.fallback is the filter's form for gojq, which holds its syntax tree.
+		// Search the filter's syntax tree, which is kept in f.fallback for the interpreter.
 		walkSyntax(f.fallback.query, func(node any) {
 			switch node := node.(type) {
 			case *gojq.FuncDef:
@@ -47,9 +49,10 @@ func (p *Program) SourceUsage() (u SourceUsage) {
 // SetSource sets the LineSource of m. Without one, input_filename and $meta are null.
 func (m *Machine) SetSource(s LineSource) { m.lineSource = s }
 
-// resolveNames checks that all names in a filter are defined. If the filter uses $meta without binding it,
-// resolveNames returns the filter with the binding added.
+// resolveNames returns q in a form in which all names are defined, or an error if there is none. The only name that it
+// can supply is $meta: if q uses that variable without binding it, the result is q with the binding added.
 func resolveNames(q *gojq.Query) (*gojq.Query, error) {
+	// gojq lacks two builtins that weir provides. The query is compiled here only to check its names, so stubs will do.
 	declareStub := func(name string) gojq.CompilerOption {
 		return gojq.WithFunction(name, 0, 0, func(v any, _ []any) any { return v })
 	}
@@ -68,7 +71,7 @@ func resolveNames(q *gojq.Query) (*gojq.Query, error) {
 
 // inputFilename implements input_filename for compiled filters.
 func inputFilename(m *Machine, _ Value) Value {
-	if name, ok := m.filename().(string); ok {
+	if name, ok := m.gojqInputFilename().(string); ok {
 		start := len(m.scratch)
 		m.scratch = appendQuoted(m.scratch, name)
 		return m.finishValue(start, 0) // wraps the text written since start in a Value, with no flags set
@@ -76,8 +79,8 @@ func inputFilename(m *Machine, _ Value) Value {
 	return nullValue
 }
 
-// filename implements input_filename for gojq. It returns a string or nil.
-func (m *Machine) filename() any {
+// gojqInputFilename implements input_filename for gojq. It returns a string or nil.
+func (m *Machine) gojqInputFilename() any {
 	if m.lineSource != nil {
 		if name := m.lineSource.Filename(); name != "" {
 			return strings.ToValidUTF8(name, "\uFFFD")
@@ -86,9 +89,9 @@ func (m *Machine) filename() any {
 	return nil
 }
 
-// metaBuiltin returns the value of $meta. Like all computed values, it is written to the Machine's scratch buffer, but
-// regardless of that buffer's size limit: metaBuiltin runs at the start of a filter, and the size limit of record
-// headers already bounds its text.
+// metaBuiltin returns the value of $meta. It writes that to the scratch buffer without checking the buffer's size limit.
+// That is safe because it runs at the start of a filter, and because the text is built from the record's headers, whose
+// size is limited.
 func metaBuiltin(m *Machine, _ Value) Value {
 	start := len(m.scratch)
 	if m.lineSource != nil {
@@ -97,6 +100,6 @@ func metaBuiltin(m *Machine, _ Value) Value {
 	if !isJSON(m.scratch[start:]) {
 		return nullValue
 	}
-	// The text comes from the caller, so it may have whitespace and unnecessary escapes.
+	// The text comes from the LineSource, so it may have whitespace and unnecessary escapes.
 	return Value{m.scratch[start:], flagWhitespace | flagExtraEscapes}
 }

@@ -18,14 +18,15 @@ const maxFilterBytes = 64 << 10
 
 // A SyntaxError reports an invalid filter.
 type SyntaxError struct {
-	Filter int    // the index of the filter among the arguments of Compile
+	Filter int    // which filter is invalid, as an index into the filters that were compiled together
 	Offset int    // the position of the error, in bytes from the start of that filter
 	Text   string // the message: one sentence without a final period
 }
 
 func (e *SyntaxError) Error() string { return e.Text }
 
-// unavailableBuiltins maps each jq builtin that reaches beyond the current line to the reason why it is rejected.
+// unavailableBuiltins maps each jq builtin that weir rejects to the reason. These builtins need or affect something other
+// than the current input line, such as the environment or files.
 var unavailableBuiltins = func() map[string]string {
 	reasons := map[string]string{}
 	for reason, names := range map[string]string{
@@ -66,7 +67,7 @@ func parseFilter(text string) (*gojq.Query, *SyntaxError) {
 	if err != nil {
 		syntaxErr := &SyntaxError{Offset: len(text), Text: "the filter ends too early"}
 		if e, ok := errors.AsType[*gojq.ParseError](err); ok && e.Error() != "unexpected EOF" {
-			syntaxErr.Offset, syntaxErr.Text = min(max(e.Offset-len(e.Token), 0), len(text)), oneLine(e.Error())
+			syntaxErr.Offset, syntaxErr.Text = min(max(e.Offset-len(e.Token), 0), len(text)), toShortLine(e.Error())
 		}
 		return nil, syntaxErr
 	}
@@ -74,7 +75,7 @@ func parseFilter(text string) (*gojq.Query, *SyntaxError) {
 		offset := regexp.MustCompile(`(import|include)\s*"|$`).FindStringIndex(text)[0]
 		return nil, &SyntaxError{Offset: offset, Text: "import and include are not available: a filter does not read files"}
 	}
-	if q.Term == nil && q.Left == nil {
+	if q.Term == nil && q.Left == nil { // There is neither a term nor an operator with operands.
 		return nil, &SyntaxError{Offset: len(text), Text: `the filter is empty; "." passes every line`}
 	}
 	if syntaxErr := checkFilter(text, q); syntaxErr != nil {
@@ -85,16 +86,17 @@ func parseFilter(text string) (*gojq.Query, *SyntaxError) {
 		// gojq's messages end with the name: "function not defined: f/1", "variable not defined: $x", "label not defined:
 		// $x".
 		name := err.Error()[strings.LastIndexByte(err.Error(), ' ')+1:]
-		return nil, &SyntaxError{Offset: findOffset(text, name, nil), Text: oneLine(err.Error())}
+		return nil, &SyntaxError{Offset: findOffset(text, name, nil), Text: toShortLine(err.Error())}
 	}
 	return q, nil
 }
 
 // checkFilter returns the first error that gojq would report only at run time, or not at all: an unavailable
-// builtin, an unknown format, or an invalid constant regex or flag.
+// builtin, an unknown format such as @foo, or a literal regex or regex flag that is invalid.
 func checkFilter(text string, q *gojq.Query) (syntaxErr *SyntaxError) {
-	// Names that the filter defines are exempt, without regard to scope. Outside that scope the name refers to the
-	// builtin, which is harmless because gojq is given no environment, inputs or files.
+	// A name that the filter itself defines is not checked anywhere, not even outside the scope of the definition. A call of
+	// an unavailable builtin can slip through that way. That is harmless, because gojq is given no environment, inputs or
+	// files.
 	userDefined := map[string]bool{}
 	walkSyntax(q, func(node any) {
 		switch node := node.(type) {
@@ -109,7 +111,7 @@ func checkFilter(text string, q *gojq.Query) (syntaxErr *SyntaxError) {
 		}
 	})
 	walkSyntax(q, func(node any) {
-		f := referencedName(node)
+		f := referenceAsCall(node)
 		if syntaxErr != nil || f == nil || userDefined[f.Name] {
 			return
 		}
@@ -122,12 +124,12 @@ func checkFilter(text string, q *gojq.Query) (syntaxErr *SyntaxError) {
 			pattern, _ := constantString(f.Args[0])
 			if _, err := regexp.Compile(pattern); err != nil {
 				message = "the pattern of " + f.Name + " is wrong: " + strings.TrimPrefix(err.Error(), "error parsing regexp: ")
-			} else if flag := unknownFlag(f); flag != "" {
+			} else if flag := unknownRegexFlag(f); flag != "" {
 				message = fmt.Sprintf("%s has no flag %q: there are g, i and m", f.Name, flag)
 			}
 		}
 		if message != "" {
-			syntaxErr = &SyntaxError{Offset: findOffset(text, f.Name, f), Text: oneLine(message)}
+			syntaxErr = &SyntaxError{Offset: findOffset(text, f.Name, f), Text: toShortLine(message)}
 		}
 	})
 	return syntaxErr
@@ -175,14 +177,15 @@ func conditionIsAssignment(q *gojq.Query) bool {
 	return q.Op == gojq.OpAssign
 }
 
-// unknownFlag returns the first constant flag of a regex builtin that gojq does not support, or "".
-func unknownFlag(f *gojq.Func) string {
-	i := 1
-	if strings.HasSuffix(f.Name, "sub") {
-		i = 2
+// unknownRegexFlag returns the first flag in a call of a regex builtin that gojq does not support, or "". It checks only
+// flags that are given as a string literal.
+func unknownRegexFlag(f *gojq.Func) string {
+	flagsIndex := 1
+	if strings.HasSuffix(f.Name, "sub") { // sub and gsub take the replacement before the flags
+		flagsIndex = 2
 	}
-	if i < len(f.Args) {
-		flags, _ := constantString(f.Args[i])
+	if flagsIndex < len(f.Args) {
+		flags, _ := constantString(f.Args[flagsIndex])
 		for _, flag := range flags {
 			if !strings.ContainsRune("gim", flag) {
 				return string(flag)
@@ -192,9 +195,9 @@ func unknownFlag(f *gojq.Func) string {
 	return ""
 }
 
-// referencedName returns the function, variable, label or format to which a syntax node refers, in the form of a
-// call. It returns nil for other nodes.
-func referencedName(node any) *gojq.Func {
+// referenceAsCall returns the function, variable, label or format to which a syntax node refers. It represents all of
+// these as a call, so that they can be handled alike. It returns nil for other nodes.
+func referenceAsCall(node any) *gojq.Func {
 	var name string
 	switch node := node.(type) {
 	case *gojq.Func:
@@ -231,7 +234,7 @@ func findOffset(text, name string, call *gojq.Func) int {
 		found := false
 		q, _ := gojq.Parse(text[:end] + marker + text[end:])
 		walkSyntax(q, func(node any) {
-			if f := referencedName(node); f != nil && f.Name == name+marker && (arity == "" || nameAndArity(f) == f.Name+"/"+arity) {
+			if f := referenceAsCall(node); f != nil && f.Name == name+marker && (arity == "" || nameAndArity(f) == f.Name+"/"+arity) {
 				found = found || call == nil || reflect.DeepEqual(f.Args, call.Args)
 			}
 		})

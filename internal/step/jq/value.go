@@ -33,10 +33,12 @@ var kindByFirstByte = [256]Kind{
 	'0': Number, '1': Number, '2': Number, '3': Number, '4': Number, '5': Number, '6': Number, '7': Number, '8': Number, '9': Number,
 }
 
-// A Value is a JSON value that a filter outputs or passes between its expressions. It is held as text and never
-// decoded, so that compiled filters do not allocate. The text points into the memory of the Machine, which runs the
-// filters: either its current input line, or its scratch buffer for computed values. Cases that compiled filters cannot
-// handle fall back to gojq, a jq interpreter that works on decoded values.
+// A Value is a JSON value that a jq filter outputs or passes between its expressions.
+//
+// This package compiles filters, and runs them on a Machine. A Value is held as text and never decoded, so that they do
+// not allocate. The text points into the memory of the Machine: either its current input line, or its scratch buffer for
+// computed values. Cases that a compiled filter cannot handle fall back to gojq, a jq interpreter that works on decoded
+// values.
 //
 // Within this package the zero Value is called absent and means "no output". Callers see it as null.
 type Value struct {
@@ -56,8 +58,8 @@ const (
 	flagExtraEscapes
 	// flagVerbatim marks the unchanged input line, which is printed exactly as it was received.
 	flagVerbatim
-	// flagMaybeFloat marks text in which an integer may stand for what the gojq interpreter would hold as a float64.
-	// The difference matters above 2^53, where floats round.
+	// flagMaybeFloat marks computed text with a number that looks like an integer, but that gojq might hold as a float64.
+	// Compiled filters must give the same results as gojq, and above 2^53 a float64 rounds where an integer does not.
 	flagMaybeFloat
 	// flagUniqueKeys marks an object in normal form without duplicate names. It does not cover nested objects.
 	flagUniqueKeys
@@ -124,9 +126,11 @@ func (v Value) AppendText(dst []byte) []byte {
 	return v.AppendJSON(dst)
 }
 
-// AppendKey appends v as canonical JSON without tabs or newlines: two values have the same key if and only if they
-// are equal under jq's ==. The one exception is a float above 2^53. It gets the key of the integer that its digits
-// spell, which may differ from its exact value.
+// AppendKey appends v in a form that can serve as a key for grouping or lookup. The form is canonical JSON without tabs
+// or newlines: two values have the same key if and only if they are equal under jq's ==.
+//
+// The one exception is a float above 2^53. Its key is the decimal number exactly as written, although the float64 that
+// jq compares may have been rounded to another value.
 func (v Value) AppendKey(dst []byte) []byte {
 	switch v.Kind() {
 	case Null:
@@ -151,7 +155,7 @@ func appendDecodedKey(dst []byte, v any) []byte {
 		for _, item := range v {
 			dst = append(appendDecodedKey(dst, item), ',')
 		}
-		return closeContainer(dst, ']')
+		return closeContainer(dst, ']') // drops the last comma, and appends the bracket
 	case map[string]any:
 		dst = append(dst, '{')
 		for _, name := range slices.Sorted(maps.Keys(v)) {
@@ -204,7 +208,7 @@ func (m *Machine) stringContent(v Value) []byte {
 func (m *Machine) newString(content []byte) Value {
 	start := len(m.scratch)
 	m.scratch = appendQuotedBytes(m.scratch, content)
-	return m.finishValue(start, 0)
+	return m.finishValue(start, 0) // the text in m.scratch from start on, without flags
 }
 
 // equal implements l == r. Strings in normal form are equal exactly if their bytes are, which gives a fast path.
@@ -215,8 +219,8 @@ func (m *Machine) equal(l, r Value) bool {
 	return m.compare(l, r) == 0
 }
 
-// compare orders two values as jq does. In jq every string is greater than every number, so compare may log a warning
-// when a number is compared with a string that looks like one.
+// compare orders two values as jq does. In jq every string is greater than every number, so "1" > 2 is true, which users
+// rarely intend. compare may therefore log a warning when a number is compared with a string that looks like one.
 func (m *Machine) compare(l, r Value) int {
 	kind := l.Kind()
 	switch {

@@ -6,26 +6,29 @@ import (
 )
 
 // An editFunc returns a changed copy of v, and reports whether it changed anything. jq's assignments, del and setpath
-// are implemented as nested editFuncs, one for each step of a path. A Value is JSON text that is never decoded, so each
-// editFunc writes the new text of its object or array to the scratch buffer of the Machine, which evaluates the filter.
+// are implemented as nested editFuncs, one for each key or index of a path.
 //
-// The zero Value is called absent. An absent result means that v is deleted, unless Machine.fallBack has set
-// Machine.needsFallback. That flag means that the edit met an error or an unusual case, and that the gojq interpreter
-// will rerun the filter.
+// A Machine is weir's fast evaluator for jq filters. Its Values are JSON text that is never decoded, so each editFunc
+// writes the new text of its object or array to the Machine's scratch buffer. On an error or an unusual case, the Machine
+// gives up: fallBack sets needsFallback, and the filter is later rerun by gojq, a complete but slower interpreter.
+//
+// The zero Value is called absent. An editFunc returns it to delete v. fallBack returns it too, but the result is then
+// ignored.
 type editFunc func(m *Machine, v Value) (out Value, changed bool)
 
 // setPath implements jq's setpath. path is the text of a JSON array of keys and indexes, and i is the byte offset in
 // that text of the next one to apply.
 func (m *Machine) setPath(v, path Value, i int, value Value) Value {
-	// Each step takes at least one byte, so the length of the text bounds the depth of the recursion.
+	// setPath recurses once for each element of path. An element takes at least one byte, so limiting the length of the text
+	// limits the depth of the recursion.
 	if path.Kind() != Array || len(path.text) > maxNestingDepth {
 		return m.fallBack()
 	}
-	step, end := path.nextElement(i)
-	if step.isAbsent() {
+	key, end := path.nextElement(i)
+	if key.isAbsent() {
 		return value
 	}
-	out, _ := m.editMemberOrItem(v, step, func(m *Machine, old Value) (Value, bool) { return m.setPath(old, path, end, value), true })
+	out, _ := m.editMemberOrItem(v, key, func(m *Machine, old Value) (Value, bool) { return m.setPath(old, path, end, value), true })
 	return out
 }
 
@@ -37,7 +40,8 @@ func deepMerge(m *Machine, l, r Value) Value {
 	m.forEachChild(r, func(name, value Value) {
 		l, _ = m.editMember(l, name, func(m *Machine, old Value) (Value, bool) { return deepMerge(m, old, value), true })
 	})
-	l.flags &^= flagVerbatim // The result is not the unchanged input line, so it must not be printed verbatim.
+	// flagVerbatim marks an unchanged input line, which is printed exactly as it was received. A merge result is not one.
+	l.flags &^= flagVerbatim
 	return l
 }
 
@@ -49,10 +53,10 @@ func (m *Machine) editMemberOrItem(v, key Value, change editFunc) (Value, bool) 
 	return m.editArrayItem(v, key, change)
 }
 
-// editMember applies change to the named member of the object v. name must be in normal form, as jq -c prints it. A
-// missing member is passed to change as null, and is added at the end.
+// editMember applies change to the named member of the object v. A missing member is passed to change as null, and is
+// added at the end. name must be in normal form, which is how jq -c prints JSON: without needless whitespace or escapes.
 func (m *Machine) editMember(v, name Value, change editFunc) (Value, bool) {
-	// Count v against the limit on the bytes that one run of a filter scans. Beyond it, gojq takes over.
+	// One run of a filter may scan only so many bytes before the Machine falls back to gojq. Count v against that limit.
 	m.chargeScanBudget(v)
 	object := m.normalizeObject(v)
 	if m.needsFallback {
@@ -86,8 +90,10 @@ func (m *Machine) editMember(v, name Value, change editFunc) (Value, bool) {
 		out = append(out, b[end+1:len(b)-1]...)
 	}
 	m.scratch = closeContainer(out, '}')
-	// finishValue returns the text written since scratchStart as a Value. flagMaybeFloat records that gojq might hold an
-	// integer in this text as a float64, which rounds above 2^53, so that later arithmetic can give the same results as gojq.
+	// finishValue returns the text written since scratchStart as a Value.
+	//
+	// Results must be the same as gojq's, which holds some integers as float64 and so rounds them above 2^53.
+	// flagMaybeFloat warns later arithmetic that this text may contain such an integer.
 	return m.finishValue(scratchStart, flagMaybeFloat|flagUniqueKeys), true
 }
 
@@ -98,7 +104,9 @@ func (m *Machine) normalizeObject(v Value) Value {
 	case v.flags&flagUniqueKeys != 0:
 		return v
 	case v.Kind() == Null:
-		return m.popObject(len(m.members)) // popObject builds an object from the members above this index of m.members, here none
+		// popObject builds an object from the members at and above the given index of the stack m.members. There are none here,
+		// so it returns {}.
+		return m.popObject(len(m.members))
 	case v.Kind() != Object:
 		return m.fallBack()
 	}
@@ -108,7 +116,8 @@ func (m *Machine) normalizeObject(v Value) Value {
 	for i := base; i < len(m.members); i++ {
 		size += len(m.members[i].name.text) + len(m.members[i].value.text) + len(":,")
 	}
-	// The text needs no rewriting if it has no duplicate names, which the size shows, and no needless whitespace or escapes.
+	// size is the length of the object without duplicates. If the text has the same length, no duplicate was dropped. It
+	// then needs no rewriting, unless it has needless whitespace or escapes.
 	if size == len(v.text) && v.flags&(flagWhitespace|flagExtraEscapes) == 0 {
 		m.members = m.members[:base]
 	} else {
@@ -129,7 +138,8 @@ func (m *Machine) editArrayItem(v, index Value, change editFunc) (Value, bool) {
 	i, ok := resolveIndex(index, n)
 	var item Value
 	changed := false
-	// resolveIndex returns -1 or n for an index that is out of range.
+	// resolveIndex returns -1 or n for an index that is out of range. Such an item counts as null. Deleting it does nothing,
+	// but storing a value there is left to gojq.
 	if !ok || i < 0 || i == n {
 		item, wouldExtend := change(m, nullValue)
 		m.needsFallback = m.needsFallback || !ok || wouldExtend && !item.isAbsent()

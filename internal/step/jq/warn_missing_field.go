@@ -3,10 +3,12 @@ package jq
 // In jq, a misspelled field is silently null. This file detects fields that filters read but that no line has, so
 // that weir can warn about them.
 //
-// A Program is a list of compiled filters, and a Machine runs them on one goroutine. WatchFields collects the constant
-// paths, such as .user.id, from the filters' syntax trees. A Machine's scanner locates these paths in each line. Each
-// time the Machine has run a filter, it checks which of them the line had. Once it has seen a field it stops checking
-// it, so the field costs nothing more.
+// A Program is a list of compiled filters, and a Machine runs them on one goroutine. What its compiled code cannot handle
+// is left to gojq, a jq interpreter, whose parser also provides the syntax trees.
+//
+// WatchFields collects the constant paths, such as .user.id, from those trees. A Machine's scanner locates these paths in
+// each line. Each time the Machine has run a filter, it checks which of them the line had. Once it has seen a field it
+// stops checking it, so the field costs nothing more.
 
 import (
 	"slices"
@@ -26,10 +28,10 @@ type fieldUsage struct {
 // A watchedField is a field that a filter reads. All Machines of a Program share it.
 type watchedField struct {
 	fieldUsage
-	node        *pathNode // identifies the field to the scanner
-	parent      *watchedField
-	path        string // in jq syntax; "" for the line itself
-	firstFilter int    // the index of the first filter that reads the field
+	node        *pathNode     // identifies the field to the scanner
+	parent      *watchedField // the field that contains this one, such as .user for .user.id
+	path        string        // in jq syntax; "" for the line itself
+	firstFilter int           // the index of the first filter that reads the field
 
 	mu    sync.Mutex
 	count fieldpath.Count // the lines that lacked the field when it was read; protected by mu
@@ -39,7 +41,7 @@ type watchedField struct {
 func (p *Program) WatchFields() {
 	root := &watchedField{node: &p.rootPath}
 	for i, f := range p.filters {
-		// Only the form of the filter for the gojq interpreter, f.fallback, retains the syntax tree.
+		// f.fallback is the filter as prepared for gojq. Only that form retains the syntax tree.
 		fieldFinder{program: p, filter: i}.visitQuery(f.fallback.query, root)
 	}
 	p.watchedFields = slices.DeleteFunc(p.watchedFields, func(w *watchedField) bool { return w.optional })
@@ -60,23 +62,24 @@ func (p *Program) Missing() (counts []fieldpath.Count) {
 func (m *Machine) countMissingField(w *watchedField) bool {
 	spans := m.scanner.spans // the byte range of each path's value in the line; empty if the line lacks it
 	found := spans[w.node.index].end > 0
-	// A conditional field counts only if the filter really tried to read it, which sets pathWasMissing.
-	wasRead := w.firstFilter == m.currentFilter && (!w.conditional || m.pathWasMissing[w.node.index])
+	// Count a line only once, for the first filter that reads the field. If the read is conditional, it must really have
+	// happened. The compiled code sets pathWasMissing when it looks a path up and does not find it.
+	filterReadIt := w.firstFilter == m.currentFilter && (!w.conditional || m.pathWasMissing[w.node.index])
 	m.pathWasMissing[w.node.index] = false
-	// Count only the first missing step of a path: if .a is missing, .a.b is not counted.
-	if !found && (!wasRead || w.parent.path != "" && spans[w.parent.node.index].end == 0) {
+	// Count only the outermost field that is missing: if .a is missing, .a.b is not counted.
+	if !found && (!filterReadIt || w.parent.path != "" && spans[w.parent.node.index].end == 0) {
 		return false
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if found || w.count.Found {
-		// One line with the field rules out a misspelling. Reset the counts, and keep only What, the field's description.
+		// One line with the field rules out a misspelling. Reset the counts, and keep only the field's description.
 		w.count = fieldpath.Count{What: w.count.What, Found: true}
 		return true
 	}
 	w.count.Lines++
 	w.count.Missing++
-	// WantsSample is true for the first few such lines. Search them for a similar field name, which the warning suggests.
+	// Search the first few such lines for a field with a similar name, which the warning then suggests.
 	if w.count.WantsSample() {
 		w.count.Near = fieldpath.SuggestPath(w.path, m.document.text)
 	}
@@ -121,21 +124,23 @@ func (f fieldFinder) visitQuery(q *gojq.Query, in *watchedField) *watchedField {
 	switch q.Op {
 	case gojq.OpPipe:
 		out := f.visitQuery(q.Left, in)
-		if len(q.Patterns) > 0 {
-			markOptional(out) // Uses of a variable are not tracked.
+		if len(q.Patterns) > 0 { // The query is `left as $x | right`, so right gets the same input as left.
+			markOptional(out) // Uses of the variable are not tracked, and one of them may allow for a missing field.
 			out = in
 		}
+		// Unless the left side is a plain path, it may have no output for some lines, as select does.
 		return f.withConditional(constantPath(q.Left) == nil).visitQuery(q.Right, out)
-	case gojq.OpAlt:
+	case gojq.OpAlt: // left // right
 		markOptional(f.withOptional(true).visitQuery(q.Left, in))
 	case gojq.OpAnd, gojq.OpOr:
 		markOptional(f.visitQuery(q.Left, in))
 		markOptional(f.withConditional(true).visitQuery(q.Right, in))
-	case gojq.OpAssign, gojq.OpUpdateAdd, gojq.OpUpdateAlt:
+	case gojq.OpAssign, gojq.OpUpdateAdd, gojq.OpUpdateAlt: // An assignment may create the field on its left, so only its right side is visited.
 		f.visitQuery(q.Right, in)
-	case gojq.OpModify:
+	case gojq.OpModify: // left |= right may also create its field, and the input of right is not the line.
 	default:
 		left, right := f.visitQuery(q.Left, in), f.visitQuery(q.Right, in)
+		// A comparison with the literal null tests whether the field is present.
 		if bareTerm(q.Left, gojq.TermTypeNull) != nil || bareTerm(q.Right, gojq.TermTypeNull) != nil {
 			markOptional(left)
 			markOptional(right)
@@ -184,7 +189,7 @@ func (f fieldFinder) visitTerm(t *gojq.Term, in *watchedField) *watchedField {
 		case "select/1":
 			markOptional(f.visitQuery(t.Func.Args[0], in))
 			return in
-		// These functions accept a missing field. tryIterateFuncName is the function that replaces the syntax .[]?.
+		// These functions accept a missing field. The last is the call into which weir rewrites the syntax .[]?.
 		case "not/0", "type/0", "values/0", "nulls/0", "numbers/0", "strings/0", "arrays/0", "objects/0", tryIterateFuncName + "/0":
 			markOptional(in)
 		}

@@ -1,8 +1,11 @@
 package jq
 
-// In jq, every string is greater than every number, and "95" is greater than "1200". A filter such as .status >=
-// 500 therefore gives wrong results without any error if the field holds a string. This file logs a warning when a
-// filter compares a string that looks like a number.
+// In jq, every string is greater than every number, and "95" is greater than "1200". A filter such as .status >= 500
+// therefore gives wrong results without any error if the field holds a string. This file logs a warning when a filter
+// compares a string that looks like a number.
+//
+// A Program is a set of compiled filters. A Machine evaluates them, and each call of Machine.Run applies one filter to
+// the current line, which is a JSON document.
 
 import (
 	"cmp"
@@ -17,9 +20,9 @@ import (
 const (
 	// maxNumericTextBytes is the length of the longest string that is considered to look like a number.
 	maxNumericTextBytes = 40
-	// Finding the field that a string came from is costly. A Machine, which runs the filters of a compiled Program, does it
-	// for the first initialTextSamples strings, and then for one in every textSampleInterval. The interval is prime, so
-	// that every comparison in a filter is eventually sampled.
+	// The warning names the field that the string came from, and finding that field is costly. A Machine therefore searches
+	// only for its first initialTextSamples numeric strings, and then for one in every textSampleInterval. The interval is
+	// prime, so that the samples do not always fall on the same one of a filter's comparisons.
 	initialTextSamples, textSampleInterval = 32, 1009
 	// maxWarnedFields is the approximate limit on the number of fields that a Program warns about.
 	maxWarnedFields = 32
@@ -29,7 +32,9 @@ const (
 type warningLog struct {
 	log *slog.Logger // nil disables warnings
 
-	warnedAboutPOSIXClass atomic.Bool // the warning that classes such as [:alpha:] match only ASCII has been logged
+	// warnedAboutPOSIXClass belongs to the only other warning of a Program: that a class such as [:alpha:] in a regular
+	// expression matches only ASCII. It is set once that warning has been logged.
+	warnedAboutPOSIXClass atomic.Bool
 
 	mu           sync.Mutex
 	warnedFields []string // protected by mu
@@ -76,7 +81,7 @@ func (m *Machine) compareForOrder(l, r Value) int {
 	switch left, right := l.Kind(), r.Kind(); {
 	case left != right:
 		m.orderedMixedTypes = m.orderedMixedTypes || left == Number || right == Number
-	case left == String && textOrderDiffers(l.innerText(), r.innerText()):
+	case left == String && textOrderDiffers(l.innerText(), r.innerText()): // innerText is a string without its quotes.
 		m.WarnIfNumeric(l)
 	}
 	return m.compare(l, r)
@@ -95,8 +100,8 @@ func warnIfNumeric[T string | []byte](m *Machine, text T) {
 		return
 	}
 	m.numericTextCount++
-	// After the first samples, skip long lines, because finding the field decodes the entire line. The limit on the length of
-	// a filter doubles as the threshold.
+	// After the first samples, skip long lines, because finding the field decodes the entire line. The constant
+	// maxFilterBytes (64 KiB) is reused here as the length of a long line.
 	if m.numericTextCount <= initialTextSamples || m.numericTextCount%textSampleInterval == 0 && len(m.document.text) <= maxFilterBytes {
 		m.logNumericText(string(text))
 	}
@@ -113,9 +118,10 @@ func (m *Machine) logNumericText(text string) {
 		if v == text && name != "" && !slices.Contains(fields, name) {
 			fields = append(fields, name)
 		}
+		// Visit each item of an array, whose memberName is "", or each member of an object.
 		forEachDecoded(v, func(memberName string, item any) {
-			// Ignore a name unless the filter has it as a word or as a quoted string. firstWordIndex has a key for each word of the
-			// filter's text.
+			// A member whose name the filter does not mention is reported under the name of an enclosing member. A mention is either
+			// a word of the filter's text, all of which are keys of firstWordIndex, or a quoted string.
 			if _, isMentioned := m.program.filters[m.currentFilter].fallback.hints.firstWordIndex[memberName]; !isMentioned &&
 				!strings.Contains(filterText, `"`+memberName+`"`) {
 				memberName = ""
@@ -128,7 +134,7 @@ func (m *Machine) logNumericText(text string) {
 	key := "field"
 	if len(fields) == 0 {
 		key = "filter"
-		fields = []string{oneLine(filterText)}
+		fields = []string{toShortLine(filterText)}
 	}
 	if w := &m.program.warnings; w.markWarned(fields) {
 		w.log.Warn("text that looks like a number is compared as text", key, strings.Join(fields, " or "), "text", text,

@@ -1,8 +1,8 @@
 package jq
 
-// A POSIX class such as [:alpha:] matches only ASCII in Go's regular expressions, which weir's jq filters use, but
-// all of Unicode in the jq program. This file logs a warning when a filter searches text for which the difference
-// matters.
+// weir runs jq filters with its own implementation, which uses Go's regular expressions. In those, a POSIX class such as
+// [:alpha:] matches only ASCII, whereas in the original jq command it matches all of Unicode. This file logs a warning
+// when a filter searches text for which the difference matters.
 
 import (
 	"strings"
@@ -12,9 +12,9 @@ import (
 
 // A posixClass describes a class that matches more characters in jq than in Go.
 type posixClass struct {
-	name         string
-	nonASCIIInJQ []*unicode.RangeTable // approximately the non-ASCII characters that it matches in jq
-	replacement  string                // the Unicode equivalent, for use between brackets
+	name             string
+	extraMatchesInJQ []*unicode.RangeTable // approximately the non-ASCII characters that it matches in jq
+	replacement      string                // the Unicode equivalent, which the warning tells the user to write instead of [:name:]
 }
 
 var posixClasses = []posixClass{
@@ -46,8 +46,9 @@ func findPOSIXClasses(pattern string) (classes []posixClass) {
 	return classes
 }
 
-// warnAboutPOSIXClasses warns if the searched text has a character that one of the classes would match only in jq.
-// It warns at most once for each Program.
+// warnAboutPOSIXClasses warns if the searched text has a character that one of the classes would match only in jq. A
+// Machine runs a list of compiled filters, m.program, on one goroutine. All Machines that share the list warn at most
+// once between them.
 func (m *Machine) warnAboutPOSIXClasses(classes []posixClass, text []byte) {
 	w := &m.program.warnings
 	if w.log == nil || w.warnedAboutPOSIXClass.Load() {
@@ -58,7 +59,7 @@ func (m *Machine) warnAboutPOSIXClasses(classes []posixClass, text []byte) {
 			continue
 		}
 		for _, c := range classes {
-			if unicode.In(r, c.nonASCIIInJQ...) && !w.warnedAboutPOSIXClass.Swap(true) {
+			if unicode.In(r, c.extraMatchesInJQ...) && !w.warnedAboutPOSIXClass.Swap(true) {
 				w.log.Warn("a POSIX class matches only ASCII, unlike in jq", "class", "[:"+c.name+":]", "misses", string(r),
 					"remedy", "write "+c.replacement+" in its place, with each backslash doubled")
 				return

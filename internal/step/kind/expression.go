@@ -1,8 +1,8 @@
 package kind
 
-// This file reads jq expressions from a pipeline file. It substitutes ${VAR} references so that a value is always data
-// and cannot inject code, and it maps error positions back to the text as written. Its only external input is the
-// environment.
+// This file reads jq expressions, which jq calls filters, from a pipeline file. It replaces each ${VAR} with the value of
+// that environment variable, in such a way that a value is always data and cannot inject code. It also maps error
+// positions back to the text as written. Its only external input is the environment.
 
 import (
 	"encoding/json"
@@ -16,10 +16,11 @@ import (
 	"weir/internal/step/jq"
 )
 
-// Filter decodes a YAML value that is a jq filter.
+// Filter is the type of a key of the pipeline file whose value is a jq filter.
 var Filter = configkey.NewType(configkey.TextSchema, readFilter)
 
-// readFilter decodes a jq filter, and compiles it to check for errors.
+// readFilter decodes a jq filter. label names the filter in errors. The filter is also compiled to check for errors,
+// unless d skips expensive checks because they have already been made.
 func readFilter(d *configkey.Decoder, n configkey.Node, label string) (string, error) {
 	e, err := ReadExpression(d, n, label)
 	if err != nil || !d.ShouldValidate() {
@@ -29,7 +30,7 @@ func readFilter(d *configkey.Decoder, n configkey.Node, label string) (string, e
 	if syntaxErr, ok := errors.AsType[*jq.SyntaxError](err); ok {
 		return "", e.ErrorAt(d, syntaxErr.Offset, syntaxErr.Text)
 	}
-	// In a route step, the entire filter is a condition.
+	// The step "route" has a condition for each of its ports, labeled "route PORT". Such a filter is a condition as a whole.
 	e.WarnOfAssignment(d, strings.HasPrefix(label, "route "))
 	return e.Text, err
 }
@@ -44,8 +45,8 @@ type Expression struct {
 	substitutions []substitution
 }
 
-// substitution records the byte range of a variable's value in Expression.Text, and that of its reference in
-// Expression.original.
+// substitution locates one substituted variable. Its value is at Expression.Text[from:to], and the ${VAR} that it
+// replaces is at Expression.original[originalFrom:originalTo].
 type substitution struct{ from, to, originalFrom, originalTo int }
 
 // ReadExpression decodes an expression and substitutes its variables. An unset variable is treated as the empty string,
@@ -61,7 +62,8 @@ func ReadExpression(d *configkey.Decoder, n configkey.Node, label string) (e Exp
 	if e.original, err = d.Text(n, label); err != nil {
 		return e, err
 	}
-	if _, err := d.Expand(n, e.original); err != nil { // also records the variables that are unset
+	// This first expansion is only for its checks. It also lists any unset variables in d.Unset.
+	if _, err := d.Expand(n, e.original); err != nil {
 		return e, err
 	}
 	// lenient is a copy of the decoder for which an unset variable is empty, and not an error.
@@ -110,8 +112,8 @@ func escapeForJQ(context jqContext, value string) string {
 	case inString:
 		return string(quoted[1 : len(quoted)-1])
 	case inEscape:
-		// After a backslash, the value could complete the interpolation \(. Produce an invalid escape instead, so that the
-		// filter is rejected.
+		// In a jq string, \( starts embedded code, so a value that follows a backslash could inject code. Produce the invalid
+		// escape \? instead, so that the filter is rejected.
 		return "?"
 	case inComment:
 		return ""
@@ -167,8 +169,9 @@ func (s *jqScanner) contextAtEnd(text string) jqContext {
 	return context
 }
 
-// CommaHint returns configkey.QuoteHint if value is null, and "" otherwise. A null value often results from an unquoted
-// filter with a comma: within braces, YAML treats the text after a comma as the next key.
+// CommaHint returns advice to quote the filter, for appending to an error message, if value is null. Otherwise it returns
+// "". A null value often results from an unquoted filter with a comma: within braces, YAML treats the text after a comma
+// as the next key, which then has no value.
 func CommaHint(value configkey.Node) string {
 	if configkey.IsNull(value) {
 		return configkey.QuoteHint

@@ -2,7 +2,9 @@
 // Step. Package step has the table of all kinds and does the rest: it splits records into lines, runs the filters on
 // all cores, and creates output records and dead letters.
 //
-//	lines ──> Read, on all cores ──> ApplyLine, in input order ──> Flush ──> one commit: IDs, state and output
+//	lines ──> Read, on all cores ──> ApplyLine, in input order ──> Flush ──> commit
+//
+// One commit stores the step's state, its output, and the IDs of the input records, by which redeliveries are recognized.
 //
 // Code outside the steps depends only on a step's Traits, never on its kind. docs/design.md explains how to add a step.
 package kind
@@ -25,18 +27,19 @@ import (
 type Kind[Settings, Found any] struct {
 	Name string // the YAML key that selects this kind in a role
 	Doc  string // describes that key to users
-	// Type decodes the value of that key. The JSON of the result is part of the program hash, the fingerprint of what a
-	// role runs.
+	// Type decodes the value of that key into Settings. weir includes the Settings, encoded as JSON, in the hash that
+	// identifies what a role runs.
 	Type    configkey.Type[*Settings]
 	Refuses []RejectedKeys // keys of the pipeline file that a role of this kind must not have
 
 	// Traits describes the step to the rest of weir. It is called often, so it must not do I/O or compile filters. It
 	// may be nil.
 	Traits func(*Settings) Traits
-	// Filters returns the jq filters that Read runs. Document identifies a filter by its index in this list.
+	// Filters returns the jq filters that Step.Read needs. Read runs one by passing its index in this list to
+	// Document.RunFilter.
 	Filters func(*Settings) []string
-	// Lasting returns a copy of the settings with only those that stored state depends on, and that must therefore stay the
-	// same from run to run. The others may change. If Lasting is nil, no setting may change.
+	// Lasting selects the settings that must stay the same from run to run, because stored state depends on them. It returns
+	// a copy of its argument without the other settings, which may change. If Lasting is nil, no setting may change.
 	Lasting func(Settings) Settings
 	// Open creates the step. It is called whenever a node becomes the owner of the step's state.
 	Open func(*Settings, Env) Step[Found]
@@ -57,8 +60,10 @@ type RejectedKeys struct {
 }
 
 // A Step processes lines in batches. All state changes and outputs of a batch are committed atomically, so each line
-// takes effect exactly once, even if a node fails. An error from any method but Read stops the step for good, so it is
-// safe for in-memory state to be ahead of the store.
+// takes effect exactly once, even if a node fails.
+//
+// A Step may update its in-memory state before the batch is committed, and never has to undo that. After an error from
+// any method but Read, the Step is not used again.
 type Step[Found any] interface {
 	// Read extracts the data that ApplyLine needs from a line. An error makes the line a dead letter. Read runs concurrently
 	// on all cores and may see a line twice, so it must not modify anything or retain doc. No other method runs at the
@@ -69,13 +74,14 @@ type Step[Found any] interface {
 	ApplyLine(tx *operator.Tx, line *Line, found Found) error
 	// Flush ends a batch. It writes the changes that the step has buffered in memory to tx.
 	Flush(tx *operator.Tx) error
-	// Advance does work between batches, such as deleting expired keys. See [operator.Operator].
+	// Advance does a bounded amount of work between batches, such as deleting expired keys. It is called again as long as
+	// it returns more. See [operator.Operator].
 	Advance(ctx context.Context, tx *operator.Tx) (more bool, err error)
 }
 
 // A Document is a line that has been loaded as JSON.
 type Document struct {
-	Machine *jq.Machine
+	Machine *jq.Machine // the jq evaluator into which the line is loaded
 	key     []byte
 }
 
@@ -116,8 +122,8 @@ type Output interface {
 	Fail(reason error)
 }
 
-// SpanType returns the decoder for a span of event time of at least minSpan. In addition to Go durations, it accepts a
-// number of days, such as "7d".
+// SpanType returns the decoder for a key whose value is a length of event time, such as the size of a window. The value
+// must be at least minSpan. In addition to Go durations, the decoder accepts a number of days, such as "7d".
 func SpanType(minSpan time.Duration) configkey.Type[time.Duration] {
 	const day, maxDays = 24 * time.Hour, 3660 // Ten years cannot overflow, even if several spans are added.
 	return configkey.NewType(configkey.TextSchema, func(d *configkey.Decoder, n configkey.Node, key string) (time.Duration, error) {

@@ -5,16 +5,16 @@ import "time"
 // Traits describes the behavior of a step to the rest of weir, such as the planner and lint, which never check for a
 // particular kind of step. Traits depend only on the step's settings.
 type Traits struct {
-	// Name is the YAML key that selects the step in a role. Package step fills it in.
+	// Name is the YAML key that selects the step in a role. A step leaves it empty, and the table of all steps fills it in.
 	Name string
 	// ReadsJSON is set if the step parses each line as a JSON document.
 	ReadsJSON bool
-	// MakesJSON is set if the step converts each entire line of text to a JSON object.
+	// MakesJSON is set if the step converts lines of text to JSON objects, as opposed to parsing only one field of a document.
 	MakesJSON bool
 	// Passes marks a pass-through step: every output line is an unchanged input line.
 	Passes bool
-	// Filters is the source text of the step's jq filters. Lint searches it for numeric comparisons of fields that are
-	// strings.
+	// Filters is the source text of the step's jq filters, joined by commas. Lint searches it for places where a field that
+	// holds a string is compared with a number.
 	Filters string
 	// Func is the name of the Go function that the step runs. The function is compiled into the user's program, so it
 	// cannot be shipped to other nodes.
@@ -25,20 +25,21 @@ type Traits struct {
 	// Routes lists the ports that the user defines in the settings, each with a condition that selects its lines. Each needs
 	// an edge.
 	Routes []string
-	// RoutesAll is set if every line matches a route, so that none is emitted on the default (unnamed) port.
+	// RoutesAll is set if every line goes to one of Routes. Otherwise, the lines that match no condition are emitted on the
+	// default (unnamed) port.
 	RoutesAll bool
 
 	// Table describes the table in which the step looks up rows. It is nil if there is none.
 	Table *Table
 
 	// Stateful is set if the step always runs as an operator, which has a store and processes its input in order. Each
-	// output line of such a step stems from one input line, and keeps that line's order, key and headers. Package step fills
-	// it in.
+	// output line of such a step stems from one input line, and keeps that line's order, key and headers. Like Name, the
+	// field is filled in by the table of all steps.
 	Stateful bool
-	// Sums is set for an aggregate, whatever its functions are. An aggregate has two phases: one computes partial results,
-	// and the other reduces them to rows.
+	// Sums is set for every aggregate step, including one that computes no sum. An aggregate has two phases: one computes
+	// partial results, and the other combines them into one output row for each group of lines.
 	Sums bool
-	// OneGroup is set if those partial results reduce to a single row.
+	// OneGroup is set if all lines form one group, so that the aggregate outputs a single row.
 	OneGroup bool
 	// Window is set if the step groups lines by event time. Such a step runs as an operator if its input is unbounded.
 	Window *Window
@@ -59,10 +60,12 @@ type Table struct {
 
 // Window describes how a step groups lines by event time.
 type Window struct {
-	// Live marks a streaming window: it sets an allowed lateness or an idle timeout, which apply only to unbounded input.
+	// Live is set if the step's settings allow for late lines or have an idle timeout. Both apply only to unbounded input.
 	Live bool
-	// Idle is the idle timeout: how long a silent partition holds a window open. Zero means forever.
+	// Idle is the idle timeout: how long a window stays open for a partition of the input that delivers no lines. Zero means
+	// forever.
 	Idle time.Duration
-	// Sessions is set for session windows, where a later line may merge two rows into one.
+	// Sessions is set for session windows, which end at a gap in event time. A line that arrives later may close such a gap,
+	// and so merge two windows into one.
 	Sessions bool
 }

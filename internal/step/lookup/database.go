@@ -12,25 +12,26 @@ import (
 // maxCacheBytes is the size at which the row cache is cleared.
 const maxCacheBytes = 64 << 20
 
-// database is a database table that can be queried by one column. Only one goroutine uses it at a time.
-type database interface {
+// databaseTable is a table that can be queried by one column. Only one goroutine uses it at a time.
+type databaseTable interface {
 	// Select yields, as JSON, each row whose column equals one of the keys, along with the index of that key. The
 	// database's own equality applies, so a row is yielded once for each key that it matches. An outage is reported as
 	// a stream.Retry.
-	Select(ctx context.Context, keys []string, yield func(key int, row []byte) error) error
+	Select(ctx context.Context, keys []string, yield func(keyIndex int, row []byte) error) error
 	// Close closes the connection. A later Select reconnects.
 	Close()
 }
 
-// cachedTable is the Table of a lookup step that reads from Postgres or SQLite. It caches rows, and queries only the
-// keys that are not cached. The entire cache is cleared when it is too large, or older than Spec.Refresh. Misses are
-// not cached, so a row that is inserted later is found.
+// A lookup step adds to each line the row of a table that matches the line's key. cachedTable implements such a table for
+// Postgres and SQLite. It caches rows, and queries only the keys that are not cached. The entire cache is cleared when it
+// is too large, or older than the step's `refresh` interval. Misses are not cached, so a row that is inserted later is
+// found.
 type cachedTable struct {
 	spec *Spec
 
-	// mu protects the fields below. It is held during a query, so that two workers do not query the same keys.
+	// mu protects the fields below. It is held during a query, so that two goroutines do not query the same keys.
 	mu        sync.Mutex
-	db        database
+	db        databaseTable
 	rows      map[string]string // by the requested key
 	sizeBytes int
 	clearedAt time.Time
@@ -49,7 +50,7 @@ func (c *cachedTable) Find(ctx context.Context, keys []string) (Rows, error) {
 	for _, key := range keys {
 		if row, ok := c.rows[key]; ok {
 			found[key] = row
-		} else if utf8.ValidString(key) && !strings.Contains(key, "\x00") { // A database would reject any other text.
+		} else if utf8.ValidString(key) && !strings.Contains(key, "\x00") { // A database would reject a key with invalid UTF-8 or a zero byte.
 			uncached = append(uncached, key)
 		}
 	}
@@ -57,22 +58,22 @@ func (c *cachedTable) Find(ctx context.Context, keys []string) (Rows, error) {
 		return Rows{byKey: found}, nil
 	}
 	selected := make(map[string]string)
-	bytes := 0
+	selectedBytes := 0
 	err := c.db.Select(ctx, uncached, func(i int, row []byte) error {
 		key := uncached[i]
 		if selected[key] != "" {
 			return duplicateKeyError(key)
 		}
 		selected[key] = string(row)
-		bytes += len(key) + len(row) + entryOverheadBytes
-		return checkRowsSize(bytes)
+		selectedBytes += len(key) + len(row) + entryOverheadBytes
+		return checkRowsSize(selectedBytes) // fails if the result of this one query takes too much memory
 	})
 	if err != nil {
 		return Rows{}, err
 	}
 	maps.Copy(found, selected)
 	maps.Copy(c.rows, selected)
-	c.sizeBytes += bytes
+	c.sizeBytes += selectedBytes
 	return Rows{byKey: found}, nil
 }
 

@@ -26,8 +26,9 @@ import (
 const (
 	// minUnmodifiedTime is how long any file must be unmodified before it is read.
 	minUnmodifiedTime = 200 * time.Millisecond
-	// minUnmodifiedTimeInPlace replaces minUnmodifiedTime for a file that is known to be written in place, because its
-	// writer may close it between two rows. A tap that watches files waits for the same time.
+	// minUnmodifiedTimeInPlace replaces minUnmodifiedTime for a file that is known to be written in place, rather than
+	// renamed to its path when complete. Its writer may close and reopen it between two rows, so a short pause does not show
+	// that it is complete. A tap that watches files waits for the same time.
 	minUnmodifiedTimeInPlace = 2 * time.Second
 	// writerWaitTimeout is how long a refresh waits for a writer to finish before it logs a warning.
 	writerWaitTimeout = 30 * time.Second
@@ -38,21 +39,21 @@ const (
 // errBeingWritten reports that a file may be incomplete.
 var errBeingWritten = errors.New("is being written, and is read when it is closed and stays the same")
 
-// fileTable is the Table of a lookup step that reads a file, in any format that the file tap supports. A lookup step
-// joins each line with the row of a table that has the same key.
+// fileTable supplies a lookup step with the rows of a file, in any format that the file tap supports. A lookup step joins
+// each line with the row of a table that has the same key.
 //
 // The entire file is loaded into memory. A refresh loads a new snapshot and swaps it in atomically. A file that is
 // still being written is never used, so lines are not matched against half a table.
 type fileTable struct {
-	spec      *Spec
-	keyFilter *jq.Program // computes the key of a row
-	path      string
-	recordMax int
-	log       *slog.Logger
+	spec           *Spec
+	keyFilter      *jq.Program // computes the key of a row
+	path           string
+	maxRecordBytes int
+	log            *slog.Logger
 
 	initialInfo os.FileInfo                  // the file as it was at start-up
 	loaded      atomic.Pointer[fileSnapshot] // nil until the first load succeeds, if the file was being written at start-up
-	firstLoadMu sync.Mutex                   // held by Find, so that only one worker loads the first snapshot
+	firstLoadMu sync.Mutex                   // held by Find, so that only one goroutine loads the first snapshot
 }
 
 // fileSnapshot is the content of the file at one point in time.
@@ -121,7 +122,8 @@ func (f *fileTable) refresh(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// The modification time of a file on another machine may be wrong, so also check that the file stays unchanged.
+	// The modification time cannot be trusted to tell how long the file has been unmodified, because it may come from the
+	// clock of another machine. So wait, and check that the file has not changed in the meantime.
 	if err := wait.Sleep(ctx, minUnmodifiedTime); err != nil {
 		return err
 	}
@@ -140,8 +142,9 @@ func (f *fileTable) isUnchanged(previous os.FileInfo) bool {
 
 // load replaces the snapshot with the file's current content, or returns errBeingWritten.
 //
-// previous describes the file that last had this path, and may be nil. If the path still refers to the same file, it is
-// being written in place and gets a longer delay. A file that was renamed to the path is assumed to be complete.
+// previous describes the file that last had this path, and may be nil. If the path still refers to the same file, that
+// file is written in place, and must have been unmodified for minUnmodifiedTimeInPlace. A different file has presumably
+// been renamed to the path when it was complete, so minUnmodifiedTime is enough.
 func (f *fileTable) load(ctx context.Context, previous os.FileInfo) error {
 	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
 	defer cancel()
@@ -177,7 +180,7 @@ func (f *fileTable) load(ctx context.Context, previous os.FileInfo) error {
 // readRows reads the file with the file tap, and indexes its rows by key.
 func (f *fileTable) readRows(ctx context.Context) (Rows, error) {
 	// Read blocks of JSON lines, to which the tap also converts CSV.
-	cfg := text.Config{Block: true, CSV: f.spec.CSV, Dialect: f.spec.Dialect, JSON: !f.spec.CSV, RecordMax: f.recordMax, Log: f.log}
+	cfg := text.Config{Block: true, CSV: f.spec.CSV, Dialect: f.spec.Dialect, JSON: !f.spec.CSV, RecordMax: f.maxRecordBytes, Log: f.log}
 	tap, err := read.NewFileTap(f.path, cfg)
 	if err != nil {
 		return Rows{}, err
@@ -194,7 +197,7 @@ func (f *fileTable) readRows(ctx context.Context) (Rows, error) {
 		if errors.Is(err, io.EOF) {
 			break
 		}
-		if err != nil && !errors.Is(err, stream.ErrGone) { // ErrGone only marks a record to be skipped
+		if err != nil && !errors.Is(err, stream.ErrGone) { // ErrGone is not a failure: the tap has skipped a blank record.
 			return Rows{}, err
 		}
 		for row := range bytes.Lines(block.Body) {

@@ -14,30 +14,30 @@ const (
 	maxIndexBytes = 1 << 30
 	// entryOverheadBytes is the approximate memory of a map entry, excluding its key and its row.
 	entryOverheadBytes = 64
-	// maxKeyBytes limits the output of the key filter for one row.
+	// maxKeyBytes limits the size of a row's key.
 	maxKeyBytes = 1 << 20
 )
 
-// indexBuilder builds the in-memory index of a lookup table, the file in which the lookup step finds the matching row
-// for each line. It runs the key filter, a jq filter that yields a row's key, on each row. It rejects duplicate keys and
-// files that are too large.
+// indexBuilder builds the in-memory index for a lookup step whose table is a file. For each input line, the step finds
+// the row of the table that has the same key. The builder runs the key filter, a jq filter that yields a row's key, on each
+// row. It rejects duplicate keys and files that are too large.
 type indexBuilder struct {
-	spec      *Spec
-	machine   *jq.Machine // runs the key filter
-	rows      Rows
-	sizeBytes int
+	spec         *Spec
+	filterRunner *jq.Machine // runs the key filter
+	rows         Rows
+	sizeBytes    int
 }
 
 func newIndexBuilder(s *Spec, key *jq.Program) *indexBuilder {
-	return &indexBuilder{spec: s, machine: key.NewMachine(maxKeyBytes), rows: Rows{byKey: make(map[string]string)}}
+	return &indexBuilder{spec: s, filterRunner: key.NewMachine(maxKeyBytes), rows: Rows{byKey: make(map[string]string)}}
 }
 
 // add indexes a row. A row without a key is skipped.
 func (b *indexBuilder) add(ctx context.Context, row []byte) error {
-	if err := b.machine.Load(row); err != nil {
+	if err := b.filterRunner.Load(row); err != nil {
 		return newTableError("%w", err)
 	}
-	values, err := b.machine.Run(ctx, 0) // 0 is the index of the only filter
+	values, err := b.filterRunner.Run(ctx, 0) // 0 is the index of the only filter
 	switch {
 	case err != nil:
 		return newTableError("key %s: %w", b.spec.Key, err)
@@ -46,6 +46,8 @@ func (b *indexBuilder) add(ctx context.Context, row []byte) error {
 	case len(values) == 0:
 		return nil
 	}
+	// AppendKey encodes the value as the text that lookups compare. It reports false for a value that can match nothing, such
+	// as null.
 	text, ok := AppendKey(nil, values[0])
 	if !ok {
 		return nil
@@ -56,7 +58,8 @@ func (b *indexBuilder) add(ctx context.Context, row []byte) error {
 	}
 	b.rows.byKey[key] = string(row)
 	b.sizeBytes += len(key) + len(row) + entryOverheadBytes
-	// Also index a cell such as 7.0 without its trailing zeros, so that the number 7 matches it.
+	// CSV fields are strings, so a key such as "7.0" would not match the number 7. indexPaddedKey also indexes such a key
+	// without its trailing zeros, and returns the memory that this takes.
 	if b.spec.CSV {
 		b.sizeBytes += b.rows.indexPaddedKey(key)
 	}
@@ -74,7 +77,8 @@ func checkRowsSize(bytes int) error {
 	return nil
 }
 
-// tableError reports an invalid table. It stops the run, like a stream.ConfigError, because no input line caused it.
+// tableError reports an invalid lookup table. It wraps a stream.ConfigError, so that it stops the run. A dead letter would
+// be wrong, because no input line is at fault.
 type tableError struct{ error }
 
 func (e tableError) Unwrap() error { return e.error }

@@ -24,18 +24,21 @@ const (
 )
 
 // AppendKey appends the text by which a value is matched. The string "7" and the number 7 have the same key. Arrays and
-// objects are matched element by element. AppendKey reports false for a value that is not a valid key or that contains
-// null. As in SQL, such a value matches nothing.
+// objects are matched element by element.
+//
+// AppendKey reports false for a value that matches nothing. As in SQL, that applies to null and to anything that contains
+// null. It also applies to what kind.IsValidKey rejects: the empty string, and an array or object that contains nothing
+// else. Filters produce such values for missing fields.
 func AppendKey(dst []byte, v jq.Value) ([]byte, bool) {
 	switch v.Kind() {
 	case jq.String:
-		return v.AppendText(dst), kind.IsValidKey(v.RawJSON()) // an empty string is not a valid key
+		return v.AppendText(dst), kind.IsValidKey(v.RawJSON())
 	case jq.Array, jq.Object:
-		value := v.AppendKey(nil) // jq.Value.AppendKey gives the value's canonical JSON
-		ok := kind.IsValidKey(value)
-		for _, part := range appendKeyParts(make([]keyPart, 0, 8), value) {
+		canonicalJSON := v.AppendKey(nil) // Unlike this function, the method of jq.Value appends JSON.
+		ok := kind.IsValidKey(canonicalJSON)
+		for _, part := range appendKeyParts(make([]keyPart, 0, 8), canonicalJSON) {
 			dst = append(append(dst, part.text...), partTerminator...)
-			ok = ok && part.kind != jq.Null
+			ok = ok && part.jsonType != jq.Null
 		}
 		return dst, ok
 	}
@@ -44,8 +47,8 @@ func AppendKey(dst []byte, v jq.Value) ([]byte, bool) {
 
 // keyPart is one scalar, bracket or member name in a flattened key.
 type keyPart struct {
-	text string
-	kind jq.Kind
+	text     string
+	jsonType jq.Kind
 }
 
 // appendKeyParts flattens canonical JSON, and appends its parts.
@@ -69,12 +72,12 @@ func splitKey(key string) []string {
 	return strings.Split(strings.TrimSuffix(key, partTerminator), partTerminator)
 }
 
-// paddedNumber matches a decimal fraction whose text differs from that of the equal JSON number. It either has trailing
-// zeros, as in the 7.0 or 1.50 that spreadsheets write, or so many leading zeros that JSON would use an exponent.
+// paddedNumber matches a decimal fraction whose text differs from that of the equal JSON number. This file calls such a
+// CSV cell padded. It either has trailing zeros, as in the 7.0 or 1.50 that spreadsheets write, or so many zeros after the
+// point that JSON would use an exponent, as in 0.00001.
 var paddedNumber = regexp.MustCompile(`^-?(\d+\.\d*0|0\.0000\d+)$`)
 
-// trimPadding removes the trailing zeros from the fraction in a CSV cell, and reports whether the cell matches
-// paddedNumber.
+// trimPadding removes any trailing zeros from the fraction in a padded CSV cell, and reports whether the cell is padded.
 func trimPadding(cell string) (string, bool) {
 	if !paddedNumber.MatchString(cell) {
 		return cell, false
@@ -90,8 +93,8 @@ type Rows struct {
 	padded map[string][]string
 }
 
-// indexPaddedKey adds a row's key to r.padded if it has a padded cell, so that a number can match it. It returns the
-// number of bytes that this takes.
+// indexPaddedKey adds the key of a CSV row to r.padded if it has a padded cell, so that a number can match it. The parts of
+// such a key are the row's cells in the key columns. indexPaddedKey returns how many bytes of memory the new entry takes.
 func (r *Rows) indexPaddedKey(key string) int {
 	if !strings.Contains(key, ".") {
 		return 0
@@ -125,15 +128,17 @@ func (r Rows) Match(v jq.Value, key []byte) string {
 	cells := make([]string, len(parts))
 	for i, part := range parts {
 		cells[i], _ = trimPadding(part.text)
-		if part.kind == jq.Number && strings.Contains(part.text, "e-") { // A small number has an exponent, but its cell may not.
+		if part.jsonType == jq.Number && strings.Contains(part.text, "e-") { // A small number has an exponent, but its cell may not.
 			f, _ := strconv.ParseFloat(part.text, 64) // cannot fail: the text was formatted from a float
 			cells[i] = strconv.FormatFloat(f, 'f', -1, 64)
 		}
 	}
-	matches := func(part keyPart, cell string) bool { return part.kind == jq.Number || part.text == cell }
-	for _, candidate := range slices.Backward(r.padded[strings.Join(cells, partTerminator)]) {
-		if slices.EqualFunc(parts, splitKey(candidate), matches) {
-			return r.byKey[candidate]
+	// Only a number may differ from its cell by padding. If several rows match, such as 1.1 with 1.10 and 1.100, the last one
+	// in the file wins.
+	matches := func(part keyPart, cell string) bool { return part.jsonType == jq.Number || part.text == cell }
+	for _, rowKey := range slices.Backward(r.padded[strings.Join(cells, partTerminator)]) {
+		if slices.EqualFunc(parts, splitKey(rowKey), matches) {
+			return r.byKey[rowKey]
 		}
 	}
 	return ""

@@ -1,5 +1,5 @@
-// Package lookup implements the tables of the lookup step, which adds to each line the row of a table that has the
-// line's key.
+// Package lookup implements the tables of the lookup step. That step is a join: it extracts a key from each line, finds
+// the table's row with that key, and adds the row to the line. The table is a file, or a table in a database.
 //
 // A file is held entirely in memory (file.go). A database is queried for the keys of many lines at a time, and its rows
 // are cached (database.go). For a file, this package decides when two keys are equal (key.go), whereas a database
@@ -19,8 +19,8 @@ import (
 	"weir/internal/step/jq"
 )
 
-// Spec holds the settings of a lookup step. Exactly one of File, Postgres and SQLite is set. Paths are stored as
-// written, because each node resolves them against its own directory.
+// Spec holds the settings of a lookup step. Exactly one of File, Postgres and SQLite is set. A relative path stays
+// relative here, because each node resolves it against its own directory.
 type Spec struct {
 	File     string                   `json:",omitempty"`
 	CSV      bool                     `json:",omitempty"`
@@ -28,10 +28,12 @@ type Spec struct {
 	Postgres *postgres.LookupSettings `json:",omitempty"`
 	SQLite   *sqlite.LookupSettings   `json:",omitempty"`
 
-	Key     string        // the jq filter that extracts the key of a row
-	Match   string        // the jq filter that extracts the key to look up from a line
-	Into    string        // the field of the line that receives the row
-	Refresh time.Duration `json:",omitempty"` // how often a changed file is reloaded, or cached rows are dropped; 0 means never
+	Key   string // the jq filter that extracts the key of a row
+	Match string // the jq filter that extracts the key to look up from a line
+	Into  string // the field of the line that receives the row
+	// Refresh is the interval at which a file is reloaded if it has changed, or at which the cached rows of a database are
+	// dropped. 0 means never.
+	Refresh time.Duration `json:",omitempty"`
 }
 
 // Path returns the local file that holds the table, resolving a relative path against dir. It returns "" if the table
@@ -47,11 +49,12 @@ func (s *Spec) Path(dir string) string {
 	return filepath.Join(dir, path)
 }
 
-var columnFilter = regexp.MustCompile(`^\s*\.(?:(\w+)|"([^"\\]+)"|\["([^"\\]+)"\])\s*$`)
+// columnFilterPattern matches a jq filter that selects one top-level field: .name, ."name" or .["name"].
+var columnFilterPattern = regexp.MustCompile(`^\s*\.(?:(\w+)|"([^"\\]+)"|\["([^"\\]+)"\])\s*$`)
 
 // Column returns the name of the column that Key selects, or "" if Key is a more complex filter.
 func (s *Spec) Column() string {
-	m := columnFilter.FindStringSubmatch(s.Key)
+	m := columnFilterPattern.FindStringSubmatch(s.Key)
 	if m == nil {
 		return ""
 	}
@@ -60,29 +63,29 @@ func (s *Spec) Column() string {
 
 // A Table is a source of rows. It is safe for concurrent use.
 type Table interface {
-	// Find returns a superset of the rows that match any of the keys, each of which must be encoded by AppendKey. The
-	// caller must not modify the result. A file table ignores keys and returns all rows. If the table is not available
-	// yet, the error is a stream.Retry.
+	// Find returns the rows that match any of the keys, and possibly others: a file table returns all its rows. Each key
+	// must be in the normalized form that the function AppendKey produces. The caller must not modify the result. If the
+	// table is not available yet, the error is a stream.Retry.
 	Find(ctx context.Context, keys []string) (Rows, error)
 	// Run maintains the table until ctx is cancelled, and then closes its connections.
 	Run(ctx context.Context) error
 }
 
 // Open opens the table that s describes. A file is loaded immediately, so that an invalid one stops the run before it
-// starts; if it is still being written, Find loads it later. A database is connected on first use.
-func Open(s *Spec, dir string, recordMax int, log *slog.Logger) (Table, error) {
+// starts. If another process is still writing the file, Find loads it later. A database is connected on first use.
+func Open(s *Spec, dir string, maxRecordBytes int, log *slog.Logger) (Table, error) {
 	key, err := jq.Compile(s.Key)
 	if err != nil {
 		return nil, err
 	}
-	var source database
+	var source databaseTable
 	switch {
 	case s.Postgres != nil:
 		source, err = postgres.NewLookup(s.Postgres, s.Column())
 	case s.SQLite != nil:
 		source, err = sqlite.NewLookup(s.Path(dir), s.SQLite.Table, s.Column())
 	default:
-		f := &fileTable{spec: s, keyFilter: key, path: s.Path(dir), recordMax: recordMax, log: log}
+		f := &fileTable{spec: s, keyFilter: key, path: s.Path(dir), maxRecordBytes: maxRecordBytes, log: log}
 		return f, f.open()
 	}
 	return &cachedTable{spec: s, db: source}, err

@@ -12,13 +12,16 @@ import (
 //
 //	ip ident user [10/Oct/2000:13:55:36 -0700] "GET /url HTTP/1.0" 200 2326 "referer" "agent"
 //
-// Each line becomes a JSON object with a member (a name and a value) for each field. Any further fields are output
-// together as the member "rest". This file has the general parser. Typical lines take the faster appendFast instead.
+// ident is the user name that the client's identd reports, and is nearly always "-", which stands for a missing value.
+//
+// Each line becomes a JSON object. Each field of the line becomes a member of that object, that is, a name with a value.
+// Any further fields are output together as the member "rest". This file has the general parser, which handles every
+// valid line. Typical lines take a faster path, the method appendFast.
 type combinedFormat struct {
 	ip, ident, user, time, method, url, protocol, request, status, bytes, referer, agent, rest outputMember
 
-	// useFastPath allows appendFast. It is false if Spec.Numbers, the members that the user wants as JSON numbers, includes
-	// one that appendFast always writes as a string.
+	// useFastPath allows the use of appendFast. Under "numbers" in the pipeline file, the user can list members to be written
+	// as JSON numbers. useFastPath is false if that list has a member that appendFast can only write as a string.
 	useFastPath bool
 }
 
@@ -52,9 +55,9 @@ func (c *combinedFormat) appendMembers(_ context.Context, dst, line []byte) ([]b
 	if err != nil {
 		return nil, err
 	}
-	// A member's prefix is its encoded `,"name":`.
-	dst, ok := appendTime(append(dst, c.time.prefix...), (*[accessTimeLen]byte)(s))
-	if !ok {
+	// c.time.prefix is the JSON text that precedes the member's value: `,"time":`.
+	dst, validTime := appendTime(append(dst, c.time.prefix...), (*[accessTimeLen]byte)(s))
+	if !validTime {
 		return nil, accessLogError("a time such as 10/Oct/2000:13:55:36 -0700", s)
 	}
 	s = s[accessTimeLen+len("] "):]
@@ -65,6 +68,7 @@ func (c *combinedFormat) appendMembers(_ context.Context, dst, line []byte) ([]b
 	if dst, err = c.appendRequest(dst, request); err != nil {
 		return nil, err
 	}
+	// A status of "-" becomes null, whereas a byte count of "-" means that no bytes were sent.
 	if dst, s = appendInteger(dst, &c.status, rest, "null"); s == nil {
 		return nil, accessLogError("a status", rest)
 	}
@@ -87,8 +91,8 @@ func (c *combinedFormat) appendClientFields(dst, line []byte) (out, rest []byte,
 	for n+accessTimeLen+len(delimiters) <= len(s) && (string(s[n:n+2]) != delimiters[:2] || string(s[n+2+accessTimeLen:][:3]) != delimiters[2:]) {
 		n++
 	}
-	// If there is an ident, a user name with spaces is rejected below. It more likely means that the line has extra
-	// fields before the address.
+	// The user name is all the text between ident and the timestamp. If the line had extra fields before the address, they
+	// would shift the real fields into that text. A name with spaces is therefore accepted below only if ident is "-".
 	user := skipBlanks(s[:n])
 	if len(user) == 0 { // A client may send a name that consists of spaces.
 		user = s[:n]
@@ -120,7 +124,8 @@ const accessTimeLen = len("10/Oct/2000:13:55:36 -0700")
 // validates the syntax, but not whether the date exists.
 func appendTime(dst []byte, t *[accessTimeLen]byte) ([]byte, bool) {
 	const months = "JanFebMarAprMayJunJulAugSepOctNovDec"
-	// monthBySum is a perfect hash table: the sum of the last two letters, modulo 32, differs for each month.
+	// monthBySum is a perfect hash table that gives the number of a month, or 0 for none. Its index is the sum of the last two
+	// letters of the month's abbreviation, modulo 32, which differs for each month.
 	const monthBySum = "\x00\x07\x04\x06\x00\x0b\x00\x02\x0c\x00\x00\x00\x00\x00\x00\x01\x00\x00\x00\x03\x00\x09\x00\x0a\x00\x00\x05\x00\x08\x00\x00\x00"
 	month := monthBySum[(t[4]+t[5])%32]
 	if month == 0 || string(t[3:6]) != months[3*month-3:][:3] ||

@@ -1,22 +1,23 @@
 package parse
 
 // appendFast is the fast path for parsing a line in the "combined" access log format of Apache and nginx into the
-// members of a JSON object:
+// members (names and values) of a JSON object:
 //
 //	ip - user [10/Oct/2000:13:55:36 -0700] "GET /url HTTP/1.0" 200 2326 "referer" "agent"
 //
 // It handles what nearly all lines look like: "-" in the second field (the identd user), single spaces, a well-formed
-// HTTP request, and no bytes that JSON must escape. It reads each byte once, and appends exactly what the general
-// parser in appendMembers would. Any fields after the agent are returned in rest. For any other line, out is nil.
+// HTTP request, and no bytes that JSON must escape. It reads each byte once, and appends to dst exactly what the general
+// parser in combined.go would. Any fields after the agent are returned in rest. For any other line, out is nil, and the
+// caller uses the general parser.
 func (c *combinedFormat) appendFast(dst, s []byte) (out, rest []byte) {
 	if len(s) == 0 || s[0] == ' ' || s[0] == '-' {
 		return nil, nil
 	}
-	// Members that no later step reads are marked as omitted. Most are written anyway and then removed by dropIfOmitted,
-	// so start records where the current member begins.
+	// c describes each member in a field such as c.ip. A member has the flag omitted if no later step of the pipeline reads
+	// it. Most such members are written anyway, and then dropIfOmitted truncates dst to start, where the member begins.
 	start := len(dst)
-	// appendPlain copies bytes until one needs escaping or is below its last argument. '!' is the byte after the space, so
-	// it copies up to the next space.
+	// appendPlain copies from s until it meets a byte that needs escaping, or one that is less than its third argument. In
+	// ASCII '!' follows the space, so this call stops at the next space.
 	dst, s = appendPlain(append(dst, `,"ip":"`...), s, '!')
 	dst = c.ip.dropIfOmitted(append(dst, '"'), start)
 	start = len(dst)
@@ -76,6 +77,7 @@ func (c *combinedFormat) appendFast(dst, s []byte) (out, rest []byte) {
 		}
 	}
 	dst = c.bytes.dropIfOmitted(dst, start)
+	// If the line ends after the byte count, the referer and the agent are null.
 	if len(s) == 0 {
 		return c.agent.appendNull(c.referer.appendNull(dst)), nil
 	}

@@ -10,9 +10,9 @@ import (
 	"strings"
 )
 
-// delimitedFormat splits a line at a separator, or at runs of spaces and tabs as awk does, and outputs each field
-// as a JSON member. A line must have exactly one field for each name: with any other number, it is impossible to
-// know which values have shifted.
+// delimitedFormat splits a line at a separator, or at runs of spaces and tabs as awk does, and outputs each field as a
+// member of a JSON object. The step's settings list the names of the fields. A line must have exactly one field for
+// each name, because with a missing or extra field there is no telling which value belongs to which name.
 type delimitedFormat struct {
 	sep     []byte // empty to split at spaces and tabs
 	members []outputMember
@@ -35,14 +35,15 @@ func newDelimitedFormat(s Spec) (*delimitedFormat, error) {
 	return &delimitedFormat{[]byte(s.Sep), members}, err
 }
 
+// appendMembers appends the fields of line to dst as JSON members, each preceded by a comma.
 func (f *delimitedFormat) appendMembers(_ context.Context, dst, line []byte) ([]byte, error) {
 	more := true
 	if len(f.sep) == 0 {
 		line = skipBlanks(line)
 		more = len(line) > 0
 	}
-	// An error in a value is held back. A wrong number of fields is reported first, because it explains why there is
-	// text where a number should be.
+	// An invalid value is reported only after all fields have been counted. A wrong number of fields takes precedence,
+	// because it is the likely reason why there is text where a number should be.
 	var err error
 	n := 0
 	for ; more; n++ {

@@ -12,6 +12,7 @@ import (
 // invalid UTF-8 with U+FFFD.
 type jsonFormat struct{}
 
+// appendMembers appends the members of the object in line to dst. The caller turns them into an object again.
 func (jsonFormat) appendMembers(_ context.Context, dst, line []byte) ([]byte, error) {
 	if !utf8.Valid(line) {
 		line = bytes.ToValidUTF8(line, []byte("\uFFFD"))
@@ -23,7 +24,7 @@ func (jsonFormat) appendMembers(_ context.Context, dst, line []byte) ([]byte, er
 	if out.Bytes()[len(dst)] != '{' {
 		return nil, fmt.Errorf("not a JSON object: %s", quoteExcerpt(line))
 	}
-	// Drop the closing brace, which Parser.Append adds. The opening brace stands in for the comma that other formats
-	// write before the first member.
+	// Other formats write a comma before each member, and the caller, Parser.Append, overwrites the first comma with '{'
+	// and adds the '}'. The opening brace can therefore stay in place of that comma, but the closing one must go.
 	return out.Bytes()[:out.Len()-1], nil
 }

@@ -9,21 +9,21 @@ import (
 	"unicode/utf8"
 )
 
-// maxPairs limits the keys in a logfmt line, and the names in an element of syslog's structured data. It bounds the
-// search for duplicates, which is quadratic.
+// maxPairs limits the number of key-value pairs in a logfmt line. The syslog parser applies the same limit to the
+// parameters of one [element]. It bounds the search for duplicate keys, which is quadratic.
 const maxPairs = 1000
 
 // logfmtFormat converts key-value pairs such as level=info msg="it works" to JSON members. A key without a value
 // becomes true. If a key is repeated, its last value wins.
 type logfmtFormat struct {
 	numericKeys  []string // the keys whose values are output as numbers
-	selectedOnly bool     // write only numericKeys and selectedKeys
+	selectedOnly bool     // omit the keys that are in neither numericKeys nor selectedKeys
 	selectedKeys []string // the keys that later steps read
 }
 
 type logfmtPair struct {
 	key, value []byte
-	isBare     bool // the key has no "="
+	isKeyOnly  bool // the key has no "="
 }
 
 // appendMembers appends the pairs of line to dst as members of a JSON object, each preceded by a comma.
@@ -44,7 +44,7 @@ func (f logfmtFormat) appendMembers(_ context.Context, dst, line []byte) ([]byte
 			if dst, err = AppendNumber(dst, p.value, f.numericKeys[numericIndex]); err != nil {
 				return nil, err
 			}
-		case p.isBare:
+		case p.isKeyOnly:
 			dst = append(dst, "true"...)
 		default:
 			dst = appendString(dst, p.value)
@@ -69,16 +69,16 @@ func splitPairs(pairs []logfmtPair, line []byte) ([]logfmtPair, error) {
 		} else {
 			pairs = append(pairs, p)
 		}
-		s, sawValue = rest, sawValue || !p.isBare
+		s, sawValue = rest, sawValue || !p.isKeyOnly
 	}
-	if !sawValue { // Otherwise any sentence would parse as a list of bare keys.
+	if !sawValue { // Otherwise any sentence would parse as a list of keys without values.
 		return nil, errors.New("not logfmt: the line has no key=value")
 	}
 	return pairs, nil
 }
 
-// skipLeadingTimestamp skips the timestamp that may precede the pairs of a multi-line log event. It takes the leading
-// words that start with a digit and contain no "=" to be that timestamp.
+// skipLeadingTimestamp returns s without the date and time that a logger may have put before the pairs, and that would
+// otherwise be parsed as keys. It skips the leading words that start with a digit and contain no "=".
 func skipLeadingTimestamp(s []byte) []byte {
 	for len(s) > 0 && s[0]-'0' <= 9 {
 		word, rest := cutWord(s)
@@ -97,16 +97,17 @@ func cutPair(s []byte) (p logfmtPair, rest []byte, err error) {
 		i++
 	}
 	p.key, rest = s[:i], s[i:]
-	if i == 0 { // Go's log/slog quotes a key that is empty or has a space or another special character.
+	if i == 0 { // The key may be quoted, as Go's log/slog does with one that is empty or has a space or special character.
 		if key, after := cutQuoted(s); hasPrefix(after, "=") {
 			p.key, rest = bytes.ToValidUTF8(key, []byte("\uFFFD")), after
 		}
 	}
 	switch {
+	// The key is followed by something other than a blank or "=", or there is no key, or it is not valid UTF-8.
 	case len(rest) > 0 && !isBlank(rest[0]) && rest[0] != '=', len(rest) == len(s), !utf8.Valid(p.key):
 		return p, nil, fmt.Errorf("not logfmt: expected a key at %s", quoteExcerpt(s))
 	case len(rest) == 0 || rest[0] != '=':
-		p.isBare = true
+		p.isKeyOnly = true
 	case len(rest) == 1 || rest[1] != '"':
 		p.value, rest = cutWord(rest[1:])
 	default:

@@ -14,15 +14,18 @@ import (
 	"strings"
 )
 
-// Spec describes how lines are parsed. Exactly one of Format, Regex and Fields must be set.
+// Spec describes how lines are parsed into the members (the name-value pairs) of a JSON object. Exactly one of Format,
+// Regex and Fields must be set.
 type Spec struct {
-	Format  string   // "combined", "logfmt", "syslog" or "json"
+	Format  string   // "combined" (the access log of Apache and nginx), "logfmt", "syslog" or "json"
 	Regex   string   // in the syntax of package regexp; each named group becomes a member
 	Fields  []string // the names of the delimited fields of a line
 	Sep     string   // the delimiter between Fields; "" means any run of spaces and tabs
 	Numbers []string // the members to output as numbers instead of strings
 
-	From string `json:",omitempty"` // the input field: the jq path of the field that a step parses; "" means the entire line
+	// From is for input lines that are JSON already. It is the jq path of the string in them that the step parses. If it
+	// is "", the step parses the entire line.
+	From string `json:",omitempty"`
 	Zone string `json:",omitempty"` // the time zone of syslog timestamps that have none; "" means UTC
 }
 
@@ -35,7 +38,8 @@ type Parser struct {
 type lineFormat interface {
 	// appendMembers appends the members of line as JSON, each preceded by a comma, without the enclosing braces.
 	appendMembers(ctx context.Context, dst, line []byte) ([]byte, error)
-	// selectMembers returns a format that may omit the members that are not in names. See Parser.SelectMembers.
+	// selectMembers returns a format that may omit the members that are not in names. That saves time when later steps
+	// read only a few of them.
 	selectMembers(names []string) lineFormat
 }
 
@@ -99,9 +103,11 @@ func (p *Parser) Append(ctx context.Context, dst, line []byte) ([]byte, error) {
 	return append(out, '}'), nil
 }
 
-// AppendEvent is like Append for the message of a log event, which may have several lines, such as a stack trace.
-// The regex, syslog and JSON formats parse the entire text, and the others only its first line. For logfmt,
-// AppendEvent also skips a leading date and time, which would otherwise become different keys in every event.
+// AppendEvent is like Append for the message of a multi-line event, such as a log line with a stack trace. The regex,
+// syslog and JSON formats parse the entire text, and the others only its first line.
+//
+// For logfmt, AppendEvent also skips a leading date and time. logfmt treats a word without "=" as a key, so every
+// timestamp would otherwise become a member with a new name.
 func (p *Parser) AppendEvent(ctx context.Context, dst, text []byte) ([]byte, error) {
 	switch p.format.(type) {
 	case *regexFormat, *syslogFormat, jsonFormat:

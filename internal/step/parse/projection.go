@@ -5,9 +5,9 @@ import (
 	"unicode/utf8"
 )
 
-// SelectMembers returns a Parser that may omit the members that are not in names. A Parser turns each line of text into
-// a JSON object, and members are that object's fields. Omitting them saves time when later steps read only a few. The
-// new Parser rejects the same lines as p, with the same errors.
+// SelectMembers returns a variant of p for pipelines whose later steps read only a few fields. A Parser turns each line
+// of text into a JSON object, whose fields are called members. The variant saves time by omitting the members that are
+// not in names, if its line format supports that. It rejects the same lines as p, with the same errors.
 func (p *Parser) SelectMembers(names []string) *Parser {
 	return &Parser{p.format.selectMembers(slices.Clone(names))}
 }
@@ -16,8 +16,8 @@ func (p *Parser) SelectMembers(names []string) *Parser {
 func omitUnselected(members []outputMember, names []string) []outputMember {
 	members = slices.Clone(members)
 	for i := range members {
-		// Never omit a name that is not valid UTF-8: it is written with replacement characters, so later steps refer to it
-		// by different bytes.
+		// Never omit a member whose name is not valid UTF-8. The output has that name with replacement characters. A later
+		// step that reads the member would list it in that form, so the comparison with names would miss it.
 		members[i].omitted = !slices.Contains(names, members[i].name) && utf8.ValidString(members[i].name)
 	}
 	return members
@@ -31,15 +31,16 @@ func (m *outputMember) dropIfOmitted(dst []byte, start int) []byte {
 	return dst
 }
 
-// selectMembers implements lineFormat for the "combined" access log format of Apache and nginx.
+// Each format that a Parser can read (a lineFormat) has a selectMembers method, which does the work of SelectMembers.
+// This one is for the "combined" access log format of Apache and nginx.
 func (c *combinedFormat) selectMembers(names []string) lineFormat {
-	n := *c
+	projected := *c
 	for _, m := range []*outputMember{
-		&n.ip, &n.ident, &n.user, &n.time, &n.method, &n.url, &n.protocol, &n.request, &n.status, &n.bytes, &n.referer, &n.agent, &n.rest,
+		&projected.ip, &projected.ident, &projected.user, &projected.time, &projected.method, &projected.url, &projected.protocol, &projected.request, &projected.status, &projected.bytes, &projected.referer, &projected.agent, &projected.rest,
 	} {
 		m.omitted = !slices.Contains(names, m.name)
 	}
-	return &n
+	return &projected
 }
 
 func (f *delimitedFormat) selectMembers(names []string) lineFormat {
@@ -47,9 +48,9 @@ func (f *delimitedFormat) selectMembers(names []string) lineFormat {
 }
 
 func (r *regexFormat) selectMembers(names []string) lineFormat {
-	n := *r
-	n.members = omitUnselected(r.members, names)
-	return &n
+	projected := *r
+	projected.members = omitUnselected(r.members, names)
+	return &projected
 }
 
 func (f logfmtFormat) selectMembers(names []string) lineFormat {

@@ -11,12 +11,14 @@ import (
 	"weir/internal/step/pattern"
 )
 
-// regexFormat parses a line with a user's regular expression. Each named group of the first match becomes a JSON
-// member, which is null if the group did not participate in the match.
+// regexFormat converts a line to a JSON object with a user's regular expression. Each named group of the first match
+// becomes a member of that object. The member is null if the group did not participate in the match.
 type regexFormat struct {
 	matchers *sync.Pool // holds *pattern.Matcher, which is not safe for concurrent use
 	members  []outputMember
-	groups   [][]int // for each member, its group numbers; alternatives may share a name
+	// groups has the numbers of the groups for each member. Several groups may have the same name, as in
+	// (?P<x>a)|(?P<x>b). The first one that participates in the match supplies the value.
+	groups [][]int
 }
 
 func newRegexFormat(s Spec) (*regexFormat, error) {
@@ -43,10 +45,11 @@ func newRegexFormat(s Spec) (*regexFormat, error) {
 	return r, err
 }
 
+// appendMembers matches line, and appends the members of its JSON object to dst, each preceded by a comma.
 func (r *regexFormat) appendMembers(ctx context.Context, dst, line []byte) (out []byte, err error) {
 	matcher := r.matchers.Get().(*pattern.Matcher)
 	defer r.matchers.Put(matcher)
-	offsets, err := matcher.Find(ctx, line)
+	offsets, err := matcher.Find(ctx, line) // the start and end of each group, or -1, as from regexp.FindSubmatchIndex
 	if err != nil {
 		return nil, err
 	}
@@ -54,7 +57,8 @@ func (r *regexFormat) appendMembers(ctx context.Context, dst, line []byte) (out 
 		return nil, errors.New("the line does not match the regex")
 	}
 	for i, groups := range r.groups {
-		// Skip a member that no later step reads. A number must still be validated.
+		// Skip a member that no later step reads, unless it is a number. A line with an invalid number must fail either way, so
+		// appendValue checks such a member without writing it.
 		if m := &r.members[i]; m.omitted && !m.isNumber {
 			continue
 		}

@@ -21,13 +21,15 @@ var (
 		"local0 local1 local2 local3 local4 local5 local6 local7")
 )
 
-// syslogFormat converts a syslog message of RFC 5424 or RFC 3164 to JSON members. In log files, an RFC 3164 message
-// has no priority, and may have an RFC 3339 timestamp.
+// syslogFormat converts a syslog message of RFC 5424 or RFC 3164 to the members, or name-value pairs, of a JSON object:
 //
 //	<165>1 2026-10-11T22:14:15.003Z host app 77 ID47 [id name="value"] message
 //	<34>Oct  1 22:14:15 host app[77]: message
+//
+// It also accepts the variant of RFC 3164 that syslog daemons write to files. That lacks the leading <priority>, and may
+// have an RFC 3339 timestamp.
 type syslogFormat struct {
-	headerMembers []outputMember // host, app, pid and msgid
+	headerMembers []outputMember // the JSON members "host", "app", "pid" and "msgid"
 	zone          *time.Location // for timestamps that have no zone
 }
 
@@ -37,10 +39,11 @@ func newSyslogFormat(s Spec) (*syslogFormat, error) {
 	if zone == nil {
 		return nil, fmt.Errorf("there is no time zone %q: write it as Europe/Berlin", s.Zone)
 	}
-	members, err := newMembers([]string{"host", "app", "pid", "msgid"}, s.Numbers)
+	members, err := newMembers([]string{"host", "app", "pid", "msgid"}, s.Numbers) // s.Numbers names the members to output as numbers.
 	return &syslogFormat{members, zone}, err
 }
 
+// appendMembers appends the members for one line to dst, each preceded by a comma. The caller adds the braces.
 func (f *syslogFormat) appendMembers(_ context.Context, dst, line []byte) ([]byte, error) {
 	dst, s, err := appendPriority(dst, line)
 	if err != nil {
@@ -98,7 +101,7 @@ func (f *syslogFormat) appendTime(dst, s []byte, isRFC5424 bool) (out, rest []by
 	switch {
 	case isRFC5424 && isDash(word):
 		return append(dst, "null"...), rest, nil
-	case len(word) > len(time.DateOnly):
+	case len(word) > len(time.DateOnly): // A word longer than a date can only be a complete timestamp, as in RFC 3339.
 		t, err = timeparse.ParseInLocation(string(word), f.zone)
 	default:
 		head := string(s[:min(len(s), headBytes)])
@@ -119,9 +122,10 @@ func (f *syslogFormat) appendTime(dst, s []byte, isRFC5424 bool) (out, rest []by
 // Timestamps of several words are parsed with these strptime formats. Some devices write the year after the time
 // of day, or after the zone.
 var (
-	defaultTimeFormats  = []string{"%b %d %T", "%b %d %Y %T", "%F %T"}
-	yearTimeFormats     = []string{"%b %d %T %Y"}
-	zoneYearTimeFormats = append([]string{"%b %d %T %Z %Y"}, defaultTimeFormats...) // The word before the year may be a host instead of a zone.
+	defaultTimeFormats = []string{"%b %d %T", "%b %d %Y %T", "%F %T"}
+	yearTimeFormats    = []string{"%b %d %T %Y"}
+	// The word before the year may be a host name instead of a zone, so the default formats are tried too.
+	zoneYearTimeFormats = append([]string{"%b %d %T %Z %Y"}, defaultTimeFormats...)
 )
 
 // candidateTimeFormats returns the formats to try for the timestamp at the start of s.
@@ -153,7 +157,7 @@ func canBeHostOrTag(word []byte) bool {
 // cutHostAndTag splits "host app[pid]:" off the start of an RFC 3164 message. A local sender omits the host, and some
 // messages have no tag, which is the "app[pid]:" part. headerValues holds the host, app, pid and msgid, in that order.
 func cutHostAndTag(s []byte) (headerValues [4][]byte, message []byte) {
-	if hasPrefix(s, "[") && json.Valid(s) {
+	if hasPrefix(s, "[") && json.Valid(s) { // The message is a JSON array, so there is neither a host nor a tag.
 		return headerValues, s
 	}
 	if host, rest := cutWord(s); canBeHostOrTag(host) && !bytes.HasSuffix(host, []byte(":")) {
@@ -223,7 +227,7 @@ func cutParams(s []byte) (params []dataParam, rest []byte, err error) {
 			i = len(params)
 			params = append(params, dataParam{name: name})
 		}
-		if i == maxPairs {
+		if i == maxPairs { // The limit bounds the search for repeated names above, which is quadratic.
 			return nil, nil, fmt.Errorf("the structured data has more than %d names in one element", maxPairs)
 		}
 		params[i].values = append(params[i].values, appendString(nil, value))

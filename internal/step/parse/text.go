@@ -20,16 +20,18 @@ const lowBits, highBits = 0x0101010101010101, 0x8080808080808080
 // appendPlain copies the leading bytes of s that need no escaping in a JSON string: ASCII from minByte up, except
 // for quotes and backslashes. It returns the remainder of s in rest.
 //
-// All line formats write their strings through appendPlain, so it copies eight bytes at a time. It may therefore
-// overwrite spare capacity of dst beyond the result.
+// The parsers of all log formats write their strings through appendPlain, so it must be fast, and copies eight bytes at
+// a time. It may therefore overwrite spare capacity of dst beyond the result.
 func appendPlain(dst, s []byte, minByte byte) (out, rest []byte) {
-	floor := lowBits * uint64(minByte)
+	minByteInEach := lowBits * uint64(minByte)
 	for ; len(s) > 8; s = s[8:] {
-		// Each subtraction sets the high bit of a byte that is too small. The borrow affects only later bytes.
+		// Test all eight bytes at once. The four terms below set the high bit of a byte that is not ASCII, is below minByte, is a
+		// quote, or is a backslash. In the last two, the XOR turns that character into zero, and subtracting 1 underflows. A
+		// borrow can wrongly mark later bytes, but only the first marked byte is used.
 		w := binary.LittleEndian.Uint64(s)
 		dst = binary.LittleEndian.AppendUint64(dst, w)
-		if found := (w | (w - floor) | ((w ^ lowBits*'"') - lowBits) | ((w ^ lowBits*'\\') - lowBits)) & highBits; found != 0 {
-			n := bits.TrailingZeros64(found) / 8
+		if stopBits := (w | (w - minByteInEach) | ((w ^ lowBits*'"') - lowBits) | ((w ^ lowBits*'\\') - lowBits)) & highBits; stopBits != 0 {
+			n := bits.TrailingZeros64(stopBits) / 8
 			return dst[:len(dst)-8+n], s[n:]
 		}
 	}
@@ -74,7 +76,7 @@ func AppendNumber(dst, text []byte, name string) ([]byte, error) {
 	if len(s) > 0 && s[0] == '.' {
 		fraction, s = cutDigits(s[1:])
 	}
-	exponent := s
+	exponent := s // empty or a valid exponent, if the check below passes
 	if len(s) > 0 && (s[0] == 'e' || s[0] == 'E') {
 		if digits, rest := cutDigits(skipSign(s[1:])); len(digits) > 0 {
 			s = rest

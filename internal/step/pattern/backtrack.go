@@ -15,13 +15,13 @@ type choicePoint struct {
 	minPos int // for a greedy repetition, the earliest position at which it may end
 }
 
-// matchAt is the backtracking regex engine. It returns the end of the match that starts exactly at text[pos], or -1
-// if there is none or the step budget, which prevents exponential time, runs out. In the latter case m.stepsLeft is
-// negative.
+// matchAt is the backtracking regex engine. It returns the end of the match that starts exactly at text[pos], or -1 if
+// there is none. To prevent exponential time, a search has a budget of steps, m.stepsLeft, from which each instruction and
+// each byte that it consumes deducts one. If the budget runs out, matchAt also returns -1, and m.stepsLeft is negative.
 //
-// matchAt follows the program's instructions, and pushes a choicePoint wherever an alternative remains. A
-// repetition of a single character class consumes its entire run of characters in one instruction, and needs only
-// one choicePoint. Each instruction lists in firstBytes the bytes with which a match from it can start, so
+// The pattern is compiled into a program of instructions. matchAt follows them, and pushes a choicePoint wherever an
+// alternative remains. A repetition of a single character class consumes its entire run of characters in one instruction,
+// and needs only one choicePoint. Each instruction lists in firstBytes the bytes with which a match from it can start, so
 // alternatives that cannot match are skipped.
 func (m *Matcher) matchAt(text []byte, pos int) int {
 	m.choicePoints = m.choicePoints[:0]
@@ -49,7 +49,7 @@ func (m *Matcher) matchAt(text []byte, pos int) int {
 			m.pushGreedyChoice(inst, startPos+1, pos)
 		case opLazyStar: // *?, which first matches nothing
 			m.pushChoice(choicePoint{inst: inst, pos: pos})
-		case opSplit:
+		case opSplit: // an alternation: try inst.next first, and inst.alt if that fails
 			if !inst.next.firstBytes.containsByteAt(text, pos) {
 				inst = inst.alt
 				m.stepsLeft--
@@ -59,7 +59,7 @@ func (m *Matcher) matchAt(text []byte, pos int) int {
 				m.pushChoice(choicePoint{inst: inst, pos: pos})
 			}
 		case opSaveCapture: // the start or end of a capture group
-			if inst.needsChoicePoint {
+			if inst.needsChoicePoint { // set if backtracking must restore the capture's previous value
 				m.pushChoice(choicePoint{inst: inst, pos: m.captures[inst.captureIndex]})
 			}
 			m.captures[inst.captureIndex] = pos
@@ -80,6 +80,8 @@ func (m *Matcher) matchAt(text []byte, pos int) int {
 }
 
 // pushGreedyChoice records that a greedy repetition has reached pos, and could end as early as minPos instead.
+// inst.needsChoicePoint is false if ending earlier cannot help, because the rest of the pattern cannot start with any of the
+// repeated characters.
 func (m *Matcher) pushGreedyChoice(inst *instruction, minPos, pos int) {
 	if inst.needsChoicePoint && pos > minPos {
 		m.pushChoice(choicePoint{inst: inst, pos: pos, minPos: minPos})
@@ -112,7 +114,7 @@ func (m *Matcher) backtrack(text []byte) (*instruction, int) {
 			c.pos, moved = c.extendLazy(text)
 			m.stepsLeft -= int64(c.pos - before)
 		default:
-			c.pos, moved = c.shrinkGreedy(text) // matchAt has already deducted these bytes from the budget.
+			c.pos, moved = c.shrinkGreedy(text) // The bytes that are given back cost no steps: matchAt deducted them when it consumed them.
 		}
 		if moved {
 			return c.inst.next, c.pos

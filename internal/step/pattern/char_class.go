@@ -12,11 +12,13 @@ import (
 // by byte, so that most text is matched without decoding UTF-8. As in package regexp, each byte that is not valid
 // UTF-8 counts as one U+FFFD.
 type charClass struct {
-	ranges        []rune    // sorted pairs of the first and last character of each range
-	matchesByte   [256]bool // true for a byte if every character whose encoding contains that byte is in the class
-	asciiOnly     bool      // the class has only ASCII characters
-	needsDecoding bool      // the class has some non-ASCII characters, but not all
-	stopByte      int       // the only byte for which matchesByte is false, as in [^"], or -1 if there are none or several
+	ranges []rune // sorted pairs of the first and last character of each range
+	// matchesByte is true for a byte that can be accepted without looking at its neighbors. For an ASCII byte, that means
+	// that it is in the class. The other bytes are true only if the class contains all non-ASCII characters.
+	matchesByte   [256]bool
+	asciiOnly     bool // the class has only ASCII characters
+	needsDecoding bool // the class has some non-ASCII characters but not all, so matchesByte cannot decide about them
+	stopByte      int  // the only byte for which matchesByte is false, as in [^"], or -1 if there are none or several
 }
 
 // singleCharClass returns the class of an expression that matches exactly one character, and nil for any other.
@@ -57,7 +59,7 @@ func newCharClass(ranges []rune) *charClass {
 		for b := pair[0]; b <= last; b++ {
 			c.matchesByte[b] = true
 		}
-		c.asciiOnly = pair[1] < utf8.RuneSelf
+		c.asciiOnly = pair[1] < utf8.RuneSelf // The ranges are sorted, so the last one decides.
 	}
 	c.needsDecoding = !c.asciiOnly && !c.matchesByte[0xff]
 	c.stopByte = slices.Index(c.matchesByte[:], false)
@@ -74,7 +76,8 @@ func (c *charClass) matchOne(text []byte, pos int) int {
 		return 0
 	case text[pos] >= utf8.RuneSelf:
 		r, size := utf8.DecodeRune(text[pos:])
-		// r is in the class if it is a bound of a range, or sorts between the two bounds of one.
+		// r is in the class if it is a bound of a range, or lies inside one. In the latter case, the search stops at that range's
+		// upper bound, which has an odd index.
 		if i, found := slices.BinarySearch(c.ranges, r); found || i%2 == 1 {
 			return size
 		}
@@ -124,7 +127,7 @@ func (c *charClass) matchUpTo(text []byte, pos, maxCount int) (end, count int) {
 }
 
 // A byteSet holds the bytes that may come next at some point of a pattern, which lets the engine skip attempts that
-// cannot match. It includes the pseudo-byte endOfText if the text may also end at that point.
+// cannot match. One extra element, at the index endOfText, says whether the text may also end at that point.
 type byteSet [endOfText + 1]bool
 
 const endOfText = 256

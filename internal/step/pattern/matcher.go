@@ -7,8 +7,8 @@ import (
 	"unicode/utf8"
 )
 
-// baseStepsPerByte is the budget that a search has for each byte, however small the pattern or long the text. Most
-// searches need one or two steps for each byte.
+// A search may take only a limited number of backtracking steps, its budget. baseStepsPerByte is the part of that budget
+// which each byte of the text always adds, whatever the pattern. Most searches need one or two steps for each byte.
 const baseStepsPerByte = 8
 
 // A Matcher searches for one pattern, and gives the same results as package regexp. It is not safe for concurrent
@@ -32,9 +32,9 @@ func (p *Pattern) NewMatcher() *Matcher {
 	return &Matcher{pattern: p, program: p.getProgram(), captures: make([]int, 2*(p.NumSubexp()+1))}
 }
 
-// Find is like FindSubmatchIndex, but a costly search stops and returns ctx.Err() when ctx ends.
+// Find is like regexp.Regexp.FindSubmatchIndex, but a costly search stops and returns ctx.Err() when ctx ends.
 func (m *Matcher) Find(ctx context.Context, text []byte) ([]int, error) {
-	// Check ctx only if the search could take longer than about a tenth of a second.
+	// A cheap search, one that cannot take longer than about a tenth of a second, does not check ctx.
 	if !m.pattern.IsCheap(int64(len(text))) && ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
@@ -51,8 +51,9 @@ func (m *Matcher) Find(ctx context.Context, text []byte) ([]int, error) {
 // SupportsFindAll reports whether p has a backtracking program. Without one, Matcher.TryFindAll always fails.
 func (p *Pattern) SupportsFindAll() bool { return p.getProgram() != nil }
 
-// TryFindAll is like FindAllSubmatchIndex, but returns all matches in one slice, with 2*(NumSubexp()+1) indexes for
-// each. As in Perl and jq, and unlike in package regexp, an empty match directly after a non-empty one is included.
+// TryFindAll is like regexp.Regexp.FindAllSubmatchIndex, but returns all matches in one slice, with 2*(NumSubexp()+1)
+// indexes for each. As in Perl and jq, and unlike in package regexp, an empty match directly after a non-empty one is
+// included.
 //
 // All searches share one budget, so the total time is linear in the length of the text. ok is false if the budget
 // runs out, or if the result would have more than maxIndexes entries.
@@ -78,8 +79,9 @@ func (m *Matcher) TryFindAll(text []byte, maxIndexes int) (matches []int, ok boo
 	return m.allMatches, true
 }
 
-// resetBudget allows about as many steps as package regexp could need, but not so many that cancellation would go
-// unnoticed for long.
+// resetBudget sets the budget for a search of text. Package regexp may need one step for each instruction at each position,
+// and backtracking gets about as many. Backtracking does not check for cancellation, so that part of the budget is capped
+// at maxUncheckedSteps.
 func (m *Matcher) resetBudget(text []byte) {
 	m.stepsLeft = -1
 	if m.program != nil {
@@ -95,13 +97,16 @@ func (m *Matcher) searchFrom(text []byte, pos int) bool {
 		return false
 	}
 	p := m.program
-	// p.firstMatchInst is the first instruction other than the start of a group. Every match starts with p.prefix, and
-	// contains p.requiredLiteral.
+	// p.firstMatchInst is the first instruction that tests the text, rather than opening a capture group. The pattern is
+	// anchored if that instruction requires the start of the text.
 	anchored := p.firstMatchInst.assertion == syntax.EmptyBeginText
+	// Every match starts with p.prefix and contains p.requiredLiteral. If the latter is longer, check for it first.
 	if !anchored && len(p.requiredLiteral) > len(p.prefix) && !bytes.Contains(text[pos:], p.requiredLiteral) {
 		return false
 	}
-	m.stepsLeft -= int64(len(m.captures)) // This charge also bounds the size of TryFindAll's result.
+	// Charge the budget for resetting the captures. Each match of TryFindAll thus costs a step for each index that it returns,
+	// so the budget also bounds the size of that result.
+	m.stepsLeft -= int64(len(m.captures))
 	for i := range m.captures {
 		m.captures[i] = -1
 	}
@@ -117,8 +122,8 @@ func (m *Matcher) searchFrom(text []byte, pos int) bool {
 			break
 		}
 		if op := p.firstMatchInst.op; op == opStar || op == opPlus || op == opLazyStar {
-			// The pattern starts with a repetition such as \w+. A later start within the same run of characters could only
-			// retry the end positions that have just failed.
+			// The pattern starts with a repetition such as \w+, and the failed attempt has tried the rest of the pattern after every
+			// length of it. Starting later within the same run of \w characters would only repeat those tries, so skip the run.
 			pos = p.firstMatchInst.class.matchRun(text, pos)
 		}
 	}
@@ -133,8 +138,8 @@ func (p *program) nextCandidate(text []byte, pos int) int {
 		}
 		return len(text)
 	}
-	// firstBytes is the set of bytes with which a match can start. This loop never stops inside a character, because if the
-	// set has a UTF-8 continuation byte, it also has all leading bytes.
+	// firstBytes is the set of bytes with which a match can start. The loop never stops inside a UTF-8 character: if the set
+	// has a continuation byte, it also has all leading bytes, so the loop stops at the character's first byte.
 	first := p.start.firstBytes
 	for pos < len(text) && !first[text[pos]] {
 		pos++

@@ -1,11 +1,12 @@
-// Package pattern provides regular expressions whose searches can be canceled through a context. weir's jq and
-// parse steps use it to run patterns that users supply.
+// Package pattern provides regular expressions whose searches can be canceled through a context. weir's built-in jq and
+// parse roles use it to run patterns that users supply.
 //
-// The cost of a search is the size of the pattern times the length of the text, which can amount to minutes.
-// Package regexp can be interrupted only through an io.RuneReader, which is slower, so only costly searches use
-// one.
+// The cost of a search is measured in steps, each of which applies one instruction of the pattern to one byte of the
+// text. At worst, that is the size of the pattern times the length of the text, which can amount to minutes. Package
+// regexp can be interrupted only through an io.RuneReader, which is slower, so only costly searches use one.
 //
-// A Matcher is the fast way to search.
+// Pattern.Search always uses package regexp. The type Matcher first tries this package's own backtracking engine, which
+// is many times faster for common patterns.
 package pattern
 
 import (
@@ -32,7 +33,7 @@ var ErrLarge = errors.New("the regex is too large: use fewer groups or smaller c
 type Pattern struct {
 	*regexp.Regexp
 	stepsPerByte int64           // the worst-case number of steps for each byte of text
-	getProgram   func() *program // returns a Matcher's backtracking program, compiled on first use, or nil
+	getProgram   func() *program // compiles the pattern for the backtracking engine on first use; returns nil if it is unsuitable
 }
 
 // Compile compiles a pattern in the syntax of package regexp. Any error is ErrLarge or a *syntax.Error.
@@ -41,7 +42,9 @@ func Compile(text string) (*Pattern, error) {
 	if err != nil {
 		return nil, err
 	}
-	stepsPerByte := estimateSize(tree) * int64(1+tree.MaxCap()/16) // Each NFA thread of package regexp copies all groups.
+	// Package regexp copies the positions of all capture groups for each alternative that it tracks. Count every 16 groups as
+	// one more step for each instruction.
+	stepsPerByte := estimateSize(tree) * int64(1+tree.MaxCap()/16)
 	if stepsPerByte > maxStepsPerByte {
 		return nil, ErrLarge
 	}

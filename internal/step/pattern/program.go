@@ -10,31 +10,32 @@ import (
 	"unicode/utf8"
 )
 
-// maxProgramSize is the size of the largest pattern that is compiled to a program, in the units of estimateSize. A
-// program takes about 700 bytes for each unit.
+// maxProgramSize limits the patterns that are compiled to a program. It is a number of instructions, as estimated from
+// the syntax tree. A program takes about 700 bytes for each.
 const maxProgramSize = 2000
 
 type opcode uint8
 
+// The opcodes. In their descriptions, a name in backquotes is a field of instruction.
 const (
 	opMatch       opcode = iota // the match is complete
-	opLiteral                   // match literal
-	opExactCount                // match exactly count characters of class
-	opUpToCount                 // match up to count characters of class, greedily
-	opStar                      // match any number of characters of class, greedily
+	opLiteral                   // match the text `literal`
+	opExactCount                // match exactly `count` characters of `class`
+	opUpToCount                 // match up to `count` characters of `class`, greedily
+	opStar                      // match any number of characters of `class`, greedily
 	opPlus                      // like opStar, but match at least one
 	opLazyStar                  // like opStar, but match as few as possible
-	opSplit                     // try next, and on failure alt
-	opSaveCapture               // store the current position in the capture at captureIndex
-	opAssert                    // require that assertion holds at the current position
+	opSplit                     // try `next`, and on failure `alt`
+	opSaveCapture               // store the current position as the start or end of a capture group, at `captureIndex`
+	opAssert                    // require that `assertion` holds at the current position
 )
 
 // An instruction is a node in the graph of a program. The opcode determines which of its operands are used.
 type instruction struct {
 	op        opcode
 	assertion syntax.EmptyOp
-	// needsChoicePoint is set if backtracking must return to this instruction: to shorten a greedy repetition, or to
-	// restore the previous value of a capture.
+	// needsChoicePoint is set if the engine must remember this instruction, to return to it after a later failure. It
+	// then shortens a greedy repetition, or restores the previous value of a capture.
 	needsChoicePoint    bool
 	next, alt           *instruction
 	firstBytes          *byteSet // the bytes with which a match from here can start
@@ -46,7 +47,7 @@ type instruction struct {
 // A program is a pattern compiled to a graph of instructions. Every cycle in it consumes at least one character.
 type program struct {
 	start          *instruction
-	firstMatchInst *instruction // the first instruction that is not opSaveCapture
+	firstMatchInst *instruction // the first instruction that tests the text, which skips any opSaveCapture at the start
 	instructions   []*instruction
 
 	prefix          []byte // every match starts with this text
@@ -67,11 +68,11 @@ func newProgram(tree *syntax.Regexp) *program {
 	if p.hasEmptyLoop {
 		return nil
 	}
-	for _, n := range p.instructions {
-		n.computeFirstBytes()
-		if n.op == opUpToCount || n.op == opStar || n.op == opPlus {
+	for _, inst := range p.instructions {
+		inst.computeFirstBytes()
+		if inst.op == opUpToCount || inst.op == opStar || inst.op == opPlus {
 			// Shortening a repetition can help only if what follows can start with one of the repeated characters.
-			n.needsChoicePoint = n.class.firstBytes().intersects(n.next.computeFirstBytes())
+			inst.needsChoicePoint = inst.class.firstBytes().intersects(inst.next.computeFirstBytes())
 		}
 	}
 	p.firstMatchInst = p.start
@@ -82,9 +83,9 @@ func newProgram(tree *syntax.Regexp) *program {
 	return p
 }
 
-func (p *program) add(n instruction) *instruction {
-	p.instructions = append(p.instructions, &n)
-	return &n
+func (p *program) add(inst instruction) *instruction {
+	p.instructions = append(p.instructions, &inst)
+	return &inst
 }
 
 var assertions = map[syntax.Op]syntax.EmptyOp{
@@ -115,14 +116,14 @@ func (p *program) compile(tree *syntax.Regexp, next *instruction, conditional bo
 		return next
 	case syntax.OpAlternate:
 		last := len(tree.Sub) - 1
-		n := p.compile(tree.Sub[last], next, true)
+		inst := p.compile(tree.Sub[last], next, true)
 		for _, sub := range slices.Backward(tree.Sub[:last]) {
-			n = p.add(instruction{op: opSplit, next: p.compile(sub, next, true), alt: n})
+			inst = p.add(instruction{op: opSplit, next: p.compile(sub, next, true), alt: inst})
 		}
-		return n
+		return inst
 	case syntax.OpStar, syntax.OpPlus, syntax.OpQuest, syntax.OpRepeat:
-		if n := p.compileCharRepeat(tree, next); n != nil {
-			return n
+		if inst := p.compileCharRepeat(tree, next); inst != nil {
+			return inst
 		}
 		return p.compileRepeat(tree, next)
 	}
@@ -212,30 +213,30 @@ func consumesText(tree *syntax.Regexp) bool {
 	return false
 }
 
-// computeFirstBytes sets n.firstBytes if necessary, and returns it.
-func (n *instruction) computeFirstBytes() *byteSet {
-	if n.firstBytes != nil {
-		return n.firstBytes
+// computeFirstBytes sets inst.firstBytes if necessary, and returns it.
+func (inst *instruction) computeFirstBytes() *byteSet {
+	if inst.firstBytes != nil {
+		return inst.firstBytes
 	}
-	switch n.op {
+	switch inst.op {
 	case opMatch:
-		n.firstBytes = (*byteSet)(slices.Repeat([]bool{true}, len(byteSet{})))
+		inst.firstBytes = (*byteSet)(slices.Repeat([]bool{true}, len(byteSet{})))
 	case opLiteral:
-		n.firstBytes = new(byteSet)
-		n.firstBytes[n.literal[0]] = true
+		inst.firstBytes = new(byteSet)
+		inst.firstBytes[inst.literal[0]] = true
 	case opExactCount, opPlus:
-		n.firstBytes = n.class.firstBytes()
+		inst.firstBytes = inst.class.firstBytes()
 	case opUpToCount, opStar, opLazyStar:
-		n.firstBytes = n.class.firstBytes()
-		n.firstBytes.addAll(n.next.computeFirstBytes())
+		inst.firstBytes = inst.class.firstBytes()
+		inst.firstBytes.addAll(inst.next.computeFirstBytes())
 	case opSplit:
-		n.firstBytes = new(*n.next.computeFirstBytes())
-		n.firstBytes.addAll(n.alt.computeFirstBytes())
+		inst.firstBytes = new(*inst.next.computeFirstBytes())
+		inst.firstBytes.addAll(inst.alt.computeFirstBytes())
 	case opSaveCapture, opAssert:
-		n.firstBytes = n.next.computeFirstBytes()
-		if n.assertion == syntax.EmptyEndText {
-			n.firstBytes = &byteSet{endOfText: true}
+		inst.firstBytes = inst.next.computeFirstBytes()
+		if inst.assertion == syntax.EmptyEndText {
+			inst.firstBytes = &byteSet{endOfText: true} // No byte may follow. A byteSet has one extra element, for the end of the text.
 		}
 	}
-	return n.firstBytes
+	return inst.firstBytes
 }

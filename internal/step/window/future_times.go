@@ -1,12 +1,15 @@
 package window
 
-// This file protects the watermark from timestamps in the future. Lines come from origins, each of which is a partition
-// or a followed file. Each origin has its own eventclock.SkewFilter, which accepts a future time only if most of that
-// origin's recent lines are in the future too.
+// This file protects the watermark from timestamps that are far ahead of the wall clock. One such future time could
+// otherwise close all windows, and make every later line late.
+//
+// The window step tracks event time separately for each origin of lines, which is a tap's partition or a followed file.
+// Each origin has its own eventclock.SkewFilter, which accepts a future time only if most of that origin's recent lines
+// are in the future too.
 //
 // That is not enough if all lines of an origin come from one device with a wrong clock. Once the other origins are idle,
 // that origin alone would advance the watermark. The lines of all origins therefore also pass through one global
-// filter, whose result caps the watermark.
+// filter, and the greatest time that it has accepted caps the watermark.
 
 import (
 	"encoding/binary"
@@ -23,26 +26,28 @@ type globalSkewFilter struct {
 	dirty  bool // modified since the last save
 }
 
-// globalTimes is the fixed-size part of a globalSkewFilter's stored state.
+// globalTimes holds the results of a globalSkewFilter, and is the fixed-size part of its stored state.
 type globalTimes struct {
-	Latest  int64 // the greatest accepted time
-	Pending int64 // the greatest rejected time that is near enough to take effect once the wall clock reaches it
+	Latest int64 // the greatest event time that the filter has accepted
+	// Pending is the greatest event time that the filter has rejected although it was only slightly in the future. It can
+	// still close windows, once the wall clock has reached it.
+	Pending int64
 }
 
-// observe records the event time t of a line. Times after futureCutoff are in the future. jumpThreshold is the largest
-// forward jump in event time that needs no confirmation by another line. If a rejected time is at most that far beyond
-// futureCutoff, it is kept in Pending, and can close windows once the wall clock reaches it.
-func (g *globalSkewFilter) observe(t, futureCutoff, jumpThreshold int64) {
+// observe passes the event time t of a line through the filter. Times after futureCutoff count as being in the future. A
+// rejected time is kept in Pending if it exceeds futureCutoff by at most tolerance. Callers pass the largest forward jump
+// in event time that the step believes without confirmation by a second line.
+func (g *globalSkewFilter) observe(t, futureCutoff, tolerance int64) {
 	g.dirty = true
 	if g.filter.Accept(t, futureCutoff) {
 		g.Latest = max(g.Latest, t)
-	} else if t-jumpThreshold <= futureCutoff {
+	} else if t-tolerance <= futureCutoff {
 		g.Pending = max(g.Pending, t)
 	}
 }
 
-// load reads the stored state. Release 0.4.0 stored none and accepted all times, so in that case Latest is set to
-// newest, the greatest time of any line.
+// load reads the stored state, whose key is the single byte prefixSkewFilter. Release 0.4.0 had no global filter, so its
+// stores lack that key. That release accepted every time, so load then sets Latest to newest, the greatest time of any line.
 func (g *globalSkewFilter) load(st Store, newest int64) error {
 	value, found, err := st.Get([]byte{prefixSkewFilter})
 	if !found {

@@ -12,29 +12,32 @@ import (
 	"weir/stream"
 )
 
-// Kind describes how event time advances in a partition.
+// Kind describes how event time advances in a partition of a windowed role's input. A line is late if its window has
+// already been closed.
 type Kind int
 
 // The kinds of partitions.
 const (
 	KindStream     Kind = iota // one unbounded sequence of lines
-	KindBounded                // finite input; no line is late, so it holds all windows open until it ends
+	KindBounded                // finite input; it holds all windows open until it ends, so none of its lines is late
 	KindFollowed               // files that grow concurrently, each of which is like a KindStream
-	KindWatched                // files that appear complete in a watched directory; the event times of one generation's files may overlap
+	KindWatched                // files that appear complete in a watched directory; those that one generation reads may overlap in event time
 	KindWindowRows             // the rows of an upstream window, which passes on its watermark
 )
 
-// Feed describes one upstream input of a windowed role, a tap or a stateful role, as derived from the pipeline file. Its
-// JSON is stored in the cluster's Raft log.
+// Feed describes a tap or a stateful role that feeds a windowed role, as derived from the pipeline file. Its JSON is
+// stored in the cluster's Raft log.
 //
 // A tap with "until: end" stops at the current end of an unbounded input, and the next run continues from there. Such
 // an input is said to suspend, rather than to end.
 type Feed struct {
 	Kind      Kind `json:",omitempty"`
-	Unclaimed bool `json:",omitempty"` // the tap takes no claims, so its partitions never appear in the Raft log
-	Dedupes   bool `json:",omitempty"` // it is a dedupe step, whose lines keep their upstream partition
+	Unclaimed bool `json:",omitempty"` // the tap cannot read its input again, as with stdin, so it takes no claims and the Raft log lists no partitions for it
+	Dedupes   bool `json:",omitempty"` // the upstream role is a dedupe step, whose output lines still count towards the partitions that they came from
 	Suspends  bool `json:",omitempty"` // the input suspends: it is a tap with "until: end", or downstream of one
-	MayRunOn  bool `json:"-"`          // the input may keep running instead, because this node's file and the Raft log disagree about Suspends
+	// MayRunOn is set if this node's pipeline file and the Raft log disagree about Suspends. The tap may then run without
+	// "until: end", and never stop.
+	MayRunOn bool `json:"-"`
 }
 
 // Inputs describes the input of a windowed role, according to the cluster's Raft log. The watermark can pass a time only
@@ -42,13 +45,13 @@ type Feed struct {
 type Inputs struct {
 	Partitions []Partition
 	Unclaimed  []string // names of the taps that take no claims, such as stdin; their partitions are not in the log
-	Paused     bool     // an operator has paused the input, so silence does not count towards the idle timeout
-	Ends       bool     // the input is bounded although the pipeline file does not show that, because stdin is a regular file
+	Paused     bool     // the user has paused the input, so a partition that sends nothing must not be taken for idle
+	Ends       bool     // the input is certain to end, because stdin is a regular file, which the pipeline file does not show
 	Suspends   bool     // the input only suspends at its end, and a later run continues from there; see Feed
-	MayRunOn   bool     // the input may keep running despite Suspends; see Feed
+	MayRunOn   bool     // the input may never stop, although Suspends is set; see Feed
 
-	// UnclaimedLegs is the route that the lines of the Unclaimed taps take through the graph. A Leg is one stretch of such a
-	// route, from the role that reads the lines to the next stateful role.
+	// UnclaimedLegs is the route that the lines of the Unclaimed taps take through the graph. A route is divided into legs,
+	// each of which ends at the next stateful role.
 	UnclaimedLegs []Leg
 
 	FeedsWindow bool // there may be other windows downstream
@@ -73,26 +76,29 @@ type Partition struct {
 	Kind    Kind
 	Gen     uint64 // the generation, within which its records are numbered
 	Done    bool   // all its records are acked, and no later run will have more
-	Awaited bool   // a placeholder for partitions that are expected, but not in the log yet
-	Retired bool   // a placeholder for a tap whose partitions no longer exist, as after a topic was deleted
+	Awaited bool   // this entry only stands for partitions that are expected, but not in the log yet
+	Retired bool   // this entry only stands for a tap whose partitions no longer exist, as after a topic was deleted
 
-	// Formers lists the previous source IDs under which the same files were read, before the tap was moved or edited. The
-	// partition continues from their event time.
+	// Formers lists the source IDs that the partition had formerly, before the tap was moved or edited. They stand for the
+	// same files, so the partition continues from the event time that they had reached.
 	Formers []uint64
 
-	Legs []Leg // the route of its lines through the graph, in stretches that each end at a stateful role
+	Legs []Leg // the route of its lines through the graph; see Inputs.UnclaimedLegs
 
-	// Stamp is set for KindWindowRows. It is the upstream role's watermark, an encoded watermarkUpdate, as of that role's
-	// last position in the Raft log.
+	// Stamp is set for KindWindowRows. The upstream role stamps each position of its output with its watermark, as an
+	// encoded watermarkUpdate. Stamp comes from the last such position in the Raft log.
 	Stamp []byte
 
 	Files       []string // for KindFollowed: the files being followed
 	FileVersion uint64   // the version of Files; 0 if there is no list
 }
 
-// SourceViaDedupe returns the Partition.Source for the records of source after they have passed through the dedupe step
-// whose own source ID is dedupe.
-func SourceViaDedupe(dedupe, source uint64) uint64 { return bits.RotateLeft64(dedupe, 1) ^ source }
+// SourceViaDedupe returns the Partition.Source for the records of source after they have passed through a dedupe step.
+// The step emits the records of all its upstream partitions under one source ID, dedupeSource. Combining the two IDs
+// keeps those partitions apart.
+func SourceViaDedupe(dedupeSource, source uint64) uint64 {
+	return bits.RotateLeft64(dedupeSource, 1) ^ source
+}
 
 // SourceHeader returns the value of the header brokermsg.HeaderSource that a dedupe step sets on its outputs for r. Those
 // outputs have new IDs, so the header tells a window which partition and generation they came from.

@@ -8,14 +8,17 @@ import (
 	"weir/internal/state/store"
 )
 
-// mergeReadAheadBytes is the total read-ahead of all cursors of a merge. Each cursor reads at least one entry.
+// mergeReadAheadBytes is how much all cursors of one mergeScan may buffer together. Each cursor reads at least one entry.
 const mergeReadAheadBytes = 256 << 10
 
-// mergeScan does a k-way merge of the store entries under several key prefixes. A window is stored as several time
-// slices (panes), each under its own prefix, and the merge brings the entries of each group together.
+// mergeScan scans several key prefixes of a key-value store at once, with a k-way merge as in merge sort.
 //
-// Entries are yielded in the order of their key suffix, starting at the suffix from, until yield returns false. The
-// slices are valid only during the call of yield.
+// An aggregate stores a time window as several shorter periods, called panes, each under its own prefix. The rest of a
+// key, its suffix, identifies the group of lines that the entry is about. Merging by suffix therefore brings together a
+// group's entries from all panes.
+//
+// Entries are yielded in the order of their suffix, starting at the suffix from, until yield returns false. The
+// arguments of yield are valid only during its call.
 func mergeScan(st Store, prefixes [][]byte, from []byte, yield func(prefix, suffix, value []byte) bool) error {
 	if len(prefixes) == 1 {
 		prefix := prefixes[0]
@@ -49,10 +52,11 @@ func mergeScan(st Store, prefixes [][]byte, from []byte, yield func(prefix, suff
 	return nil
 }
 
-// prefixCursor reads the entries under one prefix in batches, so that a merge does not keep any scan open.
+// prefixCursor reads the entries under one prefix in batches. Store.Scan passes entries to a callback and cannot be
+// suspended, so each batch is a separate scan.
 type prefixCursor struct {
 	prefix         []byte
-	resumeKey      []byte // the first key after entries; nil if there is none
+	resumeKey      []byte // the key at which the next batch starts; nil if there is none
 	entries        []cursorEntry
 	buffer         arena
 	maxBufferBytes int

@@ -13,13 +13,15 @@ import (
 	"weir/stream"
 )
 
-// An origin is a sequence of input lines that has its own watermark. It is usually a partition of a tap, and the Kind of
-// that partition decides how its event time advances:
+// An origin is a sequence of input lines that has its own watermark. A line is late if it lags too far behind the earlier
+// lines of its own origin, so the decision does not depend on how fast other origins are read.
+//
+// An origin is usually a partition of a tap, and the Kind of that partition decides how its event time advances:
 //
 //   - KindBounded is finite input, in which no line is late.
 //   - KindFollowed is a set of log files that grow concurrently. Each file is an origin of its own.
 //   - KindWatched is a set of files that arrive complete. Each generation reads the files that are new.
-//   - KindWindowRows is the output of an upstream window role.
+//   - KindWindowRows is the output of an upstream window role, whose lines are the result rows of its windows.
 //
 // originID identifies an origin by the source ID of its partition and, for KindFollowed, by its file.
 type originID struct {
@@ -31,15 +33,15 @@ func (id originID) key() []byte {
 	return append(binary.BigEndian.AppendUint64([]byte{prefixOrigin}, id.source), id.file...)
 }
 
-// origin is the state of one origin. A line is late if it lags too far behind the earlier lines of its own origin, so
-// the decision does not depend on how fast other origins are read.
+// origin is the state of one origin.
 type origin struct {
 	originProgress
 	skewFilter   eventclock.SkewFilter // rejects implausible future times; stored along with originProgress
-	lastSeen     time.Duration         // the value of originTracker.activeTime at its last record
+	lastSeen     time.Duration         // when its last record arrived, measured in originTracker.activeTime so that the role's own stalls do not count
 	seenThisRun  bool                  // a record has arrived since the role started
 	upstreamIdle bool                  // for KindWindowRows: all input of the upstream window is idle
-	// lastScanNumber is the value of originTracker.scanCount when the origin was last found among the role's inputs.
+	// The role regularly compares its origins with its current input partitions and files, which is called a scan.
+	// lastScanNumber is the number of the last scan that found this origin (see originTracker.scanCount).
 	lastScanNumber uint64
 }
 
@@ -62,18 +64,19 @@ type originProgress struct {
 
 // originTracker tracks the event time and the idleness of all origins of a role.
 type originTracker struct {
-	// A forward jump in event time of more than jumpThreshold counts only when another line confirms it. Both fields are
-	// in microseconds.
+	// A forward jump in event time of more than jumpThreshold counts only when another line confirms it. allowedLateness is how
+	// far a line may lag behind its origin without being late. Both are in microseconds.
 	jumpThreshold, allowedLateness int64
 	idleTimeout                    time.Duration // 0 means that origins never become idle
-	usesWindowEnd                  bool          // the event time of an upstream window's row is its end, not its start
+	usesWindowEnd                  bool          // a row from an upstream window has the end of that window as its event time, instead of the start
 
 	byID  map[originID]*origin
 	dirty map[originID]bool // origins modified since the last save
-	// pendingUpdates holds, by source ID, the watermarks from sources that are not in this node's Raft log yet.
+	// pendingUpdates holds watermarks of upstream windows, by source ID, until this node's Raft log lists their source. Only
+	// the log says what Kind a source has.
 	pendingUpdates map[uint64]watermarkUpdate
 	activeTime     time.Duration // total time during which the role was able to accept records
-	scanCount      uint64        // how often the origins have been compared with the role's current inputs
+	scanCount      uint64        // number of scans so far
 
 	globalFilter globalSkewFilter // rejects implausible future times, considering the lines of all origins
 	inFlight     inFlightTracker  // estimates how long records are in transit to this role
@@ -103,7 +106,7 @@ type latenessCheck struct {
 	clock          *originClock           // tracks the earlier lines; nil if those cannot make a line late
 	secondaryClock *originClock           // is advanced, but not used for the check; may be nil
 	skewFilter     *eventclock.SkewFilter // decides whether a time may advance the two clocks; nil accepts all
-	originTime     int64                  // the origin's event time if clock is nil
+	originTime     int64                  // the event time to compare the lines with if clock is nil; negInfinity makes no line late
 }
 
 // beginRecord records the arrival of r, and returns the latenessCheck for its lines.
@@ -116,7 +119,7 @@ func (tr *originTracker) beginRecord(r *stream.Record, kind Kind) latenessCheck 
 	case KindWindowRows:
 		o.upstreamIdle = false
 		check := latenessCheck{secondaryClock: &o.Clock, originTime: negInfinity}
-		if start, end, ok := parsePair(r.Header[brokermsg.HeaderWindow]); ok {
+		if start, end, ok := parsePair(r.Header[brokermsg.HeaderWindow]); ok { // the bounds of the rows' window
 			check.originTime = tr.minRowTime(watermarkUpdate{Start: start, End: end})
 		}
 		return check
@@ -141,8 +144,8 @@ func (tr *originTracker) beginRecord(r *stream.Record, kind Kind) latenessCheck 
 	return latenessCheck{clock: &o.Clock, skewFilter: &o.skewFilter}
 }
 
-// observe advances the clocks of check with the event time of a line, after the line has been checked for lateness.
-// Times after futureCutoff are in the future.
+// observe advances the clocks of check with the event time t of a line, after the line has been checked for lateness.
+// futureCutoff is the wall-clock time plus a margin for clock skew. A later t lies in the future, and may be filtered out.
 func (tr *originTracker) observe(check *latenessCheck, t, futureCutoff int64) {
 	switch {
 	case check.skewFilter != nil:
@@ -168,17 +171,19 @@ func (tr *originTracker) minRowTime(update watermarkUpdate) int64 {
 	return update.Start
 }
 
-// applyWatermarkUpdates applies the watermarks of upstream windows. annotations holds them in encoded form, by source
-// ID. Each arrives attached to its source's low-water mark, so all rows that were emitted before it are already stored
-// here. inputs lists the role's input partitions according to the Raft log.
-func (tr *originTracker) applyWatermarkUpdates(annotations map[uint64][]byte, inputs *Inputs) {
-	for source, annotation := range annotations {
-		if update, ok := decodeWatermarkUpdate(annotation); ok {
+// applyWatermarkUpdates applies the watermarks of upstream windows, which encodedUpdates holds by source ID. An upstream
+// window attaches its watermark to its low-water mark. That mark advances only over acked rows, so all rows that were
+// emitted before the watermark are already stored here. inputs lists the role's input partitions according to the Raft log.
+func (tr *originTracker) applyWatermarkUpdates(encodedUpdates map[uint64][]byte, inputs *Inputs) {
+	for source, encoded := range encodedUpdates {
+		if update, ok := decodeWatermarkUpdate(encoded); ok {
 			tr.pendingUpdates[source] = update
 		}
 	}
-	for i := range inputs.Partitions { // Also use the Raft log: the last low-water mark of a run may arrive after the run ends.
-		if update, ok := decodeWatermarkUpdate(inputs.Partitions[i].Stamp); ok { // Stamp is the upstream watermark as stored in the log
+	// The last low-water mark of a run may arrive only after the run has ended. So also apply the copy of each watermark that
+	// the Raft log stores, in the field Stamp.
+	for i := range inputs.Partitions {
+		if update, ok := decodeWatermarkUpdate(inputs.Partitions[i].Stamp); ok {
 			o := tr.getOrCreate(originID{source: inputs.Partitions[i].Source})
 			o.Passed = max(o.Passed, tr.minRowTime(update))
 		}

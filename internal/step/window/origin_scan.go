@@ -7,29 +7,34 @@ import (
 	"time"
 )
 
-// maxUnloggedOrigins limits how many origins of lines are tracked for taps whose partitions are not in the Raft log, such
-// as stdin. Each node, and each concurrent "weir put", is a separate origin.
+// maxUnloggedOrigins limits how many unlogged origins a windowed role tracks. An origin is a partition or a followed file
+// from which lines arrive. It is unlogged if the Raft log does not list it, as with stdin, which needs no claim. For such
+// a tap, each node and each concurrent "weir put" is a separate origin.
 const maxUnloggedOrigins = 1024
 
 // boundedSuffix follows the name of a bounded partition when the status says what holds back the watermark.
 const boundedSuffix = ", until it is read to its end"
 
-// originScan is one pass over all origins of a windowed role. An origin is a partition or a followed file from which
-// lines arrive. The scan finds the slowest origin that is not idle, which determines the role's watermark. The role does
-// one scan each time it tries to advance the watermark.
+// originScan is one pass over all origins of a windowed role. The scan finds the slowest origin that is not idle, which
+// determines the role's watermark. The role does one scan each time it tries to advance the watermark.
 //
 // Each origin has a Clock that tracks its event time. So that one wrong timestamp cannot close all windows, a first
-// timestamp or a large forward jump is unconfirmed until another line agrees with it. Clock.Latest is the greatest
-// confirmed time, and Clock.Ahead is the unconfirmed one. A clock's estimate is Latest or, without one, Ahead.
+// timestamp, or a forward jump of more than jumpThreshold, is unconfirmed until another line agrees with it. Clock.Latest
+// is the greatest confirmed time, and Clock.Ahead is the unconfirmed one. A clock's estimate is Latest or, without one,
+// Ahead.
 //
 // An origin's silence is how long it has sent no line. It is measured in activeTime, which advances only while the role
 // can accept records.
 type originScan struct {
 	*originTracker
 	latest, secondLatest int64 // the two greatest time estimates among all origins
-	arrivesInRuns        bool  // the pipeline runs repeatedly, each time up to the current end of its input, so the wall clock is irrelevant
-	latestThisRun        int64 // the greatest time reached by an origin that has had lines in this run
-	maxPlausible         int64 // the greatest time that is not suspected of being wrong, or that an upstream window has reported
+	// arrivesInRuns is set if the pipeline runs repeatedly, each time up to the current end of its input. Silence then says
+	// nothing about whether an origin is idle.
+	arrivesInRuns bool
+	latestThisRun int64 // the greatest time reached by an origin that has had lines in this run
+	// maxPlausible caps the result of newestPlausibleTime. It is the greatest event time that the role's filter for wrong
+	// timestamps (globalFilter) has accepted, or that an upstream windowed role has reported as its watermark.
+	maxPlausible int64
 
 	now     time.Time
 	elapsed time.Duration // the growth of originTracker.activeTime since the last scan
@@ -43,7 +48,7 @@ type originScan struct {
 	slowestIsSilent  bool          // no line has arrived from it
 	numIdle          int           // the number of idle origins
 	minSilence       time.Duration // the shortest silence among the idle origins
-	maxIdleLag       time.Duration // the longest transit delay among them
+	maxIdleDelay     time.Duration // the longest time that the lines of an idle origin take to arrive
 }
 
 // scan examines all origins, and deletes those that no longer exist.
@@ -62,46 +67,48 @@ func (tr *originTracker) scan(in *Inputs, now time.Time, elapsed time.Duration) 
 			s.latestThisRun = max(s.latestThisRun, o.Clock.Latest)
 		}
 	}
-	if in.Ends { // stdin is a file, so the input is bounded, and no window closes before its end
-		s.holdWatermark(negInfinity, "stdin"+boundedSuffix, "", false)
+	// Ends is set if stdin is a regular file. The input is then bounded, and no window closes before its end.
+	if in.Ends {
+		s.limitWatermark(negInfinity, "stdin"+boundedSuffix, "", false)
 	}
 	hasFileList := make(map[uint64]bool) // the sources whose file lists are up to date
 	for i := range in.Partitions {
 		p := &in.Partitions[i]
-		// Legs are the segments of the path from the partition to this role. Each ends at a stateful role.
+		// p.Legs is the route of the partition's lines through the graph to this role. Add up the delays along it.
 		s.delay = tr.inFlight.totalDelay(p.Legs, now)
 		o := s.resolveOrigin(p, "")
 		// With KindWindowRows, the partition is the output of another windowed role.
 		if p.Kind == KindWindowRows {
-			s.maxPlausible = max(s.maxPlausible, o.Passed) // Passed is the watermark that the upstream window has reported
+			s.maxPlausible = max(s.maxPlausible, o.Passed) // Passed is an event time that an origin is known to have reached; here, the upstream watermark
 		}
 		switch {
 		case p.Done:
 		case p.Kind == KindBounded:
-			s.holdWatermark(negInfinity, p.Name+boundedSuffix, "", false)
+			s.limitWatermark(negInfinity, p.Name+boundedSuffix, "", false)
 		case p.Kind == KindWindowRows && !o.upstreamIdle:
-			s.holdWatermark(o.Passed, p.Name, "", false)
-		// KindWatched is a tap that watches for complete files. Its origin remembers the last two generations that have sent
-		// records, Gen and GenBefore. If the generation in the Raft log is neither, none of its records has arrived yet, so use
-		// the time of the latest line. Otherwise the next case uses Passed, the time that the earlier generations reached.
+			s.limitWatermark(o.Passed, p.Name, "", false)
+		// KindWatched is a tap that watches a directory, and reads each batch of new files as a generation. Files of one
+		// generation may overlap in event time, so the watermark normally waits at Passed, the time that the earlier generations
+		// reached (next case). However, if the generation in the Raft log is neither of the last two that have sent records, Gen
+		// and GenBefore, then all lines so far belong to earlier generations, and the time of the latest line can be used.
 		case p.Kind == KindWatched && p.Gen != o.Gen && p.Gen != o.GenBefore:
-			s.holdUnlessIdle(o, o.Clock.Latest, p.Name, "")
+			s.limitUnlessIdle(o, o.Clock.Latest, p.Name, "")
 		case p.Kind == KindWindowRows, p.Kind == KindWatched:
-			s.holdUnlessIdle(o, o.Passed, p.Name, "")
+			s.limitUnlessIdle(o, o.Passed, p.Name, "")
 		// KindFollowed is a tap that follows growing files. The Raft log has a list of them, whose version is p.FileVersion.
 		case p.Kind == KindFollowed && len(p.Files) > 0 && p.FileVersion >= o.FileVersion:
 			hasFileList[p.Source] = true
 			for _, name := range p.Files {
 				file := s.resolveOrigin(p, name)
-				s.holdUnlessIdle(file, s.reachedTime(file.Clock), p.Name, name)
+				s.limitUnlessIdle(file, s.reachedTime(file.Clock), p.Name, name)
 			}
 		case p.Kind == KindFollowed && p.FileVersion < o.FileVersion: // records already refer to a newer list of followed files than the log has
-			s.holdWatermark(negInfinity, p.Name+", until its new list of files has come", "", false)
+			s.limitWatermark(negInfinity, p.Name+", until its new list of files has come", "", false)
 		default:
-			s.holdUnlessIdle(o, s.reachedTime(o.Clock), p.Name, "")
+			s.limitUnlessIdle(o, s.reachedTime(o.Clock), p.Name, "")
 		}
 	}
-	// Unclaimed taps, such as stdin, have no partitions in the Raft log.
+	// The taps in Unclaimed need no claims, so their origins are the unlogged ones.
 	s.delay = tr.inFlight.totalDelay(in.UnclaimedLegs, now)
 	s.scanUnloggedOrigins(in.Unclaimed, hasFileList)
 	return s
@@ -138,8 +145,8 @@ func (s *originScan) discountBlockedTime(o *origin) {
 	}
 }
 
-// reachedTime returns the event time that a clock has reached. A clock's first time is unconfirmed until a second line
-// agrees with it. It counts anyway if another origin is ahead of it, or at most jumpThreshold behind.
+// reachedTime returns the event time that a clock has reached. That is normally its confirmed time. If the clock has only
+// an unconfirmed first time, that counts too, provided that it is at most jumpThreshold ahead of some other origin.
 func (s *originScan) reachedTime(c originClock) int64 {
 	if c.estimate() <= s.secondLatest+s.jumpThreshold {
 		return c.estimate()
@@ -147,26 +154,27 @@ func (s *originScan) reachedTime(c originClock) int64 {
 	return c.Latest
 }
 
-// holdUnlessIdle lets an origin hold back the watermark at the time reached, unless the origin is idle.
+// limitUnlessIdle keeps the watermark from passing the time that an origin has reached, unless the origin is idle.
 //
 // An origin is normally idle when it has been silent for the idle timeout and has no lines in flight. If the input comes
 // in separate runs, it is idle when it has had no line in this run and another origin is more than the idle timeout
 // ahead of it in event time.
-func (s *originScan) holdUnlessIdle(o *origin, reached int64, partition, file string) {
-	silence := s.activeTime - o.lastSeen - s.delay.lag
+func (s *originScan) limitUnlessIdle(o *origin, reached int64, partition, file string) {
+	silence := s.activeTime - o.lastSeen - s.delay.transitTime
 	switch {
 	case s.idleTimeout > 0 && s.arrivesInRuns && !o.seenThisRun && reached+s.idleTimeout.Microseconds() < s.latestThisRun:
 	case s.idleTimeout > 0 && !s.arrivesInRuns && silence >= s.idleTimeout && !s.delay.stillInFlight && !s.delay.blocked:
 		s.numIdle++
 		s.minSilence = min(s.minSilence, silence)
-		s.maxIdleLag = max(s.maxIdleLag, s.delay.lag)
+		s.maxIdleDelay = max(s.maxIdleDelay, s.delay.transitTime)
 	default:
-		s.holdWatermark(reached, partition, file, o.Clock.estimate() == negInfinity)
+		s.limitWatermark(reached, partition, file, o.Clock.estimate() == negInfinity)
 	}
 }
 
-// holdWatermark records an origin as the slowest, if it is slower than all origins scanned so far.
-func (s *originScan) holdWatermark(reached int64, partition, file string, silent bool) {
+// limitWatermark keeps the watermark from passing the time that an origin has reached. It records the origin as the
+// slowest, if it is slower than all origins scanned so far.
+func (s *originScan) limitWatermark(reached int64, partition, file string, silent bool) {
 	if reached < s.minTime {
 		s.minTime = reached
 		s.slowestPartition = partition
@@ -175,9 +183,11 @@ func (s *originScan) holdWatermark(reached int64, partition, file string, silent
 	}
 }
 
-// scanUnloggedOrigins handles the origins that do not appear in the Raft log. A tap without claims may have had many
-// origins over time, of which only one is still live. For n such taps, the n origins that are furthest ahead are
-// therefore used. It also deletes the origins of files that are missing from an up-to-date file list.
+// scanUnloggedOrigins handles the origins that do not appear in the Raft log. taps names the taps that can have them.
+// Each may have had many origins over time, of which only one is still live, and the role cannot tell which. For n such
+// taps, the n origins that are furthest ahead are therefore taken to be the live ones.
+//
+// It also deletes the origins of files that are missing from an up-to-date file list.
 func (s *originScan) scanUnloggedOrigins(taps []string, hasFileList map[uint64]bool) {
 	var unlogged []originID
 	for id, o := range s.byID {
@@ -198,7 +208,7 @@ func (s *originScan) scanUnloggedOrigins(taps []string, hasFileList map[uint64]b
 			o = s.byID[unlogged[i]]
 			s.discountBlockedTime(o)
 		}
-		s.holdUnlessIdle(o, s.reachedTime(o.Clock), strings.Join(taps, " or "), "")
+		s.limitUnlessIdle(o, s.reachedTime(o.Clock), strings.Join(taps, " or "), "")
 	}
 	for _, id := range unlogged[min(len(unlogged), maxUnloggedOrigins):] {
 		s.deleteOrigin(id)
@@ -210,8 +220,9 @@ func (s *originScan) deleteOrigin(id originID) {
 	s.dirty[id] = true
 }
 
-// newestPlausibleTime returns the greatest event time of any line, ignoring times that may be errors. Here the wall
-// clock can also confirm a time.
+// newestPlausibleTime returns the greatest event time of any line, ignoring times that may be errors. now is the wall
+// clock time. An unconfirmed jump counts if it is within jumpThreshold of now, and an unconfirmed first time unless it is
+// further than that in the future.
 func (s *originScan) newestPlausibleTime(now int64) int64 {
 	newest := negInfinity
 	for _, o := range s.byID {
@@ -225,7 +236,7 @@ func (s *originScan) newestPlausibleTime(now int64) int64 {
 	return min(newest, s.maxPlausible)
 }
 
-// describeSlowest returns the name of the slowest origin, for Status.HeldBy.
+// describeSlowest returns the name of the slowest origin, which the role's status shows as holding back the watermark.
 func (s *originScan) describeSlowest() string {
 	if s.slowestFile != "" {
 		return "file " + s.slowestFile + " of " + s.slowestPartition

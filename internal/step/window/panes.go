@@ -12,16 +12,18 @@ import (
 // This file keeps the state of a windowed aggregate in a key-value store, and emits the windows that have closed.
 //
 // Event time is divided into panes, which are numbered slices that do not overlap. Each line is added to the state of
-// its group (as in GROUP BY) in exactly one pane. A fixed window consists of adjacent panes, which are merged when it
-// closes. A session window instead ends when its group has had no line for a time, the gap.
+// its group (as in GROUP BY) in exactly one pane. There are two kinds of windows:
 //
-// The first byte of a store key identifies what its value holds. DESIGN.md describes the formats.
+//   - A fixed window has a fixed length. It consists of adjacent panes, which are merged when it closes.
+//   - A session window ends when its group has had no line for a certain time, called the gap.
+//
+// The first byte of a store key identifies what its value holds.
 const (
-	prefixOrigin     = 'o' // the event time that one origin of lines, a partition or a followed file, has reached
+	prefixOrigin     = 'o' // the event time that one origin has reached; an origin is a partition or a followed file
 	prefixPane       = 'p' // the state of a group in a pane
-	prefixState      = 's' // the watermark, and the progress of emitting
+	prefixState      = 's' // Windows.state: the watermark, and how far windows have been emitted
 	prefixTimer      = 't' // when a session may end
-	prefixSkewFilter = 'v' // recent timestamps, by which implausible future times are rejected
+	prefixSkewFilter = 'v' // recent timestamps, used to reject those that lie implausibly far in the future
 
 	// prefixBytes is the size of that first byte plus the number that follows it.
 	prefixBytes = 1 + 8
@@ -40,8 +42,9 @@ func paneKey(pane int64, group []byte) []byte {
 	return append(appendPrefix(nil, prefixPane, pane), group...)
 }
 
-// storeCombined moves the entries of the combiner, which aggregates incoming lines in memory, into the store. It sorts
-// them first, because the store reads and writes sorted keys several times faster.
+// storeCombined moves what w.combiner has accumulated into the store. The combiner aggregates incoming lines in memory,
+// and returns the result as key-value entries. These are sorted first, because the store reads and writes sorted keys
+// several times faster.
 func (w *Windows) storeCombined(st Store) error {
 	w.entries = w.entries[:0]
 	w.entryBytes = w.entryBytes[:0]
@@ -66,14 +69,16 @@ func (w *Windows) storeCombined(st Store) error {
 
 // storeEntry merges an entry into the stored one with the same key.
 //
-// The aggregate functions distinct and collect keep individual values, each of which is an entry of its own with an Item.
-// The entry without an Item holds the rest of the group's state. For sessions (w.gap > 0), storeEntry also replaces the
-// timer of the entry's group and pane, which is a key that records when the session would end.
+// The aggregate functions "distinct" and "collect" keep individual values. Each value is an entry of its own, which holds
+// it in the field Item. The entry without an Item holds the rest of the group's state.
+//
+// Each session has a timer, which is a store key that records when the session would end. For sessions (w.gap > 0),
+// storeEntry also replaces the timer of the entry's group and pane.
 func (w *Windows) storeEntry(st Store, e aggregate.Entry) error {
 	w.keyBuf = append(append(appendPrefix(w.keyBuf[:0], prefixPane, e.Pane), e.Group...), e.Item...)
 	w.oldestPane = min(w.oldestPane, e.Pane)
 	w.state.Items = w.state.Items || len(e.Item) > 0 // remember that the store has entries with an Item
-	if e.Fixed {                                     // the entry's state is constant, so there is nothing to merge
+	if e.Fixed {                                     // Fixed is unrelated to fixed windows: the entry's value never changes, so there is nothing to merge.
 		st.Set(w.keyBuf, e.State)
 		return nil
 	}
@@ -108,9 +113,9 @@ func firstPane(st Store, from, to int64) (pane int64, err error) {
 	return pane, err
 }
 
-// closeFixedWindows emits the windows that end at or before limit, until out is full: out bounds the rows that one call
-// may emit. It deletes the panes that no later window needs.
-func (w *Windows) closeFixedWindows(st Store, limit int64, out *outputChunk) (err error) {
+// closeFixedWindows emits the windows that end at or before limit, and deletes the panes that no later window needs. out
+// receives the rows. It accepts only a bounded amount per call, and closeFixedWindows stops early when it is full.
+func (w *Windows) closeFixedWindows(st Store, limit int64, out *rowBatch) (err error) {
 	firstWindow := w.state.Next // the first window that has not been emitted
 	for !out.isFull() && w.isNextWindowDue(limit) {
 		w.oldestPane, err = firstPane(st, max(w.oldestPane, w.state.Next), posInfinity)
@@ -128,8 +133,8 @@ func (w *Windows) closeFixedWindows(st Store, limit int64, out *outputChunk) (er
 	return err
 }
 
-// nextWindow returns the number of the first unemitted window that may have lines. A window has the number of its first
-// pane, and is grid.Panes panes long.
+// nextWindow returns the number of the first unemitted window that may have lines. A window has the same number as its
+// first pane. w.grid describes the layout in time, and its field Panes is the number of panes in each window.
 func (w *Windows) nextWindow() int64 { return max(w.state.Next, w.oldestPane-w.grid.Panes+1) }
 
 // isNextWindowDue reports whether the next window that may have lines ends at or before limit.
@@ -137,9 +142,10 @@ func (w *Windows) isNextWindowDue(limit int64) bool {
 	return w.oldestPane != posInfinity && w.grid.PaneStart(w.nextWindow()+w.grid.Panes) <= limit
 }
 
-// emitWindow emits the rows of window state.Next until out is full. If it finishes the window, it increments
-// state.Next. Otherwise it sets resumeKey to the first group that remains.
-func (w *Windows) emitWindow(st Store, out *outputChunk) error {
+// emitWindow emits the window numbered w.state.Next, one row for each group, until out is full. If it finishes the
+// window, it increments w.state.Next. Otherwise it sets w.resumeKey to the first group that remains, where the next call
+// continues.
+func (w *Windows) emitWindow(st Store, out *rowBatch) error {
 	window, endPane := w.state.Next, w.state.Next+w.grid.Panes
 	var prefixes [][]byte
 	for pane := w.oldestPane; pane < endPane; {
@@ -173,7 +179,7 @@ func (w *Windows) emitWindow(st Store, out *outputChunk) error {
 			rowStarted = true
 			group = append(group[:0], rest[:w.cfg.Aggregate.GroupKeyLen(rest)]...)
 		}
-		out.entries++
+		out.entries++ // Entries that are read also count toward the limit of out.
 		rowErr = w.row.Add(rest[len(group):], state)
 		return rowErr == nil
 	})

@@ -11,10 +11,11 @@ import (
 // it has had no line for a configured duration, the gap.
 //
 // State is stored per pane, a slice of time as long as the gap, so all lines of a group within one pane belong to the
-// same session. Their aggregated state is called a fragment. In the store, a fragment consists of:
+// same session. Their aggregated state is called a fragment. In the key-value store, a fragment consists of:
 //
-//   - a head entry, with all state except the values of the aggregate functions distinct and collect;
-//   - an item entry for each of those values, whose key is the head's key plus a suffix;
+//   - a head entry, which holds the state of most aggregate functions;
+//   - an item entry for each value that the aggregate functions "distinct" and "collect" have accumulated, whose key is
+//     the head's key plus a suffix;
 //   - a timer, a key that sorts by the time at which the session would end if the fragment were its last.
 //
 // When the watermark passes a timer and the next pane does not continue the session, the session's fragments are merged
@@ -30,9 +31,11 @@ func (w *Windows) timerKey(group, head []byte) []byte {
 	return append(appendPrefix(nil, prefixTimer, last+w.gap), group...)
 }
 
-// closeSessions emits and deletes the sessions that end at or before limit, in order of their end, until out is full.
-func (w *Windows) closeSessions(st Store, limit int64, out *outputChunk) error {
-	to := appendPrefix(nil, prefixTimer, limit+1)
+// closeSessions emits and deletes the sessions that end at or before watermark, in order of their end. out receives the
+// rows and limits the work of one call: closeSessions stops early when out is full.
+func (w *Windows) closeSessions(st Store, watermark int64, out *rowBatch) error {
+	to := appendPrefix(nil, prefixTimer, watermark+1)
+	// All timers with keys below w.timerScanStart have already fired.
 	if bytes.Compare(w.timerScanStart, to) >= 0 {
 		return nil
 	}
@@ -40,8 +43,9 @@ func (w *Windows) closeSessions(st Store, limit int64, out *outputChunk) error {
 	err := st.Scan(w.timerScanStart, to, func(key, _ []byte) bool {
 		st.Delete(key)
 		w.timerScanStart = bytes.Clone(key)
-		w.state.Closed = max(w.state.Closed, keyNumber(key)) // Closed is the watermark
-		// entries counts the store entries that were processed for this chunk of output, which limits its size.
+		// Closed is the stored watermark. Advance it to the time of this timer, which is the number in its key.
+		w.state.Closed = max(w.state.Closed, keyNumber(key))
+		// Each store entry that is processed counts toward the limit of out, even if it yields no row.
 		out.entries++
 		fireErr = w.fireTimer(st, key[prefixBytes:], keyNumber(key), out)
 		return fireErr == nil && !out.isFull()
@@ -69,11 +73,12 @@ func (w *Windows) loadFragment(st Store, pane int64, group []byte) (sessionFragm
 }
 
 // fireTimer emits and deletes the session of group that ends at end, unless the next pane continues it.
-func (w *Windows) fireTimer(st Store, group []byte, end int64, out *outputChunk) error {
+func (w *Windows) fireTimer(st Store, group []byte, end int64, out *rowBatch) error {
 	pane := w.grid.PaneOf(end - w.gap)
 	if next, err := w.loadFragment(st, pane+1, group); err != nil || next.first < end {
 		return err
 	}
+	// Walk back through the panes until there is a gap, and merge each fragment into w.row, the output row being built.
 	var headKeys [][]byte
 	start := end - w.gap
 	for ; ; pane-- {
@@ -96,15 +101,16 @@ func (w *Windows) fireTimer(st Store, group []byte, end int64, out *outputChunk)
 			return err
 		}
 	}
-	return out.emitRow(w.row, group, pane+1, start, end)
+	return out.emitRow(w.row, group, pane+1, start, end) // The argument pane+1 is a window number, which is ignored for sessions.
 }
 
-// moveItemsToRow adds the item entries (the values of distinct and collect) stored under headKeys to the current row,
-// and deletes them from the store.
-func (w *Windows) moveItemsToRow(st Store, headKeys [][]byte, out *outputChunk) error {
+// moveItemsToRow adds the item entries of the fragments with the given head keys to w.row, and deletes them from the
+// store.
+func (w *Windows) moveItemsToRow(st Store, headKeys [][]byte, out *rowBatch) error {
 	var rowErr error
 	items := 0
-	// Starting at the suffix {0} skips the head entries themselves, whose suffix is empty.
+	// mergeScan visits the entries under all head keys, ordered by the suffix that follows the head key. Starting at the
+	// suffix {0} skips the head entries themselves, whose suffix is empty.
 	err := mergeScan(st, headKeys, []byte{0}, func(headKey, item, state []byte) bool {
 		items++
 		if items <= maxPointDeletes {

@@ -3,6 +3,9 @@
 //	lines ──> late? (origin.go) ──> panes in the store ──> rows (panes.go, sessions.go)
 //	  └──> the watermark (origin_scan.go) ───────┘
 //
+// Lines are aggregated into panes, which are non-overlapping slices of time. When a window closes, its panes are merged
+// into one output row for each group, which is the set of lines that have the same grouping key.
+//
 // An origin is a sequence of lines with its own watermark: a partition, or one file of a followed glob. Whether a line
 // is late depends on its own origin, and a window closes only when no origin can still add to it. Timing therefore
 // affects when a row is emitted, but not its content. DESIGN.md lists the exceptions and the stored format.
@@ -32,14 +35,15 @@ import (
 const BugWatermarkAhead stream.Bug = "watermark runs ahead"
 
 const (
-	// A forward jump in event time needs confirmation by another line if it exceeds both minJumpThreshold and
-	// jumpThresholdWindows window lengths.
+	// One line with a wrong time far in the future must not close all windows. If event time jumps forward by more than both
+	// minJumpThreshold and jumpThresholdWindows window lengths, the jump therefore counts only once a second line has also
+	// made it.
 	minJumpThreshold     = 24 * time.Hour
 	jumpThresholdWindows = 4
 	// maxIdleIncrement caps how much of the time between two calls of Advance counts towards the idle timeout, after which
 	// a silent origin stops holding windows open. A longer pause means that the role itself was stalled.
 	maxIdleIncrement = 250 * time.Millisecond
-	// partitionWaitTimeout is how long the first record of a source waits for its partition to appear in this node's copy
+	// partitionWaitTimeout is how long the first record of a partition waits for that partition to appear in this node's copy
 	// of the Raft log. partitionPollInterval is how often it checks.
 	partitionWaitTimeout  = 2 * time.Second
 	partitionPollInterval = 10 * time.Millisecond
@@ -74,19 +78,21 @@ type Windows struct {
 	grid     *aggregate.Grid     // maps times to panes
 	gap      int64               // the session gap in microseconds; 0 unless the windows are sessions
 	combiner *aggregate.Combiner // aggregates the added lines in memory, until Flush
-	merger   *aggregate.Merger   // merges the stored states of a group
+	merger   *aggregate.Merger   // merges the partial results that are stored for a group
 	row      *aggregate.RowBuilder
 	status   atomic.Pointer[Status]
 
 	origins        originTracker // tracks the event time of each partition and followed file
-	lateness       latenessCheck // what decides whether the lines of the current record are late
+	lateCheck      latenessCheck // holds the event time with which the lines of the current record are compared, to see if they are late
 	lastAdvanceAt  time.Time     // zero until the state is loaded
 	futureCutoff   int64         // derived from the wall clock; later event times count as being in the future
 	hasPendingRows bool          // the last Advance left rows to emit, so the role has accepted no records since
 
 	// state is the current state, and saved is its value at the last write.
-	state, saved   windowState
-	resumeKey      []byte // the group at which to resume emitting the window numbered state.Next; nil if that window is not partly emitted
+	state, saved windowState
+	// resumeKey is set if only some rows of the window numbered state.Next have been emitted. It is the key of the group at
+	// which to resume.
+	resumeKey      []byte
 	oldestPane     int64  // no earlier pane has lines; posInfinity if no pane has any
 	timerScanStart []byte // where to start scanning the stored timers, which say when sessions may end; no smaller key remains
 
@@ -102,8 +108,10 @@ type windowState struct {
 	Next   int64           // the next fixed window to emit; all with a smaller number have been emitted
 	Newest int64           // the greatest event time of any line
 	Late   uint64          // the number of late lines
-	Told   watermarkUpdate // the last watermark sent to downstream windows
-	Items  bool            // the store may hold values of the aggregate functions distinct or collect, each in an entry of its own
+	Told   watermarkUpdate // the last watermark that was sent to downstream roles that have windows too
+	// Items is set if the store may hold item entries. The aggregate functions "distinct" and "collect" store each of their
+	// values in such an entry.
+	Items bool
 }
 
 // New returns a Windows whose state is loaded by the first call of Advance.
@@ -116,6 +124,7 @@ func New(cfg Config) *Windows {
 		origins: originTracker{
 			jumpThreshold:   max(minJumpThreshold, jumpThresholdWindows*spec.Length()).Microseconds(),
 			allowedLateness: spec.Late.Microseconds(), idleTimeout: spec.Idle,
+			// The input may be the rows of an upstream window. usesWindowEnd is set if their event time is the end of that window.
 			usesWindowEnd: strings.TrimSpace(spec.Time) == ".window_end",
 			byID:          make(map[originID]*origin), dirty: make(map[originID]bool), pendingUpdates: make(map[uint64]watermarkUpdate),
 		},
@@ -134,10 +143,10 @@ func (w *Windows) SetNow(now time.Time) { w.futureCutoff = eventclock.FutureCuto
 // counted as long as its windows are still open.
 func (w *Windows) BeginRecord(ctx context.Context, r *stream.Record) {
 	if r.Header[brokermsg.HeaderDeadLetterID] != "" {
-		w.lateness = latenessCheck{originTime: negInfinity}
+		w.lateCheck = latenessCheck{originTime: negInfinity}
 		return
 	}
-	w.lateness = w.origins.beginRecord(r, w.partitionKind(ctx, r))
+	w.lateCheck = w.origins.beginRecord(r, w.partitionKind(ctx, r))
 }
 
 // partitionKind returns the Kind of the record's partition, which says how event time advances in it. A record can
@@ -148,11 +157,12 @@ func (w *Windows) partitionKind(ctx context.Context, r *stream.Record) Kind {
 		return KindFollowed
 	}
 	source, _ := sourceOf(r)
-	// An Awaited partition is a placeholder for one that is not in the log yet.
+	// An Awaited partition is a placeholder for one that is not in the log yet. Waiting is pointless for KindStream, which is
+	// the fallback anyway, and for KindFollowed, which the header above would have revealed.
 	worthWaitingFor := func(p Partition) bool { return p.Awaited && p.Kind != KindStream && p.Kind != KindFollowed }
 	for waited := time.Duration(0); ; waited += partitionPollInterval {
 		in := w.cfg.Inputs()
-		if in.Ends { // The input has turned out to be bounded, because stdin is a file.
+		if in.Ends { // Ends is set if the tap reads stdin, and that has turned out to be a regular file.
 			return KindBounded
 		}
 		if kind, known := in.kindOf(source); known {
@@ -187,9 +197,11 @@ func (w *Windows) Add(ctx context.Context, line []byte) error {
 	if err != nil {
 		return err
 	}
-	check := &w.lateness
+	check := &w.lateCheck
 	originTime := check.originTime
-	if check.clock != nil { // The clock tracks the origin's earlier lines. It is nil if those cannot make a line late.
+	// check.clock tracks the event time that the origin's earlier lines have reached. It is nil if those cannot make a line
+	// late. referenceTime returns that time, and counts a pending forward jump if this line is the second one to make it.
+	if check.clock != nil {
 		originTime = check.clock.referenceTime(t, w.origins.jumpThreshold)
 	}
 	switch {
@@ -210,6 +222,8 @@ func (w *Windows) Add(ctx context.Context, line []byte) error {
 
 // isLate reports whether a line with time t could belong to a window that ends at or before the watermark.
 func (w *Windows) isLate(t, watermark int64) bool {
+	// With sessions, any line before the watermark could. Fixed windows end at pane boundaries, so there the line is late
+	// only if its pane has ended too.
 	return t < watermark && (w.gap > 0 || w.grid.PaneStart(w.grid.PaneOf(t)+1) <= watermark)
 }
 
@@ -237,7 +251,7 @@ func (w *Windows) load(st Store) error {
 	if err != nil {
 		return err
 	}
-	// globalFilter keeps implausible future times from closing windows, by comparing the lines of all origins.
+	// globalFilter compares the lines of all origins, to keep implausible future times from closing windows.
 	if err := w.origins.globalFilter.load(st, w.state.Newest); err != nil {
 		return err
 	}

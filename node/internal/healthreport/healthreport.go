@@ -1,7 +1,7 @@
-// Package healthreport formats the health of nodes for users. Each sender evaluates the nodes downstream of it, and
-// ejects one that fails or hangs, or sends less to one that is slow. A finding is such a conclusion of one sender about
-// one node. This package turns findings into the entries for unhealthy nodes (api.SickNode) that the status shows. It
-// is pure.
+// Package healthreport formats the health of nodes for users. Each node that sends records on an edge, called a sender,
+// evaluates the nodes that receive them. It ejects one that fails or hangs, and sends less to one that is slow. A finding
+// is such a conclusion of one sender about one node. This package turns findings into the entries for unhealthy nodes
+// (api.SickNode) that "weir status" shows. It is pure.
 package healthreport
 
 import (
@@ -20,7 +20,7 @@ const maxEvidenceRunes = 400
 
 // statesWorstFirst orders the health states by severity. If senders disagree about a node, the worst state wins.
 //
-//   - SickMoving: the node is ejected, and its keys have yet to move to another node.
+//   - SickMoving: the node is ejected, but still owns slots of a keyed edge, which the leader has yet to reassign.
 //   - SickOut: the node is ejected.
 //   - SickSlow: the node is slow.
 //   - SickBack: the node has recovered.
@@ -100,11 +100,11 @@ func Merge(lists ...[]api.SickNode) (merged []api.SickNode) {
 	return merged
 }
 
-// sanitizeEvidence reduces a program's stderr to one short, printable line, which can neither control a terminal nor
-// pass for weir's own output.
+// sanitizeEvidence reduces evidence, which may quote a program's stderr, to one short, printable line. That line can
+// neither control a terminal nor pass for weir's own output.
 func sanitizeEvidence(text string) string {
 	line := []rune(strings.Join(strings.Fields(text), " "))
-	if len(line) > maxEvidenceRunes { // Keep both ends: the diagnosis comes first, and the program's final output last.
+	if len(line) > maxEvidenceRunes { // Keep both ends: weir's description of the failure comes first, and the program's final output last.
 		line = slices.Concat(line[:maxEvidenceRunes/2], []rune("…"), line[len(line)-maxEvidenceRunes/2+1:])
 	}
 	for i, r := range line {

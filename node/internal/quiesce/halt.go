@@ -7,30 +7,34 @@ import (
 	"weir/topology"
 )
 
-// HaltRequest tells a node to halt those of the listed roles that are slow, and to report back. A halted
-// role finishes its calls in flight but starts no new ones, so that a shutdown need not wait for its entire queue. The
-// sender repeats the request until it exits.
+// HaltRequest tells a node to halt those of the listed roles that are slow, and to report back. A halted role finishes
+// the calls to its program or endpoint that are in flight, but starts no new ones, so that a shutdown need not wait for
+// its entire queue. The request comes from a node that is shutting down, which repeats it until that node exits.
 type HaltRequest struct {
 	Pipeline string   `json:"pipeline"`
 	Roles    []string `json:"roles"` // If empty, the request only queries the status.
-	// Ends means that the entire run is ending, so no other node could take over the records.
+	// Ends is true if the entire run is ending, and not just the requesting node. There is then no other node that could
+	// take over the queued records.
 	Ends bool `json:"ends"`
-	// Begun means that some role has already halted, so merges must not time out on missing parts.
+	// Begun is true if some role has already halted. That role will not deliver its parts to a merge, so the merge must not
+	// time out on them.
 	Begun bool `json:"begun"`
-	// Stores is a flush request: all other work has stopped, so sinks must write out their buffers.
+	// Stores asks the sinks to store the records that they have buffered, because all other work has stopped.
 	Stores bool `json:"stores"`
 }
 
-// HaltResponse is the response to a HaltRequest. It reports the progress of a pipeline's halt on one node. Calls, Works
-// and Buffers are conditions, and not counts.
+// HaltResponse is the response to a HaltRequest. It reports the progress of a pipeline's halt on one node.
+//
+// A halted role returns its queued records to their senders, so that other nodes can process them. It holds them
+// instead if no other node could, for example because they are routed by key, or because the run is ending.
 type HaltResponse struct {
-	Holding   []string `json:"holding"`   // Halted roles that keep their queued records.
-	Returning []string `json:"returning"` // Halted roles that give their queued records back to the senders, for other nodes.
+	Holding   []string `json:"holding"`   // Halted roles that hold their queued records.
+	Returning []string `json:"returning"` // Halted roles that return their queued records.
 	Open      []string `json:"open"`      // Roles that have not halted, and still accept records.
 	Reading   []string `json:"reading"`   // Sources (taps and stateful roles) that have unacked records.
-	Calls     bool     `json:"calls"`     // A halted role has calls in flight.
-	Works     bool     `json:"works"`     // Some role is processing records.
-	Buffers   bool     `json:"buffers"`   // A sink has buffered records that it has not flushed.
+	Calls     bool     `json:"calls"`     // Whether a halted role has calls in flight.
+	Works     bool     `json:"works"`     // Whether any role is processing records.
+	Buffers   bool     `json:"buffers"`   // Whether a sink has buffered records that it has not stored.
 	Progress  uint64   `json:"progress"`  // A counter that changes whenever a record is handled or acked.
 
 	Longest time.Duration `json:"longest"` // The longest call of a halted role so far.
@@ -38,10 +42,10 @@ type HaltResponse struct {
 
 // HaltResult is the conclusion from one round of HaltResponses.
 type HaltResult struct {
-	Begun, Calls bool // Some role has halted; a halted role has calls in flight.
-	Stores       bool // Sinks should flush their buffers, which is the only remaining work.
-	// Held lists the roles at which records are stuck for good: either the role is halted and keeps its queued records, or it
-	// returns them and no other node of the role accepts them. Held is empty until all other activity has stopped.
+	Begun, Calls bool // Whether any role has halted, and whether a halted role has calls in flight.
+	Stores       bool // Whether sinks should store their buffered records, which is the only remaining work.
+	// Held lists the halted roles that will let no further record through. Such a role either holds its queued records, or
+	// returns them while no other node of the role accepts them. Held is empty until all other activity has stopped.
 	Held    []string
 	Reading []string      // Sources with unacked records, on all nodes.
 	Longest time.Duration // The longest call of a halted role, on any node.
@@ -50,7 +54,7 @@ type HaltResult struct {
 // HaltDetector decides when a halted pipeline has become idle. Its caller polls in rounds: in each round it sends a
 // HaltRequest to every node, and passes their responses to Observe.
 type HaltDetector struct {
-	// Still is the quiet period: how long there must be no activity on any node. One idle round is not enough, because
+	// Still is how long all nodes must be inactive before the pipeline counts as idle. One idle round is not enough, because
 	// records and acks in transit between nodes appear in no response.
 	Still time.Duration
 
@@ -89,8 +93,9 @@ func (d *HaltDetector) Observe(statuses map[topology.NodeID]HaltResponse, comple
 	return result
 }
 
-// HaltableRoles returns the roles of p that can halt without losing data, because all their records come from sources
-// that can send them again. A source is a tap or a stateful role.
+// HaltableRoles returns the roles of p that can halt without losing data. The records that a halted role leaves
+// unprocessed must be sent again later, so all sources that feed the role must be able to resend. A source is a tap or
+// a stateful role.
 func HaltableRoles(p topology.Pipeline, canResend func(source topology.Role) bool) (roles []string) {
 	index := p.Index()
 	// Kind.Reads is true for the kinds of roles in which new records originate.

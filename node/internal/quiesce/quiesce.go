@@ -1,5 +1,5 @@
-// Package quiesce decides, from the responses of all nodes, whether a paused or halted pipeline still has records in
-// flight. It is pure: the caller polls the nodes and passes in their responses.
+// Package quiesce decides whether a paused or halted pipeline is quiescent, which means that it has no records in flight.
+// It is pure: the caller polls all nodes, and passes in each such round of responses.
 package quiesce
 
 import (
@@ -20,15 +20,17 @@ type InFlightRequest struct {
 	PausedAt uint64 `json:"paused_at"` // Raft log index of the pause
 }
 
-// Covers reports whether q applies to the given role.
-func (q InFlightRequest) Covers(pipeline, role string) bool {
-	return q.Pipeline == pipeline && (q.Role == "" || q.Role == role)
+// Covers reports whether the request applies to the given role.
+func (req InFlightRequest) Covers(pipeline, role string) bool {
+	return req.Pipeline == pipeline && (req.Role == "" || req.Role == role)
 }
 
 // InFlightResponse is the response to an InFlightRequest. It reports what one node has in flight.
 type InFlightResponse struct {
-	Behind   bool           `json:"behind"`   // The node lags: its roles have not seen the pause yet.
-	Records  map[string]int `json:"records"`  // Counts by role. The key "" stands for a replay of dead letters.
+	// Behind is set if the node's roles have not applied the Raft log up to the pause yet.
+	Behind bool `json:"behind"`
+	// Records has the number of records in flight for each role. Dead letters that are being replayed are under the key "".
+	Records  map[string]int `json:"records"`
 	Progress uint64         `json:"progress"` // A counter that changes whenever a record is handled or acked.
 }
 
@@ -36,14 +38,14 @@ type InFlightResponse struct {
 // moments, so a single round can miss a record that is moving between them. The Detector therefore requires two
 // consecutive rounds without records, and with no progress between them. The zero value is ready to use.
 type Detector struct {
-	lastEmpty map[topology.NodeID]InFlightResponse // the previous round, if it had no records in flight
+	lastIdleRound map[topology.NodeID]InFlightResponse // the previous round, if it had no records in flight
 }
 
 // Observe evaluates one round of responses from nodes. It returns a description of what may still be in flight, or ""
 // if the pipeline is quiescent.
 func (d *Detector) Observe(nodes []topology.NodeID, responses map[topology.NodeID]InFlightResponse) string {
-	previous := d.lastEmpty
-	d.lastEmpty = nil
+	previous := d.lastIdleRound
+	d.lastIdleRound = nil
 	records := make(map[string]int)
 	for _, id := range nodes {
 		resp, ok := responses[id]
@@ -66,7 +68,7 @@ func (d *Detector) Observe(nodes []topology.NodeID, responses map[topology.NodeI
 	if len(busy) > 0 {
 		return "records are in flight: " + strings.Join(busy, ", ")
 	}
-	d.lastEmpty = responses
+	d.lastIdleRound = responses
 	if !maps.EqualFunc(previous, responses, func(a, b InFlightResponse) bool { return a.Progress == b.Progress }) {
 		return "the last records may be on their way"
 	}

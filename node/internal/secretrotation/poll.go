@@ -12,8 +12,8 @@ import (
 	"weir/topology"
 )
 
-// confirmRequest is the argument of the RPC confirmCall, with which the leader asks a node for its progress in rotating
-// the cluster's secret.
+// confirmRequest is the argument of the RPC with which the leader asks a node to confirm its progress in a rotation,
+// that is, in replacing the cluster's secret. The constant confirmCall is the name of that RPC.
 //
 // A rotation has two phases: in "spread" all nodes store the new secret, and in "drop" they stop accepting the old one.
 // The leader polls all live nodes until each has completed the current phase. Secret, if set, delivers the new secret.
@@ -23,28 +23,28 @@ type confirmRequest struct {
 
 // confirmResponse reports one node's progress in a rotation.
 type confirmResponse struct {
-	Step     uint64   `json:"step"`               // the phase counter in the node's cluster state; grows with each phase
-	Names    []string `json:"names"`              // identifies the node's secrets, each by the cluster ID that derives from it
-	Unproved int      `json:"unproved,omitempty"` // number of open connections that still rely on a dropped secret
+	Step     uint64   `json:"step"`               // how many phases have begun, according to the node's copy of the cluster state
+	Names    []string `json:"names"`              // the node's secrets, each named by an ID that is derived from it
+	Unproved int      `json:"unproved,omitempty"` // open connections that were made with a dropped secret, and whose peers have yet to prove the new one
 	Volatile bool     `json:"volatile,omitempty"` // the node has its newest secret only in memory
-	Fixed    bool     `json:"fixed,omitempty"`    // the node rejects rotations, because the command that started it, such as weir up, manages the secret
+	Fixed    bool     `json:"fixed,omitempty"`    // the node's secret cannot be rotated, because the command that started the node, such as weir up, manages it
 	Trouble  string   `json:"trouble,omitempty"`  // the error that keeps the node from storing its secrets
 }
 
 // handleConfirm serves confirmCall. It stores the offered secret, if that is the one being distributed.
 func (r *Rotator) handleConfirm(_ context.Context, req confirmRequest) (confirmResponse, error) {
-	c := confirmResponse{Step: r.cfg.Log.State().Rotation.Step, Fixed: r.cfg.Fixed}
-	// reconcileSecrets stores and drops secrets as the current phase requires. Its error is kept in storeError, so that every
-	// caller sees it.
+	resp := confirmResponse{Step: r.cfg.Log.State().Rotation.Step, Fixed: r.cfg.Fixed}
+	// reconcileSecrets stores and drops secrets as the current phase requires. It also saves its error in r.storeError,
+	// which the response reports below.
 	secrets, _ := r.reconcileSecrets(req.Secret)
 	for _, secret := range secrets {
-		c.Names = append(c.Names, secretName(secret))
+		resp.Names = append(resp.Names, secretName(secret))
 	}
-	c.Unproved = r.cfg.Mux.Unproved()
+	resp.Unproved = r.cfg.Mux.Unproved()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	c.Volatile, c.Trouble = !r.cfg.Store.isDurable(), r.storeError
-	return c, nil
+	resp.Volatile, resp.Trouble = !r.cfg.Store.isDurable(), r.storeError
+	return resp, nil
 }
 
 // pollResult holds the responses of the live nodes. A node counts as live if it is in the roster or gossip sees it
@@ -70,7 +70,8 @@ func (r *Rotator) pollLiveNodes(ctx context.Context, s *consensus.State, secret 
 
 // callNodes sends confirmCall to the given nodes, and returns the responses that arrive in time.
 func (r *Rotator) callNodes(ctx context.Context, ids []topology.NodeID, secret []byte) map[topology.NodeID]confirmResponse {
-	responses, _ := peers.AskAll[confirmResponse](ctx, r.cfg.Peers, ids, confirmCall, confirmRequest{secret}, responseTimeout+r.cfg.Slack()) // Slack is extra time under overload.
+	// Slack extends the timeout while this machine is overloaded.
+	responses, _ := peers.AskAll[confirmResponse](ctx, r.cfg.Peers, ids, confirmCall, confirmRequest{secret}, responseTimeout+r.cfg.Slack())
 	return responses
 }
 
@@ -79,20 +80,22 @@ func (r *Rotator) callNodes(ctx context.Context, ids []topology.NodeID, secret [
 func (p pollResult) blockers(s *consensus.State, rot state.Rotation) (reasons []string) {
 	votes := 0
 	for _, id := range p.live {
-		switch c, ok := p.responses[id]; {
+		switch resp, ok := p.responses[id]; {
 		case !ok:
 			reasons = append(reasons, fmt.Sprintf("node %s does not answer", id))
-		case c.Trouble != "":
-			reasons = append(reasons, fmt.Sprintf("node %s: %s", id, c.Trouble))
-		case rot.Phase == state.PhaseSpread && !slices.Contains(c.Names, rot.To): // rot.To names the new secret
+		case resp.Trouble != "":
+			reasons = append(reasons, fmt.Sprintf("node %s: %s", id, resp.Trouble))
+		case rot.Phase == state.PhaseSpread && !slices.Contains(resp.Names, rot.To): // rot.To names the new secret
 			reasons = append(reasons, fmt.Sprintf("node %s does not have the new secret yet", id))
-		case rot.Phase == state.PhaseDrop && (c.Step < rot.Step || len(c.Names) > 1 || c.Unproved > 0):
+		case rot.Phase == state.PhaseDrop && (resp.Step < rot.Step || len(resp.Names) > 1 || resp.Unproved > 0):
 			reasons = append(reasons, fmt.Sprintf("node %s has not dropped the old secret yet", id))
 		case s.Votes(id): // a voter that has completed the phase
 			votes++
 		}
 	}
-	if reasons == nil && votes <= len(s.Voters)/2 { // locking out the missing voters would cost the quorum
+	// A node that is down may miss the new secret, and then cannot rejoin. That must not happen to so many voters that the
+	// quorum is lost.
+	if reasons == nil && votes <= len(s.Voters)/2 {
 		reasons = []string{"a majority of the voters does not answer"}
 	}
 	return reasons

@@ -2,13 +2,16 @@
 //
 // A rotation passes through three phases, which are recorded in the Raft log:
 //
-//	Start ──> spread ──all nodes have stored the new secret──> drop ──no connection relies on the old one──> done
+//  1. In the phase "spread", the new secret is distributed, and nodes accept both. It ends when all have stored the new one.
+//  2. In the phase "drop", nodes delete the old secret. It ends when no connection relies on that secret.
+//  3. The phase "done" lasts until the next rotation.
 //
-// The log never holds a secret. It holds the phase, and identifies each secret by its public name, which is the cluster
-// ID derived from it. It also lists fingerprints of the dropped ("retired") secrets.
+// The log never holds a secret. It holds the phase, and refers to each secret by its name, a public identifier that is
+// derived from the secret and also serves as the cluster ID. The log also lists fingerprints of the dropped ("retired")
+// secrets, by which a node that still dials with one can find out that its secret is out of date.
 //
-// The new secret itself travels by RPCs between nodes, called peer calls: from the node that received the request to
-// the leader, and from the leader to every live node. Each node that has the new secret keeps sending ("offering") it
+// The new secret itself travels by RPCs between nodes, called peer calls: from the node that received the user's request
+// to the leader, and from the leader to every live node. Each node that has the new secret keeps sending ("offering") it
 // to the leader, so any leader can finish a rotation.
 //
 // Rotator.Run is the only goroutine, apart from those of the calls that it waits for.
@@ -42,14 +45,14 @@ const (
 // Config holds the parts of a node that a Rotator uses.
 type Config struct {
 	Self   topology.NodeID
-	Fixed  bool     // rotations are rejected, because the command that started the node manages the secret
+	Fixed  bool     // the secret cannot be rotated, because the command that started the node manages it
 	Store  *Store   // the node's secrets, oldest first
 	Mux    *mux.Mux // the QUIC transport
 	Gossip *gossip.Gossip
 	Log    *consensus.Consensus // the Raft log
 	Peers  *peers.Peers
 	Slack  func() time.Duration // extra time to wait for peers while the machine is overloaded
-	Slog   *slog.Logger
+	Slog   *slog.Logger         // the logger
 }
 
 // Rotator keeps a node's secrets in line with the rotation state in the Raft log, and drives the rotation while the
@@ -72,8 +75,9 @@ func New(cfg Config) (*Rotator, error) {
 	return r, r.installSecrets()
 }
 
-// AdoptSecret saves the secret that the node was started with, if its data directory has never had that secret. Such a
-// secret is either wrong, or the node has missed a rotation. Call AdoptSecret once a peer has confirmed the latter.
+// AdoptSecret saves the secret that the node was started with, if its data directory has never had that secret. Either
+// the user has given a wrong secret, or the cluster was rotated to it while this node was down. Call AdoptSecret only
+// after a peer has accepted the secret, which proves that it is the right one.
 func (r *Rotator) AdoptSecret() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -114,7 +118,8 @@ func (r *Rotator) advancePhase(ctx context.Context, rot state.Rotation) {
 	switch s := r.cfg.Log.State(); {
 	case !rot.UnderWay():
 	case r.cfg.Log.IsLeader():
-		// The poll also delivers the new secret. Its blockers are the nodes that are not ready for the next phase.
+		// Query the progress of all live nodes, and deliver the new secret to them in the same call. blockers then lists the
+		// nodes that are not ready for the next phase.
 		if poll := r.pollLiveNodes(ctx, s, r.pendingSecret(rot)); len(poll.blockers(s, rot)) == 0 {
 			if err := r.cfg.Log.Propose(ctx, state.Rotate(rot.Advance())); err != nil {
 				r.cfg.Slog.Info("the rotation has not advanced, trying again", "err", err)
@@ -141,14 +146,15 @@ func (r *Rotator) pendingSecret(rot state.Rotation) []byte {
 // dropped it, and accepts the offered secret, which may be nil, if that is the one being spread. It returns the
 // resulting secrets.
 //
-// After a restart, the cluster state may be older than the stored secrets. The new secret is therefore never dropped
-// merely because the state does not name it.
+// The new secret is never dropped merely because the log does not mention it. After a restart, this node may have the
+// secret on disk, but not yet have caught up with the log entry that started the rotation.
 func (r *Rotator) reconcileSecrets(offered []byte) (_ [][]byte, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	rot, store := r.cfg.Log.State().Rotation, r.cfg.Store
 	secrets := store.Secrets
-	// InUse names the oldest secret that nodes must accept. If that is the new one, drop the old one.
+	// InUse returns the name of the old secret during the spread phase, and that of the new one afterwards. Once it names the
+	// new one, drop the old one.
 	if len(secrets) > 1 && secretName(store.newestSecret()) == rot.InUse() {
 		secrets = secrets[1:]
 	}

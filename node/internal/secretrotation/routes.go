@@ -18,9 +18,9 @@ import (
 // RegisterRoutes adds the HTTP routes with which an administrator starts a rotation of the cluster's secret and follows
 // its progress.
 //
-// A rotation passes through phases, which the Raft log records: it first distributes the new secret (PhaseSpread), and
-// in the end discards the old one (PhaseDrop). The log refers to a secret only by its name, which is the cluster ID
-// derived from it. Rotation.To is the name of the new secret.
+// A rotation passes through phases, which the Raft log (r.cfg.Log) records: it first distributes the new secret to all
+// nodes (PhaseSpread), and then discards the old one (PhaseDrop). The log never contains a secret. It refers to the old
+// and the new one by name, and a secret's name is the cluster ID derived from it. Rotation.To is the name of the new secret.
 func (r *Rotator) RegisterRoutes(t *api.Table) {
 	// RightLook is read-only access, which needs no token.
 	api.Add(t, api.RightLook, "GET /v1/cluster/rotation", "Show the progress of a rotation of the secret",
@@ -34,40 +34,40 @@ func (r *Rotator) RegisterRoutes(t *api.Table) {
 }
 
 // Status polls the live nodes, and reports the progress of the latest rotation. If the cluster cannot rotate its
-// secret at all, Obstacle gives the reason.
+// secret at all, the result's field Obstacle gives the reason.
 func (r *Rotator) Status(ctx context.Context) api.Rotation {
 	s := r.cfg.Log.State()
 	rot, poll := s.Rotation, r.pollLiveNodes(ctx, s, nil)
-	out := api.Rotation{Cluster: r.cfg.Mux.ClusterID(), Phase: cmp.Or(string(rot.Phase), "none"), To: rot.To}
+	status := api.Rotation{Cluster: r.cfg.Mux.ClusterID(), Phase: cmp.Or(string(rot.Phase), "none"), To: rot.To}
 	if rot.UnderWay() {
-		out.Waiting = poll.blockers(s, rot) // the nodes that hold up the current phase
+		status.Waiting = poll.blockers(s, rot) // the nodes that hold up the current phase
 	}
 	for _, id := range poll.live {
 		// A node reports whether it forbids rotations (Fixed), the names of its secrets, and whether it has the newest secret
 		// only in memory (Volatile).
 		resp := poll.responses[id]
 		if resp.Fixed {
-			out.Obstacle = fmt.Sprintf("node %s belongs to weir run or weir up, which keep a secret of their own: "+
+			status.Obstacle = fmt.Sprintf("node %s belongs to weir run or weir up, which keep a secret of their own: "+
 				"only a cluster of weir start can change its secret", id)
 		}
 		if slices.Contains(resp.Names, rot.To) {
-			out.Nodes = append(out.Nodes, string(id))
+			status.Nodes = append(status.Nodes, string(id))
 		}
 		if resp.Volatile {
-			out.Volatile = append(out.Volatile, string(id))
+			status.Volatile = append(status.Volatile, string(id))
 		}
 	}
 	for _, m := range r.cfg.Gossip.Members() {
 		if m.State == gossip.StateDead && !slices.Contains(poll.live, m.ID) && !s.HasLeft(m.ID, m.Boot) {
-			out.Down = append(out.Down, string(m.ID))
+			status.Down = append(status.Down, string(m.ID))
 		}
 	}
 	if s.LogID == 0 { // the node has no Raft log yet
-		out.Obstacle = proposal.NoClusterMessage
-	} else if s.Rules < 1 { // the feature version
-		out.Obstacle = "the cluster has nodes of an older release, which cannot change the secret: upgrade all nodes first"
+		status.Obstacle = proposal.NoClusterMessage
+	} else if s.Rules < 1 { // Rules is the cluster's feature version, and rotations need at least version 1.
+		status.Obstacle = "the cluster has nodes of an older release, which cannot change the secret: upgrade all nodes first"
 	}
-	return out
+	return status
 }
 
 // Start starts a rotation to the requested secret, and returns before the rotation is complete. It may be called again
@@ -112,9 +112,10 @@ func (r *Rotator) proposeRotation(ctx context.Context, secret []byte) error {
 	case slices.Contains(rot.Retired, secretFingerprint(secret)):
 		return api.Conflict.Errorf("the cluster has had that secret before: choose a new one")
 	}
-	// Build the first phase of the rotation.
+	// Begin returns the record for the first phase of the new rotation.
 	next := rot.Begin(from, secretFingerprint(secrets[0]), to)
-	// Another rotation is still distributing its secret, and this node was started with only that secret.
+	// Reject the request if another rotation is still distributing its secret, and this node was started with only that
+	// secret. The node then lacks the secret that the cluster still uses, from which the new rotation would have to start.
 	if rot.Phase == state.PhaseSpread && from == rot.To {
 		return api.Conflict.Errorf("this node has only the secret of the change that is under way: ask another node")
 	}
@@ -123,9 +124,9 @@ func (r *Rotator) proposeRotation(ctx context.Context, secret []byte) error {
 	})
 }
 
-// secretFingerprint returns the value by which the Raft log remembers a secret that a rotation has dropped (in
-// Rotation.Retired), without revealing it.
+// secretFingerprint returns a one-way hash of a secret, which is distinct from its name. Rotation.Retired lists the
+// fingerprints of the secrets that recent rotations have dropped, so that none of them is used again.
 func secretFingerprint(secret []byte) string {
-	fingerprint, _ := mux.RetiredMark(secret) // fails only for a key of more than 8160 bytes
+	fingerprint, _ := mux.RetiredMark(secret) // Key derivation fails only for an output of more than 8160 bytes.
 	return fingerprint
 }

@@ -16,20 +16,21 @@ import (
 )
 
 const (
-	// secretsFileName is the file in the data directory that holds the secrets. The first rotation creates it. It is not
-	// the user's secret file, StoreConfig.File, with which the node is started.
+	// secretsFileName is the file in the data directory that holds the secrets. It is created by the first rotation, which
+	// replaces the secret of a running cluster with a new one. It is not the user's secret file, StoreConfig.File, with
+	// which the node is started.
 	secretsFileName = "secrets.json"
-	// maxSecretNames is how many earlier secrets a node can still be started with, in addition to its very first one. The
-	// node remembers each by its name, which is the public cluster ID that is derived from the secret.
+	// maxSecretNames is how many secrets a node remembers by name. The name of a secret is the public cluster ID that is
+	// derived from it. The node can still be started with any of those secrets, and always with its very first one.
 	maxSecretNames = 256
 )
 
 // StoreConfig configures where a node stores the secrets that it receives.
 type StoreConfig struct {
-	Given  []byte // the secret that the node was started with
+	Given  []byte // the secret that the node was given at startup
 	File   string // the file that Given was read from; may be empty
 	Dir    string // the data directory, already locked by the caller; may be empty
-	First  string // the name (derived cluster ID) of the secret with which Dir was created
+	First  string // the name of the node's first secret, with which Dir was created
 	NoSync bool
 }
 
@@ -38,8 +39,8 @@ type StoreConfig struct {
 type Store struct {
 	cfg StoreConfig
 	storedSecrets
-	givenIsUnknown  bool   // see IsUnknownSecret
-	lastClusterName string // see LastClusterName
+	startupSecretUnknown bool   // the node has never had cfg.Given before
+	lastClusterName      string // the name of the secret that the cluster used when the node last ran
 }
 
 // storedSecrets is the content of secrets.json in the data directory.
@@ -48,20 +49,21 @@ type storedSecrets struct {
 	Names   []string `json:"names"`   // names of the secrets that the node has had
 }
 
-// OpenStore loads the secrets of a node. If the node has ever had the given secret, the secrets in the data directory
-// take precedence over it.
+// OpenStore loads the secrets of a node. If the node has had cfg.Given before, that secret may have been replaced since,
+// so the secrets in the data directory take precedence. Otherwise the node uses cfg.Given.
 func OpenStore(cfg StoreConfig) (*Store, error) {
 	s := &Store{cfg: cfg}
 	if err := s.load(); err != nil {
 		return nil, err
 	}
-	if s.givenIsUnknown, s.lastClusterName = !s.hasEverHad(cfg.Given), cfg.First; len(s.Secrets) > 0 {
+	if s.startupSecretUnknown, s.lastClusterName = !s.hasEverHad(cfg.Given), cfg.First; len(s.Secrets) > 0 {
 		s.lastClusterName = secretName(s.Secrets[0])
 	}
-	if s.givenIsUnknown || len(s.Secrets) == 0 {
+	if s.startupSecretUnknown || len(s.Secrets) == 0 {
 		s.Secrets = [][]byte{cfg.Given}
 	}
-	// During a rotation the user's secret file holds both secrets, which matters for a node without a data directory.
+	// During a rotation the user's secret file holds both the old and the new secret. A node without a data directory has
+	// no other copy of the new one.
 	if both := secretfile.TryLoad(cfg.File); len(both) == 2 && len(s.Secrets) == 1 && bytes.Equal(both[0], s.Secrets[0]) {
 		s.Secrets = both
 	}
@@ -87,7 +89,7 @@ func (s *Store) load() error {
 
 // IsUnknownSecret reports whether the data directory has never had the given secret. Either the secret is wrong, or
 // the node has missed a rotation.
-func (s *Store) IsUnknownSecret() bool { return s.givenIsUnknown }
+func (s *Store) IsUnknownSecret() bool { return s.startupSecretUnknown }
 
 // LastClusterName returns the name that the cluster had when the node last ran.
 func (s *Store) LastClusterName() string { return s.lastClusterName }
@@ -107,12 +109,12 @@ func (s *Store) save(secrets [][]byte) error {
 			next.Names = append(next.Names, name)
 		}
 	}
-	replaced := s.newestSecret()
-	if len(s.Secrets) == 2 && len(secrets) == 2 && bytes.Equal(secrets[0], s.Secrets[0]) && !bytes.Equal(replaced, secrets[1]) {
-		// A second rotation has superseded an unfinished one, whose new secret was never put into use. Forget its name: the
-		// cluster may still rotate to it later, while this node is down. If the node were then started with it, OpenStore would
-		// mistake it for an outdated secret, and prefer the stored ones.
-		next.Names = slices.DeleteFunc(next.Names, func(name string) bool { return name == secretName(replaced) })
+	previousNewest := s.newestSecret()
+	if len(s.Secrets) == 2 && len(secrets) == 2 && bytes.Equal(secrets[0], s.Secrets[0]) && !bytes.Equal(previousNewest, secrets[1]) {
+		// A second rotation has superseded an unfinished one, whose new secret was never put into use. Forget the name of that
+		// secret, because the cluster may still rotate to it later, while this node is down. The user would then start the node
+		// with it. If OpenStore knew the name, it would take the secret for an outdated one, and use the stored secrets instead.
+		next.Names = slices.DeleteFunc(next.Names, func(name string) bool { return name == secretName(previousNewest) })
 	}
 	next.Names = next.Names[max(0, len(next.Names)-maxSecretNames):]
 	if err := s.writeFile(next); err != nil {
@@ -148,6 +150,6 @@ func (s *Store) newestSecret() []byte { return s.Secrets[len(s.Secrets)-1] }
 
 // secretName returns the public name of a secret: the cluster ID that is derived from it.
 func secretName(secret []byte) string {
-	name, _ := mux.ClusterID(secret) // HKDF fails only for a key of more than 8160 bytes
+	name, _ := mux.ClusterID(secret) // The derivation (HKDF) fails only if it is asked for more than 8160 bytes.
 	return name
 }

@@ -1,5 +1,6 @@
 // S3cat prints an S3 object using a single plain download with minio-go, or uploads a file. `make bench` uses it as the
-// baseline for weir's S3 tap. It is in weir's module because the tests there already depend on that library.
+// baseline for weir's S3 tap. It belongs to weir's main Go module, whose tests already depend on minio-go, so that the
+// separate module of the benchmarks does not need that dependency.
 package main
 
 import (

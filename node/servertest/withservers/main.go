@@ -1,7 +1,8 @@
 // Withservers runs a command while a MinIO server and a fake Kafka broker listen on loopback. `make bench` uses it.
 //
-// If minio is installed, the command's environment has BENCH_BUCKET and the AWS_* variables. If kcat is installed, it
-// has BENCH_BROKER, and that broker has a topic named bench.
+// MinIO is started only if minio is installed. The command's environment then has the AWS_* variables for that server,
+// and the name of a bucket in BENCH_BUCKET. The broker is started only if kcat is installed, because the benchmarks
+// fill its topic with kcat. BENCH_BROKER then holds the broker's address, and the topic is named bench.
 package main
 
 import (
@@ -35,7 +36,8 @@ func main() {
 	t.exit(0)
 }
 
-// stubT implements servertest.T outside of a test. Fatal and Skip run the cleanups, and exit the process.
+// stubT stands in for *testing.T, which the functions of package servertest expect, outside of a test. Fatal and Skip
+// run the cleanups, and exit the process.
 type stubT struct{ cleanups []func() }
 
 func (t *stubT) Helper()          {}

@@ -24,8 +24,8 @@ var ErrInProgress = errors.New("a log is being rotated")
 // File is a regular file in the directory of a followed log, and so possibly one of its rotations. A reader that has
 // fallen behind lists these files to find the text that it has missed.
 type File struct {
-	// namingScheme is what the rotated names of one log have in common: their pattern, which is the name with its numbers
-	// masked, and whether those numbers are a date (dated) or a counter.
+	// namingScheme is what the rotated names of one log have in common. Its field pattern is the name with its numbers
+	// masked, and its field dated says whether those numbers are a date or a counter.
 	namingScheme
 	Path     string
 	Log      string // base name of the followed log in that directory
@@ -41,7 +41,7 @@ type File struct {
 }
 
 // Prefix returns the first PrefixBytes of the file's decompressed text, or all of it if it is shorter. If the file
-// cannot be opened, Prefix returns a fixed placeholder text.
+// cannot be opened, Prefix returns the text "unreadable", so that the file does not count as empty.
 func (f *File) Prefix() []byte {
 	if f.prefix != nil {
 		return f.prefix
@@ -69,8 +69,9 @@ func (f *File) hasText() bool { return len(f.Prefix()) > 0 }
 // DirCache caches the last listing of a directory until that changes, so that a thousand logs in one directory need
 // only a few listings. A nil *DirCache is valid, and caches nothing.
 type DirCache struct {
-	// info describes the listed directory. It is nil if the listing cannot be reused, because another change within the
-	// same clock tick would leave the directory's ctime the same.
+	// info describes the listed directory. The listing is valid for as long as the directory's ctime equals the one in info.
+	// However, two changes within one clock tick get the same ctime. If the directory had changed within the last tick when
+	// it was listed, a further change could thus go unnoticed, so info is nil and the listing is not reused.
 	info  os.FileInfo
 	names []string
 }
@@ -146,8 +147,8 @@ func (d *DirCache) ListSiblings(path string, all bool) (files []*File, err error
 	return files, nil
 }
 
-// compare orders rotated files by their numbers. Dates that do not start with the year, such as 01-02-2026, are ordered
-// by mtime.
+// compare orders rotated files by the counter or the date in their names. A date that does not start with the year, such
+// as 01-02-2026, does not sort chronologically, so such files are ordered by mtime.
 func (f *File) compare(other *File) int {
 	if f.namingScheme == other.namingScheme && f.dated && !(yearFirstRE.MatchString(f.inserted) && yearFirstRE.MatchString(other.inserted)) {
 		return f.Info.ModTime().Compare(other.Info.ModTime())
@@ -159,16 +160,18 @@ func (f *File) compare(other *File) int {
 // compressed appears once. A listing can miss a file that is renamed meanwhile, so ListRotated lists twice, and returns
 // ErrInProgress if the results differ.
 func (d *DirCache) ListRotated(path string) ([]*File, error) {
-	live, _ := os.Stat(path) // the file that the log is written to; it is left out below, since path may be a link to a rotated name
+	// path may be a symbolic link to a file that is named like a rotation, although the log is still being written to it.
+	// That file is removed from the result at the end.
+	activeFile, _ := os.Stat(path)
 	// List only the files that are named like rotations.
 	files, err := d.ListSiblings(path, false)
 	if err != nil {
 		return nil, err
 	}
-	second, _ := d.ListSiblings(path, false) // After an error, the listings differ.
-	if !slices.EqualFunc(files, second, func(a, b *File) bool { return a.Path == b.Path && os.SameFile(a.Info, b.Info) }) {
+	secondListing, _ := d.ListSiblings(path, false) // An error yields no files, which the comparison treats as a change.
+	if !slices.EqualFunc(files, secondListing, func(a, b *File) bool { return a.Path == b.Path && os.SameFile(a.Info, b.Info) }) {
 		return nil, ErrInProgress
 	}
 	files = slices.CompactFunc(files, func(a, b *File) bool { return TrimCompressionExt(a.Path) == TrimCompressionExt(b.Path) })
-	return slices.DeleteFunc(files, func(f *File) bool { return os.SameFile(f.Info, live) }), nil
+	return slices.DeleteFunc(files, func(f *File) bool { return os.SameFile(f.Info, activeFile) }), nil
 }

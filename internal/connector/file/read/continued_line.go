@@ -7,19 +7,22 @@ import (
 	"weir/internal/connector/text"
 )
 
-// A pass, which is how a tap without `follow: true` reads, treats the end of a file as the end of its last line. It also
-// ends the last event there, an event being several lines that form one record, such as a stack trace. If the file was
-// still being written, that is wrong, and only the next run can notice. This file holds the warning for that case, and
-// the code with which a follower continues such a file.
+// A tap without "follow: true" reads its files in a pass, which takes the end of a file for the end of its last line, and
+// of its last multi-line event. If the file was still being written, that may be wrong, and only the next run can notice:
+// it finds that the appended text continues the line or the event. This file holds the warning for that case, and the
+// code with which a follower resumes such a file.
 
-// growingFileRemedy names the settings under which a run leaves an incomplete line or event to the next run.
+// growingFileRemedy is the advice in that warning. With these settings, a run leaves an incomplete line or event to the
+// next run.
 const growingFileRemedy = "for a file that grows, set follow: true, until: end"
 
-// warnIfContinued warns if the text that was appended to a file, after readSize bytes were read, continues its last
-// line, CSV row or event. resumeOffset is where reading resumes. objectStore is nil for a local file.
+// warnIfContinued warns if text that was appended to a file continues its last line, CSV row or event. An earlier run
+// has read readSize bytes of the file. Reading now resumes at resumeOffset, which is less than readSize if the last line
+// has grown. objectStore is nil for a local file.
 func warnIfContinued(cfg text.Config, objectStore *objectView, path string, readSize, resumeOffset int64) {
 	args := []any{"file", path}
-	if objectStore == nil && text.CompressionByName(path) == "" && cfg.JSONPath == "" { // Other inputs cannot be followed.
+	// Give the advice only where it works: objects, compressed files and files that are parsed as JSON cannot be followed.
+	if objectStore == nil && text.CompressionByName(path) == "" && cfg.JSONPath == "" {
 		args = append(args, "remedy", growingFileRemedy)
 	}
 	switch {
@@ -36,18 +39,18 @@ func warnIfContinued(cfg text.Config, objectStore *objectView, path string, read
 func (fl *follower) continueAfterPass(ctx context.Context) error {
 	path := fl.file.Name()
 	// Reread the text before the position, to find where its last complete line ends.
-	prefix, err := scanPrefix(ctx, fl.cfg, nil, path, 0, fl.pos.offset)
+	scanned, err := scanPrefix(ctx, fl.cfg, nil, path, 0, fl.pos.offset)
 	switch {
 	case err != nil:
 		return err
 	// trailingSum is the checksum of the text just before an offset. If it differs, the path names another file by now.
-	case prefix.end.trailingSum != fl.pos.trailingSum:
+	case scanned.end.trailingSum != fl.pos.trailingSum:
 		fl.pos.atPassEnd = false
 		return nil
 	}
-	from := prefix.resumeOffset()
-	if len(prefix.lookahead) > 0 { // The file has text after the position.
-		warnIfContinued(fl.cfg, nil, path, prefix.end.offset, from.offset)
+	from := scanned.resumeOffset()
+	if len(scanned.lookahead) > 0 { // The file has text after the position.
+		warnIfContinued(fl.cfg, nil, path, scanned.end.offset, from.offset)
 	}
 	in, err := openToFollow(fl.cfg, path) // Reopen, since a compressed file cannot seek backwards.
 	if err != nil {
@@ -59,7 +62,8 @@ func (fl *follower) continueAfterPass(ctx context.Context) error {
 	pos.atPassEnd = false
 	if err := in.seekAndVerify(pos, 0); err != nil {
 		in.Close()
-		// An ordinary error suffices, because the follower then searches for its file again. No new generation is needed.
+		// The file has changed since the scan. Do not pass on stream.ErrReset, which would start a new generation. After any
+		// other error, the follower just searches for its file again.
 		return fmt.Errorf("%s has changed just now", path)
 	}
 	fl.file.Close()

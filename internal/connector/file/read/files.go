@@ -45,10 +45,10 @@ func NewFileTap(path string, cfg text.Config) (stream.Tap, error) {
 		return nil, errors.New("tap file: the path is empty")
 	}
 	if cfg.Shared && text.CanStartAtAnyLine(cfg) && !mayNeedDecoding(path, cfg) {
-		// Both flags are set: all nodes see the file, and it can be read again.
+		// The PartitionScope tells weir that the input is shared, and that it is replayable: it can be read again.
 		return &rangesTap{PartitionScope: text.NewPartitionScope(true, true), cfg: cfg, path: path, rangeBytes: minRangeBytes}, nil
 	}
-	// A file can be read again, so the scope is always replayable.
+	// A file is always replayable, whether it is shared or not.
 	return &filesTap{PartitionScope: text.NewPartitionScope(cfg.Shared, true), cfg: cfg, partition: glob.EscapeInvalidUTF8(path), path: path}, nil
 }
 
@@ -56,21 +56,21 @@ func NewFileTap(path string, cfg text.Config) (stream.Tap, error) {
 // shared glob, which all nodes of the role read together, has several partitions instead, and assigns each file to one
 // of them by a hash of its path.
 type filesTap struct {
-	text.PartitionScope
-	cfg       text.Config
-	partition string            // name of the only partition, or the common prefix of all partition names
-	path      string            // the only file, if patterns is nil
-	patterns  []string          // glob patterns; nil for a single file
-	baseDirs  []string          // for each pattern, the directory in which its wildcards start
-	objects   *objectStoreState // nil for local files
+	text.PartitionScope // reports whether the input is shared, and whether it is replayable
+	cfg                 text.Config
+	partition           string            // name of the only partition, or the common prefix of all partition names
+	path                string            // the only file, if patterns is nil
+	patterns            []string          // glob patterns; nil for a single file
+	baseDirs            []string          // for each pattern, the directory in which its wildcards start
+	objects             *objectStoreState // nil for local files
 
-	listings     listingCache // the most recent listing of the files
-	lastPolls    pollCache
-	localHistory localHistoryStore
-	inputStats
-	idleReasons
+	listings     listingCache      // the most recent listing of the files
+	lastPolls    pollCache         // what each partition looked like when it was last checked for new files
+	localHistory localHistoryStore // complete copies of the partitions' read histories
+	inputStats                     // counts of files, and the unreadable ones, for "weir status"
+	idleReasons                    // why the tap is producing no records, for "weir status"
 
-	compressionRatios compressionRatios
+	compressionRatios compressionRatios // for expressing the tap's lag in compressed bytes
 }
 
 // maxBuckets is the number of hash buckets, and thus of partitions, among which a shared glob divides its files.
@@ -81,8 +81,8 @@ func (t *filesTap) isPartitioned() bool {
 	return t.patterns != nil && t.cfg.Shared && (t.objects == nil || !t.objects.singlePartition.Load())
 }
 
-// Partitions implements stream.Tap. A shared glob returns the partitions that currently have a file, or all of them if
-// it watches for new files.
+// Partitions implements stream.Tap. A shared glob returns the partitions that currently have a file. A watching tap
+// (cfg.Watch), which keeps running and reads new files as they appear, returns all of them.
 func (t *filesTap) Partitions(context.Context) ([]string, error) {
 	if !t.isPartitioned() {
 		return []string{t.partition}, nil
@@ -156,10 +156,10 @@ func (t *filesTap) Open(_ context.Context, partition string, position stream.Pos
 	return t.openFrom(partition, from, from.name, len(position) == 0)
 }
 
-// Again reopens the partition at its start, so that weir can check whether the input has changed. first is the position
-// after the first record, as it was read earlier. If that record no longer ends there, Again returns stream.ErrReset.
-// The reader splits the text into records by the same settings as before, whose hash is in first. Again implements
-// stream.Comparer.
+// Again implements stream.Comparer. It reopens the partition at its start, and checks that the input has not been
+// replaced. first is the position after the first record of an earlier read. If that record no longer ends there, Again
+// returns stream.ErrReset. The new reader uses the same framing settings as the earlier one, which first identifies by a
+// hash (ruleHash).
 func (t *filesTap) Again(ctx context.Context, partition string, first stream.Position) (stream.Reader, error) {
 	firstPos, err := t.parsePosition(first)
 	if err != nil {
@@ -178,23 +178,25 @@ func (t *filesTap) Again(ctx context.Context, partition string, first stream.Pos
 	return r, check.Close()
 }
 
-// openFrom opens a partition at pos, or at its beginning if atStart is set. orderName is the file name in a position of
-// this generation, or "" for a new generation. It shows in which order the generation began to read its files. That
-// order is kept, since earlier releases ordered the files differently.
-func (t *filesTap) openFrom(partition string, pos filePosition, orderName string, atStart bool) (stream.Reader, error) {
+// openFrom opens a partition at pos, or at its beginning if atStart is set.
+//
+// A generation must keep the order of files with which it began, but earlier releases sorted the files differently. The
+// form of the file name in a position shows which order applies. positionName is that name, from any position of this
+// generation, or "" for a new generation.
+func (t *filesTap) openFrom(partition string, pos filePosition, positionName string, atStart bool) (stream.Reader, error) {
 	// Make a fresh listing. The patterns must match only at the start: when resuming, all files may have been removed.
 	all, _, err := t.listPartition(partition, true, atStart)
 	if err != nil {
 		return nil, err
 	}
-	src, all := &multiFileSource{pos: pos}, inReadOrder(all, orderName)
+	src, all := &multiFileSource{pos: pos}, inReadOrder(all, positionName)
 	for _, f := range all {
 		src.paths, src.names = append(src.paths, f.path), append(src.names, f.name)
 	}
 	if t.patterns == nil {
 		src.paths, src.names = []string{t.path}, []string{t.path}
 	}
-	// With cfg.Files, each file is one record, and positions name the file even if there is only one.
+	// Find the file that pos names. Positions name a file if the tap has patterns, or if each file is one record (cfg.Files).
 	if t.patterns != nil || t.cfg.Files {
 		if err := src.findResumeFile(all); err != nil {
 			return nil, err
@@ -214,7 +216,8 @@ func (t *filesTap) newTextReader(src *multiFileSource, from filePosition) (strea
 		return nil, err
 	}
 	src.tap = t
-	// A record must end with its file if the format or the framing mode (rule.Cut) treats each file separately.
+	// A record must not span two files if the input is CSV, has multi-line events, or is converted to UTF-8. The same holds
+	// if the framing mode, rule.Cut, plans blocks for each file, or makes fixed-size blocks that carry the name of their file.
 	src.splitAtFileEnd = t.cfg.CSV || t.cfg.Events != nil || text.DecodesLines(t.cfg) ||
 		rule.Cut == text.FramePlannedPerFile || rule.Cut == text.FrameFixedBlocks && text.NamesFiles(t.cfg)
 	src.atLineEnd = true
@@ -227,10 +230,11 @@ func (t *filesTap) newTextReader(src *multiFileSource, from filePosition) (strea
 	if !t.cfg.CSV {
 		return text.NewReader(t.cfg, src, rule, from.partitionOffset), nil
 	}
-	// The last argument is true if the generation was started with the CSV parser of an earlier release.
+	// Early releases parsed some CSV rows differently, and a generation keeps the parser with which it began. The last
+	// argument selects the old parser if the position's hash of the framing settings was computed for it.
 	rows := text.NewCSVReader(t.cfg, src, rule, from.partitionOffset, src.pos.ruleHash == rule.Hash(legacyCSVDialect))
-	// Prepare to resume in the middle of a CSV file. A tap that watches for new files (Endless) leaves this to the reader's
-	// Next method, which can skip a bad file.
+	// Prepare to resume in the middle of a CSV file. Endless is true for a watching tap, which must skip a bad file instead
+	// of failing. Such a tap leaves this step to the reader's Next method, which can do that.
 	if src.pos.offset > 0 && src.readIndex < len(src.paths) && !src.Endless() {
 		if err := rows.Resume(src.paths[src.readIndex], src.pos.offset); err != nil {
 			src.Close()
@@ -248,9 +252,11 @@ type multiFileSource struct {
 	paths          []string
 	names          []string // the name of each path in positions
 	tap            *filesTap
-	splitAtFileEnd bool        // no record may span two files
-	pass           *pass       // the plan of the scan: one task per path, with its start offset; nil without a read history
-	storeView      *objectView // presents the objects of a store as files; nil for local files
+	splitAtFileEnd bool // no record may span two files
+	// pass is derived from the read history, and has a task for each path, which says where to start reading that file. It
+	// is nil if the tap keeps no read history.
+	pass      *pass
+	storeView *objectView // presents the objects of a store as files; nil for local files
 
 	readIndex     int        // index in paths of the file being read
 	file          *inputFile // paths[readIndex]; nil if it is not open yet, or no file is left
@@ -312,16 +318,19 @@ func (s *multiFileSource) movePosToFileStart() {
 	}
 }
 
-// openCurrent opens paths[readIndex] at pos. If the pass skips the file, s.file stays nil and the file counts as empty.
-// A partly read file is skipped only if it is watched and has been deleted, because the records after it would take
-// over the sequence numbers of its remaining records.
+// openCurrent opens paths[readIndex] at pos. If the file cannot be opened, the pass may decide to skip it. s.file then
+// stays nil, and the file counts as empty.
+//
+// Skipping the rest of a partly read file is dangerous: the following records would get the sequence numbers of the
+// skipped ones, and sinks might drop them as duplicates. That is done only if a watching tap finds the file deleted.
 func (s *multiFileSource) openCurrent(pos filePosition, partlyRead bool) (err error) {
 	s.readOffset, s.readCRC = pos.offset, s.startOffset(s.readIndex).fullCRC
 	if s.storeView != nil {
 		s.storeView.startPrefetches(s.pass.tasks[s.readIndex+1:])
 	}
 	cfg := s.tap.cfg
-	// A file that a release before 0.4.0 has started is continued without converting its JSON documents to one per line.
+	// openText may convert JSON documents to one per line, which changes the offsets. Releases before 0.4.0 did not, so a
+	// file that one of them has started to read (jsonUnsplit) is continued without the conversion.
 	if s.pass != nil && s.pass.tasks[s.readIndex].jsonUnsplit {
 		cfg = withoutJSONSplitting(cfg)
 	}
@@ -333,7 +342,8 @@ func (s *multiFileSource) openCurrent(pos filePosition, partlyRead bool) (err er
 		}
 		return err
 	}
-	// Seek to pos. If pos does not fit the converted JSON, reopen the file without that conversion.
+	// Seek to pos, and verify its checksum. A mismatch may mean that pos dates from before the conversion of JSON documents.
+	// The file is then reopened without it.
 	s.file, err = seekWithLegacyJSONFallback(cfg, s.storeView, s.paths[s.readIndex], s.file, pos)
 	if err != nil {
 		return err
@@ -346,19 +356,18 @@ func (s *multiFileSource) openCurrent(pos filePosition, partlyRead bool) (err er
 	return nil
 }
 
-// findResumeFile sets readIndex to the file that pos is in. The files that sort before it count as read, so it returns
-// stream.ErrReset if one of them has changed since they were listed. At the first position of a generation, it does so
-// for a change to any other file too.
+// findResumeFile sets readIndex to the file that pos is in. It returns stream.ErrReset if it is unsafe to resume there,
+// because a file has appeared or changed since the reader that produced pos listed the files.
 func (s *multiFileSource) findResumeFile(all []listedFile) error {
 	from := s.pos
 	for _, f := range all {
 		switch {
-		// ageCutoff is the newest ctime that the earlier reader listed, so this file is unchanged.
+		// ageCutoff is the newest ctime that was in that listing, so a file that is no newer is unchanged.
 		case f.ctime <= from.ageCutoff:
-		case f.name < from.name:
+		case f.name < from.name: // The file has changed, but it sorts before pos, and so counts as read.
 			return text.ResetErrorf("%s came or was changed after the files behind it were begun", f.path)
-		// head, a checksum of the file's start, is set only in a generation's first position. Possibly nothing is acked yet,
-		// but sinks may already have later records.
+		// Only a generation's first position has head, a checksum of the file's start. At that position, possibly nothing is
+		// acked yet, but sinks may already have records from later files. A change to one of those is therefore unsafe too.
 		case from.head.end > 0 && f.name != from.name:
 			return text.ResetErrorf("%s came or was changed since the files were listed", f.path)
 		}
@@ -424,6 +433,8 @@ func (s *multiFileSource) readCurrent(ctx context.Context, p []byte) (int, error
 		}
 	}
 	n, err := s.file.Read(p)
+	// Parquet needs random access, so it cannot be read through a decompressor (s.file.decoder). cfg.Raw turns off such
+	// checks of the format.
 	if s.readOffset == 0 && s.file.decoder != nil && !s.tap.cfg.Raw {
 		if err := text.RejectCompressedParquet(s.file.Name(), p[:n]); err != nil {
 			s.file.peeked, s.file.peekErr = nil, err
@@ -444,8 +455,9 @@ func (s *multiFileSource) readCurrent(ctx context.Context, p []byte) (int, error
 	return n, err
 }
 
-// StoreConsumedAhead records in pos how many bytes after it already belong to emitted events. That happens when a log
-// interleaves multi-line events of stdout and stderr. It implements text.ConsumedAheadStore.
+// StoreConsumedAhead implements text.ConsumedAheadStore. A container's log may interleave the lines of a multi-line
+// event on stdout with those of one on stderr. An event that was emitted may then include lines that lie after pos.
+// StoreConsumedAhead records in pos how far those lines extend, so that a reader that resumes there skips them.
 func (s *multiFileSource) StoreConsumedAhead(a text.ConsumedAhead) { s.pos.eventOverlap = a }
 
 // LoadConsumedAhead implements text.ConsumedAheadStore.
@@ -472,8 +484,8 @@ func (s *multiFileSource) Consume(p []byte) stream.Position {
 	}
 	pos := s.pos
 	if s.pass != nil {
-		// Only a follower needs the inode. A pass reuses the field for the CRC so far, the number of files that are left, and
-		// the number of directories that it could not list.
+		// Positions have an inode field, which only a follower needs. A pass packs its progress into that field instead: the CRC
+		// of the current file so far, the number of files left, and the number of directories that it could not list.
 		pos.inode = passProgress{s.posCRC, len(s.paths) - 1 - s.posIndex, s.pass.listing.inaccessibleDirs}.pack()
 	}
 	if s.tap.patterns != nil && s.posAtFileEnd() {
@@ -487,7 +499,8 @@ func (s *multiFileSource) Consume(p []byte) stream.Position {
 		pos.rowGroup = s.file.rowGroupFor(pos.offset)
 	}
 	if s.storeView != nil {
-		// Record hashes that identify the objects before and after the position.
+		// Store one hash of the objects that are already read and one of the rest, from which a reader that resumes here can
+		// tell whether they have changed.
 		pos.digests = s.pass.digestsAt(pos.name)
 	}
 	s.encodedPos = pos.appendTo(s.encodedPos[:0])

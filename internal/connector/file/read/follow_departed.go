@@ -7,13 +7,13 @@ import (
 	"weir/stream"
 )
 
-// departureTracker wraps the reader of a tap that follows one log file. It records the files that have departed, that
-// is, have been rotated away from the followed path. If the user later widens the tap to a pattern that matches those
-// files, they are then not read again.
+// departureTracker wraps the reader of a tap that follows one log file. It keeps a list of the files that have departed,
+// that is, have been rotated away from the followed path. If the user later widens the tap to a pattern that matches
+// those files, the list keeps them from being read again.
 //
-// The record is part of the tap's read history, which is normally stored only when a generation ends. A follower stays
-// in one generation across rotations, however. The tracker therefore has the updated history stored with the next
-// checkpoint whenever the last line of a departed file has been acked.
+// The list is part of the tap's read history, which is normally stored only when a generation ends. A follower stays
+// in one generation across rotations, however. So whenever the last line of a departed file has been acked, the tracker
+// offers the updated history through Interim, and it is stored with the next checkpoint.
 type departureTracker struct {
 	stream.Reader
 
@@ -38,15 +38,16 @@ func followerOf(r stream.Reader) *follower {
 	return r.(*text.Reader).Source().(*follower)
 }
 
-// trackDepartures wraps lines, the newly opened reader of t, in a departureTracker. err is the error from opening it.
-func (t incrementalFollowTap) trackDepartures(lines stream.Reader, err error) (stream.Reader, error) {
+// trackDepartures wraps the newly opened reader of t in a departureTracker. It takes both results of the call that
+// opened the reader, and passes on any error.
+func (t incrementalFollowTap) trackDepartures(lineReader stream.Reader, err error) (stream.Reader, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &departureTracker{Reader: lines, offsets: t.offsets.clone()}
+	r := &departureTracker{Reader: lineReader, offsets: t.offsets.clone()}
 	// Encode the history in the format for a tap that follows a single path, and whose stored offset has been acked.
 	r.offsets.format = formatFileAcked
-	followerOf(lines).onFileDone = func(offset fileOffset) {
+	followerOf(lineReader).onFileDone = func(offset fileOffset) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.pending = append(r.pending, pendingDeparture{offset.asDeparted(hashPath(t.path)), offset.partitionOffset})
@@ -61,6 +62,7 @@ func (r *departureTracker) Acked(position stream.Position) {
 	acked, err := decodeFileOffset(string(position))
 	for err == nil && len(r.pending) > 0 && r.pending[0].endOffset <= acked.partitionOffset {
 		r.offsets.addDeparted(r.pending[0].departedFile)
+		// Also update the acked offset, which the history of a single followed path stores under a fixed key.
 		r.offsets.entries[keySingleFile] = string(acked.appendTo(nil))
 		r.pending = r.pending[1:]
 		r.unsaved = true

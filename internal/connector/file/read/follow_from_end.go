@@ -10,8 +10,8 @@ import (
 	"weir/stream"
 )
 
-// lastLineEnd returns the offset just after the last complete line of an uncompressed file, with the checksums and
-// the identity by which a follower recognizes the file later.
+// lastLineEnd returns the offset just after the last complete line of an uncompressed file. The result also has the
+// file's inode, birth time and checksums, by which a follower recognizes the file later, even after a log rotation.
 func (in *inputFile) lastLineEnd() fileOffset {
 	offset := in.size
 	for last := -1; last < 0 && offset > 0; {
@@ -19,7 +19,8 @@ func (in *inputFile) lastLineEnd() fileOffset {
 		last = bytes.LastIndexByte(in.readTextAt(from, offset-from), '\n')
 		offset = from + int64(last) + 1
 	}
-	// Rotated files that were last modified before ageCutoff count as older than this one, and are not read.
+	// ageCutoff tells the follower which rotated files, such as app.log.1, precede this file and must not be read. They are
+	// the ones that were last modified before that time.
 	pos := filePosition{partitionOffset: offset, offset: offset, trailingSum: in.checksumAt(offset),
 		inode: inodeOf(in.info), ageCutoff: in.info.ModTime().UnixNano()}
 	return fileOffset{filePosition: pos, birthTime: fileIDOf(in).birthTime, prefixChecksum: checksumPrefix(in.readTextAt(0, prefixChecksumBytes))}
@@ -38,21 +39,22 @@ func endOffset(path string) fileOffset {
 	}
 	defer in.Close()
 	end := in.lastLineEnd()
-	// A follower normally recognizes its file by the checksums of its text, and only then works out which rotated files are
-	// older. A file without a complete line cannot be recognized that way, so record the existing rotated files now. In
-	// that case ageCutoff holds a summary of those files instead of a time.
+	// When a follower resumes, it normally finds its file by the checksums of the text before the offset. It can then tell
+	// which rotated files are older than that one. At offset 0 there is no such text, so record now which rotated files exist.
+	// The field ageCutoff is reused for that: instead of a time, it holds a summary of those files, packed into an integer.
 	if end.offset == 0 {
 		end.ageCutoff = int64(new(logrotate.DirCache).CurrentOlderFiles(path))
 	}
 	return end
 }
 
-// endOffsets returns an offset store, the tap's stored map from paths to offsets, in which all existing text counts as
-// read. The tap follows either a single path or, if globLister is set, all files that match its patterns.
+// endOffsets returns the initial offsets of a tap with `from: end`, in which all existing text counts as read. An
+// offsetStore is the tap's stored map from paths to offsets. The tap follows either a single path or, if globLister is
+// set, all files that match its patterns.
 func (t journaledFollowTap) endOffsets() (offsetStore, error) {
 	if t.globLister == nil {
 		end := endOffset(t.path)
-		// formatFileAcked is the format for a single path whose text is acked up to the offset.
+		// The format says how the store is encoded. This one holds the offset of a single file, up to which all text is acked.
 		return offsetStore{format: formatFileAcked, entries: map[string]string{keySingleFile: string(end.appendTo(nil))}}, nil
 	}
 	// Store the time of this first start. Rotated files that were written before it are not read.
@@ -70,12 +72,12 @@ func (t journaledFollowTap) endOffsets() (offsetStore, error) {
 	return offsets, err
 }
 
-// skippedTextMarker is stored instead of the file name in the first position of a tap that follows one path and has
-// skipped the file's existing text.
+// skippedTextMarker marks the first position of a tap that follows one path and has skipped the file's existing text. It
+// goes in the position's field for the file name, which such a tap does not otherwise use.
 const skippedTextMarker = "end"
 
-// openWithGap opens the file at end, and returns a reader whose first result is a gap (a position without a record)
-// that ends there. The Raft log stores that position before any line is sent.
+// openWithGap opens the file at the position end. The reader's first result is a gap, which is a position without a record:
+// it returns end with stream.ErrGap. That gets end stored in the Raft log before any line is sent.
 func (t *followTap) openWithGap(ctx context.Context, partition string, end stream.Position) (stream.Reader, error) {
 	r, err := t.Open(ctx, partition, end)
 	if err != nil {

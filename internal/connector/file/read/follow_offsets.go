@@ -12,15 +12,16 @@ import (
 	"weir/stream"
 )
 
-// This file defines how taps with follow store their progress: the offset of each followed file, and the offset store
-// that holds all of them. Such a tap follows either a single path, or all paths that match a glob. The file does no I/O.
+// This file defines how taps with the key "follow", which read files as they grow, store their progress: the offset of
+// each followed file, and the offset store that holds all of them. Such a tap follows either a single path, or all paths
+// that match a glob. The file does no I/O.
 //
-// Two terms describe a file that is no longer being read:
+// The store remembers files that are no longer being read in two ways:
 //
-//   - A file is retired when a glob has finished with it. Its complete offset is kept for a while, in case the file
-//     reappears under a rotated name.
+//   - A file is retired when a tap that follows a glob has stopped reading it. Its fileOffset is kept for a while, so
+//     that reading can continue there if the file reappears under a rotated name that the glob matches.
 //   - A file has departed when it is no longer at its followed path, as after a rotation. A bounded list records what
-//     was read of such files.
+//     was read of such files, so that a tap whose paths have been edited does not read them again.
 
 // fileID identifies a file regardless of its name. Inodes are reused, so it includes the birth time.
 type fileID struct {
@@ -32,7 +33,8 @@ type fileID struct {
 type fileOffset struct {
 	filePosition       // the inode, the byte offset, and checksums of the text before that offset
 	birthTime    int64 // see fileID
-	// prefixChecksum covers the first bytes of the file. It recognizes a copy of the file that is shorter than the offset.
+	// prefixChecksum covers the first bytes of the file. A copy of the file may end before the offset, so that the checksums
+	// in filePosition cannot be compared. It can still be recognized by this one.
 	prefixChecksum headChecksum
 	// retiredAt is when the file was retired, in Unix seconds, or 0 while the file is being read.
 	retiredAt int64
@@ -96,8 +98,8 @@ func (l keyValueList) all(yield func(key, value []byte) bool) {
 	}
 }
 
-// recordSerial is the serial number of a record that a following tap has sent and written to its journal. Every
-// position of such a tap ends with one.
+// recordSerial identifies a record that a following tap has sent and written to its journal, by the record's generation
+// and its number in that generation. Every position of such a tap ends with one.
 type recordSerial struct {
 	generationID uint64 // chosen at random; 0 if unknown
 	count        uint64 // number of the generation's records up to and including this one
@@ -127,12 +129,16 @@ const (
 	formatGlob = 'g'
 )
 
-// The key of an offsetStore entry is the followed path, or one of these.
+// The key of an offsetStore entry is normally a followed path, and its value that file's fileOffset. These keys are
+// special.
 const (
-	keySingleFile   = ""      // the fileOffset of a tap that follows a single path
-	keyTrackedSince = "\x00h" // since when a glob's entries cover every file that it has read, in Unix nanoseconds as a uvarint
+	keySingleFile = "" // the fileOffset of a tap that follows a single path
+	// keyTrackedSince holds a time, in Unix nanoseconds as a uvarint. A tap that follows a glob may have forgotten files that
+	// were written before that time.
+	keyTrackedSince = "\x00h"
 	keyRetired      = "\x00r" // prefix, followed by a fileID: the fileOffset of a retired file
-	keyDeparted     = "\x00g" // the list of departed files; a change to this key is appended to the list
+	// keyDeparted holds the list of departed files. A new value for this key does not replace the list, but is added to it.
+	keyDeparted = "\x00g"
 )
 
 // maxOffsetStoreBytes limits the inflated size of the entries. It allows for maxFollowedFiles paths of 4 KiB, and as
@@ -146,7 +152,7 @@ type offsetStore struct {
 	recordSerial      // the last record that was applied
 	format       byte // first byte of the encoding; 0 if nothing was stored
 	entries      map[string]string
-	truncated    bool // the Raft log kept only a prefix of the encoding
+	truncated    bool // entries are missing, because the Raft log limits the size of a read history
 }
 
 // apply advances the store past the next record, which carries changes. An empty value deletes its key.
@@ -186,7 +192,8 @@ func (s offsetStore) encode() []byte {
 	if s.format != formatGlob {
 		encoded := append([]byte{s.format}, s.entries[keySingleFile]...)
 		if departed := s.entries[keyDeparted]; departed != "" {
-			// A plain position has no terminator, so re-encode it as a fileOffset, after which the list can be found again.
+			// An entry may be just a filePosition, which ends with a file name of any length, so a decoder could not tell where the
+			// list begins. Re-encode it as a fileOffset, which has a fixed number of fields.
 			offset, _ := decodeFileOffset(s.entries[keySingleFile])
 			encoded = append(offset.appendTo(encoded[:1]), departed...)
 		}
@@ -212,13 +219,14 @@ func decodeOffsetStore(encoded []byte) offsetStore {
 	switch format, rest := encoded[0], encoded[1:]; format {
 	case formatGlob:
 		all, err := io.ReadAll(io.LimitReader(flate.NewReader(bytes.NewReader(rest[serialBytes:])), maxOffsetStoreBytes))
-		store.apply(all)
+		store.apply(all) // Insert the entries as changes to the empty store.
 		store.format = format
 		store.recordSerial = decodeSerial(rest[:serialBytes])
 		store.truncated = err != nil
 	case formatFileAcked, formatFileUnacked:
 		store.format = format
-		// A serial after a position decodes as part of its name. The positions of release 0.3.0 have no serial.
+		// decodePosition takes all trailing bytes as the file name, so a serial shows up as a name of at least serialBytes. The
+		// positions of release 0.3.0 have no serial.
 		if pos, err := decodePosition(rest); err != nil || len(pos.name) >= serialBytes {
 			store.recordSerial = decodeSerial(rest)
 			rest = rest[:len(rest)-serialBytes]

@@ -20,9 +20,10 @@ import (
 // in the meantime. If the position's file no longer exists, the error is stream.ErrReset. ../DESIGN.md describes how
 // the tap recognizes files.
 //
-// With cfg.Block, a record holds all lines that are available, so its boundaries depend on timing. Such a tap, like one
-// that reads multi-line events, starts a new generation at each start, and journals the records that it has sent.
-// Without a directory for that journal (cfg.LedgerDir), lines that were unacked at a crash may reach the sinks twice.
+// With cfg.Block, a record holds all lines that are available, so its boundaries depend on timing. The same holds for
+// multi-line events. A restarted tap could not make the same records again, so it starts a new generation, and resends
+// the unacked records of the old one from a journal. Without a directory for that journal (cfg.LedgerDir), lines that
+// were unacked at a crash may reach the sinks twice.
 func NewFollowTap(path string, cfg text.Config) (stream.Tap, error) {
 	return NewFollowFileTap(path, cfg, false)
 }
@@ -90,8 +91,8 @@ func (t *followTap) Open(ctx context.Context, partition string, position stream.
 		if prev := t.rejectedPos.Load(); prev != nil {
 			end = *prev
 		}
-		end.ruleHash = rule.Hash("follow")
-		end.name = skippedTextMarker // In place of a file name, this marks a first position that skips existing text.
+		end.ruleHash = rule.Hash("follow") // The word "follow" distinguishes the hash from those of other file taps.
+		end.name = skippedTextMarker       // This constant takes the place of a file name in a first position that skips existing text.
 		// The reader first returns this position without a record (a gap), so that it is stored before any line is sent.
 		return t.openWithGap(ctx, partition, end.appendTo(nil))
 	}
@@ -104,9 +105,12 @@ func (t *followTap) Open(ctx context.Context, partition string, position stream.
 	}
 	from.name = ""
 	src := &follower{path: t.path, cfg: t.cfg, log: text.Logger(t.cfg), pos: from, startPos: &t.startPos, idleReasons: &t.idleReasons}
+	// The position is in a file that may have been rotated since, so the follower must search for it. If the file is gone,
+	// it returns stream.ErrReset to start a new generation. With fromEnd it must not, because that generation would skip to
+	// the end again.
 	if from.inode != 0 || from.partitionOffset > 0 {
 		src.needsSearch = true
-		src.resetIfMissing = !t.fromEnd // With fromEnd, a reset would skip to the end again.
+		src.resetIfMissing = !t.fromEnd
 		// ErrRewind and ErrNextFile only tell a reader how to go on, and are not failures.
 		if err := src.searchAndResume(); err != nil && !errors.Is(err, text.ErrRewind) && !errors.Is(err, text.ErrNextFile) {
 			if errors.Is(err, stream.ErrReset) {
@@ -118,8 +122,9 @@ func (t *followTap) Open(ctx context.Context, partition string, position stream.
 	return text.NewReader(t.cfg, src, rule, from.partitionOffset), nil
 }
 
-// Again reopens the partition at its start. firstRecord is the position of the generation's first record, with which
-// Again finds the file as Open does, and checks that it still fits the input. Again implements stream.Comparer.
+// Again implements stream.Comparer. It reopens the partition at its start, which may be in a file that has been rotated
+// since. firstRecord is the position after the generation's first record. Again opens the tap at that position, which
+// finds the file and checks that its text is unchanged, and then rewinds to the start of that file.
 func (t *followTap) Again(ctx context.Context, partition string, firstRecord stream.Position) (stream.Reader, error) {
 	if firstPos, _ := decodePosition(firstRecord); firstPos.name == skippedTextMarker {
 		return t.openWithGap(ctx, partition, firstRecord)
@@ -129,7 +134,7 @@ func (t *followTap) Again(ctx context.Context, partition string, firstRecord str
 		return nil, err
 	}
 	src := followerOf(opened)
-	src.rewindWhenFound = true
+	src.rewindWhenFound = true // for the case that the file is found only later
 	if src.file != nil {
 		if err := src.rewind(); err != nil {
 			_ = src.Close()
@@ -194,7 +199,8 @@ func (t incrementalFollowTap) openLines(ctx context.Context, partition string, p
 	if errors.Is(err, stream.ErrReset) { // The file of that offset no longer exists.
 		r, err = t.followTap.Open(ctx, partition, nil)
 		if err == nil && !t.fromEnd {
-			// ageCutoff is a time: rotated files that are older count as read. Reading thus starts with those after the lost file.
+			// In a follower's position, ageCutoff describes which rotated files are older than the position's file. These count as
+			// read, so reading starts with the files after the lost one.
 			followerOf(r).pos.ageCutoff = from.ageCutoff
 		}
 	}

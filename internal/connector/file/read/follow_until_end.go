@@ -13,19 +13,18 @@ import (
 	"weir/stream"
 )
 
-// This file supports `until: end`, with which a following tap stops at the current end of its files. The tap lists the
-// files once, and reads each path up to the size that its file had when it was opened. An incomplete multi-line event,
-// such as a stack trace, or a line without its newline, does not become a record. The stored offset stays before it, so
-// the next run reads it again together with the rest.
+// This file supports `until: end`, with which a following tap stops at the current end of its files. The tap, a
+// journaledFollowTap, then has the field untilEnd set. It lists the files once, and reads each path up to the size that
+// its file had when it was opened. An incomplete multi-line event, such as a stack trace, or a line without its newline,
+// does not become a record. The stored offset stays before it, so the next run reads it again together with the rest.
 //
 // Four types cooperate:
 //
 //   - A follower reads the bytes of one path, across log rotations.
-//   - A tail (fileTail) wraps a follower, and tracks which of its text has not become records yet.
+//   - A tail (fileTail) wraps a follower. Its field pending tracks the text that has not become records yet.
 //   - A tailSet holds one tail for each path that a glob matches.
-//   - The tailReader is the partition's reader, and reads from the tails in turn.
-//
-// The end of the file handles an older kind of generation, which has one record per line and uses a follower directly.
+//   - The tailReader is the partition's reader. It reads in turn from the tails in its queue ready. Tails that are to be
+//     polled again later are in its list waiting.
 
 // StopAtEnd makes a tap from NewFollowFileTap or NewFollowGlobTap stop at the current end of its files.
 func StopAtEnd(tap stream.Tap) stream.Tap {
@@ -37,12 +36,12 @@ func StopAtEnd(tap stream.Tap) stream.Tap {
 	return t
 }
 
-// Unreadable returns how many files a tap with untilEnd has left for the next run, and describes one of them. See
-// connector.TapCapabilities.
+// Unreadable returns how many files a tap with untilEnd has skipped because it cannot read them, and describes one of
+// them. The next run tries them again. See connector.TapCapabilities.
 func (t journaledFollowTap) Unreadable(string) (n int, example string) {
 	for path, reason := range t.unreadable.Range {
 		n++
-		example = max(example, fmt.Sprintf("%s: %v", glob.EscapeInvalidUTF8(path.(string)), reason))
+		example = max(example, fmt.Sprintf("%s: %v", glob.EscapeInvalidUTF8(path.(string)), reason)) // max makes the choice independent of the map's order
 	}
 	return n, example
 }
@@ -68,11 +67,11 @@ func (fl *follower) reachedInitialSize() bool {
 // the pattern has never matched a file, as a tap that does not follow its files would.
 func (set *tailSet) recordListingErrors(unreadable map[string]error, noMatchErr error) error {
 	for path, reason := range unreadable {
-		if reason != errCompressed {
+		if reason != errCompressed { // A compressed file is skipped on purpose, because it does not grow.
 			set.reader.recordUnreadable(path, reason)
 		}
 	}
-	// Format 0 means that no earlier run has stored offsets.
+	// The stored file offsets have format 0 if there are none, which means that no earlier run has found a file either.
 	if len(set.byPath) == 0 && set.reader.tap.loadOffsets(set.reader.tap.history).format == 0 {
 		return noMatchErr
 	}
@@ -83,7 +82,8 @@ func (set *tailSet) recordListingErrors(unreadable map[string]error, noMatchErr 
 // and cannot read it.
 func (r *tailReader) finishTail(t *fileTail) error {
 	switch missing := errors.Is(t.readErr, fs.ErrNotExist); {
-	// There is no error, or the path is missing after text was read from it: a rotation need not create the new file at once.
+	// There is no error, or the path is missing after text was read from it. The latter is normal, because a log rotation
+	// may create the new file later.
 	case t.readErr == nil, missing && len(t.pending) > 0:
 	// The tap follows a single path instead of a glob.
 	case r.tailSet == nil:
@@ -95,19 +95,22 @@ func (r *tailReader) finishTail(t *fileTail) error {
 	for _, pending := range t.pending {
 		r.tap.incompleteBytes.Add(int64(pending.length))
 	}
-	t.awake = false // The reader no longer polls this tail.
-	// Keep the file's identity, since other tails may still ask whether this one has noticed a rotation.
+	t.awake = false // Mark the tail as not queued for reading.
+	// Record which file is at the path now. Other tails may still compare with it, to check for an unnoticed rotation.
 	t.infoAtSleep, _ = os.Stat(t.path)
-	_ = t.closeForSearch(nil) // Closes the file. The search for a new one would start at the next poll, which never comes.
+	// Close the file. closeForSearch also asks the tail's next poll to look for the file again, but there is no next poll.
+	_ = t.closeForSearch(nil)
 	return nil
 }
 
 // queueFinalChanges runs once all tails of a glob have finished. It queues the last updates to the stored file offsets
-// and to the stored list of files, which take effect when the next record is acked.
+// and to the stored list of files. Such updates take effect only with an ack, so the reader then sends one more position
+// without a record.
 func (set *tailSet) queueFinalChanges() {
 	if set.lastListingComplete {
-		// Forget the offsets of files that were finished long enough ago. After an incomplete listing they are kept, because the
-		// files may only be on a disk that was unavailable.
+		// The offset of a finished file is kept for a while, in case the file turns up under a rotated name. Delete those that
+		// had expired when the listing started. This is skipped after an incomplete listing, because the files may only be on a
+		// disk that was unavailable.
 		set.expireRetired(set.allDirsScan.startedAt)
 	}
 	set.publishFileList()
@@ -116,35 +119,36 @@ func (set *tailSet) queueFinalChanges() {
 // isFinished reports whether the tap has untilEnd, and all its tails have finished.
 func (r *tailReader) isFinished() bool { return r.tap.untilEnd && len(r.ready)+len(r.waiting) == 0 }
 
-// lineGenerationFinisher wraps the reader of a generation that has one record per line, and that an earlier run without
-// `until: end` has started. When that generation ends, the wrapper supplies a read history, from which the next
-// generation continues at the same position.
-type lineGenerationFinisher struct {
+// lineGenerationReader wraps the reader of a line generation. That is a generation which a simpler tap (followTap) has
+// started in an earlier run without `until: end`. It has one record per line, and uses a follower directly, without
+// tails. When it ends, the wrapper supplies a read history, from which the next generation continues at the same position.
+type lineGenerationReader struct {
 	stream.Reader
 	tap journaledFollowTap
 }
 
 // Ledger returns the read history once the generation is done, and nil before. It implements stream.LedgerReader.
-func (r lineGenerationFinisher) Ledger(ctx context.Context, position stream.Position, done bool) ([]byte, error) {
+func (r lineGenerationReader) Ledger(ctx context.Context, position stream.Position, done bool) ([]byte, error) {
 	if !done {
 		return nil, nil
 	}
 	return r.tap.Ledger(ctx, r.tap.path, r.tap.history, position)
 }
 
-// stopLinesAtEnd takes the result of opening a generation with one record per line. If the tap has untilEnd, it makes the
-// reader stop at the current end of the log.
-func (t journaledFollowTap) stopLinesAtEnd(r stream.Reader, err error) (stream.Reader, error) {
+// stopLineGenerationAtEnd takes the result of opening a line generation. If the tap has untilEnd, it makes the reader
+// stop at the current end of the log.
+func (t journaledFollowTap) stopLineGenerationAtEnd(r stream.Reader, err error) (stream.Reader, error) {
 	if err != nil || !t.untilEnd {
 		return r, err
 	}
-	src := followerOf(r)
-	src.untilEnd = true
-	src.stopAtInitialSize = src.file != nil && pathNamesFile(src.path, src.file.info)
-	return lineGenerationFinisher{r, t}, nil
+	fl := followerOf(r)
+	fl.untilEnd = true
+	// If the open file is no longer at the path, it has been rotated, and must be read to its end before the newest one.
+	fl.stopAtInitialSize = fl.file != nil && pathNamesFile(fl.path, fl.file.info)
+	return lineGenerationReader{r, t}, nil
 }
 
-// signalEnd returns the error with which the follower of such a generation ends its text. The first call returns
+// signalEnd returns the error with which the follower of a line generation ends its text. The first call returns
 // text.ErrRewind, which makes the reader drop a line that lacks its newline. Later calls return io.EOF.
 func (fl *follower) signalEnd() error {
 	if fl.stopped {

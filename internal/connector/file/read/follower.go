@@ -32,8 +32,9 @@ const (
 )
 
 // follower supplies the bytes of a log that grows and is rotated, like `tail -F`. It polls one path, and reads the files
-// that have that path in the order in which they were written. It is the text.Source of a text reader, which splits
-// the bytes into records.
+// that have that path in the order in which they were written. Its caller is a reader from package text, which splits
+// the bytes into records, and reports each record back through Consume. The field pos is the position after the last
+// such record.
 //
 // A follower is in one of three states:
 //
@@ -43,35 +44,41 @@ const (
 //     the text before pos, which may be a renamed file or a copy.
 //  3. Between files. It opens the oldest rotated file that it has not read, or else the file at path.
 //
-// Read controls the text reader with two errors that are not failures. text.ErrNextFile means that a file has ended.
+// Read controls its caller with two errors that are not failures. text.ErrNextFile means that a file has ended.
 // text.ErrRewind means that reading restarts at pos, so buffered text must be dropped. A third error, stream.ErrReset,
 // is called a reset. It tells weir that the text which was read before no longer exists.
 type follower struct {
-	path        string
-	cfg         text.Config
-	log         *slog.Logger
-	startPos    *atomic.Pointer[filePosition] // shared with the tap, which measures lag from there until the first ack
-	idleReasons *idleReasons                  // why the tap produces no records, for display in its status; shared with the tap
+	path string
+	cfg  text.Config
+	log  *slog.Logger
+	// startPos tells the tap where reading began. Until the first ack, the tap reports all text after it as its lag.
+	startPos    *atomic.Pointer[filePosition]
+	idleReasons *idleReasons // why the tap produces no records, for display in its status; shared with the tap
 
-	// inGlob is set if the path is one of several that match a glob pattern. A neighboring file with the same text may then
-	// be a different log, rather than a rotated copy of this one.
+	// inGlob is set if the path is one of several that match a glob pattern. Another file in the directory that has the
+	// same text may then be a different log, rather than a rotated copy of this one.
 	inGlob bool
 	// dirCache caches directory listings. It is shared by the followers of a glob, and nil otherwise.
 	dirCache *logrotate.DirCache
 	// wasReadByGlob, if set, reports whether the glob has read a rotated file under another name.
 	wasReadByGlob func(*logrotate.File) bool
 
-	untilEnd          bool // stop at the current end of the log instead of waiting
-	stopAtInitialSize bool // with untilEnd, file is the log's newest, so stop at the size that it had when it was opened
+	// untilEnd is the setting "until: end", with which the follower stops at the current end of the log instead of waiting.
+	untilEnd bool
+	// stopAtInitialSize is set if untilEnd is, and file is the log's newest. The log then ends at the size that file had
+	// when it was opened.
+	stopAtInitialSize bool
 	stopped           bool // Read has reached that end
 
-	file           *inputFile // nil while searching or between files
-	readOffset     int64      // bytes read of file
-	onlyNULs       bool       // all of those bytes were NULs
-	sawEOF         bool       // the last poll found no more text
-	lastModTime    time.Time  // the file's mtime at the last poll
-	successor      *nextFile  // opened as soon as another file has taken the path; nil otherwise
-	graceStartedAt time.Time  // when successor was opened, or when file last had a name or new text
+	file        *inputFile // nil while searching or between files
+	readOffset  int64      // bytes read of file
+	onlyNULs    bool       // all of those bytes were NULs
+	sawEOF      bool       // the last poll found no more text
+	lastModTime time.Time  // the file's mtime at the last poll
+	successor   *nextFile  // opened as soon as another file has taken the path; nil otherwise
+	// graceStartedAt is the start of the grace period. After a rotation, that is when successor was opened. While nothing
+	// is at path, it is when file was last seen to have a name, or to grow.
+	graceStartedAt time.Time
 	graceOffset    int64      // readOffset at graceStartedAt
 	prevFile       *inputFile // the finished file, until the next one is opened; may be nil
 
@@ -81,13 +88,13 @@ type follower struct {
 	prefixChecksum headChecksum
 	// shrunkAt is when the file was first seen to be shorter than what was read.
 	shrunkAt time.Time
-	// resumeOffset is where reading continues if the next file at path turns out to be the previous one, shortened or
-	// put back.
+	// resumeOffset is set when the follower gives up a file that was deleted or shortened. If the next file at path turns
+	// out to be that same file, reading continues at this offset instead of at 0.
 	resumeOffset int64
 
 	needsSearch     bool  // the file of pos has to be found again
-	resetIfMissing  bool  // this is the first search, so a missing file yields stream.ErrReset
-	rewindWhenFound bool  // once found, the file is read from its start
+	resetIfMissing  bool  // if the search finds no file, reset instead of moving on; only for the first search
+	rewindWhenFound bool  // read the file from its start once it is found, instead of continuing at pos
 	readErr         error // the last logged reason for waiting; nil after a successful read
 	hasPartialLine  bool  // the status shows that a line is waiting for its newline
 
@@ -106,6 +113,7 @@ func (fl *follower) Read(ctx context.Context, p []byte) (int, error) {
 		}
 		n, err := fl.poll(ctx, p)
 		fl.setPartialLine(n == 0 && fl.file != nil && fl.readOffset > fl.pos.offset)
+		// A compressed file that is corrupt cannot be read any further. Report it, and go on to the next file.
 		if _, damaged := errors.AsType[*text.DamagedError](err); damaged && fl.file != nil {
 			badinput.Report(ctx, err)
 			return 0, fl.endFile()
@@ -184,8 +192,9 @@ func (fl *follower) poll(ctx context.Context, p []byte) (int, error) {
 		}
 	}
 	for !fl.reachedInitialSize() {
-		// atPassEnd means that pos is where an earlier run without follow reached the end of the file, possibly within a line.
-		// Wait until the file has grown. continueAfterPass then moves back to the start of that line if necessary.
+		// atPassEnd means that pos is where an earlier run without "follow: true" reached the end of the file, possibly
+		// within a line. Wait until the file has grown. continueAfterPass then moves back to the start of that line if
+		// necessary. A file with a decoder, such as a compressed one, is not waited for.
 		if fl.pos.atPassEnd {
 			if fl.file.decoder == nil && len(fl.file.readTextAt(fl.readOffset, 1)) == 0 {
 				return 0, fl.handleEOF()
@@ -224,6 +233,8 @@ func (fl *follower) skipLeadingNULs(p []byte) int {
 	rest := bytes.TrimLeft(p, "\x00")
 	to := fl.readOffset - int64(len(rest))
 	fl.onlyNULs = len(rest) == 0
+	// Seek past the hole. That works only if the file is read directly: without a decoder, and without buffered (peeked)
+	// text.
 	if fl.onlyNULs && fl.file.decoder == nil && len(fl.file.peeked) == 0 {
 		if data, err := fl.file.Seek(fl.readOffset, unix.SEEK_DATA); err == nil { // Otherwise the hole is read normally.
 			fl.readOffset, to = data, data
@@ -263,8 +274,9 @@ func (fl *follower) switchToFile(in *inputFile) {
 	fl.loadPrefix()
 	fl.hasPartialLine = false
 	fl.idleReasons.partialLineSince.Delete(fl.path)
-	// partitionOffset counts the bytes read across all of the log's files, so 0 marks the first position. That position
-	// carries a checksum of the start of the file, which reveals later whether the file was replaced.
+	// partitionOffset counts the bytes read across all of the log's files, so it is 0 only in the very first position.
+	// That position also gets a checksum of the start of the file (head), which reveals later whether the file was
+	// replaced.
 	if fl.pos.partitionOffset == 0 {
 		fl.pos.head = in.peekHeadChecksum(0)
 	}
@@ -394,8 +406,9 @@ func (fl *follower) searchAndResume() error {
 	case err != nil:
 		return err
 	case in != nil:
-		// pos.ageCutoff identifies the rotated files that are older than the current one, and so must not be read. It holds
-		// either a time or checksums of those files. Replace a time with checksums if the file is still at the path.
+		// Files that were rotated before the current one must not be read again. pos.ageCutoff identifies them, either by a
+		// time or, despite its name, by their checksums packed into one integer. If it holds a time, and the current file is
+		// still at the path, then all rotated files are older, and their checksums can replace the time.
 		if !logrotate.OlderFilesSummary(fl.pos.ageCutoff).HasChecksums() && pathNamesFile(fl.path, in.info) {
 			fl.pos.ageCutoff = int64(fl.dirCache.CurrentOlderFiles(fl.path))
 		}
@@ -414,7 +427,7 @@ func (fl *follower) searchAndResume() error {
 
 // abandonFile gives up on a file that cannot be found, and continues with the log's next file.
 func (fl *follower) abandonFile() error {
-	fl.handleLostText()
+	fl.handleLostText() // logs the loss, and sets resumeOffset
 	_ = fl.Close()
 	fl.needsSearch, fl.rewindWhenFound = false, false
 	return text.ErrNextFile
@@ -444,7 +457,8 @@ func (fl *follower) Close() error {
 	return nil
 }
 
-// rewind returns to the start of the current file, which must hold the generation's first record.
+// rewind returns to the start of the current file, and resets pos to the very first position. The file must therefore be
+// the one in which this generation began to read the log.
 func (fl *follower) rewind() error {
 	in := fl.file
 	var err error

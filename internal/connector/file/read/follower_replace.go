@@ -16,18 +16,22 @@ import (
 // preserves the old text. The follower compares the new content with what it has read. It continues at its offset if
 // the text is the same, and otherwise reads the new file from its start.
 //
-// fl.file is the open file, and fl.successor is the file that has since taken its path. fl.prefix is a copy of the
-// first bytes of fl.file, by which its text is recognized elsewhere. fl.readOffset counts the bytes read from the file,
-// and fl.pos is the position from which the tap would resume. text.ErrRewind is not a failure: it tells the caller to
-// discard the text that it has buffered beyond fl.pos, which will be read again.
+// The follower reads fl.file, and opens fl.successor as soon as another file has taken the path. It keeps the first
+// bytes of fl.file in fl.prefix, so that it can recognize another file with the same text.
+//
+// The follower has read fl.readOffset bytes of the file. Its position, fl.pos, may be earlier, because it covers only the
+// text that has become records. When the follower switches to another file with the same text, it continues at fl.pos. It
+// then returns text.ErrRewind, which is not a failure: it tells the code that splits the text into records to discard
+// what it has buffered beyond fl.pos.
 
-// loadPrefix reads the start of the file into fl.prefix, if the follower has skipped that text rather than read it.
+// loadPrefix reads the start of the file into fl.prefix. That is necessary if the follower has started in the middle of
+// the file, and so has never read its first bytes.
 func (fl *follower) loadPrefix() {
-	switch known := min(fl.readOffset, logrotate.PrefixBytes); {
-	case int64(len(fl.prefix)) == known:
-	case fl.file.decoder == nil:
-		fl.prefix = fl.file.readTextAt(0, known)
-	default:
+	switch prefixLen := min(fl.readOffset, logrotate.PrefixBytes); {
+	case int64(len(fl.prefix)) == prefixLen:
+	case fl.file.decoder == nil: // The file is plain text.
+		fl.prefix = fl.file.readTextAt(0, prefixLen)
+	default: // The file must be decompressed, so open it a second time.
 		fl.prefix = (&logrotate.File{Path: fl.file.Name()}).Prefix()
 	}
 }
@@ -37,13 +41,14 @@ func (fl *follower) loadPrefix() {
 // differs.
 func (fl *follower) continueInReplacement() error {
 	next := fl.successor
-	// trailingSum is the checksum of the last few KiB before the position.
+	// isReplacement is false if the successor comes from a log rotation. trailingSum is the checksum of the last few KiB
+	// before the position.
 	if !next.isReplacement || fl.pos.offset == 0 || next.checksumAt(fl.pos.offset) != fl.pos.trailingSum {
 		return nil
 	}
 	_, err := next.Seek(fl.pos.offset, io.SeekStart)
 	if err != nil {
-		return fl.closeForSearch(err) // The next poll looks for the file again.
+		return fl.closeForSearch(err) // Close the current file. The next poll searches for it again.
 	}
 	fl.successor = nil
 	fl.switchToFile(next.inputFile)
@@ -51,14 +56,16 @@ func (fl *follower) continueInReplacement() error {
 }
 
 // finishGracePeriod stops reading a file whose path another file has taken. It is called after a grace period, in which
-// programs that still have the old file open can finish writing. If the file was deleted, the follower first looks for
-// a copy, which may have more of its text.
+// programs that still have the old file open can finish writing. If the file was deleted, a rotation tool may have
+// copied or compressed it first. The follower then continues in that copy, which may have more text. Otherwise endFile
+// makes the next poll move on to the successor.
 func (fl *follower) finishGracePeriod() error {
 	switch {
+	// The successor seems to be an edited version of the current file, so the position does not apply to it.
 	case fl.successor.isReplacement && fl.pos.offset > 0 && fl.successorRepeatsLines():
 		fl.handleLostText()
 	case !fl.file.isLinked() && fl.pos.offset > 0:
-		in, _ := fl.locateFile() // Without a copy, nothing is missed.
+		in, _ := fl.locateFile() // If no copy is found, the current file simply ends here.
 		if in != nil {
 			fl.switchToFile(in)
 			return text.ErrRewind
@@ -75,14 +82,14 @@ const maxRepeatSearchBytes = 4 << 20
 // large to search counts too.
 func (fl *follower) successorRepeatsLines() bool {
 	content := fl.successor.readTextAt(0, maxRepeatSearchBytes)
-	from := max(0, fl.pos.offset-checksumPageBytes)
+	from := max(0, fl.pos.offset-checksumPageBytes) // Take the last lines from the 4 KiB before the position.
 	lines := slices.Collect(bytes.Lines(fl.file.readTextAt(from, fl.pos.offset-from)))
 	if len(lines) > 1 {
-		lines = lines[max(1, len(lines)-2):] // The first line may be a header.
+		lines = lines[max(1, len(lines)-2):] // Never use the first line: it may be a header that every file has.
 	}
-	inNext := func(line []byte) bool { return bytes.Contains(content, line) }
+	isInSuccessor := func(line []byte) bool { return bytes.Contains(content, line) }
 	isShortened := !fl.file.isLinked() && fl.successor.size > 0 && fl.matchesPrefix(content[:min(len(content), logrotate.PrefixBytes)])
-	return isShortened || fl.successor.size >= maxRepeatSearchBytes && !fl.file.isLinked() || slices.ContainsFunc(lines, inNext)
+	return isShortened || fl.successor.size >= maxRepeatSearchBytes && !fl.file.isLinked() || slices.ContainsFunc(lines, isInSuccessor)
 }
 
 // openShortenedFile opens the file at the followed path if it is shorter than what was read, and is empty or starts
@@ -99,10 +106,11 @@ func (fl *follower) openShortenedFile() *inputFile {
 	return nil
 }
 
-// mayBeRewriting reports whether the file may be getting its old text back, as under cp or rsync --inplace. That can
-// take several polls, so the follower waits while the file keeps changing. Two timeouts for log rotation are reused: the
-// wait ends after rotationGracePeriod without a change, or after the longer renamedGracePeriod in total. A follower
-// that stops at the current end of the log (untilEnd) does not wait.
+// mayBeRewriting reports whether the file may be short only because a tool such as cp or rsync --inplace has truncated
+// it, and is writing the same text into it again. That can take several polls, so the follower waits while the file
+// keeps changing. Two timeouts for log rotation are reused: the wait ends after rotationGracePeriod without a change, or
+// after the longer renamedGracePeriod in total. A follower that stops at the current end of the log (untilEnd) does not
+// wait.
 func (fl *follower) mayBeRewriting() bool {
 	in := fl.openShortenedFile()
 	if in == nil {
@@ -110,21 +118,24 @@ func (fl *follower) mayBeRewriting() bool {
 	}
 	defer in.Close()
 	fl.shrunkAt = cmp.Or(fl.shrunkAt, time.Now())
-	// Each change of the file restarts the shorter timeout.
+	// The shorter timeout runs from graceStartedAt. Each change of the file restarts it.
 	if fl.graceStartedAt.Before(fl.shrunkAt) || !in.info.ModTime().Equal(fl.lastModTime) {
 		fl.graceStartedAt, fl.lastModTime = time.Now(), in.info.ModTime()
 	}
 	return !fl.untilEnd && time.Since(fl.graceStartedAt) < rotationGracePeriod && time.Since(fl.shrunkAt) < renamedGracePeriod
 }
 
-// handleLostText is called when the text that was read up to fl.pos can no longer be found in any file. It sets the
-// offset at which to start in the next file at the path, and logs that. A file that was merely shortened continues at
-// its end. That is safe only if all of it can be compared with fl.prefix, or if it is a rotated file, since otherwise
-// new lines may follow the point of truncation.
+// handleLostText is called when the text that was read up to fl.pos can no longer be found in any file. It sets
+// fl.resumeOffset, at which reading starts in the file that is now at the path, and logs its decision.
+//
+// That offset is normally 0. If the file was merely shortened, reading continues at its end, which avoids duplicates.
+// But lines that were appended after the truncation would be skipped, so the follower does this only if it can rule
+// them out: either the file is small enough to be compared with fl.prefix in full, or it has the name of a rotated file,
+// to which nothing is appended. A CSV file is always read from its start.
 func (fl *follower) handleLostText() {
 	fl.shrunkAt = time.Time{}
 	fl.resumeOffset = 0
-	if fl.pos.offset == 0 { // Nothing was read, so any copy is read in full.
+	if fl.pos.offset == 0 { // Nothing was read yet, so starting at offset 0 repeats nothing.
 		return
 	}
 	if in := fl.openShortenedFile(); in != nil {
@@ -141,8 +152,9 @@ func (fl *follower) handleLostText() {
 		"and the file with its name is read again from the start", "file", fl.path, "read", fl.readOffset)
 }
 
-// mayBeTruncatedBeforeFirstRead reports whether the file may have been copied and truncated before any of it was read. No
-// checksum could reveal that, so it goes by size and mtime.
+// mayBeTruncatedBeforeFirstRead reports whether logrotate's copytruncate may have moved the file's text to a copy after
+// the follower opened the file, but before it read anything. A truncation is normally detected by the checksum of the
+// text that was read. There is no such text yet, so this function compares the size and the mtime.
 func (fl *follower) mayBeTruncatedBeforeFirstRead() bool {
 	if fl.file == nil || fl.readOffset > 0 {
 		return false

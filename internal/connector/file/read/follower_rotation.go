@@ -24,28 +24,31 @@ import (
 //
 // Timestamps are unreliable for both, so the follower uses inodes and checksums. It relies on these fields:
 //
+//   - path is the followed path, such as app.log.
 //   - pos is its position. Despite its name, pos.ageCutoff holds no time here, but a logrotate.OlderFilesSummary, which
 //     identifies the rotated files that came before the current file.
 //   - prefix holds the first bytes of the current file, by which a copy of that file can be recognized.
-//   - successor is the next file, opened in advance as soon as another file took the followed path, or nil.
+//   - successor is the next file, or nil. It is opened in advance, as soon as a new file appears at path.
+//   - prevFile is the file that the follower has just finished, which stays open until it has found the next. It may be nil.
 //   - inGlob means that the followed path is one of several that a glob matches. A neighboring file with the same text
 //     may then be a different log.
 //
-// ../DESIGN.md has the rules.
+// ../DESIGN.md describes how rotations are handled.
 
 func inodeOf(info os.FileInfo) uint64 { return info.Sys().(*syscall.Stat_t).Ino }
 
 // findCurrentFile looks among the rotated files for the one that the follower has been reading, and returns nil if it
-// is not there. It accepts the same file as openFile, which may be nil, or else a copy of the text that was read.
-func (fl *follower) findCurrentFile(files []*logrotate.File, openFile *inputFile) *logrotate.File {
-	i := slices.IndexFunc(files, func(f *logrotate.File) bool { return openFile != nil && os.SameFile(f.Info, openFile.info) })
+// is not there. heldFile is that file if the follower still has it open, and is then looked up by inode. Otherwise, or if
+// that fails, findCurrentFile looks for a copy, which starts with the same bytes.
+func (fl *follower) findCurrentFile(files []*logrotate.File, heldFile *inputFile) *logrotate.File {
+	i := slices.IndexFunc(files, func(f *logrotate.File) bool { return heldFile != nil && os.SameFile(f.Info, heldFile.info) })
 	if i < 0 && fl.pos.offset > 0 {
 		olderFiles := logrotate.OlderFilesSummary(fl.pos.ageCutoff)
 		_, newer, _ := olderFiles.SplitOlderNewer(files, nil, nil)
 		if len(newer) > 0 && fl.matchesPrefix(newer[0].Prefix()) {
 			return newer[0]
 		}
-		// Usual marks a conventional rotated name such as app.log.1, which an unrelated file is unlikely to have.
+		// f.Usual is set if f has a conventional rotated name such as app.log.1, which an unrelated file is unlikely to have.
 		i = slices.IndexFunc(files, func(f *logrotate.File) bool {
 			return f.Usual && len(fl.prefix) > 0 && bytes.Equal(f.Prefix(), fl.prefix) && !olderFiles.Matches(f)
 		})
@@ -61,68 +64,73 @@ type nextFile struct {
 	*inputFile
 	olderFiles    logrotate.OlderFilesSummary // the rotated files that came before it
 	isRotated     bool                        // it has already been rotated too
-	isReplacement bool                        // it is at the followed path, and no rotation has renamed or compressed the current file
+	isReplacement bool                        // it has simply replaced the current file at the path: no rotation renamed or compressed that one
 }
 
 // openNext opens the oldest rotated file that is newer than the follower's, or else the file at the followed path.
-// opened is the follower's file if that is still open. The error is errRetrySoon while a rotation is in progress.
-func (fl *follower) openNext(opened *inputFile) (next nextFile, err error) {
+// heldFile is the follower's file if that is still open. The error is errRetrySoon while a rotation is in progress.
+func (fl *follower) openNext(heldFile *inputFile) (next nextFile, err error) {
 	path := fl.path
-	expected, _ := os.Stat(path) // Checked after opening: a rotation in between may hide the next file from the listing.
+	// A rotation during this function could make the listing miss the next file. To detect that, note which file is at the path
+	// now, and compare it below with the file that gets opened.
+	wantInfo, _ := os.Stat(path)
 	all, err := fl.dirCache.ListRotated(fl.path)
-	if err != nil && (opened != nil || err == errRetrySoon) { // The first file can be opened without a listing.
+	if err != nil && (heldFile != nil || err == errRetrySoon) { // The first file can be opened without a listing.
 		return next, err
 	}
-	current := fl.findCurrentFile(all, opened)
+	current := fl.findCurrentFile(all, heldFile)
 	// wasReadByGlob, if set, tells whether the tap's glob has already read a rotated file under another name.
 	older, newer, certain := logrotate.OlderFilesSummary(fl.pos.ageCutoff).SplitOlderNewer(all, current, fl.wasReadByGlob)
 	if !certain && fl.successor == nil {
 		fl.log.Warn("the files that were rotated earlier are gone: those with higher numbers count as older, and are not read", "file", fl.path)
 	}
-	wasPreserved := current != nil && (opened == nil || os.SameFile(current.Info, opened.info) || text.CompressionByName(current.Path) != "")
+	wasPreserved := current != nil && (heldFile == nil || os.SameFile(current.Info, heldFile.info) || text.CompressionByName(current.Path) != "")
 	next = nextFile{olderFiles: logrotate.SummarizeOlderFiles(older), isRotated: len(newer) > 0, isReplacement: len(newer) == 0 && !wasPreserved}
 	if next.isRotated {
-		path, expected = newer[0].Path, newer[0].Info
+		path, wantInfo = newer[0].Path, newer[0].Info
 	}
-	// Moved marks a file that was renamed or removed after it was listed.
+	// f.Moved is set if a file turned out to have been renamed or removed since the listing, which is then out of date.
 	if slices.ContainsFunc(all, func(f *logrotate.File) bool { return f.Moved }) {
 		return next, errRetrySoon
 	}
 	next.inputFile, err = fl.openLogFile(path, next.isRotated)
-	if err == nil && (!os.SameFile(next.info, expected) || next.info.Size() < expected.Size()) {
+	if err == nil && (!os.SameFile(next.info, wantInfo) || next.info.Size() < wantInfo.Size()) {
 		next.Close()
 		return next, errRetrySoon
 	}
 	return next, err
 }
 
-// startNextFile switches to the next file, if that exists. The file that was opened when the rotation was noticed is
-// used only if it no longer has any of the log's names. Otherwise it may have been copied and truncated since, and the
-// copy has to be read first.
+// startNextFile switches to the next file, if that exists.
+//
+// It uses fl.successor only if that file is no longer at the followed path or at a rotated name, and so could not be found
+// again. Otherwise it searches anew. A later rotation may have copied and truncated the successor, and the copy has to be
+// read first.
 func (fl *follower) startNextFile() error {
 	next := fl.successor
 	if next == nil || fl.isStillInLog(next.inputFile) {
-		opened, err := fl.openNext(fl.prevFile)
+		found, err := fl.openNext(fl.prevFile)
 		if errors.Is(err, fs.ErrNotExist) && fl.prevFile != nil && !fl.prevFile.isLinked() {
 			_ = fl.Close() // A deleted file occupies disk space while it is open.
 		}
 		if err != nil {
 			return err
 		}
-		next = &opened
+		next = &found
 	} else {
 		fl.successor = nil // Keep switchToFile from closing it.
 	}
 	if fl.onFileDone != nil && fl.pos.offset > 0 {
 		fl.onFileDone(fileOffset{filePosition: fl.pos, birthTime: fl.birthTime})
 	}
-	// The new file may be the previous one, shortened or put back. Reading then continues at resumeOffset. trailingSum is
+	// The next file may really be the previous one: either it was shortened, or it was removed from the path and has returned.
+	// If either is possible, resumeOffset says where to continue in it. A file that has returned is recognized by trailingSum,
 	// the checksum of the text just before the position.
 	isPreviousFile := !next.isRotated && fl.resumeOffset > 0 && next.size >= fl.resumeOffset &&
 		(fl.resumeOffset < fl.pos.offset || next.isReplacement && next.checksumAt(fl.resumeOffset) == fl.pos.trailingSum)
 	fl.pos.offset, fl.pos.trailingSum = 0, trailingChecksum{}
-	// Clear the state that describes the previous file: whether a run without follow stopped in it (atPassEnd), and the
-	// checksum of its start (head).
+	// Clear the state that describes the previous file. atPassEnd says that a run that did not follow the log stopped at the
+	// end of that file, and head is the checksum of the file's start.
 	fl.pos.atPassEnd = false
 	fl.pos.head = headChecksum{}
 	fl.pos.ageCutoff = int64(next.olderFiles)
@@ -210,9 +218,9 @@ func (fl *follower) locateFile() (*inputFile, error) {
 	return nil, statErr
 }
 
-// candidateCopies returns the files that may hold the text before pos, the most likely first. The order keeps the
-// follower from reading app.log.bak in place of an app.log that was copied from another machine. An older rotated file
-// qualifies only if enough text was read to tell it apart (checksumPageBytes), since logs may start alike.
+// candidateCopies returns the files that may hold the text before pos, the most likely first: newer rotated files,
+// compressed copies, the file at the followed path, and the rest. If a log is copied to another machine, for example, its
+// inode changes. Both app.log and app.log.bak may then hold the text, and the follower must choose app.log.
 func (fl *follower) candidateCopies(rotated, all []*logrotate.File) []*logrotate.File {
 	if fl.pos.offset == 0 {
 		return nil
@@ -221,15 +229,18 @@ func (fl *follower) candidateCopies(rotated, all []*logrotate.File) []*logrotate
 	var compressed, atPath, others []*logrotate.File
 	for _, f := range all {
 		name := filepath.Base(f.Path)
-		plain := logrotate.TrimCompressionExt(name)
+		uncompressedName := logrotate.TrimCompressionExt(name)
 		// f.Log is the base name of the followed file, such as app.log.
 		stem, _, _ := strings.Cut(f.Log, ".")
 		switch {
 		case name == f.Log:
 			atPath = append(atPath, f)
-		case !strings.HasPrefix(name, stem), fl.inGlob && !slices.Contains(append(logrotate.PossibleOriginals(plain), plain), f.Log):
+		// Skip a file whose name does not resemble the log's. Under a glob, similar names may be other logs, so the name must be
+		// the log's with at most one part added.
+		case !strings.HasPrefix(name, stem), fl.inGlob && !slices.Contains(append(logrotate.PossibleOriginals(uncompressedName), uncompressedName), f.Log):
+		// Logs may start alike. Skip an older rotated file unless enough text was read to tell it from the current one.
 		case f.Usual && fl.pos.offset < checksumPageBytes:
-		case plain != name && strings.HasPrefix(name, f.Log) && !f.Usual:
+		case uncompressedName != name && strings.HasPrefix(name, f.Log) && !f.Usual:
 			compressed = append(compressed, f)
 		default:
 			others = append(others, f)
@@ -244,13 +255,13 @@ func pathNamesFile(path string, file os.FileInfo) bool {
 	return err == nil && os.SameFile(atPath, file)
 }
 
-// matchesPrefix reports whether text starts like the follower's file, up to the length of the shorter one. After a
-// restart, the follower has only a checksum to compare with.
-func (fl *follower) matchesPrefix(text []byte) bool {
+// matchesPrefix reports whether start, the first bytes of some file, agrees with the first bytes of the follower's file, up
+// to the length of the shorter one. After a restart, the follower has only a checksum to compare with.
+func (fl *follower) matchesPrefix(start []byte) bool {
 	if len(fl.prefix) == 0 {
-		return fl.prefixChecksum.end > 0 && checksumPrefix(text[:min(len(text), int(fl.prefixChecksum.end))]) == fl.prefixChecksum
+		return fl.prefixChecksum.end > 0 && checksumPrefix(start[:min(len(start), int(fl.prefixChecksum.end))]) == fl.prefixChecksum
 	}
-	return len(text) > 0 && (bytes.HasPrefix(fl.prefix, text) || bytes.HasPrefix(text, fl.prefix))
+	return len(start) > 0 && (bytes.HasPrefix(fl.prefix, start) || bytes.HasPrefix(start, fl.prefix))
 }
 
 // openIfMatching opens a file at pos if the text before pos matches the checksums. Otherwise it returns nil.
@@ -269,7 +280,8 @@ func (fl *follower) openIfMatching(path string) (*inputFile, error) {
 		return in, nil
 	}
 	in.Close()
-	// ErrReset means that the text does not match. A compressed file, which has a decoder, may still be incomplete.
+	// ErrReset means that the text does not match. Any error from a compressed file, which has a decoder, counts as a mismatch
+	// too, because the compressor may still be writing that file.
 	if errors.Is(err, stream.ErrReset) || in.decoder != nil {
 		err = nil
 	}

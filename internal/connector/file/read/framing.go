@@ -6,29 +6,31 @@ import (
 	"weir/internal/connector/text"
 )
 
-// BlockMax returns the largest block size in bytes if blocks may exceed the record size limit, and 0 otherwise.
+// BlockMax returns the size in bytes of the largest block that the tap may emit, if the pipeline allows blocks to exceed
+// the record size limit. It returns 0 if that limit applies to blocks too.
 func (t *filesTap) BlockMax() int { return text.OversizedBlockLimit(t.cfg) }
 
 // defaultRule returns the tap's framing rule, which decides where records end, with the block size still undecided.
 func (t *filesTap) defaultRule() text.FramingRule {
 	rule := text.NewFramingRule(t.cfg, text.FrameGrowingBlocks)
-	// Cut is the framing mode. With growing blocks, the size of each block is a fraction of the input before it. Planned
-	// blocks instead quickly reach a size, rule.Block, that chooseRule derives from the size of the whole input.
+	// The field Cut is the framing mode. With "growing" blocks, the size of each block is a fraction of the input before it,
+	// so blocks stay small for a long time. This tap can measure its input in advance, and so uses "planned" blocks instead.
+	// Those quickly reach a target size, rule.Block, which chooseRule derives from the size of the input.
 	if rule.Cut == text.FrameGrowingBlocks {
 		rule.Cut = text.FramePlannedBlocks
 	}
 	return rule
 }
 
-// chooseRule returns the framing rule for reading src, starting at the position from.
+// chooseRule returns the framing rule for reading the files of src from the position start on.
 //
 // Records are identified by their sequence numbers, so every reader of a generation must split the text at the same
-// points. The first reader chooses a rule that suits the size of the input, and stores its hash in from.ruleHash.
+// points. The first reader chooses a rule that suits the size of the input, and stores its hash in start.ruleHash.
 // Later readers recover the rule from that hash.
-func (t *filesTap) chooseRule(src *multiFileSource, from *filePosition) (text.FramingRule, error) {
-	settings := t.hashedSettings(from.ruleHash)
-	// Find the variant of the default rule that has this hash, which parsePosition has validated.
-	rule, _ := t.defaultRule().FindByHash(from.ruleHash, settings...)
+func (t *filesTap) chooseRule(src *multiFileSource, start *filePosition) (text.FramingRule, error) {
+	settings := t.hashedSettings(start.ruleHash)
+	// Find the variant of the default rule that has this hash. parsePosition has already checked that there is one.
+	rule, _ := t.defaultRule().FindByHash(start.ruleHash, settings...)
 	// The generation used blocks above the record size limit, which the pipeline no longer allows.
 	if rule.MaxBodyBytes() > rule.RecordMax && t.cfg.BlockMax == 0 {
 		return rule, text.ResetErrorf("its blocks were larger than the roles downstream take now")
@@ -37,30 +39,36 @@ func (t *filesTap) chooseRule(src *multiFileSource, from *filePosition) (text.Fr
 	if rule.Cut != text.FramePlannedBlocks || rule.Block > 0 {
 		return rule, nil
 	}
+	// Workers is the number of downstream workers, or 0 if it is not set. The target size gives each of them several blocks.
 	if t.cfg.Workers > 0 {
 		rule.Block = text.PlanBlockBytes(t.cfg, src.unreadBytes)
 	}
 	switch info, err := statRegular(t.path); {
-	case info != nil && err != nil: // A named pipe: its writer may pause, and nothing is ever read twice.
+	// statRegular returns both the info and an error for a file that exists but is not regular, such as a named pipe. Its
+	// writer may pause, so a block ends with the lines that have arrived. The boundaries then depend on timing, which is
+	// harmless because a pipe cannot be read a second time.
+	case info != nil && err != nil:
 		rule.Cut, rule.Block = text.FrameAvailableLines, 0
-	// Records carry their line number or file name, so a block must not span two files.
+	// The tap reads a glob, and records must say from which line (Numbered) or which file (NamesFiles) they came. A block
+	// therefore must not span two files.
 	case (t.cfg.Numbered || text.NamesFiles(t.cfg)) && t.patterns != nil && !t.cfg.CSV:
 		rule.Cut = text.FramePlannedPerFile
 	case rule.Block <= text.MinBlockBytes:
-		// Blocks this small are the same in both modes, and every release understands the hash of growing blocks.
+		// With a target this small, planned blocks are identical to growing blocks. Choose the growing mode, because older
+		// releases also understand its hash.
 		rule.Cut, rule.Block = text.FrameGrowingBlocks, 0
 	}
-	from.ruleHash = rule.Hash(settings...)
+	start.ruleHash = rule.Hash(settings...)
 	return rule, nil
 }
 
-// unreadBytes returns the total size of the files, before any decompression, less the offsets at which their reading
-// starts. It stops counting once it reaches limit.
+// unreadBytes returns how many bytes of the files remain to be read, using their sizes before any decompression. It
+// stops counting once it reaches limit.
 func (s *multiFileSource) unreadBytes(limit int64) (size int64) {
 	for i := 0; i < len(s.paths) && size < limit; i++ {
 		if s.storeView != nil { // The files are in an object store, whose listing has given their sizes.
 			size += max(0, s.pass.tasks[i].size-s.startOffset(i).offset)
-		} else if info, err := os.Stat(s.paths[i]); err == nil { // Otherwise the reader reports the error.
+		} else if info, err := os.Stat(s.paths[i]); err == nil { // If Stat fails, the reader reports the error later.
 			size += max(0, info.Size()-s.startOffset(i).offset)
 		}
 	}

@@ -21,8 +21,9 @@ import (
 // and the files of one pattern sorted by path. The files form one partition. If all nodes see the same files
 // (cfg.Shared), they form up to 64 partitions instead, with no order among them, so that the nodes can divide the work.
 //
-// Patterns use shell syntax, plus `**` for any number of directories, and are expanded when the tap is opened.
-// A pattern that matches nothing is an error, unless the tap watches for new files.
+// Patterns use shell syntax, including alternatives in braces such as {a,b}.log, plus `**` for any number of
+// directories. They are expanded when the tap is opened. A pattern that matches nothing is an error, unless the tap
+// watches for new files.
 //
 // The tap skips the pipeline's own outputs, and any directory, named pipe, socket or device that only a wildcard
 // matches. A file that cannot be opened is logged, counted in the status and left for a later run.
@@ -44,16 +45,17 @@ func NewGlobTap(patterns []string, cfg text.Config) (stream.Tap, error) {
 	if len(name) > maxPartitionNameBytes {
 		name = fmt.Sprintf("%s and %d more, %08x", patterns[0], len(patterns)-1, crc32.ChecksumIEEE([]byte(name)))
 	}
-	// PartitionScope reports whether all nodes see the partitions, and whether their records can be read again, which is
-	// always true of files. LedgerDir holds local copies of read histories.
+	// The argument true declares that the tap's input can be read again, as files always can. cfg.LedgerDir is where
+	// the tap stores a read history that is too large for the Raft log.
 	return &filesTap{
 		PartitionScope: text.NewPartitionScope(cfg.Shared, true), cfg: cfg, partition: glob.EscapeInvalidUTF8(name),
 		patterns: patterns, baseDirs: baseDirs, localHistory: localHistoryStore{dir: cfg.LedgerDir},
 	}, nil
 }
 
-// braceUnescaper removes the escapes from braces. The first releases had no need to escape them, and partition names
-// must stay the same.
+// braceUnescaper turns \{ back into { in a partition name, which is made from the patterns. In the first releases, a
+// literal brace needed no escape. A pattern that has gained one since must keep its partition name, because its
+// checkpoint is stored under that name.
 var braceUnescaper = strings.NewReplacer(`\\`, `\\`, `\{`, `{`)
 
 // maxPartitionNameBytes is the longest list of patterns that is used verbatim as a partition name. The Raft log stores
@@ -66,7 +68,8 @@ var errNoMatch = errors.New("matches no file")
 // globMatch is a path that a pattern matches.
 type globMatch struct {
 	path string
-	// rank orders the matches by the first pattern that matches the path, and then by the alternative in its braces.
+	// rank determines the order of reading. Its upper half is the index of the first pattern that matches the path. Its
+	// lower half is the index of the matching alternative, if the pattern has braces.
 	rank uint64
 	// isLiteral is set if a pattern names the path without a wildcard.
 	isLiteral bool
@@ -79,7 +82,7 @@ type globMatch struct {
 type globResult struct {
 	all             []globMatch // sorted by path
 	unlistableDirs  []*fs.PathError
-	missingLiterals []string // paths that braces name without a wildcard, and that do not exist
+	missingLiterals []string // alternatives without a wildcard that match nothing, such as b.log of {a,b}.log
 	noMatchErr      error    // set if some pattern matches nothing
 }
 
@@ -134,15 +137,15 @@ func isDir(path string) bool {
 	return err == nil && info.IsDir()
 }
 
-// The tap's position identifies the current file by a name, and files are read in the order of these names. A name is
-// normally just the path. If the patterns require a different order, the name starts with a rank prefix: a zero byte and
-// the eight bytes of globMatch.rank. rankPrefixBytes is the length of that prefix.
+// The tap's position identifies the current file by a sort name, and files are read in the order of their sort names. A
+// sort name is normally just the path. If the patterns require a different order, it starts with a rank prefix: a zero
+// byte and the eight bytes of globMatch.rank. rankPrefixBytes is the length of that prefix.
 const rankPrefixBytes = 1 + 8
 
 func hasRankPrefix(name string) bool { return len(name) > rankPrefixBytes && name[0] == 0 }
 
-// pathFromName returns the path of the file that a position names. It drops the rank prefix, and the trailing zero
-// byte that marks a position just after the file.
+// pathFromName returns the path in a sort name. It drops the rank prefix, and the trailing zero byte that marks a
+// position just after the file.
 func pathFromName(name string) string {
 	if hasRankPrefix(name) {
 		name = name[rankPrefixBytes:]
@@ -151,13 +154,13 @@ func pathFromName(name string) string {
 }
 
 // inReadOrder returns files, which must be sorted by path, in the order in which they are read, and gives them rank
-// prefixes if necessary. posName is the file name in the position from which reading resumes, or "" if it starts anew.
+// prefixes if necessary. resumeName is the sort name at which reading resumes, or "" if it starts anew.
 //
-// A posName without a rank prefix comes from a read in path order, perhaps by an earlier release that knew no other.
-// Such a read continues in path order, even if the patterns call for another.
-func inReadOrder(files []listedFile, posName string) []listedFile {
+// A resumeName without a rank prefix comes from a read in path order, which is the only order that earlier releases
+// supported. Such a read continues in path order, even if the patterns call for another.
+func inReadOrder(files []listedFile, resumeName string) []listedFile {
 	byRank := func(a, b listedFile) int { return cmp.Compare(a.rank, b.rank) }
-	if !hasRankPrefix(posName) && (posName != "" || slices.IsSortedFunc(files, byRank)) {
+	if !hasRankPrefix(resumeName) && (resumeName != "" || slices.IsSortedFunc(files, byRank)) {
 		return files
 	}
 	files = slices.SortedStableFunc(slices.Values(files), byRank)

@@ -19,30 +19,34 @@ import (
 // readHistory records which files the earlier generations of a partition have read, and how far. It lets a later run
 // read only new files, and the new ends of files that have grown.
 //
-// The Raft log stores the encoded history. If the log is short of space, it keeps only the first bytes. The encoding is
-// designed so that such a prefix can still be decoded.
+// The encoded history is stored in the Raft log, which truncates it if space is short. The encoding is designed so that
+// a prefix can still be decoded, and has a summary of the entries that were lost. With lostEntries and
+// oldestUnreadCtime, a later run can then try to work out which of the files without an entry were already read.
 type readHistory struct {
 	files             map[uint64]historyEntry // by path hash
 	oldestUnreadCtime int64                   // ctime of the oldest file that remains to be read; 0 if there is none
 	lostEntries       *lostEntrySummary       // nil if no entry is missing
-	departed          departedList            // files that recently disappeared or were replaced
+	departed          departedList            // what was read of the files that have recently disappeared or been replaced
 }
 
 // lostEntrySummary summarizes the entries that were lost when an encoded history was truncated.
 type lostEntrySummary struct {
-	digest   uint64 // sum of the hashes of their fingerprints
+	digest   uint64 // sum of the hashes of their fileFingerprints, to verify a guess at which files they were
 	maxCtime int64  // upper bound on their ctimes
 }
 
 // historyEntry records how much of one file was read.
 type historyEntry struct {
-	fileFingerprint         // taken before the file was read; statHash is 0 unless it was read to its end
-	size             int64  // bytes of text that were read, from the start
-	crc              uint32 // CRC-32C of that text
-	rotationIdentity        // hashes of the inode and of the log's path, which recognize the file after a log rotation
-	// eventOverlap matters only for a log that interleaves the lines of stdout and stderr, and whose lines are joined into
-	// multi-line events such as stack traces. An emitted event may then include lines that lie beyond the offset size.
-	// eventOverlap counts those bytes, so that they are not emitted again. It is zero for all other files.
+	fileFingerprint        // taken before the file was read; statHash is 0 unless it was read to its end
+	size            int64  // bytes of text that were read, from the start
+	crc             uint32 // CRC-32C of that text
+	// rotationIdentity recognizes the file after a log rotation has renamed it, say from app.log to app.log.1. It has
+	// hashes of the inode and of the original path.
+	rotationIdentity
+	// eventOverlap matters only for a log file that interleaves the lines of stdout and stderr, and whose lines are joined
+	// into multi-line events such as stack traces. The events of the two streams can overlap, so an emitted event may
+	// include lines that come after the first e.size bytes. eventOverlap says, for each stream, how many bytes further
+	// such lines extend, so that they are not emitted again. It is zero for all other files.
 	eventOverlap text.ConsumedAhead
 }
 
@@ -84,8 +88,8 @@ func (h readHistory) covers(fp fileFingerprint) bool {
 }
 
 const (
-	// formatPass is the first byte of an encoded readHistory, the format of taps that read files in one-time passes. Taps
-	// that follow growing log files use other formats, which have other first bytes.
+	// formatPass is the first byte of an encoded readHistory. This format is for taps that read a fixed set of files
+	// in one pass. Taps that follow growing log files use other formats, which have other first bytes.
 	formatPass = 1
 	// historyIDEnd is the offset after the format byte and the ID, which is a hash of all that follows.
 	historyIDEnd = 1 + 8
@@ -136,7 +140,8 @@ func (h readHistory) encode() []byte {
 			b = appendEventOverlap(binary.LittleEndian.AppendUint64(b, e.pathHash), e.eventOverlap)
 		}
 	}
-	if len(h.departed) > 0 { // No path hashes to 0, so a pair of zeros ends the overlaps.
+	// The departed files come last. An overlap entry of all zeros marks their start, because no path hashes to 0.
+	if len(h.departed) > 0 {
 		b = h.departed.appendTo(append(b, make([]byte, overlapEntryBytes)...))
 	}
 	b[0] = formatPass
@@ -159,7 +164,7 @@ func decodeHistory(b []byte) (readHistory, error) {
 	r := varint.Reader{Rest: b[historyHeaderBytes:]}
 	h.oldestUnreadCtime = int64(r.Uvarint())
 	count, ctime := int64(r.Uvarint()), int64(r.Uvarint())
-	// Short means that the input ended too early.
+	// r.Short is set if a read has run past the end of the input.
 	if r.Short {
 		return h, errBadHistory
 	}

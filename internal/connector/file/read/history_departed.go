@@ -7,16 +7,17 @@ import (
 	"time"
 )
 
-// A file that was moved or rotated out of a tap's glob pattern has "departed", and may reappear when the user widens
-// the pattern. To avoid reading it twice, the read history also lists the last files that have departed. Only the
-// position migrator consults this list, after such an edit. If the tap is unedited and does not follow its files, a
-// file that comes back is new input.
+// A file has "departed" if a tap has read it, and it was then moved or rotated to a name that the tap's glob pattern does
+// not match. If the user later widens the pattern, the tap finds the file again, and must not read it twice. The read
+// history therefore also lists the most recently departed files. Only the position migrator consults this list, after the
+// pattern was edited. If the pattern is unchanged and the tap does not follow its files, a file that comes back is new
+// input.
 
 const (
 	// maxDeparted is how many departed files a tap remembers. They add 36 KB to its history.
 	maxDeparted = 1000
-	// maxDepartedPerPartition is the limit for one partition if the tap's files are divided among partitions by hash. It
-	// is twice an even share of maxDeparted, since hashing spreads the files unevenly.
+	// maxDepartedPerPartition is the limit for one partition if the tap's files are divided by hash among 64 partitions.
+	// It is about twice maxDeparted / 64, since hashing spreads the files unevenly.
 	maxDepartedPerPartition = 32
 	// departedFileBytes is the size of an encoded departedFile.
 	departedFileBytes = 2*8 + 5*4
@@ -42,8 +43,9 @@ func (o *fileOffset) asDeparted(pathHash uint64) departedFile {
 	return departedFile{size: o.offset, noticedAt: time.Now().UnixNano(), trailingSum: o.trailingSum, inodeHash: o.id().hash(), pathHash: uint32(pathHash)}
 }
 
-// endsAt reports whether p, an offset in some file, is at the end of the same text that was read of f.
-func (f departedFile) endsAt(p checksummedOffset) bool {
+// matchesTextUpTo reports whether another file, from its start up to offset p, holds the same text that was read of f.
+// It compares the sizes and the checksums.
+func (f departedFile) matchesTextUpTo(p checksummedOffset) bool {
 	if f.trailingSum != (trailingChecksum{}) {
 		return p.offset == f.size && p.trailingSum == f.trailingSum
 	}
@@ -53,8 +55,8 @@ func (f departedFile) endsAt(p checksummedOffset) bool {
 // departedList lists departed files, the earliest departure first.
 type departedList []departedFile
 
-// withFiles returns a copy of the list with files added, and the oldest entries beyond limit dropped. A file that is
-// renamed a second time keeps its first path.
+// withFiles returns a copy of the list with files added, and the oldest entries beyond limit dropped. If a file is
+// already in the list, because it has been renamed before, its entry moves to the end but keeps the original path.
 func (l departedList) withFiles(limit int, files ...departedFile) departedList {
 	l = slices.Clone(l)
 	for _, f := range files[max(0, len(files)-limit):] {
@@ -72,8 +74,8 @@ func (l departedList) withFiles(limit int, files ...departedFile) departedList {
 	return l[max(0, len(l)-limit):]
 }
 
-// appendTo appends the encoded list to b. The encoding starts with a zero byte, the top byte of a size. An encoded tap
-// position never does, so the two cannot be confused.
+// appendTo appends the encoded list to b. The encoding starts with a zero byte, the top byte of a size. That lets
+// decodeDeparted tell a list from an encoded tap position, which never starts with zero.
 func (l departedList) appendTo(b []byte) []byte {
 	for _, f := range l {
 		b = binary.BigEndian.AppendUint64(b, uint64(f.size))
@@ -111,6 +113,7 @@ func (p *pass) addDeparted(entries ...historyEntry) {
 	if p.storeView != nil || len(entries) == 0 {
 		return
 	}
+	// Order the files by their inode change time, so that the oldest are dropped first.
 	slices.SortFunc(entries, func(a, b historyEntry) int { return cmp.Compare(a.ctime, b.ctime) })
 	files := make([]departedFile, len(entries))
 	for i, e := range entries {

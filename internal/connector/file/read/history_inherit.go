@@ -32,19 +32,21 @@ func (e historyEntry) isNewerThan(other historyEntry) bool {
 	return cmp.Or(cmp.Compare(e.ctime, other.ctime), cmp.Compare(e.size, other.size)) > 0
 }
 
-// addWithoutPath stores e under a key that belongs to no path. To the next pass it then looks like the entry of a
-// renamed file, so that pass finds the file and assigns the entry to it.
+// addWithoutPath stores e under a key that is not the hash of any path. The next pass finds no file for that key, and so
+// treats e like the entry of a renamed file: it searches for the file, and stores the entry under the file's new path.
 func (h readHistory) addWithoutPath(e historyEntry) {
 	e.pathHash = hash64(fmt.Append(nil, e.fileIdentity()))
 	h.files[e.pathHash] = e
 }
 
-// retainMovedEntries keeps the history entries of files that have moved to another partition. m has already assigned
-// entries to the files of this partition: m.unmatched holds the entries that are left over, and m.candidates the files
-// that the history does not cover.
+// retainMovedEntries keeps the history entries of files that have moved to another partition. It is called after m has
+// matched the old entries with the files of this partition. At that point, m.unmatched holds the entries whose files
+// have changed or disappeared, and m.candidates holds the files that are new or changed. Both are keyed by path hash.
 func (p *pass) retainMovedEntries(m entryMatcher) {
 	movedKeys := make(map[uint64]uint64) // the history keys of the entries whose files may have moved, by file identity
 	for key, e := range m.unmatched {
+		// The file may have moved if its old path has no file, or a different one. The new entry serves only to compute the
+		// identity, so its size and checksum are 0.
 		if f, exists := m.candidates[key]; !exists || f.newEntry(0, 0).fileIdentity() != e.fileIdentity() {
 			movedKeys[e.fileIdentity()] = key
 		}
@@ -68,21 +70,22 @@ func (p *pass) retainMovedEntries(m entryMatcher) {
 // returns nil if there is nothing to add. It is called before a generation of the partition starts, with the encoded
 // histories of all partitions.
 func (t *filesTap) Inherit(partition string, histories map[string][]byte) []byte {
-	if !t.isPartitioned() || t.objects != nil || len(histories) == 0 {
+	if !t.isPartitioned() || t.objects != nil || len(histories) == 0 { // t.objects is set if the tap reads an object store instead of local files.
 		return nil
 	}
-	// Find the candidates, the files that the partition's own history does not cover. The last two arguments allow a
-	// recent directory listing to be reused, and say that no earlier reader has stopped within a file.
-	p, candidates, err := t.newPass(partition, histories[partition], false, "")
+	// Find the files that the partition's own history does not cover. false lets newPass reuse a recent directory listing.
+	// The empty string is the name of the file in which an earlier reader of the generation stopped, and there is none yet.
+	p, uncovered, err := t.newPass(partition, histories[partition], false, "")
 	if err != nil {
 		return nil // Opening the partition reports the error.
 	}
 	own, _ := decodeHistory(p.initialHistory) // newPass has validated it.
-	// The Raft log stores only a prefix of a history when it is short of space. Such a history cannot be rewritten.
+	// When the Raft log is short of space, it stores only a prefix of a history. If entries have been lost in that way, leave
+	// the history alone, because encoding it again would drop the evidence that it is incomplete.
 	if own.lostEntries != nil {
 		return nil
 	}
-	newest := t.newestEntries(p.listing, candidates, histories)
+	newest := t.newestEntries(p.listing, uncovered, histories)
 	for key, e := range own.files {
 		if other, known := newest[e.fileIdentity()]; known && other.isNewerThan(e) {
 			delete(own.files, key)
@@ -97,7 +100,8 @@ func (t *filesTap) Inherit(partition string, histories map[string][]byte) []byte
 		own.addWithoutPath(e)
 	}
 	updated := own.encode()
-	// Keep a complete copy on this node. An error is ignored, because the next pass saves it again, or warns.
+	// Save a copy on this node, in case the Raft log stores only a prefix. An error is ignored, because the next pass saves
+	// the copy again, or warns.
 	_ = t.localHistory.save(partition, p.initialHistory, updated)
 	return updated
 }
@@ -117,7 +121,7 @@ func (t *filesTap) newestEntries(l *fileListing, files []listedFile, histories m
 	}
 	newest := make(map[uint64]historyEntry)
 	for partition, encoded := range histories {
-		if _, ours := t.bucketOfPartition(partition); !ours {
+		if _, belongsToTap := t.bucketOfPartition(partition); !belongsToTap {
 			continue
 		}
 		history, _ := decodeHistory(encoded) // The reader of that partition reports any error.

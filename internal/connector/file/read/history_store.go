@@ -12,24 +12,24 @@ import (
 )
 
 // This file recovers from truncated read histories. A read history has an entry for each file that a partition has
-// read. It is stored in the Raft log, which keeps only its first bytes if it is too long. Those bytes still identify
-// the history, and summarize the entries that were cut off: they hold a digest of those files, and an upper bound on
-// their ctimes. There are two remedies:
+// read. It is stored in the Raft log, which keeps only its first bytes if it is too long. Those bytes include an ID, the
+// hash of the complete history, which also reveals the truncation. They also summarize the entries that were cut off,
+// with a digest of those files and an upper bound on their ctimes. There are two remedies:
 //
 //  1. The node that wrote the history keeps a complete copy in its localHistoryStore.
 //  2. Any other node lists the "old" files, which have no entry and a ctime within that bound. If they match the digest,
 //     they are exactly the files whose entries were lost. See findFilesWithLostEntries.
 
 const (
-	// minStoredHistoryBytes is the size of the smallest history that is written to disk, about 150 files. The Raft log
-	// truncates a smaller one only if other taps have used up its capacity.
+	// minStoredHistoryBytes is the size of the smallest history that is written to disk, about 150 files. A smaller one is
+	// truncated only if other taps have used up the space that the Raft log allows for histories.
 	minStoredHistoryBytes = 4 << 10
 	// maxOlderHistories is how many earlier histories of a partition stay on disk, besides the one that the last pass
-	// started with. The Raft log may not have received the newest.
+	// started with. They are kept because the newest history may never reach the Raft log, which then refers to an older one.
 	maxOlderHistories = 2
 )
 
-// localHistoryStore keeps complete copies of the histories of a tap's partitions, keyed by historyID.
+// localHistoryStore keeps complete copies of the histories of a tap's partitions. On disk, each is named by its ID.
 type localHistoryStore struct {
 	dir string // "" keeps them in memory only
 
@@ -129,7 +129,9 @@ func (h readHistory) findFilesWithLostEntries(partition string, files []listedFi
 		_, known := h.files[f.pathHash]
 		return known || !f.isRegular || f.ctime > h.lostEntries.maxCtime
 	})
-	// The history may have been saved when reading stopped at currentName, or before the pass had read anything. Try both.
+	// Some of the old files may not have been read yet when the history was saved. Those have a ctime of at least
+	// h.oldestUnreadCtime, and a name from the point on that reading had reached. That point was either currentName or the
+	// very beginning, so try both against the digest.
 	for _, readUpTo := range []string{currentName, ""} {
 		// Leave out the files that were still waiting to be read then.
 		lost = slices.DeleteFunc(slices.Clone(old), func(f listedFile) bool {

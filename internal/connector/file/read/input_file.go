@@ -11,9 +11,9 @@ import (
 	"weir/node/pipes"
 )
 
-// openRaw opens a file or an object without decoding it. objects presents the contents of an object store, such as S3,
-// as files. If it is nil, here and in the functions below, path names a local file.
-func openRaw(objects *objectView, path string) (text.InputFile, error) {
+// openUndecoded opens a file or an object without decoding it. objects presents the contents of an object store, such as
+// S3, as files. If it is nil, here and in the functions below, path names a local file.
+func openUndecoded(objects *objectView, path string) (text.InputFile, error) {
 	if objects != nil {
 		return objects.open(path)
 	}
@@ -30,8 +30,8 @@ type inputFile struct {
 	decoder *text.FileDecoder
 	// isRegular is false for a pipe, terminal or device, where a read may block on another process.
 	isRegular bool
-	// jsonUnsplit is set if JSON documents are left as they are instead of being converted to one per line. That continues
-	// a file which a release before 0.4.0 has started.
+	// jsonUnsplit is set if a JSON file is read as plain text, instead of being converted to one document per line. Releases
+	// before 0.4.0 did not convert, so a file that one of them has started must be continued that way.
 	jsonUnsplit bool
 	// size is the length of the text in bytes when the file was opened, or 0 if that is unknown.
 	size int64
@@ -60,18 +60,18 @@ func openText(cfg text.Config, objects *objectView, path string) (*inputFile, er
 		}
 	}
 	switch {
-	// These settings allow UTF-16. With Files, each file becomes one record.
+	// UTF-16 is allowed for CSV, if each file becomes one record (Files), and if the tap names an encoding.
 	case cfg.CSV, cfg.Files, cfg.Encoding != "":
 		return rejectBinaryFormat(in, err)
-	// Raw splits even archives and other binary data at their newline bytes.
+	// Raw asks for archives and other binary data to be split at their newline bytes, instead of being rejected.
 	case cfg.Raw:
 		return rejectUTF16(in, err)
 	}
 	return rejectUTF16(rejectBinaryFormat(in, err))
 }
 
-// rejectUTF16 wraps the result of opening a file. It closes the file and fails if that starts with a UTF-16 byte order
-// mark.
+// rejectUTF16 takes the results of opening a file, and passes them on. If the file starts with a UTF-16 byte order mark,
+// it closes the file and returns an error instead.
 func rejectUTF16(in *inputFile, err error) (*inputFile, error) {
 	if err == nil && in.size > 0 {
 		var bom [2]byte
@@ -88,8 +88,8 @@ func openAnyEncoding(objects *objectView, path string) (*inputFile, error) {
 	return rejectBinaryFormat(openUnchecked(objects, path, text.Config{}))
 }
 
-// rejectBinaryFormat wraps the result of opening a file. It closes the file and fails if that has a known format which
-// cannot be read as lines. Parquet is accepted.
+// rejectBinaryFormat takes the results of opening a file, and passes them on. If the file has a known format that cannot
+// be read as lines, it closes the file and returns an error instead. Parquet is accepted.
 func rejectBinaryFormat(in *inputFile, err error) (*inputFile, error) {
 	if err != nil {
 		return nil, err
@@ -114,7 +114,8 @@ func newDecoder(f text.InputFile, cfg text.Config) *text.FileDecoder {
 }
 
 // mayNeedDecoding reports whether the name or the first bytes of a file show that it is compressed or converted. Such a
-// file cannot be split into ranges. Parquet does not count, since it can be split by row groups.
+// file must be read from its start, so it cannot be divided into byte ranges that are read separately. Parquet does not
+// count, since it can be divided by row groups.
 func mayNeedDecoding(path string, cfg text.Config) bool {
 	if text.CompressionByName(path) != "" {
 		return true
@@ -132,7 +133,7 @@ func mayNeedDecoding(path string, cfg text.Config) bool {
 
 // openUnchecked opens the file at path for reading from its start, without validating its format or encoding.
 func openUnchecked(objects *objectView, path string, cfg text.Config) (*inputFile, error) {
-	f, err := openRaw(objects, path)
+	f, err := openUndecoded(objects, path)
 	if err != nil && objects != nil {
 		return nil, err
 	} else if err != nil {
@@ -147,7 +148,7 @@ func openUnchecked(objects *objectView, path string, cfg text.Config) (*inputFil
 	case !in.isRegular && in.decoder != nil:
 		err = fmt.Errorf("%s is no regular file: have it unpacked before it comes here, or read it by tap: {sh: 'cat PATH'}", f.Name())
 	case !in.isRegular:
-		pipes.Grow(f.(*os.File)) // A block can only be as large as the pipe's buffer.
+		pipes.Grow(f.(*os.File)) // Enlarge the pipe's buffer, which limits the size of a block of lines.
 	case in.decoder == nil:
 		in.size = info.Size()
 	}
@@ -159,8 +160,8 @@ func openUnchecked(objects *objectView, path string, cfg text.Config) (*inputFil
 }
 
 // peekHeadChecksum returns the checksum of the head, which is the first maxHeadBytes of the text, without consuming it.
-// textStart is the offset at which that text starts, which is 0 except for a byte range of a file. The file must be
-// positioned there.
+// textStart is the offset at which that text starts. It is 0, unless the partition is only a byte range of the file. The
+// file must be positioned at textStart.
 func (in *inputFile) peekHeadChecksum(textStart int64) headChecksum {
 	if !in.isRegular {
 		return headChecksum{}
@@ -201,7 +202,7 @@ func (in *inputFile) seekAndVerify(pos filePosition, textStart int64) error {
 	var reached int64
 	var err error
 	if in.decoder != nil {
-		reached, err = in.discardUpTo(from, pos.rowGroup) // Decoded text cannot seek. rowGroup applies only to Parquet.
+		reached, err = in.discardUpTo(from, pos.rowGroup) // Decoded text cannot seek. In Parquet, the row groups before rowGroup are skipped undecoded.
 	} else {
 		reached, err = in.Seek(from, io.SeekStart)
 	}
@@ -291,7 +292,8 @@ func (in *inputFile) Close() error {
 	return in.InputFile.Close()
 }
 
-// openUncompressed opens a regular local file, and returns errCompressed if it needs decoding.
+// openUncompressed opens a regular local file of plain text. It returns errCompressed for any file that needs decoding,
+// which includes Parquet.
 func openUncompressed(path string) (*inputFile, error) {
 	if _, err := statRegular(path); err != nil { // Opening a named pipe would block.
 		return nil, err

@@ -6,12 +6,13 @@ import (
 	"weir/stream"
 )
 
-// Replaced returns how many files of a partition were read again from the start because their content had changed. A
-// large file may be split into byte ranges that are separate partitions. Replaced works for each of those, unlike the
-// tap's Input method, which reports a partition's file counts.
+// Replaced returns how many files of a partition were read again from the start because their content had changed. It is
+// one of the optional methods of a tap, which connector.TapCapabilities lists.
 //
-// Replaced is one of the optional methods of a tap, which connector.TapCapabilities lists.
+// The tap's method Input reports the same count, but not for every partition. A large file may be split into byte ranges
+// that are separate partitions, and only Replaced works for those.
 func (s *inputStats) Replaced(partition string) int {
+	// An update that changes nothing reads the counts under the lock.
 	return s.updateCounts(partition, func(*stream.Input) {}).Replaced
 }
 
@@ -20,7 +21,7 @@ func (s *inputStats) Replaced(partition string) int {
 type inputStats struct {
 	mu         sync.Mutex                  // protects the fields below
 	inputs     map[string]stream.Input     // counts of new, resumed and replaced files, by partition
-	unreadable map[string]map[string]error // why a file cannot be read, by partition and path
+	unreadable map[string]map[string]error // why a file cannot be read, by partition and path; other files of this package maintain it
 }
 
 // updateCounts applies change to the counts of a partition, and returns the result.

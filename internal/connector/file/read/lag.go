@@ -9,8 +9,9 @@ import (
 	"weir/stream"
 )
 
-// Lag of the taps that read files once. Lag is measured in stored bytes, before decompression. It is computed from the
-// listing, the read history (what earlier generations have read) and the acked position, so no file has to be read.
+// This file measures the lag of the taps that read each file once: how much of their input is not acked yet. The unit
+// is stored bytes, that is, bytes on disk before any decompression. The lag is computed from the tap's listing of its
+// files, the read history (what earlier generations have read) and the acked position, so no file has to be read.
 
 // Lag implements stream.LagTap for a tap that reads each of its files from start to end.
 func (t *filesTap) Lag(ctx context.Context, partition string, acked stream.Position) (stream.Lag, error) {
@@ -29,33 +30,40 @@ func (t incrementalTap) Lag(_ context.Context, partition string, acked stream.Po
 	if err != nil {
 		return stream.Lag{}, err
 	}
-	from, err := decodePosition(acked)
+	ackedPos, err := decodePosition(acked)
 	if err == nil {
-		from = t.withFileName(from)
+		ackedPos = t.withFileName(ackedPos)
 	}
 	readStatHashes := make(map[uint32]bool, len(history.files))
 	for _, e := range history.files {
 		readStatHashes[e.statHash] = true
 	}
 	lag := stream.Lag{Unit: stream.LagBytes}
-	for _, f := range inReadOrder(files, from.name) {
+	for _, f := range inReadOrder(files, ackedPos.name) {
 		if !f.isRegular {
 			return stream.Lag{}, nil
 		}
+		// Total is the size of the entire input. A tap with the key "watch" keeps reading new files, and so has no total.
 		if !t.cfg.Watch {
 			lag.Total += f.size
 		}
 		remaining := f.size
-		switch e, known := history.files[f.pathHash]; {
-		// The file has been read: under this path, under another path, or earlier in this generation. statHash is a hash of
-		// inode, size and mtime. A file with a ctime after ageCutoff is left for the next generation, so it is still unread.
-		case e.statHash == f.statHash, !known && (history.mayHaveLostEntry(f) || f.inode != 0 && readStatHashes[f.statHash]),
-			f.name < from.name && f.ctime <= from.ageCutoff:
+		switch entry, known := history.files[f.pathHash]; {
+		// The file has been read, in one of three ways. statHash is a hash of inode, size and mtime.
+		//
+		//   - The history has the file under this path, unchanged.
+		//   - The history lacks the path, but has the file under another one, or may have lost its entry.
+		//   - This generation, which reads files in the order of their names, has passed it. That excludes a file with a ctime
+		//     after ageCutoff, which arrived too late for this generation and is left for the next.
+		case entry.statHash == f.statHash, !known && (history.mayHaveLostEntry(f) || f.inode != 0 && readStatHashes[f.statHash]),
+			f.name < ackedPos.name && f.ctime <= ackedPos.ageCutoff:
 			remaining = 0
-		case f.name == from.name:
-			remaining = t.compressionRatios.storedBytesAfter(f, from.offset)
-		case known && f.object == nil && !t.cfg.Files && text.CompressionByName(f.path) == "" && e.size <= f.size: // The file has probably grown.
-			remaining -= e.size
+		case f.name == ackedPos.name:
+			remaining = t.compressionRatios.storedBytesAfter(f, ackedPos.offset)
+		// The file has probably just grown, and only the new bytes remain. That does not apply to an object in a store such as
+		// S3, to a tap that makes each file one record (cfg.Files), or to a compressed file.
+		case known && f.object == nil && !t.cfg.Files && text.CompressionByName(f.path) == "" && entry.size <= f.size:
+			remaining -= entry.size
 		}
 		if remaining > 0 {
 			// Behind is the number of unacked bytes, and Files the number of files that they are in.
@@ -65,10 +73,10 @@ func (t incrementalTap) Lag(_ context.Context, partition string, acked stream.Po
 	return lag, nil
 }
 
-// filesForLag returns the files of a partition. A glob without watch reads only the files that it has already listed,
-// so its last listing is reused.
+// filesForLag returns the files of a partition. A tap with glob patterns but without the key "watch" reads only the
+// files that it has already listed, so its last listing is reused.
 func (t *filesTap) filesForLag(partition string) (_ []listedFile, err error) {
-	// Each listing distributes the files over buckets, one for each partition.
+	// A listing has a bucket of files for each partition. A hash of a file's path selects its bucket.
 	bucket, isOwnPartition := t.bucketOfPartition(partition)
 	if !isOwnPartition {
 		return nil, fmt.Errorf("tap %s has no partition %s", t.partition, partition)
@@ -163,17 +171,17 @@ func (t incrementalRangesTap) Lag(_ context.Context, partition string, acked str
 	if r.end >= 0 {
 		end = min(end, r.end)
 	}
-	from, err := decodePosition(acked)
-	switch e, isParquet := history.files[f.pathHash], IsParquet(t.path); {
-	case isParquet && e.statHash == f.statHash:
+	ackedPos, err := decodePosition(acked)
+	switch entry, isParquet := history.files[f.pathHash], IsParquet(t.path); {
+	case isParquet && entry.statHash == f.statHash: // an earlier generation has read the file, which is unchanged
 		offset = end
 	case isParquet:
-		// The offsets of a Parquet range count its decoded rows, so estimate the stored bytes from the ratio.
-		offset = end - t.ratios.storedBytesAfter(listedFile{path: partition, size: end - r.start}, from.offset)
-	case err == nil:
-		offset = from.offset
-	case e.size <= f.size:
-		offset = max(offset, e.size)
+		// Positions in a Parquet range count the bytes of its rows as text, so estimate the stored bytes as for a compressed file.
+		offset = end - t.ratios.storedBytesAfter(listedFile{path: partition, size: end - r.start}, ackedPos.offset)
+	case err == nil: // there is an acked position
+		offset = ackedPos.offset
+	case entry.size <= f.size: // nothing is acked yet; skip what earlier generations have read, unless the file has shrunk
+		offset = max(offset, entry.size)
 	}
 	lag := stream.Lag{Unit: stream.LagBytes, Behind: max(end-offset, 0), Total: max(end-r.start, 0)}
 	if r.end < 0 && lag.Behind > 0 {

@@ -28,20 +28,21 @@ func (t *followTap) Lag(ctx context.Context, _ string, acked stream.Position) (s
 	return followerLag(ctx, &follower{path: t.path, pos: from}, false)
 }
 
-// Lag implements stream.LagTap. This tap follows either a glob, in which case globLister is set, or a single path. For
-// a glob, the lag comes from the acked offset of each file. For a single path, it comes from acked or, until the
-// generation has an acked record, from the stored read history.
+// Lag implements stream.LagTap. A journaledFollowTap follows either a glob, in which case globLister is set, or a single
+// path. For a glob, the lag is measured from the acked offset of each file. For a single path, it is measured from the
+// position acked or, until the generation has an acked record, from the position in the stored read history.
 func (t journaledFollowTap) Lag(ctx context.Context, partition string, acked stream.Position) (stream.Lag, error) {
 	switch reader := t.activeReader.Load(); {
 	case t.globLister != nil && reader != nil:
-		offsets, coversAllLag := reader.laggingOffsets()
-		return t.globLag(ctx, offsets, coversAllLag)
+		offsets, isExhaustive := reader.laggingOffsets()
+		return t.globLag(ctx, offsets, isExhaustive)
 	case t.globLister != nil:
 		return t.globLag(ctx, t.loadOffsets(t.history), false)
 	case len(acked) > 0 || len(t.history) == 0:
 		return t.followTap.Lag(ctx, partition, acked)
 	}
-	// The first byte of the history is its format. After a decoding error, everything is read again.
+	// The history consists of a format byte and a position. If that position cannot be decoded, the tap reads everything
+	// again, so the error can be ignored.
 	from, _ := decodePosition(t.history[1:])
 	// The format formatFileUnacked means that no record was acked. The position then only identifies the file in which
 	// reading started, and all of that file counts as lag.
@@ -51,12 +52,13 @@ func (t journaledFollowTap) Lag(ctx context.Context, partition string, acked str
 // caughtUpPeriod is how long a reader counts as caught up after it last found nothing to read.
 const caughtUpPeriod = time.Second
 
-// laggingOffsets returns the acked offsets of the files that may have lag.
+// laggingOffsets returns the acked offsets of the files that may have lag. isExhaustive reports whether it is certain
+// that no other file has lag.
 //
-// If the reader is caught up, only files with unacked records can have lag. It returns just those, so that quiet files
-// cost nothing, and coversAllLag is true. Otherwise it returns all acked offsets, and the caller must also look for
-// files that have no offset yet.
-func (r *tailReader) laggingOffsets() (_ offsetStore, coversAllLag bool) {
+// If the reader is caught up, only files with unacked records can have lag. laggingOffsets then returns just those, so
+// that quiet files cost nothing, and isExhaustive is true. Otherwise it returns all acked offsets, and the caller must
+// also look for files that have no offset yet.
+func (r *tailReader) laggingOffsets() (_ offsetStore, isExhaustive bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if time.Since(r.caughtUpAt) >= caughtUpPeriod {
@@ -75,9 +77,9 @@ func (r *tailReader) laggingOffsets() (_ offsetStore, coversAllLag bool) {
 	return offsetStore{entries: entries}, true
 }
 
-// globLag adds up the lag of the files in offsets. Unless coversAllLag is set, it also counts the glob's other matches
-// in full.
-func (t journaledFollowTap) globLag(ctx context.Context, offsets offsetStore, coversAllLag bool) (stream.Lag, error) {
+// globLag adds up the lag of the files in offsets. Unless isExhaustive is set, it also adds the entire size of each
+// other file that matches the glob.
+func (t journaledFollowTap) globLag(ctx context.Context, offsets offsetStore, isExhaustive bool) (stream.Lag, error) {
 	total, knownInodes := stream.Lag{Unit: stream.LagBytes}, make(map[uint64]bool)
 	dirCache := new(logrotate.DirCache)
 	add := func(path string, from filePosition) {
@@ -97,7 +99,7 @@ func (t journaledFollowTap) globLag(ctx context.Context, offsets offsetStore, co
 			add(path, from.filePosition)
 		}
 	}
-	if coversAllLag {
+	if isExhaustive {
 		return total, context.Cause(ctx)
 	}
 	result, err := expandGlobs(t.globLister.patterns)
@@ -125,7 +127,8 @@ func followerLag(ctx context.Context, fl *follower, fromFileStart bool) (lag str
 		var next nextFile
 		next, err = fl.openNext(in)
 		in, offset = next.inputFile, 0
-		// Record which rotated files are older than this one, so that the next call finds the one after it.
+		// Record which rotated files are older than this one, so that the next call finds the one after it. A follower's position
+		// keeps a summary of those files, packed into an integer, in its field ageCutoff.
 		fl.pos.ageCutoff = int64(next.olderFiles)
 	}
 	if in == nil && (err == nil || errors.Is(err, fs.ErrNotExist)) {
@@ -134,14 +137,14 @@ func followerLag(ctx context.Context, fl *follower, fromFileStart bool) (lag str
 		offset = 0
 	}
 	for lag.Unit = stream.LagBytes; err == nil; {
-		last, isLive := in, pathNamesFile(fl.path, in.info)
+		current, isLive := in, pathNamesFile(fl.path, in.info)
 		if remaining := in.bytesAfter(offset, isLive); remaining > 0 {
 			lag.Behind, lag.Files = lag.Behind+remaining, lag.Files+1
 		}
 		if err = context.Cause(ctx); err == nil && !isLive {
 			openNextFile()
 		}
-		last.Close()
+		current.Close()
 		if isLive {
 			break
 		}
@@ -164,6 +167,7 @@ func (in *inputFile) bytesAfter(offset int64, isLive bool) int64 {
 	case in.decoder != nil && offset > 0 && len(in.peek(1)) == 0:
 		return 0
 	case in.decoder != nil && offset > 0:
+		// The decoder reads ahead, and may have consumed the entire file. Text remains, however, so report at least one byte.
 		return max(size-in.decoder.CompressedOffset(), 1)
 	case !isLive || size <= offset:
 		return max(size-offset, 0)

@@ -1,9 +1,11 @@
 package read
 
-// Compatibility with positions from before 0.4.0. Those releases read a file with several JSON documents on one line by
-// its lines, whereas weir converts such a file to one document per line. Their stored offsets therefore count the
-// file's own bytes and not the converted text. Only the checksums reveal which of the two an offset counts, so the
-// functions here try both. A file that was started without the conversion is also finished without it.
+// This file handles positions that releases before 0.4.0 have stored.
+//
+// If a file has several JSON documents on one line, weir splits them: it converts the text to one document per line, and
+// a position is an offset in that converted text. The old releases did not convert, so their offsets count the file's own
+// bytes. Only a position's checksum reveals which of the two it counts, so the functions here try both. A file that was
+// started without the conversion is also finished without it.
 
 import (
 	"context"
@@ -17,23 +19,23 @@ func withoutJSONSplitting(cfg text.Config) text.Config {
 	return cfg
 }
 
-// splitsJSONImplicitly reports whether decoder, which may be nil, converts JSON documents to lines although the
-// pipeline file has no json key for the tap.
+// splitsJSONImplicitly reports whether decoder, which may be nil, converts JSON documents to lines although the tap does
+// not have the key `json` in the pipeline file.
 func splitsJSONImplicitly(cfg text.Config, decoder *text.FileDecoder) bool {
 	return cfg.JSON && cfg.JSONPath == "" && decoder != nil && decoder.Converter() != nil
 }
 
-// seekWithLegacyJSONFallback advances the open file in to the stored position pos, and verifies the position's checksum.
+// seekWithLegacyJSONFallback advances an open file to the stored position pos, and verifies the position's checksum.
 // If that does not match the converted text, it reopens the file without the conversion and tries again. It returns the
 // file to read. After an error, no file is left open. objects gives access to an object store, and is nil for a local
 // file.
-func seekWithLegacyJSONFallback(cfg text.Config, objects *objectView, path string, in *inputFile, pos filePosition) (*inputFile, error) {
-	err := in.seekAndVerify(pos, 0)
+func seekWithLegacyJSONFallback(cfg text.Config, objects *objectView, path string, file *inputFile, pos filePosition) (*inputFile, error) {
+	err := file.seekAndVerify(pos, 0) // 0: the text starts at the beginning of the file
 	if err == nil {
-		return in, nil
+		return file, nil
 	}
-	in.Close()
-	if !splitsJSONImplicitly(cfg, in.decoder) {
+	file.Close()
+	if !splitsJSONImplicitly(cfg, file.decoder) {
 		return nil, err
 	}
 	unconverted, openErr := openText(withoutJSONSplitting(cfg), objects, path)
@@ -44,13 +46,13 @@ func seekWithLegacyJSONFallback(cfg text.Config, objects *objectView, path strin
 		unconverted.Close()
 		return nil, err
 	}
-	unconverted.jsonUnsplit = true
+	unconverted.jsonUnsplit = true // the rest of the file is read without the conversion too
 	return unconverted, nil
 }
 
-// scanRecordedPrefix rereads the part of a file that was read before, so that the caller can tell whether it has changed.
-// e is the file's entry in the read history, which gives the size of that part. If the converted text does not match e
-// and the unconverted text does, the result is the scan of the unconverted text.
+// scanRecordedPrefix rereads the start of a file, as far as the tap has read it before, so that the caller can tell
+// whether it has changed. e is the file's entry in the read history, which gives the size and the checksums of that
+// prefix. If only the unconverted text matches e, the result describes the unconverted text.
 func scanRecordedPrefix(ctx context.Context, cfg text.Config, objects *objectView, path string, e historyEntry) (prefixScan, error) {
 	prefix, err := scanPrefix(ctx, cfg, objects, path, 0, e.size)
 	if !prefix.splitsJSON || prefix.matches(e) {

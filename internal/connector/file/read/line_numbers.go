@@ -10,10 +10,10 @@ import (
 	"weir/internal/connector/text"
 )
 
-// lineNumberIfSameFile returns the number of the line at offset in a file that was opened earlier. It returns 0 if path
-// no longer names that file. objects presents the objects of an object store as files, and is nil for a local file.
-func lineNumberIfSameFile(ctx context.Context, objects *objectView, path string, opened os.FileInfo, offset int64) int64 {
-	if current, err := statRegular(path); objects == nil && (err != nil || opened != nil && !os.SameFile(opened, current)) {
+// lineNumberIfSameFile is like lineNumberAt, but returns 0 if path no longer names the file that the caller has opened,
+// which openedInfo describes. objects presents the objects of an object store as files, and is nil for a local file.
+func lineNumberIfSameFile(ctx context.Context, objects *objectView, path string, openedInfo os.FileInfo, offset int64) int64 {
+	if current, err := statRegular(path); objects == nil && (err != nil || openedInfo != nil && !os.SameFile(openedInfo, current)) {
 		return 0
 	}
 	return lineNumberAt(ctx, text.Config{}, objects, path, offset)
@@ -23,8 +23,9 @@ func lineNumberIfSameFile(ctx context.Context, objects *objectView, path string,
 // be read.
 //
 // Records can carry the file and line that they came from, but positions store only byte offsets. A reader that resumes
-// in the middle of a file therefore counts the lines before that point, through the text.NumberedSource methods in this
-// file.
+// in the middle of a file therefore has to count the lines before that point. It uses the two methods of
+// text.NumberedSource for that, which this file implements for each type that supplies the bytes of files. FileOfNext
+// names the file of the next bytes, and LineAt counts the lines.
 func lineNumberAt(ctx context.Context, cfg text.Config, objects *objectView, path string, offset int64) int64 {
 	in, err := openText(cfg, objects, path)
 	if err != nil {
@@ -42,13 +43,13 @@ func lineNumberAt(ctx context.Context, cfg text.Config, objects *objectView, pat
 	return line
 }
 
-// FileOfNext returns the file that holds the next n bytes, and whether their lines can be numbered. It implements
-// text.NumberedSource. The lines cannot be numbered in two cases:
+// FileOfNext returns the file that holds the next n bytes, and whether their lines can be numbered. A multiFileSource
+// reads several files or objects one after the other. The lines cannot be numbered in two cases:
 //
-//   - The bytes span two files. The source reads ahead, and finishedSizes has the sizes of the files that it has read to
-//     their end, starting with the current one.
-//   - A large object is read in several byte ranges, and this is not the first range. The offset in the object then
-//     differs from the offset that the position stores.
+//   - The bytes span two files. To detect that, the current file's size must be known. It is finishedSizes[0] once the
+//     source has read ahead to the end of that file.
+//   - The bytes are in a large object that is split into byte ranges, and not in its first range. The offset that
+//     Location returns, which counts from the start of the object, then differs from s.pos.offset.
 func (s *multiFileSource) FileOfNext(n int) (string, bool) {
 	path, offset := s.Location()
 	return path, offset == s.pos.offset && (len(s.finishedSizes) == 0 || offset+int64(n) <= s.finishedSizes[0])
@@ -58,7 +59,7 @@ func (s *multiFileSource) FileOfNext(n int) (string, bool) {
 // text.NumberedSource.
 func (s *multiFileSource) LineAt(ctx context.Context, offset int64) int64 {
 	path, _ := s.Location()
-	if _, err := statRegular(path); s.storeView == nil && err != nil {
+	if _, err := statRegular(path); s.storeView == nil && err != nil { // storeView is nil for local files.
 		return 0
 	}
 	return lineNumberAt(ctx, s.tap.cfg, s.storeView, path, offset)
@@ -70,14 +71,14 @@ func (s *rangeSource) FileOfNext(int) (string, bool) { return s.file.Name(), s.s
 
 // LineAt implements text.NumberedSource.
 func (s *rangeSource) LineAt(ctx context.Context, offset int64) int64 {
-	if s.file.parquetReader() != nil {
+	if s.file.parquetReader() != nil { // The lines of a Parquet file are its decoded rows, and decoding needs s.cfg.
 		return lineNumberAt(ctx, s.cfg, nil, s.file.Name(), offset)
 	}
 	return lineNumberIfSameFile(ctx, nil, s.file.Name(), s.file.info, offset)
 }
 
 // FileOfNext implements text.NumberedSource for a followed log. It returns the name under which the current file was
-// opened. After a rotation, that is the previous file until the next one has been opened.
+// opened. While the follower is between two files of a rotation, it returns the name of the one that has just ended.
 func (fl *follower) FileOfNext(int) (string, bool) {
 	if in := cmp.Or(fl.file, fl.prevFile); in != nil {
 		return in.Name(), true

@@ -20,30 +20,35 @@ import (
 	"weir/internal/connector/text"
 )
 
+// A tap for several files finds them by a listing: it expands its glob patterns, and calls stat on each match.
 const (
 	// watchQuietPeriod applies to a tap that watches for new files. A file must stay unchanged for this long to count as
 	// complete. It is longer than the pauses in a typical copy.
 	watchQuietPeriod = 2 * time.Second
-	// A listing is reused to check for new files for minListInterval, or for listIntervalFactor times as long as it
-	// took to make if that is longer. Watching a large directory thus costs at most a twentieth of a core.
+	// A tap that checks for new files reuses its last listing for at least minListInterval. A slow listing is reused for
+	// listIntervalFactor times as long as it took. Watching a large directory thus costs at most a twentieth of a core.
 	minListInterval    = 500 * time.Millisecond
 	listIntervalFactor = 20
 )
 
 // listedFile describes one input file or object as a listing saw it.
 type listedFile struct {
-	path             string
-	name             string // the key by which files are sorted, and by which a position names one: the path, possibly prefixed with rank
-	rank             uint64 // orders the files by the first pattern that matches them
-	fileFingerprint         // the path's hash, the ctime, and a hash of inode, size and mtime
-	rotationIdentity        // recognizes the file after a log rotation; filled in by a pass, only for the files that it may read
-	inode            uint64
-	size             int64 // stored size in bytes, before any decompression
-	isRegular        bool
-	isEmpty          bool
-	unchangedSince   time.Time     // when a listing first saw this fingerprint
-	isQuiet          bool          // unchanged for at least watchQuietPeriod
-	object           *objectExtent // the details of an object in a store such as S3; nil for a local file
+	path string
+	// name identifies the file in the tap's position, and files are read in the order of their names. It is normally the
+	// path. If the order of the patterns differs from that of the paths, name is the path with rank in front.
+	name            string
+	rank            uint64 // a sort key: files that an earlier pattern matches have a lower rank
+	fileFingerprint        // the path's hash, the ctime, and a hash of inode, size and mtime
+	// rotationIdentity recognizes the file after a log rotation has renamed it. The listing leaves it empty, and the reader
+	// fills it in for the files that it may read.
+	rotationIdentity
+	inode          uint64
+	size           int64 // stored size in bytes, before any decompression
+	isRegular      bool
+	isEmpty        bool
+	unchangedSince time.Time     // when a listing first saw this fingerprint
+	isQuiet        bool          // unchanged for at least watchQuietPeriod
+	object         *objectExtent // the details of an object in a store such as S3; nil for a local file
 }
 
 // fileListing is a snapshot of all files of a tap. The tap's partitions share it, so that a directory is not scanned
@@ -56,9 +61,11 @@ type fileListing struct {
 	noMatchErr error
 	// unreadable maps each file that cannot be opened, and each directory that cannot be listed, to the reason.
 	unreadable map[string]error
-	// inaccessibleDirs counts, up to 255, the paths in unreadable for which a directory is the cause. The tap recognizes
-	// new files by their ctime, which does not change when their directory becomes accessible. Positions therefore store
-	// this count, and if it has dropped, the tap no longer skips files for being old.
+	// inaccessibleDirs counts, up to 255, the paths in unreadable for which a directory is the cause.
+	//
+	// The tap normally skips files with an old ctime, because it has seen them before. But when a directory becomes
+	// accessible, its files appear for the first time with old ctimes. To detect that, the tap stores this count in its
+	// positions. If the count has dropped since, it does not skip files because of their ctime.
 	inaccessibleDirs uint8
 	// seq numbers the tap's listings in the order in which they were started.
 	seq uint64
@@ -84,7 +91,7 @@ func (t *filesTap) currentListing(fresh bool) (*fileListing, error) {
 	defer t.listings.mu.Unlock()
 	last, log := t.listings.last, slog.New(slog.DiscardHandler)
 	switch {
-	case t.objects != nil: // The tap reads an object store, whose listings objectsTap.refreshListing stores in the cache.
+	case t.objects != nil: // The tap reads an object store. That is listed elsewhere, and the result is put into this cache.
 		return cmp.Or(last, new(fileListing)), nil
 	case last == nil:
 		last, log = new(fileListing), text.Logger(t.cfg) // Only the first listing logs what it skips.
@@ -118,7 +125,7 @@ func (t *filesTap) currentListing(fresh bool) (*fileListing, error) {
 
 // findFiles returns the files to read, sorted by path. It records unreadable paths and unmatched patterns in l.
 func (t *filesTap) findFiles(log *slog.Logger, l *fileListing) (files []listedFile, err error) {
-	if t.patterns == nil {
+	if t.patterns == nil { // The tap has a single path, and no glob patterns.
 		f, _, err := statFile(t.path)
 		if err != nil {
 			l.noMatchErr = fmt.Errorf("read the input: %w", &fs.PathError{Op: "open", Path: t.path, Err: unwrapPathError(err)})
@@ -150,14 +157,16 @@ func (t *filesTap) statMatches(log *slog.Logger, l *fileListing, result globResu
 			outputs = append(outputs, info)
 		}
 	}
-	// cfg.Series holds the file name templates of the pipeline's sinks that rotate their output. Those files are not input.
+	// Files that the pipeline's own sinks write are not input. A sink that rotates its output writes a series of files, and
+	// cfg.Series holds the templates for their names.
 	isRotatedOutput := fileseries.Matcher(t.cfg.Series...)
 	for _, m := range result.all {
 		if isRotatedOutput(m.path) { // There may be thousands, and more at each poll, so none is logged.
 			continue
 		}
 		f, info, err := statFile(m.path)
-		// Silently skip a directory that a final wildcard or a watch has matched, and a watched file that has just vanished.
+		// Two kinds of match are skipped without a warning. One is a directory, if the tap is watching or the pattern ends in
+		// a catch-all * or **. The other is a watched file that has just vanished. Its ctime is 0, unlike that of a dangling link.
 		if err == nil && info.IsDir() && (m.isCatchAll || t.cfg.Watch) || t.cfg.Watch && errors.Is(err, fs.ErrNotExist) && f.ctime == 0 {
 			continue
 		}
@@ -171,7 +180,7 @@ func (t *filesTap) statMatches(log *slog.Logger, l *fileListing, result globResu
 			l.addUnreadable(m.path, reason, errors.Is(err, fs.ErrPermission))
 			continue
 		}
-		if !t.isPartitioned() {
+		if !t.isPartitioned() { // Only a tap with a single partition reads files in the order of its patterns.
 			f.rank = m.rank
 		}
 		files = append(files, f)
@@ -230,7 +239,7 @@ func statFile(path string) (listedFile, os.FileInfo, error) {
 	f.ctime, f.isRegular = max(f.ctime, platform.ChangeTime(info)), info.Mode().IsRegular()
 	f.isEmpty = f.isRegular && info.Size() == 0
 	f.inode, f.size = inodeOf(info), info.Size()
-	// A read history stores a statHash of 0 for a partly read file, so set the lowest bit to avoid that value.
+	// In the read history, a statHash of 0 marks a partly read file. Set the lowest bit so that a real hash is never 0.
 	f.statHash = crc32.ChecksumIEEE(fmt.Append(nil, f.inode, info.Size(), info.ModTime().UnixNano())) | 1
 	return f, info, nil
 }

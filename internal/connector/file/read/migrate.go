@@ -19,24 +19,26 @@ import (
 // positionMigrator carries a role's progress over an edit of its tap. It implements connector.PositionMigrator for all
 // taps of this package:
 //
-//   - filesTap reads files one after another. If its glob is shared, several nodes divide the files: a hash of each
-//     path selects a bucket, and each bucket is a partition.
+//   - filesTap reads files one after another, in a pass. With `shared: true`, several nodes divide the files of a glob: a
+//     hash of each path selects a bucket, and each bucket is a partition.
 //   - rangesTap splits one file into byte ranges, each of which is a partition.
 //   - followTap follows one growing file, and emits a record per line.
 //   - journaledFollowTap follows files, and journals its records so that it can resend them after a restart.
 //
-// A partition is named after its path or pattern. Changing that, moving the directory, or adding follow therefore
-// leaves the tap with no usable record of what was read. The runner fixes this in three steps, from the
-// connector.PartitionProgress that the Raft log keeps for each earlier partition:
+// A partition is named after its path or pattern, and taps that follow files store their progress in other formats than
+// the rest. If the user changes the path, moves the directory or adds the key `follow`, the tap therefore has no usable
+// record of what was read. The Raft log still has a connector.PartitionProgress for each earlier partition, with its
+// position and, in the field Ledger, its read history. The runner migrates those in three steps:
 //
-//  1. It classifies each partition as the tap's own, a previous one, or unrelated.
-//  2. It ends each unfinished previous generation, either by reading the rest or by adding everything before its acked
-//     position to its read history, which PartitionProgress stores in the field Ledger.
+//  1. It calls Classify to learn whether a partition is the tap's own, a previous one that the edit has replaced, or
+//     unrelated.
+//  2. It ends the unfinished generation of each previous partition. Either it reads the rest, or it calls AckedHistory to
+//     add everything before the acked position to the read history.
 //  3. It merges those histories into one for each new partition.
 type positionMigrator struct {
 	tap *filesTap // lists the files of the edited tap
-	// format is the encoding of the read history that the tap uses: formatPass without follow, formatFileAcked for one
-	// followed file, or formatGlob for a followed glob.
+	// format is the encoding of the read history that the tap uses: formatPass without the key `follow`, formatFileAcked for
+	// one followed file, or formatGlob for a followed glob.
 	format byte
 
 	ranges         *rangesTap // set if the edited tap is a rangesTap
@@ -44,7 +46,7 @@ type positionMigrator struct {
 	fromEnd        bool       // the tap has `from: end`
 }
 
-// Heir returns the tap's position migrator, as do the next three methods. See connector.TapCapabilities.
+// Heir returns the tap's position migrator. Each of the four taps has this method, through which the runner finds it.
 func (t *filesTap) Heir() connector.PositionMigrator {
 	return positionMigrator{tap: t, format: formatPass}
 }
@@ -91,8 +93,8 @@ func (pm positionMigrator) pathRoot() string {
 	return scheme + "://"
 }
 
-// parsePartitionName decodes the name of a partition. For a very long list of patterns, the name holds only the first
-// one.
+// parsePartitionName decodes the name of a partition. The name is the tap's patterns, separated by spaces, and may end
+// with a bucket number or a byte range. If the list of patterns is very long, the name holds only the first one.
 func (pm positionMigrator) parsePartitionName(partition string) (s partitionSpec) {
 	if m := partitionSuffixRE.FindStringSubmatch(partition); m != nil {
 		partition = strings.TrimSuffix(partition, m[0])
@@ -125,45 +127,47 @@ func (s partitionSpec) mayMatch(path string) bool {
 	return slices.ContainsFunc(s.patterns, func(p string) bool { return isBelow(partitionSpec{patterns: []string{p}}.baseDir(), path) })
 }
 
-// historyFormat returns the format of the history that r has or will produce, or 0 if it has read nothing.
-func historyFormat(r connector.PartitionProgress) byte {
-	pos, err := decodePosition(r.Position)
+// historyFormat returns the format of the history that a partition has or will produce, or 0 if it has read nothing.
+func historyFormat(progress connector.PartitionProgress) byte {
+	pos, err := decodePosition(progress.Position)
 	switch {
-	case len(r.Position) > serialBytes && r.Position[0] == formatGlob: // Every position of a followed glob ends with a generation ID and a record number.
+	// Every position of a followed glob ends with a generation ID and a record number, which take serialBytes.
+	case len(progress.Position) > serialBytes && progress.Position[0] == formatGlob:
 		return formatGlob
 	case err == nil && pos.isFollowerPosition():
 		return formatFileAcked
 	case err == nil:
 		return formatPass
-	case len(r.Ledger) == 0:
+	case len(progress.Ledger) == 0:
 		return 0
-	case r.Ledger[0] == formatFileUnacked: // a single followed file of which nothing is acked yet
+	case progress.Ledger[0] == formatFileUnacked: // a single followed file of which nothing is acked yet
 		return formatFileAcked
 	}
-	return r.Ledger[0]
+	return progress.Ledger[0]
 }
 
-// isFollowerPosition reports whether a follower made p, rather than a pass. A position does not say so directly:
+// isFollowerPosition reports whether a follower made p, rather than a pass. No field says so, but there are three signs:
 //
-//   - A journaledFollowTap leaves ruleHash, which identifies the framing, at zero.
-//   - A followTap that has started by skipping text stores skippedTextMarker as the file name.
-//   - Otherwise a followTap stores an inode and no file name. A pass over a single file stores no name either, but
-//     reuses the inode field for a packed passProgress with no files left, which is how the two are told apart.
+//   - ruleHash, which identifies the framing, is zero. Only a journaledFollowTap leaves it so.
+//   - The file name is skippedTextMarker. A followTap stores that when `from: end` has made it skip the existing text.
+//   - There is an inode and no file name, as in all other positions of a followTap. A pass over a single file stores no
+//     name either, and packs its passProgress into the inode field. But it has no further files to read, so the low 32
+//     bits of that field have one known value, which rules it out.
 func (p *filePosition) isFollowerPosition() bool {
 	return p.ruleHash == 0 || p.name == skippedTextMarker || p.name == "" && p.inode != 0 && uint32(p.inode) != uint32(passProgress{}.pack())
 }
 
-// Classify implements connector.PositionMigrator. A partition with the tap's own name still counts as a previous one if its history
-// or position has a different format.
-func (pm positionMigrator) Classify(r connector.PartitionProgress) connector.Relation {
-	_, own := pm.tap.bucketOfPartition(r.Partition)
+// Classify implements connector.PositionMigrator. A partition with the tap's own name still counts as a previous one if
+// its history or position has a different format.
+func (pm positionMigrator) Classify(progress connector.PartitionProgress) connector.Relation {
+	_, isOwnName := pm.tap.bucketOfPartition(progress.Partition)
 	if pm.ranges != nil {
-		_, own = pm.ranges.parsePartition(r.Partition)
+		_, isOwnName = pm.ranges.parsePartition(progress.Partition)
 	}
-	switch format := historyFormat(r); {
-	case !own && !strings.HasPrefix(r.Partition, pm.pathRoot()):
+	switch format := historyFormat(progress); {
+	case !isOwnName && !strings.HasPrefix(progress.Partition, pm.pathRoot()):
 		return connector.RelationUnrelated
-	case !own, format != 0 && format != pm.format, !pm.canOpenAt(r.Position):
+	case !isOwnName, format != 0 && format != pm.format, !pm.canOpenAt(progress.Position):
 		return connector.RelationPrevious
 	}
 	return connector.RelationCurrent
@@ -187,46 +191,48 @@ func (pm positionMigrator) canOpenAt(position stream.Position) bool {
 }
 
 // followTapFor returns a tap that gives access to the journal and the offsets of a followed partition.
-func (pm positionMigrator) followTapFor(r connector.PartitionProgress) journaledFollowTap {
-	t := newJournaledFollowTap(&followTap{cfg: pm.tap.cfg, path: r.Partition}, nil)
-	if historyFormat(r) == formatGlob {
+func (pm positionMigrator) followTapFor(progress connector.PartitionProgress) journaledFollowTap {
+	t := newJournaledFollowTap(&followTap{cfg: pm.tap.cfg, path: progress.Partition}, nil)
+	if historyFormat(progress) == formatGlob {
 		t.globLister = pm.tap
 	}
-	t.history = r.Ledger
+	t.history = progress.Ledger
 	return t
 }
 
-// AckedHistory implements connector.PositionMigrator. It returns the history of r, extended by everything before its acked
-// position.
-func (pm positionMigrator) AckedHistory(ctx context.Context, r connector.PartitionProgress) ([]byte, error) {
-	if historyFormat(r) != formatPass && len(r.Position) > 0 {
-		t := pm.followTapFor(r)
-		pos, _ := decodePosition(r.Position)
-		return t.saveOffsets(t.recoverJournal(r.Ledger, r.Position, r.Acked || pos.name == skippedTextMarker).offsets)
+// AckedHistory implements connector.PositionMigrator. It returns the partition's read history, extended by everything
+// before its acked position.
+func (pm positionMigrator) AckedHistory(ctx context.Context, progress connector.PartitionProgress) ([]byte, error) {
+	if historyFormat(progress) != formatPass && len(progress.Position) > 0 {
+		t := pm.followTapFor(progress)
+		pos, _ := decodePosition(progress.Position)
+		// A position after text that `from: end` has skipped counts as acked, since that text must never be read.
+		return t.saveOffsets(t.recoverJournal(progress.Ledger, progress.Position, progress.Acked || pos.name == skippedTextMarker).offsets)
 	}
-	pos, err := decodePosition(r.Position)
-	if err != nil || !r.Acked {
-		return r.Ledger, nil
+	pos, err := decodePosition(progress.Position)
+	if err != nil || !progress.Acked {
+		return progress.Ledger, nil
 	}
 	// LedgerDir holds this node's complete copies of the histories that the Raft log has truncated.
 	store := &localHistoryStore{dir: pm.tap.cfg.LedgerDir}
-	initial := store.restore(r.Partition, r.Ledger)
+	initial := store.restore(progress.Partition, progress.Ledger)
 	history, err := decodeHistory(initial)
 	if err != nil || history.lostEntries != nil {
-		return r.Ledger, nil // The history was truncated, and the merge in step 3 rejects it.
+		return progress.Ledger, nil // The history is incomplete. The runner rejects it when it merges the histories.
 	}
-	spec := pm.parsePartitionName(r.Partition)
-	// Add an entry for the partly read file. The entry needs a checksum of all text before the position, and a position
-	// without one has a negative filesLeft. The entry holds the file's fingerprint (path hash, ctime and no stat hash), the
-	// bytes read, their checksum, what identifies the file after a log rotation, and how many later bytes already belong to
-	// emitted multi-line events.
+	spec := pm.parsePartitionName(progress.Partition)
+	// Add an entry for the file in which the position lies, which was partly read. That needs the checksum of all text
+	// before the position. A position without such a checksum has a negative filesLeft.
 	if key := hashPath(cmp.Or(pos.filePath(), spec.patterns[0])); pos.offset > 0 && pos.progress().filesLeft >= 0 {
+		// The file's own ctime is unknown, so the entry gets pos.ageCutoff, the newest ctime that the pass saw. The hash of its
+		// inode, size and mtime is unknown too, and stays 0. The entry keeps what identifies the file after a log rotation. Its
+		// last field counts the bytes after the offset that were already emitted as part of a multi-line event.
 		history.files[key] = historyEntry{fileFingerprint{key, pos.ageCutoff, 0}, pos.offset, pos.progress().fullCRC,
 			history.files[key].rotationIdentity, pos.eventOverlap}
 	}
 	// The position names only the current file. To find the files before it, list the previous pattern again.
 	if spec.fileRange == nil && (pos.name == "" || pm.tap.objects != nil || spec.mayMatch(pos.filePath())) {
-		listed, err := pm.previousTap(spec, pos).Ledger(ctx, r.Partition, initial, r.Position)
+		listed, err := pm.previousTap(spec, pos).Ledger(ctx, progress.Partition, initial, progress.Position)
 		if err != nil && ctx.Err() != nil {
 			return nil, err
 		}
@@ -235,7 +241,7 @@ func (pm positionMigrator) AckedHistory(ctx context.Context, r connector.Partiti
 		history.departed = history.departed.withFiles(maxDeparted, fromListing.departed...) // the files that recently disappeared or were replaced
 	}
 	updated := history.encode()
-	_ = store.save(r.Partition, initial, updated) // The migration notices if the copy is needed and missing.
+	_ = store.save(progress.Partition, initial, updated) // If this fails and the copy is needed later, the migration reports that it is missing.
 	return updated, nil
 }
 

@@ -17,9 +17,9 @@ import (
 // such a file under its new path, and it must not be read twice. Read histories therefore keep a short list of departed
 // files, which this code matches against the tap's current files by inode, name and content.
 //
-// Each old partition has stored how far it has read each of its files. A fileObservation is one such entry: either an
-// entry of a read history, or the offset of a follower. Several partitions can have one for the same path. A partition's
-// "own" observations are those of the partition that is being migrated.
+// A fileObservation says how far one partition has read one file. It holds either an entry of a read history, or the
+// offset of a follower. A historyMigration builds the new history of one partition from the observations of several, so
+// there can be many for the same path. The "own" observations are those that came from that one partition.
 
 // asDeparted describes the observed file as departed.
 func (o fileObservation) asDeparted() departedFile {
@@ -29,29 +29,29 @@ func (o fileObservation) asDeparted() departedFile {
 	return o.historyEntry.asDeparted()
 }
 
-// recordUnchosenAsDeparted adds to the departed files the observations that may describe an earlier file at the path of
-// f. observations are all those of that path, chosen is the one that the caller has selected for f, and chosenMatches
-// reports whether it fits the content of f.
-func (hm *historyMigration) recordUnchosenAsDeparted(f listedFile, observations []fileObservation, chosen fileObservation, chosenMatches bool) {
+// recordReplacedFiles records as departed the files that may have been at the path of f before f replaced them.
+// observations holds all observations of that path. The caller has chosen one of them for f, and chosenMatches reports
+// whether that one fits the content of f.
+func (hm *historyMigration) recordReplacedFiles(f listedFile, observations []fileObservation, chosen fileObservation, chosenMatches bool) {
 	for _, obs := range observations {
 		departed := obs.asDeparted()
-		// Skip observations of f itself, which come from the same partition as chosen (seq) or have the inode of f. Also skip
-		// those of a byte range that does not begin the file.
+		// Skip the observations of f itself: those that have its inode, or come from the same partition as chosen (seq numbers
+		// the partitions). A large file may be split among partitions by byte range, so also skip all ranges but the first.
 		if chosenMatches && (obs.seq == chosen.seq || departed.inodeHash == f.inodeHash) || obs.fileRange != nil && obs.fileRange.start > 0 {
 			continue
 		}
 		if obs.isOwn {
 			hm.ownDeparted = append(hm.ownDeparted, departed)
 		}
-		// noticedAt is when the departure was noticed. This file may still exist, so a file with the same text may be a new
-		// copy. A zero time excludes it from the matching by exact text.
+		// The observed file may still exist elsewhere, in which case another file with the same text may be a new copy that must
+		// be read. Clear the time at which the departure was noticed, so that matchDeparted does not match it by content alone.
 		departed.noticedAt = 0
 		hm.departed = append(hm.departed, departed)
 	}
 }
 
-// departedToKeep returns the departed files for the partition's new history. That history overwrites the only copy of
-// the partition's own observations, so those whose path has no file at present are kept as departed too.
+// departedToKeep returns the departed files for the partition's new history. That history replaces the old one, so an own
+// observation would be lost if no file is at its path at present. Such observations are therefore kept as departed too.
 func (hm *historyMigration) departedToKeep() departedList {
 	departed := hm.ownDeparted
 	for _, obs := range hm.ownObservations {
@@ -62,9 +62,10 @@ func (hm *historyMigration) departedToKeep() departedList {
 	return departedList{}.withFiles(hm.tap.departedLimit(), departed...)
 }
 
-// matchDeparted adds an entry to history for each file that starts with the text of a departed file, unless it already
-// has a longer entry. It matches by inode first, then by rotated name, and finally by exact text. offsets holds the
-// offsets of followed files, which get no entry.
+// matchDeparted finds the files that start with the text of a departed file, and records in history that this text was
+// read. An entry that is already there stays if it fits the file and covers at least as much. Followed files get no
+// entry, because their progress is in offsets. The candidates for a file are selected first by inode, then by the name of
+// a rotated log, and finally by size, which leaves the match to the content alone.
 func (hm *historyMigration) matchDeparted(ctx context.Context, files []listedFile, history readHistory, offsets map[string]fileOffset) {
 	if len(hm.departed) == 0 {
 		return
@@ -75,27 +76,32 @@ func (hm *historyMigration) matchDeparted(ctx context.Context, files []listedFil
 		hm.departedByInode[departed.inodeHash] = append(hm.departedByInode[departed.inodeHash], departed)
 		hm.departedByPathHash[departed.pathHash] = append(hm.departedByPathHash[departed.pathHash], departed)
 	}
+	// From here on, only candidatesBySize uses this list. Remove the files that must not be matched by content alone.
 	hm.departed = slices.DeleteFunc(hm.departed, func(departed departedFile) bool { return departed.noticedAt == 0 })
 	matched := make(map[departedFile]bool)
 	hasOffset := make(map[uint64]bool) // by inode
 	for _, stored := range offsets {
 		hasOffset[stored.inode] = true
 	}
+	// Leave out the files that need no match: those that are not regular, those that were read completely, and those that
+	// have a follower's offset and an inode that no departed file has.
 	files = slices.DeleteFunc(slices.Clone(files), func(f listedFile) bool {
 		e := history.files[f.pathHash]
 		// An equal statHash (inode, size and mtime) shows that the file was read to its end, and is unchanged.
 		complete := e.statHash == f.statHash && e.size > 0
+		// If f is itself a departed file, no other file may match that one.
 		for _, departed := range hm.departedByInode[e.inodeHash] {
 			matched[departed] = matched[departed] || complete && departed.size == e.size
 		}
 		return !f.isRegular || complete || hasOffset[f.inode] && len(hm.departedByInode[rotationIdentityOf(f).inodeHash]) == 0
 	})
 	for i := range files {
-		files[i].rotationIdentity = rotationIdentityOf(files[i]) // what survives a rename, such as a hash of the inode
+		// Fill in the properties that survive a rename, such as a hash of the inode.
+		files[i].rotationIdentity = rotationIdentityOf(files[i])
 	}
-	for _, rule := range []func(context.Context, listedFile) departedList{hm.candidatesByInode, hm.candidatesByName, hm.candidatesBySize} {
+	for _, findCandidates := range []func(context.Context, listedFile) departedList{hm.candidatesByInode, hm.candidatesByName, hm.candidatesBySize} {
 		files = slices.DeleteFunc(files, func(f listedFile) bool {
-			candidates := slices.DeleteFunc(rule(ctx, f), func(departed departedFile) bool { return matched[departed] })
+			candidates := slices.DeleteFunc(findCandidates(ctx, f), func(departed departedFile) bool { return matched[departed] })
 			departed, end := longestDepartedPrefix(ctx, hm.tap.cfg, f.path, candidates)
 			if departed.size == 0 {
 				return false
@@ -118,29 +124,31 @@ func (hm *historyMigration) candidatesByInode(_ context.Context, f listedFile) d
 	return slices.Clone(hm.departedByInode[f.inodeHash])
 }
 
-// candidatesByName returns the files that have departed from a log, if f is named like a rotation of that log.
-func (hm *historyMigration) candidatesByName(ctx context.Context, f listedFile) (l departedList) {
+// candidatesByName returns the files that have departed from the path of a log, if f is named like a rotation of that
+// log, as app.log.1 is for app.log.
+func (hm *historyMigration) candidatesByName(ctx context.Context, f listedFile) (candidates departedList) {
 	for _, logPath := range []string{logrotate.TrimCompressionExt(f.path), logrotate.OriginalPath(f.path)} {
 		if logPath == "" || logPath == f.path {
 			continue
 		}
 		fromLog := hm.departedByPathHash[uint32(hashPath(logPath))]
-		// Also look under the path that the log had before its directory was moved.
+		// hm.moves lists the directories that appear to have been moved. Also look under the path that the log had before that.
 		for _, m := range hm.moves {
-			if rest, below := strings.CutPrefix(logPath, m.to); below {
+			if rest, inMovedDir := strings.CutPrefix(logPath, m.to); inMovedDir {
 				fromLog = slices.Concat(fromLog, hm.departedByPathHash[uint32(hashPath(m.from+rest))])
 			}
 		}
 		stillInLog, _ := longestDepartedPrefix(ctx, hm.tap.cfg, logPath, fromLog)
-		if stillInLog.size == 0 || !hm.startsWith(ctx, f.path, stillInLog) { // Otherwise f is just a copy beside the log.
-			l = append(l, fromLog...)
+		// If both the log and f start with the text that was read, the log has not been rotated, and f is merely a copy of it.
+		if stillInLog.size == 0 || !hm.startsWith(ctx, f.path, stillInLog) {
+			candidates = append(candidates, fromLog...)
 		}
 	}
-	return l
+	return candidates
 }
 
-// candidatesBySize returns the departed files of which f may be an exact copy. If f was written after they departed, it
-// is new input.
+// candidatesBySize returns the departed files of which f may be an exact copy, because they have the size of its text. A
+// departed file counts only if f was last written before the departure was noticed. A copy made later is new input.
 func (hm *historyMigration) candidatesBySize(ctx context.Context, f listedFile) departedList {
 	info, err := os.Stat(f.path)
 	if err != nil {
@@ -185,7 +193,7 @@ func longestDepartedPrefix(ctx context.Context, cfg text.Config, path string, ca
 			}
 			scanned.advance(buf[:n])
 		}
-		if departed.endsAt(scanned) {
+		if departed.matchesTextUpTo(scanned) {
 			longest = departed
 			end = scanned
 		}

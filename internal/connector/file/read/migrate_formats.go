@@ -15,33 +15,38 @@ import (
 // When an edit changes how a file tap reads, a historyMigration carries the role's progress over. Progress is stored in
 // one of three forms, and this file converts between them:
 //
-//   - A tap that reads each file once has a readHistory, with one historyEntry for each file: the size and checksum of
-//     the text that was read.
-//   - A tap that follows files has an offsetStore, with one fileOffset for each file.
+//   - A tap that reads each file once, in a pass, has a readHistory. That holds one historyEntry for each file: the size
+//     and checksum of the text that was read. The encoded form is called formatPass.
+//   - A tap that follows files has an offsetStore, with one fileOffset for each file. If the tap follows all files that
+//     match a glob, the encoded form is called formatGlob.
 //   - A shared tap, whose input several nodes divide, splits large files into byte ranges and has an entry for each.
 //
 // A fileObservation is what one stored partition says about one file, in any of these forms.
 
-// keyPassHistory is a key in the offsetStore of a followed glob. Its value is an encoded readHistory with the entries of
-// files that cannot be followed, such as compressed ones. They are needed again if a later edit removes follow.
-const keyPassHistory = "\x00p"
+// keyUnfollowableFiles is a key in the offsetStore of a tap that follows a glob. Its value is an encoded readHistory
+// with the entries of files that cannot be followed, such as compressed ones. They are needed again if a later edit
+// removes the key "follow" from the pipeline file.
+const keyUnfollowableFiles = "\x00p"
 
 // encodeForFollower returns the encoded offset store with which a following tap continues. Each file starts at its
-// value in offsets, or else just after its entry in history. own is the stored progress of the tap's own partition.
-func (hm *historyMigration) encodeForFollower(ctx context.Context, own connector.PartitionProgress, files []listedFile,
+// value in offsets, or else just after its entry in history. progress is what the log has stored for the partition that
+// is being migrated, with its read history in the field Ledger.
+func (hm *historyMigration) encodeForFollower(ctx context.Context, progress connector.PartitionProgress, files []listedFile,
 	history readHistory, offsets map[string]fileOffset) ([]byte, error) {
 	store := offsetStore{format: hm.format, entries: make(map[string]string)}
 	if hm.format == formatGlob {
 		store.entries = hm.globMetadata
 	}
-	// globMetadata holds the store's entries that belong to no file, such as the time since which the glob is followed.
+	// hm.globMetadata holds the entries of the offset store that belong to no file. One of them is the time since which the
+	// store has tracked every file that the glob has read.
 	trackedSince, _ := binary.Uvarint([]byte(hm.globMetadata[keyTrackedSince]))
 	unfollowable := readHistory{files: make(map[uint64]historyEntry)}
 	for _, f := range files {
 		stored, hasOffset := offsets[f.path]
 		e, hasEntry := history.files[f.pathHash]
 		switch {
-		// The offset is that of a file that has been rotated since, and the entry is that of the file now at the path.
+		// The file was rotated: the stored offset belongs to the file that used to be at this path, and the history entry to
+		// the file that is there now. Both must be kept, but only one can be stored under the path.
 		case hasOffset && hasEntry && stored.inode != f.inode && hm.format == formatGlob:
 			if err := hm.addRetiredOffset(ctx, store, f, e); err != nil {
 				return nil, err
@@ -54,7 +59,7 @@ func (hm *historyMigration) encodeForFollower(ctx context.Context, own connector
 			if stored, err = hm.entryToOffset(ctx, f, e); err != nil {
 				return nil, err
 			}
-		// The tap starts at the end of its input (fromEnd), and the file existed when it first started, so skip its content.
+		// The tap is set to skip the content that existed when it first started, and this file is that old.
 		case hm.fromEnd && cmp.Or(platform.BirthTime(f.path), f.ctime) < int64(trackedSince):
 			stored = endOffset(f.path)
 		}
@@ -65,19 +70,19 @@ func (hm *historyMigration) encodeForFollower(ctx context.Context, own connector
 		}
 	}
 	if hm.format == formatGlob && len(unfollowable.files) > 0 {
-		store.entries[keyPassHistory] = string(unfollowable.encode())
+		store.entries[keyUnfollowableFiles] = string(unfollowable.encode())
 	}
+	// Also carry over the record of departed files, those that were read and have since been moved or rotated away.
 	store.addDeparted(history.departed...)
-	// own.Ledger is the partition's stored read history.
-	if len(own.Ledger) == 0 && len(offsets)+len(history.files) == 0 {
+	if len(progress.Ledger) == 0 && len(offsets)+len(history.files) == 0 {
 		return nil, nil // The input is entirely new, so the tap's `from` setting applies.
 	}
-	return hm.followTapFor(own).saveOffsets(store)
+	return hm.followTapFor(progress).saveOffsets(store)
 }
 
-// addRetiredOffset converts e to an offset, and stores that as retired. A retired offset is keyed by the file's identity
-// instead of its path, as is done when a glob has finished with a file. Whichever follower opens the file then continues
-// at that offset.
+// addRetiredOffset converts e to an offset, and stores that under the file's identity instead of its path. Such an
+// offset is called retired, because that is how a tap stores the offset of a file that it has stopped following.
+// Whichever follower opens the file then continues at that offset.
 func (hm *historyMigration) addRetiredOffset(ctx context.Context, store offsetStore, f listedFile, e historyEntry) error {
 	stored, err := hm.entryToOffset(ctx, f, e)
 	if stored.inode != 0 {
@@ -97,7 +102,8 @@ func (hm *historyMigration) entryToOffset(ctx context.Context, f listedFile, e h
 	defer in.Close()
 	stored := in.lastLineEnd()
 	prefix, err := scanRecordedPrefix(ctx, hm.tap.cfg, nil, f.path, e)
-	// A tap that reformats JSON into one document per line has offsets in its text that are not offsets in the file.
+	// A tap may reformat JSON into one document per line. Offsets in the resulting text are not offsets in the file, so
+	// they can be converted only if the file was read to its end.
 	switch reformatsJSON := prefix.splitsJSON || hm.tap.cfg.JSONPath != ""; {
 	case err != nil || !prefix.matches(e):
 		return fileOffset{}, err
@@ -106,15 +112,18 @@ func (hm *historyMigration) entryToOffset(ctx context.Context, f listedFile, e h
 		// The offset comes from a pass, which unlike a follower may stop within a line or a multi-line event. atPassEnd warns
 		// the follower that this may have happened.
 		stored.atPassEnd = prefix.lastLineEnd != prefix.end || hm.tap.cfg.Events != nil
-	// The file has more text after the part that was read.
+	// lookahead holds the characters that follow the part that was read, so the file was not read to its end.
 	case len(prefix.lookahead) > 0:
 		return fileOffset{}, unsafeEditError("the tap has got follow, and has read a part of %s as JSON that is not in lines", f.path)
 	default:
 		stored.offset = in.size
 	}
+	// Complete the position. partitionOffset counts the bytes before it in the partition, and trailingSum is a checksum of
+	// the text just before it, by which the follower verifies that the file is the same.
 	stored.partitionOffset = stored.offset
 	stored.trailingSum = in.checksumAt(stored.offset)
-	// eventOverlap counts the bytes after the offset that were already emitted as part of a multi-line event.
+	// If the multi-line events of stdout and stderr are interleaved, some bytes after the offset may already have been
+	// emitted. eventOverlap counts them.
 	stored.eventOverlap = e.eventOverlap
 	return stored, nil
 }
@@ -148,18 +157,18 @@ func (hm *historyMigration) mergeRangeEntries(ctx context.Context, f listedFile,
 		crc: prefix.end.fullCRC, rotationIdentity: f.rotationIdentity}, true, err
 }
 
-// historyForRange derives the encoded read history of one byte range from fileHistory, that of the entire file. own is
-// the stored progress of the range's partition, and own.Ledger is its read history so far.
-func (t *rangesTap) historyForRange(ctx context.Context, own connector.PartitionProgress, fileHistory readHistory) ([]byte, error) {
+// historyForRange derives the encoded read history of one byte range from fileHistory, that of the entire file. progress
+// is what the log has stored for the range's partition, and progress.Ledger is its read history so far.
+func (t *rangesTap) historyForRange(ctx context.Context, progress connector.PartitionProgress, fileHistory readHistory) ([]byte, error) {
 	e, known := fileHistory.files[hashPath(t.path)]
 	// Discard a stored history that is not an encoded readHistory, such as the offsets of a follower.
-	if historyFormat(own) != formatPass {
-		own.Ledger = readHistory{}.encode()
+	if historyFormat(progress) != formatPass {
+		progress.Ledger = readHistory{}.encode()
 	}
 	if !known {
-		return own.Ledger, nil
+		return progress.Ledger, nil
 	}
-	src, f, err := t.openSource(own.Partition)
+	src, f, err := t.openSource(progress.Partition)
 	if err != nil {
 		return nil, err
 	}
@@ -172,8 +181,11 @@ func (t *rangesTap) historyForRange(ctx context.Context, own connector.Partition
 		return fileHistory.encode(), nil // The range's reader will find that the file was replaced.
 	case src.file.parquetReader() != nil && len(scan.lookahead) > 0:
 		return nil, unsafeEditError("the tap has become shared, and has read only some rows of %s", t.path)
+	// Reading had not reached the first line of this range.
 	case src.file.parquetReader() == nil && e.size <= src.lineStart:
-		return own.Ledger, nil
+		return progress.Ledger, nil
+	// The range ends before the end of the file. Its history covers no more than the lines up to the first one of the next
+	// range.
 	case src.end >= 0:
 		end, err := (&rangeSource{byteRange: byteRange{src.end, -1}, file: src.file}).findFirstLine()
 		if err != nil {
@@ -184,7 +196,7 @@ func (t *rangesTap) historyForRange(ctx context.Context, own connector.Partition
 	prefix, err := scanPrefix(ctx, src.cfg, nil, t.path, src.lineStart, e.size)
 	e = historyEntry{fileFingerprint: fileFingerprint{f.pathHash, f.ctime, 0}, size: prefix.end.offset,
 		crc: prefix.end.fullCRC, rotationIdentity: f.rotationIdentity}
-	return updateRangeHistory(own.Ledger, e), err
+	return updateRangeHistory(progress.Ledger, e), err
 }
 
 // matchObjects builds the read history for the listed objects of an object store, by finding the stored entry of each.
@@ -202,16 +214,18 @@ func (hm *historyMigration) matchObjects(files []listedFile) (readHistory, error
 	}
 	rangeBytes := hm.tap.objects.rangeBytes
 	for _, f := range files {
-		// ownEntry belongs to f, which is an object or one range of it. objectEntry is stored under the object's plain path. It
-		// covers the entire object, or only the first range if a shared tap wrote it (fromSharedGlob).
-		ownEntry, objectEntry := newestStored(f.path), newestStored(f.object.Path)
-		// An equal statHash shows that the entry covers all of its range or object, and that the object has not changed.
+		// f is an object, or one range of an object, and listedEntry is the entry stored under f's own name. objectEntry is
+		// stored under the object's path, without a range. If a shared tap wrote objectEntry, its fromSharedGlob is set and it
+		// covers only the first range. Otherwise it covers the entire object. A missing entry has a pathHash of 0.
+		listedEntry, objectEntry := newestStored(f.path), newestStored(f.object.Path)
+		// statHash is a hash of the object's metadata, which an entry stores only if its range or object was read to the end.
+		// Equal hashes therefore show that the entry is complete, and that the object has not changed.
 		complete := objectEntry.statHash == f.statHash
 		switch isSplittable := f.object.Size > rangeBytes && text.CanStartAtAnyLine(hm.tap.cfg) && text.CompressionByName(f.object.Path) == ""; {
 		// The object is divided as before, or has no earlier progress that conflicts, so its entry carries over as it is.
 		case !isSplittable || objectEntry.fromSharedGlob == f.object.isRange() && objectEntry.pathHash != 0 || objectEntry.pathHash == 0 && f.object.isRange():
-			if ownEntry.pathHash != 0 {
-				history.files[f.pathHash] = ownEntry.historyEntry
+			if listedEntry.pathHash != 0 {
+				history.files[f.pathHash] = listedEntry.historyEntry
 			}
 			continue
 		// The object was read in ranges, and is now read in one piece. Add up the progress of all its ranges in objectEntry.
@@ -224,7 +238,7 @@ func (hm *historyMigration) matchObjects(files []listedFile) (readHistory, error
 		}
 		switch {
 		case complete:
-			// The object was read completely. An entry with its fingerprint says so, and needs no size or checksum.
+			// The object was read completely. The statHash of the new entry says so, and the entry needs no size or checksum.
 			history.files[f.pathHash] = f.newEntry(0, 0)
 		case objectEntry.size > 0 && objectEntry.ctime >= f.ctime:
 			return history, unsafeEditError("the tap divides its objects otherwise than before, and has read only a part of %s", f.object.Path)

@@ -15,9 +15,13 @@ import (
 // This file builds the read history of a partition after its tap was edited. A read history records which files have
 // been read, and how far. ../DESIGN.md has the rules.
 //
-// Progress is stored in two forms. A tap without follow stores a historyEntry for each file, with the size and checksum
-// of the text that it has read. A following tap stores a fileOffset for each file, in a map called its offset store.
-// A large file may be split into byte ranges, each of which is a partition with an entry of its own.
+// Progress is stored in two forms. A tap without the key "follow" stores a historyEntry for each file, with the size and
+// checksum of the text that it has read. A following tap stores a fileOffset for each file, in a map called its offset
+// store.
+//
+// A tap can divide its input into partitions in two ways. It may split a large file into byte ranges, each of which has
+// an entry of its own. Or several nodes may share a glob, whose files are then hashed by path into buckets. Each range
+// or bucket is a partition.
 
 // fileObservation says how far one current or previous partition of the role has read one file. It holds either a
 // history entry or a follower's offset, and records which partition that came from.
@@ -25,17 +29,18 @@ type fileObservation struct {
 	historyEntry               // if followerOffset is set, only pathHash is filled in
 	followerOffset *fileOffset // set if the partition followed the file
 	fileRange      *byteRange  // set if the entry describes a range
-	fromSharedGlob bool        // the partition was one of several among which the nodes divided the files of a glob
+	fromSharedGlob bool        // the partition was one bucket of a shared glob
 	seq            int         // higher for a partition that was read later
 	isOwn          bool        // comes from the partition being migrated
 }
 
-// historyMigration works out what a role has already read of a partition's files, under other partition names or in
-// other ways. It has three steps:
+// historyMigration works out how much of a partition's files the role read before the edit, when its tap may have had
+// other partitions or stored its progress in the other form. It has three steps:
 //
 //  1. addProgress collects the observations of all partitions, oldest first.
-//  2. matchFiles gives each current file the newest observation that fits its text. It looks under the file's path, and
-//     then under its path before a directory move. After that it looks for files that were rotated, moved or copied.
+//  2. matchFiles gives each current file the newest observation that still describes the file's content. It looks under
+//     the file's path, and then under its path before a directory move. After that it looks for files that were rotated,
+//     moved or copied.
 //  3. The result is encoded in the history format that the edited tap reads.
 type historyMigration struct {
 	positionMigrator
@@ -49,45 +54,50 @@ type historyMigration struct {
 
 	// A departed file is one that was read, and has since been moved or rotated away from its path.
 	departed           departedList
-	ownDeparted        departedList // departed files of the partition being migrated
-	ownObservations    []fileObservation
-	departedByInode    map[uint32]departedList
-	departedByPathHash map[uint32]departedList
+	ownDeparted        departedList            // departed files of the partition being migrated
+	ownObservations    []fileObservation       // observations that come from the partition being migrated
+	departedByInode    map[uint32]departedList // an index of departed, by the hash of the inode
+	departedByPathHash map[uint32]departedList // an index of departed, by the hash of the former path
 
 	listedPaths map[uint64]bool // path hashes of the tap's current files, in all partitions
 	moves       []dirMove       // directories that appear to have been moved or copied
 }
 
-// MergeHistories implements connector.PositionMigrator. It returns the encoded history of the partition own, merged with those of
-// the partitions that were read later.
-func (pm positionMigrator) MergeHistories(ctx context.Context, dir string, own connector.PartitionProgress,
-	later []connector.PartitionProgress) ([]byte, error) {
+// MergeHistories implements connector.PositionMigrator. ownProgress is the stored progress of the partition being
+// migrated, and laterProgress that of the partitions that were read after it. The result is one encoded history that
+// combines them.
+func (pm positionMigrator) MergeHistories(ctx context.Context, dir string, ownProgress connector.PartitionProgress,
+	laterProgress []connector.PartitionProgress) ([]byte, error) {
 	hm := historyMigration{positionMigrator: pm, pipelineDir: dir, byPathHash: make(map[uint64][]fileObservation),
 		byInode: make(map[uint64]fileObservation), globMetadata: make(map[string]string)}
-	// Later progress on a file that is split into ranges covers all ranges, and so replaces this range's own.
-	hasOwn := pm.ranges == nil || len(later) == 0
-	if hasOwn {
-		later = append([]connector.PartitionProgress{own}, later...)
+	// pm.ranges is set if the partition is a byte range of a file. Any later progress on that file covers all its ranges,
+	// and so replaces the progress of this one.
+	includeOwn := pm.ranges == nil || len(laterProgress) == 0
+	if includeOwn {
+		laterProgress = append([]connector.PartitionProgress{ownProgress}, laterProgress...)
 	}
-	for seq, r := range later {
-		if err := hm.addProgress(ctx, r, seq, hasOwn && seq == 0); err != nil {
+	for seq, progress := range laterProgress {
+		if err := hm.addProgress(ctx, progress, seq, includeOwn && seq == 0); err != nil {
 			return nil, err
 		}
 	}
+	// If the tap reads an object store such as S3, list its objects first. Here and below, the argument false allows a recent
+	// listing to be reused.
 	if pm.tap.objects != nil {
 		if err := (objectsTap{incrementalTap{filesTap: pm.tap}}).refreshListing(ctx, false); err != nil {
 			return nil, err
 		}
 	}
 	// The listing of the tap's current files is divided into buckets, one for each partition.
-	bucket, _ := pm.tap.bucketOfPartition(own.Partition)
+	bucket, _ := pm.tap.bucketOfPartition(ownProgress.Partition)
 	l, err := pm.tap.currentListing(false)
 	if err != nil {
 		return nil, err
 	}
-	// own.Ledger is the partition's stored read history. formatPass is the history format of a tap without follow.
-	if len(own.Ledger) == 0 && pm.format == formatPass && l.noMatchErr != nil && !pm.tap.cfg.Watch && !slices.ContainsFunc(hm.baseDirs, isMissing) {
-		return nil, nil // A new pattern must match. Opening the partition reports that it does not.
+	// Ledger is the partition's stored read history, and formatPass is the history format of a tap without "follow".
+	if len(ownProgress.Ledger) == 0 && pm.format == formatPass && l.noMatchErr != nil && !pm.tap.cfg.Watch && !slices.ContainsFunc(hm.baseDirs, isMissing) {
+		// The pattern has never been read and matches no file, which is an error. Opening the partition will report it.
+		return nil, nil
 	}
 	files := l.buckets[bucket]
 	// formatFileAcked means that the tap follows one file, which may be missing in the middle of a rotation.
@@ -99,12 +109,14 @@ func (pm positionMigrator) MergeHistories(ctx context.Context, dir string, own c
 	case err != nil:
 		return nil, err
 	case pm.format != formatPass:
-		return hm.encodeForFollower(ctx, own, files, history, offsets)
+		return hm.encodeForFollower(ctx, ownProgress, files, history, offsets)
 	case pm.ranges != nil:
-		return pm.ranges.historyForRange(ctx, own, history)
+		return pm.ranges.historyForRange(ctx, ownProgress, history)
 	}
 	updated := history.encode()
-	_ = pm.tap.localHistory.save(own.Partition, own.Ledger, updated) // The next pass saves it again, or warns.
+	// The node keeps a complete copy of the history, because the Raft log may have space for only part of it. An error can be
+	// ignored, since the next pass saves the copy again, or warns.
+	_ = pm.tap.localHistory.save(ownProgress.Partition, ownProgress.Ledger, updated)
 	return updated, nil
 }
 
@@ -114,28 +126,29 @@ func unsafeEditError(format, input string) error {
 	return &stream.ConfigError{Err: fmt.Errorf("%s, so lines would be read twice or never: take the edit back, or start over with --from-start", reason)}
 }
 
-// addProgress collects the observations of r, which must be later than all progress added so far.
-func (hm *historyMigration) addProgress(ctx context.Context, r connector.PartitionProgress, seq int, isOwn bool) error {
-	encoded, err := hm.AckedHistory(ctx, r) // The first releases stored only positions, and no histories.
+// addProgress collects the observations in one partition's progress, which must be later than all progress added so far.
+func (hm *historyMigration) addProgress(ctx context.Context, progress connector.PartitionProgress, seq int, isOwn bool) error {
+	encoded, err := hm.AckedHistory(ctx, progress) // For old releases, which stored only a position, this derives a history.
 	if err != nil {
 		return err
 	}
-	spec := hm.parsePartitionName(r.Partition)
+	spec := hm.parsePartitionName(progress.Partition)
 	if !slices.Contains(hm.baseDirs, spec.baseDir()) {
 		hm.baseDirs = append(hm.baseDirs, spec.baseDir())
 	}
 	if !slices.Contains(hm.patterns, spec.patterns[0]) || len(spec.patterns) > 1 {
 		hm.patterns = append(hm.patterns, spec.patterns...)
 	}
-	store := hm.followTapFor(r).loadOffsets(encoded)
-	// The history is a following tap's offset store, which may embed the history of an earlier pass.
+	store := hm.followTapFor(progress).loadOffsets(encoded)
+	// The format is nonzero if encoded is a following tap's offset store. If the tap once ran without "follow", the history
+	// from that time is embedded in the store.
 	if store.format != 0 {
-		encoded = []byte(store.entries[keyPassHistory])
+		encoded = []byte(store.entries[keyUnfollowableFiles])
 	}
-	history, err := decodeHistory((&localHistoryStore{dir: hm.tap.cfg.LedgerDir}).restore(r.Partition, encoded))
+	history, err := decodeHistory((&localHistoryStore{dir: hm.tap.cfg.LedgerDir}).restore(progress.Partition, encoded))
 	// lostEntries and truncated both mean that the stored progress lacks some of the files that were read.
 	if err != nil || history.lostEntries != nil || store.truncated {
-		return unsafeEditError("the tap's input has changed from %s, and this node lacks the full list of the files that were read there", r.Partition)
+		return unsafeEditError("the tap's input has changed from %s, and this node lacks the full list of the files that were read there", progress.Partition)
 	}
 	departed := append(history.departed, store.departed()...)
 	hm.departed = append(hm.departed, departed...)
@@ -156,7 +169,7 @@ func (hm *historyMigration) addProgress(ctx context.Context, r connector.Partiti
 		if err != nil || store.format == formatFileUnacked || path == keyFileList || path == keyTrackedSince {
 			continue
 		}
-		obs := fileObservation{historyEntry: historyEntry{fileFingerprint: fileFingerprint{pathHash: hashPath(cmp.Or(path, r.Partition))}},
+		obs := fileObservation{historyEntry: historyEntry{fileFingerprint: fileFingerprint{pathHash: hashPath(cmp.Or(path, progress.Partition))}},
 			followerOffset: &stored, seq: seq, isOwn: isOwn}
 		// The offset of a file that a followed glob has finished with (retired) belongs to no path, only to its inode.
 		if stored.retiredAt == 0 {
@@ -195,11 +208,14 @@ func (hm *historyMigration) matchFiles(ctx context.Context, files []listedFile, 
 	byPath, nameMatchOnly := make(map[uint64]historyEntry), make(map[uint64]bool)
 	for _, f := range files {
 		if f.isRegular {
+			// Record the hashes of the file's inode and of its path before any rotation, by which a rotated file is recognized.
 			f.rotationIdentity = rotationIdentityOf(f)
 		}
+		// Move the observations of this path out of hm.byPathHash. Those that are not chosen may describe an earlier file of the
+		// same name, which then counts as departed.
 		observations := hm.takeProgress(f.path)
 		obs, matches, err := hm.chooseObservation(ctx, f, observations)
-		hm.recordUnchosenAsDeparted(f, observations, obs, matches)
+		hm.recordReplacedFiles(f, observations, obs, matches)
 		switch {
 		case err != nil:
 			return readHistory{}, nil, err
@@ -213,7 +229,8 @@ func (hm *historyMigration) matchFiles(ctx context.Context, files []listedFile, 
 		}
 	}
 	for _, f := range files {
-		// After a rotation, the original path may be missing.
+		// After a rotation of app.log to app.log.1, app.log may be missing, so the loop above has not visited it. Collect its
+		// observations under its current path hash, including any from before a directory move, for matchRotations to find.
 		for _, original := range []string{logrotate.TrimCompressionExt(f.path), logrotate.OriginalPath(f.path)} {
 			if key := hashPath(original); original != "" && !hm.listedPaths[key] {
 				hm.byPathHash[key] = hm.takeProgress(original)
@@ -255,11 +272,12 @@ func (hm *historyMigration) chooseObservation(ctx context.Context, f listedFile,
 			}
 		case obs.fileRange != nil:
 			obs.historyEntry, matches, err = hm.mergeRangeEntries(ctx, f, observations[i:])
-		case obs.statHash == f.statHash:
+		case obs.statHash == f.statHash: // The inode, size and mtime are unchanged.
 			matches = true
 		default:
 			prefix, _ := scanRecordedPrefix(ctx, hm.tap.cfg, nil, f.path, obs.historyEntry) // The reader reports any error.
-			// If nothing follows the recorded text, the file was read to its end.
+			// lookahead holds the bytes after the recorded text. If there are none, and no decompression error (damaged) has ended
+			// the scan, the file was read to its end.
 			if matches = prefix.matches(obs.historyEntry); matches && len(prefix.lookahead) == 0 && !prefix.damaged {
 				obs.historyEntry = f.newEntry(obs.size, obs.crc)
 			}
@@ -291,7 +309,9 @@ func (hm *historyMigration) offsetToEntry(ctx context.Context, f listedFile, sto
 		return historyEntry{}, false
 	}
 	prefix, err := scanPrefix(ctx, withoutJSONSplitting(hm.tap.cfg), nil, f.path, 0, stored.offset)
+	// eventOverlap counts the bytes beyond the offset that were already emitted as part of a multi-line event.
 	e := historyEntry{fileFingerprint{f.pathHash, f.ctime, 0}, stored.offset, prefix.end.fullCRC, rotationIdentityOf(f), stored.eventOverlap}
+	// trailingSum is a checksum of the text just before the offset.
 	return e, err == nil && prefix.end.offset == stored.offset && prefix.end.trailingSum == stored.trailingSum
 }
 
@@ -347,8 +367,9 @@ func (hm *historyMigration) matchRotations(ctx context.Context, files []listedFi
 			delete(p.oldEntries, other.pathHash)
 			delete(p.history.files, other.pathHash)
 		}
-		// The path belongs to another partition, so only a rename can have brought its file here. Give the entry a made-up path
-		// hash and no log path, so that it can match only by the file's identity.
+		// The path now belongs to another partition, so its file can be in this one only if it was renamed. The entry must
+		// therefore match only by the file's identity, its inode or metadata. Give it a made-up path hash, and clear logPathHash,
+		// which would let it match by a rotated name such as app.log.1.
 		if hm.listedPaths[key] {
 			obs.pathHash = hash64(fmt.Append(nil, key))
 			obs.logPathHash = 0

@@ -10,10 +10,11 @@ import (
 	"sync"
 )
 
-// When an edit renames the partitions of a file tap, a historyMigration works out which of the current files were
-// already read. This file handles the case that a directory was moved or copied, after which a file may have both a
-// new path and a new inode. A read history stores only hashes of paths, so the migration guesses each file's previous
-// path, and confirms the guess by finding its hash in a history.
+// The partitions of a file tap are named after its paths, so they get new names if the user edits those paths or moves
+// the files. A historyMigration then works out which of the current files were already read under the old names. This
+// file handles the case that a directory was moved or copied, after which a file may have both a new path and a new
+// inode. A read history stores only hashes of paths, so the migration guesses each file's previous path, and confirms
+// the guess by finding its hash in a history.
 //
 // The migration has loaded the old histories into its map byPathHash. For the hash of each path, the map holds the
 // stored progress: one fileObservation for each history that says how much of that file was read.
@@ -32,11 +33,11 @@ func isBelow(dir, path string) bool {
 }
 
 // mayHaveMoved reports whether the input at newPath may be the input that was read at oldPath. pipelineDir is the
-// directory of the pipeline file. There are three cases:
+// current directory of the pipeline file. There are three cases:
 //
-//   - oldPath is within pipelineDir. The project has then stayed where it was, and no move is assumed. Only the file's
+//   - oldPath is within pipelineDir. That directory has then stayed where it was, and no move is assumed. Only the file's
 //     inode or its exact text can show that it is elsewhere now.
-//   - Only newPath is within pipelineDir. The entire project may have been moved or copied, so this may be a move.
+//   - Only newPath is within pipelineDir. That entire directory may have been moved or copied, so this may be a move.
 //   - Both are outside. This may be a move only if oldPath is gone, since a copy of an existing file is new input.
 func mayHaveMoved(pipelineDir, oldPath, newPath string) bool {
 	return !isBelow(pipelineDir, oldPath) && (isBelow(pipelineDir, newPath) || isMissing(oldPath))
@@ -51,11 +52,12 @@ func dirAndAncestors(dir string) (all []string) {
 }
 
 // previousPathHash returns the hash of the path that a file had before the move m, and whether progress is stored for
-// that path. A path that the tap still lists has not moved.
-func (hm *historyMigration) previousPathHash(m dirMove, path string) (key uint64, known bool) {
+// that path. If the previous path is still among the tap's files (listedPaths), the file has not moved, and wasRead is
+// false.
+func (hm *historyMigration) previousPathHash(m dirMove, path string) (pathHash uint64, wasRead bool) {
 	rest, below := strings.CutPrefix(path, m.to)
-	key = hashPath(m.from + rest)
-	return key, below && !hm.listedPaths[key] && hm.byPathHash[key] != nil && mayHaveMoved(hm.pipelineDir, m.from+rest, path)
+	pathHash = hashPath(m.from + rest)
+	return pathHash, below && !hm.listedPaths[pathHash] && hm.byPathHash[pathHash] != nil && mayHaveMoved(hm.pipelineDir, m.from+rest, path)
 }
 
 // maxSearchedBaseDirs limits the search for moved files to this many of the most recent base directories. A base
@@ -66,6 +68,7 @@ const maxSearchedBaseDirs = 16
 // it tries every move from an ancestor of that directory to an ancestor of the current base directory. It picks the
 // move under which the most files have a known previous path.
 func (hm *historyMigration) inferDirMoves(files []listedFile) {
+	// The name of the tap's partition contains its current pattern.
 	targets := dirAndAncestors(hm.parsePartitionName(hm.tap.partition).baseDir())
 	for _, base := range hm.baseDirs[max(0, len(hm.baseDirs)-maxSearchedBaseDirs):] {
 		var bestCount int
@@ -74,7 +77,7 @@ func (hm *historyMigration) inferDirMoves(files []listedFile) {
 			for _, to := range targets {
 				movedFiles := 0
 				for _, f := range files {
-					if _, known := hm.previousPathHash(dirMove{from, to}, f.path); known {
+					if _, wasRead := hm.previousPathHash(dirMove{from, to}, f.path); wasRead {
 						movedFiles++
 					}
 				}
@@ -95,43 +98,46 @@ func (hm *historyMigration) takeProgress(path string) []fileObservation {
 	progress := hm.byPathHash[hashPath(path)]
 	delete(hm.byPathHash, hashPath(path))
 	for _, m := range hm.moves {
-		if key, known := hm.previousPathHash(m, path); known {
-			progress = slices.Concat(progress, hm.byPathHash[key])
-			delete(hm.byPathHash, key)
+		if pathHash, wasRead := hm.previousPathHash(m, path); wasRead {
+			progress = slices.Concat(progress, hm.byPathHash[pathHash])
+			delete(hm.byPathHash, pathHash)
 		}
 	}
-	slices.SortStableFunc(progress, func(a, b fileObservation) int { return cmp.Compare(a.seq, b.seq) })
+	slices.SortStableFunc(progress, func(a, b fileObservation) int { return cmp.Compare(a.seq, b.seq) }) // seq is higher for a later read.
 	return progress
 }
 
 // matchExactCopies recognizes moved files by their content. If a file has no entry in history yet, and has exactly the
-// text of a file that was read and no longer exists, it gets an entry that marks it as read.
+// text of a file that was read and no longer exists, it gets an entry that marks it as read. offsets lists the files
+// that have already been given an offset to resume from, which are left alone.
 func (hm *historyMigration) matchExactCopies(ctx context.Context, files []listedFile, history readHistory, offsets map[string]fileOffset) {
-	alreadyMatched := make(map[logPrefix]bool) // the texts that history already has, by size and checksum
+	textsInHistory := make(map[logPrefix]bool) // logPrefix serves here only as a pair of size and checksum.
 	for _, e := range history.files {
-		alreadyMatched[logPrefix{size: e.size, crc: e.crc}] = true
+		textsInHistory[logPrefix{size: e.size, crc: e.crc}] = true
 	}
 	bySize := make(map[int64]map[uint32]uint64) // path hashes, by size and checksum
-	for key, progress := range hm.byPathHash {
+	for pathHash, progress := range hm.byPathHash {
 		for _, stored := range progress {
-			if stored.followerOffset != nil || stored.size == 0 || hm.listedPaths[key] || alreadyMatched[logPrefix{size: stored.size, crc: stored.crc}] {
+			// Skip the files that were followed, for which only an offset is stored, and the empty ones. Also skip the files that
+			// the tap still has at the same path, and the texts that history already covers.
+			if stored.followerOffset != nil || stored.size == 0 || hm.listedPaths[pathHash] || textsInHistory[logPrefix{size: stored.size, crc: stored.crc}] {
 				continue
 			}
 			if bySize[stored.size] == nil {
 				bySize[stored.size] = make(map[uint32]uint64)
 			}
-			bySize[stored.size][stored.crc] = key
+			bySize[stored.size][stored.crc] = pathHash
 		}
 	}
-	stillPresent := sync.OnceValue(hm.stillMatchedPaths)
+	stillPresent := sync.OnceValue(hm.stillPresentPaths)
 	for _, f := range files {
 		_, hasEntry := history.files[f.pathHash]
 		if _, hasOffset := offsets[f.path]; hasEntry || hasOffset || !f.isRegular || bySize[f.size] == nil {
 			continue
 		}
-		// Without a limit, scanPrefix computes the size and the checksum of the entire text.
+		// Compute the size and the checksum of the file's entire text.
 		prefix, err := scanPrefix(ctx, hm.tap.cfg, nil, f.path, 0, noLimit)
-		if key, known := bySize[prefix.end.offset][prefix.end.fullCRC]; err == nil && known && !stillPresent()[key] {
+		if pathHash, sameText := bySize[prefix.end.offset][prefix.end.fullCRC]; err == nil && sameText && !stillPresent()[pathHash] {
 			delete(bySize[prefix.end.offset], prefix.end.fullCRC)
 			f.rotationIdentity = rotationIdentityOf(f) // lets a later run recognize the file after a log rotation
 			history.files[f.pathHash] = f.newEntry(prefix.end.offset, prefix.end.fullCRC)
@@ -139,15 +145,16 @@ func (hm *historyMigration) matchExactCopies(ctx context.Context, files []listed
 	}
 }
 
-// stillMatchedPaths returns the hashes of the paths that the previous patterns still match.
-func (hm *historyMigration) stillMatchedPaths() map[uint64]bool {
-	keys := make(map[uint64]bool)
+// stillPresentPaths returns the hashes of the existing paths that match the tap's patterns, including those from before
+// the edit.
+func (hm *historyMigration) stillPresentPaths() map[uint64]bool {
+	pathHashes := make(map[uint64]bool)
 	for _, pattern := range hm.patterns {
-		result, _ := expandGlobs([]string{pattern}) // A plain path that is not a valid pattern is checked verbatim below.
+		result, _ := expandGlobs([]string{pattern}) // Ignore the error: the pattern may be a plain path with special characters.
 		for _, m := range result.all {
-			keys[hashPath(m.path)] = true
+			pathHashes[hashPath(m.path)] = true
 		}
-		keys[hashPath(pattern)] = !isMissing(pattern)
+		pathHashes[hashPath(pattern)] = !isMissing(pattern) // Also check the pattern as a plain path.
 	}
-	return keys
+	return pathHashes
 }

@@ -19,20 +19,22 @@ import (
 // A reset, below, is a stream.ErrReset. It means that the generation cannot continue, and a new one must start.
 
 // ResumePrevious implements connector.PositionMigrator. previous is the stored progress of a partition from before the
-// edit. The result is a tap that finishes that partition's generation, or nil if that is not possible.
-func (pm positionMigrator) ResumePrevious(ctx context.Context, dir string, previous connector.PartitionProgress) stream.Tap {
+// edit, and pipelineDir is the directory of the pipeline file. The result is a tap that finishes that partition's
+// generation, or nil if that is not possible.
+func (pm positionMigrator) ResumePrevious(ctx context.Context, pipelineDir string, previous connector.PartitionProgress) stream.Tap {
 	t := pm.tap
 	pos, _ := decodePosition(previous.Position)
 	// The format of the read history shows what kind of tap wrote it, and the partition's name encodes its paths or patterns.
-	format, oldSpec := historyFormat(previous), pm.parsePartitionName(previous.Partition)
+	format, oldPaths := historyFormat(previous), pm.parsePartitionName(previous.Partition)
 	mayBeSameInput := format == pm.format && t.objects == nil && filepath.Base(previous.Partition) == filepath.Base(t.partition) &&
-		(previous.Partition == t.partition || mayHaveMoved(dir, oldSpec.baseDir(), pm.parsePartitionName(t.partition).baseDir()))
+		(previous.Partition == t.partition || mayHaveMoved(pipelineDir, oldPaths.baseDir(), pm.parsePartitionName(t.partition).baseDir()))
 	switch {
-	// A followed glob (formatGlob) has a journal. So has a single followed file (formatFileAcked), if its positions store no
-	// hash of the settings that split it into records.
+	// The generation has a journal if it followed a glob (formatGlob), or if it followed a single file (formatFileAcked) and
+	// its positions lack ruleHash. That is the hash of the settings that split text into records. A tap with a journal omits
+	// it, because it never splits the same text again.
 	case format == formatGlob, format == formatFileAcked && pos.ruleHash == 0:
 		return pm.followTapFor(previous)
-	case !mayBeSameInput, len(oldSpec.patterns) != max(len(t.patterns), 1):
+	case !mayBeSameInput, len(oldPaths.patterns) != max(len(t.patterns), 1):
 		return nil
 	// A single followed file without a journal: finish its generation at the current end of the moved file.
 	case format == formatFileAcked:
@@ -40,17 +42,18 @@ func (pm positionMigrator) ResumePrevious(ctx context.Context, dir string, previ
 			return nil
 		}
 		return renamedPartitionTap{StopAtEnd(&followTap{cfg: t.cfg, path: t.path}).(journaledFollowTap), t.partition}
-	// Positions name their file unless the tap reads the text of a single file. The two kinds are not interchangeable.
+	// A position includes a file name, except in a tap that reads the text of one fixed file. The old and the new tap must
+	// agree in this, or the position is of no use.
 	case (pos.name == "") != (t.patterns == nil && !t.cfg.Files):
 		return nil
 	}
 	// Translate the previous read history (Ledger) to the current paths.
-	history, err := pm.MergeHistories(ctx, dir, connector.PartitionProgress{Partition: t.partition},
+	history, err := pm.MergeHistories(ctx, pipelineDir, connector.PartitionProgress{Partition: t.partition},
 		[]connector.PartitionProgress{{Partition: previous.Partition, Ledger: previous.Ledger}})
 	if err != nil {
 		return nil // The tap's own partition reports the error.
 	}
-	return movedPassTap{incrementalTap{t, history}, isMissing(oldSpec.baseDir())}
+	return movedPassTap{incrementalTap{t, history}, isMissing(oldPaths.baseDir())}
 }
 
 // renamedPartitionTap opens the only partition of a following tap, whatever partition name the caller passes.
@@ -89,6 +92,8 @@ func (t movedPassTap) Open(ctx context.Context, _ string, position stream.Positi
 		return nil, err
 	}
 	r, err := t.incrementalTap.Open(ctx, t.partition, pos.appendTo(nil))
+	// If the old directory is gone and the files are not copies, they were just renamed, and their ctimes still show which
+	// ones were read. Otherwise the files before the position must be verified.
 	if err != nil || t.oldDirMissing && !copied {
 		return r, err
 	}
@@ -104,7 +109,7 @@ func (t movedPassTap) Open(ctx context.Context, _ string, position stream.Positi
 // that was read.
 func (t movedPassTap) translatePosition(ctx context.Context, position stream.Position) (pos filePosition, copied bool, err error) {
 	pos, _ = decodePosition(position) // The position was validated when this tap was created.
-	// List the files anew (true), and accept patterns that match nothing (false).
+	// The arguments request a fresh listing, in which a pattern may match no file.
 	files, _, err := t.listPartition(t.partition, true, false)
 	if pos.name == "" || err != nil {
 		return pos, false, err
@@ -121,9 +126,10 @@ func (t movedPassTap) translatePosition(ctx context.Context, position stream.Pos
 		entry.size = noLimit
 	}
 	prefix, err := scanRecordedPrefix(ctx, t.cfg, nil, f.path, entry)
-	padded := prefix.end // The pass has supplied any missing final newline.
-	padded.advance([]byte{'\n'})
-	hasSameText := t.cfg.Files || prefix.end.fullCRC == entry.crc || padded.fullCRC == entry.crc
+	// A pass adds a newline to a file that lacks a final one, so the stored checksum may include that byte.
+	withNewline := prefix.end
+	withNewline.advance([]byte{'\n'})
+	hasSameText := t.cfg.Files || prefix.end.fullCRC == entry.crc || withNewline.fullCRC == entry.crc
 	if err != nil || filepath.Base(f.path) != filepath.Base(oldPath) || !hasSameText {
 		return pos, false, text.ResetErrorf("no file is the one that was read as %s", oldPath)
 	}
@@ -151,6 +157,8 @@ func commonSuffixLen(a, b string) (n int) {
 // ctimes are new.
 func (p *pass) verifyBytesBefore(ctx context.Context, pos filePosition) error {
 	var total, maxAddedNewlines int64
+	// Add up how much text this generation must have read from the finished files. That excludes what earlier generations
+	// have read, which is in the history. The pass may also have added a newline to each file that lacks a final one.
 	for _, f := range p.alreadyRead {
 		scan, err := scanPrefix(ctx, p.tap.cfg, nil, f.path, 0, noLimit)
 		if err != nil {
@@ -173,6 +181,8 @@ func (p *pass) verifyBytesBefore(ctx context.Context, pos filePosition) error {
 	if pos.offset > 0 {
 		inCurrentFile -= p.history.files[hashPath(pos.filePath())].size
 	}
+	// partitionOffset is all that the generation has read. Without the current file's part, it must equal total, give or
+	// take the added newlines.
 	if difference := pos.partitionOffset - inCurrentFile - total; total > 0 && (difference < 0 || difference > maxAddedNewlines) {
 		return text.ResetErrorf("the files before %s are others than those that were read", pos.filePath())
 	}

@@ -32,15 +32,15 @@ type Store interface {
 	Stat(ctx context.Context, path string) (Object, error)
 	// Open returns a download of an object from offset on. It does not send a request yet.
 	Open(o Object, offset int64) Download
-	// Away returns nil while the store is available. During an outage, it returns the error of a request that is being
-	// retried.
+	// Away reports an outage of the store, by returning the error of a request that is being retried. It returns nil while
+	// the store is available.
 	Away() error
 }
 
 // Object describes one version of an object, as a listing reports it.
 type Object struct {
 	Path    string    // includes the scheme and the bucket
-	Size    int64     // in bytes; a download may be longer or shorter
+	Size    int64     // in bytes; a download may differ, as when the store decompresses the object while serving it
 	Written time.Time // modification time
 	Version string    // changes with the content
 }
@@ -62,7 +62,8 @@ const (
 	// minStoreListInterval is the shortest pause between two listings. It is longer than for local files, because a store
 	// charges for each request.
 	minStoreListInterval = 2 * time.Second
-	// maxStoreListInterval bounds the pause after slow listings, which may have spent hours waiting for the store.
+	// maxStoreListInterval is the longest pause between two listings. The pause grows with the time that listings take, and
+	// those may have spent hours waiting for the store.
 	maxStoreListInterval = 5 * time.Minute
 	// firstListTimeout is how long Partitions waits for a listing.
 	firstListTimeout = 3 * time.Second
@@ -73,9 +74,9 @@ const (
 // NewObjectsTap returns a tap that reads the objects of a store that match the glob patterns.
 //
 // cfg.Shared means that the nodes of the role divide the input among themselves. The objects are then hashed into up to
-// 64 partitions, also called buckets, which have nothing to do with the store's buckets. A large object that is neither
-// compressed nor CSV is split into byte ranges, which go to different partitions. Without cfg.Shared, the objects form one
-// partition of this node, in the order of a glob.
+// 64 partitions. The code calls these hash buckets, which have nothing to do with the store's buckets. A large object that
+// is neither compressed nor CSV is split into byte ranges, which go to different partitions. Without cfg.Shared, the objects
+// form one partition of this node, and are read in the order in which the patterns would list local files.
 //
 // With cfg.Watch, the tap keeps listing the store, and reads a new object as soon as it is listed, since objects only
 // appear when they are complete.
@@ -85,7 +86,8 @@ func NewObjectsTap(store Store, patterns []string, cfg text.Config) (stream.Tap,
 		return nil, err
 	}
 	t := tap.(*filesTap)
-	// cfg.Series holds the name templates of the pipeline's rotating sinks.
+	// The tap must not read the pipeline's own output. cfg.Series holds the name templates of the sinks that write a series
+	// of files or objects.
 	t.objects = &objectStoreState{store: store, isOutput: fileseries.Matcher(cfg.Series...), rangeBytes: minRangeBytes, listPermit: make(chan struct{}, 1)}
 	return objectsTap{incrementalTap{filesTap: t}}, nil
 }
@@ -118,14 +120,14 @@ func ObjectVersions(ctx context.Context, store Store, patterns []string, cfg tex
 type objectStoreState struct {
 	store      Store
 	isOutput   func(path string) bool // reports whether the pipeline itself writes the object
-	rangeBytes int64                  // size of a range
+	rangeBytes int64                  // size of the byte ranges into which a large object is split
 	listPermit chan struct{}          // semaphore of size one, held while objects are listed
 	denied     sync.Map               // maps a path to its deniedObject
 
 	// singlePartition is set if the tap has only one partition even with cfg.Shared.
 	singlePartition atomic.Bool
-	// pinnedVersions holds the versions of the objects that are read in ranges; see pinVersions. It is nil until the run
-	// has a listing.
+	// pinnedVersions holds, by path, the version that all partitions must read of each object that is split into ranges. The
+	// first listing of a run sets it, in pinVersions. It is nil before that.
 	pinnedVersions atomic.Pointer[map[string]objectMatch]
 }
 
@@ -141,9 +143,10 @@ type deniedObject struct {
 // listing, and then delegates to the embedded tap, which uses that listing.
 type objectsTap struct{ incrementalTap }
 
-// Conform adopts the partitioning with which the role started to read, because the positions of a single partition mean
-// nothing to 64 partitions, and vice versa. hasOldNodes is set if the role has a node of a release before 0.4.0, which
-// always uses 64 partitions with cfg.Shared. See connector.TapCapabilities.
+// Conform makes the tap divide its input as the role has done so far: into one partition, or into 64. Stored positions are
+// valid only for that division. knownPartitions are the role's partitions in the Raft log. The names of hash buckets end in
+// "#" and a number. hasOldNodes is set if the role has a node of a release before 0.4.0, which always uses 64 partitions
+// with cfg.Shared. Conform is one of the optional methods in connector.TapCapabilities.
 func (t objectsTap) Conform(knownPartitions []string, hasOldNodes bool) {
 	switch {
 	case slices.Contains(knownPartitions, t.partition):
@@ -153,8 +156,8 @@ func (t objectsTap) Conform(knownPartitions []string, hasOldNodes bool) {
 	}
 }
 
-// Partitions implements stream.Tap. If the listing takes too long, it returns all possible partitions, so that the
-// status has partitions which can report what they are waiting for.
+// Partitions implements stream.Tap. If the listing takes too long, it returns all 64 possible partitions instead of
+// waiting. weir reports a tap's status by partition, so the user can then see that the tap is waiting for its store.
 func (t objectsTap) Partitions(ctx context.Context) (names []string, err error) {
 	if t.isPartitioned() {
 		listCtx, cancel := context.WithTimeout(ctx, firstListTimeout)
@@ -175,8 +178,8 @@ func (t objectsTap) Partitions(ctx context.Context) (names []string, err error) 
 }
 
 func (t objectsTap) Open(ctx context.Context, partition string, position stream.Position) (stream.Reader, error) {
-	// A new generation after earlier ones may belong to a run that another node has started, long after this node's
-	// listing. The pinned versions may then be out of date.
+	// A read history without a position means that a new generation starts. It may belong to a second run that another node
+	// has started long after this node's listing, so the pinned versions may be out of date.
 	if len(position) == 0 && len(t.history) > 0 {
 		t.objects.pinnedVersions.Store(nil)
 	}
@@ -239,16 +242,16 @@ func (t objectsTap) Lag(ctx context.Context, partition string, acked stream.Posi
 	return t.incrementalTap.Lag(ctx, partition, acked)
 }
 
-// refreshListing makes sure that the cached listing is current. With fresh, that means one which was started after the
-// call. Otherwise a recent one is good enough.
-func (t objectsTap) refreshListing(ctx context.Context, fresh bool) error {
+// refreshListing makes sure that the cached listing is current. With mustRelist, that means one which was started after
+// the call. Otherwise any listing that has not expired is good enough.
+func (t objectsTap) refreshListing(ctx context.Context, mustRelist bool) error {
 	seqAtCall := t.listings.startedSeq.Load()
 	if err := wait.Acquire(ctx, t.objects.listPermit); err != nil {
 		return err
 	}
 	defer func() { <-t.objects.listPermit }()
 	last, _ := t.currentListing(false)
-	if last.seq > seqAtCall || !fresh && time.Now().Before(last.expiresAt) {
+	if last.seq > seqAtCall || !mustRelist && time.Now().Before(last.expiresAt) {
 		return nil
 	}
 	l, startedAt := &fileListing{seq: t.listings.startedSeq.Add(1), unreadable: make(map[string]error)}, time.Now()
@@ -265,8 +268,8 @@ func (t objectsTap) refreshListing(ctx context.Context, fresh bool) error {
 	for _, files := range l.buckets {
 		slices.SortFunc(files, func(a, b listedFile) int { return cmp.Compare(a.path, b.path) })
 	}
-	// The duration includes retries, so one slow listing may only mean that the store was unavailable. The interval
-	// therefore follows the faster of the last two.
+	// To limit its cost, a listing is reused for a multiple of the time that listings take. That time includes retries, so one
+	// slow listing may only mean that the store was unavailable. Use the faster of the last two.
 	l.duration = time.Since(startedAt)
 	l.expiresAt = time.Now().Add(max(minStoreListInterval, min(listIntervalFactor*min(l.duration, last.duration), maxStoreListInterval)))
 	t.listings.mu.Lock()
@@ -279,16 +282,18 @@ func (t objectsTap) refreshListing(ctx context.Context, fresh bool) error {
 // replaces each such object with its version from the run's first listing. Each partition lists the store when it opens.
 // Without pinning, a partition could read its range of a newer version than the others, and no request would fail.
 func (t objectsTap) pinVersions(l *fileListing, all map[string]objectMatch) {
-	ranged := make(map[string]objectMatch)
+	splitObjects := make(map[string]objectMatch)
 	for path, m := range all {
 		if m.Size > t.rangeSize(m) {
-			ranged[path] = m
+			splitObjects[path] = m
 		}
 	}
-	t.objects.pinnedVersions.CompareAndSwap(nil, &ranged)
-	pinned := *cmp.Or(t.objects.pinnedVersions.Load(), &ranged)
-	for path := range ranged {
-		if _, isPinned := pinned[path]; !isPinned { // The partitions of its other ranges may already be done.
+	t.objects.pinnedVersions.CompareAndSwap(nil, &splitObjects)
+	pinned := *cmp.Or(t.objects.pinnedVersions.Load(), &splitObjects)
+	for path := range splitObjects {
+		// This object was not in the first listing. Partitions that would get some of its ranges may have finished already, so it
+		// could be read only in part. Leave it for the next run.
+		if _, isPinned := pinned[path]; !isPinned {
 			delete(all, path)
 			l.addUnreadable(path, errors.New("it was written after the run began: run again to read it"), false)
 		}
@@ -308,11 +313,14 @@ func (t objectsTap) rangeSize(m objectMatch) int64 {
 // objectMatch is an object that a pattern matches.
 type objectMatch struct {
 	Object
-	rank uint64 // orders the objects by the first pattern, and then by the alternative in its braces, that matches them
+	// rank sorts the objects. Its upper 32 bits are the index of the first pattern that matches the object. Its lower bits are
+	// the index of the matching alternative, if the pattern has braces such as {a,b}.
+	rank uint64
 }
 
-// matchPatterns returns the objects that the patterns match, by path. It records an unmatched pattern in l.
-func (t objectsTap) matchPatterns(ctx context.Context, l *fileListing, warn bool) (map[string]objectMatch, error) {
+// matchPatterns returns the objects that the patterns match, by path. If a pattern matches nothing, it stores an error in
+// l.noMatchErr. With warnOfMissing, it logs a warning if only some of the names in a pattern's braces exist.
+func (t objectsTap) matchPatterns(ctx context.Context, l *fileListing, warnOfMissing bool) (map[string]objectMatch, error) {
 	all := make(map[string]objectMatch)
 	for i, pattern := range t.patterns {
 		alternatives, _ := glob.ExpandBraces(pattern) // The pattern has been validated.
@@ -338,7 +346,7 @@ func (t objectsTap) matchPatterns(ctx context.Context, l *fileListing, warn bool
 		switch {
 		case !matched && l.noMatchErr == nil:
 			l.noMatchErr = &stream.ConfigError{Err: fmt.Errorf("%s matches no object", pattern)}
-		case matched && len(missing) > 0 && warn && !t.cfg.Watch:
+		case matched && len(missing) > 0 && warnOfMissing && !t.cfg.Watch:
 			text.Logger(t.cfg).Warn("objects that braces name are not there", "first", missing[0], "objects", len(missing))
 		}
 	}
@@ -346,7 +354,7 @@ func (t objectsTap) matchPatterns(ctx context.Context, l *fileListing, warn bool
 }
 
 // listMatches returns the objects that match a pattern whose braces have been expanded. It stops at one more than
-// maxObjects. If nothing matches, it falls back to a key that equals the pattern verbatim, such as a[1].
+// maxObjects. If nothing matches, it accepts an object whose path equals the pattern verbatim, such as one named a[1].
 func (s *objectStoreState) listMatches(ctx context.Context, pattern string) (objects []Object, err error) {
 	prefix, isLiteral := glob.LiteralPrefix(pattern)
 	matches, recursive := glob.KeyMatcher(pattern)
@@ -359,7 +367,7 @@ func (s *objectStoreState) listMatches(ctx context.Context, pattern string) (obj
 		case o.Path == pattern:
 			verbatim = []Object{o}
 		}
-		return !isLiteral && len(objects) <= maxObjects // A key that equals the prefix is listed first.
+		return !isLiteral && len(objects) <= maxObjects // For a pattern without wildcards, only the first object can match.
 	})
 	if isLiteral && errors.Is(err, fs.ErrPermission) {
 		o, err := s.store.Stat(ctx, prefix)
@@ -385,10 +393,12 @@ func (t objectsTap) addToListing(l *fileListing, m objectMatch) {
 		t.objects.denied.Delete(m.Path)
 	}
 	rangeBytes := t.rangeSize(m)
+	// Objects that are spread over several partitions are not read in the order of the patterns.
 	if t.isPartitioned() {
 		m.rank = 0
 	}
-	// Setting the lowest bit keeps the hash from being 0, which in a read history marks a partly read file.
+	// The hash lets the read history tell whether the object has changed. Setting its lowest bit keeps it from being 0, which
+	// the read history reserves for a partly read file.
 	statHash := crc32.ChecksumIEEE(fmt.Append(nil, m.Version, " ", m.Size)) | 1
 	for i := int64(0); i == 0 || i*rangeBytes < m.Size; i++ {
 		extent := &objectExtent{Object: m.Object, byteRange: byteRange{i * rangeBytes, min((i+1)*rangeBytes, m.Size)}}

@@ -22,7 +22,8 @@ const (
 	// maxPrefetches is how many objects a tap with one partition opens ahead of reading them, since each request takes
 	// tens of milliseconds.
 	maxPrefetches = 32
-	// objectHeadBytes is how much of an object is downloaded when it is opened. All prefetches together hold 8 MiB.
+	// objectHeadBytes is the size of an object's head: its first bytes, which are downloaded and buffered when it is opened.
+	// All prefetches together hold 8 MiB.
 	objectHeadBytes = 256 << 10
 	// minObjectHeadBytes is enough to detect the format, even of an object that is longer than its listing says.
 	minObjectHeadBytes = 512
@@ -61,7 +62,8 @@ func (t *filesTap) newObjectView(files []listedFile) *objectView {
 		return nil
 	}
 	v := &objectView{objectStoreState: t.objects, files: files, cfg: t.cfg, lineStarts: make(map[string]int64), prefetches: make(map[string]*prefetch)}
-	if !t.isPartitioned() { // With several partitions, the others keep the node busy during a request.
+	// Several partitions are read concurrently, which already hides the latency of their requests.
+	if !t.isPartitioned() {
 		v.prefetchLimit = maxPrefetches
 	}
 	return v
@@ -127,22 +129,24 @@ func (v *objectView) openExtent(ctx context.Context, extent *objectExtent) (*obj
 	if v.cfg.JSON {
 		size = jsonl.HeadBytes
 	}
-	// Read the head as the range [0, 1), so that a replaced object fails in the same way as for any other range.
-	entire, err := v.openWithHead(ctx, &objectExtent{Object: extent.Object, byteRange: byteRange{0, 1}}, size)
+	// Download the start of the object, to detect its format. Request it as the range [0, 1), because wrapError reports a
+	// replaced object differently if it is read in ranges.
+	entireObject, err := v.openWithHead(ctx, &objectExtent{Object: extent.Object, byteRange: byteRange{0, 1}}, size)
 	if err != nil {
 		return nil, err
 	}
-	entire.end = extent.Size
-	_ = entire.Close() // The next read reopens the download.
+	entireObject.end = extent.Size // From here on, the file covers the entire object.
+	_ = entireObject.Close()       // The next read reopens the download.
 	switch {
 	// The Parquet reader fetches the row groups of this range itself.
-	case text.IsParquet(entire):
-		return &objectFile{view: v, objectExtent: extent, lineStart: extent.start, isParquetRange: true, endsWithHead: true}, nil
-	// The object is plain text, which can be split at any line.
-	case text.DetectCompression(entire, extent.Path) == "" && text.WithJSONConversion(entire, nil, v.cfg) == nil && text.RejectUnsupportedFormat(entire) == nil:
+	case text.IsParquet(entireObject):
+		return &objectFile{view: v, objectExtent: extent, lineStart: extent.start, isParquetRange: true, endsWithHead: true}, nil // endsWithHead keeps Read from downloading anything.
+	// The object is not compressed, needs no conversion to JSON Lines, and is in a supported format. So it is plain text,
+	// which can be split at any line.
+	case text.DetectCompression(entireObject, extent.Path) == "" && text.WithJSONConversion(entireObject, nil, v.cfg) == nil && text.RejectUnsupportedFormat(entireObject) == nil:
 		return v.openWithHead(ctx, extent, objectHeadBytes)
 	case extent.start == 0:
-		return entire, nil
+		return entireObject, nil
 	}
 	// Return an empty file.
 	return &objectFile{view: v, objectExtent: extent, lineStart: extent.end, endsWithHead: true}, nil
@@ -150,6 +154,7 @@ func (v *objectView) openExtent(ctx context.Context, extent *objectExtent) (*obj
 
 // openWithHead opens an object, skips to the first line of the range, and buffers up to size bytes from there.
 func (v *objectView) openWithHead(ctx context.Context, extent *objectExtent, size int64) (*objectFile, error) {
+	// Start one byte before the range. If that byte is a newline, the range's first line begins exactly at its start.
 	o := &objectFile{view: v, objectExtent: extent, lineStart: max(0, extent.start-1)}
 	buf := make([]byte, max(minObjectHeadBytes, min(size, extent.Size-o.lineStart+1))) // The extra byte reveals the end.
 	for seekingLine := extent.start > 0; !o.reachedEnd && len(o.head) < len(buf) || seekingLine && !o.reachedEnd; {
@@ -172,6 +177,8 @@ func (v *objectView) openWithHead(ctx context.Context, extent *objectExtent, siz
 			o.head, o.reachedEnd = nil, true
 		}
 	}
+	// In the loop, reachedEnd meant that the download was over. For Read it means that all lines have been returned, which so
+	// far is true only if there are none.
 	o.reachedEnd = o.hasNoLines()
 	return o, nil
 }
@@ -186,7 +193,8 @@ func (v *objectView) checkNotReplaced(ctx context.Context, extent *objectExtent)
 	if _, err := o.downloadAt(ctx, make([]byte, 1), extent.Size-1); errors.Is(err, ErrReplaced) {
 		return o.wrapError("read", err)
 	}
-	return context.Cause(ctx) // A deleted or denied object has no new version that another node could read.
+	// Other errors do not matter. If the object was deleted or access is denied, no other node can read a new version either.
+	return context.Cause(ctx)
 }
 
 // close cancels all prefetches, and waits for their goroutines.
@@ -221,8 +229,8 @@ type objectFile struct {
 	reachedEnd     bool   // the last line of the range has been read
 	isParquetRange bool   // only newParquetReader reads such a file
 
-	body       Download // nil if no download is open
-	bodyOffset int64    // offset in the object of the next byte of body
+	download       Download // nil if no download is open
+	downloadOffset int64    // offset in the object of the download's next byte
 }
 
 // hasNoLines reports whether no line starts in the range. The last range extends to the real end of the object,
@@ -231,12 +239,12 @@ func (o *objectFile) hasNoLines() bool { return o.lineStart >= o.end && o.end < 
 
 // downloadAt reads from an offset in the object. It reuses the open download if that is at the right offset.
 func (o *objectFile) downloadAt(ctx context.Context, p []byte, offset int64) (int, error) {
-	if o.body == nil || o.bodyOffset != offset {
+	if o.download == nil || o.downloadOffset != offset {
 		_ = o.Close()
-		o.body, o.bodyOffset = o.view.store.Open(o.Object, offset), offset
+		o.download, o.downloadOffset = o.view.store.Open(o.Object, offset), offset
 	}
-	n, err := o.body.Read(ctx, p)
-	o.bodyOffset += int64(n)
+	n, err := o.download.Read(ctx, p)
+	o.downloadOffset += int64(n)
 	return n, err
 }
 
@@ -244,10 +252,12 @@ func (o *objectFile) downloadAt(ctx context.Context, p []byte, offset int64) (in
 // also records denied access, so that listings omit the object for a while.
 func (o *objectFile) wrapError(op string, err error) error {
 	switch {
-	// Other partitions may have finished the old version. Watch means that the tap keeps looking for new objects.
+	// Each range is a partition, and other ranges of the old version may already be finished. Starting this one over would
+	// silently mix the versions, so fail. A tap with Watch, which keeps looking for new objects, takes the next case.
 	case errors.Is(err, ErrReplaced) && o.isRange() && !o.view.cfg.Watch:
 		err = errors.New("it was replaced while its ranges were read, so the output may mix both versions: run again to read the new one")
-	case errors.Is(err, ErrReplaced): // A reset error tells weir that the input which was read before no longer exists.
+	// ResetErrorf returns a stream.ErrReset. It tells weir that the position is no longer valid, so a new generation starts.
+	case errors.Is(err, ErrReplaced):
 		err = text.ResetErrorf("it was replaced since it was listed")
 	case errors.Is(err, fs.ErrNotExist) && op == "read" && o.view.cfg.Watch:
 		err = text.ResetErrorf("it was removed, and its rest is lost")
@@ -305,9 +315,9 @@ func (o *objectFile) Seek(offset int64, whence int) (int64, error) {
 }
 
 func (o *objectFile) Close() error {
-	if o.body != nil {
-		o.body.Close()
-		o.body = nil
+	if o.download != nil {
+		o.download.Close()
+		o.download = nil
 	}
 	return nil
 }
@@ -346,9 +356,9 @@ func (r objectReader) Close() error {
 
 // Ledger returns the updated read history. It implements stream.LedgerReader.
 //
-// At the end of a pass, it fails if the pass has read a range of an object that has been replaced since. Another node
-// may have started in the meantime, and read its ranges from the new version. That node does not reread a partition
-// that is still being read here, so finishing with the old version would mix the two.
+// At the end of a pass, it fails if the pass has read a range of an object that has been replaced since. Each range is a
+// partition, and a node that started after the replacement reads its ranges from the new version. It leaves this range
+// alone, since it is being read here. Finishing it with the old version would therefore mix the two in the output.
 func (r objectReader) Ledger(ctx context.Context, position stream.Position, done bool) ([]byte, error) {
 	if done && !r.tap.cfg.Watch {
 		for _, f := range r.candidates { // the objects that the read history did not cover when the pass started
@@ -401,7 +411,8 @@ func (p *pass) digestsAt(name string) objectDigests {
 // matchesFinishedDigest reports whether the objects that look finished by their names and times are really those that
 // were read before pos.
 func (p *pass) matchesFinishedDigest(pos filePosition) bool {
-	// ageCutoff is the newest modification time that the earlier reader listed. For an object, ctime holds that time too.
+	// For an object, ctime holds the modification time. pos.ageCutoff is the newest such time that the reader which stored pos
+	// had seen in its listing.
 	finished := slices.DeleteFunc(slices.Clone(p.candidates), func(f listedFile) bool { return f.name >= pos.name || f.ctime > pos.ageCutoff })
 	return len(finished) == 0 || fingerprintDigest(finished...) == pos.digests.finished
 }

@@ -8,9 +8,12 @@ import (
 	"weir/internal/connector/text"
 )
 
-// Parquet input. The taps of this package deal only in text, so a Parquet file is presented as one JSON line per row,
-// and offsets and checksums refer to those lines. If a file is split into byte ranges, the text of a range consists of
-// the row groups that start within it, and its offsets start at 0.
+// This file adapts Parquet input. The taps of this package deal only in text, so a Parquet file is presented as one JSON
+// line per row, and offsets and checksums refer to those lines.
+//
+// A large file may be divided into byte ranges, so that several nodes can read it. Parquet stores rows in row groups,
+// which can be decoded independently. The text of a range consists of the row groups that start within it, and its
+// offsets start at 0.
 
 // IsParquet reports whether path names a regular file in the Parquet format.
 func IsParquet(path string) bool {
@@ -32,18 +35,19 @@ func newParquetReader(f text.InputFile, cfg text.Config) *parquet.Reader {
 	if !(isObject && o.isParquetRange) && !text.IsParquet(f) {
 		return nil
 	}
-	// Hive holds the columns that come from directory names such as app=web.
+	// Columns lists the columns that the user has selected. Hive adds columns that are not in the file, but in the names of its
+	// directories, as in Apache Hive: a directory app=web gives each row the column app with the value web.
 	in := parquet.Input{File: f, Name: f.Name(), Columns: cfg.Columns, Hive: text.HiveColumns(cfg, f.Name())}
-	// First and End are the byte range in which the row groups to read must start.
+	// Set the file's size, and the byte range from First to End in which the row groups to read must start.
 	if isObject {
 		in.File = objectReaderAt{o}
 		in.Size = o.Size
 		in.First = o.start
 		in.End = o.end
-	} else if info, err := f.Stat(); err == nil { // The caller runs into a Stat error itself, and reports it.
+	} else if info, err := f.Stat(); err == nil { // If Stat fails here, it also fails for the caller, which reports it.
 		in.Size = info.Size()
 		in.First, in.End = text.RowGroupRange(cfg)
-		in.Pruning = text.ReadColumns(cfg) // lets the reader skip columns that no downstream step reads
+		in.Pruning = text.ReadColumns(cfg) // lets the reader also skip selected columns that no downstream step reads
 	}
 	return parquet.NewReader(in)
 }
@@ -61,7 +65,7 @@ func (in *inputFile) parquetReader() *parquet.Reader {
 // checksum of the last few KiB of text before offset, so decoding starts at the group in which that text begins.
 func (in *inputFile) rowGroupFor(offset int64) parquet.RowPosition {
 	if rows := in.parquetReader(); rows != nil {
-		return rows.RowGroupStart(checksumStart(offset, 0))
+		return rows.RowGroupStart(checksumStart(offset, 0)) // 0 is the offset at which the text begins.
 	}
 	return parquet.RowPosition{}
 }
@@ -71,14 +75,14 @@ func (in *inputFile) rowGroupFor(offset int64) parquet.RowPosition {
 func (in *inputFile) discardUpTo(offset int64, group parquet.RowPosition) (int64, error) {
 	skipped := int64(0)
 	if rows := in.parquetReader(); rows != nil && group.Offset <= offset {
-		skipped = rows.Resume(group)
+		skipped = rows.Resume(group) // Resume jumps to the group, and returns the offset of its text.
 	}
 	n, err := io.CopyN(io.Discard, in.decoder, offset-skipped)
 	return skipped + n, err
 }
 
-// objectReaderAt gives random access to an entire object, regardless of range boundaries. Consecutive reads share one
-// request.
+// objectReaderAt gives random access to an entire object, even outside the byte range that its objectFile covers. A read
+// that starts where the previous one ended continues the same download, without a new request to the store.
 type objectReaderAt struct{ file *objectFile }
 
 func (r objectReaderAt) ReadAt(p []byte, offset int64) (n int, err error) {

@@ -13,8 +13,8 @@ import (
 
 // pass is one generation of a partition: a single scan over a fixed set of files. It reads whatever the read history,
 // the record of all earlier generations, does not cover. The history has an entry for each file, with the size and
-// checksum of the text that was read. The entry also has the file's fingerprint: metadata such as its ctime, which
-// shows that the file is unchanged without reading it.
+// checksum of the text that was read. The entry also has the file's fingerprint, which shows that the file is unchanged
+// without reading it. A fingerprint consists of the path's hash, the ctime, and statHash, a hash of inode, size and mtime.
 //
 // A pass has four steps:
 //
@@ -24,12 +24,12 @@ import (
 //  4. After the reader has stopped, Ledger returns the updated history.
 //
 // A generation can have several readers in turn: after a crash, a new one resumes at the position of the earlier
-// reader. Sinks deduplicate by sequence number, so it must produce the same records as before. Files that have
-// appeared since are left for the next generation. Any other change that could shift the numbers is a reset: the pass
-// fails with stream.ErrReset, which says that it cannot resume at that position.
+// reader. Sinks deduplicate by sequence number, so the new reader must give each number to the same record as before.
+// Files that have appeared since are therefore left for the next generation. If the files have changed in any other way
+// that could shift the numbers, the pass cannot resume. It fails with stream.ErrReset, and a new generation starts.
 type pass struct {
 	tap            *filesTap
-	storeView      *objectView // access to the objects of an object store; nil for local files
+	storeView      *objectView // set if the "files" are objects in a store such as S3; nil for local files
 	partition      string
 	listing        *fileListing
 	initialHistory []byte // the encoded history that the pass started with
@@ -38,17 +38,19 @@ type pass struct {
 	oldEntries           map[uint64]historyEntry // entries of initialHistory, by path hash
 	history              readHistory             // the history being built; it has entries only for files that still exist
 	candidates           []listedFile            // files that initialHistory does not cover
-	alreadyRead          []listedFile            // files that an earlier reader of this generation finished, missing from history
+	alreadyRead          []listedFile            // candidates that an earlier reader of this generation has finished; Ledger adds them to history
 	tasks                []fileTask              // sorted by name
 	// ageCutoff is a ctime that separates this generation's files from the next one's: every file that is left for the
 	// next generation has a later ctime. Positions store it.
 	ageCutoff int64
 
-	// The remaining fields matter only for an object store, where times alone do not show which objects are new. Each
-	// position therefore has two digests (sums of fingerprint hashes): of the finished objects, and of the remaining ones.
-	// digests holds those of the last position.
+	// The remaining fields matter only for an object store, where a new object may look as old as one that was read. To
+	// detect that, each position has two digests, which are sums of the hashes of fingerprints. One covers the objects that
+	// are finished, and the other those that remain.
+	//
+	// digests holds the two digests for the most recent position.
 	digests       objectDigests
-	digestedTasks int // number of tasks before that position
+	digestedTasks int // number of tasks before that position, which digests no longer counts as remaining
 	// metadataChanged lists the files that have a new fingerprint but the same text as before, such as an object that was
 	// uploaded again. They get no task. An object moves from here to digests.finished once the position has passed it.
 	metadataChanged []listedFile
@@ -57,18 +59,20 @@ type pass struct {
 // fileTask is a file that a pass reads.
 type fileTask struct {
 	listedFile
-	from        checksummedOffset // where reading starts
-	replaced    bool              // the file has other content than its history entry records
-	started     bool              // the file has been opened and counted
-	jsonUnsplit bool              // do not convert JSON documents to lines, since a release before 0.4.0 has started this file
-	result      *historyEntry     // nil until the file has been read to its end
+	from     checksummedOffset // where reading starts
+	replaced bool              // the file has other content than its history entry records
+	started  bool              // the file has been opened and counted
+	// jsonUnsplit turns off the conversion of JSON input to one document per line. It is set if a release before 0.4.0, which
+	// lacked that conversion, began to read this file, because the position then refers to the unconverted text.
+	jsonUnsplit bool
+	result      *historyEntry // nil until the file has been read to its end
 }
 
 // passProgress is extra state in the position of a pass. It is packed into the position's inode field, so that the
 // stored format stays compatible: releases without read histories ignore that field.
 type passProgress struct {
 	fullCRC          uint32 // CRC-32C of the current file up to the position
-	filesLeft        int    // number of files after the current one; -1 if the position does not come from a pass
+	filesLeft        int    // number of files after the current one; -1 if the position was stored without a passProgress
 	inaccessibleDirs uint8  // number of paths that could not be listed because a directory was inaccessible
 }
 
@@ -83,10 +87,12 @@ func (p *filePosition) progress() passProgress {
 	return passProgress{uint32(p.inode >> 32), int(p.inode&(1<<filesLeftBits-1)) - 1, uint8(p.inode >> filesLeftBits)}
 }
 
-// validateAgeCutoff returns the position of an earlier reader, with its ageCutoff cleared if that cannot be trusted.
-// Files in a directory that has since become accessible look as old as those that were read, and so may a new object.
-// Without the cutoff, no file counts as read because of its age. Some files are then read twice, but none is lost.
-func (p *pass) validateAgeCutoff(pos filePosition) filePosition {
+// clearUntrustedCutoff returns pos, the position of an earlier reader, with its ageCutoff cleared if that is unreliable.
+//
+// A file normally counts as read if its name sorts before the position and its ctime is not after the cutoff. That can
+// also be true of unread files: those in a directory that the earlier reader could not access, and new objects with old
+// times. Without the cutoff, no file counts as read because of its age. Some files are then read twice, but none is lost.
+func (p *pass) clearUntrustedCutoff(pos filePosition) filePosition {
 	if p.listing.inaccessibleDirs < pos.progress().inaccessibleDirs || p.storeView != nil && !p.matchesFinishedDigest(pos) {
 		pos.ageCutoff = 0
 	}
@@ -103,7 +109,7 @@ func (t *filesTap) newPass(partition string, encoded []byte, fresh bool, current
 	if err != nil {
 		return nil, nil, err
 	}
-	files, l, err := t.listPartition(partition, fresh, false)
+	files, l, err := t.listPartition(partition, fresh, false) // false: finding no file is not an error
 	if err != nil {
 		return nil, nil, err
 	}
@@ -124,7 +130,9 @@ func (t *filesTap) newPass(partition string, encoded []byte, fresh bool, current
 	}
 	for _, f := range files {
 		if e, known := old.files[f.pathHash]; known {
-			if f.object != nil && e.statHash == f.statHash { // The same content may have been uploaded again.
+			// An object's statHash covers its version and size. If only the time differs, the same content was uploaded again. Store
+			// the new fingerprint, so that the history still covers the object.
+			if f.object != nil && e.statHash == f.statHash {
 				e.fileFingerprint = f.fileFingerprint
 				old.files[f.pathHash] = e
 			}
@@ -163,8 +171,8 @@ func (p *pass) recordPartialFile(pos filePosition) {
 	// The entry has a fingerprint that matches no file, the size and checksum of the text read so far, and the hashes that
 	// identify the file after a rotation.
 	//
-	// eventOverlap is for logs that interleave multi-line events, such as stack traces, of stdout and stderr. An emitted
-	// event can then include lines beyond the offset, which must not be emitted again.
+	// Its last field, eventOverlap, counts bytes after the offset that were already emitted and must not be emitted again.
+	// Such bytes exist if a log interleaves the lines of two multi-line events, one from stdout and one from stderr.
 	e := historyEntry{fileFingerprint{key, pos.ageCutoff, 0}, pos.offset, pos.progress().fullCRC,
 		rotationIdentity{p.oldEntries[key].inodeHash, hashLogPath(pos.filePath())}, pos.eventOverlap}
 	if slices.ContainsFunc(p.candidates, func(f listedFile) bool { return f.pathHash == key && f.isRegular }) {
@@ -184,12 +192,15 @@ func (p *pass) planTasks(ctx context.Context, candidates []listedFile, from *fil
 		// On a fresh start, take each file that is ready. A watched file is not ready while it is still being written.
 		case from == nil:
 			include = p.tap.isReady(f)
+		// The file sorts before the position. If it is old enough, the earlier reader has finished it. Otherwise it is deferred.
 		case f.name < from.name && !fromStart:
 			if f.ctime <= from.ageCutoff {
 				p.alreadyRead = append(p.alreadyRead, f)
 				continue
 			}
 		default:
+			// Take the earlier reader's current file, and the files that are old enough for it to have listed them. If its position
+			// has no passProgress, also take any other file that is ready.
 			include = f.name == from.name || f.ctime <= from.ageCutoff || from.progress().filesLeft < 0 && p.tap.isReady(f)
 		}
 		if !include {
@@ -229,13 +240,14 @@ func (p *pass) addTask(ctx context.Context, f listedFile) error {
 		p.tap.setUnreadable(p.partition, f.path, unwrapPathError(err))
 	case err != nil:
 		return err
-	// The file has the recorded text and nothing after it (lookahead), so only its metadata has changed.
+	// The file still starts with the recorded text. No bytes follow that text (lookahead is empty), and the reason is not a
+	// failure to decompress them (damaged). So only the file's metadata has changed.
 	case prefix.matches(e) && len(prefix.lookahead) == 0 && !prefix.damaged:
 		p.history.files[f.pathHash], p.metadataChanged = f.newEntry(e.size, e.crc), append(p.metadataChanged, f)
 	// The file has grown. That counts as a replacement if each file is one record (cfg.Files).
 	case prefix.matches(e) && !p.tap.cfg.Files:
 		from := prefix.resumeOffset()
-		warnIfContinued(p.tap.cfg, p.storeView, f.path, e.size, from.offset) // The file's last line may have grown since it was read.
+		warnIfContinued(p.tap.cfg, p.storeView, f.path, e.size, from.offset) // Warn if the new text extends the last line that was read.
 		from.eventOverlap = e.eventOverlap
 		p.tasks = append(p.tasks, fileTask{listedFile: f, from: from})
 	default:
@@ -246,8 +258,8 @@ func (p *pass) addTask(ctx context.Context, f listedFile) error {
 	return nil
 }
 
-// resumeAt makes the pass continue at from. The error is a reset if the records after from might differ from those of
-// the earlier reader, because sinks would drop them as duplicates.
+// resumeAt makes the pass continue at from. It returns stream.ErrReset if the records after from might differ from those
+// of the earlier reader, because sinks would drop them as duplicates.
 func (p *pass) resumeAt(ctx context.Context, from filePosition) error {
 	progress := from.progress()
 	filesLeft := 0
@@ -269,6 +281,8 @@ func (p *pass) resumeAt(ctx context.Context, from filePosition) error {
 	}
 	t := &p.tasks[current]
 	start := checksummedOffset{from.offset, from.trailingSum, progress.fullCRC, from.eventOverlap}
+	// The current file may have changed since the earlier reader listed it. If it has grown, the records of all later files
+	// would get other numbers, so it must be the last file. The text that was already read must also be the same.
 	if t.isRegular && (progress.filesLeft < 0 || t.ctime > from.ageCutoff) {
 		if progress.filesLeft > 0 {
 			return text.ResetErrorf("%s was changed since the files were listed", t.path)
@@ -291,8 +305,8 @@ func (p *pass) resumeAt(ctx context.Context, from filePosition) error {
 // startTask counts task i in the tap's stats when its file is first opened.
 func (p *pass) startTask(i int) {
 	t := p.tasks[i]
-	// A file can be opened twice. The reader may already have opened it when SkipFile abandons an earlier file with bad
-	// input, and goes back to the file after that one.
+	// A file can be opened twice. The reader opens the next files before it has emitted all records of the current one. If it
+	// then abandons the current file because of bad input, it opens the next file again.
 	if t.started {
 		return
 	}
@@ -304,6 +318,7 @@ func (p *pass) startTask(i int) {
 	p.tap.updateCounts(p.partition, t.addToCounts)
 }
 
+// addToCounts counts the task in a tap's file statistics, as a replaced, resumed or new file.
 func (t fileTask) addToCounts(in *stream.Input) {
 	switch {
 	case t.replaced:
@@ -400,8 +415,9 @@ func (p *pass) recordFileAsRead(ctx context.Context, f listedFile) error {
 	if current, _, statErr := statFile(f.path); statErr != nil || current.fileFingerprint != f.fileFingerprint {
 		return nil
 	}
-	// The entry may describe content that has since been replaced. An earlier reader that found this out (see addTask) has
-	// recorded it only in memory, so remember the old content again, in case it reappears under another path.
+	// The file's old entry is about to be overwritten, and may describe content that has since been replaced. Remember that
+	// content, in case it reappears under another path. An earlier reader may have done the same in addTask, but only in its
+	// own memory.
 	if e, known := p.history.files[f.pathHash]; known && err == nil {
 		p.addDeparted(e)
 	}

@@ -15,19 +15,19 @@ import (
 // pass (one scan over the files of a glob) would read them twice. Only waiting distinguishes this from two inputs that
 // really are alike, so the pass waits for the truncation. If none comes, it reads both files and loses nothing.
 
-// copyTruncateTimeout is how long a pass waits for a copy that keeps growing. It allows for several gigabytes on a slow
-// disk.
+// copyTruncateTimeout is the longest that a pass waits for a rotation to finish. It allows for copying several gigabytes
+// on a slow disk.
 const copyTruncateTimeout = time.Minute
 
 // newPassAfterRotation lists the files of a partition once no copytruncate rotation is in progress. It returns a new
-// pass, and the files that the read history does not cover. currentName is the file that an earlier reader of this
-// generation was in, or "".
-//
-// A tap that watches for new files (cfg.Watch) need not wait, since it reads only files that have stopped changing.
+// pass, and the files that the read history does not cover. If the pass resumes an interrupted generation, currentName
+// is the file in which reading had stopped. Otherwise it is "".
 func (t incrementalTap) newPassAfterRotation(ctx context.Context, partition, currentName string) (*pass, []listedFile, error) {
 	for startedAt := time.Now(); ; {
 		// The argument true forces a fresh listing instead of a cached one.
 		p, candidates, err := t.newPass(partition, t.history, true, currentName)
+		// There is no need to wait if the tap reads a single file instead of patterns, or reads an object store. Nor is there if
+		// it watches for new files, since it then reads only files that have stopped changing.
 		if err != nil || t.patterns == nil || t.objects != nil || t.cfg.Watch || time.Since(startedAt) > copyTruncateTimeout {
 			return p, candidates, err
 		}
@@ -48,7 +48,8 @@ func (t incrementalTap) newPassAfterRotation(ctx context.Context, partition, cur
 // isCopyInProgress reports whether f looks like a fresh copy of a listed log: it was just written, its name is that of
 // the log plus a number or date, and it starts with the same text.
 func (t *filesTap) isCopyInProgress(ctx context.Context, l *fileListing, f listedFile) bool {
-	if !f.isRegular || time.Since(time.Unix(0, f.ctime)).Abs() >= watchQuietPeriod { // not changed in the last few seconds
+	// A file that has not changed for watchQuietPeriod, a few seconds, is no longer being copied.
+	if !f.isRegular || time.Since(time.Unix(0, f.ctime)).Abs() >= watchQuietPeriod {
 		return false
 	}
 	logPath := logrotate.OriginalPath(f.path)
@@ -57,6 +58,7 @@ func (t *filesTap) isCopyInProgress(ctx context.Context, l *fileListing, f liste
 	if !listed || !files[i].isRegular || f.isEmpty || files[i].size < f.size {
 		return false
 	}
+	// Checksum the first bytes of the supposed copy, and then the same number of bytes of the log.
 	copied, err := scanPrefix(ctx, text.Config{}, nil, f.path, 0, min(f.size, maxHeadBytes))
 	if err != nil {
 		return false // The reader reports the error.

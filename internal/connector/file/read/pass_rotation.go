@@ -22,12 +22,13 @@ import (
 //  1. A renamed file is recognized by its inode (matchRenames).
 //  2. A copy is recognized by a rotated name, such as app.log.1, together with matching text (matchCopies).
 //
-// In this file, a log is the original of rotated files, such as app.log. ../DESIGN.md has the full rules.
+// In this file, "log" means the path that the application writes to, such as app.log. Its rotations are the files that
+// derive from it, such as app.log.1 and app.log.2.gz.
 
 // rotationIdentity holds the properties of a file that survive a log rotation.
 type rotationIdentity struct {
 	inodeHash   uint32 // hash of inode and birth time; 0 if the file system has no birth times
-	logPathHash uint32 // hash of the path that this file may be a rotation of; 0 if there is none
+	logPathHash uint32 // hash of the log's path, such as app.log for app.log.1; 0 if the name is not that of a rotation
 }
 
 func rotationIdentityOf(f listedFile) rotationIdentity {
@@ -62,7 +63,8 @@ type entryMatcher struct {
 }
 
 // matchRotatedFiles fills in the rotationIdentity of each candidate, and moves entries to the files that were read
-// under another path. Entries that match no file go to the history's list of departed files, in case they reappear.
+// under another path. An entry that matches no file is recorded as departed, so that its text is recognized if it
+// reappears later.
 func (p *pass) matchRotatedFiles(ctx context.Context) error {
 	m := entryMatcher{p.tap.cfg, p.oldEntries, p.history.files, make(map[uint64]listedFile), make(map[uint64]historyEntry)}
 	var candidates []listedFile
@@ -91,6 +93,7 @@ func (p *pass) matchRotatedFiles(ctx context.Context) error {
 	}
 	// Keep the entries of files that may still exist, although the directory listing could not see them.
 	p.retainUnlistedEntries(m.unmatched)
+	// An entry that the new history still has at its old path has not departed.
 	maps.DeleteFunc(m.unmatched, func(key uint64, e historyEntry) bool { return m.newEntries[key] == e })
 	p.addDeparted(slices.Collect(maps.Values(m.unmatched))...)
 	return context.Cause(ctx)
@@ -119,24 +122,24 @@ func (m *entryMatcher) assignEntry(key uint64, f listedFile) {
 // matchRenames recognizes renamed files by their inodes, and moves their entries to the new paths. It returns the
 // remaining candidates.
 func (m *entryMatcher) matchRenames(candidates []listedFile) (others []listedFile) {
-	type matchKey struct{ inodeHash, statHash uint32 }
+	type fileHashes struct{ inodeHash, statHash uint32 }
 	isSameFile := func(e historyEntry, f listedFile) bool {
 		return e.statHash == f.statHash || e.inodeHash != 0 && e.inodeHash == f.inodeHash
 	}
-	keys := make(map[matchKey]uint64)
+	entryKeys := make(map[fileHashes]uint64) // the path hash of each unmatched entry, by the hashes that a rename preserves
 	for _, key := range slices.Sorted(maps.Keys(m.unmatched)) {
 		e := m.unmatched[key]
 		if f, exists := m.candidates[key]; exists && isSameFile(e, f) {
 			continue
 		}
-		if keys[matchKey{e.inodeHash, e.statHash}] = key; e.inodeHash != 0 {
-			keys[matchKey{e.inodeHash, 0}] = key // The file may have grown.
+		if entryKeys[fileHashes{e.inodeHash, e.statHash}] = key; e.inodeHash != 0 {
+			entryKeys[fileHashes{e.inodeHash, 0}] = key // The file may have grown.
 		}
 	}
 	for _, f := range candidates {
-		key, known := keys[matchKey{f.inodeHash, f.statHash}]
+		key, known := entryKeys[fileHashes{f.inodeHash, f.statHash}]
 		if !known && f.inodeHash != 0 {
-			key, known = keys[matchKey{f.inodeHash, 0}]
+			key, known = entryKeys[fileHashes{f.inodeHash, 0}]
 		}
 		ownEntry, hasOwn := m.oldEntries[f.pathHash]
 		if _, available := m.unmatched[key]; known && available && !(hasOwn && isSameFile(ownEntry, f)) {
@@ -148,16 +151,18 @@ func (m *entryMatcher) matchRenames(candidates []listedFile) (others []listedFil
 	return others
 }
 
-// logPrefix identifies the start of a text among the files of one log.
+// logPrefix describes the first size bytes of a log or of one of its rotations. If two files have the same logPrefix, one
+// is taken to be a copy of the other.
 type logPrefix struct {
 	logPathHash uint32
 	size        int64
 	crc         uint32
 }
 
-// matchCopies considers each candidate that is named like a rotation of some log, and assigns it the longest entry of
-// that log whose text it starts with.
+// matchCopies finds the candidates that are copies of files that were read. For a candidate that is named like a rotation
+// of some log, it looks for entries of that log whose text the candidate starts with, and assigns it the longest.
 func (m *entryMatcher) matchCopies(ctx context.Context, candidates []listedFile) {
+	// sizes lists, for each log, the prefix lengths that are worth checksumming. keys maps a prefix to the entries that have it.
 	sizes, keys := make(map[uint32][]int64), make(map[logPrefix][]uint64)
 	for _, key := range slices.Sorted(maps.Keys(m.unmatched)) {
 		e := m.unmatched[key]
@@ -181,8 +186,9 @@ func (m *entryMatcher) matchCopies(ctx context.Context, candidates []listedFile)
 	}
 }
 
-// possibleOriginals returns the hashes of the paths that f may be a copy of, and for which there are entries. A number
-// in a name indicates a rotation only if the name without it is or was a file: job-2 is not a copy of job-1.
+// possibleOriginals returns the hashes of the paths that f may be a copy of, and for which there are entries. There are
+// at most two: f's path without a compression suffix, and the log of which f is named like a rotation. That log must exist
+// or have been read before. Otherwise job-1 and job-2 would count as rotations of "job", and so as copies of each other.
 func (m *entryMatcher) possibleOriginals(f listedFile, sizes map[uint32][]int64) (logs []uint32) {
 	if uncompressed := uint32(hashPath(logrotate.TrimCompressionExt(f.path))); text.CompressionByName(f.path) != "" && sizes[uncompressed] != nil {
 		logs = append(logs, uncompressed)
@@ -198,8 +204,8 @@ func (m *entryMatcher) possibleOriginals(f listedFile, sizes map[uint32][]int64)
 	return logs
 }
 
-// assignLongestPrefix assigns f the entry that matches the longest of its prefixes, unless the entry's own file still
-// has that text. It reports whether f then has an entry.
+// assignLongestPrefix looks for an entry that matches one of f's prefixes, longest first, and assigns it to f. It skips an
+// entry whose text is still at the entry's old path, since that file needs it. It reports whether f then has an entry.
 func (m *entryMatcher) assignLongestPrefix(ctx context.Context, f listedFile, prefixes []logPrefix, keys map[logPrefix][]uint64) bool {
 	for _, prefix := range slices.Backward(prefixes) {
 		if ownEntry, hasOwn := m.newEntries[f.pathHash]; hasOwn && ownEntry.size == prefix.size && ownEntry.crc == prefix.crc {
@@ -236,7 +242,8 @@ func checksumPrefixes(ctx context.Context, cfg text.Config, path string, logPath
 		return nil
 	}
 	defer in.Close()
-	// Releases before 0.4.0 did not convert JSON documents to lines, so their entries describe the unconverted text.
+	// The tap may convert JSON input to one document per line. Releases before 0.4.0 did not, so their entries describe the
+	// unconverted text. Checksum that text too.
 	if splitsJSONImplicitly(cfg, in.decoder) {
 		prefixes = checksumPrefixes(ctx, withoutJSONSplitting(cfg), path, logPathHash, sizes)
 	}

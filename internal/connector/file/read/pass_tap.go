@@ -13,9 +13,12 @@ import (
 	"weir/stream"
 )
 
-// This file lets a tap of files read only new input. Each generation of a partition is one pass over the files that the
-// read history does not cover, which are called candidates. A task is a candidate that the pass has decided to read.
-// A watched tap (cfg.Watch) keeps polling for more files, and starts a new pass when it finds some.
+// This file lets a tap of files (filesTap) read only new input. Each generation of a partition is one pass over the files
+// that the read history does not cover. Those files are called candidates, and one that the pass has decided to read is a
+// task. A watched tap (cfg.Watch) keeps polling for more files, and starts a new pass when it finds some.
+//
+// The read history has an entry for each file, and is stored in the Raft log. A history that is too long for the log is
+// truncated there, and only the node that has read the partition may have a complete copy.
 
 // Input returns the file statistics of a partition, and whether the partition may have several files and waits for
 // more. It implements stream.RereadTap.
@@ -36,19 +39,20 @@ func (t *filesTap) isReady(f listedFile) bool {
 // without reading a file. Unread implements stream.RereadTap.
 func (t *filesTap) Unread(_ context.Context, partition string, history []byte) (bool, error) {
 	if t.cfg.Watch { // A watched partition is polled constantly, so skip the work if nothing has changed.
-		l, err := t.currentListing(false)
+		l, err := t.currentListing(false) // false accepts a recent listing instead of listing the files again.
 		if err != nil || !t.lastPolls.changedSinceLastPoll(partition, l, history) {
 			return false, err
 		}
 	}
-	// Find the candidates. false accepts a recent listing of the files, and "" says that no file is partly read.
+	// Find the candidates. As above, a recent listing will do. The empty file name says that no file is partly read.
 	nextPass, candidates, err := t.newPass(partition, history, false, "")
 	// An empty file yields a record only if each file is one record (cfg.Files).
 	unread := slices.ContainsFunc(candidates, func(f listedFile) bool { return (t.cfg.Files || !f.isEmpty) && t.isReady(f) })
 	if _, isTruncated := errors.AsType[*truncatedHistoryError](err); isTruncated {
-		unread, err = true, nil // The node that reads the partition may have the complete history.
+		unread, err = true, nil // The truncated history cannot tell, but the node that reads the partition may have the complete one.
 	} else if err == nil && t.cfg.Watch && len(nextPass.filesWithLostEntries) > 0 {
-		// The Raft log has truncated the history. Run a pass to rebuild it while the old files still exist.
+		// Some files that were read have lost their entries to truncation. Run a pass, which rebuilds the entries while those
+		// files still exist.
 		unread = true
 	}
 	if unread {
@@ -63,8 +67,8 @@ func (t *filesTap) Unread(_ context.Context, partition string, history []byte) (
 // pollCache remembers, for each partition, the listing and history for which Unread last found nothing to read.
 type pollCache struct{ sync.Map }
 
-// changedSinceLastPoll reports whether the listing or the history differs from that of the previous call. Histories are
-// compared by address.
+// changedSinceLastPoll reports whether the listing or the history differs from that of the previous call, and remembers
+// both for the next. Histories are compared by the address of their first byte, which is cheaper than comparing contents.
 func (c *pollCache) changedSinceLastPoll(partition string, l *fileListing, history []byte) bool {
 	type pollState struct {
 		listing uint64
@@ -86,15 +90,15 @@ func (t *filesTap) Ledger(ctx context.Context, partition string, history []byte,
 		return history, nil // Nothing is acked, or the position is unusable.
 	}
 	from = t.withFileName(from)
-	p, candidates, err := t.newPass(partition, history, true, from.name)
+	p, candidates, err := t.newPass(partition, history, true, from.name) // true lists the files afresh.
 	if err != nil {
 		return nil, err
 	}
 	// ageCutoff is the newest ctime among the generation's files. A file counts as read if it is no newer than that, and
-	// its name sorts before the position's. validateAgeCutoff clears a cutoff that cannot be trusted.
-	from = p.validateAgeCutoff(from)
-	// A position that a pass has written includes a checksum of all text before it, and the number of files left to read.
-	// In a position from another kind of reader, filesLeft is negative.
+	// its name sorts before the position's. clearUntrustedCutoff clears a cutoff that cannot be trusted.
+	from = p.clearUntrustedCutoff(from)
+	// A position that a pass has written includes a progress: a checksum of all text before it, and the number of files left
+	// to read. In a position from a reader that keeps no read history, filesLeft is negative.
 	isPartlyRead := from.offset > 0 && from.progress().filesLeft >= 0
 	if isPartlyRead {
 		p.recordPartialFile(from)
@@ -108,13 +112,14 @@ func (t *filesTap) Ledger(ctx context.Context, partition string, history []byte,
 		case f.name < from.name && f.ctime <= from.ageCutoff:
 			p.alreadyRead = append(p.alreadyRead, f)
 		case f.name == from.name && from.offset > 0 && f.isRegular && !isPartlyRead:
+			// The position is within this file, but lacks a progress, so the file's entry must be computed from its text.
 			p.history.files[f.pathHash], err = entryUpTo(ctx, t.cfg, f, 0, from)
 			if err != nil {
 				return nil, err
 			}
 		}
 	}
-	// Encode the history. true includes all that the pass has recorded, so no position is needed.
+	// Encode the history. The argument true includes all files that the pass has recorded, so no position is needed.
 	return p.Ledger(ctx, nil, true)
 }
 
@@ -122,6 +127,7 @@ func (t *filesTap) Ledger(ctx context.Context, partition string, history []byte,
 // all that text. A position that a pass has written includes one, but that of another reader checksums only the last
 // few KiB. If those still match, the entry takes the checksum of the file's current text.
 func entryUpTo(ctx context.Context, cfg text.Config, f listedFile, textStart int64, pos filePosition) (historyEntry, error) {
+	// The 0 is the entry's statHash, a hash of the file's metadata that is set only if the file was read to its end.
 	e := historyEntry{fileFingerprint{f.pathHash, f.ctime, 0}, pos.offset, pos.progress().fullCRC, f.rotationIdentity, pos.eventOverlap}
 	if pos.progress().filesLeft >= 0 {
 		return e, nil
@@ -129,7 +135,7 @@ func entryUpTo(ctx context.Context, cfg text.Config, f listedFile, textStart int
 	prefix, err := scanPrefix(ctx, cfg, nil, f.path, textStart, pos.offset)
 	if prefix.end.offset == pos.offset && prefix.end.trailingSum == pos.trailingSum {
 		e.crc = prefix.end.fullCRC
-		if len(prefix.lookahead) == 0 {
+		if len(prefix.lookahead) == 0 { // Nothing follows the position, so the file was read to its end.
 			e.statHash = f.statHash
 		}
 	}
@@ -180,9 +186,10 @@ func (t incrementalTap) openPass(ctx context.Context, partition string, position
 		return nil, err
 	}
 	if len(position) == 0 {
-		// Check that the patterns match a file. Another node may have seen files where this one sees none.
+		// Check that the patterns match a file, unless the history shows that this node has read some. If the files are divided
+		// among several partitions, the history may come from another node, which may have seen files where this one sees none.
 		if (len(t.history) == 0 || t.isPartitioned()) && !t.cfg.Watch {
-			_, _, err = t.listPartition(partition, false, true)
+			_, _, err = t.listPartition(partition, false, true) // true makes a pattern without a match an error.
 		}
 		if err = errors.Join(err, p.planTasks(ctx, candidates, nil, false)); err != nil {
 			return nil, err
@@ -190,7 +197,7 @@ func (t incrementalTap) openPass(ctx context.Context, partition string, position
 		// Start at the beginning. ruleHash identifies the settings by which the text is split into records.
 		return t.newPassReader(p, filePosition{ruleHash: from.ruleHash})
 	}
-	resumeFrom := p.validateAgeCutoff(t.withFileName(from))
+	resumeFrom := p.clearUntrustedCutoff(t.withFileName(from))
 	if err := p.planTasks(ctx, candidates, &resumeFrom, fromStart); err != nil {
 		return nil, err
 	}
@@ -207,7 +214,8 @@ func (t incrementalTap) openPass(ctx context.Context, partition string, position
 // If the files are no longer those that it saw, the error is a stream.ErrReset, which starts a new generation.
 func (t incrementalTap) restartPass(ctx context.Context, p *pass, first filePosition) (stream.Reader, error) {
 	for i, f := range p.tasks {
-		// The first file may have grown, provided that the position has a checksum of its start (head) to verify it with.
+		// The first file may have grown, provided that the position has a checksum of its start (head) to verify it with. If other
+		// files follow it, it must also be no newer than ageCutoff, the newest ctime that the earlier reader saw.
 		mayHaveGrown := f.name == first.name && first.head.end > 0 && (first.progress().filesLeft <= 0 || f.ctime <= first.ageCutoff)
 		if f.ctime > first.ageCutoff && !mayHaveGrown || !f.isRegular {
 			return nil, text.ResetErrorf("%s came or was changed since the files were listed", f.path)
@@ -219,14 +227,14 @@ func (t incrementalTap) restartPass(ctx context.Context, p *pass, first filePosi
 		}
 	}
 	got, err := t.firstRecordEnd(ctx, p, first, 0)
-	// A limit on the number of lines may have made the original first block shorter. Retry line by line up to its end.
+	// The flag --limit may have cut the original first block short. Read again line by line, up to where that block ended.
 	if err == nil && got.partitionOffset != first.partitionOffset && linelimit.MayBeShortened(ctx) {
 		got, err = t.firstRecordEnd(linelimit.WithSingleLineBlocks(ctx), p, first, first.partitionOffset)
 	}
 	if err != nil {
 		return nil, err
 	}
-	// Compare the two positions. A pass does not store an inode number in the inode field, but reuses it for the checksum
+	// Compare the two positions. Despite its name, the field inode holds the progress in the positions of a pass: the checksum
 	// of the text and the number of files left.
 	if got = t.withFileName(got); got.partitionOffset != first.partitionOffset ||
 		first.inode != 0 && got.inode != first.inode || got.filePath() != first.filePath() {
@@ -242,7 +250,7 @@ func (t incrementalTap) restartPass(ctx context.Context, p *pass, first filePosi
 // firstRecordEnd runs a copy of the pass, and returns the position after its first record. It reads further records
 // until the position is at least minBytes into the partition.
 func (t incrementalTap) firstRecordEnd(ctx context.Context, p *pass, first filePosition, minBytes int64) (filePosition, error) {
-	passCopy := *p // The copy gets its own tap, so that its files are not counted.
+	passCopy := *p // The copy gets its own tap, so that the status does not count its files a second time.
 	passCopy.tap, passCopy.tasks = &filesTap{cfg: t.cfg, patterns: t.patterns}, slices.Clone(p.tasks)
 	passCopy.tap.cfg.Log = nil
 	r, err := t.newPassReader(&passCopy, filePosition{ruleHash: first.ruleHash})
@@ -261,11 +269,11 @@ func (t incrementalTap) firstRecordEnd(ctx context.Context, p *pass, first fileP
 
 // verifyHead checks that the file still starts with the text before the position first, and returns a stream.ErrReset
 // if not. The earlier reader may have read a JSON file as plain text instead of converting it to lines. verifyHead
-// records that in jsonUnsplit, so that the file is read the same way again. v is nil for a local file.
-func (t *fileTask) verifyHead(cfg text.Config, v *objectView, first filePosition) error {
-	in, err := openText(cfg, v, t.path)
+// records that in jsonUnsplit, so that the file is read the same way again. objects is nil for a local file.
+func (t *fileTask) verifyHead(cfg text.Config, objects *objectView, first filePosition) error {
+	in, err := openText(cfg, objects, t.path)
 	if err == nil {
-		in, err = seekWithLegacyJSONFallback(cfg, v, t.path, in, first)
+		in, err = seekWithLegacyJSONFallback(cfg, objects, t.path, in, first)
 	}
 	if err != nil {
 		return err
@@ -304,7 +312,8 @@ func (t incrementalTap) newPassReader(p *pass, from filePosition) (r stream.Read
 // partition.
 func (t *filesTap) parsePosition(position stream.Position) (p filePosition, err error) {
 	if t.cfg.Files {
-		p, err = resumePosition(text.FramingRule{Cut: text.FrameFiles}, position) // These records do not depend on record-max.
+		// Each file is one record, whatever the key "record-max" says, so the position is not checked against that setting.
+		p, err = resumePosition(text.FramingRule{Cut: text.FrameFiles}, position)
 	} else {
 		decoded, _ := decodePosition(position) // resumePosition reports the error.
 		p, err = resumePosition(t.defaultRule(), position, t.hashedSettings(decoded.ruleHash)...)

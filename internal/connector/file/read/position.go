@@ -22,7 +22,8 @@ import (
 //
 // Two kinds of reader share this type. A pass reads a fixed set of files once, and a follower reads a growing log.
 type filePosition struct {
-	// ruleHash identifies the framing rule. A different rule would make different records of the same bytes.
+	// ruleHash is a hash of the framing rule, that is, of the settings that decide where each record ends. A different rule
+	// would make different records of the same bytes.
 	ruleHash uint32
 	// partitionOffset counts the bytes before this position in the whole partition, across all its files.
 	partitionOffset int64
@@ -30,11 +31,14 @@ type filePosition struct {
 	offset int64
 	// trailingSum covers the text just before offset.
 	trailingSum trailingChecksum
-	// head covers the start of the text. Only the first position of a generation has it.
+	// head covers the start of the text. Only the first position of a generation has it, because trailingSum may cover as
+	// little as one line there.
 	head headChecksum
-	// ageCutoff separates old files from new ones. For several files, it is the newest ctime that the listing saw, in
-	// Unix nanoseconds. For a followed file, it instead holds a summary of the rotated files that came before that file,
-	// packed into an integer (logrotate.OlderFilesSummary).
+	// ageCutoff separates old files from new ones, in a way that depends on the reader:
+	//
+	//   - A pass stores the newest ctime among its files, in Unix nanoseconds. Newer files are left for the next generation.
+	//   - A follower stores which rotated files are older than its current file, and must not be read. The value is either
+	//     a modification time, or a summary of those files that is packed into an integer (logrotate.OlderFilesSummary).
 	ageCutoff int64
 	// inode is the inode of a followed file. A pass reuses the field for its progress, chiefly the checksum of the current
 	// file so far and the number of files left, packed into one integer.
@@ -42,12 +46,13 @@ type filePosition struct {
 	// name identifies the current file if there are several. A trailing zero byte means "just after that file".
 	name string
 
-	// digests holds two hashes, of the objects already read and of those still to read. Only a pass over an object store
-	// sets them.
+	// digests holds two hashes of object metadata, one over the objects already read and one over those still to read. With
+	// them, a reader that resumes can verify that it sees the same objects. Only a pass over an object store sets them.
 	digests objectDigests
-	// eventOverlap is for container logs that interleave multi-line events, such as stack traces, of stdout and stderr.
-	// For each of these two streams, it counts the bytes after offset in which the stream's lines have already been
-	// emitted as part of an event. It is zero unless events overlap.
+	// eventOverlap is for container logs, in which the lines of stdout and stderr are interleaved. A multi-line event of
+	// stdout may then end after an event of stderr has begun, or vice versa. offset stops at the start of the unfinished
+	// event, so some lines after it have already been emitted. eventOverlap has one byte count for stdout and one for
+	// stderr, and a reader that resumes skips that stream's lines within that many bytes. It is zero unless events overlap.
 	eventOverlap text.ConsumedAhead
 	// rowGroup is the Parquet row group from which decoding can resume.
 	rowGroup parquet.RowPosition
@@ -183,6 +188,7 @@ func resumePosition(rule text.FramingRule, position stream.Position, settings ..
 	if err != nil {
 		return p, text.ResetErrorf("%v", err)
 	}
+	// FindByHash accepts the hash of rule itself, and of the few other rules that the tap can continue with.
 	if _, ok := rule.FindByHash(p.ruleHash, settings...); !ok {
 		return p, text.ResetErrorf("records are cut otherwise than before")
 	}
@@ -219,8 +225,8 @@ func (c *trailingChecksum) update(p []byte, offset int64) {
 // maxHeadBytes is the most that a headChecksum covers. It equals the size of a reader's first read.
 const maxHeadBytes = text.MinReadBytes
 
-// headChecksum covers the start of a text as it was when reading began. Many files start with the same line, so the
-// text of the first record alone would not tell them apart.
+// headChecksum covers the start of a text as it was when reading began, usually far beyond the first record. Many files
+// start with the same line, so a checksum of that record alone would not reveal that the file has been replaced.
 type headChecksum struct {
 	end int64  // offset at which the covered text ends; 0 if there is no checksum
 	crc uint32 // CRC-32C

@@ -20,8 +20,9 @@ type checksummedOffset struct {
 	trailingSum trailingChecksum // checksum of the last few KiB before offset
 	fullCRC     uint32           // CRC-32C of all text before offset
 
-	// eventOverlap counts the bytes after offset that were already emitted. It applies to logs in which several lines are
-	// joined into one event, such as a stack trace, and is zero unless the events of stdout and stderr are interleaved.
+	// eventOverlap counts the bytes after offset that were already emitted. It is zero except in a container log that
+	// interleaves the multi-line events of stdout and stderr. There, an emitted event of one stream can extend past the
+	// start of an unfinished event of the other, at which offset has to stay.
 	eventOverlap text.ConsumedAhead
 }
 
@@ -46,38 +47,39 @@ type prefixScan struct {
 	// damaged is set if the file cannot be decompressed any further, and the tap watches for new files (cfg.Watch). For
 	// other taps, such damage is an error.
 	damaged bool
-	// splitsJSON is set if the scanned text was converted to one JSON document per line, although the tap's configuration
-	// has no json key that requests this.
+	// splitsJSON is set if the file holds JSON that was converted to one document per line by default, that is, without the
+	// key `json` in the tap's settings.
 	splitsJSON bool
 }
 
 // noLimit makes scanPrefix read to the end of the file.
 const noLimit = math.MaxInt64
 
-// scanPrefix checksums the text of a file from offset start to offset limit, or to the end of a shorter file. v presents
-// the objects of a store such as S3 as files, and is nil for a local file.
-func scanPrefix(ctx context.Context, cfg text.Config, v *objectView, path string, start, limit int64) (prefixScan, error) {
+// scanPrefix checksums the text of a file from offset start to offset limit, or to the end of a shorter file. objects
+// presents the objects of a store such as S3 as files, and is nil for a local file.
+func scanPrefix(ctx context.Context, cfg text.Config, objects *objectView, path string, start, limit int64) (prefixScan, error) {
 	p := prefixScan{end: checksummedOffset{offset: start}, lastLineEnd: checksummedOffset{offset: start}}
-	f, err := openRaw(v, path)
+	f, err := openUndecoded(objects, path)
 	if err != nil {
 		return p, fmt.Errorf("read the input: %w", err)
 	}
 	defer f.Close() // The file is only read.
 	var content io.Reader = io.NewSectionReader(f, start, noLimit-start)
-	if v != nil {
-		content = f // v presents a byte range of an object as a file of its own, so start is 0.
+	if objects != nil {
+		content = f // start is always 0 here, because each byte range of an object is presented as a file of its own.
 	}
-	// If each file is one record (cfg.Files), its text is the stored bytes.
+	// cfg.Files makes each file one record of its stored bytes, so nothing is decoded then.
 	if decoder := newDecoder(f, cfg); decoder != nil && !cfg.Files {
 		defer func() { decoder.Free() }()
 		content = decoder
 		p.splitsJSON = splitsJSONImplicitly(cfg, decoder)
 	}
-	rowFormat, hasRows := csv.PlainTextFormat(), false
+	rowFormat, needsRowParsing := csv.PlainTextFormat(), false
 	// In CSV, and in an encoding such as UTF-16, a newline byte does not necessarily end a row.
 	if cfg.CSV || text.DecodesLines(cfg) {
-		if detected := detectRowFormat(cfg, v, path); detected != nil { // Otherwise the row reader reports the error.
-			rowFormat, hasRows = detected, true
+		// A failed detection can be ignored here, because the tap reports the error when it reads the file's rows.
+		if detected := detectRowFormat(cfg, objects, path); detected != nil {
+			rowFormat, needsRowParsing = detected, true
 		}
 	}
 	buf := make([]byte, min(text.MinReadBytes, max(limit-start, 0)))
@@ -89,7 +91,7 @@ func scanPrefix(ctx context.Context, cfg text.Config, v *objectView, path string
 		var n int
 		n, err = content.Read(buf[:min(int64(len(buf)), limit-p.end.offset)])
 		completeBytes := bytes.LastIndexByte(buf[:n], '\n') + 1
-		if hasRows {
+		if needsRowParsing {
 			partialRow = append(partialRow, buf[:n]...)
 			size := rowFormat.CompleteRowsLen(partialRow, text.MaxRecordBytes(cfg))
 			p.lastLineEnd.advance(partialRow[:size])
@@ -110,7 +112,7 @@ func scanPrefix(ctx context.Context, cfg text.Config, v *objectView, path string
 	// Exit code 65 (EX_DATAERR) marks malformed input.
 	p.damaged = cfg.Watch && stream.ExitCode(err) == 65
 	if p.damaged && p.end.offset < limit {
-		p.end = p.lastLineEnd // Readers never emit a line that the damage truncates.
+		p.end = p.lastLineEnd // The tap never emits a line that the damage has truncated, so do not count it as scanned.
 	}
 	if err == io.EOF || p.damaged {
 		err = nil
@@ -139,8 +141,8 @@ func (p prefixScan) resumeOffset() checksummedOffset {
 }
 
 // detectRowFormat returns how rows end in a CSV or UTF-16 file, or nil if the file cannot be read.
-func detectRowFormat(cfg text.Config, v *objectView, path string) *csv.FileFormat {
-	in, err := openAnyEncoding(v, path)
+func detectRowFormat(cfg text.Config, objects *objectView, path string) *csv.FileFormat {
+	in, err := openAnyEncoding(objects, path)
 	if err != nil {
 		return nil
 	}

@@ -28,13 +28,15 @@ const (
 // bounds follow from the file's size when the partitions are first requested, and are stored in the partition names.
 // The last range is open-ended, so the file should be complete: anything appended later is read by one node alone.
 type rangesTap struct {
-	text.PartitionScope // declares which nodes see the partitions, and whether they can be read again
+	text.PartitionScope // tells weir whether all nodes see the file, and whether it can be read again
 	cfg                 text.Config
 	path                string
 	rangeBytes          int64 // minimum size of a range
-	inputStats                // what the tap has done with the file, for the status
+	inputStats                // counts whether the file was new, resumed or replaced, for status reports
 
-	ratios compressionRatios // decoded bytes per stored byte, by partition; used only to estimate the lag of Parquet
+	// ratios tracks how much text each range of a Parquet file yields per stored byte. Positions count text, so the ratio is
+	// needed to report the tap's lag in stored bytes. Other formats do not use it.
+	ratios compressionRatios
 }
 
 // byteRange selects the lines of a file that start at an offset in [start, end). An end of -1 means the end of the
@@ -46,12 +48,12 @@ func splitIntoRanges(size, rangeBytes int64) []byteRange {
 	for size/rangeBytes > maxRanges {
 		rangeBytes *= 2
 	}
-	var all []byteRange
+	var ranges []byteRange
 	for start := int64(0); start == 0 || start+rangeBytes <= size; start += rangeBytes {
-		all = append(all, byteRange{start, start + rangeBytes})
+		ranges = append(ranges, byteRange{start, start + rangeBytes})
 	}
-	all[len(all)-1].end = -1
-	return all
+	ranges[len(ranges)-1].end = -1
+	return ranges
 }
 
 // partitionName returns the name of the partition for r, such as path[0-1024). A range that covers the entire file is
@@ -97,19 +99,20 @@ func (t *rangesTap) Partitions(context.Context) ([]string, error) {
 	return names, nil
 }
 
-// Keep returns those of the known partitions that are ranges of this file. They stay valid whatever the file's size is
-// now. Keep implements stream.PartitionKeeper.
+// Keep implements stream.PartitionKeeper. It receives the partitions that the cluster has already stored, and returns
+// those that are ranges of this file. They are used instead of the result of Partitions, so that the ranges stay the
+// same when the file's size changes.
 func (t *rangesTap) Keep(known []string) []string {
 	return slices.DeleteFunc(slices.Clone(known), func(name string) bool {
-		_, ours := t.parsePartition(name)
-		return !ours
+		_, isOwnRange := t.parsePartition(name)
+		return !isOwnRange
 	})
 }
 
 func (t *rangesTap) Open(_ context.Context, partition string, position stream.Position) (stream.Reader, error) {
-	// The framing rule decides where records end. Here they are blocks, which grow with the input that precedes them.
-	rule := text.NewFramingRule(t.cfg, text.FrameGrowingBlocks)
-	from, err := resumePosition(rule, position)
+	// The records are blocks. Each block's target size is a fraction of the input before it, so the first ones are small.
+	framing := text.NewFramingRule(t.cfg, text.FrameGrowingBlocks)
+	startPos, err := resumePosition(framing, position)
 	if err != nil {
 		return nil, fmt.Errorf("open tap %s: %w", partition, err)
 	}
@@ -117,13 +120,13 @@ func (t *rangesTap) Open(_ context.Context, partition string, position stream.Po
 	if err != nil {
 		return nil, err
 	}
-	src.pos = from
-	// Without a stored position, a new generation starts.
+	src.pos = startPos
+	// Without a stored position, the range is read from its start, as a new generation.
 	if err := src.seekToStart(len(position) == 0); err != nil {
 		_ = src.Close()
 		return nil, err
 	}
-	return text.NewReader(t.cfg, src, rule, from.partitionOffset), nil
+	return text.NewReader(t.cfg, src, framing, startPos.partitionOffset), nil
 }
 
 // rangeSource is the text.Source of one range.
@@ -133,7 +136,7 @@ type rangeSource struct {
 	reportProgress func(textBytes int64) // tells the tap how much was read, for lag estimates
 	file           *inputFile
 	lineStart      int64 // offset of the first line of the range
-	readOffset     int64 // offset in the file up to which Read has come
+	readOffset     int64 // offset in the file of the next byte that Read returns
 	done           bool  // the last line of the range has been read
 
 	pos        filePosition // the position just after the last record
@@ -154,6 +157,7 @@ func (s *rangeSource) seekToStart(isNewGeneration bool) (err error) {
 		s.pos.offset = start
 		// The first position carries a checksum of the start of the text, which reveals a replaced file later.
 		if _, err = s.file.Seek(start, io.SeekStart); err == nil {
+			// Store a checksum of the first bytes of the range in the position. It reveals later if the file has been replaced.
 			s.pos.head = s.file.peekHeadChecksum(start)
 		}
 	} else {
@@ -217,8 +221,8 @@ func (s *rangeSource) Consume(p []byte) stream.Position {
 	s.pos.rowGroup = s.file.rowGroupFor(s.pos.offset)
 	if s.hasHistory {
 		s.posCRC = crc32.Update(s.posCRC, castagnoliTable(), p)
-		// Only the follower of a log file stores an inode in its position. A range reuses the field for the checksum of all
-		// its text so far. passProgress is the format of such reused values.
+		// The read history needs posCRC to be stored with the position, whose format has no field for it. The inode field is
+		// free, because only the follower of a log file uses it. passProgress defines how other values are packed into it.
 		s.pos.inode = passProgress{fullCRC: s.posCRC}.pack()
 	}
 	s.encodedPos = s.pos.appendTo(s.encodedPos[:0])

@@ -10,14 +10,16 @@ import (
 	"weir/stream"
 )
 
-// This file lets a second run skip what has been read of a large file that is split into byte ranges, each of which is
-// a partition (see rangesTap).
+// This file lets a second run skip what has been read of a large file that is split into byte ranges. The tap of such a
+// file is a rangesTap, and each range is one of its partitions.
 //
 // Each range has its own read history. That history has a single entry, which holds the offset that was reached and a
 // checksum of the text from the first line of the range up to there.
 //
-// A position also holds such a checksum, in its progress value, if its reader had a read history. A negative filesLeft
-// in that value only serves as a marker that the reader had none, and that the checksum is therefore missing.
+// Every position holds trailingSum, a checksum of the last few KiB before it. If its reader had a read history, it also
+// holds fullCRC, the checksum of all text from the first line of the range. The position's method progress returns
+// fullCRC along with filesLeft. That field counts files for other taps, but here only its sign matters: a negative
+// value means that the position has no fullCRC.
 
 // Input returns the statistics of a partition: how many files it has, and how many of them are new, resumed or replaced.
 // Only the first range reports the file, so that it is counted once. Input implements stream.RereadTap.
@@ -29,46 +31,48 @@ func (t *rangesTap) Input(partition string) stream.Input {
 }
 
 // Unread reports whether the file is new or has changed since it was read. It implements stream.RereadTap.
-func (t *rangesTap) Unread(_ context.Context, _ string, encoded []byte) (bool, error) {
-	history, err := decodeHistory(encoded)
+func (t *rangesTap) Unread(_ context.Context, _ string, encodedHistory []byte) (bool, error) {
+	history, err := decodeHistory(encodedHistory)
 	f, _, statErr := statFile(t.path)
 	return statErr == nil && !history.covers(f.fileFingerprint), err
 }
 
 // Ledger returns the read history of a range that was read up to position. It implements stream.RereadTap.
-func (t *rangesTap) Ledger(ctx context.Context, partition string, encoded []byte, position stream.Position) ([]byte, error) {
+func (t *rangesTap) Ledger(ctx context.Context, partition string, encodedHistory []byte, position stream.Position) ([]byte, error) {
 	from, err := decodePosition(position)
 	if err != nil {
-		return encoded, nil // Nothing is acked, or the position is unusable.
+		return encodedHistory, nil // Nothing is acked, or the position is unusable.
 	}
 	src, f, err := t.openSource(partition)
 	if errors.Is(err, fs.ErrNotExist) {
-		return encoded, nil
+		return encodedHistory, nil
 	} else if err != nil {
 		return nil, err
 	}
 	defer src.Close()
 	e, err := entryUpTo(ctx, src.cfg, f, src.lineStart, from)
-	// If a reader without a read history has reached the end of a bounded range, mark the entry as completely read. An
-	// entry counts as such when it has the file's statHash, a hash of its inode, size and mtime.
+	// An entry counts as completely read only if it has the file's statHash, a hash of its inode, size and mtime. For a
+	// position without fullCRC, entryUpTo has reread the text, and has set e.crc only if that text still matches the
+	// position. But it sets statHash only at the end of the file, so do that here for a range that ends earlier, at src.end.
 	if src.end >= 0 && e.size >= src.end && e.crc != 0 && from.progress().filesLeft < 0 {
 		e.statHash = f.statHash // The range is complete, since any further text belongs to the next one.
 	}
-	return updateRangeHistory(encoded, e), err
+	return updateRangeHistory(encodedHistory, e), err
 }
 
 // updateRangeHistory returns the encoded history with e as its only entry. If the previous entry has another checksum,
 // it moves to the history's departed list, which records what was read of files that are no longer at their paths. Such
 // a file may have been rotated, and may reappear under another name.
-func updateRangeHistory(encoded []byte, e historyEntry) []byte {
-	history, _ := decodeHistory(encoded) // Opening the range reports any error.
+func updateRangeHistory(encodedHistory []byte, e historyEntry) []byte {
+	history, _ := decodeHistory(encodedHistory) // Opening the range reports any error.
 	if prev, known := history.files[e.pathHash]; known && prev.crc != e.crc {
 		history.departed = history.departed.withFiles(maxDeparted, prev.asDeparted())
 	}
 	return readHistory{files: map[uint64]historyEntry{e.pathHash: e}, departed: history.departed}.encode()
 }
 
-// openSource opens the file, and finds the first line of the partition's range.
+// openSource opens the file, and finds the first line of the partition's range. src reads the text of the range, and f
+// holds the file's metadata.
 func (t *rangesTap) openSource(partition string) (src *rangeSource, f listedFile, err error) {
 	r, ok := t.parsePartition(partition)
 	if !ok {
@@ -77,14 +81,14 @@ func (t *rangesTap) openSource(partition string) (src *rangeSource, f listedFile
 	f, _, _ = statFile(t.path)                 // openText reports any error.
 	f.rotationIdentity = rotationIdentityOf(f) // recognizes the file after a rotation has renamed it
 	src = &rangeSource{byteRange: r, cfg: text.WithRowGroupRange(t.cfg, r.start, r.end)}
-	// ratios tracks how many bytes of text each stored byte yields, to estimate the lag of a Parquet file.
+	// Report how much text has been read. The tap compares that with the bytes on disk to estimate the lag of a Parquet file.
 	src.reportProgress = func(textBytes int64) { t.ratios.record(partition, src.file, textBytes) }
 	src.file, err = openText(src.cfg, nil, t.path)
 	if err != nil {
 		return nil, f, err
 	}
 	if src.file.parquetReader() != nil {
-		src.end = -1 // The text of a Parquet range has only its own rows.
+		src.end = -1 // no end offset is needed, because the Parquet reader yields only the rows of this range
 		return src, f, nil
 	}
 	src.lineStart, err = src.findFirstLine()
@@ -147,13 +151,15 @@ func (t incrementalRangesTap) openReader(ctx context.Context, partition string, 
 	src.pos, src.hasHistory = from, true
 	addToCounts, err := t.skipOrVerify(ctx, src, f, history, len(position) == 0)
 	if err == nil {
+		// Seek to the position or, if nothing has been read yet, to the first line of the range.
 		err = src.seekToStart(src.pos.offset == 0)
 	}
 	if err != nil {
 		_ = src.Close()
 		return nil, err
 	}
-	// Positions carry the file's ctime in their field ageCutoff, so that a later reader can tell whether it has changed.
+	// Store the file's ctime in each position, so that a later reader can tell whether the file has changed. Other taps use
+	// this field, ageCutoff, to separate old files from new ones.
 	src.pos.ageCutoff = f.ctime
 	return &rangeReader{text.NewReader(t.cfg, src, rule, from.partitionOffset), src, f, t.history, addToCounts}, nil
 }
@@ -165,11 +171,12 @@ func (t incrementalRangesTap) skipOrVerify(ctx context.Context, src *rangeSource
 	history readHistory, isNewGeneration bool) (func(*stream.Input), error) {
 	resumed := func(in *stream.Input) { in.Resumed++ }
 	if progress := src.pos.progress(); !isNewGeneration {
-		src.posCRC = progress.fullCRC
+		src.posCRC = progress.fullCRC // src continues this checksum as it reads
 		// The position has a checksum, and the file has not changed since, so there is nothing to verify.
 		if progress.filesLeft >= 0 && f.ctime <= src.pos.ageCutoff {
 			return resumed, nil
 		}
+		// Reread the range up to the position, and check that its text is the same.
 		prefix, err := scanPrefix(ctx, src.cfg, nil, t.path, src.lineStart, src.pos.offset)
 		src.posCRC = prefix.end.fullCRC
 		if err == nil && (prefix.resumeOffset().offset != src.pos.offset || progress.filesLeft >= 0 && progress.fullCRC != src.posCRC) {
@@ -192,7 +199,7 @@ func (t incrementalRangesTap) skipOrVerify(ctx context.Context, src *rangeSource
 		src.pos.trailingSum = resume.trailingSum
 		src.posCRC = resume.fullCRC
 	}
-	// Nothing follows the text that was read, so there is nothing to count.
+	// If the file ends where the earlier read ended, there is no new text, and the file is not counted.
 	if len(prefix.lookahead) == 0 {
 		return func(*stream.Input) {}, nil
 	}

@@ -18,15 +18,17 @@ import (
 )
 
 const (
-	// prefixChecksumBytes is the most that fileOffset.prefixChecksum covers: a line or two, with their timestamps.
+	// prefixChecksumBytes is how many bytes at the start of a file are checksummed in order to recognize the file later.
+	// That is enough for a line or two of a log, whose timestamps distinguish it from other files.
 	prefixChecksumBytes = 256
 	// renamedGracePeriod is how long a tap that follows a glob keeps reading a file that was renamed and gets no new text,
 	// while no other file has taken its path.
 	renamedGracePeriod = 10 * time.Second
 )
 
-// errRetrySoon ends a tail's time slice although more text is expected soon, for example during a rotation. Unlike
-// text.ErrWouldBlock, it does not let the splitter emit an incomplete multi-line event, such as half a stack trace.
+// errRetrySoon makes a fileTail yield to the others although more text is expected soon, for example during a rotation.
+// Unlike text.ErrWouldBlock, it does not cause an incomplete multi-line event, such as half a stack trace, to be
+// emitted.
 var errRetrySoon = logrotate.ErrInProgress
 
 // fileTail, a "tail", is the non-blocking text.Source of one followed path. A tailReader polls many tails from one
@@ -35,12 +37,12 @@ var errRetrySoon = logrotate.ErrInProgress
 //
 // The embedded follower tracks the path through rotations. It is reading a file, or between two files, or searching
 // (needsSearch) for the file that it was reading, which may have been renamed or copied. The tail joins the successive
-// files into one text, so that a rotation does not split a multi-line event. The follower's pos is therefore just after
-// all text that was read, while the entries of pending track how much of each file has become records.
+// files into one text, so that a rotation does not split a multi-line event. The follower's position, pos, is therefore
+// just after all text that was read, while the entries of pending track how much of each file has become records.
 //
-// If the tap follows a glob (inGlob), a tailSet manages the tails of all matching paths. It lets only one tail own a
-// file at a time. A tail that has finished with a file "retires" its offset: the set keeps it, so that a tail which
-// meets the same file under a rotated name continues from there.
+// If the tap follows a glob pattern, its tails are "within a glob" (inGlob), and a tailSet manages them. It lets only one
+// tail own a file at a time. A tail that has finished with a file "retires" its offset: the set keeps it, so that a tail
+// which meets the same file under a rotated name, such as app.log.1, continues from there.
 type fileTail struct {
 	follower
 	reader   *tailReader
@@ -81,24 +83,26 @@ func newFileTail(r *tailReader, path string, from fileOffset) *fileTail {
 	cfg := r.tap.cfg
 	t := &fileTail{reader: r, follower: follower{path: path, cfg: cfg, log: r.log, startPos: &r.tap.startPos,
 		idleReasons: &r.tap.idleReasons, pos: from.filePosition}}
-	t.untilEnd = r.tap.untilEnd
+	t.untilEnd = r.tap.untilEnd // with `until: end`, stop at the current end of the log
 	if r.tap.globLister != nil {
 		t.inGlob = true
 		t.dirCache = &r.dirCache
-		t.wasReadByGlob = func(f *logrotate.File) bool { return r.tailSet.wasRead(path, f) }
-		// A tap's blocks start small and get larger with the number of bytes read (partitionOffset). Start with a large
+		t.wasReadByGlob = func(f *logrotate.File) bool { return r.tailSet.canSkipRotatedFile(path, f) }
+		// The size of a tap's blocks grows with partitionOffset, the number of bytes that it has read. Start with a large
 		// number, since tiny first blocks for each file would only cost time.
 		t.pos.partitionOffset = max(t.pos.partitionOffset, text.MinReadBytes)
-		cfg.Spread = nil // Do not shrink blocks to spread them over the cluster's workers.
+		cfg.Spread = nil // Remove the limiter that shrinks blocks so that all workers get some.
 	}
 	t.prefixChecksum = from.prefixChecksum
-	// If nothing was read of the file at path, it may still have been filled, copied and truncated since. Do not resume in
-	// it, but start between files, so that the follower looks for a rotated copy first.
+	// A stored offset of 0 in the file that is still at path does not prove that nothing was missed: the file may since have
+	// been filled, copied and truncated. Treat such an offset as stale. The follower then starts between files, and so looks
+	// for a rotated copy first.
 	t.storedOffsetStale = from.offset == 0 && hasInode(path, from.inode)
 	if from.inode != 0 && !t.storedOffsetStale {
 		t.needsSearch = true
 		t.pending = []pendingText{{fileOffset: from}}
 	}
+	// eventOverlap says which lines after the offset were already emitted, as part of an earlier multi-line event.
 	t.splitter = text.NewPolledReader(cfg, t, t.pos.partitionOffset, from.eventOverlap, &r.buffers)
 	return t
 }
@@ -125,10 +129,10 @@ func (t *fileTail) Read(ctx context.Context, p []byte) (int, error) {
 			return 0, errRetrySoon
 		}
 		n, err := t.readOrSwitchFile(ctx, p[:min(len(p), t.quota)])
-		t.setPartialLine(n == 0 && t.partialLineBytes > 0)
+		t.setPartialLine(n == 0 && t.partialLineBytes > 0) // for the tap's status: a line is waiting for its newline
 		switch {
 		case n > 0:
-			t.recordRead(p[:n])
+			t.addPendingText(p[:n])
 			return n, nil
 		case errors.Is(err, text.ErrNextFile), errors.Is(err, text.ErrRewind):
 			continue
@@ -160,7 +164,8 @@ func (t *fileTail) readOrSwitchFile(ctx context.Context, p []byte) (int, error) 
 	if t.file == nil && !t.needsSearch {
 		return 0, t.openNextFile()
 	}
-	// Time slices may be far apart, so pretend that the last read hit EOF, which makes poll check for truncation.
+	// Time slices may be far apart, so pretend that the last read hit EOF, which makes poll check for truncation. A file with
+	// a decoder, such as a compressed one, is exempt.
 	t.sawEOF = t.file != nil && t.file.decoder == nil
 	willRewind := t.rewindWhenFound
 	n, err := t.poll(ctx, p)
@@ -171,16 +176,17 @@ func (t *fileTail) readOrSwitchFile(ctx context.Context, p []byte) (int, error) 
 		badinput.Report(ctx, err)
 		err = t.endFile()
 	case errors.Is(err, text.ErrRewind):
-		err = t.acceptFoundFile(willRewind)
+		err = t.verifyFoundFile(willRewind)
 	case t.inGlob && t.needsSearch && errors.Is(err, fs.ErrNotExist):
 		t.needsSearch = false
 		err = text.ErrNextFile
-		if t.infoAtSleep == nil && t.pos.offset > 0 { // A tail that was asleep had read the file to its end.
+		// Nothing is lost if the tail was asleep, because it goes to sleep only at the end of its file.
+		if t.infoAtSleep == nil && t.pos.offset > 0 {
 			t.log.Warn("a followed file is gone, and no copy is beside it: any unread lines are lost", "file", t.path, "read", t.pos.offset)
 		}
 	}
-	// The file is lost, but a shorter copy may exist. Retiring the offset leaves it with the tail set, where the tail that
-	// opens such a copy finds it.
+	// If a file has ended without being kept as prevFile, it was lost rather than read to its end. A shorter copy may exist.
+	// Retiring the offset leaves it with the tail set, where the tail that opens such a copy finds it.
 	if t.inGlob && errors.Is(err, text.ErrNextFile) && t.prevFile == nil {
 		lostOffset := t.newestPending().fileOffset
 		lostOffset.filePosition = t.pos
@@ -193,8 +199,8 @@ func (t *fileTail) readOrSwitchFile(ctx context.Context, p []byte) (int, error) 
 // text.ErrRewind.
 func (t *fileTail) openNextFile() error {
 	set := t.reader.tailSet
-	// Rotated files that were written before ageCutoff are skipped. A new tail skips those from before trackedSince,
-	// because the set does not know whether it has read them.
+	// The follower skips rotated files that were written before ageCutoff. The set knows which files were read only from the
+	// time trackedSince on, so a new tail skips any older ones.
 	if set != nil && t.pos.ageCutoff == 0 {
 		t.pos.ageCutoff = set.trackedSince
 	}
@@ -211,7 +217,7 @@ func (t *fileTail) openNextFile() error {
 		}
 		t.pos = from.filePosition
 		t.readOffset = from.offset
-		t.onlyNULs = from.offset == 0
+		t.onlyNULs = from.offset == 0 // nothing but NULs was read of this file so far
 		t.loadPrefix()
 	}
 	t.pending = append(t.pending, pendingText{fileOffset: from})
@@ -220,25 +226,27 @@ func (t *fileTail) openNextFile() error {
 	return text.ErrRewind
 }
 
-// acceptFoundFile is called when the follower's search has found a file with the text before its position, which may be
-// a copy. It updates the file's identity, or abandons the file if the match is likely to be a coincidence.
-// readFromStart is set if the follower restarts at the beginning of that file.
-func (t *fileTail) acceptFoundFile(readFromStart bool) error {
+// verifyFoundFile is called when the follower's search has found a file that contains the text which the tail read last.
+// That may be the original file or a copy. verifyFoundFile abandons the file if the match is likely to be a coincidence,
+// and otherwise records its identity. readFromStart is set if the follower restarts at the beginning of that file.
+func (t *fileTail) verifyFoundFile(readFromStart bool) error {
 	pending, id := t.newestPending(), fileIDOf(t.file)
 	set := t.reader.tailSet
 	// The match may be a coincidence if no text was compared or, for an uncompressed file in a glob, possibly too little.
 	weakEvidence := t.pos.offset == 0 || set != nil && t.file.decoder == nil
 	inodeReused := id.inode == pending.inode && id.birthTime > 0 && pending.birthTime > 0 && t.file.Name() != t.path && weakEvidence
-	// If the tail's own path is a rotated name, a longer file there that starts alike is the next rotation of the log.
-	// The tail of that log may own it, or reach it later.
-	rotated := set != nil && t.file.Name() == t.path && t.file.size > t.pos.offset && len(set.tailsOfOriginalLogs(t.path)) > 0
-	if id != pending.id() && (inodeReused || rotated || set != nil && set.owners[id] != nil) {
+	// Suppose that this tail follows app.log.1, and now finds a longer file there that starts with the same text. That is the
+	// next rotation of app.log, and the tail of app.log either owns it or will reach it later.
+	isNextRotation := set != nil && t.file.Name() == t.path && t.file.size > t.pos.offset && len(set.tailsOfOriginalLogs(t.path)) > 0
+	if id != pending.id() && (inodeReused || isNextRotation || set != nil && set.owners[id] != nil) {
 		t.pos.inode = pending.inode
 		return t.abandonFile()
 	}
 	if set != nil && id != pending.id() {
 		delete(set.owners, pending.id())
-		if t.file.Name() == t.path { // The replaced file may survive as a backup that the glob matches too.
+		// Another file has replaced the one at the path. The old one may survive as a backup that the glob matches too, so retire
+		// its offset, with the checksum of the text just before it (trailingSum).
+		if t.file.Name() == t.path {
 			set.retire(fileOffset{filePosition: filePosition{offset: t.pos.offset, trailingSum: t.pos.trailingSum, inode: pending.inode},
 				birthTime: pending.birthTime})
 		}
@@ -253,8 +261,8 @@ func (t *fileTail) acceptFoundFile(readFromStart bool) error {
 	return text.ErrRewind
 }
 
-// recordRead adds p, which was just read, to the pending text and charges it to the quota.
-func (t *fileTail) recordRead(p []byte) {
+// addPendingText adds p, which was just read, to the pending text and charges it to the quota.
+func (t *fileTail) addPendingText(p []byte) {
 	pending := t.newestPending()
 	// The follower may have skipped NULs at the start of a sparse file.
 	if pending.length == 0 {
@@ -295,6 +303,7 @@ func (t *fileTail) expireMissingFile() bool {
 	if t.missingSince.IsZero() {
 		t.missingSince = time.Now()
 	}
+	// A deleted file gets the same short grace period as after a rotation. One that was only renamed gets a longer one.
 	gracePeriod := rotationGracePeriod
 	if t.file != nil && t.file.isLinked() {
 		gracePeriod = renamedGracePeriod
@@ -309,7 +318,7 @@ func (t *fileTail) expireMissingFile() bool {
 	case time.Since(t.missingSince) < gracePeriod:
 		return false
 	case t.file != nil:
-		_ = t.endFile() // Later files may have been rotated too.
+		_ = t.endFile() // Keep the tail, since later files of the log may exist under rotated names.
 	default:
 		t.done = true
 	}
@@ -332,9 +341,9 @@ func (t *fileTail) Consume(p []byte) stream.Position {
 	return nil
 }
 
-// storeOffset queues the tail's offset as a change to the offset store, which goes out with the next record. It is
-// called after each record, with madeRecord set, and at the end of the time slice.
-func (t *fileTail) storeOffset(madeRecord bool) {
+// queueOffsetUpdate queues the tail's offset as a change to the offset store. The change is attached to the next record.
+// queueOffsetUpdate is called after each record, with madeRecord set, and at the end of the time slice.
+func (t *fileTail) queueOffsetUpdate(madeRecord bool) {
 	for len(t.pending) > 1 && t.pending[0].length == 0 {
 		t.dropOldestPending()
 	}
@@ -342,9 +351,12 @@ func (t *fileTail) storeOffset(madeRecord bool) {
 		return
 	}
 	offset, key := t.pending[0].fileOffset, keySingleFile
-	offset.ruleHash = 0 // Omit the hash of the framing settings: these records are never split again.
+	// Omit ruleHash, the hash of the framing settings. It serves to split text into the same records a second time, which a
+	// tail never does. Also omit head, a checksum that only the first position of a generation needs.
+	offset.ruleHash = 0
 	offset.head = headChecksum{}
-	// If multi-line events are interleaved, some lines after the offset already belong to earlier records. Store which.
+	// Multi-line events can be interleaved, as those of stdout and stderr are in a container's log. Some lines after the
+	// offset then already belong to earlier records. Store which, so that they are skipped after a restart.
 	offset.eventOverlap = t.splitter.ConsumedAhead()
 	if t.inGlob {
 		key = t.path

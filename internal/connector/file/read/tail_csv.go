@@ -10,7 +10,8 @@ import (
 
 // The methods in this file implement text.FileSource, which the CSV reader needs in order to follow a log. A follower
 // tracks one path through log rotations. A fileTail embeds a follower, and reads it without blocking. For plain lines, a
-// fileTail joins the successive files into one text. It does not for CSV, because each file has its own header.
+// fileTail presents the successive files as one continuous text. For CSV it keeps them apart, because each file has its
+// own header row.
 
 // Exhausted reports whether no files remain. It always returns false, because a fileTail reports the end of its input
 // through its Read method instead.
@@ -25,7 +26,7 @@ func (fl *follower) Reopen(path string) (io.ReadCloser, error) {
 	switch file := cmp.Or(fl.file, fl.prevFile); {
 	case file == nil:
 		return nil, fmt.Errorf("read the header of %s: %w", path, fs.ErrClosed)
-	case file.decoder != nil: // The bytes of the file must be decoded, so open it again with a new decoder.
+	case file.decoder != nil: // The file must be decompressed or converted, so open it again with a new decoder.
 		return openToFollow(fl.cfg, file.Name())
 	default:
 		return io.NopCloser(io.NewSectionReader(file, 0, math.MaxInt64)), nil

@@ -25,12 +25,16 @@ const (
 )
 
 // recordJournal is a write-ahead log for a tap that follows growing files. It keeps the records of one generation on disk
-// until they are acked. Which lines form a record depends on timing, and the files may be deleted, so nothing else could
-// resend the records with the same IDs after a crash. A missing or damaged journal causes duplicates, but no loss.
+// until they are acked, so that they can be resent with the same IDs after a crash. Reading the files again could not
+// achieve that, because which lines form a record depends on timing, and the files may have been deleted. A missing or
+// damaged journal causes duplicates, but no loss.
 //
-// The journal is a series of segment files, each a list of frames. The first frame holds an offsetStore: the offsets in
-// all followed files up to which records were acked when the segment started, and the count of those records. Every
-// other frame holds a batch of records, and the number of the generation's records before them.
+// The tap tracks its progress in an offsetStore, which holds the acked offset of each followed file, and the count of
+// acked records.
+//
+// The journal is a series of segment files, each a list of frames. The first frame holds the offsetStore as it was when
+// the segment started. Every other frame holds a batch of records, and the number of the generation's records before
+// them.
 type recordJournal struct {
 	dir          string
 	generationID uint64
@@ -71,10 +75,11 @@ func (j *recordJournal) startSegment(recordsBefore uint64, ackedOffsets offsetSt
 	}
 	j.size = 0
 	j.segments = append(j.segments, recordsBefore)
-	// count is the number of acked records.
+	// A segment is fully acked once the count of acked records has reached the start of the next segment.
 	for len(j.segments) > 1 && j.segments[1] <= ackedOffsets.count {
 		j.segments = j.segments[1:]
 	}
+	// File names sort by generation and then by first record. Remove all files outside the range of the live segments.
 	for _, path := range glob.FindIn(j.dir, "*.unacked") {
 		if path < j.segmentPath(j.segments[0]) || path > j.segmentPath(recordsBefore) {
 			_ = os.Remove(path) // A leftover segment only wastes space.
@@ -109,9 +114,11 @@ func (j *recordJournal) close() {
 	}
 }
 
-// recover reads the journal after a restart. offsets is the offset store from the tap's checkpoint. recover returns the
-// later of that and the journal's own offset store, and the records that follow it, up to the first missing one. If the
-// Raft log has kept only a part of offsets (truncated), the journal's store is used in any case.
+// recover reads the journal after a restart. offsets is the offsetStore from the tap's checkpoint.
+//
+// recover returns the most recent offsetStore, which is either offsets or one from the journal. If offsets was truncated
+// to fit into the Raft log, one from the journal is preferred in any case. recover also returns the records that follow
+// the returned store, up to the first one that is missing.
 func (j *recordJournal) recover(offsets offsetStore) (_ offsetStore, records []journalRecord) {
 	var batches []journalFrame
 	for _, path := range glob.FindIn(j.dir, fmt.Sprintf("%016x-*.unacked", j.generationID)) {
@@ -157,7 +164,7 @@ func decodeFrames(b []byte) (frames []journalFrame) {
 type journalRecord struct {
 	readErr         error // what the reader's Next returned with the record; one of journaledReadErrors
 	body            []byte
-	header, changes keyValueList
+	header, changes keyValueList // encoded key-value pairs: the record's headers, and its changes to the offsetStore
 }
 
 // journaledReadErrors are the errors that a reader's Next may return along with a position: nil for a normal record,

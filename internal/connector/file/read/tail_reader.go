@@ -22,15 +22,16 @@ import (
 const (
 	// tailTickInterval is how often the files that have changed are read.
 	tailTickInterval = 100 * time.Millisecond
-	// The followed files are read in turns, called time slices. A time slice ends after this quota of bytes, for lines or
-	// for blocks, so that a busy file does not starve the others.
+	// The followed files are read in turns, called time slices, so that a busy file does not starve the others. A time
+	// slice ends after a quota of bytes: lineQuotaBytes if the tap emits single lines, and blockQuotaBytes if it emits blocks.
 	lineQuotaBytes  = 32 << 10
 	blockQuotaBytes = text.DefaultMaxBlockBytes
 	// quotasPerBatch is how many full time slices share one sync of the journal.
 	quotasPerBatch = 4
 	// A tap that follows a glob stores its file offsets in the Raft log, as its read history. It does so once per second,
-	// but at no more than maxHistoryBytesPerSecond, since every node receives them. If only this node can continue the
-	// partition, and it has a journal, the interval is localHistoryIntervalFactor times longer.
+	// but at no more than maxHistoryBytesPerSecond, since every node receives them. If no other node sees the files, only
+	// this node can continue the partition, and it can recover recent offsets from its journal. With a journal, the interval
+	// is then localHistoryIntervalFactor times longer.
 	maxHistoryBytesPerSecond   = 16 << 10
 	localHistoryIntervalFactor = 30
 )
@@ -88,8 +89,8 @@ type inflightRecord struct {
 // newTailReader starts a new generation at the offsets in the tap's read history.
 func newTailReader(t journaledFollowTap) *tailReader {
 	offsets := t.loadOffsets(t.history)
-	// A recordSerial identifies a record by a random ID of its generation and by its number, count, in that generation.
-	// Setting the lowest bit keeps the ID from being 0, which means unknown.
+	// Each record is identified by a recordSerial, which consists of a random ID of its generation and a running count of
+	// records. Setting the lowest bit keeps the ID from being 0, which means unknown.
 	offsets.recordSerial = recordSerial{generationID: rand.Uint64() | 1}
 	r := &tailReader{tap: t, log: text.Logger(t.cfg), journal: t.journalFor(offsets.generationID), departed: offsets.departed()}
 	if offsets.truncated {
@@ -99,6 +100,7 @@ func newTailReader(t journaledFollowTap) *tailReader {
 		offsets.format = formatGlob
 		r.tailSet = newTailSet(r, offsets)
 	} else {
+		// The format of the store says whether any record of the file has been acked. A stored format is kept.
 		offsets.format = cmp.Or(offsets.format, formatFileAcked)
 		from, _ := decodeFileOffset(offsets.entries[keySingleFile]) // Without an offset, everything is read.
 		tail := newFileTail(r, t.path, from)
@@ -136,9 +138,11 @@ func (r *tailReader) fillBatch(ctx context.Context) (err error) {
 		r.lastTickAt = time.Now()
 		r.ready = append(r.ready, r.waiting...)
 		r.waiting = nil
-		r.dirCache = logrotate.DirCache{} // Drop cached listings, since a file server's clock may be wrong.
+		// Drop the cached directory listings. The cache compares a directory's ctime with the local clock to decide whether it
+		// is valid, and so could miss a change if a file server's clock is wrong.
+		r.dirCache = logrotate.DirCache{}
 		if r.tailSet != nil {
-			err = r.tailSet.tick()
+			err = r.tailSet.checkForChanges()
 			r.tailSet.publishFileList()
 		}
 	}
@@ -150,8 +154,8 @@ func (r *tailReader) fillBatch(ctx context.Context) (err error) {
 		r.ready = r.ready[1:]
 		err = r.runTimeSlice(ctx, t)
 	}
-	// With untilEnd, the tap stops at the current end of its files. It lists them only once, so an error must be returned
-	// now: it would not recur.
+	// With untilEnd, the tap stops at the current end of its files, and lists them only once. A failed listing would thus
+	// not be repeated at the next tick, so return the error now, before the tap can count as finished.
 	if err != nil && len(r.batch) == 0 && r.tap.untilEnd {
 		return err
 	}
@@ -159,11 +163,12 @@ func (r *tailReader) fillBatch(ctx context.Context) (err error) {
 		r.tailSet.queueFinalChanges()
 	}
 	if len(r.changes) > 0 && (r.tailSet != nil || r.tap.untilEnd) || len(r.batch) == 0 && r.needsCheckpoint() {
-		// Only an ack advances the offsets and triggers a checkpoint, so send a gap: a position without a record.
+		// Only an ack advances the offsets and triggers a checkpoint, and there is no record to be acked. So send a gap, which
+		// has a position but no content.
 		r.addRecord(stream.Out{}, stream.ErrGap)
 	}
 	switch {
-	case len(r.batch) > 0: // The next batch runs into any error again.
+	case len(r.batch) > 0: // Deliver the records first. If there was an error, the next call will get it again.
 	case err != nil:
 		return err
 	case r.isFinished():
@@ -237,7 +242,7 @@ func (r *tailReader) collectRecords(ctx context.Context, t *fileTail) error {
 		out, err := t.splitter.Next(ctx)
 		// Besides nil, journaledReadErrors has the errors that still use up a sequence number: a skipped record, or a gap.
 		madeRecord := slices.Contains(journaledReadErrors, err)
-		t.storeOffset(madeRecord)
+		t.queueOffsetUpdate(madeRecord)
 		if !madeRecord {
 			return err
 		}
@@ -251,10 +256,9 @@ func (r *tailReader) addRecord(out stream.Out, outcome error) {
 	for name, value := range out.Header {
 		r.scratch.add(name, []byte(value))
 	}
-	// Tell downstream time windows which version of the list of followed files this record belongs to.
+	// A windowed aggregate downstream tracks event time for each followed file, and gets their list from the Raft log.
+	// A header tells it which version of that list this record belongs to.
 	if r.tailSet != nil && r.tailSet.fileList.header != nil {
-		// A windowed aggregate downstream tracks event time for each followed file, and gets their list from the Raft log.
-		// The header tells it which version of that list this record belongs to.
 		r.scratch.add(brokermsg.HeaderFiles, r.tailSet.fileList.header)
 	}
 	r.batch = journalRecord{outcome, out.Body, r.scratch, r.changes}.appendTo(r.batch)
@@ -270,8 +274,9 @@ func (r *tailReader) Done(position stream.Position, _ error) {
 	for len(r.unacked) > 0 && r.unacked[0].acked {
 		r.ackedStore.apply(r.unacked[0].changes)
 		switch changes := r.unacked[0].changes; {
-		// Save two kinds of changes without delay. Windowed aggregates downstream wait for the list of followed files. The list
-		// of departed files cannot be recovered from the checkpoint's position if the tap follows a single path.
+		// Two kinds of changes must be saved without delay. One is a new list of followed files, because windowed aggregates
+		// downstream wait for it. The other is a departed file, if the tap follows a single path. Such a tap otherwise relies on
+		// the checkpoint's position, which does not include the departed files.
 		case changes.has(keyFileList), r.tailSet == nil && changes.has(keyDeparted):
 			r.unsaved = true
 			r.nextSaveAt = time.Time{}
@@ -300,9 +305,9 @@ func (r *tailReader) isSaveDueLocked() bool {
 	return r.unsaved && !time.Now().Before(r.nextSaveAt)
 }
 
-// Interim returns an interim read history for the next checkpoint: the encoded offset store if it is due to be saved,
-// and nil otherwise. The checkpoint's position is too small to hold all offsets. The node calls Interim at each
-// checkpoint.
+// Interim returns the read history so far, while the generation is still open. The node calls it at each checkpoint and
+// stores the result, because the checkpoint's position is too small to hold all offsets. The result is the encoded
+// offset store if that is due to be saved, and nil otherwise.
 func (r *tailReader) Interim() []byte {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -19,12 +19,12 @@ import (
 )
 
 const (
-	// maxFollowedFiles is how many files a glob follows concurrently. Their offsets just about fit into the Raft log.
-	// Further files wait until others are removed.
+	// maxFollowedFiles is how many files a glob follows concurrently. The offsets of that many files nearly fill the space
+	// that the Raft log allows for a tap's read history. Further files wait until others are removed.
 	maxFollowedFiles = 10_000
-	// A scan of all files or directories is repeated after a multiple of the time that it took. pollIntervalFactor
-	// applies if the scan may find something. fallbackIntervalFactor applies if the kernel should have reported any
-	// change. Such a fallback scan finds writes through mmap, and changed links.
+	// A scan of all files or directories is repeated after a multiple of the time that it took. pollIntervalFactor applies
+	// if scanning is how the tap learns of a change. fallbackIntervalFactor applies if the kernel should report all
+	// changes. Such a fallback scan finds what the kernel misses, such as writes through mmap and changed symbolic links.
 	pollIntervalFactor     = 10
 	fallbackIntervalFactor = 400
 	// minFallbackInterval and maxFallbackInterval bound the interval between fallback scans.
@@ -54,18 +54,21 @@ type tailSet struct {
 	watchedScan     periodicScan // checks watched files for changes that the kernel does not report
 	unwatchedScan   periodicScan // polls the files that have no watch
 
-	needsListing        bool                    // a listing may find something new
-	lastListingComplete bool                    // the last listing showed no sign of an unmounted disk
+	needsListing bool // a directory has changed or has no watch, so allDirsScan runs at the shorter interval
+	// lastListingComplete is true if the last full scan found matches and could list every directory. If it did not, a disk
+	// may be unmounted, and files that seem to be gone may come back.
+	lastListingComplete bool
 	loggedPaths         map[string]bool         // paths for which a "not followed" warning has been logged
 	rejected            map[string]rejectedFile // paths whose files cannot be read as lines
 
 	// owners maps each file that is being read to the only tail that may read it.
 	owners map[fileID]*fileTail
-	// retired holds the offsets of files that a tail has recently finished reading, in case they reappear under a rotated
-	// name.
+	// retired holds the offsets of the files that a tail has recently finished reading. They are kept for a while, in case
+	// a file reappears under a rotated name, such as app.log.1.
 	retired map[fileID]fileOffset
-	// trackedSince is a time in Unix nanoseconds. Any file that was written after it and has been read is in owners or
-	// retired. The set cannot tell whether an older rotated file was read, so new tails skip those.
+	// trackedSince is the time, in Unix nanoseconds, since which the set knows what it has read: a file that was written
+	// later has been read only if it is in owners or retired. An older rotated file may have been read and then forgotten,
+	// so new tails skip it.
 	trackedSince int64
 }
 
@@ -93,8 +96,9 @@ func (s *periodicScan) recordRun(startedAt time.Time) {
 	*s = periodicScan{startedAt, time.Since(startedAt)}
 }
 
-// newTailSet resumes from offsets, the tap's stored progress. It creates a tail for each path there, and restores the
-// retired files. The entries under keyFileList and keyTrackedSince are not paths, but hold the fields of those names.
+// newTailSet resumes from offsets, the tap's stored progress. Most of its entries are the offsets of files: newTailSet
+// creates a tail for each, unless the file is retired. Two special keys, keyFileList and keyTrackedSince, hold the list
+// of followed files and the value of trackedSince.
 func newTailSet(r *tailReader, offsets offsetStore) *tailSet {
 	limit := syscall.Rlimit{Cur: 1024}
 	_ = syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) // On failure, the usual limit applies.
@@ -115,7 +119,8 @@ func newTailSet(r *tailReader, offsets offsetStore) *tailSet {
 		case from.retiredAt != 0:
 			set.retired[from.id()] = from
 		default:
-			// needsSearch is set if the tail resumes in a file that was read before, and which it has yet to find again.
+			// A tail that resumes from a stored offset must first search for its file, which may have been renamed. Reserve the
+			// file meanwhile, so that no other tail reads it.
 			if t := set.addTail(key, from); t.needsSearch {
 				set.owners[from.id()] = t
 			}
@@ -139,9 +144,9 @@ func (set *tailSet) addTail(path string, from fileOffset) *fileTail {
 	return t
 }
 
-// tick wakes the tails that may have new text, and looks for new files. With the setting `until: end`, which makes the
-// tap stop at the end of the existing files, it lists the files only once.
-func (set *tailSet) tick() error {
+// checkForChanges wakes the tails that may have new text, and looks for new files. With the setting `until: end`, which
+// makes the tap stop at the end of the existing files, it lists the files only once.
+func (set *tailSet) checkForChanges() error {
 	if set.reader.tap.untilEnd && !set.allDirsScan.startedAt.IsZero() {
 		return nil
 	}
@@ -189,8 +194,9 @@ func (set *tailSet) wakeChangedTails(scan *periodicScan, watched bool) {
 // scanAllDirs expands the patterns, creates tails for new paths, and reports the paths that cannot be followed.
 func (set *tailSet) scanAllDirs() error {
 	startedAt := time.Now()
-	// A tail that has not opened its first file yet may still need one of the retired offsets. Such a tail has no entry in
-	// pending, which has one for the current file and one for each earlier file with text that is not in a record yet.
+	// Forget old retired offsets, unless one may still be needed. That is the case if a tail has not opened its first file
+	// yet, since that file could be a retired one. reader.ready has the tails that are waiting to be polled, and a tail's
+	// list pending is empty only until it opens a file.
 	hasUnstartedTail := slices.ContainsFunc(set.reader.ready, func(t *fileTail) bool { return len(t.pending) == 0 })
 	if set.lastListingComplete && !hasUnstartedTail || len(set.retired) > maxFollowedFiles {
 		set.expireRetired(set.allDirsScan.startedAt)
@@ -256,7 +262,8 @@ func (set *tailSet) addNewTails(result globResult) (map[string]rejectedFile, map
 		case isRejected && prev.inode == f.inode && prev.size <= f.size:
 			rejected[f.path] = prev
 		case text.CompressionByName(f.path) != "":
-			// After the first scan, a compressed file that is named like a rotation of a followed log deserves no warning.
+			// Report a compressed file, unless it has appeared later and is named like a rotated copy of a followed log, such as
+			// app.log.1.gz. loggedPaths is nil only during the first scan.
 			if set.loggedPaths == nil || len(set.tailsOfOriginalLogs(f.path)) == 0 {
 				unreadable[f.path] = errCompressed
 			}
@@ -298,13 +305,14 @@ func (set *tailSet) reportUnreadable(unreadable map[string]error, noMatchErr err
 		}
 	}
 	set.loggedPaths = logged
-	// idleReasons is what the status shows, by path. keySingleFile is the empty key, which here stands for the entire glob.
+	// The status shows why the tap produces no records, with one reason for each path. The reason for the glob as a whole is
+	// stored under keySingleFile, the empty string.
 	set.reader.tap.idleReasons.Store(keySingleFile, reason)
 }
 
 // trySleep reports whether t has caught up and may sleep until its file changes. It sets up the watch that will wake t.
 func (set *tailSet) trySleep(t *fileTail) bool {
-	info, ok := t.isOnLiveFile() // ok is false if the path now names a different file than the one that t reads.
+	info, ok := t.isReadingFileAtPath() // ok is false if the file that t reads was rotated away from its path, or truncated.
 	if !ok || info.Size() != t.readOffset {
 		return false
 	}
@@ -312,6 +320,8 @@ func (set *tailSet) trySleep(t *fileTail) bool {
 		_ = t.closeForSearch(nil) // Close the file. The next poll finds and reopens it.
 	}
 	// Stay awake while complete lines are not in a record yet, because they wait for the end of a multi-line event.
+	// t.pending describes the text that is not in a record, with one entry for the current file and one for each earlier
+	// file that still has some.
 	if len(t.pending) > 1 || t.newestPending().length > t.partialLineBytes {
 		return false
 	}
@@ -346,7 +356,8 @@ func (set *tailSet) removeTail(t *fileTail) {
 	for len(t.pending) > 0 {
 		t.dropOldestPending()
 	}
-	if t.storedOffsetStale { // The stored offset of this path is still that of an earlier file.
+	// If the stored offset refers to a file that t has already left, no later record of t will update it, so delete it.
+	if t.storedOffsetStale {
 		set.reader.changes.add(t.path, nil) // nil deletes the offset, once the record that carries this change is acked.
 	}
 	_ = t.Close() // The file was only read.

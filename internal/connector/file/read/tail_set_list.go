@@ -17,8 +17,8 @@ import (
 // It therefore needs the list of followed files.
 //
 // The tap keeps that list in its offset store, a key-value map that otherwise holds the read offset of each file. The
-// store reaches all nodes through the Raft log, as the tap's read history. Each record carries the list's version in
-// the header brokermsg.HeaderFiles, so a node can tell when its copy is out of date.
+// encoded map serves as the tap's read history, so the Raft log brings the list to all nodes. Each record carries the
+// list's version in the header brokermsg.HeaderFiles, so a node can tell when its copy is out of date.
 
 // keyFileList is the key of the list in the offset store. The value is the version as a uvarint, followed by the
 // length-prefixed names.
@@ -35,19 +35,19 @@ func FollowedFiles(history []byte) (version uint64, names []string) {
 	return version, names
 }
 
-// fileListState describes the list that a tailSet has last published. A tailSet manages the files of a followed glob.
+// fileListState describes the list that a tailSet has last stored. A tailSet manages the files of a followed glob.
 type fileListState struct {
 	version  uint64
-	header   []byte // the version in decimal; nil if no list is kept
-	upToDate bool   // no path has been added or removed since
+	header   []byte // the value of brokermsg.HeaderFiles, which is the version in decimal; nil if no list is kept
+	upToDate bool   // no path has been added or removed since the list was stored
 }
 
-// publishFileList publishes the list if it has changed. The list becomes a pending change to the offset store, which
-// is attached to the next record and applied when that record is acked. Versions are based on the clock, so that they
-// keep rising even if a crash has lost some.
+// publishFileList queues a new version of the list for the offset store, if the followed files have changed. The next
+// record carries the queued change, which is applied to the store when that record is acked. A crash can therefore
+// lose a version that records have already announced. Versions are based on the clock, so that they rise even then.
 func (set *tailSet) publishFileList() {
 	cfg := set.reader.tap.cfg
-	// The list is kept only if the tap's configuration asks for it.
+	// ListsFiles is true if a windowed aggregate downstream needs the list.
 	if set.fileList.upToDate || !text.ListsFiles(cfg) {
 		return
 	}
@@ -55,7 +55,7 @@ func (set *tailSet) publishFileList() {
 	set.fileList = fileListState{version: version, header: strconv.AppendUint(nil, version, 10), upToDate: true}
 	list := binary.AppendUvarint(nil, version)
 	for _, path := range slices.Sorted(maps.Keys(set.byPath)) {
-		// Derive the name from the headers that a record of this file would get.
+		// The name must be the one that the file's records carry, so build the headers of a record at offset 0 of this file.
 		list = varint.AppendBytes(list, text.OriginHeader(cfg.Origin, path, 0)[brokermsg.HeaderFile])
 	}
 	set.reader.changes.add(keyFileList, list)

@@ -19,18 +19,19 @@ import (
 )
 
 // This file handles log rotation for a tap that follows all files of a glob. Each path that the glob matches has its
-// own reader, a fileTail, and the tailSet holds all these tails. A pattern such as *.log* also matches rotated names,
-// so after app.log is renamed to app.log.1, two tails can reach the same file. These rules keep its lines from being
-// read twice:
+// own reader, a fileTail, which works like "tail -F". The tailSet holds all these tails. A pattern such as *.log* also
+// matches rotated names, so after app.log is renamed to app.log.1, two tails can reach the same file. These rules keep
+// its lines from being read twice:
 //
 //  1. A file is owned by one tail at a time (tailSet.owners).
-//  2. When the owner moves on, the file is retired: the set keeps its offset for a while (tailSet.retired).
+//  2. When the owner has finished with the file, the file is retired: the set keeps its offset for a while
+//     (tailSet.retired).
 //  3. A tail that opens a retired file continues at that offset.
 //  4. A tail whose path looks like a rotated name (app.log.1) lets the tail of the original log (app.log) reach the
 //     file first.
 //
-// Retired files are identified by inode. The tap also remembers departed files, which it has read at a path and which
-// are no longer there. It recognizes those by their text.
+// Retired files are identified by inode. Separately, the tap keeps a list of departed files: those that it has read at
+// some path, and that are no longer at that path. It recognizes them by checksums of their text instead.
 
 const (
 	// retiredOffsetTTL is the minimum time for which the offset of a retired file is kept.
@@ -46,7 +47,8 @@ func fileIDOf(in *inputFile) fileID {
 	return fileIDAt(fmt.Sprint("/dev/fd/", in.InputFile.(*os.File).Fd()), in.info) // Use the descriptor, since the path may name another file by now.
 }
 
-// fileIDAt returns the identity of a file. Without a birth time, it uses the negated device number instead.
+// fileIDAt returns the identity of a file. Inodes are reused, so it includes the file's birth (creation) time. If the file
+// system does not record that, the device number takes its place, negated so that it cannot be mistaken for a time.
 func fileIDAt(path string, info os.FileInfo) fileID {
 	return fileID{inodeOf(info), cmp.Or(platform.BirthTime(path), -int64(info.Sys().(*syscall.Stat_t).Dev))}
 }
@@ -56,24 +58,26 @@ func (id fileID) retiredKey() string {
 	return fmt.Sprintf("%s%x.%x", keyRetired, id.inode, id.birthTime)
 }
 
-// isOnLiveFile stats the tail's path, and reports whether the tail is reading that very file. If not, the tail has yet
-// to process a rotation or truncation.
-func (t *fileTail) isOnLiveFile() (os.FileInfo, bool) {
+// isReadingFileAtPath returns the file that is now at the tail's path, and reports whether the tail is reading that very
+// file. If not, the tail has yet to process a rotation or truncation.
+func (t *fileTail) isReadingFileAtPath() (os.FileInfo, bool) {
 	atPath, err := os.Stat(t.path)
 	switch {
 	case err != nil || atPath.Size() < t.readOffset:
 		return nil, false
 	case t.file == nil:
-		// An idle tail may have closed its file, and must then find it again (needsSearch). Compare with the file that it
-		// had when it became idle.
+		// A tail sleeps while its file does not change, and may close the file meanwhile. needsSearch then says that it has a
+		// file to find again. Compare with the file that it had when it went to sleep.
 		return atPath, t.needsSearch && !t.awake && os.SameFile(atPath, t.infoAtSleep)
 	}
 	return atPath, os.SameFile(atPath, t.file.info)
 }
 
 // acquireFile makes t the owner of the file that it has just opened. start is the offset at which t is about to read.
-// acquireFile advances both start and the open file past any text that other tails have read. If another tail owns the
-// file, it ends t. It returns errRetrySoon while another tail may still turn out to be the owner.
+// acquireFile advances both start and the open file past any text that other tails have read.
+//
+// If another tail owns the file, acquireFile marks t as done and returns text.ErrNextFile, which signals the end of a
+// file. It returns errRetrySoon while another tail may still turn out to be the owner.
 func (set *tailSet) acquireFile(t *fileTail, start *fileOffset) error {
 	id := start.id()
 	if owner := set.owners[id]; owner != nil && owner != t {
@@ -87,7 +91,7 @@ func (set *tailSet) acquireFile(t *fileTail, start *fileOffset) error {
 			set.unretire(id)
 			set.owners[id] = t
 			return nil
-		case !errors.Is(err, stream.ErrReset):
+		case !errors.Is(err, stream.ErrReset): // ErrReset means that the text is not what was read, so treat the file as new.
 			return err
 		}
 	}
@@ -96,12 +100,13 @@ func (set *tailSet) acquireFile(t *fileTail, start *fileOffset) error {
 		if t.mustWaitFor(originals) {
 			return errRetrySoon
 		}
-		// If this is a copy of a log, and the log has already been read beyond the end of the copy, skip to that end.
-		if len(originals) > 0 && set.isShortCopy(t.file) {
+		// The file may be a copy that a rotation made of a log, and the log may already have been read beyond the end of the
+		// copy. The copy then has nothing new, so skip to its end.
+		if len(originals) > 0 && set.isFullyReadCopy(t.file) {
 			start.advanceTo(t.file.lastLineEnd())
 		}
-		// The file that was last read at this path may have been put back. If so, skip the text that was read of it. This
-		// applies only if t has no pending text, which is text that it has read but not yet put into a record.
+		// The file that most recently departed from this path may have been moved back. If so, skip the text that was already
+		// read. Do that only if t has no pending text, which is text that it has read but not yet put into a record.
 		if departed := set.departedFrom(t.path); len(t.pending) == 0 && len(departed) > 0 && start.offset == 0 {
 			_, end := longestDepartedPrefix(context.Background(), text.Config{}, t.path, departed[len(departed)-1:])
 			start.offset, start.trailingSum = end.offset, end.trailingSum
@@ -115,12 +120,13 @@ func (set *tailSet) acquireFile(t *fileTail, start *fileOffset) error {
 	return nil
 }
 
-// advanceTo takes over the offset and the checksums of other, but keeps the identity of o's own file.
+// advanceTo moves o to the offset of other, but keeps the identity of o's own file. It also takes over the two checksums
+// by which the text is recognized.
 func (o *fileOffset) advanceTo(other fileOffset) {
 	o.offset = other.offset
-	o.trailingSum = other.trailingSum // covers the last few KiB before offset
-	o.prefixChecksum = other.prefixChecksum
-	o.atPassEnd = other.atPassEnd // the offset was reached by a run without follow, and may be within a line
+	o.trailingSum = other.trailingSum       // of the last few KiB before offset
+	o.prefixChecksum = other.prefixChecksum // of the first bytes of the file
+	o.atPassEnd = other.atPassEnd           // a pass stopped here at the end of the file, possibly within a line
 }
 
 // tailsOfOriginalLogs returns the tails of the logs of which path may be a rotation.
@@ -134,20 +140,25 @@ func (set *tailSet) tailsOfOriginalLogs(path string) (tails []*fileTail) {
 }
 
 // mustWaitFor reports whether t must wait, because one of originals may still reach the file that t has opened. If t's
-// path is app.log.1, originals holds the tail of app.log. Only waiting distinguishes a copy whose original is about to
-// be truncated from an unrelated file with the same text.
+// path is app.log.1, originals holds the tail of app.log.
+//
+// Some rotations copy a log and then truncate it. Before the truncation, the copy looks like an unrelated file that
+// happens to have the same text. The only way to tell them apart is to wait and see whether the log is truncated.
 func (t *fileTail) mustWaitFor(originals []*fileTail) bool {
 	if t.delayedSince.IsZero() {
 		t.delayedSince = time.Now()
 	}
 	waited := time.Since(t.delayedSince)
+	// Allow for the time that copying the file may take, plus the time for which a tail still reads a file after a rotation.
 	copyTime := rotationGracePeriod + time.Duration(t.file.size/slowCopyBytesPerSecond)*time.Second
 	return slices.ContainsFunc(originals, func(other *fileTail) bool {
 		if t.file.isPrefixOf(other.path) {
 			return waited < copyTime
 		}
-		_, onLiveFile := other.isOnLiveFile()
-		return !(onLiveFile && hasChecksumAt(other.path, other.pos.offset, other.pos.trailingSum)) && waited < copyTime+originalTailTimeout
+		_, isCurrent := other.isReadingFileAtPath()
+		// Wait for the other tail if it has yet to process a rotation: its path names another file, or the text before its
+		// offset has changed.
+		return !(isCurrent && hasChecksumAt(other.path, other.pos.offset, other.pos.trailingSum)) && waited < copyTime+originalTailTimeout
 	})
 }
 
@@ -167,9 +178,9 @@ func hasChecksumAt(path string, offset int64, checksum trailingChecksum) bool {
 	return in.size >= offset && in.checksumAt(offset) == checksum
 }
 
-// isShortCopy reports whether in is a copy of a retired file that has already been read beyond the end of the copy.
+// isFullyReadCopy reports whether in is a copy of a retired file that has already been read beyond the end of the copy.
 // Such a copy has nothing new.
-func (set *tailSet) isShortCopy(in *inputFile) bool {
+func (set *tailSet) isFullyReadCopy(in *inputFile) bool {
 	prefix := in.readTextAt(0, prefixChecksumBytes)
 	for _, prev := range set.retired {
 		if in.size < prev.offset && prev.prefixChecksum.end > 0 &&
@@ -180,9 +191,9 @@ func (set *tailSet) isShortCopy(in *inputFile) bool {
 	return false
 }
 
-// wasRead reports whether f can be skipped. f is a rotated file of the log at logPath, for which no offset is stored.
-// It can be skipped if a tail owns it or has read its text, or will read that text in the log itself.
-func (set *tailSet) wasRead(logPath string, f *logrotate.File) bool {
+// canSkipRotatedFile reports whether f can be skipped. f is a rotated file of the log at logPath, for which no offset is
+// stored. It can be skipped if a tail owns it or has read its text, or will read that text in the log itself.
+func (set *tailSet) canSkipRotatedFile(logPath string, f *logrotate.File) bool {
 	id := fileIDAt(f.Path, f.Info)
 	if prev, retired := set.retired[id]; set.owners[id] != nil || retired && prev.offset >= f.Info.Size() {
 		return true
@@ -191,7 +202,7 @@ func (set *tailSet) wasRead(logPath string, f *logrotate.File) bool {
 	if err == nil {
 		defer in.Close()
 	}
-	if err == nil && in.size > 0 && (in.isPrefixOf(logPath) || set.isShortCopy(in)) {
+	if err == nil && in.size > 0 && (in.isPrefixOf(logPath) || set.isFullyReadCopy(in)) {
 		return true
 	}
 	departed := set.departedFrom(logPath)
@@ -199,7 +210,7 @@ func (set *tailSet) wasRead(logPath string, f *logrotate.File) bool {
 		return false
 	}
 	scan, _ := scanPrefix(context.Background(), text.Config{}, nil, f.Path, 0, noLimit) // The reader reports any error.
-	return slices.ContainsFunc(departed, func(prev departedFile) bool { return prev.endsAt(scan.end) })
+	return slices.ContainsFunc(departed, func(prev departedFile) bool { return prev.matchesTextUpTo(scan.end) })
 }
 
 // departedFrom returns the files that were read at path and are no longer there.
@@ -221,8 +232,9 @@ func (set *tailSet) unretire(id fileID) {
 	set.reader.changes.add(id.retiredKey(), nil)
 }
 
-// expireRetired drops the offsets that were retired more than retiredOffsetTTL before listedAt. That must be the time
-// of a listing whose tails have all been polled.
+// expireRetired drops the offsets that were retired more than retiredOffsetTTL before listedAt, a time at which the
+// glob's files were listed. The tails for those files must all have had the chance to open them, because until then they
+// may need the offsets.
 func (set *tailSet) expireRetired(listedAt time.Time) {
 	for id, prev := range set.retired {
 		if retiredAt := time.Unix(prev.retiredAt+1, 0); listedAt.Sub(retiredAt) > retiredOffsetTTL {
@@ -232,8 +244,9 @@ func (set *tailSet) expireRetired(listedAt time.Time) {
 	}
 }
 
-// advanceTrackedSince moves set.trackedSince forward to the given time, in Unix nanoseconds, and stores it with the next
-// record. The set may have forgotten the files that were written before that time, so new tails skip such rotated files.
+// advanceTrackedSince moves set.trackedSince forward to the given time, in Unix nanoseconds. The new value is stored in
+// the read history along with the next record. The set remembers every file that it has read only if the file was written
+// after trackedSince. It cannot tell whether an older rotated file was read, so new tails skip such files.
 func (set *tailSet) advanceTrackedSince(unixNanos int64) {
 	set.trackedSince = max(set.trackedSince, unixNanos)
 	set.reader.changes.add(keyTrackedSince, binary.AppendUvarint(nil, uint64(set.trackedSince)))

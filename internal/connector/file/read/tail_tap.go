@@ -21,9 +21,9 @@ import (
 // files, and drops those that are removed. All files form one partition, in which they are read round-robin. With
 // fromEnd, its first run skips the text that the files already hold.
 func NewFollowGlobTap(patterns []string, cfg text.Config, fromEnd bool) (stream.Tap, error) {
-	listCfg := cfg
-	listCfg.Watch = true
-	tap, err := NewGlobTap(patterns, listCfg)
+	listerCfg := cfg
+	listerCfg.Watch = true
+	tap, err := NewGlobTap(patterns, listerCfg)
 	if err != nil {
 		return nil, err
 	}
@@ -31,26 +31,32 @@ func NewFollowGlobTap(patterns []string, cfg text.Config, fromEnd bool) (stream.
 	return newJournaledFollowTap(&followTap{PartitionScope: globLister.PartitionScope, cfg: cfg, path: globLister.partition, fromEnd: fromEnd}, globLister), nil
 }
 
-// journaledFollowTap follows one or more files in the cases where timing determines the records: blocks, multi-line
-// events, or the interleaved lines of several files.
+// journaledFollowTap follows one or more growing files, in the cases where the division into records depends on when the
+// text arrives: blocks, multi-line events, or the interleaved lines of several files. The embedded followTap is the plain
+// variant, which follows one file and emits a record per line.
 //
-// A second reader could not number such records as the first one did, and sinks would drop its records as duplicates of
-// different ones. Each generation therefore has only one reader of the files. After a restart:
+// A second reader could not divide and number the text as the first one did, and sinks would drop its records as
+// duplicates of different ones. Each generation therefore has only one reader of the files. After a restart:
 //
 //  1. A journalReplayer resends the old generation's unacked records from the journal on disk, and ends that
 //     generation.
 //  2. The read history carries the file offsets over to a new generation.
 //  3. A tailReader continues in the files from those offsets.
 //
-// The read history is an encoded offsetStore: the offset of each file as of one record, together with that record's
-// serial, which is its generation ID and its number (count). Every position also ends with a serial.
+// A record's serial consists of its generation ID and its number in that generation, the field count. Every position
+// ends with a serial. The read history is an encoded offsetStore, which holds a record's serial and the offset of each
+// file just after that record. Its first byte is its format:
 //
-// The tap asks for a new generation by returning a reset error (connector.RoutineReset). The node then calls the method
-// Ledger for the read history, stores it, and opens the tap again.
+//   - formatGlob is for several files.
+//   - formatFileAcked is for a single file, and has the offset up to which it is acked.
+//   - formatFileUnacked is for a single file of which nothing is acked. It only identifies the file to start in.
+//
+// The tap asks for a new generation by returning the error connector.RoutineReset, called a reset. The node then calls
+// the method Ledger for the read history, stores it in the Raft log, and opens the tap again.
 type journaledFollowTap struct {
 	*followTap
 	globLister      *filesTap                        // finds the files of a glob; nil if the tap follows a single path
-	untilEnd        bool                             // stop at the current end of the files
+	untilEnd        bool                             // stop at the current end of the files instead of waiting for more text
 	unreadable      *sync.Map                        // with untilEnd, the error of each path that is left for the next run
 	incompleteBytes *atomic.Int64                    // with untilEnd, bytes that wait for the end of their line or event
 	history         []byte                           // encoded offsetStore
@@ -72,11 +78,12 @@ func (t journaledFollowTap) Open(ctx context.Context, partition string, position
 	case err != nil:
 		return nil, err
 	case t.isLineGeneration(position):
-		return t.stopLinesAtEnd(t.followTap.Open(ctx, partition, position))
+		// The plain followTap continues such a generation. With untilEnd, stopLinesAtEnd makes its reader stop at the file's end.
+		return t.stopLineGenerationAtEnd(t.followTap.Open(ctx, partition, position))
 	case len(position) > 0:
 		return t.openReplayer(position, true)
-	// Format 0 means that no offsets are stored yet. The reset, which is not a failure, makes the node call Ledger, and so
-	// store the current ends of the files before it reads.
+	// This is the first start, since format 0 means that no offsets are stored. The current ends of the files must be stored
+	// before anything is read. The reset makes the node call Ledger, which returns them.
 	case t.fromEnd && t.loadOffsets(t.history).format == 0:
 		return nil, connector.RoutineReset("the ends of the followed files are noted first")
 	}
@@ -88,7 +95,7 @@ func (t journaledFollowTap) Open(ctx context.Context, partition string, position
 func (t journaledFollowTap) Again(ctx context.Context, partition string, first stream.Position) (stream.Reader, error) {
 	t.firstPosition.Store(&first)
 	if t.isLineGeneration(first) {
-		return t.stopLinesAtEnd(t.followTap.Again(ctx, partition, first))
+		return t.stopLineGenerationAtEnd(t.followTap.Again(ctx, partition, first))
 	}
 	return t.openReplayer(first, false)
 }
@@ -97,11 +104,12 @@ func (t journaledFollowTap) Again(ctx context.Context, partition string, first s
 // line. Single lines are valid blocks too, so such a generation simply continues.
 func (t journaledFollowTap) isLineGeneration(position stream.Position) bool {
 	pos, err := decodePosition(position)
+	// A position has a hash of the rule by which the text was divided into records.
 	return err == nil && t.globLister == nil && t.cfg.Events == nil && pos.ruleHash == t.lineFramingRule().Hash("follow")
 }
 
-// openReplayer returns a reader of the journal, or a reset if there is nothing to replay. See recoverJournal for
-// positionAcked.
+// openReplayer returns a reader of the journal, or a reset if there is nothing to replay. The arguments are those of
+// recoverJournal.
 func (t journaledFollowTap) openReplayer(position stream.Position, positionAcked bool) (stream.Reader, error) {
 	r := t.recoverJournal(t.history, position, positionAcked)
 	if len(r.records) == 0 {
@@ -114,7 +122,7 @@ func (t journaledFollowTap) openReplayer(position stream.Position, positionAcked
 // records after position. Otherwise position is that of the first record, and it replays from the start.
 func (t journaledFollowTap) recoverJournal(history []byte, position stream.Position, positionAcked bool) *journalReplayer {
 	offsets, positionOffsets := t.loadOffsets(history), decodeOffsetStore(position)
-	// The position of a single followed file becomes a valid offsetStore when a format byte precedes it.
+	// A position of a glob is already an encoded offsetStore. That of a single file lacks only the format byte.
 	if t.globLister == nil {
 		positionOffsets = decodeOffsetStore(append([]byte{formatFileAcked}, position...))
 	}
@@ -136,12 +144,13 @@ func (t journaledFollowTap) recoverJournal(history []byte, position stream.Posit
 	if j := t.journalFor(positionOffsets.generationID); j != nil {
 		r.offsets, r.records = j.recover(offsets)
 	}
+	// Skip the journal's records up to position, which are acked.
 	for r.offsets.count < positionOffsets.count && len(r.records) > 0 {
 		r.offsets.apply(r.records[0].changes)
 		r.records = r.records[1:]
 	}
 	if i := slices.IndexFunc(r.records, func(r journalRecord) bool { return len(r.body) > text.MaxRecordBytes(t.cfg) }); i >= 0 {
-		r.records = r.records[:i] // The user has lowered record-max.
+		r.records = r.records[:i] // The user has lowered the limit `record-max` since this record was read.
 	}
 	r.recordBuilder = newRecordBuilder(r.offsets, positionOffsets.recordSerial)
 	return r
@@ -155,7 +164,8 @@ func (t journaledFollowTap) journalFor(generationID uint64) *recordJournal {
 	return &recordJournal{dir: filepath.Join(t.cfg.LedgerDir, fmt.Sprintf("%016x.follow", hashPath(t.path))), generationID: generationID}
 }
 
-// loadOffsets decodes a read history. If the Raft log has truncated it, the node that wrote it has a complete copy.
+// loadOffsets decodes a read history. The Raft log keeps only the first bytes of a history if it is short of space. In
+// that case loadOffsets looks for the complete copy that saveOffsets has left on this node's disk.
 func (t journaledFollowTap) loadOffsets(history []byte) offsetStore {
 	offsets := decodeOffsetStore(history)
 	// Only the journal's directory is needed, so any generation ID will do.
@@ -167,8 +177,8 @@ func (t journaledFollowTap) loadOffsets(history []byte) offsetStore {
 	return offsets
 }
 
-// saveOffsets returns the read history with which the next generation starts. It keeps a local copy of one that is
-// large enough to be truncated.
+// saveOffsets returns the read history with which the next generation starts. If that is so large that the Raft log may
+// truncate it, saveOffsets also writes a complete copy to the local disk.
 func (t journaledFollowTap) saveOffsets(offsets offsetStore) ([]byte, error) {
 	history, j := offsets.encode(), t.journalFor(0)
 	if j == nil || len(history) < minStoredHistoryBytes {
@@ -208,21 +218,22 @@ func (t journaledFollowTap) Ledger(_ context.Context, _ string, history []byte, 
 // stream.RereadTap.
 func (t journaledFollowTap) Unread(context.Context, string, []byte) (bool, error) { return true, nil }
 
-// Input describes the partition to the node, and implements stream.RereadTap. The tap sets two flags because of what
-// the node does in response:
+// Input describes the partition to the node, and implements stream.RereadTap. The tap sets two flags for the sake of
+// their effects on the node:
 //
-//   - Watched means that the partition is unbounded. The node waits until the cluster is able to store read histories.
-//   - Several means that the partition may have several files. The node does not read while there is no leader, because
-//     its copy of the cluster state may be stale then, and not show that the generation has already started.
+//   - Watched says that the partition is unbounded. The node then waits until the cluster is able to store read histories.
+//   - Several says that the partition may have several files, and is set even for a single one. The node then does not
+//     read while there is no leader. Its copy of the cluster's state may be stale at such a time, and it could start a
+//     second reader for a generation that has already had one.
 func (t journaledFollowTap) Input(partition string) stream.Input {
-	ours := t.checkPartition(partition) == nil
-	return stream.Input{Several: ours, Watched: ours && !t.untilEnd}
+	isOwnPartition := t.checkPartition(partition) == nil
+	return stream.Input{Several: isOwnPartition, Watched: isOwnPartition && !t.untilEnd}
 }
 
 // recordBuilder converts journal records to the results of Next, and assigns their positions.
 type recordBuilder struct {
 	lastSerial     recordSerial      // generation ID and number of the last record that was returned
-	positionPrefix []byte            // precedes the serial: the offset of the only file, or formatGlob
+	positionPrefix []byte            // the part of a position before the serial: the offset of the only file, or the byte formatGlob
 	header         map[string]string // reused for each record
 }
 
@@ -241,7 +252,7 @@ func (b *recordBuilder) buildRecord(r journalRecord) (stream.Out, stream.Positio
 		b.header[string(name)] = string(value)
 		out.Header = b.header
 	}
-	// Each journal record lists the offsets that it changes. keySingleFile is the key of a tap with only one file.
+	// Each journal record lists the offsets that it changes. A tap with only one file stores its offset under keySingleFile.
 	for key, value := range r.changes.all {
 		if string(key) == keySingleFile {
 			b.positionPrefix = append(b.positionPrefix[:0], value...)
@@ -249,7 +260,7 @@ func (b *recordBuilder) buildRecord(r journalRecord) (stream.Out, stream.Positio
 	}
 	b.lastSerial.count++
 	b.positionPrefix = slices.Grow(b.positionPrefix, serialBytes)
-	return out, b.lastSerial.appendTo(b.positionPrefix), r.readErr // outcome is nil, or tells the caller to skip this record number.
+	return out, b.lastSerial.appendTo(b.positionPrefix), r.readErr // readErr is nil, or tells the caller to skip this record number.
 }
 
 // journalReplayer resends the records in a journal. It then ends its generation, because records with later numbers may
@@ -262,7 +273,8 @@ type journalReplayer struct {
 }
 
 func (r *journalReplayer) Next(context.Context) (stream.Out, stream.Position, error) {
-	// This record was acked after the last checkpoint, so a gap (a position without a record) takes its number.
+	// The node resumes at its checkpoint, but the journal may show that later records were acked too. Those are not sent
+	// again. ErrGap skips the number of each, so that the records after them keep theirs.
 	if r.lastSerial.count < r.offsets.count {
 		return r.buildRecord(journalRecord{readErr: stream.ErrGap})
 	}

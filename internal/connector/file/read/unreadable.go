@@ -18,15 +18,15 @@ import (
 	"weir/stream"
 )
 
-// Handling of input that cannot be read. A file of a glob that cannot be opened does not stop the others. The tap
-// reports it in the status and gives it no entry in the read history (the record of what has been read), so a later run
-// tries it again.
+// This file handles input that cannot be read. A tap first makes a listing of the files that match its glob patterns, and
+// then reads them. A file that cannot be opened does not stop the others. The tap reports it in the status and gives it
+// no entry in the read history (the record of what has been read), so a later run tries it again.
 
-// checkReadable returns why a file cannot be opened, or nil if it can. Its arguments are the results of statFile, which
-// examines a path for the listing.
+// checkReadable returns why a listed file cannot be opened, or nil if it can. info and err are the results of a stat of
+// its path.
 func checkReadable(f listedFile, info os.FileInfo, err error) error {
 	switch {
-	// statFile returns a ctime along with this error only for a dangling link.
+	// If the file does not exist but f has a change time, that time is the one of a symbolic link at its path.
 	case errors.Is(err, fs.ErrNotExist) && f.ctime != 0:
 		return errors.New("it is a link to a file that is not there")
 	case err != nil:
@@ -50,7 +50,7 @@ func (t *filesTap) warnUnreadable(path string, reason error) {
 }
 
 // Unreadable returns how many files and directories of a partition were skipped because they cannot be read, and
-// describes the first of them. See connector.TapCapabilities.
+// describes the first of them. The node calls it to build the tap's status.
 func (t *filesTap) Unreadable(partition string) (n int, example string) {
 	t.inputStats.mu.Lock()
 	defer t.inputStats.mu.Unlock()
@@ -80,9 +80,9 @@ func (s *inputStats) setUnreadable(partition, path string, reason error) {
 	s.unreadable[partition][path] = reason
 }
 
-// recordUnreadable stores the unreadable paths that a listing has found in a partition, which holds the paths that hash
-// to bucket. A tap that watches for new files lists them repeatedly, so it also forgets the paths that are no longer
-// unreadable.
+// recordUnreadable stores those unreadable paths of a listing that belong to a partition. Files are assigned to partitions
+// by the hash of their path, and bucket is the hash bucket of this partition. A tap that watches for new files lists them
+// repeatedly, so it also forgets the paths that are no longer unreadable.
 func (t *filesTap) recordUnreadable(partition string, bucket uint64, l *fileListing) {
 	if t.cfg.Watch {
 		t.inputStats.mu.Lock()
@@ -103,7 +103,7 @@ func (p *pass) skipOnOpenError(i int, err error) bool {
 		return true
 	}
 	pathErr, ok := errors.AsType[*fs.PathError](err)
-	if !ok || pathErr.Op != "open" || p.tap.patterns == nil {
+	if !ok || pathErr.Op != "open" || p.tap.patterns == nil { // A tap without patterns has only one file, and cannot skip it.
 		return false
 	}
 	fileErrors := []error{fs.ErrNotExist, fs.ErrPermission, syscall.ENOTDIR, syscall.ELOOP, syscall.ENXIO}
@@ -123,17 +123,19 @@ func (s *multiFileSource) Endless() bool { return s.pass != nil && s.tap.cfg.Wat
 // part of the file that became records, so the rest is read once the file is repaired. SkipFile implements
 // text.FileSkipper.
 func (s *multiFileSource) SkipFile() stream.Position {
-	s.Location() // Called for its side effect: it moves pos out of finished files.
+	// Location is called for its side effect: if s.pos is at the end of a finished file, it advances to the next file.
+	// posIndex is then the index of the file to abandon.
+	s.Location()
 	_ = s.Close()
 	s.pass.finishTask(s.posIndex, s.pos.offset, s.posCRC)
-	// Pretend that the file ends here. Consume advances the position past the given bytes, so with no bytes it then returns
-	// the position just after the file.
+	// finishedSizes has the sizes of the files that have been read to their end. Pretend that this file ends here. Consume,
+	// which advances the position, then needs no further bytes to return the position just after the file.
 	s.finishedSizes = []int64{s.pos.offset}
 	position := s.Consume(nil)
 	s.readIndex = s.posIndex + 1
 	s.readOffset = 0
 	s.atLineEnd = true
-	s.afterLastSkipped = 0
+	s.afterLastSkipped = 0 // forget which file last failed to open
 	if s.Exhausted() {
 		s.finishedSizes = nil
 	}

@@ -18,12 +18,14 @@ import (
 
 // Headers of a record that holds an entire file, in addition to text.HeaderPath and stream.HeaderRecord.
 const (
-	headerName  = "name"  // base name of the file
-	headerDir   = "dir"   // directory relative to where the pattern's wildcards start; "." if it is that directory
+	headerName = "name" // base name of the file
+	// headerDir is the file's directory, relative to the fixed part of the tap's pattern. For logs/*/*.txt, the file
+	// logs/web/a.txt has "web". A file directly in the fixed directory has ".".
+	headerDir   = "dir"
 	headerMtime = "mtime" // modification time (RFC 3339, UTC)
 )
 
-// FileSizeError reports a file that is too large for one record. Retrying does not help, and the exit code is 65.
+// FileSizeError reports a file that is too large for one record. Retrying does not help.
 type FileSizeError struct {
 	File      string
 	Size      int64 // bytes
@@ -42,10 +44,12 @@ func (e *FileSizeError) ExitCode() int { return 65 }
 // The position after a record holds the file's name followed by a zero byte. That sorts directly after the name, so a
 // reader resumes with the next file in order.
 type wholeFileReader struct {
-	tap   *filesTap
-	names []string // the remaining files as positions name them: their paths, possibly prefixed with a sort key
-	// pass tracks this scan for the read history, and is nil if the tap keeps none. It has one task for each file, and the
-	// last len(names) tasks are the remaining ones.
+	tap *filesTap
+	// names lists the remaining files in the order in which they are read. A name is the file's path, preceded by a sort key
+	// if the patterns require another order than that of the paths.
+	names []string
+	// pass tracks this scan for the read history, and is nil if the tap keeps none. pass.tasks has an entry for each file
+	// of the scan, so its last len(names) entries correspond to names.
 	pass       *pass
 	pos        filePosition // just after the last record
 	encodedPos []byte       // reused buffer for the encoded pos
@@ -64,6 +68,7 @@ func (r *wholeFileReader) Next(ctx context.Context) (stream.Out, stream.Position
 	}
 	name, path := r.names[0], pathFromName(r.names[0])
 	if r.storeView != nil {
+		// Start downloading the objects that follow this one.
 		r.storeView.startPrefetches(r.pass.tasks[len(r.pass.tasks)-len(r.names)+1:])
 	}
 	modTime, err := r.readBody(path)
@@ -103,14 +108,16 @@ func (r *wholeFileReader) Next(ctx context.Context) (stream.Out, stream.Position
 	r.names = r.names[1:]
 	r.pos.head = headChecksum{}
 	if r.pos.partitionOffset == 0 {
-		// Only the first position of a generation has a head, which is normally a checksum of the start of the input. A tap
-		// does not resume from such a position if any file has changed. Set a dummy head to mark this one as the first.
+		// Mark this position as the first of its generation. A tap refuses to resume from a first position if any file has
+		// changed. It recognizes one by a non-empty head, which normally is a checksum of the start of the input. Only the mark
+		// is needed here, so any nonzero length will do.
 		r.pos.head.end = 1
 	}
 	r.pos.partitionOffset++ // Count files rather than bytes, since files may be empty.
 	r.pos.name = name + "\x00"
 	if r.storeView != nil {
-		// For an object store, the position also holds hashes that summarize the listed objects.
+		// An object's time does not show whether it is new. The position therefore also holds hashes of the objects that have
+		// been read and of those that remain, from which a later reader can tell whether they have changed.
 		r.pos.digests = r.pass.digestsAt(r.pos.name)
 	}
 	r.encodedPos = r.pos.appendTo(r.encodedPos[:0])
@@ -122,7 +129,7 @@ func (r *wholeFileReader) Next(ctx context.Context) (stream.Out, stream.Position
 
 // readBody reads an entire file into r.body, and returns its modification time.
 func (r *wholeFileReader) readBody(path string) (modTime time.Time, err error) {
-	f, err := openRaw(r.storeView, path)
+	f, err := openUndecoded(r.storeView, path)
 	if err != nil {
 		return modTime, fmt.Errorf("read the input: %w", err)
 	}
@@ -167,10 +174,10 @@ func (t *filesTap) relativeDir(path string) string {
 
 // patternBaseDir returns the directory in which the wildcards or braces of a pattern start.
 func patternBaseDir(pattern string) string {
-	words, _ := glob.ExpandBraces(pattern) // The pattern has been validated.
-	common, _ := glob.LiteralPrefix(words[0])
-	for _, word := range words[1:] {
-		for literal, _ := glob.LiteralPrefix(word); !strings.HasPrefix(literal, common); {
+	alternatives, _ := glob.ExpandBraces(pattern) // The pattern has been validated.
+	common, _ := glob.LiteralPrefix(alternatives[0])
+	for _, alternative := range alternatives[1:] {
+		for literal, _ := glob.LiteralPrefix(alternative); !strings.HasPrefix(literal, common); {
 			common = common[:len(common)-1]
 		}
 	}

@@ -6,9 +6,14 @@ package write
 //
 //   - If the offset is 0, the sink created the file, and deletes or empties it.
 //   - If the offset is positive, the sink appended to somebody else's text, and truncates the file there.
-//   - If the offset is mixedOwnership, other lines may be anywhere, so the file is renamed to a backup.
+//   - If the offset is the special value mixedOwnership, somebody else's text may be anywhere in the file, so the file is
+//     renamed to a backup.
 //
 // A file is also renamed if the taps cannot replay their input, because it may be the only copy of those records.
+//
+// There are three file sinks. A fileSink writes a single file, and keeps the offset in its journal. A rotatingSink starts
+// a new file by size or by time, and a partitionedFileSink chooses a file for each line. These two name their files after
+// a template, which may contain the running number {n}. They keep the offsets in a list on disk, writtenFiles.
 
 import (
 	"cmp"
@@ -45,7 +50,7 @@ func (s *rotatingSink) ClaimPreviousOutput(pipeline string) {
 	s.writtenFiles.previousPipeline = pipeline
 }
 
-// ClaimPreviousOutput does the same for a partitionedFileSink, which spreads records over several files.
+// ClaimPreviousOutput tells the sink the former name of a renamed pipeline, like the method of rotatingSink.
 func (s *partitionedFileSink) ClaimPreviousOutput(pipeline string) {
 	s.writtenFiles.previousPipeline = pipeline
 }
@@ -61,8 +66,9 @@ func (s *fileSink) ClearState(_ context.Context, report func(string)) (err error
 		return s.classifyError(err)
 	}
 	ownedFrom, err := s.ownedFrom(length)
-	// willReplace is true if the next run empties any file of this name. It does so without append, unless a tap continues
-	// from a position stored outside weir, such as a Kafka group's offsets.
+	// willReplace is true if the next run empties any file of this name. It does not if the sink has the key "append". Nor
+	// does it if a tap continues from a position stored outside weir, such as a Kafka group's offsets, because the earlier
+	// records would not be delivered again.
 	willReplace := !s.cfg.Append && !s.cfg.upstream.Continues
 	hasMetadata := len(s.journal.metadata) > 0
 	switch {
@@ -92,6 +98,7 @@ func (s *fileSink) ClearState(_ context.Context, report func(string)) (err error
 // mixedOwnership if there is no such offset or it is unknown. The offset is stored in the journal's metadata, in the
 // form "OFFSET PIPELINE".
 func (s *fileSink) ownedFrom(length int64) (int64, error) {
+	// The journal's last entry says where the sink's last write ended. Any text beyond that is somebody else's.
 	_, lastEntry, _, err := s.journal.replay()
 	switch {
 	case err != nil:
@@ -107,7 +114,8 @@ func (s *fileSink) ownedFrom(length int64) (int64, error) {
 	return from, nil
 }
 
-// belongsToOtherPipeline reports whether the journal's metadata names a different pipeline.
+// belongsToOtherPipeline reports whether the journal's metadata names a different pipeline. It names none if s writes the
+// current file of a rotatingSink (ownedByRotatingSink), which stores its own state in the metadata instead.
 func (s *fileSink) belongsToOtherPipeline() bool {
 	_, pipeline, hasName := strings.Cut(string(s.journal.metadata), " ")
 	return hasName && !s.ownedByRotatingSink && pipeline != s.cfg.pipeline
@@ -128,7 +136,7 @@ func (s *rotatingSink) ClearState(ctx context.Context, report func(string)) (err
 	if err := s.acquireLock(); err != nil {
 		return err
 	}
-	_ = s.recoverFiles(ctx) // Only the last file number is needed. A damaged journal is removed like any other.
+	_ = s.recoverFiles(ctx) // Only the last value of {n} is needed. A damaged journal is removed like any other.
 	s.closeCurrent()
 	if err := s.writtenFiles.createIfMissing(s.inferWrittenFiles); err != nil {
 		return ClassifyDiskError(s.template, err)
@@ -137,9 +145,9 @@ func (s *rotatingSink) ClearState(ctx context.Context, report func(string)) (err
 	return s.writtenFiles.clearOutputs(s.series, s.hiddenPrefix+".seen", false, report)
 }
 
-// inferWrittenFiles reconstructs which files the sink has written, and from which offsets. The sink normally records
-// that in a list on disk, s.writtenFiles, and this is the fallback if the list is missing. If the name template has no
-// running number {n}, the sink may have appended to somebody else's files.
+// inferWrittenFiles reconstructs which files the sink has written, and from which offsets, if the list s.writtenFiles is
+// missing. The sink has created the numbered files up to its current number. If the name template has no {n}, and the
+// journal's metadata shows that the sink has run before, it may have appended to somebody else's files.
 func (s *rotatingSink) inferWrittenFiles() map[string]int64 {
 	files, numberOf := make(map[string]int64), s.series.Numbers() // numberOf extracts {n}, the running number, from a name.
 	for _, name := range matchingFiles(s.dir, s.series) {
@@ -198,7 +206,7 @@ func (s *partitionedFileSink) inferWrittenFiles() map[string]int64 {
 }
 
 // clearOutputs deletes, truncates or renames each listed file that belongs to this pipeline. It then removes the
-// journal or manifest at statePath, and finally the pipeline's lines in the list. series is the sink's name template.
+// journal or manifest at statePath, and finally removes those files from the list. series is the sink's name template.
 // willReplace means that the next run replaces an existing file instead of appending to it.
 func (l *writtenFileList) clearOutputs(series fileseries.Series, statePath string, willReplace bool, report func(string)) error {
 	files, err := l.load()
@@ -269,12 +277,12 @@ func (l *writtenFileList) clearOutputs(series fileseries.Series, statePath strin
 }
 
 // reasonToPreserve returns why a file whose text belongs to the sink from ownedFrom on must be renamed to a backup, or
-// "" if that text may be destroyed. o holds the settings of the sink that wrote the file.
-func (o listingSinkInfo) reasonToPreserve(ownedFrom int64, willReplace bool) string {
+// "" if that text may be destroyed. The receiver holds the settings of the sink that keeps the list of written files.
+func (sink sinkRemovalInfo) reasonToPreserve(ownedFrom int64, willReplace bool) string {
 	switch {
-	case o.notReplayable:
+	case sink.notReplayable:
 		return reasonNotReplayable
-	case ownedFrom == mixedOwnership, o.appendMode:
+	case ownedFrom == mixedOwnership, sink.appendMode: // If the sink appends, other processes may have appended to its files too.
 		return reasonMixedOwnership
 	case ownedFrom > 0 && willReplace:
 		return reasonNoLongerAppends

@@ -17,8 +17,9 @@ import (
 // calls them members), one per write. Everything that was acked can therefore be decompressed, and after a crash the
 // sink continues after the last complete frame.
 //
-// A single stream that is flushed after each write would compress small writes better, but a torn end would have to be
-// decompressed and repaired. These compression ratios were measured with log lines of 100 bytes:
+// A single stream that is flushed after each write would compress small writes better. But a crash would leave that
+// stream unfinished, and the sink would have to decompress and repair its end before it could append. With one frame per
+// write, these compression ratios were measured on log lines of 100 bytes:
 //
 //	write size   ratio
 //	8 MiB        4.2
@@ -34,7 +35,8 @@ type compressor struct {
 	// skipFrame consumes one frame. It returns io.EOF if there are no more, and io.ErrUnexpectedEOF if the frame is
 	// truncated.
 	skipFrame func(r *bufio.Reader) error
-	// verifyFrame decompresses a skipped frame to check it, unless skipFrame has already done so.
+	// verifyFrame checks the contents of a frame, whose end skipFrame has found, by decompressing it. For gzip it does
+	// nothing, because finding the end of a gzip frame already requires decompressing it.
 	verifyFrame func(r io.Reader) error
 	// newReader returns a reader of the decompressed text of a file.
 	newReader func(r io.Reader) (io.Reader, error)
@@ -139,8 +141,9 @@ func discardBytes(r *bufio.Reader, n int) error {
 }
 
 // validPrefixSize returns the total size of the complete frames in the first length bytes of f, ignoring a truncated
-// frame at the end. Every frame is decompressed, because a power failure can persist the length of an unacked write
-// without its content. A corrupt frame, or a truncated first frame, gives a *DamagedError.
+// frame at the end. It decompresses every frame to check it, because after a power failure the file may have its new
+// length although the data of the last write never reached the disk. A corrupt frame, or a truncated first frame, gives a
+// *DamagedError.
 func (c *compressor) validPrefixSize(ctx context.Context, f io.ReaderAt, length int64) (int64, error) {
 	section := io.NewSectionReader(f, 0, length)
 	br := bufio.NewReaderSize(section, readBufferBytes)

@@ -17,8 +17,8 @@ import (
 )
 
 // csvEncoding converts JSON objects into CSV rows (RFC 4180), each followed by a newline. It is the connector.Encoding
-// of a sink with the csv option. The columns are either declared in the sink's header option or inferred from the
-// fields of the first rows.
+// of a sink that has the key "csv" in the pipeline file. The user either lists the columns under the key "header", or they
+// are inferred from the fields of the first rows.
 type csvEncoding struct {
 	columnNames     []string         // in order
 	indexByName     map[string]int   // index into columnNames
@@ -26,7 +26,8 @@ type csvEncoding struct {
 	paths           []fieldpath.Path // the names of declared columns, parsed as field paths such as user.id
 	jsonKeys        []string         // each name as a JSON key with its colon, or "" if the name is not valid UTF-8
 
-	// keepFormulas disables the apostrophe that otherwise precedes any cell that a spreadsheet would evaluate.
+	// A cell that a spreadsheet would evaluate as a formula is normally escaped with a leading apostrophe. keepFormulas turns
+	// that off.
 	keepFormulas bool
 	// onFormulaEscaped is called with each cell that gets such an apostrophe. It may be nil.
 	onFormulaEscaped func(cell []byte)
@@ -97,7 +98,7 @@ func (e *csvEncoding) RestoreSchema(schema []byte) error {
 	return err
 }
 
-// headerLine returns the CSV header, without its newline.
+// headerLine returns the first line of a CSV file, which names the columns, without its newline.
 func (e *csvEncoding) headerLine() string {
 	cells := make([]string, len(e.columnNames))
 	for i, name := range e.columnNames {
@@ -127,6 +128,7 @@ func (e *csvEncoding) extractValues(values [][]byte, line []byte) error {
 			return fmt.Errorf("its field %.40q is no column, since the first rows lacked it: name all columns in header", name)
 		}
 	}
+	// A declared column that matched no top-level field may be a path to a nested one, such as user.id.
 	for i, path := range e.paths {
 		if values[i] == nil && !path.IsPlainName() {
 			values[i] = path.Find(line)
@@ -173,7 +175,7 @@ func skipSpace(text []byte) []byte {
 	return text
 }
 
-// csvRowBuffer collects the encoded CSV rows for one output in memory.
+// csvRowBuffer collects in memory the encoded CSV rows for one output file.
 type csvRowBuffer struct {
 	textRowBuffer
 	encoding *csvEncoding
@@ -206,8 +208,8 @@ func (r *csvRowBuffer) Add(line []byte) error {
 	return r.textRowBuffer.Add(row)
 }
 
-// EncodePending implements connector.ChunkedRowBuffer, which lets several goroutines encode rows into separate buffers.
-// It does nothing, because Add has already encoded each row.
+// EncodePending would encode the rows that were added but are not encoded yet. There are none, because Add encodes each row
+// immediately. With MoveFrom, it implements connector.ChunkedRowBuffer, which lets goroutines fill buffers in parallel.
 func (r *csvRowBuffer) EncodePending() {}
 
 // MoveFrom appends the rows of chunk, a buffer that another goroutine has filled, to r, and empties chunk.

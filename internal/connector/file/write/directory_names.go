@@ -15,8 +15,9 @@ import (
 	"weir/stream"
 )
 
-// namePlaceholders lists the placeholders that a file name template may contain, in addition to {header:NAME}. {name}
-// and {dir} stand for the record's headers of those names, and {stem} for {name} without its extension.
+// namePlaceholders lists the placeholders that a file name template may contain, in addition to {header:NAME}. {name} is
+// the value of the record's header "name", and {stem} is that value without its extension. {dir} is the value of the
+// header "dir". {id} and {key} are the record's ID and key.
 var namePlaceholders = []string{"name", "stem", "dir", "id", "key"}
 
 // CheckFileName validates a file name template, such as "{dir}/{stem}.jpg". A sink that writes one file or object per
@@ -107,7 +108,7 @@ func ExpandFileName(template string, r *stream.Record) (string, error) {
 }
 
 // CollisionDetector warns when a sink gives two different records the same file name, so that one overwrites the other.
-// It tracks at most maxTrackedNames names.
+// To bound its memory, it remembers only the first maxTrackedNames names.
 type CollisionDetector struct {
 	log          *slog.Logger
 	seed         maphash.Seed
@@ -125,7 +126,9 @@ func (d *CollisionDetector) Observe(dir, name string, id stream.ID) {
 	if d.idByNameHash == nil {
 		return
 	}
-	id.Sum = 0 // Ignore the body's checksum: another attempt at the same record may have produced another body.
+	// Sum is the part of an ID that is a checksum of the body. Ignore it: if an upstream role processes its input a second
+	// time, the same record may arrive with a different body.
+	id.Sum = 0
 	hash := maphash.String(d.seed, name)
 	previous, found := d.idByNameHash[hash]
 	switch {

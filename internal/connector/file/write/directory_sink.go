@@ -33,7 +33,8 @@ const (
 	// maxConcurrentFiles is how many files are written concurrently. A disk syncs several files in the time it takes
 	// for one.
 	maxConcurrentFiles = 8
-	// maxTrackedNames is how many file names a sink tracks in order to detect collisions. They take about 4 MB.
+	// maxTrackedNames is how many file names a sink tracks in order to warn of collisions, in which two different records
+	// get the same file name. The names take about 4 MB.
 	maxTrackedNames = 1 << 17
 )
 
@@ -61,9 +62,9 @@ type directorySink struct {
 	cfg        DirectoryConfig
 	collisions CollisionDetector
 
-	// cleanupByMountedDir has an entry for each subdirectory that turned out to be on another file system. The value is a
+	// otherFileSystemDirs has an entry for each subdirectory that turned out to be on another file system. The value is a
 	// func() that removes the stale temporary files of that subdirectory on its first call.
-	cleanupByMountedDir sync.Map
+	otherFileSystemDirs sync.Map
 }
 
 // Write creates a file for each record, and returns once all of them are durable. It ignores the update to the dedup
@@ -113,12 +114,12 @@ func (s *directorySink) writeFile(path string, body []byte) error {
 			return classifyNameError(path, err)
 		}
 	}
-	cleanOnce, onOtherFileSystem := s.cleanupByMountedDir.Load(dir)
+	cleanOnce, onOtherFileSystem := s.otherFileSystemDirs.Load(dir)
 	if !onOtherFileSystem {
 		if err := writeViaTempFile(s.cfg.Path, path, body); !errors.Is(err, syscall.EXDEV) {
 			return err
 		}
-		cleanOnce, _ = s.cleanupByMountedDir.LoadOrStore(dir, sync.OnceFunc(func() { removeStaleTempFiles(dir) }))
+		cleanOnce, _ = s.otherFileSystemDirs.LoadOrStore(dir, sync.OnceFunc(func() { removeStaleTempFiles(dir) }))
 	}
 	cleanOnce.(func())()
 	return writeViaTempFile(dir, path, body)
@@ -131,7 +132,8 @@ func writeViaTempFile(tempDir, path string, body []byte) error {
 		return ClassifyDiskError(path, err)
 	}
 	defer f.Close() // Sync has already reported any write error.
-	// The lock keeps other sinks from removing the file as stale. If one of them got there first, the rename fails.
+	// Lock the file until it is closed, so that other sinks do not remove it as stale. Locking fails if another sink is
+	// already removing it. That error can be ignored, because the rename below then fails too, and the write is retried.
 	_ = (osFile{File: f}).Lock()
 	_, err = f.Write(body)
 	if err == nil {
@@ -167,7 +169,7 @@ func classifyNameError(path string, err error) error {
 // removeStaleTempFiles removes the unlocked temporary files in dir, which killed sinks have left behind. No data is
 // lost: their records were never acked, so they are redelivered to this sink or to another one.
 func removeStaleTempFiles(dir string) {
-	entries, _ := os.ReadDir(dir) // Leftovers are hidden files, and harmless.
+	entries, _ := os.ReadDir(dir) // An error can be ignored: the files that stay behind are hidden, and do no harm.
 	for _, e := range entries {
 		if !strings.HasPrefix(e.Name(), tempFilePrefix) {
 			continue

@@ -30,8 +30,8 @@ type File interface {
 	Sync() error
 	// Lock locks the file exclusively until Close. It returns a *LockedError if somebody else holds the lock.
 	Lock() error
-	// Named reports whether the file is still at the path by which it was opened. It is false once another process has
-	// moved or removed the file, as logrotate does.
+	// Named reports whether the file still has the name by which it was opened. It is false once another process has moved
+	// or removed the file, as logrotate does.
 	Named() bool
 	Close() error
 }
@@ -96,11 +96,12 @@ func (f osFile) Lock() error {
 	return nil
 }
 
-// Close releases the lock explicitly and then closes the file. A child process shares the lock between its fork and its
-// exec, so closing alone could leave the file locked against the next run.
+// Close releases the lock explicitly and then closes the file. If weir is starting a program at that moment, the child
+// process holds a copy of the descriptor from its fork until its exec. That copy would keep the lock alive after a plain
+// close, and the next run could find the file locked.
 func (f osFile) Close() error {
 	if raw, err := f.SyscallConn(); err == nil {
-		_ = raw.Control(func(fd uintptr) { _ = syscall.Flock(int(fd), syscall.LOCK_UN) }) // At worst, the lock ends with the exec.
+		_ = raw.Control(func(fd uintptr) { _ = syscall.Flock(int(fd), syscall.LOCK_UN) }) // If this fails, the lock still ends when the last copy is closed.
 	}
 	return f.File.Close()
 }

@@ -45,7 +45,8 @@ func (d osDisk) MkdirAll(dir string) error {
 }
 
 func (osDisk) ListSeries(dir string, s fileseries.Series) (names []string) {
-	// Build a glob pattern. Shown returns the template with a * for each placeholder, and the text between them is quoted.
+	// Build a glob pattern. s.Shown returns the template with a * in place of each placeholder. Escape the text between
+	// them, so that it matches only itself.
 	literals := strings.Split(s.Shown(), "*")
 	for i := range literals {
 		literals[i] = glob.Quote(literals[i])

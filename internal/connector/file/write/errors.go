@@ -37,16 +37,17 @@ func (e *DiskError) ExitCode() int { return 74 }
 func ClassifyDiskError(path string, err error) error {
 	diskErr := newDiskError(path, err)
 	if pe, ok := errors.AsType[*fs.PathError](err); ok {
-		diskErr.Path = pe.Path // The error may concern the journal rather than the output.
+		diskErr.Path = pe.Path // The error may concern the sink's crash recovery journal, which is a separate file.
 	}
-	// MarkLocal labels the fault as possibly specific to this machine, so that the run may continue if another node can
-	// take over the role.
+	// The fault may be specific to this machine. MarkLocal says so, which lets the run continue if another node can take over
+	// the role.
 	diskErr.Err = health.MarkLocal(diskErr.Err)
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 		diskErr.Err = fmt.Errorf("%w: make room there, and the sink goes on", diskErr.Err)
 		return stream.Retry(0, diskErr) // A delay of 0 lets the caller choose when to retry.
 	}
-	// A ConfigError stops the run without retries. It goes inside the DiskError, so that the DiskError's exit code applies.
+	// Wrapping the cause in a ConfigError tells weir not to retry. The DiskError stays the outer error, so that the process
+	// exits with its code and not with that of the ConfigError.
 	diskErr.Err = &stream.ConfigError{Err: diskErr.Err}
 	return diskErr
 }

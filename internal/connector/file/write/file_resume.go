@@ -22,13 +22,14 @@ func (s *fileSink) applyStartPolicy(ctx context.Context, freshRun bool) (int64, 
 	if err != nil {
 		return 0, err
 	}
-	// sizeWithoutText is the size that the file has before any text is written to it.
+	// A file without text may still have a few bytes, sizeWithoutText, if it is compressed.
 	policy, ownedFrom := chooseStartPolicy(s.cfg, freshRun, length > s.sizeWithoutText), int64(0)
 	if policy == startAppend || policy == startKeepAcked {
 		if ownedFrom, err = s.ownedFrom(length); err != nil {
 			return 0, err
 		}
 	}
+	// A resumed run keeps the offset that it has stored, unless the file is empty.
 	if policy != startResumeRun || length == 0 {
 		// The offset is kept in the journal's metadata, which the cases below may overwrite by replaying the journal. So set it
 		// afterwards.
@@ -42,6 +43,7 @@ func (s *fileSink) applyStartPolicy(ctx context.Context, freshRun bool) (int64, 
 		}
 		return size, err
 	case startKeepAcked: // A new run whose taps continue where an earlier one stopped: keep what that one has acked.
+		// Rely on the journal only if the file still matches it.
 		if s.Intact() == nil {
 			return s.recoverOffset(ctx)
 		}
@@ -50,7 +52,9 @@ func (s *fileSink) applyStartPolicy(ctx context.Context, freshRun bool) (int64, 
 		return s.findAppendOffset(ctx, true)
 	case startRename: // Move the output of another run aside, to PATH.N.
 		return 0, s.preservePreviousOutput()
-	case startReject: // Emptying the file would lose lines, and keeping it would duplicate others.
+	// One tap continues where it stopped, while another starts over. Emptying the file would lose the lines of the first,
+	// and keeping it would duplicate those of the second.
+	case startReject:
 		return 0, startRejectedError(s.cfg.Path)
 	}
 	return 0, nil
@@ -92,12 +96,13 @@ func (s *fileSink) recoverOffset(ctx context.Context) (int64, error) {
 		validSize = lastEntry.endOffset
 		s.journal.acceptEntry(lastEntry)
 	}
-	// A power failure implies a reboot, which changes the machine's boot ID. Without one, all of the sink's writes are
-	// present and in order, so extra bytes come from another process.
+	// Decide what to do with bytes beyond validSize. A power failure may have left unconfirmed bytes of the sink's own, which
+	// are cut off. But it also implies a reboot, which changes the machine's boot ID. If that ID is unchanged, all of the
+	// sink's writes are present and in order. Bytes that no entry accounts for then come from another process, and are kept.
 	mayHaveLostPower := s.cfg.bootID == "" || s.cfg.bootID != journalBootID
 	switch {
 	case length < validSize:
-		s.handleExternalChange(length, validSize)
+		s.handleExternalChange(length, validSize) // logs a warning, and updates ownedFrom
 		return s.findAppendOffset(ctx, true)
 	case length == validSize:
 	case !mayHaveLostPower && (lastIsValid || length >= lastEntry.endOffset):
@@ -122,11 +127,11 @@ func (s *fileSink) matchesEntry(e *journalEntry, length int64) (bool, error) {
 	return h.Sum32() == e.dataCRC, err
 }
 
-// Intact verifies the file against its journal. It returns an error unless both are exactly as a sink left them, no
-// matter when it crashed.
+// Intact verifies the file against its journal. It returns an error if either is damaged, or if another process has
+// changed the file. Whatever a crash of the sink itself can leave behind is not an error.
 //
-// When the sink is prepared for a run by its method Begin, it tolerates changes that other processes have made to the
-// file. That suits a final output. A caller that reads the file back as an input must call Intact before Begin.
+// Begin, the method that prepares the sink for a run, tolerates changes that other processes have made to the file. That
+// suits a final output. A caller that reads the file back as an input must call Intact before Begin.
 func (s *fileSink) Intact() error {
 	length, err := s.f.Size()
 	if err != nil {
@@ -153,5 +158,5 @@ func (s *fileSink) Intact() error {
 	return nil
 }
 
-// Written returns the text of the last Write. The result is valid until the next Write.
+// Written returns the text that the last call of Write has added to the file. The result is valid until the next Write.
 func (s *fileSink) Written() []byte { return s.buf }

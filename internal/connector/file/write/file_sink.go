@@ -21,14 +21,14 @@ import (
 
 // FileConfig configures a sink that writes to a single file. Path is required.
 //
-// A fresh run is one that starts from the beginning, rather than resuming after a restart. By default, a fresh run
+// A fresh run is a new run of the pipeline, as opposed to one that resumes after a restart. By default, a fresh run
 // empties the file.
 type FileConfig struct {
 	Path   string
 	Append bool         // a fresh run appends to the existing content, as `>>` does
 	Keep   bool         // preserve the output of another run: a fresh run renames it to PATH.1, or to the next free number
 	Header string       // the first line of the file, or "" for none
-	Hasty  bool         // no fsync: for a file that is of no use after a power failure
+	Hasty  bool         // skip fsync, for a file that is of no use after a power failure
 	Disk   Disk         // nil means the operating system's file system
 	Log    *slog.Logger // nil discards the log
 
@@ -36,8 +36,9 @@ type FileConfig struct {
 	// unsynced writes are all present and in order. OpenFile sets it if Disk is nil. An empty ID means unknown.
 	bootID string
 
-	// The fields below are set only for a sink that is built from a pipeline file. upstream says whether the taps that
-	// feed the sink start over or continue in a fresh run, which determines whether the file may be emptied.
+	// The fields below are set only for a sink that is built from a pipeline file. upstream says where the taps that feed
+	// the sink start in a fresh run. A tap may continue from a position that it has committed outside weir. Emptying the file
+	// would then lose records that are not read again.
 	upstream connector.UpstreamTaps
 	pipeline string
 }
@@ -91,16 +92,20 @@ func OpenFile(cfg FileConfig) (stream.Sink, error) {
 // After a crash, the last journal entry counts only if the file holds the bytes that it describes. Otherwise those
 // bytes are truncated, and their records are redelivered. The file and the dedup set therefore always agree.
 type fileSink struct {
-	Format              // the header line and the compression
-	cfg                 FileConfig
-	journal             *journal
-	ownedByRotatingSink bool // the file belongs to a rotatingSink, which uses the journal's metadata for its own state
+	Format  // the header line and the compression
+	cfg     FileConfig
+	journal *journal
+	// ownedByRotatingSink is set if the file is one of a series that a rotatingSink writes. That sink stores its own state in
+	// the journal's metadata field, which the fileSink must then leave alone.
+	ownedByRotatingSink bool
 
-	f               File   // open and locked, or nil when closed
-	started         bool   // Begin has run, so size is valid
-	fatalErr        error  // set when a failure leaves the sink unusable, as after a failed rollback
-	size            int64  // bytes in the file, all of them durable
-	sizeWithoutText int64  // size of a file that has no text yet, and so still needs its header
+	f        File  // open and locked, or nil when closed
+	started  bool  // Begin has run, so size is valid
+	fatalErr error // set when a failure leaves the sink unusable, as after a failed rollback
+	size     int64 // bytes in the file, all of them durable
+	// sizeWithoutText is the size up to which the file has no text yet, and so still needs its header. It is 0, except that a
+	// compressed file starts with an empty gzip or zstd frame.
+	sizeWithoutText int64
 	buf             []byte // the text of the last Write
 	compressed      []byte // the same text after compression
 }
@@ -131,7 +136,8 @@ func (s *fileSink) openAndLock() error {
 	return nil
 }
 
-// Path returns the file's path. The node uses it to record for which files a run has already called Begin.
+// Path returns the file's path. The node records the paths that a run has started to write, and so can tell Begin whether
+// the run is fresh.
 func (s *fileSink) Path() string { return s.cfg.Path }
 
 // Begin prepares the file for a run of its pipeline. A fresh run replaces, renames or appends to the existing content,
@@ -145,7 +151,8 @@ func (s *fileSink) Begin(ctx context.Context, fresh bool) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	if s.f != nil && !s.f.Named() { // The path no longer leads to this file, for example after logrotate.
+	// Named reports whether the path still leads to the open file. After logrotate, for example, it does not.
+	if s.f != nil && !s.f.Named() {
 		if err := s.Close(); err != nil {
 			return err
 		}
@@ -159,7 +166,7 @@ func (s *fileSink) Begin(ctx context.Context, fresh bool) error {
 		return s.classifyError(err)
 	}
 	if fresh {
-		s.journal.liveBySource = nil // Discard the dedup sets.
+		s.journal.liveBySource = nil // Forget the stored dedup sets of all sources, so that the rewrite below drops them.
 		s.journal.damaged = false
 	}
 	s.size, err = s.truncateAndRewriteJournal(size)
@@ -243,10 +250,11 @@ func (s *fileSink) prepareForWrite(ctx context.Context) error {
 	return nil
 }
 
-// handleExternalChange logs a warning that another process has changed the file.
+// handleExternalChange logs a warning that another process has changed the file, and updates the journal's metadata.
 //
-// The journal stores the offset from which all text is the sink's own, so that the flag --from-start can remove that
-// text and nothing else. After an external change there is no such offset (mixedOwnership), unless the file is empty.
+// The metadata has the offset from which all text was written by this sink, so that the flag --from-start can remove that
+// text and nothing else. After an external change there is no such offset, unless the file is empty. The special value
+// mixedOwnership records that.
 func (s *fileSink) handleExternalChange(actualSize, expectedSize int64) {
 	msg := "others have written to the output: it is kept"
 	if actualSize < expectedSize {
@@ -306,7 +314,7 @@ func (s *fileSink) classifyError(err error) error {
 	if _, ok := errors.AsType[*DamagedError](err); ok || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return err
 	}
-	if errors.Is(err, health.ErrAbandoned) { // The Write was cancelled, because its records were rerouted to other nodes.
+	if errors.Is(err, health.ErrAbandoned) { // The node was ejected during the Write, and its records were rerouted.
 		return stream.Retry(0, err)
 	}
 	if configErr, ok := err.(*stream.ConfigError); ok { // The disk is not at fault.
@@ -377,7 +385,8 @@ func (s *fileSink) Write(ctx context.Context, records []stream.Record, seen stre
 	e.dataCRC = crc32.Checksum(data, castagnoli())
 	if err := cmp.Or(s.writeAndSync(data, &e), checkAbandoned(ctx)); err != nil {
 		if rollbackErr := s.rollBack(err); rollbackErr != nil {
-			// The output is now damaged. No other node can repair that, so the error must stop the entire run.
+			// The output is now damaged. No other node can repair that, so MarkNonLocal makes the error stop the entire run instead
+			// of only ejecting this node.
 			s.fatalErr = health.MarkNonLocal(s.classifyError(fmt.Errorf("%v; what was written of it stays: %w", err, rollbackErr)))
 			return s.fatalErr
 		}
@@ -385,7 +394,8 @@ func (s *fileSink) Write(ctx context.Context, records []stream.Record, seen stre
 	}
 	s.size = e.endOffset
 	s.journal.acceptEntry(&e)
-	// The marker declares that all earlier entries are synced. They are durable even if it cannot be written.
+	// A sync marker after the entry lets recovery tell later corruption of that entry from a torn write. The entry is durable
+	// even if the marker cannot be written.
 	_ = s.journal.writeSyncMarker()
 	if s.journal.needsCompaction() {
 		s.compactJournal()
@@ -438,10 +448,11 @@ func (s *fileSink) writeAndSync(data []byte, e *journalEntry) error {
 	return errors.Join(s.f.Sync(), <-journalSynced)
 }
 
-// Next switches the sink to the file at path, and carries the dedup set over into a journal for that file. A
-// whole-input role uses it to start its next spool file. After a crash, the caller must continue in the file with the
-// newest journal. Until the new journal has been renamed into place, that is the old file. The caller also removes the
-// old file and its journal.
+// Next switches the sink to the file at path, and carries the dedup set over into a journal for that file. A whole-input
+// role uses it to start its next spool file. The caller removes the old file and its journal.
+//
+// The switch takes effect atomically, when the new journal is renamed into place. After a crash, the caller must
+// therefore continue in the newest file that has a journal.
 func (s *fileSink) Next(path string) error {
 	if s.fatalErr != nil {
 		return s.fatalErr

@@ -15,9 +15,9 @@ const (
 	// maxRetainedTextBytes is the largest text buffer that is reused for the next Write. It is twice the usual size of a
 	// Write whose records are blocks of lines.
 	maxRetainedTextBytes = 8 << 20
-	// maxFrameOverheadBytes is the most that compression adds to a short text: the header and trailer of a gzip member
-	// or zstd frame, and the headers of its blocks.
-	maxFrameOverheadBytes = 64
+	// maxCompressionOverheadBytes is the most that compression adds to a short text: all the headers and the trailer of one
+	// gzip member or zstd frame.
+	maxCompressionOverheadBytes = 64
 )
 
 // Format describes how a file or an object stores text: its header line and its compression. It is not safe for
@@ -70,7 +70,8 @@ func (s *fileSink) joinLines(prefix []byte, records []stream.Record) []byte {
 // and compressed if the format requires it.
 func (s *fileSink) encodeRecords(records []stream.Record) []byte {
 	var header []byte
-	if s.size <= s.sizeWithoutText { // The file has no lines yet.
+	// The file has no lines yet. Its size need not be 0, because even an empty text takes some bytes when compressed.
+	if s.size <= s.sizeWithoutText {
 		header = s.header
 	}
 	text := s.joinLines(header, records)
@@ -85,7 +86,8 @@ func (s *fileSink) encodeRecords(records []stream.Record) []byte {
 // all.
 func (f Format) TextCapacity(fileBytes int64) int64 {
 	if f.compressor != nil {
-		return fileBytes - maxFrameOverheadBytes - fileBytes/1024 // Allow for the frame's fixed overhead, and for 0.1% of growth.
+		// Allow for the fixed overhead, and for incompressible text to grow by 0.1%.
+		return fileBytes - maxCompressionOverheadBytes - fileBytes/1024
 	}
 	return fileBytes
 }
@@ -98,7 +100,9 @@ func (f Format) FitLines(text []byte, limit int64, isNewFile bool) (encoded, res
 	if isNewFile {
 		header = f.header
 	}
-	for ; len(text) > 0; header, isNewFile = nil, false { // Compression may leave space for more lines.
+	// Each iteration takes the lines that are sure to fit even if they do not compress. They usually do compress, which
+	// leaves space for another iteration. Only the first one adds the header.
+	for ; len(text) > 0; header, isNewFile = nil, false {
 		n := len(text)
 		if capacity := f.TextCapacity(limit-int64(len(encoded))) - int64(len(header)); int64(n) > capacity {
 			n = f.lastLineEnd(text[:max(capacity, 0)])

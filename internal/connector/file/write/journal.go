@@ -22,9 +22,10 @@ import (
 // recognized. A journal belongs to one run of a pipeline, and is protected by the lock on the output file.
 //
 // The journal is an append-only sequence of entries. Each entry is written before the output bytes that it describes,
-// and is synced together with them, so only the last entry can describe missing bytes. All integers are big-endian:
+// and is synced together with them, so only the last entry can describe missing bytes. An entry becomes part of the
+// journal only when the sink accepts it, once it knows that those bytes are in the output. All integers are big-endian:
 //
-//	salt       4  a random number that is the same for all entries of one journal file
+//	salt       4  a random number that starts every entry of this file, so that entries can be found after a corrupt one
 //	length     4  the number of bytes from kind to the end of the entry
 //	checksum   4  CRC-32C of the entry's offset in the journal (8 bytes) and of all its other fields
 //	kind       1
@@ -32,10 +33,12 @@ import (
 //	dataLen    8  the number of output bytes that the write added
 //	dataCRC    4  CRC-32C of those bytes
 //	source     8
-//	body          the update to the source's dedup set
+//	body          the update to the source's dedup set: a delta, or a snapshot of the entire set
 //
-// The body of the first entry instead holds the machine's boot ID, followed by a zero byte and the metadata if there is
-// any.
+// A snapshot makes the source's earlier entries obsolete. The other entries are live, and a compaction keeps only those.
+//
+// The body of the first entry instead holds the boot ID, which the operating system changes at each reboot. If
+// journal.metadata is not empty, a zero byte and that metadata follow.
 //
 // An entry is written only after the previous one is durable. An invalid entry is therefore a torn write if it is the
 // last one, and corruption if a valid entry follows it. To detect corruption of the last entry too, a sync marker is
@@ -43,7 +46,7 @@ import (
 type journal struct {
 	disk Disk
 	path string
-	// minCompactBytes is minJournalCompactBytes, except in tests.
+	// minCompactBytes is the size below which the journal is never compacted. Only tests change it.
 	minCompactBytes int64
 	// metadata is opaque to the journal, and is persisted by rewrite. A rotating sink stores the name and number of its
 	// current file here. A single-file sink stores the offset at which its own output starts, after any existing text.
@@ -120,8 +123,8 @@ func journalPath(path string) string {
 
 // replay opens the journal and rebuilds its in-memory state. It accepts all entries but the last one, which it returns
 // so that the caller can verify it against the output first. lastEntry is nil if the journal has no entries. validSize
-// is the size of the output that the earlier entries confirm. bootID identifies the boot of the machine during which
-// the journal was written, and shows whether there may have been a power failure since.
+// is the size of the output that the earlier entries confirm. bootID is the boot ID in the first entry. If it differs
+// from the current one, the machine has rebooted, and a power failure may have lost writes that were not synced.
 func (j *journal) replay() (bootID string, lastEntry *journalEntry, validSize int64, err error) {
 	if err := j.close(); err != nil {
 		return "", nil, 0, err
@@ -324,8 +327,8 @@ func (j *journal) rewrite(bootID string, endOffset int64) error {
 	_ = j.close() // The new journal has replaced it.
 	*j = *replacement
 	if err := j.disk.SyncDir(filepath.Dir(j.path)); err != nil {
-		// A power failure could bring the old journal back, so nothing more may be acked. Formatting with %v instead of %w hides
-		// the cause, so that the caller does not retry even if the disk is merely full.
+		// The rename may not be durable. A power failure could bring the old journal back, so nothing more may be acked. The
+		// caller would retry if it recognized the cause as a full disk, so format it with %v, which errors.Is cannot unwrap.
 		return fmt.Errorf("keep the name of %s: %v", j.path, err)
 	}
 	return nil
@@ -345,7 +348,7 @@ func (j *journal) copyLiveEntries(dst *journal, bootID string, endOffset int64) 
 	}
 	dst.acceptEntry(&begin)
 	if len(j.liveBySource) > 0 {
-		j.evictOldSources()
+		j.dropOldestSources()
 		err := j.forEachEntry(j.size, func(offset int64, e *journalEntry) error {
 			if span := j.liveBySource[e.source]; e.kind == entryFirst || span == nil || offset < span.firstOffset {
 				return nil
@@ -363,14 +366,16 @@ func (j *journal) copyLiveEntries(dst *journal, bootID string, endOffset int64) 
 			return err
 		}
 	}
-	if err := dst.writeSyncMarker(); err != nil { // The marker may precede the sync, because the rename follows both.
+	// The marker declares the entries durable before they are synced. That is safe here, because dst becomes the journal only
+	// after the sync.
+	if err := dst.writeSyncMarker(); err != nil {
 		return err
 	}
 	return dst.f.Sync()
 }
 
-// evictOldSources drops the least recently written sources, so that at most maxDedupSources remain.
-func (j *journal) evictOldSources() {
+// dropOldestSources drops the least recently written sources, so that at most maxDedupSources remain.
+func (j *journal) dropOldestSources() {
 	if len(j.liveBySource) <= maxDedupSources {
 		return
 	}

@@ -25,9 +25,10 @@ import (
 )
 
 const (
-	// maxManifestFiles is how many file names the sink's manifest tracks, which takes 2 MB. Names are tracked only if the
-	// name template lacks the running number {n}, because a later run then produces the same names again. A run that
-	// writes more files than that appends to the files of earlier runs instead of replacing them.
+	// maxManifestFiles is how many file names fit into the manifest, the file in which the sink records what it has stored.
+	// That many names take 2 MB. They are needed only if the name template lacks the running number {n}: a later run then
+	// produces the same names, and must tell its own files from those of earlier runs. Beyond this limit the sink cannot
+	// tell, so it appends to the files of earlier runs instead of replacing them.
 	maxManifestFiles = 1 << 16
 	// slowCopyWarnBytes is the file size above which copying a file takes longer than encoding the rows of a Flush.
 	slowCopyWarnBytes = 64 << 20
@@ -40,16 +41,16 @@ const (
 // A Flush appends to existing files, and stages new ones under temporary names. It commits both by replacing the
 // manifest, a file that says what has been stored, and then renames the staged files.
 //
-// Parquet files cannot simply be appended to, which the field immutableFiles indicates. If the template has no {n},
-// new rows are merged into the existing file instead. In a bounded run, that file stays hidden: it is committed under a
-// hidden name, and gets its final name only at Close.
+// Parquet files cannot simply be appended to, so the embedded field immutableFiles is set for that format. If the
+// template has no {n}, new rows are merged into the existing file instead. In a bounded run, that file stays hidden:
+// each Flush commits it under a hidden name, and it gets its final name only at Close.
 type partitionedFileSink struct {
 	*partitionedSink
 	dir        string            // the directory that contains all files
 	singleName string            // the name of the only file if the template has no placeholders, otherwise ""
 	series     fileseries.Series // the template, relative to dir
-	// writtenFiles is a list on disk of the files that the sink has written, each with the offset at which the sink's
-	// output starts. It tells --from-start what to remove.
+	// writtenFiles lists, in a file separate from the manifest, the files that the sink has written, each with the offset
+	// at which the sink's output starts. "weir run --from-start", which discards earlier runs, uses it to remove their output.
 	writtenFiles      writtenFileList
 	hasRunningNumber  bool          // the template has {n}
 	lock              File          // the lock file; nil when closed
@@ -73,7 +74,7 @@ func OpenPartitioned(cfg PartitionedConfig) (stream.Sink, error) {
 	s.partitionedSink = newPartitionedSink(cfg, relName)
 	s.target = s
 	s.manifest.path = filepath.Join(dir, manifestName(relName))
-	s.writtenFiles = newWrittenFileList(s.manifest.disk, dir, relName, newListingSinkInfo(cfg.SinkEnv))
+	s.writtenFiles = newWrittenFileList(s.manifest.disk, dir, relName, newSinkRemovalInfo(cfg.SinkEnv))
 	if err := s.acquireLock(); err != nil {
 		return nil, err
 	}
@@ -140,21 +141,22 @@ func (s *partitionedFileSink) Begin(ctx context.Context, fresh bool) error {
 // effect immediately, because no line may ever arrive.
 func (s *partitionedFileSink) beginFreshRun() error {
 	m := &s.manifest
-	m.Seen = nil // the dedup sets
+	m.Seen = nil // Discard the dedup sets.
 	for hash := range m.Files {
 		m.Files[hash] = false // written by this sink, but not in this run
 	}
 	// The settings may ask for a new file by size or time. Such a sink always appends.
 	rotates := s.cfg.Series("").Rotates()
-	// Choose the policy as the single-file sink would. The last two arguments say that the run is fresh and that the file
-	// is not empty. Keep asks to preserve the output of another run. Feed says whether the taps continue where earlier runs
-	// stopped.
+	// Choose the policy as the single-file sink would for a fresh run (the first true) and a file that is not empty (the
+	// second true). Keep is the option to rename the output of an earlier run instead of replacing it. Feed describes the
+	// upstream taps, in particular whether they continue where earlier runs stopped.
 	m.Start = chooseStartPolicy(FileConfig{Append: s.cfg.Append || rotates, Keep: s.cfg.Keep, upstream: s.cfg.Feed}, true, true)
-	// Both of these policies append, which the manifest stores as "".
+	// startKeepAcked preserves the lines that earlier runs have acked, which for this sink is the same as appending. The
+	// manifest stores the policy of appending as "".
 	if m.Start == startAppend || m.Start == startKeepAcked {
 		m.Start = ""
 	}
-	// The stored columns need not be kept unless this run may append to a file of an earlier run.
+	// m.Schema holds the columns that earlier runs have used. Discard it if this run cannot append to any of their files.
 	if m.Start != "" || s.hasRunningNumber || s.singleName != "" && !m.disk.Exists(s.pathOf(s.singleName)) {
 		m.Schema = nil
 	}
@@ -186,7 +188,8 @@ func (s *partitionedFileSink) applyStartPolicyTo(name string) (keepContent bool,
 		return false, nil
 	case writtenThisRun || m.Start == "":
 		return true, nil
-	// The errors of the next two cases recommend append: true, which the user may set after the run has started.
+	// The next two cases fail with the advice to set "append: true". A user who follows it resumes this run, whose policy
+	// is already stored, so check the current setting first.
 	case s.cfg.Append && (m.Start == startReject || !writtenBySink):
 		return true, nil
 	case m.Start == startReject:
@@ -231,9 +234,9 @@ func (s *partitionedFileSink) stage(ctx context.Context, partitions []*partition
 			return err
 		}
 	}
-	m.Undo = make(map[string]int64) // selectAppendFile records here the sizes to truncate to after a crash.
+	m.Undo = make(map[string]int64) // prepareAppendFile records here the sizes to truncate to after a crash.
 	for _, p := range partitions {
-		if err := s.selectAppendFile(ctx, p, now); err != nil {
+		if err := s.prepareAppendFile(ctx, p, now); err != nil {
 			return err
 		}
 	}
@@ -254,9 +257,10 @@ func (s *partitionedFileSink) stage(ctx context.Context, partitions []*partition
 	return nil
 }
 
-// selectAppendFile sets p.appendFile to the existing file to which the partition's rows are added, if there is one. If
-// that file may grow in place, its size is recorded for rollback.
-func (s *partitionedFileSink) selectAppendFile(ctx context.Context, p *partition, now time.Time) error {
+// prepareAppendFile sets p.appendFile to the existing file to which the partition's rows are added, if there is one. At
+// the first use of a file, it applies the start policy, and adds the file to writtenFiles. If the file may grow in place,
+// its size is recorded for rollback.
+func (s *partitionedFileSink) prepareAppendFile(ctx context.Context, p *partition, now time.Time) error {
 	m := &s.manifest
 	if m.Hidden[p.name] {
 		p.appendFile = s.hiddenName(p.name)
@@ -272,8 +276,8 @@ func (s *partitionedFileSink) selectAppendFile(ctx context.Context, p *partition
 		p.appendFile = p.name
 		p.rotateAt = time.Time{}
 		if s.immutableFiles {
-			// Merging rewrites the file, so no offset separates the sink's rows from those of other writers. mixedOwnership
-			// takes the place of that offset.
+			// writtenFiles normally gets the offset at which the sink's output starts. Merging rewrites the file, so there is no
+			// such offset. The special value mixedOwnership says that other writers' rows may be anywhere in the file.
 			return s.writtenFiles.add(p.name, mixedOwnership)
 		}
 	}
@@ -282,7 +286,7 @@ func (s *partitionedFileSink) selectAppendFile(ctx context.Context, p *partition
 	}
 	return m.withFile(s.pathOf(p.appendFile), func(f File, size int64) (err error) {
 		if !alreadyOpen && size > 0 {
-			size, err = s.prepareForAppend(ctx, f, p.appendFile)
+			size, err = s.validateAndRepairFile(ctx, f, p.appendFile)
 		}
 		if !alreadyOpen && err == nil {
 			err = s.writtenFiles.add(p.appendFile, size)
@@ -292,10 +296,10 @@ func (s *partitionedFileSink) selectAppendFile(ctx context.Context, p *partition
 	})
 }
 
-// prepareForAppend checks that lines can be appended to an existing file, and returns the offset at which they go. For
-// a file that this run has not written, it first completes an unterminated last line or, if the file is compressed,
+// validateAndRepairFile checks that lines can be appended to an existing file, and returns the offset at which they go.
+// For a file that this run has not written, it first completes an unterminated last line or, if the file is compressed,
 // removes a truncated last frame.
-func (s *partitionedFileSink) prepareForAppend(ctx context.Context, f File, name string) (int64, error) {
+func (s *partitionedFileSink) validateAndRepairFile(ctx context.Context, f File, name string) (int64, error) {
 	path := s.pathOf(name)
 	if s.cfg.CSV && !s.format.startsWithHeader(io.NewSectionReader(f, 0, math.MaxInt64)) {
 		return 0, &stream.ConfigError{Err: fmt.Errorf("%s has other columns than %.200s: move it away, or name its columns in header",
@@ -348,8 +352,8 @@ func (s *partitionedFileSink) appendToExistingFile(p *partition, format Format) 
 	return bodies, err
 }
 
-// stageNewFiles writes the new files of a partition under hidden names. If the partition has an existing Parquet file,
-// it merges the rows into that file instead.
+// stageNewFiles writes the new files of a partition under temporary names. If the partition has an existing Parquet
+// file, it merges the rows into that file instead.
 func (s *partitionedFileSink) stageNewFiles(p *partition, bodies [][]byte, now time.Time) error {
 	m := &s.manifest
 	if !s.hasRunningNumber {
@@ -401,8 +405,9 @@ func (s *partitionedFileSink) mergeIntoFile(p *partition) error {
 	})
 }
 
-// extendOrCopy adds the rows of newFiles to the Parquet file f. It extends f in place if f is hidden, since nobody reads
-// it then, and if the encoding considers that worthwhile. Otherwise it stages a merged copy, which replaces f.
+// extendOrCopy adds the rows of newFiles to the Parquet file f, in one of two ways. It can append row groups and a new
+// footer in place, but f is unreadable meanwhile, so it does that only to a hidden file. Otherwise it stages a merged
+// copy, which replaces f. It also copies if AppendableSuffix returns nil, as it does for a small file.
 func (s *partitionedFileSink) extendOrCopy(p *partition, f File, size int64, newFiles []*io.SectionReader) error {
 	m, encoding, old := &s.manifest, s.encoding.(connector.FileEncoding), io.NewSectionReader(f, 0, size)
 	// Only a hidden Parquet file has its size recorded for rollback.

@@ -1,8 +1,11 @@
 package write
 
-// This file handles Parquet outputs whose name has no running number {n}. Anybody who finds such a file assumes that it
-// holds the complete result. So if the sink's input is bounded, the rows accumulate in a hidden file, which is renamed
-// to its final name at Close. The manifest, the sink's commit record, lists the files that are still hidden.
+// This file hides the Parquet files of a partitioned sink until they are complete.
+//
+// The sink derives its file names from a template. If the template has the placeholder {n}, a running number, the output
+// is a series of numbered files. Without it, anybody who finds a file assumes that it holds the complete result. So if
+// the sink's input is bounded, the rows accumulate in a hidden file, which is renamed to its final name at Close. The
+// sink's manifest, a file that describes its last commit, lists the files that are still hidden.
 
 import (
 	"cmp"
@@ -20,8 +23,9 @@ import (
 )
 
 // hidesUntilClose reports whether the files stay hidden until Close. That applies only to Parquet files, which cannot be
-// appended to (immutableFiles). Files are not hidden if Close may never come: if the input is unbounded (Endless), or
-// if the node is long-running. Keep indicates the latter, because only such a node preserves the files of earlier runs.
+// appended to (immutableFiles). Files are not hidden if Close may never come: if the input is unbounded (Endless), or if
+// the node is long-running. The sink recognizes a long-running node by cfg.Keep, the setting that preserves the files of
+// earlier runs, because no other node sets it.
 func (s *partitionedFileSink) hidesUntilClose() bool {
 	return s.immutableFiles && !s.hasRunningNumber && !s.cfg.Endless && !s.cfg.Keep
 }
@@ -42,8 +46,8 @@ func CheckNoHiddenOutput(template string) error {
 	return fmt.Errorf("rows of %s are still in %s, which could not be renamed: run again", template, hidden[0])
 }
 
-// storageName returns the name under which the next commit stores a file. If that is a hidden name, it also lists the
-// file as hidden in the manifest.
+// storageName returns the name under which the next commit stores a file. As a side effect, if that is a hidden name, it
+// lists the file as hidden in the manifest.
 func (s *partitionedFileSink) storageName(name string) string {
 	if !s.hidesUntilClose() {
 		return name
@@ -76,6 +80,7 @@ func (s *partitionedFileSink) publishHidden() error {
 
 // Close publishes the hidden files. It does so even after a failure, because their rows have been acked.
 func (s *partitionedFileSink) Close() (err error) {
+	// The sink holds its lock file only while it is open, so a second Close skips this step.
 	if m := &s.manifest; s.lock != nil && s.immutableFiles && !s.hasRunningNumber && m.disk.Exists(m.path) {
 		err = s.finalizeOutputs(context.Background())
 	}
@@ -95,12 +100,17 @@ func (s *partitionedFileSink) finalizeOutputs(ctx context.Context) error {
 		return err
 	}
 	m := &s.manifest
-	// Write an empty file only if the sink has started, has no unflushed Writes (each leaves a dedup update), and its
-	// template is a single name at which there is no file.
+	// Write an empty file only if all of these conditions hold:
+	//
+	//   - The sink has started.
+	//   - No rows are waiting for a Flush. Every Write adds an element to dedupUpdates, which stays there until then.
+	//   - The template has no placeholders, and so yields just one file name, singleName.
+	//   - No file of that name exists.
 	if !s.started || len(s.dedupUpdates) > 0 || s.singleName == "" || m.disk.Exists(s.pathOf(s.singleName)) {
 		return nil
 	}
-	// Files holds the hashes of the names written in this run. If this one is among them, another process has moved it away.
+	// m.Files tells, by the hash of a name, whether the sink has written that file in this run. If so, the output was not
+	// empty, and the file is missing only because another process has moved it away.
 	if m.Files[xxh3.HashString(s.singleName)] {
 		return nil
 	}
@@ -108,13 +118,14 @@ func (s *partitionedFileSink) finalizeOutputs(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// List the file as the sink's own from offset 0, and write it under a temporary name. It is then committed without any
-	// dedup updates, and renamed into place.
+	// Record that the sink wrote all of this file, from offset 0, so that --from-start knows what to remove. Then write it
+	// under a temporary name.
 	if err := cmp.Or(s.writtenFiles.add(s.singleName, 0), m.stage(stagedFile{Name: s.singleName}, writeBytes(empty))); err != nil {
 		return err
 	}
+	// There are no records, so the commit does not update the dedup set.
 	if err := m.commit(nil); err != nil {
 		return err
 	}
-	return s.partitionedSink.publish(ctx)
+	return s.partitionedSink.publish(ctx) // renames the committed file to its final name
 }

@@ -1,8 +1,8 @@
 package write
 
 // This file supports Hive-style partitioning, in which directories are named key=value, as in out/app=web/1.parquet.
-// Query engines read such a tree as one table, with a column for each key. With the hive option, the sink omits those
-// columns from the files themselves.
+// Query engines read such a tree as one table, with a column for each key. If the sink has the option "hive" in the
+// pipeline file, it omits those columns from the files themselves.
 
 import (
 	"slices"
@@ -14,17 +14,17 @@ import (
 	"weir/internal/connector/fileseries"
 )
 
-// hiveLayoutOf returns the key=value directories of a sink's template. relName is the suffix of the template that the
-// sink expands for each line.
-func hiveLayoutOf(cfg PartitionedConfig, relName string) hivepath.Layout {
-	prefix := strings.TrimSuffix(cfg.Template, relName)
-	// Directories above cfg.Dir, which holds the pipeline file, do not count. Series.Shown returns the template with each
-	// placeholder replaced by a *.
-	return hivepath.NewLayout(hivepath.TrimBaseDir(cfg.Dir, prefix), fileseries.Series{Name: relName}.Shown())
+// hiveLayoutOf returns the key=value directories of a sink's path template. perLineSuffix is the end of that template,
+// whose placeholders the sink expands for each line.
+func hiveLayoutOf(cfg PartitionedConfig, perLineSuffix string) hivepath.Layout {
+	prefix := strings.TrimSuffix(cfg.Template, perLineSuffix)
+	// Directories above cfg.Dir, which holds the pipeline file, do not count. NewLayout needs the suffix with a * in place
+	// of each placeholder, which is what Series.Shown returns.
+	return hivepath.NewLayout(hivepath.TrimBaseDir(cfg.Dir, prefix), fileseries.Series{Name: perLineSuffix}.Shown())
 }
 
 // routeLine returns the name of the output partition that a line belongs to, and the row to write there. The name is the
-// sink's path template, expanded for the line. With the hive option, the row lacks the fields that the directory names
+// sink's path template, expanded for the line. With the option "hive", the row lacks the fields that the directory names
 // hold. An error means that the line is rejected.
 func (s *partitionedSink) routeLine(nameExpander *fileseries.NameExpander, line []byte, now time.Time) (name, row []byte, _ error) {
 	name, err := nameExpander.Name(line, now)
@@ -39,6 +39,7 @@ func (s *partitionedSink) routeLine(nameExpander *fileseries.NameExpander, line 
 func (s *partitionedSink) readsFields() bool { return s.cfg.Hive || s.nameExpander.ReadsJSON() }
 
 // findDuplicatedColumn returns a column that is both in the files and in the directory names, or "" if there is none.
+// With the option "hive", such a column is a configuration error.
 func (s *partitionedSink) findDuplicatedColumn() string {
 	e, ok := s.encoding.(connector.SeriesEncoding) // implemented by the encodings that have columns: CSV and Parquet
 	if !ok {

@@ -1,8 +1,8 @@
 package write
 
 // This file infers the columns of a CSV or Parquet sink for which the user has declared none. The sink holds back its
-// first rows as a sample, infers the columns from all of them, and only then adds them to their partitions (the buffers
-// for the individual outputs). The result therefore does not depend on how the rows were split into batches.
+// first rows as a sample, and infers the columns from all of them. Only then does it add them to their partitions, which
+// buffer the rows for each file name. The columns therefore do not depend on how the rows were split into batches.
 
 import (
 	"bytes"
@@ -34,7 +34,7 @@ func (s *partitionedSink) newEncoding() connector.Encoding {
 	case s.cfg.Encoding != nil: // Parquet
 		return s.cfg.Encoding()
 	case s.cfg.CSV:
-		names, _ := s.cfg.HeaderNames() // the CSV columns from the header option, which partitionedSink.start has already validated
+		names, _ := s.cfg.HeaderNames() // the CSV columns from the sink's "header" key, which was validated when the sink started
 		e := newCSVEncoding(names)
 		e.keepFormulas = s.cfg.KeepFormulas // Unless this is set, values that a spreadsheet would run as formulas are escaped.
 		e.onFormulaEscaped = s.warnFormulaEscaped
@@ -47,20 +47,22 @@ func (s *partitionedSink) newEncoding() connector.Encoding {
 func (s *partitionedSink) refreshSchema() {
 	s.inferringColumns = s.encoding != nil && s.encoding.Schema() == nil
 	if e, ok := s.encoding.(*csvEncoding); ok {
-		s.format.header = FormatOf("", e.headerLine()).header
-		s.format.hasQuoting = true
+		s.format.header = FormatOf("", e.headerLine()).header // the column names as the first line of each file
+		s.format.hasQuoting = true                            // A newline between double quotes does not end a row.
 	}
 }
 
 // newValidator returns a throwaway row buffer whose only purpose is to find out which lines of a record are rejected.
-// While the columns are still being inferred, it rejects only the lines that do not even fit columns inferred from the
-// record itself.
+// If the sink's columns are not known yet, the buffer gets provisional ones that are inferred from the record itself.
+// A line that does not even fit those is rejected, and stays out of the sample.
 func (s *partitionedSink) newValidator(r *stream.Record) connector.RowBuffer {
 	if !s.inferringColumns {
 		return s.newRowBuffer()
 	}
 	var lines [][]byte
-	if len(s.sample.lines) > 0 { // A row without fields is valid only if another row provides columns.
+	// The record may have only empty objects, {}, which yield no columns. They are valid if another row provides columns, so
+	// include a row from the sample.
+	if len(s.sample.lines) > 0 {
 		lines = append(lines, s.sample.lines[0])
 	}
 	for line := range bytes.SplitSeq(r.Body, newline) {
@@ -103,8 +105,8 @@ func (s *partitionedSink) inferAndDrainSample() {
 		s.encoding.InferSchema(sample.lines)
 		s.refreshSchema()
 	}
-	// Unlike Parquet files and objects, which are immutable, CSV files can be appended to. So once the columns are known,
-	// their rows are flushed after a much shorter delay.
+	// While the sink was collecting the sample, it used a long flush deadline. CSV files can be appended to, so from here
+	// on their rows get a much shorter one. Parquet files and objects are immutable, and keep the long deadline.
 	if !s.immutableFiles {
 		s.flushAt = s.flushDeadline(now)
 	}
@@ -116,9 +118,9 @@ func (s *partitionedSink) inferAndDrainSample() {
 	}
 }
 
-// needsSampleToChooseSchema reports whether the choice of columns has to wait for the sample. The sink prefers copying
-// (adopting) the columns of an existing file to inferring them, but only from a file that will remain. If the run
-// replaces each old file for which it has rows, only the sampled rows show which files those are.
+// needsSampleToChooseSchema reports whether the sink must see the sample before it can adopt the columns of an existing
+// file. The sink prefers that to inferring the columns, but the file must not be one that this run overwrites. Some runs
+// overwrite exactly those files for which they have rows, and only the sample shows which files those are.
 func (s *partitionedSink) needsSampleToChooseSchema() bool {
 	files, isLocal := s.target.(*partitionedFileSink)
 	return isLocal && files.replacesExistingFiles()
@@ -129,7 +131,9 @@ func (s *partitionedSink) explainSampleMismatch(err error) error {
 	switch {
 	case s.adoptedSchemaFrom != "": // The columns were copied from an existing output.
 		return s.withSchemaAdvice(err)
-	case s.inferringColumns: // There are still no columns: the hive option moved all fields into directory names.
+	// There are still no columns. With the key "hive", a field that appears in a directory name, as in app=web, is left out of
+	// the files, and that applied to all fields.
+	case s.inferringColumns:
 		return errors.New("hive leaves its first rows no field for the files: add one, or leave hive out")
 	}
 	return fmt.Errorf("its first rows have too many different fields: %w", err)
@@ -140,9 +144,10 @@ func (s *partitionedSink) explainSampleMismatch(err error) error {
 func PartitionedRejectFunc(cfg PartitionedConfig) (connector.RejectFunc, error) {
 	s := newPartitionedSink(cfg, cfg.Template)
 	return func(r *stream.Record) stream.FailedLines {
+		// Buffer the lines as a real write would, which records the bad ones in s.rejected. Nothing is ever flushed.
 		s.addSequentially([]stream.Record{*r}, time.Now())
-		failed := s.rejected[r.ID]
-		clear(s.rejected)
+		failed := s.rejectedLines[r.ID]
+		clear(s.rejectedLines)
 		if !s.inferringColumns {
 			s.resetBuffers()
 		}

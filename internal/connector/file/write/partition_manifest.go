@@ -18,12 +18,13 @@ import (
 	"weir/stream"
 )
 
-// manifest is the commit record of a partitioned sink. Such a sink divides its output among many files or objects, its
-// "partitions", and may write to many of them in one flush. The manifest is a hidden file that is replaced atomically,
-// and that replacement is what commits a flush:
+// manifest is the commit record of a partitioned sink. Such a sink divides its lines among many files or objects, and
+// may write to many of them in one flush. The manifest is a hidden file that is replaced atomically, and that
+// replacement is what commits a flush:
 //
-//  1. Before appending to existing files, the sink saves their sizes in Undo.
-//  2. It appends to those files, and stages each new output, that is, writes it under a hidden name.
+//  1. Before appending to existing files, the sink saves the manifest with their current sizes, in the field Undo.
+//  2. It appends to those files. It writes each new file or object, called an output, to a temporary file. Such an
+//     output is said to be staged.
 //  3. commit syncs all that data. It then saves the manifest with the names of the staged outputs, and with the updated
 //     dedup sets, by which redelivered records are recognized.
 //  4. The sink renames or uploads the staged outputs.
@@ -42,20 +43,29 @@ type manifest struct {
 }
 
 // manifestState is the stored content of a manifest. File names are relative to the manifest's directory.
+//
+// The sink names its outputs from a template, in which the placeholder {n} stands for a running number.
 type manifestState struct {
 	Commit int64 `json:"commit"` // the number of commits so far
-	Number int64 `json:"number"` // the last value of {n}, the running number in output names
-	// Seen holds the dedup sets, by source ID. A dedup set has the IDs of the records that are already written.
+	Number int64 `json:"number"` // the last value of {n}
+	// Seen holds a dedup set for each source, that is, each partition of a tap, by source ID. A dedup set has the IDs of
+	// the records that are already written.
 	Seen    map[uint64]sourceDedupSet `json:"seen,omitempty"`
 	Schema  []byte                    `json:"schema,omitempty"`  // the columns, for CSV and Parquet
 	Pending []stagedFile              `json:"pending,omitempty"` // the outputs of the last commit, which may still need their final names
 	Undo    map[string]int64          `json:"undo,omitempty"`    // the previous sizes of the files that the next commit appends to
 
-	// The fields below apply only if the template for output names has no {n}. A later run then produces the same names
-	// again.
-	Start  startPolicy     `json:"start,omitempty"`  // the start policy: what this run does with a file of an earlier run; "" means append
-	Files  map[uint64]bool `json:"files,omitempty"`  // hashes of the names that the sink has written; true if in this run
-	Hidden map[string]bool `json:"hidden,omitempty"` // the final names of Parquet files that keep a hidden name until the sink closes
+	// The fields below apply only if the template has no {n}. A later run then produces the same names again, and has to
+	// deal with the files that an earlier run left under them.
+	//
+	// Start says what this run does with such a file, for example rename it or empty it. "" means append to it.
+	Start startPolicy `json:"start,omitempty"`
+	// Files has a key for each file that the sink has written: the hash of its name. The value is true if this run has
+	// written the file, and false if only earlier runs have.
+	Files map[uint64]bool `json:"files,omitempty"`
+	// Hidden lists, by final name, the Parquet files that grow under a hidden name over many commits. They are renamed
+	// only when the sink closes, so that nobody takes an unfinished file for the complete result.
+	Hidden map[string]bool `json:"hidden,omitempty"`
 }
 
 // sourceDedupSet is the stored dedup set of one source.
@@ -64,12 +74,15 @@ type sourceDedupSet struct {
 	Bytes  []byte `json:"bytes"`
 }
 
-// stagedFile describes a file or object that has been written under a hidden name, and awaits its final name.
+// stagedFile describes an output that has been written to a temporary file, and has yet to be renamed or uploaded.
 type stagedFile struct {
 	Name    string `json:"name"`
 	Replace bool   `json:"replace,omitempty"` // an existing file of that name may be overwritten
-	Number  int64  `json:"number,omitempty"`  // for objects: the first {n} to try
-	Token   string `json:"token,omitempty"`   // for objects: a random value by which the sink recognizes its own upload
+	// Number and Token apply only to objects. An object is uploaded under the first unused {n} that is at least Number.
+	// Token is a random value that is stored with it. A repeated upload that finds the token knows that an earlier attempt
+	// has succeeded, and creates no duplicate.
+	Number int64  `json:"number,omitempty"`
+	Token  string `json:"token,omitempty"`
 }
 
 // manifestHeader returns the first line of a manifest with the given body, without the newline.
@@ -79,7 +92,7 @@ func manifestHeader(body []byte) []byte {
 
 func (m *manifest) dir() string { return filepath.Dir(m.path) }
 
-// stagedPath returns the hidden path of output i of a commit.
+// stagedPath returns the path of the temporary file for output i of a commit.
 func (m *manifest) stagedPath(commit int64, i int) string {
 	return fmt.Sprintf("%s.%d.%d", m.path, commit, i)
 }
@@ -130,7 +143,9 @@ func (m *manifest) rollBackUncommitted() error {
 	for m.disk.Exists(m.stagedPath(m.Commit+1, n)) {
 		n++
 	}
-	for n--; n >= 0; n-- { // Remove the last file first, so that a crash leaves no gap in the numbers.
+	// Remove the last file first. The loop above stops at the first missing number, so after a crash it would overlook
+	// any files beyond a gap.
+	for n--; n >= 0; n-- {
 		if err := m.disk.Remove(m.stagedPath(m.Commit+1, n)); err != nil {
 			return err
 		}
@@ -138,7 +153,7 @@ func (m *manifest) rollBackUncommitted() error {
 	return m.syncPaths(truncated, nil)
 }
 
-// stage writes an output under a hidden name, and adds it to the next commit.
+// stage writes an output to a temporary file, and adds it to the next commit.
 func (m *manifest) stage(output stagedFile, writeContent func(io.Writer) error) error {
 	m.staged = append(m.staged, output)
 	path := m.stagedPath(m.Commit+1, len(m.staged)-1)

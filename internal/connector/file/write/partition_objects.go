@@ -16,9 +16,9 @@ import (
 type ObjectStore interface {
 	// LastNumber returns the highest {n} that is known to be in use.
 	LastNumber(ctx context.Context) (int64, error)
-	// Create stores an object under the first free {n} that is at least number. token is a random value that is stored with
-	// the object. If Create comes across an object with the same token, an earlier attempt has succeeded and nothing is
-	// stored. Create may be called concurrently.
+	// Create stores an object under name, with {n} replaced by the first free value that is at least number. token is a
+	// random value that is stored with the object. If Create comes across an object with the same token, an earlier
+	// attempt has succeeded and nothing is stored. Create may be called concurrently.
 	Create(ctx context.Context, name string, number int64, token string, body []byte) error
 	// InspectNewest calls inspect with the object that has the highest {n}, if there is one.
 	InspectNewest(ctx context.Context, inspect InspectFunc) error
@@ -27,12 +27,14 @@ type ObjectStore interface {
 
 // partitionedObjectSink is a sink that writes to an object store, and names each object after the contents of its
 // lines. In this file a partition is not a part of a tap's input, but the set of lines for which the name template
-// gives the same name. The embedded partitionedSink groups and encodes the lines. On each Flush, it calls stage and
-// then publish, which create new objects.
+// gives the same name. The embedded partitionedSink groups and encodes the lines. Its Flush has three steps:
 //
-// If the node has a data directory, stage writes the objects there. They are then committed in the manifest, a local
-// file that lists them as pending, and publish uploads them. After a crash, the sink can thus upload the missing ones.
-// Without a data directory, the objects and the manifest exist only in memory.
+//  1. It calls stage, which builds the new objects and writes them to the node's data directory.
+//  2. It commits them, by listing them as pending in the manifest, a local file.
+//  3. It calls publish, which uploads the pending objects.
+//
+// After a crash, the manifest tells the sink which uploads may be missing. Without a data directory, the objects and
+// the manifest exist only in memory.
 type partitionedObjectSink struct {
 	*partitionedSink
 	objects ObjectStore
@@ -40,7 +42,7 @@ type partitionedObjectSink struct {
 }
 
 // NewPartitionedObjectSink returns a sink that writes objects whose keys come from cfg.Template, which must contain
-// {n}. address distinguishes the sink's manifest from those of other sinks.
+// {n}. address is the sink's destination URL, and serves only to give its manifest a unique file name.
 func NewPartitionedObjectSink(cfg PartitionedConfig, address string, objects ObjectStore) stream.Sink {
 	s := &partitionedObjectSink{partitionedSink: newPartitionedSink(cfg, cfg.Template), objects: objects}
 	s.target = s // The embedded sink calls this type's stage, publish and close.
@@ -54,6 +56,8 @@ func NewPartitionedObjectSink(cfg PartitionedConfig, address string, objects Obj
 // stage splits the encoded lines of each partition into objects, numbers them, and adds them to the manifest's next
 // commit.
 func (s *partitionedObjectSink) stage(ctx context.Context, partitions []*partition) error {
+	// m.Number is the last value of {n} that was used. m.staged collects the objects of the next commit, which moves them
+	// to m.Pending.
 	m := &s.manifest
 	last, err := s.objects.LastNumber(ctx)
 	if err != nil {

@@ -1,8 +1,9 @@
 package write
 
-// This file lets a sink that distributes lines among output files buffer a large batch on several cores. Here a
-// partition is not part of a tap's input, but the buffer for all lines that go to the same output name. The result is
-// the same as if the lines were added one by one, including the order within each partition:
+// This file lets a sink that distributes lines among output files buffer a large batch on several cores. The sink
+// computes a file name for each line, by expanding a template with the time and the line's fields. In this file, a
+// partition is the buffer for all lines that get the same name. The result is the same as if the lines were added one by
+// one, including the order within each partition:
 //
 //  1. Split the records into lines.
 //  2. Compute each line's partition in parallel, and then link the lines of each partition into a list.
@@ -34,7 +35,7 @@ const (
 // routedLine is a line on its way to its partition.
 type routedLine struct {
 	body                   []byte     // the original line
-	row                    []byte     // the line as it is written; with Hive partitioning, it lacks the fields that are in the path
+	row                    []byte     // the line as it is written; with the option `hive`, it lacks the fields that are in the file's path
 	recordIndex, lineIndex int32      // the record's index in the batch, and the line's index in the record
 	next                   int32      // 1-based index of the next line of the same partition; 0 for none
 	partition              *partition // nil if the partition did not exist yet or the line has no valid name
@@ -42,7 +43,7 @@ type routedLine struct {
 }
 
 // shouldParallelize reports whether a batch is large enough, and its lines costly enough, for addInParallel. Lines are
-// costly if they are encoded, as for Parquet, or if they must be parsed to route them.
+// costly if they are encoded, as for Parquet, or if they must be parsed because their file name depends on their fields.
 func (s *partitionedSink) shouldParallelize(records []stream.Record) bool {
 	return (s.encoding != nil || s.readsFields()) && maxTextSize(records) >= minParallelBytes
 }
@@ -50,10 +51,12 @@ func (s *partitionedSink) shouldParallelize(records []stream.Record) bool {
 // addInParallel buffers the lines of the records in their partitions, and records which lines were rejected.
 func (s *partitionedSink) addInParallel(records []stream.Record, now time.Time) {
 	if s.encoding != nil {
-		gctune.LimitHeapGrowth() // The rows and the unacked records will make up most of the heap.
+		// The buffered rows and the unacked records will make up most of the heap. Collect garbage more often, so that this
+		// large heap does not double between collections.
+		gctune.LimitHeapGrowth()
 	}
 	for i := range records {
-		s.rejected[records[i].ID] = nil
+		s.rejectedLines[records[i].ID] = nil // Every record of the batch needs an entry, even if none of its lines is rejected.
 		index := int32(0)
 		for line := range bytes.SplitSeq(records[i].Body, newline) {
 			if !jsonl.IsBlank(line) {
@@ -76,13 +79,13 @@ func (s *partitionedSink) addRoutedLines(records []stream.Record, now time.Time)
 		s.addByPartition(partitions, lines)
 	}
 	for _, p := range partitions {
-		p.firstLine = 0
+		p.firstLine = 0     // Empty the partition's list of lines.
 		s.markDirty(p, now) // Include it in the next Flush.
 	}
 	for i := range lines {
 		if l := &lines[i]; l.err != nil {
 			id := records[l.recordIndex].ID
-			s.rejected[id] = append(s.rejected[id], stream.FailedLine{Index: int(l.lineIndex), Body: l.body, Err: s.withSchemaAdvice(l.err)})
+			s.rejectedLines[id] = append(s.rejectedLines[id], stream.FailedLine{Index: int(l.lineIndex), Body: l.body, Err: s.withSchemaAdvice(l.err)})
 		}
 	}
 	clear(lines)
@@ -111,8 +114,9 @@ func (s *partitionedSink) addByPartition(partitions []*partition, lines []routed
 	}
 }
 
-// addInChunks divides the lines of a single partition among the workers. It adds nothing and returns false if the row
-// buffer cannot be filled in chunks, or if the size limit might require a new file to start among these lines.
+// addInChunks divides the lines of a single partition among the workers. Each worker encodes a chunk, and the chunks are
+// then appended to the partition's last buffer. addInChunks adds nothing and returns false if that kind of buffer does
+// not support chunks, or if the buffer might outgrow the maximum size of one file.
 func (s *partitionedSink) addInChunks(p *partition, lines []routedLine) bool {
 	last := s.newRowBufferFor(p)
 	if len(p.buffers) > 0 {
@@ -131,7 +135,7 @@ func (s *partitionedSink) addInChunks(p *partition, lines []routedLine) bool {
 		return false
 	}
 	var wg sync.WaitGroup
-	// Meanwhile, compress any full Parquet columns that earlier calls have appended to rows.
+	// While the workers fill their chunks, compress the full Parquet columns that earlier calls have left in rows.
 	wg.Go(rows.EncodePending)
 	workers := runInParallel(lines, s.fillChunk)
 	wg.Wait()
@@ -187,8 +191,8 @@ func (s *partitionedSink) groupByPartition(lines []routedLine, now time.Time) (p
 	for i := range lines {
 		l := &lines[i]
 		p := l.partition
-		// Route the line again if it has no partition yet. Do so too if its partition was idle, because creating a partition
-		// for an earlier line of this loop may have evicted it.
+		// Route the line again if it has no partition yet. Do so too if its partition has long been idle: when the sink has too
+		// many partitions, creating one for an earlier line of this loop deletes the idle ones.
 		if p == nil || p.firstLine == 0 && now.Sub(p.lastUsedAt) > partitionIdleTimeout {
 			var name []byte
 			name, l.row, l.err = s.routeLine(s.nameExpander, l.body, now)
@@ -211,6 +215,8 @@ func (s *partitionedSink) groupByPartition(lines []routedLine, now time.Time) (p
 	return partitions
 }
 
+// newWorkerExpanders returns one NameExpander for each worker. A NameExpander computes a line's file name from the
+// template.
 func newWorkerExpanders(template, timeField string, zone fileseries.Zone) (nameExpanders [maxWorkers]*fileseries.NameExpander) {
 	for i := range nameExpanders {
 		// PathAlphabet escapes characters that are unsafe in paths.

@@ -1,12 +1,13 @@
 package write
 
-// This file keeps the schema consistent across all files or objects of a CSV or Parquet sink, so that query engines can
-// read them as one table. A sink without declared columns adopts those of the newest existing output instead of
-// inferring its own. A sink whose columns differ from that output's logs a warning.
+// This file keeps the schema consistent across all files or objects that a CSV or Parquet sink writes, its outputs, so
+// that query engines can read them as one table. A sink without declared columns adopts those of the newest existing
+// output instead of inferring its own. A sink whose columns differ from that output's logs a warning.
 //
-// A partitionedSink names its outputs by a template such as out/{json:app}/{n}.csv. Here a partition is the set of rows
-// that get the same name, and a series is all the files that one template produces. The sink's target is its storage:
-// local files, an object store or a pipe.
+// A partitionedSink names its outputs by a template such as out/{json:app}/{n}.csv, in which {json:app} stands for the
+// row's field "app", and {n} for a running number. Here a partition is the set of rows that get the same name, and a
+// series is all the files that one template produces. The sink's target is its storage: local files, an object store or
+// a pipe.
 
 import (
 	"bytes"
@@ -81,8 +82,9 @@ func (s *partitionedSink) adviceForNewSchema() string {
 // withSchemaAdvice extends the error for a line that does not fit the inferred columns. If the sink writes several
 // files, declaring the columns is not enough, because the existing files keep the old ones.
 func (s *partitionedSink) withSchemaAdvice(err error) error {
-	// Leave the error alone if the sink stores nothing, or if its template has no placeholders and so names only one file.
-	// Also leave it alone if it is not about inferred columns, which a fixed phrase in its text shows.
+	// The advice does not apply to a sink without a target, nor to one that writes a single file. The latter has a template
+	// without placeholders, which equals its own constant prefix. An error about inferred columns is recognized by a fixed
+	// phrase in its text.
 	if s.target == nil || (fileseries.Series{Name: s.cfg.Template}).Prefix() == s.cfg.Template ||
 		!strings.Contains(err.Error(), connector.InferredSchemaPhrase) {
 		return err
@@ -99,8 +101,8 @@ func (s *partitionedSink) checkSchema(ctx context.Context) error {
 	if s.schemaChecked || s.encoding == nil || s.inferringColumns || len(s.dirty) == 0 { // dirty holds the partitions that have buffered rows.
 		return nil
 	}
-	// Directories can hold a column's value in their names, as in out/app=web/. With the hive option, such a column must
-	// not be in the files as well.
+	// The name of a directory can hold a column's value, as in out/app=web/. With the sink's setting `hive: true`, such a
+	// column must not be in the files as well.
 	column := s.findDuplicatedColumn()
 	if column != "" && s.cfg.Hive {
 		return &stream.ConfigError{Err: fmt.Errorf("the output has the column %s, which hive leaves out: %s", column, s.adviceForNewSchema())}
@@ -132,12 +134,13 @@ func (s *partitionedSink) checkSchema(ctx context.Context) error {
 // and ignores the files that this run is about to replace.
 func (s *partitionedFileSink) inspectNewest(_ context.Context, inspect InspectFunc) error {
 	m := &s.manifest
-	// singleName is set if the sink has only one file. Appending to that file compares the columns anyway, so it is inspected
-	// only if it exists and the columns are yet to be inferred.
+	// A sink that writes only one file has its name in singleName. Appending to that file compares the columns anyway, so
+	// there is only one reason to inspect it here: to adopt its columns instead of inferring them.
 	if s.singleName != "" && (!s.inferringColumns || !m.disk.Exists(s.pathOf(s.singleName))) {
 		return nil
 	}
-	// OnAllNodes is the template with {node} left in. Turning that into a field placeholder makes it match any node's name.
+	// In cfg.Template, {node} has been replaced with this node's name, whereas cfg.OnAllNodes still has that placeholder.
+	// Rewrite it as {json:node}, which stands for an arbitrary value, so that the files of every node match.
 	fullSeries := fileseries.Series{Name: strings.ReplaceAll(cmp.Or(s.cfg.OnAllNodes, s.cfg.Template), "{node}", "{json:node}")}
 	dir, relName := splitTemplate(fullSeries)
 	names := fileseries.Series{Name: relName}
@@ -150,8 +153,10 @@ func (s *partitionedFileSink) inspectNewest(_ context.Context, inspect InspectFu
 	path, highest := "", int64(-1)
 	for _, name := range found {
 		candidate, n := filepath.Join(dir, name), numberOf(name)
-		_, written := m.Files[xxh3.HashString(name)]    // the manifest lists the files that this sink has written
-		isOwn := n > 0 || written || s.singleName != "" // A template such as {json:app}.csv also matches unrelated files.
+		_, written := m.Files[xxh3.HashString(name)] // the manifest lists the files that this sink has written
+		// A template such as {json:app}.csv also matches unrelated files. Accept only a file that has a running number, is in
+		// the manifest, or is the sink's only file.
+		isOwn := n > 0 || written || s.singleName != ""
 		if isOwn && !replaced[candidate] && (n > highest || n == highest && candidate > path) {
 			path = candidate
 			highest = n
@@ -174,7 +179,8 @@ func (s *partitionedFileSink) inspectNewest(_ context.Context, inspect InspectFu
 
 // replacesExistingFiles reports whether this run replaces each file of an earlier run for which it has lines.
 func (s *partitionedFileSink) replacesExistingFiles() bool {
-	// The manifest's Start says what this run does with a file of an earlier run. It is "" if the run appends.
+	// With a running number, a run never reuses a name. Otherwise manifest.Start is the policy for a file of an earlier run,
+	// and "" means that the run appends to it.
 	return !s.hasRunningNumber && s.manifest.Start != "" && !s.cfg.Append
 }
 
@@ -186,7 +192,7 @@ func (s *partitionedFileSink) pathsToReplace() map[string]bool {
 	}
 	// The sample is the first rows, which are buffered to infer the columns.
 	for _, name := range s.sample.partitionNames {
-		paths[s.pathOf(s.hiveLayout.EscapeForReaders(string(name)))] = true // as newPartition escapes it
+		paths[s.pathOf(s.hiveLayout.EscapeForReaders(string(name)))] = true // The file on disk has the escaped form of the name.
 	}
 	for _, p := range s.dirty {
 		paths[s.pathOf(p.name)] = true

@@ -24,21 +24,22 @@ import (
 )
 
 const (
-	// maxPartitions limits how many partitions may receive lines within partitionIdleTimeout. A higher number suggests
-	// that the name template uses a field with unbounded values, such as an ID.
+	// maxPartitions limits how many partitions, which are groups of lines with the same file name, may receive lines
+	// within partitionIdleTimeout. A higher number suggests that the name template uses a field with unbounded values,
+	// such as an ID.
 	maxPartitions        = 10_000
 	partitionIdleTimeout = 10 * time.Minute
-	// Lines for appendable files are buffered for lingerFactor times the duration of the last flush, but at least
-	// minLinger and at most maxLinger. A trickle of lines is thus stored promptly, while a flood into many files does
-	// not spend most of its time on syncs.
+	// Lines for local text or CSV files, which can be appended to, are buffered for lingerFactor times the duration of
+	// the last flush, but at least minLinger and at most maxLinger. A few lines are thus stored promptly, while a heavy
+	// load on many files does not spend most of its time on syncs.
 	lingerFactor = 4
 	minLinger    = 50 * time.Millisecond
 	maxLinger    = time.Second
 	// maxSpareBufferRatio limits the reuse of text buffers: a buffer is kept for the next flush only if its capacity is
 	// at most this multiple of its content.
 	maxSpareBufferRatio = 4
-	// defaultFlushInterval is how long lines are buffered by default if outputs cannot be appended to, or while the
-	// columns are still being inferred.
+	// defaultFlushInterval is how long lines are buffered by default for Parquet files and objects, which cannot be
+	// appended to. It also applies while the sink collects a sample of lines, from which it infers the columns.
 	defaultFlushInterval = time.Minute
 )
 
@@ -46,20 +47,23 @@ const (
 // lines as CSV or Parquet, or both.
 type PartitionedConfig struct {
 	connector.SinkEnv
-	Template   string                        // the name template of the files or objects, with {node} already filled in
-	Encoding   func() connector.FileEncoding // creates the Parquet encoding; nil for text and CSV
-	OnAllNodes string                        // Template before {node} is filled in; "" if it has no {node}
+	Template string                        // the name template of the files or objects, with {node} already filled in
+	Encoding func() connector.FileEncoding // creates the Parquet encoding; nil for text and CSV
+	// OnAllNodes is the template with {node} left in, by which the sink finds the files that other nodes have written. It
+	// is empty if the template has no {node}.
+	OnAllNodes string
 
 	disk diskWithDirs // nil means the operating system's file system
 }
 
 // A partitionTarget is the storage behind a partitionedSink: local files, an object store, or a pipe.
 type partitionTarget interface {
-	// stage writes the encoded data of the partitions in such a way that the manifest can still roll it back.
+	// stage writes the encoded data of the partitions in such a way that it can be undone, until the sink commits it.
 	stage(ctx context.Context, partitions []*partition) error
-	// publish gives the manifest's pending outputs their final names. It is idempotent.
+	// publish gives the committed files or objects their final names. It is idempotent.
 	publish(ctx context.Context) error
-	// inspectNewest calls inspect with the newest existing output that this run will not replace, if there is one.
+	// inspectNewest calls inspect with the newest existing file or object, if there is one, so that the sink can adopt
+	// its columns. It skips those that this run will overwrite.
 	inspectNewest(ctx context.Context, inspect InspectFunc) error
 	close() error
 }
@@ -79,7 +83,7 @@ type partitionedSink struct {
 	target          partitionTarget
 	manifest        manifest
 	hiveLayout      hivepath.Layout // the key=value directories in the template
-	zone            fileseries.Zone
+	timeZone        fileseries.Zone // of the dates and times in file names
 	nameExpander    *fileseries.NameExpander
 	workerExpanders [maxWorkers]*fileseries.NameExpander   // one for each goroutine of addInParallel
 	routedLines     []routedLine                           // scratch buffer: the lines of a parallel Write, each with its partition
@@ -88,16 +92,16 @@ type partitionedSink struct {
 	immutableFiles  bool // the files cannot simply be appended to: they are Parquet files, or objects
 
 	started          bool
-	fatalErr         error              // once set, every Write and Flush returns it
-	encoding         connector.Encoding // nil for plain text
-	inferringColumns bool               // the encoding has no columns yet
-	format           Format
+	fatalErr         error                 // once set, every Write and Flush returns it
+	encoding         connector.Encoding    // converts JSON lines to CSV or Parquet; nil for plain text
+	inferringColumns bool                  // the encoding has no columns yet
+	format           Format                // the header line and the compression of text files
 	partitions       map[string]*partition // by name
 	linger           time.Duration         // how long lines for appendable files are buffered; see lingerFactor
 	spareBuffers     map[*partition][]byte // the text buffers that the last Flush emptied, for reuse
 
 	adoptedSchemaFrom     string // the existing output from which the columns were taken; "" if none
-	matchesExistingSchema bool   // the columns are known not to differ from those of existing outputs
+	matchesExistingSchema bool   // the columns have been compared with those of existing outputs, and agree
 	schemaChecked         bool   // checkSchema has run
 
 	warnings encodingWarnings
@@ -108,11 +112,12 @@ type partitionedSink struct {
 	bufferedBytes   int
 	dedupUpdates    []stream.Seen // one for each Write
 	flushAt         time.Time
-	rejected        map[stream.ID]stream.FailedLines // has an entry for each record of the current batch
+	rejectedLines   map[stream.ID]stream.FailedLines // has an entry, possibly nil, for each record that was written
 	attemptedCommit int64                            // the commit number that a failed Flush tried to reach; 0 if none
 }
 
-// partition buffers the lines for which the name template gives the same name, apart from the running number {n}.
+// partition buffers the lines for which the name template gives the same name. They may still go to several files,
+// which the placeholder {n} in the template numbers consecutively.
 type partition struct {
 	name       string
 	lastUsedAt time.Time
@@ -124,16 +129,18 @@ type partition struct {
 	// lastLine are its ends. firstLine counts from 1, and is 0 if the list is empty.
 	firstLine, lastLine int32
 
-	appendFile      string    // the file to which lines are appended; "" if none is known
-	rotateAt        time.Time // when the period of appendFile ends; zero means never
-	lastFlushCopied bool      // the last Flush added its rows to a copy of appendFile, and not in place
+	appendFile string    // the file to which lines are appended; "" if none is known
+	rotateAt   time.Time // when the period of appendFile ends; zero means never
+	// lastFlushCopied is set if the last Flush could add rows to the Parquet file only by copying it. It serves to warn
+	// about large files that are copied repeatedly.
+	lastFlushCopied bool
 }
 
 func newPartitionedSink(cfg PartitionedConfig, template string) *partitionedSink {
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	zone := cfg.NameZone()
 	return &partitionedSink{
-		cfg: cfg, zone: zone, format: FormatOf(template, cfg.Header), manifest: manifest{disk: cmp.Or[diskWithDirs](cfg.disk, osDisk{})},
+		cfg: cfg, timeZone: zone, format: FormatOf(template, cfg.Header), manifest: manifest{disk: cmp.Or[diskWithDirs](cfg.disk, osDisk{})},
 		nameExpander:    fileseries.NewNameExpander(template, cfg.Time, fileseries.PathAlphabet).WithZone(zone),
 		workerExpanders: newWorkerExpanders(template, cfg.Time, zone),
 		maxOutputBytes:  cmp.Or(cfg.Rotate.Size, math.MaxInt64), immutableFiles: cfg.Encoding != nil, linger: minLinger,
@@ -165,7 +172,7 @@ func (s *partitionedSink) publish(ctx context.Context) error {
 func (s *partitionedSink) start(ctx context.Context) error {
 	s.resetBuffers()
 	s.partitions = make(map[string]*partition)
-	s.rejected = make(map[stream.ID]stream.FailedLines)
+	s.rejectedLines = make(map[stream.ID]stream.FailedLines)
 	s.fatalErr = nil
 	if _, err := s.cfg.HeaderNames(); s.cfg.CSV && err != nil {
 		return err
@@ -177,7 +184,8 @@ func (s *partitionedSink) start(ctx context.Context) error {
 		}
 	}
 	s.refreshSchema()
-	// If the run replaces old files, only the first rows show which files will remain to take the columns from.
+	// The columns may be adopted only from a file that will remain. If the run overwrites each old file for which it has
+	// rows, the sample must first show which files those are, so the adoption waits until then.
 	if s.inferringColumns && !s.needsSampleToChooseSchema() {
 		err := s.adoptExistingSchema(ctx)
 		if err != nil {
@@ -202,7 +210,7 @@ func (s *partitionedSink) ensureStarted(ctx context.Context) error {
 // Load returns the committed dedup set of a source.
 func (s *partitionedSink) Load(ctx context.Context, source uint64) ([]byte, error) {
 	err := s.ensureStarted(ctx)
-	return s.manifest.Seen[source].Bytes, err
+	return s.manifest.Seen[source].Bytes, err // Seen holds the dedup sets
 }
 
 // Write buffers each line in its partition. Lines that cannot be stored are left out, and Refused reports them. seen is
@@ -232,11 +240,13 @@ func (s *partitionedSink) Write(ctx context.Context, records []stream.Record, se
 // addSequentially buffers the lines of the records on the calling goroutine, and records which lines were rejected.
 func (s *partitionedSink) addSequentially(records []stream.Record, now time.Time) {
 	for i := range records {
+		// While the columns are unknown, lines go to the sample. They are also added to a throwaway buffer, whose errors show
+		// which of them are invalid.
 		var validator connector.RowBuffer
 		if s.inferringColumns {
 			validator = s.newValidator(&records[i])
 		}
-		s.rejected[records[i].ID] = s.forEachRow(&records[i], now, func(name, line []byte) error {
+		s.rejectedLines[records[i].ID] = s.forEachRow(&records[i], now, func(name, line []byte) error {
 			if s.inferringColumns {
 				return s.addToSample(validator, name, line)
 			}
@@ -260,11 +270,12 @@ func (s *partitionedSink) flushDeadline(now time.Time) time.Time {
 
 // periodEnd returns the end of the rotation period that contains now, or the zero time if there are no periods.
 func (s *partitionedSink) periodEnd(now time.Time) time.Time {
-	return fileseries.Series{Every: s.cfg.Rotate.Every, Zone: s.zone}.End(now) // End returns the next rotation time.
+	return fileseries.Series{Every: s.cfg.Rotate.Every, Zone: s.timeZone}.End(now) // End returns the next rotation time.
 }
 
-// forEachRow calls add with the partition name and the row of each line of a record. It returns the lines for which no
-// name could be computed, or that add rejected.
+// forEachRow calls add with the partition name and the row of each line of a record. A row is the line as it is to be
+// stored: with the setting "hive", it lacks the fields that the directory names hold. forEachRow returns the lines for
+// which no name could be computed, or that add rejected.
 func (s *partitionedSink) forEachRow(r *stream.Record, now time.Time, add func(name, row []byte) error) (failed stream.FailedLines) {
 	readsJSON := s.encoding != nil || s.readsFields()
 	body := r.Body
@@ -288,10 +299,11 @@ func (s *partitionedSink) forEachRow(r *stream.Record, now time.Time, add func(n
 	return failed
 }
 
-// Refused returns the rejected lines of r, which become dead letters. It implements connector.LineRejecter. A duplicate
-// record is not passed to Write, so its lines are validated here.
+// Refused returns the rejected lines of r, which become dead letters. It implements connector.LineRejecter. It is also
+// called for a redelivered record that is already stored, because its dead letters may have been lost. Write does not
+// see such a record, so its lines are validated here.
 func (s *partitionedSink) Refused(r *stream.Record) stream.FailedLines {
-	if failed, inBatch := s.rejected[r.ID]; inBatch {
+	if failed, inBatch := s.rejectedLines[r.ID]; inBatch {
 		return failed
 	}
 	validator := s.newValidator(r)
@@ -391,10 +403,10 @@ func (s *partitionedSink) newPartition(name string, now time.Time) *partition {
 func (s *partitionedSink) Buffered() (bytes int, due time.Time) { return s.bufferedBytes, s.flushAt }
 
 // Flush implements stream.BufferedSink. It stores all buffered Writes if all is set, and returns how many are not stored
-// yet. Without all, the caller wants only those Writes stored that are complete on their own. This sink then stores
-// nothing, because each Write shares its partitions' buffers with the others.
+// yet. Without all, a sink may store just the Writes that it considers ready. This sink then stores none, because the
+// lines of different Writes are mixed in the same buffers.
 func (s *partitionedSink) Flush(ctx context.Context, all bool) (unstored int, err error) {
-	clear(s.rejected)
+	clear(s.rejectedLines)
 	if !all || len(s.dedupUpdates) == 0 || s.fatalErr != nil {
 		return len(s.dedupUpdates), s.fatalErr
 	}

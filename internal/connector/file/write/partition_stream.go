@@ -9,26 +9,30 @@ import (
 	"weir/stream"
 )
 
-// csvStreamSink writes CSV to a pipe or a terminal. It reuses partitionedSink, the core of the sinks that distribute
-// lines over many files, for buffering, column inference and encoding. In this file, a partition is the buffer for one
-// output file, not a part of a tap's input. A stream has just one.
+// csvStreamSink writes CSV to a byte stream, such as a pipe or a terminal. It reuses partitionedSink, the core of the sinks
+// that distribute lines over many files, for buffering, column inference and encoding. In this file, a partition is the
+// buffer for one output file, not a part of a tap's input. A csvStreamSink has just one.
 //
-// A partitionedSink flushes in two phases: stage writes the data so that it can be rolled back, and publish makes it
-// visible. A stream cannot be rolled back, so stage writes the rows directly, and publish has nothing left to do.
+// A partitionedSink flushes by calling two methods of its target, which here is the csvStreamSink. For files, stage writes
+// the data so that it can be rolled back, and publish makes it visible. A pipe has no way to hold data back, so here stage
+// writes the rows for good, and publish does nothing.
 type csvStreamSink struct {
 	*partitionedSink
 	out           stream.Sink
 	headerWritten bool
 }
 
-// CSVWriter returns a sink that encodes JSON lines as CSV and passes the text to out, a sink that writes to a stream.
+// CSVWriter returns a sink that encodes JSON lines as CSV and passes the text to out, a sink that writes to a pipe or a
+// terminal.
 func CSVWriter(env connector.SinkEnv, out stream.Sink) stream.Sink {
-	s := &csvStreamSink{partitionedSink: newPartitionedSink(PartitionedConfig{SinkEnv: env}, ""), out: out} // There is no name template.
-	s.target = s                                                                                            // The partitionedSink calls stage, publish and close on its target.
+	// The template for file names is empty, because this sink creates no files.
+	s := &csvStreamSink{partitionedSink: newPartitionedSink(PartitionedConfig{SinkEnv: env}, ""), out: out}
+	s.target = s
 	return s
 }
 
-// openCSVStream opens a sink for a path that is not a regular file. Only CSV can be written there.
+// openCSVStream opens a sink for a path that is not a regular file, such as a named pipe. Only CSV can be written there.
+// cfg.Template, normally a template for file names, is that path.
 func openCSVStream(cfg PartitionedConfig) (stream.Sink, error) {
 	if !cfg.CSV {
 		return nil, &stream.ConfigError{Err: fmt.Errorf("%s is no regular file: choose another name", cfg.Template)}

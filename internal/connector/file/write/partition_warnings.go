@@ -9,8 +9,8 @@ import (
 	"weir/stream"
 )
 
-// encodingWarnings tracks the warnings that a CSV or Parquet sink logs when encoding changes the text of a line. Each
-// warning is logged only once.
+// encodingWarnings tracks the warnings that a sink logs when the conversion to CSV or Parquet changes the text of a line.
+// Each warning is logged only once.
 type encodingWarnings struct {
 	formulaOnce       sync.Once // a Once, because several goroutines encode rows
 	loggedInvalidUTF8 bool
@@ -27,7 +27,9 @@ func (s *partitionedSink) warnFormulaEscaped(cell []byte) {
 
 // warnInvalidUTF8 warns if a record for a Parquet sink is not valid UTF-8, which Parquet requires of strings.
 func (s *partitionedSink) warnInvalidUTF8(records []stream.Record) {
-	if s.cfg.Encoding == nil || s.warnings.loggedInvalidUTF8 { // Only a Parquet sink has an Encoding.
+	// cfg.Encoding creates the Parquet encoder, and is nil for other formats. It is unrelated to the tap's key "encoding" in
+	// the warning below, which names the input's character set.
+	if s.cfg.Encoding == nil || s.warnings.loggedInvalidUTF8 {
 		return
 	}
 	s.warnings.loggedInvalidUTF8 = slices.ContainsFunc(records, func(r stream.Record) bool { return !utf8.Valid(r.Body) })

@@ -15,7 +15,8 @@ import (
 // A rotating sink writes a series of files, and keeps one journal that records what they hold. A Write that starts new
 // files touches several files, yet must take effect completely or not at all. It takes three steps:
 //
-//  1. Stage: append the lines that still fit to the current file, and write each new file under a hidden name.
+//  1. Stage: add an entry for the Write to the journal, append the lines that still fit to the current file, and write
+//     each new file under a hidden name.
 //  2. Commit: atomically replace the journal with one that has the updated dedup set, by which redelivered records are
 //     recognized, and the final names of the staged files.
 //  3. Publish: rename the staged files to those names.
@@ -28,7 +29,8 @@ import (
 // abandoned Write is not committed.
 func (s *rotatingSink) writeAcrossFiles(ctx context.Context, text []byte, dedupUpdate stream.Seen, now time.Time) error {
 	current, j := s.current, s.current.journal
-	// writtenFiles lists the files that the sink has created, so that a run with --from-start can remove them.
+	// writtenFiles is a list of the files that the sink has created. Compacting it drops the names that do not exist on
+	// disk, so that must happen now, while no file is staged under a hidden name.
 	if err := s.writtenFiles.compactIfDue(); err != nil {
 		return err
 	}
@@ -39,8 +41,8 @@ func (s *rotatingSink) writeAcrossFiles(ctx context.Context, text []byte, dedupU
 		}
 		appended, text = current.FitLines(text, s.maxFileBytes-current.size, false) // false: not a new file, so no header
 	}
-	// The journal entry deliberately states one byte more than is written. If the process crashes before the commit, the
-	// entry can therefore never match the file, and recovery truncates the appended lines.
+	// Recovery keeps the appended lines only if the file has as many bytes as the journal's last entry states. This entry
+	// deliberately states one byte more than is written, so after a crash before the commit, the lines are truncated.
 	e := newWriteEntry(dedupUpdate, current.size, int64(len(appended))+1)
 	state, size := s.state, current.size+int64(len(appended))
 	err := j.writeEntry(&e)
@@ -65,7 +67,9 @@ func (s *rotatingSink) writeAcrossFiles(ctx context.Context, text []byte, dedupU
 		current.size = size
 		return nil
 	}
-	// If publish fails, the next Write retries it, and must then know whether this Write was abandoned.
+	// If publish fails, the next Write completes it. That Write is normally a retry with the same records, and then has
+	// nothing left to write. But if this Write is abandoned in the meantime, the next one brings other records, and must
+	// write them.
 	s.pendingWasAbandoned = func() bool { return checkAbandoned(ctx) != nil }
 	s.closeCurrent()
 	current.size = size
@@ -76,8 +80,9 @@ func (s *rotatingSink) writeAcrossFiles(ctx context.Context, text []byte, dedupU
 // stagedPath returns the hidden path of staged file number i.
 func (s *rotatingSink) stagedPath(i int64) string { return fmt.Sprintf("%s.%d", s.hiddenPrefix, i) }
 
-// stageFile writes the next file under a hidden name. It makes the file's final name the current one (state.Open), and
-// adds it to the names that await publishing (state.Pending). It skips running numbers that are taken.
+// stageFile writes the next file under a hidden name. It stores the file's final name in state.Open, the name of the
+// current file, and adds it to state.Pending, the names that await publishing. If the names of the series contain a
+// counter, it skips the numbers for which a file already exists.
 func (s *rotatingSink) stageFile(state *rotationState, data []byte, now time.Time) error {
 	for taken := true; taken; taken = s.series.Numbered() && s.disk.Exists(filepath.Join(s.dir, state.Open)) {
 		state.Number++
@@ -108,8 +113,8 @@ func (s *rotatingSink) commitJournal(e *journalEntry, state rotationState, size 
 		}
 	}
 	j := s.current.journal
-	// acceptEntry counts e as committed. It updates the journal's size, and liveBySource, which says where in the journal
-	// the dedup set of each source is. Save both, and let acceptEntry modify a copy.
+	// acceptEntry counts e as committed. It updates the journal's size, and the map liveBySource, which locates the entries
+	// that make up each source's dedup set. Save both for the case of an error, and let acceptEntry modify a copy.
 	oldSize, oldRange := j.size, j.liveBySource[e.source]
 	if oldRange != nil {
 		j.liveBySource[e.source] = new(*oldRange)
@@ -201,6 +206,8 @@ func (s *rotatingSink) renamePending() error {
 // recoverFiles replays the journal, and brings the files into the state that it describes.
 func (s *rotatingSink) recoverFiles(ctx context.Context) error {
 	j := s.current.journal
+	// replay accepts all entries but the last, whose Write a crash may have interrupted. That entry is normally verified by
+	// comparing it with the current file, which recoverOffset does below.
 	_, last, _, err := j.replay()
 	if err != nil {
 		return err
@@ -216,8 +223,9 @@ func (s *rotatingSink) recoverFiles(ctx context.Context) error {
 	}
 	s.state.Pending = nil
 	if s.state.Open == "" || !s.disk.Exists(filepath.Join(s.dir, s.state.Open)) {
-		// The file is closed or missing, so the last entry cannot be verified. Accept it only if it is known to be committed:
-		// if it describes no text, as after a rewrite of the journal, or if a marker after it says that it was synced.
+		// There is no current file with which to compare the last entry, so accept it only if it is known to be committed. That
+		// is so if it describes no text, like the entries with which a replaced journal starts, or if the journal ends with a
+		// sync marker, an entry which confirms that the Write before it was synced.
 		if last != nil && (last.dataLen == 0 || j.endsWithSyncMarker) {
 			j.acceptEntry(last)
 		}

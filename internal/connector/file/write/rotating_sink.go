@@ -17,8 +17,8 @@ import (
 	"weir/stream"
 )
 
-// finalizeRetryDelay is the delay before the next attempt to finalize a file whose period has ended. To finalize a file is
-// to close it for good, and to record that in the journal.
+// finalizeRetryDelay is the delay before the next attempt to finalize a file that is due for rotation. To finalize a file
+// is to close it for good, and to record that in the journal.
 const finalizeRetryDelay = time.Second
 
 // SeriesConfig configures a sink that writes a series of rotating files, one after the other. Path is required.
@@ -29,17 +29,18 @@ type SeriesConfig struct {
 	Header string        // the first line of each file, or "" for none
 	Log    *slog.Logger  // nil discards the log
 
-	disk   diskWithDirs    // nil means the operating system's file system
-	bootID string          // identifies the machine's current boot; a change means that unsynced writes may be lost
-	owner  listingSinkInfo // the pipeline that the written files belong to; set by SeriesConfigFor
-	zone   fileseries.Zone // the time zone of {date} and of the rotation periods; set by SeriesConfigFor
+	disk         diskWithDirs    // nil means the operating system's file system
+	bootID       string          // identifies the machine's current boot; a change means that unsynced writes may be lost
+	pipelineInfo sinkRemovalInfo // the pipeline that the written files belong to; set by SeriesConfigFor
+	zone         fileseries.Zone // the time zone of {date} and of the rotation periods; set by SeriesConfigFor
 }
 
 // OpenSeries returns a sink that writes rotating files, and locks the series until Close. The sink creates directories
-// as needed, and removes files only in ClearState. As with a single file, a record is durable when Write returns, and is
-// stored once even if it is delivered again.
+// as needed. It removes files only when the user starts the pipeline over, which calls its method ClearState. As with a
+// single file, a record is durable when Write returns, and is stored once even if it is delivered again.
 //
-// All files share one journal, so other processes may move or remove a file as soon as the sink has closed it.
+// Recovery needs only the current file and one journal for the entire series, so other processes may move or remove a file
+// as soon as the sink has closed it.
 func OpenSeries(cfg SeriesConfig) (stream.Sink, error) {
 	fullSeries := fileseries.Series{Name: cfg.Path, Size: cfg.Size, Every: cfg.Every, Zone: cfg.zone}
 	if err := fullSeries.Check(); err != nil {
@@ -53,7 +54,7 @@ func OpenSeries(cfg SeriesConfig) (stream.Sink, error) {
 	s.dir, s.series = fullSeries.Split()
 	s.hiddenPrefix = filepath.Join(s.dir, "."+strings.ReplaceAll(s.series.Name, "/", "%"))
 	s.current = newFileSink(FileConfig{Path: cfg.Path, Header: cfg.Header, Disk: cfg.disk, Log: cfg.Log, bootID: cfg.bootID})
-	s.writtenFiles = newWrittenFileList(cfg.disk, s.dir, s.series.Name, cfg.owner)
+	s.writtenFiles = newWrittenFileList(cfg.disk, s.dir, s.series.Name, cfg.pipelineInfo)
 	s.current.ownedByRotatingSink = true
 	s.current.journal = &journal{disk: cfg.disk, path: s.hiddenPrefix + ".seen", minCompactBytes: minJournalCompactBytes}
 	if err := s.acquireLock(); err != nil {
@@ -63,15 +64,17 @@ func OpenSeries(cfg SeriesConfig) (stream.Sink, error) {
 }
 
 // rotatingSink writes to one file at a time, and starts the next one when a size or time limit is reached. Like
-// fileSink, it achieves exactly-once output with a journal, a hidden file that records what has been written.
+// fileSink, the sink for a single file, it achieves exactly-once output with a journal: a hidden file, whose name ends in
+// ".seen", that records what has been written.
 //
 // A Write that fits into the current file is delegated to a fileSink. Any other Write must update several files
-// atomically, which writeAcrossFiles does.
+// atomically, which writeAcrossFiles does. It first writes each new file under a hidden name, as a staged file. It then
+// commits the staged files in the journal, and finally renames them to their final names, which publishes them.
 type rotatingSink struct {
 	template     string            // the path with its placeholders
 	dir          string            // the directory that contains all files
 	series       fileseries.Series // the template, relative to dir
-	hiddenPrefix string            // the common prefix of the paths of the journal (.seen), the lock file, and new files before they are renamed
+	hiddenPrefix string            // the common prefix of the paths of the journal, the lock file and the staged files
 	maxFileBytes int64
 	disk         diskWithDirs
 
@@ -85,19 +88,18 @@ type rotatingSink struct {
 	rotateAt     time.Time       // when the period of the current file ends; zero means never
 	rotateTimer  *time.Timer
 
-	// pendingWasAbandoned reports whether the Write that produced state.Pending was abandoned, which means that its
-	// records were handed to other nodes.
+	// pendingWasAbandoned reports whether weir gave up on the Write that staged the files in state.Pending, and handed its
+	// records to other nodes.
 	pendingWasAbandoned func() bool
 }
 
 // rotationState is the progress of a rotating sink. It is stored as JSON in the journal's metadata. File names are
-// relative to the sink's directory. A staged file is a new file that is written under a hidden name, and is renamed
-// after the journal has committed it.
+// relative to the sink's directory.
 type rotationState struct {
 	Open    string   `json:"open,omitempty"`    // the name of the current file, which the journal's entries describe; "" if all files are closed
 	Number  int64    `json:"number"`            // the last {n} that was used
 	Staged  int64    `json:"staged"`            // how many staged files have been committed in total
-	Pending []string `json:"pending,omitempty"` // the final names of the most recently staged files
+	Pending []string `json:"pending,omitempty"` // the final names of the committed staged files that may not be renamed yet
 }
 
 // acquireLock locks the series, unless this sink already holds the lock.
@@ -125,16 +127,16 @@ func lockSeries(disk diskWithDirs, hiddenPrefix, template string) (File, error) 
 		}
 		return nil, err
 	}
-	_, _ = f.WriteAt([]byte("weir locks this file while it writes.\n"), 0) // People might delete an empty file.
+	_, _ = f.WriteAt([]byte("weir locks this file while it writes.\n"), 0) // The text explains the file to people, who might delete an empty one.
 	return f, nil
 }
 
 // Path returns the path template, with its placeholders.
 func (s *rotatingSink) Path() string { return s.template }
 
-// Begin recovers from the previous process: it truncates unacked text from the file that was left open, and finalizes
-// that file. A fresh run, which starts from the beginning instead of resuming, also discards the dedup sets, but keeps
-// all files.
+// Begin recovers from the previous process. It truncates the file that was left open to the size that the journal has
+// recorded, and finalizes that file. A fresh run, which starts from the beginning instead of resuming, also discards the
+// dedup sets, but keeps all files.
 func (s *rotatingSink) Begin(ctx context.Context, fresh bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -150,6 +152,7 @@ func (s *rotatingSink) beginLocked(ctx context.Context, fresh bool) error {
 	if err := s.recoverFiles(ctx); err != nil {
 		return s.handleError(err)
 	}
+	// If the list of written files is missing, inferWrittenFiles reconstructs it.
 	if err := s.writtenFiles.createIfMissing(s.inferWrittenFiles); err != nil {
 		return s.handleError(err)
 	}
@@ -184,11 +187,12 @@ func (s *rotatingSink) Write(ctx context.Context, records []stream.Record, seen 
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	case !s.current.started:
-		if err := s.beginLocked(ctx, true); err != nil { // as a fresh run
+		if err := s.beginLocked(ctx, true); err != nil { // Begin was not called, so treat this as a fresh run.
 			return err
 		}
-	// The previous attempt committed its staged files, but failed to rename them to their final names, which publish does
-	// now. They hold these very records, so nothing remains to be written, unless that attempt was abandoned.
+	// The previous Write committed its staged files, but failed to rename them, so publish does that now. Normally this call
+	// is the retry of that Write, and the files hold its records already. If that Write was abandoned, these are other
+	// records, which must still be written.
 	case len(s.state.Pending) > 0:
 		if err := s.publish(); err != nil || !s.pendingWasAbandoned() {
 			return s.handleError(err)
@@ -320,7 +324,8 @@ func (s *rotatingSink) saveState(state rotationState, size int64) error {
 }
 
 // handleError classifies the error of an operation. Unless the error can be retried, as for a full disk, it also stops
-// all further writes, because the journal on disk may then be ahead of the sink's state in memory.
+// all further writes. The failed operation may have changed the journal on disk, without the sink's state in memory
+// reflecting that.
 func (s *rotatingSink) handleError(err error) error {
 	if _, retry := stream.RetryAfter(err); err == nil || retry {
 		return err

@@ -20,17 +20,17 @@ const (
 // again. That is not so if a tap continues from a position stored outside weir, such as a Kafka consumer group's
 // offsets.
 //
-// fresh means that the run starts from the beginning, because the Raft log has no tap checkpoint from a time when this
-// sink was accepting records. Otherwise the run resumes. hasText means that the file is not empty.
-func chooseStartPolicy(cfg FileConfig, fresh, hasText bool) startPolicy {
+// isFreshRun is false if the run resumes, which it does if a tap has stored a checkpoint in the Raft log while this sink
+// was accepting records. hasContent means that the file is not empty.
+func chooseStartPolicy(cfg FileConfig, isFreshRun, hasContent bool) startPolicy {
 	switch {
-	case !fresh:
+	case !isFreshRun:
 		return startResumeRun
 	case cfg.Append:
 		return startAppend
 	case cfg.Keep: // The output of another run must be preserved.
 		return startRename
-	case !cfg.upstream.Continues, !hasText: // No tap continues from an outside position, or there is nothing to lose.
+	case !cfg.upstream.Continues, !hasContent: // No tap continues from a position stored outside weir, or there is nothing to lose.
 		return startEmpty
 	case cfg.upstream.Restarts: // One tap continues, while another delivers all of its input again.
 		return startReject
@@ -47,7 +47,8 @@ func FileConfigFor(path string, env connector.SinkEnv) FileConfig {
 // SeriesConfigFor returns the configuration of a pipeline's sink that writes rotating files.
 func SeriesConfigFor(path string, env connector.SinkEnv) SeriesConfig {
 	return SeriesConfig{
-		// owner describes this sink for a later run with --from-start. zone is the time zone of the dates in the files' names.
-		Path: path, Size: env.Rotate.Size, Every: env.Rotate.Every, Header: env.Header, Log: env.Log, owner: newListingSinkInfo(env), zone: env.NameZone(),
+		// A later run with --from-start deletes the pipeline's output. owner tells it which pipeline wrote these files, and
+		// whether deleting them is safe. zone is the time zone of the dates in the files' names.
+		Path: path, Size: env.Rotate.Size, Every: env.Rotate.Every, Header: env.Header, Log: env.Log, pipelineInfo: newSinkRemovalInfo(env), zone: env.NameZone(),
 	}
 }

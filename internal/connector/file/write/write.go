@@ -1,16 +1,17 @@
 // Package write implements the sinks that write text: to a single file, to a series of rotating files, to a directory
 // with one file per record, and to an io.Writer.
 //
-//	[]Record ──Write──> body \n body \n … ──> fsync ──> nil: the records are acked
-//
-// A file whose name ends in .gz or .zst is compressed, with one gzip member or zstd frame per Write.
+// A file sink's Write appends the body of each record and a newline, and calls fsync. When it returns nil, the records
+// are acked. A file whose name ends in .gz or .zst is compressed, with one gzip member or zstd frame per Write.
 //
 // A record that is delivered twice appears in a file only once, even after kill -9 or a power failure. To achieve that,
 // a journal next to the file stores the sink's dedup set (stream.Seen), by which redelivered records are recognized. A
-// pipe or a terminal has no journal. A sink that chooses a file for each line, or encodes lines as CSV or Parquet
-// (partition_sink.go), gives the same guarantee with a manifest instead of a journal.
+// pipe or a terminal has no journal. A partitioned sink, which chooses a file for each line or encodes lines as CSV or
+// Parquet, gives the same guarantee. It stores the dedup set in a manifest, one file that commits the writes to all of
+// its output files together.
 //
-// The package never retries. A Write waits for the goroutines that it starts, and Close stops a rotating sink's timer.
+// The package never retries. No goroutine outlives the call of Write that started it. The only background activity is
+// the timer of a rotating sink, which Close stops.
 package write
 
 import (
@@ -23,8 +24,8 @@ import (
 
 // Sizes of a sink's write buffer.
 const (
-	// WriteBatchBytes is how much text is collected for one write(2). At twice the size of a tap's largest block, the
-	// cost of the system call is negligible.
+	// WriteBatchBytes is how much text is collected for one write(2). It is twice the size of a tap's largest block, and
+	// large enough to make the cost of the system call negligible.
 	WriteBatchBytes = 1 << 20
 	// MaxRetainedBufferBytes is the largest buffer that is reused for the next Write. Records of ordinary size can grow
 	// a buffer this far.
@@ -44,14 +45,15 @@ func AppendText(b []byte, r *stream.Record) []byte {
 // Discard returns a sink that drops every record.
 func Discard() stream.Sink { return discardSink{} }
 
+// discardSink embeds NoDedup because it stores no dedup set.
 type discardSink struct{ store.NoDedup }
 
 func (discardSink) Write(context.Context, []stream.Record, stream.Seen) error { return nil }
 
 func (discardSink) Close() error { return nil }
 
-// HeaderNoNewline marks a record after which file sinks and Writer sinks add no newline. Such a record is either the
-// end of an output that has no final newline, or a chunk of an output that does not consist of lines.
+// HeaderNoNewline marks a record after which no newline is added when it is written to a file or an io.Writer. Such a
+// record ends the output of a program that printed no final newline, or is a part of output that has no lines at all.
 const HeaderNoNewline = "weir-unended"
 
 // NoNewlineHeader returns a record header in which HeaderNoNewline is set.

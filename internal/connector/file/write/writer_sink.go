@@ -20,8 +20,8 @@ type BrokenPipeError struct{ Name string }
 
 func (e *BrokenPipeError) Error() string { return "nobody reads " + e.Name + " any more" }
 
-// Unwrap returns a *stream.ConfigError, which stops the run: no retry brings the reader back, and the record is not at
-// fault.
+// Unwrap returns a *stream.ConfigError. Although no setting is wrong, that is the type of error that stops the run without
+// retries or dead letters. No retry brings the reader back, and the record is not at fault.
 func (e *BrokenPipeError) Unwrap() error { return &stream.ConfigError{Err: syscall.EPIPE} }
 
 // ExitCode returns what a shell reports for a program that was killed by SIGPIPE: 128 plus the signal number 13.
@@ -30,12 +30,13 @@ func (e *BrokenPipeError) ExitCode() int { return 141 }
 // Writer returns a sink that writes records as lines to w. Error messages refer to w by name.
 //
 // The sink's Write returns nil once w has accepted the records, which need not be durable. It blocks for as long as w
-// does, regardless of its context. A failed write returns a *DiskError that wraps a *stream.ConfigError, so the run
-// stops. Close leaves w open.
+// does, regardless of its context. A failed write stops the run. Its error is a *BrokenPipeError, or else a *DiskError,
+// the type for any output that cannot be written. Both wrap a *stream.ConfigError. Close leaves w open.
 func Writer(w io.Writer, name string) stream.Sink { return &writerSink{w: w, name: name} }
 
 // writerSink is the sink for outputs that are not regular files, such as pipes and terminals. Nothing can be synced or
-// truncated there, so the sink keeps no journal and does not remember records across restarts.
+// truncated there, so the sink keeps no journal. It stores no dedup set either (NoDedup), so after a restart it writes
+// redelivered records again.
 type writerSink struct {
 	store.NoDedup
 	w        io.Writer

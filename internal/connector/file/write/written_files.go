@@ -22,40 +22,40 @@ const (
 	// mixedOwnership is a special value of fileOwnership.ownedFrom, the offset at which a sink's text starts in a file. It
 	// means that other writers' lines may be anywhere in the file.
 	mixedOwnership = -1
-	// minListCompactBytes is the size at which a writtenFileList first drops the files that no longer exist. It does so
-	// again whenever it has doubled in size.
+	// minListCompactBytes is the size at which a writtenFileList is first compacted, by dropping the files that no longer
+	// exist. It is compacted again whenever it has doubled in size.
 	minListCompactBytes = 1 << 20
 )
 
 // writtenFileList is a hidden file that lists the files written by a sink whose path has placeholders, such as
-// out/{date}.jsonl. With this list, --from-start can remove the sink's output without touching other files that happen
-// to match the same template.
+// out/{date}.jsonl. The flag --from-start discards a pipeline's progress and output. With this list, it can remove the
+// sink's output without touching other files that happen to match the same template.
 //
 // Each line holds the offset at which the sink's text starts in a file, the quoted file name, and the quoted pipeline
-// name. An offset of 0 means that the sink created the file, and overrides earlier lines about it. Any other offset
-// applies only if the file is not listed yet. If the file is listed for another pipeline, its ownership becomes mixed.
+// name. An offset of 0 means that the sink created the file, so the line overrides earlier lines about that file. Any
+// other offset means that the sink appended to an existing file. If that file is already listed for the same pipeline,
+// the earlier line stands. If it is listed for another pipeline, its offset becomes mixedOwnership.
 //
 // The list is not synced. If a power failure loses a line, that file counts as somebody else's and is left alone.
 type writtenFileList struct {
-	listingSinkInfo
+	sinkRemovalInfo
 	dir            string // the directory to which the file names are relative
 	path           string // of the list itself; "" on a simulated disk, where no list is kept
 	compactAtBytes int64  // the size at which the list needs compaction
 	compactionDue  bool   // the list has reached that size
 }
 
-// listingSinkInfo describes the sink that keeps a writtenFileList. --from-start, which discards a pipeline's progress
-// and output, uses it to decide what may be removed.
-type listingSinkInfo struct {
+// sinkRemovalInfo holds the facts about a sink from which --from-start decides whether its files may be removed.
+type sinkRemovalInfo struct {
 	pipeline         string
 	previousPipeline string // the pipeline's name before it was renamed, if it was
-	appendMode       bool   // the sink has append: true, so other processes may have appended to its files too
+	appendMode       bool   // the sink has `append: true`, so other processes may have appended to its files too
 	notReplayable    bool   // a tap cannot replay its input, so the output may be the only copy
 }
 
-func newListingSinkInfo(env connector.SinkEnv) listingSinkInfo {
-	// Feed describes the sink's upstream taps. Fleeting means that one of them cannot deliver its records again.
-	return listingSinkInfo{pipeline: env.Pipeline, appendMode: env.Append, notReplayable: env.Feed.Fleeting}
+func newSinkRemovalInfo(env connector.SinkEnv) sinkRemovalInfo {
+	// env.Feed describes the taps upstream of the sink. Its field Fleeting is set if one of them cannot replay its input.
+	return sinkRemovalInfo{pipeline: env.Pipeline, appendMode: env.Append, notReplayable: env.Feed.Fleeting}
 }
 
 // fileOwnership records from which offset on a file holds the text of a pipeline.
@@ -65,16 +65,17 @@ type fileOwnership struct {
 }
 
 // newWrittenFileList returns the list for the files below dir whose names come from template. It does no I/O.
-func newWrittenFileList(disk diskWithDirs, dir, template string, sinkInfo listingSinkInfo) writtenFileList {
+func newWrittenFileList(disk diskWithDirs, dir, template string, sinkInfo sinkRemovalInfo) writtenFileList {
 	if _, isOSDisk := disk.(osDisk); !isOSDisk {
 		return writtenFileList{}
 	}
-	return writtenFileList{listingSinkInfo: sinkInfo, dir: dir, path: filepath.Join(dir, fmt.Sprintf(".weir.%016x.made", xxh3.HashString(template))),
+	return writtenFileList{sinkRemovalInfo: sinkInfo, dir: dir, path: filepath.Join(dir, fmt.Sprintf(".weir.%016x.made", xxh3.HashString(template))),
 		compactAtBytes: minListCompactBytes}
 }
 
-// createIfMissing creates the list unless it exists. Releases up to 0.4.0 kept no list, so a new one starts with the
-// files and offsets that inferFiles attributes to the sink.
+// createIfMissing creates the list unless it exists. Releases up to 0.4.0 kept no list, so the sink may have written
+// files already. inferFiles returns those files, each with the offset at which the sink's text starts, and the new list
+// begins with them.
 func (l *writtenFileList) createIfMissing(inferFiles func() map[string]int64) error {
 	if _, err := os.Lstat(l.path); l.path == "" || err == nil {
 		return nil

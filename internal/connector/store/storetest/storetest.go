@@ -20,23 +20,24 @@ type Store struct {
 	// Lines returns all lines in the store, sorted.
 	Lines func(t *testing.T) []string
 	Bad   string // a record body that the store rejects; "" if there is none
-	// Alone means that the store accepts or rejects each record separately, and as a unit. It keeps the good records of a
-	// batch that has a bad one, and keeps no line of a block that has a bad line. If Alone is false, a bad record fails its
-	// entire batch, but the good lines of a single block are kept.
+	// Alone is set if the store accepts or rejects each record on its own. That determines what a failed write leaves behind:
+	//   - If Alone is set, the good records of a batch with a bad record are stored. A block with a bad line is rejected entirely.
+	//   - Otherwise a bad record fails its entire batch. But if a block is written by itself, its good lines are stored.
 	Alone bool
 	// Kill and Start stop and restart the store's server, and Freeze and Thaw suspend and resume it. They are nil if there
 	// is no server.
 	Kill, Start, Freeze, Thaw func()
 }
 
-// NumberedRecords returns records of one source with the sequence numbers in [lo, hi), each with a distinct body.
+// NumberedRecords returns records with the sequence numbers in [lo, hi), each with a distinct body. They all come from
+// one source, which has the arbitrary ID 7.
 func NumberedRecords(lo, hi int) []stream.Record {
 	var records []stream.Record
 	for seq := lo; seq < hi; seq++ {
 		body := fmt.Sprintf("record %06d", seq)
 		records = append(records, stream.Record{
-			// The values are arbitrary, but set the high bits. Gen is the generation, Path tells apart the outputs of one source
-			// record, and Sum is a checksum, which differs for each record.
+			// Gen is the generation, Path tells apart the outputs of one source record, and Sum is a checksum. The values are
+			// arbitrary. Gen and Sum have their high bit set, to test that the store keeps all 64 bits.
 			ID:  stream.ID{Source: 7, Gen: 1 << 63, Seq: uint64(seq), Path: 1, Sum: 1<<64 - 1 - uint64(seq)},
 			Out: stream.Out{Body: []byte(body)},
 		})
@@ -63,7 +64,8 @@ type DedupSink struct {
 // NewDedupSink wraps a sink, and loads the IDs that it has stored.
 func NewDedupSink(t *testing.T, s stream.Sink) *DedupSink {
 	t.Helper()
-	loaded, err := s.Load(t.Context(), 7) // the source of NumberedRecords
+	// Load returns the stored dedup set of one source, here that of NumberedRecords.
+	loaded, err := s.Load(t.Context(), 7)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -74,8 +76,7 @@ func NewDedupSink(t *testing.T, s stream.Sink) *DedupSink {
 	return d
 }
 
-// WriteNew writes the records that are not in the dedup set. It retries transient errors (exit code 75) for up to 90
-// seconds.
+// WriteNew writes the records that are not in the dedup set. It retries transient errors for up to 90 seconds.
 func (d *DedupSink) WriteNew(ctx context.Context, records []stream.Record) error {
 	var unseen []stream.Record
 	seen := stream.Seen{Source: 7} // the update to the dedup set
@@ -88,6 +89,7 @@ func (d *DedupSink) WriteNew(ctx context.Context, records []stream.Record) error
 	defer cancel()
 	for {
 		err := d.Sink.Write(ctx, unseen, seen)
+		// weir classifies an error by the exit code that it would cause. 75 (EX_TEMPFAIL) is a transient error, as from stream.Retry.
 		if stream.ExitCode(err) != 75 {
 			return err
 		}
@@ -131,7 +133,7 @@ func Run(t *testing.T, st Store) {
 		block[0].Body = []byte("x1\n\nx3\nx4")
 		write(t, sink, block)
 		want = append(want, "x1", "", "x3", "x4")
-		const manyLines = 3 * 8192 // A table sink needs several batches for this many.
+		const manyLines = 3 * 8192 // A sink that fills a database table needs several batches for this many.
 		large := NumberedRecords(201, 203)
 		large[0].Body = []byte(strings.Repeat("y\n", manyLines) + "y")
 		large[1].Body = []byte(strings.Repeat("z", 1<<20))
@@ -148,7 +150,7 @@ func Run(t *testing.T, st Store) {
 		}
 		records := NumberedRecords(300, 310)
 		records[4].Body = []byte(st.Bad)
-		if err := sink.WriteNew(t.Context(), records); stream.ExitCode(err) != 65 { // the exit code of stream.Poison
+		if err := sink.WriteNew(t.Context(), records); stream.ExitCode(err) != 65 { // 65 (EX_DATAERR) is a bad record, as from stream.Poison
 			t.Errorf("error %v, want a Poison", err)
 		}
 		if !st.Alone {
