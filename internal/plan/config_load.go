@@ -38,7 +38,7 @@ func (p *Plan) baseLoadLimits(name string) LoadLimits {
 	// The rate limit counts lines, except for an endpoint, where it counts requests.
 	l := LoadLimits{Capacity: r.Capacity, Rate: stream.Rate{PerSecond: r.Rate, Lines: r.kind != KindEndpoint}}
 	for _, other := range p.roles { // A record may be in any of the roles.
-		l.Patience = max(l.Patience, other.Deadline)
+		l.Patience = max(l.Patience, other.Deadline, other.requestTimeout())
 		l.Pauses += stream.Backoff(other.Backoff).OrDefault().Longest(cmp.Or(other.Attempts, stream.AttemptsDefault))
 	}
 	switch r.assemblyMode() {
@@ -77,6 +77,17 @@ func (p *Plan) baseLoadLimits(name string) LoadLimits {
 		l.adjustForBatches(r)
 	}
 	return l
+}
+
+// requestTimeout returns the timeout that the file sets for the requests of an endpoint or an HTTP sink, or 0.
+func (r *roleInfo) requestTimeout() time.Duration {
+	switch {
+	case r.HTTP != nil:
+		return r.HTTP.Timeout
+	case r.Sink != nil && r.Sink.HTTP != nil:
+		return r.Sink.HTTP.Timeout
+	}
+	return 0
 }
 
 // sinkLinger is about ten times the fsync latency of a decent disk, and far less than a person notices.
