@@ -34,6 +34,9 @@ type Memory interface {
 	// Release. Until then, Recall for the same key blocks on all nodes. The lock is released automatically if the
 	// caller's node is lost.
 	Recall(ctx context.Context, key Key) (response []byte, found bool, err error)
+	// RecallOther is like Recall, but treats the response rejected as a miss, which the caller's Store then replaces. The
+	// old response stays in the cache until that succeeds. A store of release 0.5.0 returns rejected as found.
+	RecallOther(ctx context.Context, key Key, rejected []byte) (response []byte, found bool, err error)
 	// Store saves the response for a line, and returns once it is on the disk of every replica. It releases the key
 	// lock, even on an error. The caller must continue with stored instead of response: a lock can be lost in an
 	// outage, and then the first of two responses wins. A response above MaxResponseBytes gives ErrTooLarge.

@@ -34,9 +34,14 @@ func newMapCache() *mapCache {
 }
 
 func (m *mapCache) Recall(ctx context.Context, key responsecache.Key) ([]byte, bool, error) {
+	return m.RecallOther(ctx, key, nil)
+}
+
+func (m *mapCache) RecallOther(ctx context.Context, key responsecache.Key, rejected []byte) ([]byte, bool, error) {
 	for {
 		m.mu.Lock()
 		stored, found := m.responses[key]
+		found = found && (rejected == nil || string(stored) != string(rejected))
 		held := m.keyLocks[key]
 		if !found && held == nil {
 			m.keyLocks[key] = make(chan struct{})
@@ -264,6 +269,8 @@ func TestSlowCallIsInFlightUntilStored(t *testing.T) {
 
 // unreachableCache is an empty cache that stops replying once lost is set.
 type unreachableCache struct {
+	responsecache.Memory // nil; only a cache with responses needs the other methods
+
 	lost atomic.Bool
 }
 

@@ -2,6 +2,7 @@ package cachestore
 
 import (
 	"context"
+	"crypto/sha256"
 	"slices"
 	"time"
 
@@ -57,6 +58,16 @@ func hasDisk(n topology.Node) bool {
 // Forget deletes the cached responses of a role. It also deletes those under the given fingerprints, which the role may
 // have used under another name.
 func (s *Service) Forget(ctx context.Context, pipeline, role string, fingerprints ...[16]byte) error {
+	return s.sendDelete(ctx, pipeline, message{op: opDeleteRole, role: scopedRoleName(s.scope(pipeline), role), value: concatFingerprints(fingerprints)})
+}
+
+// ForgetEntry deletes one cached response. A store of release 0.5.0 ignores the request.
+func (s *Service) ForgetEntry(ctx context.Context, pipeline string, e responsecache.Entry) error {
+	return s.sendDelete(ctx, pipeline, message{op: opDeleteRole, key: slices.Concat(e.Fingerprint[:], e.Key[:])})
+}
+
+// sendDelete sends an opDeleteRole to the response cache of a pipeline, if there is one.
+func (s *Service) sendDelete(ctx context.Context, pipeline string, m message) error {
 	route := s.cacheRoute(pipeline)
 	if s.scope(pipeline) != "" {
 		route = s.shardStore.locate
@@ -65,7 +76,7 @@ func (s *Service) Forget(ctx context.Context, pipeline, role string, fingerprint
 	if route == nil || s.scope(pipeline) != "" && s.cfg.Ledger.State().Answers == nil {
 		return nil
 	}
-	_, err := s.sendWithRetry(ctx, route, message{op: opDeleteRole, role: scopedRoleName(s.scope(pipeline), role), value: concatFingerprints(fingerprints)})
+	_, err := s.sendWithRetry(ctx, route, m)
 	return err
 }
 
@@ -79,7 +90,22 @@ func (c *roleCache) Recall(ctx context.Context, key responsecache.Key) ([]byte, 
 	return reply.value, reply.op == opFound, err
 }
 
-// Store saves a response and unlocks its key. If the key already has a response, Store returns that one instead.
+// RecallOther is Recall for a caller that has rejected the cached response, and wants to replace it.
+func (c *roleCache) RecallOther(ctx context.Context, key responsecache.Key, rejected []byte) ([]byte, bool, error) {
+	request := c.newRequest(opLookup, key)
+	request.value = responseDigest(rejected)
+	reply, err := c.service.sendWithRetry(ctx, c.route, request)
+	return reply.value, reply.op == opFound, err
+}
+
+// responseDigest returns the hash by which an opLookup names a rejected response.
+func responseDigest(response []byte) []byte {
+	sum := sha256.Sum256(response)
+	return sum[:]
+}
+
+// Store saves a response and unlocks its key. If the key already has a response that RecallOther has not rejected, Store
+// returns that one instead.
 func (c *roleCache) Store(ctx context.Context, key responsecache.Key, text []byte) ([]byte, error) {
 	if len(text) > responsecache.MaxResponseBytes {
 		c.Release(key)

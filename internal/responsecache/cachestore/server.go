@@ -1,6 +1,7 @@
 package cachestore
 
 import (
+	"bytes"
 	"context"
 	"slices"
 	"sync"
@@ -47,7 +48,8 @@ type storeServer struct {
 // request is a message together with the session that receives its reply.
 type request struct {
 	message
-	session *session
+	session  *session
+	replaces bool // an opStore overwrites the key's response, which its lookup has rejected
 }
 
 func (r request) reply(value []byte, found bool) {
@@ -63,6 +65,8 @@ func (r request) reply(value []byte, found bool) {
 type keyLock struct {
 	owner   *session // nil once the response has arrived and awaits its commit
 	waiters []request
+	// replaces is set if the owner has rejected the key's response, so that the owner's own is to overwrite it.
+	replaces bool
 }
 
 // newStoreServer returns a server for st that stops when ctx is done.
@@ -93,7 +97,9 @@ func (s *storeServer) handle(r request) {
 	default:
 		s.mu.Lock()
 		if r.op == opStore {
-			s.ensureKeyLockLocked(string(r.key)).owner = nil // keep the key locked until the commit, even if the session ends
+			lock := s.ensureKeyLockLocked(string(r.key))
+			r.replaces = lock.replaces && lock.owner == r.session
+			lock.owner = nil // keep the key locked until the commit, even if the session ends
 			s.trackRoleLocked(r.message)
 		}
 		s.writes = append(s.writes, r)
@@ -119,12 +125,15 @@ func (s *storeServer) handleLookup(r request) {
 	if !s.stopOnError(err) {
 		return
 	}
-	if found {
+	if found && (len(r.value) == 0 || !bytes.Equal(r.value, responseDigest(text))) {
 		r.reply(text, true)
 		s.unlockKey(r.session, string(r.key))
 		return
 	}
 	s.mu.Lock()
+	if lock := s.keyLocks[string(r.key)]; lock != nil && lock.owner == r.session {
+		lock.replaces = found
+	}
 	stalled := !s.commitStartedAt.IsZero() && time.Since(s.commitStartedAt) > commitStallThreshold
 	if stalled {
 		s.delayedMisses = append(s.delayedMisses, r)

@@ -41,13 +41,13 @@ func (s *storeServer) commitLoop() {
 	}
 }
 
-// takeWrites dequeues the requests for one commit. An opDeleteRole gets a commit of its own, because it reads what the
-// other requests write.
+// takeWrites dequeues the requests for one commit. The deletion of a role gets a commit of its own, because it reads
+// what the other requests write.
 func (s *storeServer) takeWrites() []request {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	n, size := 0, 0
-	for n < len(s.writes) && size < targetCommitBytes && s.writes[n].op != opDeleteRole {
+	for n < len(s.writes) && size < targetCommitBytes && !s.writes[n].deletesRole() {
 		size += len(s.writes[n].key) + len(s.writes[n].value)
 		n++
 	}
@@ -64,7 +64,7 @@ func (s *storeServer) takeWrites() []request {
 }
 
 // applyWrites commits requests, and then replies to them. If a key already has a response, the first one wins, and is
-// returned to the caller that tried to store another.
+// returned to the caller that tried to store another, unless that caller replaces it.
 func (s *storeServer) applyWrites(requests []request) error {
 	var b store.Batch
 	stored := make(map[string][]byte)
@@ -77,7 +77,7 @@ func (s *storeServer) applyWrites(requests []request) error {
 			putRoleEntry(&b, r.message)
 		case opStore:
 			text, found := stored[string(r.key)]
-			if !found {
+			if !found && !r.replaces {
 				text, found, err = s.readResponse(r.message)
 			}
 			if found {
@@ -87,7 +87,11 @@ func (s *storeServer) applyWrites(requests []request) error {
 			stored[string(r.key)] = r.value
 			b.Set(prefixResponses.key(r.key), encodeResponse(time.Now(), r.value))
 		case opDeleteRole:
-			err = deleteRoleResponses(s.store, &b, r.role, r.value)
+			if r.deletesRole() {
+				err = deleteRoleResponses(s.store, &b, r.role, r.value)
+			} else {
+				b.Delete(prefixResponses.key(r.key))
+			}
 		case opAddChunk:
 			b.Set(prefixJournal.key(r.key), r.value)
 		case opDeleteChunks:

@@ -67,12 +67,12 @@ func (s *Service) serveRequests(ctx context.Context, ses *session, r io.Reader, 
 				return err
 			}
 			if ses.server == nil {
-				request{m, ses}.reply(nil, false) // there is no store, so reply "not found"
+				request{message: m, session: ses}.reply(nil, false) // there is no store, so reply "not found"
 				continue
 			}
 			defer context.AfterFunc(ses.server.ctx, cancel)()
 			defer ses.server.closeSession(ses)
 		}
-		ses.server.handle(request{m, ses})
+		ses.server.handle(request{message: m, session: ses})
 	}
 }

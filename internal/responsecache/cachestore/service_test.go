@@ -156,6 +156,31 @@ func TestEqualLinesGetOneCall(t *testing.T) {
 	})
 }
 
+func TestRejectedResponseIsReplaced(t *testing.T) {
+	runInVirtualTime(t, func(t *testing.T, c *testCluster) {
+		a, b := c.start("a").cache("model", 1), c.start("b").cache("model", 1)
+		isFound := func(rejected string) bool {
+			_, found, _ := a.RecallOther(t.Context(), responsecache.Key{1}, []byte(rejected))
+			return found
+		}
+		storeResponse(t, a, 1, "")
+		storeResponse(t, a, 2, "kept")
+		expect(t, "another response is found", isFound("other"), true)
+		expect(t, "the rejected response is found", isFound(""), false)
+		a.Release(responsecache.Key{1})
+		expect(t, "a store without the lock", storeResponse(t, a, 1, "late"), "")
+		isFound("")
+		waiting := lookUpAsync(t, b, 1)
+		expect(t, "a store with the lock", storeResponse(t, a, 1, "new"), "new")
+		expect(t, "a waiting lookup", <-waiting, "new")
+
+		entry, _ := responsecache.ParseEntry(responsecache.Entry{Fingerprint: [16]byte{1}, Key: responsecache.Key{1}}.String())
+		expect(t, "ForgetEntry", c.nodes["b"].ForgetEntry(t.Context(), "p", entry), nil)
+		expect(t, "the forgotten line", lookUp(t, a, 1), "none")
+		expect(t, "another line", lookUp(t, a, 2), "kept")
+	})
+}
+
 func TestKeyLockEndsWithItsCaller(t *testing.T) {
 	runInVirtualTime(t, func(t *testing.T, c *testCluster) {
 		a, b := c.start("a").cache("model", 1), c.start("b").cache("model", 1)

@@ -41,6 +41,15 @@ const (
 	opEnd                            // one past the last valid opcode
 )
 
+// Two requests have a variant, which needs no opcode of its own, because a store of release 0.5.0 would close the stream
+// at an unknown one. That release ignores the additional field:
+//
+//   - An opLookup with a value treats the response with that digest as a miss, and the opStore that follows replaces it.
+//   - An opDeleteRole with a key, and without a role, deletes only the response for that key.
+
+// deletesRole reports whether m deletes all responses of a role.
+func (m *message) deletesRole() bool { return m.op == opDeleteRole && len(m.key) == 0 }
+
 // needsCache reports whether a request needs the response cache to be available.
 func (o opcode) needsCache() bool { return o == opLookup || o == opStore || o == opDeleteRole }
 
@@ -105,7 +114,7 @@ func parseMessage(body []byte) (message, error) {
 	case opLookup, opStore, opUnlock:
 		valid = valid && len(m.key) == cacheKeyBytes
 	case opDeleteRole:
-		valid = valid && len(m.value)%digestBytes == 0
+		valid = valid && len(m.value)%digestBytes == 0 && (len(m.key) == 0 || len(m.key) == cacheKeyBytes)
 	}
 	if !valid {
 		return message{}, errMalformedMessage
